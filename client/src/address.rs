@@ -5,7 +5,7 @@
 //! both are converted. The local part stays as it is, because only the domain's own server knows whether its case
 //! matters.
 
-use fairpost_proto::exchange_terms::{Address, AddressError};
+use fairpost_proto::delivery_terms::{Address, AddressError};
 
 /// The maximum number of input characters quoted in an error.
 const SHOWN: usize = 80;

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 use ed25519_dalek::{SigningKey, VerifyingKey, pkcs8};
 use fairpost_proto::cert_chain::{self, Ed25519PublicKey};
-use fairpost_proto::exchange_terms::Address;
+use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::ids::{Span, Timestamp};
 use rand::RngCore as _;
 use rand::rngs::OsRng;

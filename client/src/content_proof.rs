@@ -21,7 +21,7 @@
 
 use std::io::{self, Read, Seek as _, Write};
 
-use fairpost_proto::exchange_terms::ExchangeTerms;
+use fairpost_proto::delivery_terms::DeliveryTerms;
 use fairpost_proto::ids::{Digest, ExchangeId};
 use fairpost_proto::mail_sealing::Salt;
 use ring::digest::{Context, SHA256};
@@ -89,7 +89,7 @@ pub(crate) fn write_header(
 /// # Errors
 ///
 /// Any [`Error`] but [`Error::Certificate`].
-pub fn check(terms: &ExchangeTerms, mut opening: impl Read, out: impl Write) -> Result<u64, Error> {
+pub fn check(terms: &DeliveryTerms, mut opening: impl Read, out: impl Write) -> Result<u64, Error> {
     let mut header = Vec::new();
     opening.by_ref().take(HEADER_BYTES as u64).read_to_end(&mut header)?;
     let fields = header.strip_prefix(MAGIC).ok_or(Error::NotAnOpening)?;

@@ -34,17 +34,17 @@
 
 mod header;
 mod line_reader;
+mod private_header_scan;
 mod private_headers;
-mod scan;
 mod warning;
 
 use std::io::{self, Read, Seek, SeekFrom};
 use std::ops::Range;
 
 use fairpost_proto::armor;
-use fairpost_proto::exchange_terms::Address;
+use fairpost_proto::delivery_terms::Address;
 
-use scan::ScanResult;
+use private_header_scan::ScanResult;
 pub use warning::{FileKind, Warning};
 
 /// The largest file that is checked for containing only white space, in bytes.
@@ -85,7 +85,7 @@ impl<M: Read + Seek> Draft<M> {
     /// [`Error::Empty`] if the input is empty, or has only private header fields and white space; [`Error::Io`].
     pub fn read(mut mail: M) -> Result<Self, Error> {
         let begin = mail.stream_position()?;
-        let (cuts, findings) = scan::scan(&mut mail)?;
+        let (cuts, findings) = private_header_scan::scan(&mut mail)?;
         let mut draft = Self { mail, begin, position: 0, cuts, findings };
         draft.expect_something()?;
         Ok(draft)

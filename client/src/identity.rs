@@ -29,10 +29,10 @@ use std::path::Path;
 use ed25519_dalek::{SigningKey, VerifyingKey, pkcs8};
 use fairpost_proto::cert_chain::{self, Chain};
 use fairpost_proto::cose::{self, Payload, Signed};
-use fairpost_proto::exchange_terms::{Address, AddressError};
+use fairpost_proto::delivery_terms::{Address, AddressError};
 use fairpost_proto::ids::{KeyId, Timestamp};
 use fairpost_proto::mail_sealing::SealingKey;
-use fairpost_proto::{armor, public_key_card};
+use fairpost_proto::{armor, public_key_file};
 use rand::rngs::OsRng;
 use rcgen::{
     CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyUsagePurpose, SanType,
@@ -269,7 +269,7 @@ impl Identity {
     /// Returns the signed card as text: the public keys that others need to send mail to this address.
     pub fn card(&self, now: Timestamp) -> Result<String, Error> {
         let (address, sealing_key) = (self.address.clone(), self.sealing.public());
-        let card = self.sign(public_key_card::PublicKeyCard { address, sealing_key, created: now })?;
+        let card = self.sign(public_key_file::PublicKeyCard { address, sealing_key, created: now })?;
         Ok(armor::encode(armor::CARD, card.bytes()))
     }
 
@@ -352,7 +352,7 @@ mod tests {
 
     use super::*;
     use crate::ca;
-    use crate::public_key_card::Card;
+    use crate::public_key_file::Card;
 
     fn identity(address: &str) -> Identity {
         Identity::generate(Address::parse(address).unwrap())

@@ -60,8 +60,9 @@ pub mod client;
 pub mod content_proof;
 pub mod delivery_certificate;
 #[doc(hidden)]
-pub mod diagnosis;
+pub mod diagnostic_report;
 pub mod draft;
+mod escape_control_characters;
 pub mod file_import;
 pub mod identity;
 pub mod interrupt;
@@ -72,8 +73,7 @@ pub mod pades;
 #[doc(hidden)]
 pub mod path_args;
 pub mod pem;
-pub mod public_key_card;
-mod sanitize;
+pub mod public_key_file;
 pub mod seal;
 pub mod sealed_mail;
 pub mod secret_file;
@@ -84,19 +84,19 @@ pub mod x509;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use client::Client;
-pub use fairpost_proto::exchange_terms::Address;
+pub use fairpost_proto::delivery_terms::Address;
 pub use fairpost_proto::ids::{Protocol, Span, Timestamp, Verdict};
 pub use fairpost_proto::proof::Proof;
 pub use fairpost_proto::proof_of_posting::PostingProof;
 pub use fairpost_proto::{armor, verify};
 pub use identity::Identity;
-pub use public_key_card::Card;
+pub use public_key_file::Card;
 pub use sealed_mail::SealedMail;
 pub use trust::Trust;
 
 // The released names, which programs may use.
 #[doc(hidden)]
-pub use self::{delivery_certificate as certificate, file_import as saved, public_key_card as card};
+pub use self::{delivery_certificate as certificate, file_import as saved, public_key_file as card};
 
 /// The current time, from the system clock.
 pub fn now() -> Timestamp {

@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail, ensure};
 use fairpost_api::tls::{
     ChannelOptions, ConnectError, ExpectedPeer, Target, channel, client_config, connect_error,
 };
-use fairpost_proto::cluster_view::Member;
+use fairpost_proto::cluster_config::Member;
 use fairpost_proto::trust::Trust;
 use rand::Rng as _;
 use tokio::time::{sleep, timeout};

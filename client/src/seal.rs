@@ -12,8 +12,8 @@ pub mod cover_text;
 use std::io::{self, Read, Seek, Write};
 
 use fairpost_proto::cose::Signed;
+use fairpost_proto::delivery_terms::{self, Address, DeliveryTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::evidence::{self, Nro};
-use fairpost_proto::exchange_terms::{self, Address, ExchangeTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Protocol, Span, Timestamp};
 use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters};
 use fairpost_proto::trust::Trust;
@@ -23,7 +23,7 @@ use rand::rngs::OsRng;
 use zeroize::Zeroizing;
 
 use crate::identity::{self, Identity};
-use crate::public_key_card::{self, Card};
+use crate::public_key_file::{self, Card};
 use crate::spool::Spool;
 
 // The released names, which programs may use.
@@ -38,10 +38,10 @@ pub enum Error {
     Identity(#[from] identity::Error),
     /// The recipient's card does not verify.
     #[error(transparent)]
-    Card(#[from] public_key_card::Error),
+    Card(#[from] public_key_file::Error),
     /// The terms are inconsistent.
     #[error(transparent)]
-    Terms(#[from] exchange_terms::Error),
+    Terms(#[from] delivery_terms::Error),
     /// The cluster would reject the terms.
     #[error("the cluster would refuse this mail: {0}")]
     Refused(#[from] evidence::Error),
@@ -98,7 +98,7 @@ pub enum Addressee<'t> {
 #[derive(Clone, Debug)]
 pub struct Sealed {
     /// The terms.
-    pub terms: ExchangeTerms,
+    pub terms: DeliveryTerms,
     /// The exchange that the terms define.
     pub exchange: ExchangeId,
     /// The sender's NRO, which is in the sealed mail, too.
@@ -234,7 +234,7 @@ fn seal_for(
     let mut nonce = [0; 16];
     OsRng.fill_bytes(&mut nonce);
     let created = Timestamp::from_seconds(now.seconds()).unwrap_or(now);
-    let terms = ExchangeTerms::new(UncheckedTerms {
+    let terms = DeliveryTerms::new(UncheckedTerms {
         protocol,
         cluster: trust.cluster(),
         nonce,

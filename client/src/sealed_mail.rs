@@ -22,14 +22,14 @@
 //! The NRO is signed, and is checked however little was read. The lock is covered only by the body's digest. If only
 //! the header was read, a tampered lock yields a proof that does not show the content, but does no other harm.
 
-mod age_header;
+mod age_encryption_header;
 
 use std::io::{self, Read, Seek as _, SeekFrom, Write};
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::{self, Signed};
+use fairpost_proto::delivery_terms::DeliveryTerms;
 use fairpost_proto::evidence::{self, Nro};
-use fairpost_proto::exchange_terms::ExchangeTerms;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::key_encryption::EncryptedFileKey;
 use fairpost_proto::mail_sealing::{self, SealingKey};
@@ -40,7 +40,7 @@ use fairpost_proto::trust::Trust;
 
 use crate::mail;
 use crate::spool::Spool;
-use age_header::AgeHeader;
+use age_encryption_header::AgeHeader;
 
 /// Why a mail without its sealed part does not open.
 const GIVEN_UP: &str = "this mail was loaded without its sealed part (the encrypted content): read it again";
@@ -112,7 +112,7 @@ impl SealedMail {
             return Err(Error::Body { expected, found });
         }
         part.seek(SeekFrom::Start(body))?;
-        let lock = Some(AgeHeader::parse(age_header::read(&mut part)?, &nro.payload().terms)?);
+        let lock = Some(AgeHeader::parse(age_encryption_header::read(&mut part)?, &nro.payload().terms)?);
         Ok(Self { part: Some(part), body, size, nro, lock, is_whole: true })
     }
 
@@ -151,8 +151,8 @@ impl SealedMail {
 
     fn from_header(part: &mut impl Read) -> Result<Self, Error> {
         let nro = read_nro(part)?;
-        let bytes = age_header::read(part)?;
-        let lock = match age_header::is_cut(&bytes) {
+        let bytes = age_encryption_header::read(part)?;
+        let lock = match age_encryption_header::is_cut(&bytes) {
             true => None,
             false => Some(AgeHeader::parse(bytes, &nro.payload().terms)?),
         };
@@ -215,7 +215,7 @@ impl SealedMail {
     }
 
     /// The terms.
-    pub fn terms(&self) -> &ExchangeTerms {
+    pub fn terms(&self) -> &DeliveryTerms {
         &self.nro.payload().terms
     }
 

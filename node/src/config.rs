@@ -12,7 +12,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use fairpost_api::container_support;
+use fairpost_api::container_environment;
 use fairpost_proto::armor;
 use figment::Figment;
 use figment::providers::{Env, Format, Toml};
@@ -333,7 +333,7 @@ fn default_share() -> PathBuf {
 
 /// Logs the variables that look like configuration and are ignored.
 pub fn warn_of_ignored_variables() {
-    let ignored = container_support::service_links(ENVIRONMENT).join(", ");
+    let ignored = container_environment::service_links(ENVIRONMENT).join(", ");
     if !ignored.is_empty() {
         tracing::warn!(ignored, "ignoring environment variables that Kubernetes sets for a Service");
     }
@@ -366,7 +366,7 @@ impl Config {
         }
         let environment = Env::prefixed(ENVIRONMENT)
             .ignore(OWN)
-            .filter(|key| !container_support::is_service_link(key.as_str()));
+            .filter(|key| !container_environment::is_service_link(key.as_str()));
         let figment = Figment::new().merge(SavedToml::file_exact(path)).merge(environment.split("__"));
         let mut config: Self = figment
             .extract()

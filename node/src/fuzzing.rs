@@ -10,24 +10,24 @@ use std::sync::Arc;
 use fairpost_api::tls::{Credentials, PeerCertificate};
 use fairpost_api::v1;
 use fairpost_hostile::{Target, run};
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ClusterId, Digest, KeyId, Verdict};
 use fairpost_proto::log_entry::Command;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use prost::Message;
 
 use crate::config::Config;
 use crate::keys::KeyShareFile;
 use crate::ledger::tests::Memory as LedgerMemory;
-use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState, VoteIndexFile};
+use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState, MailIdFile};
 use crate::signing;
-use crate::signing::misbehavior::{ClearedByOperator, MisbehaviorKind, MisbehaviorRecord};
+use crate::signing::misbehavior::{AccusationClearedRecord, MisbehaviorKind, MisbehaviorRecord};
 use crate::signing::store::{
-    Error as StoreError, SeenRecipientReceipt, Store as WitnessStore, StoredPriorVoteReport, stored_number,
+    Error as StoreError, ReceiptArrivalRecord, Store as WitnessStore, StoredPaxosPromise, stored_number,
 };
 use crate::signing::vote_tally::{CountedVote, Tally, VoteBitmap};
 use crate::state_machine::{IntakeError, SnapshotReader};
 use crate::store::{
-    self, ColumnFamilySpec, DataDir, DataDirOwner, Database, DatabaseKind, Durability, MemoryBudget,
+    self, ColumnFamilySpec, DataDir, Database, DatabaseKind, Durability, MemberAndClusterId, MemoryBudget,
     WriteOps, Writer, WriterHandle,
 };
 use crate::testing::{World, after};
@@ -224,14 +224,14 @@ fn values_in_the_witnesss_database() {
     });
     let written = disk.runtime.block_on(async {
         let receipt =
-            SeenRecipientReceipt { seen: after(3), signed: Some((b"nro".to_vec(), b"nrr".to_vec())) };
+            ReceiptArrivalRecord { seen: after(3), signed: Some((b"nro".to_vec(), b"nrr".to_vec())) };
         store.put_receipt(&leaf.exchange, &receipt).await?;
         store.choose(&[(block.clone(), leaves.clone())], &[]).await?;
         let mut tally = Tally::new(block.clone());
         tally.add(&world.view, CountedVote { vote: vote.clone(), leaves: leaves.clone() }).unwrap();
         store.put_certificates(&[(tally, leaves)]).await?;
         let (certificate, clock) = (Some(certificate.clone()), after(4));
-        let stated = StoredPriorVoteReport { number: 0, certificate, receipt: None, clock };
+        let stated = StoredPaxosPromise { number: 0, certificate, receipt: None, clock };
         store.state(&leaf.exchange, leaf.round, stated, &[]).await?;
         store.acknowledge(&[leaf]).await?;
         store.put_acknowledgements(&[(leaf.exchange, leaf.round, vec![acknowledgement.clone()])]).await?;
@@ -282,7 +282,7 @@ fn values_in_the_witnesss_database() {
         subject: "exchange 07, Released".into(),
         evidence: b"share".to_vec(),
     };
-    let cleared = ClearedByOperator { time: after(5), by: KeyId::new([9; 32]), records: 2 };
+    let cleared = AccusationClearedRecord { time: after(5), by: KeyId::new([9; 32]), records: 2 };
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     targets.extend([
         Target::one_encoding("witness-db-blame", move |bytes| {
@@ -293,7 +293,7 @@ fn values_in_the_witnesss_database() {
         .seed(blame.to_bytes())
         .places(places),
         Target::one_encoding("witness-db-cleared", |bytes| {
-            Ok::<_, StoreError>(ClearedByOperator::parse(bytes).map_err(StoreError::from)?.to_bytes())
+            Ok::<_, StoreError>(AccusationClearedRecord::parse(bytes).map_err(StoreError::from)?.to_bytes())
         })
         .seed(cleared.to_bytes())
         .places(places),
@@ -336,7 +336,7 @@ fn files_of_a_node() {
     let made = tempfile::tempdir().unwrap();
     let path = made.path().join("share.toml");
     KeyShareFile::create(&path, &view, &name, &world.shares[0]).unwrap();
-    let identity = DataDirOwner { node: "alpha".into(), cluster: ClusterId::new([1; 32]) };
+    let identity = MemberAndClusterId { node: "alpha".into(), cluster: ClusterId::new([1; 32]) };
     drop(DataDir::open(&made.path().join("data"), &identity).unwrap());
     let config = "name = 'n1'\nlisten = '127.0.0.1:7401'\nmetrics_listen = '127.0.0.1:7402'\ndata = 'data'\n\
                   [raft]\nheartbeat_millis = 90\n[limits]\nbatch = 16\nrequest_millis = 1000\n";
@@ -346,8 +346,8 @@ fn files_of_a_node() {
         file("share-file", "share.toml", move |path| KeyShareFile::open(path, &view, &name))
             .seed(fs::read(&path).unwrap())
             .memory(160, 512 << 10),
-        file("claims", "claims", VoteIndexFile::open)
-            .seed(VoteIndexFile::encode(after(0), vec![world.nro(1).payload().terms.exchange()]))
+        file("claims", "claims", MailIdFile::open)
+            .seed(MailIdFile::encode(after(0), vec![world.nro(1).payload().terms.exchange()]))
             .places(&["claimed exchanges"]),
         file("node-json", "node.json", move |path| {
             DataDir::open(path.parent().unwrap(), &identity).map(drop)

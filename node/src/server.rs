@@ -30,7 +30,7 @@ use crate::config::Config;
 use crate::host::systemd_notify::SystemdNotifier;
 use crate::key_ceremony::CeremonyFilePaths;
 use crate::key_ceremony::install_key_files::complete;
-use crate::recovery::{evidence_retention, log_fork, log_reset};
+use crate::recovery::{evidence_retention, log_fork, raft_log_reset};
 use crate::signing::{self, signature_replication};
 use crate::telemetry::{self, Lifecycle};
 use crate::{consensus, disk_space, history_replication, state_machine, store};
@@ -120,7 +120,7 @@ fn describe_metrics() {
     state_machine::describe();
     evidence_retention::describe();
     log_fork::describe();
-    log_reset::describe();
+    raft_log_reset::describe();
     history_replication::metrics::describe();
     crate::ledger::metrics::describe();
     signing::metrics::describe();

@@ -12,7 +12,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use fairpost_api::v1::command_result::Kind;
 use fairpost_api::v1::{CommandResult, ForwardResponse};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::log_entry::{Command, Entry};
@@ -26,14 +26,14 @@ use self::partial_snapshot::PartialSnapshot;
 pub(crate) use self::snapshot_import::SnapshotReader;
 use self::snapshot_import::{BLOCK, EXCHANGE, HELD, STATE};
 pub use self::snapshot_import::{Error as IntakeError, describe};
-pub use self::snapshot_index::SnapshotIndexPolicy;
+pub use self::snapshot_index::SnapshotEndIndexPolicy;
 use crate::consensus::state_machine_trait::{
     AppliedPosition, CommittedEntry, Error, RecordSink, ReplicatedStateMachine, Snapshot, SnapshotRecords,
     SnapshotSource, SnapshotStager, StagedSnapshot,
 };
 use crate::host::clock;
 use crate::host::log_throttle::{LogThrottle, throttled};
-use crate::ledger::{self, CommandOutcome, InvalidEntry, LedgerPosition, UnverifiedSnapshotPosition};
+use crate::ledger::{self, CommandOutcome, InvalidEntry, LedgerPosition, UnverifiedSnapshotMetadata};
 use crate::members::PeerRpcClient;
 use crate::store::{self, Ledger, SnapshotRecord};
 
@@ -45,8 +45,8 @@ pub struct LedgerStateMachine {
     vouchers: Arc<dyn PeerRpcClient>,
     strange: Arc<AtomicU64>,
     reported: Arc<LogThrottle<&'static str>>,
-    ends: Option<SnapshotIndexPolicy>,
-    agreed: Option<UnverifiedSnapshotPosition>,
+    ends: Option<SnapshotEndIndexPolicy>,
+    agreed: Option<UnverifiedSnapshotMetadata>,
     unfinished: PartialSnapshot,
     clock: fn() -> Timestamp,
 }
@@ -76,13 +76,13 @@ impl LedgerStateMachine {
     }
 
     /// Sets the policy that decides where outgoing snapshots end.
-    pub fn ending(self, ends: SnapshotIndexPolicy) -> Self {
+    pub fn ending(self, ends: SnapshotEndIndexPolicy) -> Self {
         Self { ends: Some(ends), ..self }
     }
 
     /// Sets a ledger position on which a quorum has already agreed. A snapshot that ends there needs no other members
     /// to confirm its position.
-    pub fn agreeing(self, agreed: Option<UnverifiedSnapshotPosition>) -> Self {
+    pub fn agreeing(self, agreed: Option<UnverifiedSnapshotMetadata>) -> Self {
         Self { agreed, ..self }
     }
 

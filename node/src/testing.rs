@@ -9,10 +9,11 @@ use std::time::Duration;
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::EncodePrivateKey as _;
 use fairpost_proto::cert_chain::{self, Anchor, Chain};
-use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
+use fairpost_proto::cluster_config::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::cose::{Payload, Signed};
+use fairpost_proto::delivery_terms::{Address, DeliveryTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::evidence::{MailReference, Nro, Nrr, Refusal, Withdrawal};
-use fairpost_proto::exchange_terms::{Address, ExchangeTerms, Recipient, Sender, UncheckedTerms};
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::{self, ClientCommand, Command, EntryHeader, NewRoundJustification};
 use fairpost_proto::merkle;
@@ -20,7 +21,6 @@ use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::upgrade::{ApprovedUpgrade, Upgrade};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use rand::SeedableRng as _;
@@ -31,7 +31,7 @@ use tonic::codegen::Bytes;
 use crate::ledger::{AppliedEntryRecord, LedgerState};
 use crate::messages::ReceivedVote;
 use crate::signing::vote_tally::{self, VoteBitmap};
-use crate::store::{DataDir, DataDirOwner, Ledger, LedgerOpenOptions, MemoryBudget};
+use crate::store::{DataDir, Ledger, LedgerOpenOptions, MemberAndClusterId, MemoryBudget};
 
 /// How long a test waits for what must come.
 pub(crate) const WAIT: Duration = Duration::from_secs(120);
@@ -241,14 +241,14 @@ impl World {
 
     /// The first member's ledger in this folder.
     pub(crate) fn ledger(&self, folder: &Path) -> Ledger {
-        let owner = DataDirOwner { node: "n1".into(), cluster: self.view.cluster() };
+        let owner = MemberAndClusterId { node: "n1".into(), cluster: self.view.cluster() };
         let folder = Arc::new(DataDir::open(folder, &owner).unwrap());
         Ledger::open(LedgerOpenOptions::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}")))
             .unwrap()
     }
 
     pub(crate) fn nro(&self, number: u8) -> Signed<Nro> {
-        let terms = ExchangeTerms::new(UncheckedTerms {
+        let terms = DeliveryTerms::new(UncheckedTerms {
             protocol: Protocol::Cmp2,
             cluster: self.view.cluster(),
             nonce: [number; 16],

@@ -8,7 +8,7 @@
 
 use fairpost_api::v1::AcknowledgeAlarmRequest;
 use fairpost_node::telemetry::cluster_health::{Acknowledgement, Alarm, AlarmKind, Report};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 

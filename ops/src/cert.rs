@@ -14,7 +14,7 @@ use fairpost_api::tls::{Credentials, CredentialsError, Target, TargetError};
 use fairpost_api::v1::ReloadTlsRequest;
 use fairpost_node::config::Config;
 use fairpost_node::keys::{self, write_private};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 

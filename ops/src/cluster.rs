@@ -10,7 +10,7 @@ use fairpost_api::v1::audit_client::AuditClient;
 use fairpost_api::v1::cluster_client::ClusterClient;
 use fairpost_api::v1::history_client::HistoryClient;
 use fairpost_api::v1::{GetNodeRequest, GetTrustRequest};
-use fairpost_proto::cluster_view::{Member, View};
+use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::trust::{self, Trust};
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};

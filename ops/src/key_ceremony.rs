@@ -14,8 +14,8 @@ use fairpost_api::v1::ceremony_client::CeremonyClient;
 use fairpost_api::v1::{
     CeremonyProgress, CeremonyStep, GetProgressRequest, GetTranscriptRequest, SubmitRequest,
 };
+use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_proposal::Proposal;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::key_ceremony::{
@@ -302,7 +302,7 @@ fn connect(
         request_timeout: Some(patience),
         ..ChannelOptions::default()
     };
-    let node = |member: &fairpost_proto::cluster_view::Member| {
+    let node = |member: &fairpost_proto::cluster_config::Member| {
         let client = CeremonyClient::new(operator.channel(member, options)?);
         Ok(Node { name: member.name.clone(), client })
     };
@@ -525,15 +525,15 @@ fn check(bytes: &[u8], proposal: Option<Digest>, from: &str) -> Result<Found, Er
 
 #[cfg(test)]
 mod tests {
-    use fairpost_proto::cluster_proposal::ProposedClusterConfig;
-    use fairpost_proto::cluster_view::{self, Parameters};
+    use fairpost_proto::bootstrap_proposal::ProposedClusterConfig;
+    use fairpost_proto::cluster_config::{self, Parameters};
 
     use super::*;
 
     /// Of four members, one of which may be compromised.
     fn proposal() -> Proposal {
         let key = |seed: u8| SigningKey::from_bytes(&[seed; 32]).verifying_key();
-        let member = |index: u8| cluster_view::Member {
+        let member = |index: u8| cluster_config::Member {
             name: format!("n{index}"),
             address: format!("n{index}.example.net:7443"),
             identity: key(index),

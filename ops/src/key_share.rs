@@ -21,7 +21,7 @@ use fairpost_node::keys::{
 };
 use fairpost_node::reconfiguration::joining::{self, JoinStage};
 use fairpost_proto::armor;
-use fairpost_proto::cluster_view::{Member, View};
+use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::key_share_escrow::OperatorKeyShare;
 use fairpost_proto::threshold_signing::KeyShare;
 use fairpost_proto::trust::Trust;
@@ -76,7 +76,7 @@ pub enum Error {
 }
 
 /// A server, and the credentials with which to administer it.
-pub struct ServerWithCredentials {
+pub struct ServerAdminAccess {
     /// The epoch whose share is meant; `None` for the current one.
     epoch: Option<u32>,
     member: Member,
@@ -91,10 +91,10 @@ pub struct LocalServerKeyShare {
     /// Whether the server is waiting for its epoch to start.
     joins: bool,
     /// The running server, addressed locally with its own identity key.
-    pub door: ServerWithCredentials,
+    pub door: ServerAdminAccess,
 }
 
-impl ServerWithCredentials {
+impl ServerAdminAccess {
     /// Addresses a member with an operator's credentials.
     pub fn new(member: &Member, operator: OperatorCredentials, patience: Duration) -> Self {
         Self { member: member.clone(), operator, patience, epoch: None }
@@ -162,7 +162,7 @@ impl LocalServerKeyShare {
             }
         };
         let (member, _) = settings::identify(&config, &members, &config.trust)?;
-        let door = ServerWithCredentials {
+        let door = ServerAdminAccess {
             member: at_home(&config, member),
             operator: OperatorCredentials::open(&config.identity)?,
             patience,
@@ -181,7 +181,7 @@ impl LocalServerKeyShare {
     ///
     /// # Errors
     ///
-    /// As [`ServerWithCredentials::open`].
+    /// As [`ServerAdminAccess::open`].
     pub async fn open_old(&self, passphrase: &Passphrase) -> Result<(), Error> {
         let options = ChannelOptions { connect_timeout: self.door.patience, ..ChannelOptions::default() };
         let channel = self.door.operator.channel(&self.door.member, options)?;

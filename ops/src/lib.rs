@@ -18,7 +18,7 @@
 //! - [`node`]: creates one server's keys, configuration and card.
 //! - [`operator`]: operator keys and authenticated connections.
 //! - [`preflight`]: checks whether a server would start.
-//! - [`cluster_proposal`]: the members and parameters of a new cluster, with their approvals.
+//! - [`bootstrap_proposal`]: the members and parameters of a new cluster, with their approvals.
 //! - [`retire_epoch`](mod@retire_epoch): retires an epoch manually.
 //! - [`revocation`]: revokes user certificates.
 //! - [`settings`]: each configuration value and its source.
@@ -33,9 +33,9 @@ pub mod alarm;
 pub mod audit;
 pub mod backup;
 pub mod bench;
+pub mod bootstrap_proposal;
 pub mod cert;
 pub mod cluster;
-pub mod cluster_proposal;
 pub mod doctor;
 pub mod evidence;
 pub mod init;

@@ -2,9 +2,9 @@
 
 use fairpost_api::v1::{LogFilter, SetLogFilterRequest};
 
-use crate::key_share::{Error, ServerWithCredentials};
+use crate::key_share::{Error, ServerAdminAccess};
 
-impl ServerWithCredentials {
+impl ServerAdminAccess {
     /// Sets the node's log filter until the next change or restart. An empty filter restores the one from startup, and
     /// `None` changes nothing. Returns the filter now in effect.
     ///

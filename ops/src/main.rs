@@ -13,7 +13,7 @@ use fairpost::path_args::refuse_dash;
 const VERBS: &[Entry] = &[
     verb::<commands::init::Init>("init"),
     verb::<commands::node::Node>("node"),
-    verb::<commands::operator::Operator>("operator"),
+    verb::<commands::operator::OperatorKeyCommand>("operator"),
     verb::<commands::proposal::ClusterProposalCommand>("proposal"),
     verb::<commands::key::ClusterKeyCommand>("key"),
     verb::<commands::ca::Ca>("ca"),
@@ -28,7 +28,7 @@ const VERBS: &[Entry] = &[
     verb::<commands::cert::Cert>("cert"),
     verb::<commands::debug::Debug>("debug"),
     verb::<commands::blame::MisbehaviorCommand>("blame"),
-    verb::<commands::refusals::SigningRefusalsCommand>("refusals"),
+    verb::<commands::refusals::ListRefusedSignaturesCommand>("refusals"),
     verb::<commands::bench::Bench>("bench"),
     verb::<commands::config::Config>("config"),
     verb::<commands::exchange::InspectMailsCommand>("exchange"),

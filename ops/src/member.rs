@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fairpost_api::v1::{Drained, SetDrainedRequest, StepDownRequest, TransferLeadRequest};
-use fairpost_proto::cluster_view::{Member, View};
+use fairpost_proto::cluster_config::{Member, View};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 use tonic::Code;

@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use fairpost_api::v1::{
     Blames, ClearBlameRequest, GetBlamesRequest, GetRefusalsRequest, Refusal as RefusalMessage,
 };
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::misconduct::{self, Culprit, Misconduct};
 use fairpost_proto::trust::Trust;
@@ -41,7 +41,7 @@ pub struct Report {
     /// Each node's accusations.
     pub blames: Vec<MisbehaviorRecord>,
     /// The last time that an operator cleared each member on each node.
-    pub cleared: Vec<ClearedByOperator>,
+    pub cleared: Vec<AccusationClearedRecord>,
     /// Nodes that did not answer.
     pub unreached: Vec<UnreachableServer>,
 }
@@ -68,7 +68,7 @@ pub struct MisbehaviorRecord {
 
 /// A record that an operator cleared a member on one server.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct ClearedByOperator {
+pub struct AccusationClearedRecord {
     pub node: String,
     pub member: String,
     pub time: String,
@@ -188,7 +188,7 @@ impl Report {
                 subject: printable(&blame.subject),
                 proof: blame.transferable,
             }));
-            clearings.extend(answer.cleared.iter().map(|cleared| ClearedByOperator {
+            clearings.extend(answer.cleared.iter().map(|cleared| AccusationClearedRecord {
                 node: node.to_owned(),
                 member: named(&cleared.member, &cleared.identity),
                 time: time(cleared.time_millis),

@@ -32,10 +32,10 @@ use fairpost_node::config::{self, Config};
 use fairpost_node::keys::{BackupKey, KeyShareFile, read_passphrase, write_private};
 use fairpost_proto::armor;
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_view::Member;
+use fairpost_proto::cluster_config::Member;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::node_identity_card::{self, NodeCard};
+use fairpost_proto::server_identity_file::{self, NodeCard};
 use fairpost_proto::threshold_signing::KeyShare;
 use fairpost_proto::trust::Trust;
 use rand::rngs::OsRng;
@@ -140,16 +140,16 @@ fn make(options: &InitOptions, joins: Option<&JoinMode>, now: Timestamp) -> Resu
             }
         }
     };
-    let joins = joins.map(PreviousClusterState::read).transpose()?;
+    let joins = joins.map(FilesForJoiningCluster::read).transpose()?;
     let mut files = CreatedFiles::in_empty(folder)?;
-    let new = NewServer { name, address, listen, metrics, names: &[host], own: Some(own), joins };
+    let new = NewServerSettings { name, address, listen, metrics, names: &[host], own: Some(own), joins };
     let member = write(&mut files, folder, &new, now)?;
     files.keep();
     Ok(member)
 }
 
 /// A node before its files are written.
-pub(crate) struct NewServer<'a> {
+pub(crate) struct NewServerSettings<'a> {
     pub(crate) name: &'a str,
     pub(crate) address: &'a str,
     pub(crate) listen: SocketAddr,
@@ -160,11 +160,11 @@ pub(crate) struct NewServer<'a> {
     /// node's directory.
     pub(crate) own: Option<ServerPaths>,
     /// The state of the cluster that it joins, if any.
-    pub(crate) joins: Option<PreviousClusterState>,
+    pub(crate) joins: Option<FilesForJoiningCluster>,
 }
 
 /// What a joining server has from the epoch before the change.
-pub(crate) struct PreviousClusterState {
+pub(crate) struct FilesForJoiningCluster {
     trust: Trust,
     /// The identity key and share of a member that stays.
     member: Option<(SigningKey, Share)>,
@@ -177,7 +177,7 @@ enum Share {
     Copied(KeyShare),
 }
 
-impl PreviousClusterState {
+impl FilesForJoiningCluster {
     fn read(joins: &JoinMode) -> Result<Self, Error> {
         match joins {
             JoinMode::New(trust) => Ok(Self { trust: fairpost::trust::load(trust)?, member: None }),
@@ -234,7 +234,7 @@ pub(crate) struct ServerPaths {
 pub(crate) fn write(
     files: &mut CreatedFiles,
     folder: &Path,
-    new: &NewServer<'_>,
+    new: &NewServerSettings<'_>,
     now: Timestamp,
 ) -> Result<Member, Error> {
     let stays = new.joins.as_ref().and_then(|joins| joins.member.as_ref());
@@ -249,7 +249,7 @@ pub(crate) fn write(
     };
     let card = Signed::sign(NodeCard(member.clone()), key_id(&member.identity), &identity);
     // As others will read it: a name or an address that no card can have fails here.
-    node_identity_card::check(card.bytes())?;
+    server_identity_file::check(card.bytes())?;
     CreatedFiles::public(&files.file(folder, CARD), &armor::encode(armor::NODE_CARD, card.bytes()))?;
     let joins = new.joins.as_ref().map(|joins| joins.write(files, folder)).transpose()?;
     CreatedFiles::public(&files.file(folder, CONFIG), &configuration(new, joins)?)?;
@@ -275,7 +275,10 @@ struct Configuration<'a> {
     joins: Option<config::ClusterJoinFiles>,
 }
 
-fn configuration(new: &NewServer<'_>, joins: Option<config::ClusterJoinFiles>) -> Result<String, Error> {
+fn configuration(
+    new: &NewServerSettings<'_>,
+    joins: Option<config::ClusterJoinFiles>,
+) -> Result<String, Error> {
     let own = new.own.as_ref();
     let values = Configuration {
         name: new.name,
@@ -305,7 +308,7 @@ pub fn read_card(path: &Path) -> Result<Member, Error> {
     })?;
     let bytes = armor::decode(armor::NODE_CARD, &text)
         .map_err(|source| Error::Armor { path: path.to_owned(), source })?;
-    node_identity_card::check(&bytes).map_err(|source| Error::CardFile { path: path.to_owned(), source })
+    server_identity_file::check(&bytes).map_err(|source| Error::CardFile { path: path.to_owned(), source })
 }
 
 #[cfg(test)]

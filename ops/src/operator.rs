@@ -12,7 +12,7 @@ use fairpost_api::tls::{
     self, ChannelOptions, Credentials, CredentialsError, ExpectedPeer, Target, TargetError,
 };
 use fairpost_node::keys::{self, read_private, write_private};
-use fairpost_proto::cluster_view::Member;
+use fairpost_proto::cluster_config::Member;
 use fairpost_proto::ids::Timestamp;
 use tonic::transport::Channel;
 use zeroize::Zeroize as _;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use fairpost::certificates::{self, CertificateBundle};
 use fairpost_api::v1::{ListRevocationsRequest, RevokeCertificateRequest};
 use fairpost_proto::armor;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::ClusterId;
 use fairpost_proto::revocation::{self, ApprovedRevocation};
 use tonic::Code;

@@ -12,13 +12,13 @@ use fairpost_node::key_ceremony::CeremonyFilePaths;
 use fairpost_node::keys::{self, KeyShareFile, read_private};
 use fairpost_node::reconfiguration::epoch_files;
 use fairpost_node::reconfiguration::joining::{self, JoinStage};
-use fairpost_proto::cluster_view::Member;
-use fairpost_proto::{armor, tls_binding};
+use fairpost_proto::cluster_config::Member;
+use fairpost_proto::{armor, tls_key_binding};
 use serde::Serialize;
 use toml::{Table, Value};
 
 use crate::init::PROPOSAL;
-use crate::{cluster_proposal, operator};
+use crate::{bootstrap_proposal, operator};
 
 /// The beginning of every variable that a node reads.
 const PREFIX: &str = fairpost_node::config::ENVIRONMENT;
@@ -67,7 +67,7 @@ pub enum Error {
     Joining(#[from] joining::Error),
     /// The proposal is invalid or not approved.
     #[error(transparent)]
-    Proposal(#[from] cluster_proposal::Error),
+    Proposal(#[from] bootstrap_proposal::Error),
     /// The trust file is malformed, mixes several clusters, or fails verification.
     #[error("{path}: {source}")]
     Trust { path: PathBuf, source: trust::Error },
@@ -101,7 +101,7 @@ pub enum Error {
     Credentials { path: PathBuf, source: CredentialsError },
     /// The TLS certificate is not bound to this member's identity key.
     #[error("{path} is not a valid TLS certificate for this server's identity key: {source}")]
-    Binding { path: PathBuf, source: tls_binding::Error },
+    Binding { path: PathBuf, source: tls_key_binding::Error },
     /// A secret file can't be read, or the share can't be used.
     #[error(transparent)]
     File(#[from] keys::Error),
@@ -245,8 +245,8 @@ pub fn validate(path: &Path) -> Result<Config, Error> {
             identify(&config, change.change().next().members(), &joins.change)?.0.identity
         }
         _ if due => {
-            let approved = cluster_proposal::read(&config.proposal)?;
-            let members = approved.agreed().map_err(cluster_proposal::Error::from)?.members();
+            let approved = bootstrap_proposal::read(&config.proposal)?;
+            let members = approved.agreed().map_err(bootstrap_proposal::Error::from)?.members();
             identify(&config, members, &config.proposal)?.0.identity
         }
         _ => identify(&config, own_trust(&config)?.view().members(), &config.trust)?.0.identity,

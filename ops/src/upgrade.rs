@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{GetNodeStatusRequest, RaiseLevelRequest};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::upgrade::{self, ApprovedUpgrade, Upgrade};
 use serde::Serialize;

@@ -29,7 +29,7 @@
 //! - and that anchor is valid at that time itself.
 //!
 //! These are the rules of the newest [`FeatureLevel`]. The stricter rules of level 1 are in the module
-//! `legacy_validation`.
+//! `feature_level_1_rules`.
 //!
 //! Revocation is not checked here: the servers track it in their log ([`crate::revocation`]).
 //!
@@ -59,9 +59,9 @@ mod constraints;
 mod crl;
 mod der;
 mod error;
+mod feature_level_1_rules;
 mod fields;
 mod key;
-mod legacy_validation;
 mod names;
 mod path;
 mod signature;
@@ -98,7 +98,7 @@ struct Parsed {
     key: Ed25519PublicKey,
     parsed: Vec<Certificate>,
     /// What the first level reads of the certificates, or why it refuses them, once somebody has asked.
-    first: OnceLock<Result<Vec<legacy_validation::Certificate>, Error>>,
+    first: OnceLock<Result<Vec<feature_level_1_rules::Certificate>, Error>>,
 }
 
 /// How many parsed chains are cached.
@@ -247,14 +247,14 @@ impl Chain {
     ) -> Result<VerifiedCertificatePath, Error> {
         let certificates = &self.0.certificates;
         if level == FeatureLevel::FIRST {
-            legacy_validation::find_path(certificates, self.first()?, anchors, at)
+            feature_level_1_rules::find_path(certificates, self.first()?, anchors, at)
         } else {
             path::find(certificates, &self.0.parsed, anchors, at)
         }
     }
 
-    fn first(&self) -> Result<&[legacy_validation::Certificate], Error> {
-        let read = self.0.first.get_or_init(|| legacy_validation::parse(&self.0.certificates));
+    fn first(&self) -> Result<&[feature_level_1_rules::Certificate], Error> {
+        let read = self.0.first.get_or_init(|| feature_level_1_rules::parse(&self.0.certificates));
         read.as_deref().map_err(Clone::clone)
     }
 }

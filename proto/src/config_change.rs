@@ -3,11 +3,11 @@
 //!
 //! # Specification
 //!
-//! A **change** names the [view](cluster_view) that it replaces, and describes the next one as a
-//! [proposal](cluster_proposal), that is, without the commitment to the key. The quorum of operators that the old view
-//! requires signs the change's digest; if there are no operators, a quorum of its members does. The new members then
-//! receive shares of the existing key ([`crate::key_ceremony::Resharing`]). With their commitment, the proposal becomes
-//! the next view.
+//! A **change** names the [view](cluster_config) that it replaces, and describes the next one as a
+//! [proposal](bootstrap_proposal), that is, without the commitment to the key. The quorum of operators that the old
+//! view requires signs the change's digest; if there are no operators, a quorum of its members does. The new members
+//! then receive shares of the existing key ([`crate::key_ceremony::Resharing`]). With their commitment, the proposal
+//! becomes the next view.
 //!
 //! At least `q` old members, identified by their identity keys, must stay:
 //!
@@ -37,16 +37,16 @@ use std::collections::BTreeMap;
 
 use ed25519_dalek::SigningKey;
 
+use crate::bootstrap_proposal::{self, Proposal, ProposedClusterConfig};
 use crate::cbor::{self, Map, Reader, Writer};
 use crate::cert_chain::key_id;
-use crate::cluster_proposal::{self, Proposal, ProposedClusterConfig};
-use crate::cluster_view::{self, View};
+use crate::cluster_config::{self, View};
 use crate::cose::{self, Payload, Signed};
 use crate::feature_level::FeatureLevel;
 use crate::ids::{ClusterId, Digest, KeyId, Timestamp};
 use crate::threshold_signing::{PolynomialCommitment, PublicKey};
 use crate::trust::Trust;
-use crate::{exchange_terms, merkle, upgrade, vote};
+use crate::{delivery_terms, merkle, upgrade, vote};
 
 const TAG: &str = "fairpost/change/v1";
 const APPROVED: &str = "fairpost/approved-change/v1";
@@ -54,7 +54,7 @@ const APPROVED: &str = "fairpost/approved-change/v1";
 const MOST: u64 = 64;
 
 /// The largest change that is accepted, with its approvals.
-pub const MAX_BYTES: usize = cluster_view::MAX_BYTES + 32 * 1024;
+pub const MAX_BYTES: usize = cluster_config::MAX_BYTES + 32 * 1024;
 
 /// Why a change is rejected.
 #[derive(Debug, thiserror::Error)]
@@ -71,7 +71,7 @@ pub enum Error {
     Cbor(#[from] cbor::Error),
     /// The proposed next view is invalid.
     #[error("invalid configuration change: {0}")]
-    Proposal(#[from] cluster_proposal::Error),
+    Proposal(#[from] bootstrap_proposal::Error),
     /// It is for another cluster.
     #[error("the configuration change is for cluster {found}, but this cluster is {expected}")]
     Cluster {
@@ -158,7 +158,7 @@ pub enum Error {
     },
     /// The change results in an invalid view.
     #[error("invalid configuration change: {0}")]
-    Next(#[from] cluster_view::Error),
+    Next(#[from] cluster_config::Error),
     /// An approval is not well-formed, or its signature does not verify.
     #[error("invalid approval of a configuration change: {0}")]
     Cose(#[from] cose::Error),
@@ -276,14 +276,14 @@ impl Change {
             epoch => epoch,
         };
         map.key(&mut reader, 4)?;
-        let until = exchange_terms::read_seconds(&mut reader, "the end of the change")?;
+        let until = delivery_terms::read_seconds(&mut reader, "the end of the change")?;
         map.key(&mut reader, 5)?;
         let next = Proposal::parse(reader.bytes()?)?;
         map.key(&mut reader, 6)?;
         let loss = if reader.null() {
             None
         } else {
-            Some(exchange_terms::read_seconds(&mut reader, "the time of the loss")?)
+            Some(delivery_terms::read_seconds(&mut reader, "the time of the loss")?)
         };
         map.finish(&reader)?;
         reader.finish()?;

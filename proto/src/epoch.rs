@@ -22,7 +22,7 @@
 use std::collections::BTreeMap;
 
 use crate::cbor::{self, Map, Reader, Writer};
-use crate::cluster_view::View;
+use crate::cluster_config::View;
 use crate::config_change::{self, ApprovedChange};
 use crate::cose::{self, Payload, Signed};
 use crate::ids::{ClusterId, Digest, KeyId, Timestamp};

@@ -26,9 +26,9 @@
 
 use crate::cbor::{Map, Reader, Writer};
 use crate::cert_chain::{self, Chain};
-use crate::cluster_view::View;
+use crate::cluster_config::View;
 use crate::cose::{self, Payload, Signed};
-use crate::exchange_terms::{self, Address, ExchangeTerms};
+use crate::delivery_terms::{self, Address, DeliveryTerms};
 use crate::feature_level::FeatureLevel;
 use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 
@@ -184,7 +184,7 @@ impl core::fmt::Display for EvidenceKind {
 #[derive(Clone, Debug)]
 pub struct Nro {
     /// The terms of the exchange.
-    pub terms: ExchangeTerms,
+    pub terms: DeliveryTerms,
     /// SHA-256 of the sealed mail's body, the age file.
     pub sealed: Digest,
 }
@@ -197,8 +197,8 @@ impl Payload for Nro {
 
     fn read(map: &mut Map, reader: &mut Reader<'_>) -> Result<Self, cose::Error> {
         map.key(reader, 1)?;
-        let terms = ExchangeTerms::parse(reader.bytes()?).map_err(|error| match error {
-            exchange_terms::Error::Cbor(error) => error.into(),
+        let terms = DeliveryTerms::parse(reader.bytes()?).map_err(|error| match error {
+            delivery_terms::Error::Cbor(error) => error.into(),
             other => cose::Error::Payload(other.to_string()),
         })?;
         map.key(reader, 2)?;
@@ -289,7 +289,7 @@ pub struct VerifiedEvidence {
 
 impl VerifiedEvidence {
     /// The terms of the exchange.
-    pub const fn terms(&self) -> &ExchangeTerms {
+    pub const fn terms(&self) -> &DeliveryTerms {
         &self.nro.payload().terms
     }
 }

@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 
 use crate::cbor::{self, Reader, Writer};
 use crate::cert_chain::key_id;
-use crate::cluster_view::View;
+use crate::cluster_config::View;
 use crate::ids::{Digest, KeyId};
 use crate::mail_sealing::{self, SealingKey, SealingPublicKey};
 use crate::quorum::Quorum;

@@ -15,7 +15,7 @@ use crate::cbor::{self, Map, Reader, Writer};
 use crate::cose::{self, Payload, Signed};
 use crate::ids::{ClusterId, Digest, KeyId, Timestamp, Verdict};
 use crate::quorum::Quorum;
-use crate::{exchange_terms, vote};
+use crate::{delivery_terms, vote};
 
 // The released names, which programs may use.
 #[doc(hidden)]
@@ -94,7 +94,7 @@ impl Payload for EntryHeader {
         map.key(reader, 5)?;
         let previous = Digest::new(reader.bytes32("the previous head's digest")?);
         map.key(reader, 6)?;
-        let time = exchange_terms::read_millis(reader, "the entry's time")?;
+        let time = delivery_terms::read_millis(reader, "the entry's time")?;
         map.key(reader, 7)?;
         let batch = Digest::new(reader.bytes32("the batch's digest")?);
         Ok(Self { cluster, epoch, term, sequence, previous, time, batch })

@@ -25,13 +25,13 @@
 //! - A tree's frontier, its stored nodes, and the list of its leaves all yield the same roots and proofs
 //!   ([`MerkleFrontier`], [`inclusion_from`], [`inclusion`]; test `all_builders_agree`).
 
-mod frontier;
 mod proof;
+mod right_edge;
 #[cfg(test)]
 mod tests;
 
-pub use frontier::MerkleFrontier;
 pub use proof::{ConsistencyProof, InclusionProof};
+pub use right_edge::MerkleFrontier;
 
 use crate::ids::Digest;
 

@@ -20,14 +20,14 @@
 use core::fmt;
 
 use crate::cbor::{self, Reader, Writer};
-use crate::cluster_view::Member;
+use crate::cluster_config::Member;
 use crate::cose::{self, Payload, Signed};
+use crate::evidence_log_leaf::{self, Leaf};
 use crate::ids::{ClusterId, ExchangeId, KeyId, Verdict};
 use crate::log_entry::EntryHeader;
 use crate::merkle::{self, InclusionProof};
 use crate::threshold_signing::{self, Message, Token};
 use crate::trust::{self, Trust};
-use crate::verdict_leaf::{self, Leaf};
 use crate::vote::{self, Vote};
 
 // The released names, which programs may use.
@@ -238,7 +238,7 @@ impl VerdictSignature {
         let mut reader = Reader::new(bytes);
         reader.array_of("a mail outcome with its threshold signature", 3, "3")?;
         let exchange = ExchangeId::new(reader.bytes32("the exchange id")?);
-        let verdict = verdict_leaf::read_verdict(&mut reader)?;
+        let verdict = evidence_log_leaf::read_verdict(&mut reader)?;
         let token = Token::parse(reader.bytes()?)?;
         reader.finish()?;
         Ok(Self { exchange, verdict, token })

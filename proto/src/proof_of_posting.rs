@@ -19,10 +19,10 @@
 use std::io::{Read, Seek};
 
 use crate::cbor::{self, Map, Reader, Writer};
-use crate::cluster_view::View;
+use crate::cluster_config::View;
 use crate::cose::{self, Payload, Signed};
+use crate::delivery_terms::{self, DeliveryTerms};
 use crate::evidence;
-use crate::exchange_terms::{self, ExchangeTerms};
 use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Timestamp};
 use crate::quorum::Quorum;
 use crate::trust::{self, Trust};
@@ -148,7 +148,7 @@ impl Payload for PostingConfirmation {
         map.key(reader, 3)?;
         let nro = Digest::new(reader.bytes32("the NRO's digest")?);
         map.key(reader, 4)?;
-        Ok(Self { cluster, epoch, nro, time: exchange_terms::read_millis(reader, "the time of posting")? })
+        Ok(Self { cluster, epoch, nro, time: delivery_terms::read_millis(reader, "the time of posting")? })
     }
 
     fn write(&self, writer: &mut Writer) {
@@ -197,7 +197,7 @@ pub struct VerifiedPosting {
     /// The epoch of the view whose members signed.
     pub epoch: u32,
     /// What the sender signed.
-    pub terms: ExchangeTerms,
+    pub terms: DeliveryTerms,
     /// The exchange id derived from the terms.
     pub exchange: ExchangeId,
     /// The mail was posted by then, or before.

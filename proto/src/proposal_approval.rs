@@ -13,9 +13,9 @@
 //! - An approval names the proposal's digest, and so is invalid for any other proposal (test
 //!   `an_approval_of_another_proposal_counts_for_nothing`).
 
+use crate::bootstrap_proposal::{self, Proposal};
 use crate::cbor::{self, Map, Reader, Writer};
 use crate::cert_chain::key_id;
-use crate::cluster_proposal::{self, Proposal};
 use crate::cose::{self, Payload, Signed};
 use crate::ids::{Digest, KeyId};
 
@@ -31,7 +31,7 @@ pub enum Error {
     Cbor(#[from] cbor::Error),
     /// The proposal is invalid.
     #[error(transparent)]
-    Proposal(#[from] cluster_proposal::Error),
+    Proposal(#[from] bootstrap_proposal::Error),
     /// An approval is not well-formed, or its signature does not verify.
     #[error("invalid approval of a cluster proposal: {0}")]
     Cose(#[from] cose::Error),
@@ -212,8 +212,8 @@ mod tests {
     use ed25519_dalek::SigningKey;
 
     use super::*;
-    use crate::cluster_proposal::ProposedClusterConfig;
-    use crate::cluster_view::{Member, Parameters};
+    use crate::bootstrap_proposal::ProposedClusterConfig;
+    use crate::cluster_config::{Member, Parameters};
 
     fn key(seed: u8) -> SigningKey {
         SigningKey::from_bytes(&[seed; 32])

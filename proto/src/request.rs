@@ -19,10 +19,10 @@
 
 use crate::cbor::{self, Map, Reader, Writer};
 use crate::cert_chain::{self, Chain};
-use crate::cluster_view::View;
+use crate::cluster_config::View;
 use crate::cose::{self, Payload, Signed};
+use crate::delivery_terms;
 use crate::evidence::Nro;
-use crate::exchange_terms;
 use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Span, Timestamp};
 
 /// How far a request's time may lie from the server's clock, either way.
@@ -240,14 +240,14 @@ impl Payload for Request {
             Method::ALL.into_iter().find(|method| method.name() == name).ok_or(cbor::Error::Value {
                 what: "the method",
                 expected: "redeem, withdraw, refuse, status or proof",
-                found: crate::quote_input::plain(name),
+                found: crate::escaped_excerpt::plain(name),
             })?;
         map.key(reader, 3)?;
         let exchange = ExchangeId::new(reader.bytes32("the exchange id")?);
         map.key(reader, 4)?;
         let body = Digest::new(reader.bytes32("the body's digest")?);
         map.key(reader, 5)?;
-        let time = exchange_terms::read_millis(reader, "the request's time")?;
+        let time = delivery_terms::read_millis(reader, "the request's time")?;
         map.key(reader, 6)?;
         let nonce = reader.fixed("the nonce", "16 bytes")?;
         Ok(Self { cluster, method, exchange, body, time, nonce })

@@ -20,7 +20,7 @@ use ed25519_dalek::{SigningKey, VerifyingKey};
 
 use crate::cbor::{self, Map, Reader, Writer};
 use crate::cert_chain::{self, Chain, CrlError, key_id};
-use crate::cluster_view::View;
+use crate::cluster_config::View;
 use crate::cose::{self, Payload, Signed};
 use crate::ids::{ClusterId, Digest, KeyId};
 use crate::upgrade;

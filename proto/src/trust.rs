@@ -8,7 +8,7 @@
 //! cluster id that does.
 
 use crate::cbor::{self, Reader, Writer};
-use crate::cluster_view::{self, View};
+use crate::cluster_config::{self, View};
 use crate::ids::{ClusterId, Digest};
 use crate::threshold_signing::{self, PublicKey, Token};
 
@@ -36,7 +36,7 @@ pub enum Error {
         /// Which view; 0 is the genesis.
         epoch: u64,
         /// What is wrong with it.
-        source: cluster_view::Error,
+        source: cluster_config::Error,
     },
     /// A token is malformed, or is not the cluster key's signature on this view.
     #[error("the cluster's threshold signature on the configuration of epoch {epoch} is invalid: {source}")]

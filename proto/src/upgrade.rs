@@ -17,7 +17,7 @@ use ed25519_dalek::{SigningKey, VerifyingKey};
 
 use crate::cbor::{self, Map, Reader, Writer};
 use crate::cert_chain::key_id;
-use crate::cluster_view::View;
+use crate::cluster_config::View;
 use crate::cose::{self, Payload, Signed};
 use crate::feature_level::FeatureLevel;
 use crate::ids::{ClusterId, KeyId};

@@ -27,16 +27,16 @@
 
 use std::io::{Read, Seek, SeekFrom, Write};
 
-use crate::cluster_view::View;
+use crate::cluster_config::View;
+use crate::delivery_terms::DeliveryTerms;
 use crate::evidence::{self, VerifiedEvidence};
-use crate::exchange_terms::ExchangeTerms;
+use crate::evidence_log_leaf::Leaf;
 use crate::ids::{ClusterId, Digest, ExchangeId, Protocol, Timestamp, Verdict};
 use crate::key_encryption::EncryptedFileKey;
 use crate::mail_sealing::{self, MalformedContent};
 use crate::proof::{Claim, Proof};
 use crate::threshold_signing::{self, Message, PublicKey, Token};
 use crate::trust::Trust;
-use crate::verdict_leaf::Leaf;
 use crate::vote;
 
 // The released name, which programs may use.
@@ -212,7 +212,7 @@ pub struct Report {
     /// The exchange.
     pub exchange: ExchangeId,
     /// Its terms.
-    pub terms: ExchangeTerms,
+    pub terms: DeliveryTerms,
     /// Its verdict.
     pub verdict: Verdict,
     /// When it was recorded.
@@ -292,7 +292,7 @@ pub fn verify_with_mail<R: Read + Seek, W: Write>(
 /// with what the terms commit to. In CMP2 `lock` is decrypted from a party's own copy. Returns the mail's length.
 pub fn open<R: Read + Seek, W: Write>(
     mut container: R,
-    terms: &ExchangeTerms,
+    terms: &DeliveryTerms,
     sealed_digest: Digest,
     lock: Option<&EncryptedFileKey>,
     token: &Token,

@@ -20,12 +20,12 @@
 //! (test `step_5_votes_without_the_token_prove_nothing`).
 
 use crate::cbor::{self, Map, Reader, Writer};
-use crate::cluster_view::View;
+use crate::cluster_config::View;
 use crate::cose::{self, Payload, Signed};
+use crate::evidence_log_leaf::Leaf;
 use crate::ids::{ClusterId, Digest, KeyId};
 use crate::merkle::{self, InclusionProof};
 use crate::quorum::Quorum;
-use crate::verdict_leaf::Leaf;
 
 // The released name, which programs may use.
 #[doc(hidden)]

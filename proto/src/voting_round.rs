@@ -19,10 +19,10 @@
 
 use crate::cbor::{self, Map, Reader, Writer};
 use crate::cose::{self, Payload};
-use crate::exchange_terms;
+use crate::delivery_terms;
+use crate::evidence_log_leaf::{self, VotingRound};
 use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Timestamp};
 use crate::quorum::Quorum;
-use crate::verdict_leaf::{self, VotingRound};
 use crate::vote::{self, QuorumCertificate};
 
 // The released names, which programs may use.
@@ -91,10 +91,10 @@ impl Payload for RoundChangeStatement {
         let receipt = if reader.null() {
             None
         } else {
-            Some(exchange_terms::read_millis(reader, "the time of the first receipt")?)
+            Some(delivery_terms::read_millis(reader, "the time of the first receipt")?)
         };
         map.key(reader, 7)?;
-        let clock = exchange_terms::read_millis(reader, "the time of the statement")?;
+        let clock = delivery_terms::read_millis(reader, "the time of the statement")?;
         map.key(reader, 8)?;
         let number = reader.uint()?;
         Ok(Self { cluster, epoch, exchange, round, certificate, receipt, clock, number })
@@ -124,7 +124,7 @@ pub struct QuorumCertificateAck {
     pub exchange: ExchangeId,
     /// The quorum certificate's round: 2 or later.
     pub round: VotingRound,
-    /// The hash of the quorum certificate's leaf: [`crate::verdict_leaf::Leaf::hash`].
+    /// The hash of the quorum certificate's leaf: [`crate::evidence_log_leaf::Leaf::hash`].
     pub leaf: Digest,
     /// Counts what this member signs in this epoch.
     pub number: u64,
@@ -163,7 +163,7 @@ fn read_place(
     map.key(reader, 3)?;
     let exchange = ExchangeId::new(reader.bytes32("the exchange id")?);
     map.key(reader, 4)?;
-    let round = verdict_leaf::read_round(reader)?;
+    let round = evidence_log_leaf::read_round(reader)?;
     if round == VotingRound::FIRST {
         let (what, expected) = ("the round", "2 to 4294967295");
         return Err(cbor::Error::Value { what, expected, found: round.to_string() });

@@ -31,15 +31,15 @@ use fairpost_node::store::{
     self, DataDir, Database, DatabaseKind, Ledger, LedgerOpenOptions, MemoryBudget, Writer,
 };
 use fairpost_ops::operator;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
+use fairpost_proto::delivery_terms::{Address, DeliveryTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::evidence::{MailReference, Nro, Nrr};
-use fairpost_proto::exchange_terms::{Address, ExchangeTerms, Recipient, Sender, UncheckedTerms};
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Protocol, Span, Verdict};
 use fairpost_proto::log_entry::{self, ClientCommand, Command, Entry, EntryHeader};
 use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 use rand::RngCore as _;
 use rand::rngs::OsRng;
@@ -165,8 +165,8 @@ async fn fill_all(cluster: &Path, filling: Filling, with_tokens: bool) -> anyhow
     })
 }
 
-fn owner(config: &Config, trust: &Trust) -> store::DataDirOwner {
-    store::DataDirOwner { node: config.name.clone(), cluster: trust.cluster() }
+fn owner(config: &Config, trust: &Trust) -> store::MemberAndClusterId {
+    store::MemberAndClusterId { node: config.name.clone(), cluster: trust.cluster() }
 }
 
 /// The ledger of a node that does not run.
@@ -219,7 +219,7 @@ fn command(trust: &Trust, people: &[Identity]) -> anyhow::Result<ClientCommand> 
     OsRng.fill_bytes(&mut nonce);
     OsRng.fill_bytes(&mut content);
     let created = fairpost::now();
-    let terms = ExchangeTerms::new(UncheckedTerms {
+    let terms = DeliveryTerms::new(UncheckedTerms {
         protocol: Protocol::Cmp2,
         cluster: trust.cluster(),
         nonce,

@@ -18,11 +18,11 @@ use anyhow::{Context as _, ensure};
 use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::{Outcome, State};
-use fairpost_node::consensus::log_ids_after_reset;
+use fairpost_node::consensus::log_id_encoding;
 use fairpost_node::consensus::message::Vote as RaftVote;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_proto::log_entry::Command;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 use futures::future::join_all;
 use rand::seq::SliceRandom as _;
@@ -241,8 +241,7 @@ impl Mix {
             cluster.ready(follower).await?;
             // Exchanges that are contested from before may have gone on.
             let status = cluster.status(leads).await?;
-            if status.role == "leader"
-                && status.last_log_index == log_ids_after_reset::within(branch.last.index)
+            if status.role == "leader" && status.last_log_index == log_id_encoding::within(branch.last.index)
             {
                 return Ok((leads, branch));
             }

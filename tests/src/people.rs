@@ -7,13 +7,13 @@ use anyhow::bail;
 use fairpost::ca;
 use fairpost::client::{Client, ContentDisclosure, OpenOutcome};
 use fairpost::identity::Identity;
-use fairpost::public_key_card::Card;
+use fairpost::public_key_file::Card;
 use fairpost::seal;
 use fairpost::sealed_mail::SealedMail;
 use fairpost::trust::Trust;
 use fairpost_proto::cose::Signed;
+use fairpost_proto::delivery_terms::{Address, DeliveryTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::evidence::Nro;
-use fairpost_proto::exchange_terms::{Address, ExchangeTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::ids::{Digest, Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters};
 use fairpost_proto::proof::Proof;
@@ -114,7 +114,7 @@ impl People {
         let mut fields = self.terms(cluster, Protocol::Cmp2, Digest::of(b"nothing"));
         fields.recipient.key = Some(invented.key_id());
         change(&mut fields);
-        let nro = Nro { terms: ExchangeTerms::new(fields)?, sealed: Digest::of(b"nothing") };
+        let nro = Nro { terms: DeliveryTerms::new(fields)?, sealed: Digest::of(b"nothing") };
         Ok((invented, self.sender.sign(nro)?))
     }
 
@@ -122,7 +122,7 @@ impl People {
     pub fn defraud(&self, cluster: &Cluster, protocol: Protocol, garbage: &[u8]) -> anyhow::Result<Fraud> {
         let salt = Salt::generate(&mut OsRng);
         let promised = mail_sealing::content_commitment(&salt, &mail()[..])?;
-        let terms = ExchangeTerms::new(self.terms(cluster, protocol, promised))?;
+        let terms = DeliveryTerms::new(self.terms(cluster, protocol, promised))?;
         let recipient = self.recipient.sealing_key().public();
         let access = match protocol {
             Protocol::Cmp1 => DecryptionPolicy::Cmp1,

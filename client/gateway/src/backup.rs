@@ -51,7 +51,7 @@ pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<BackupSum
     let database = database
         .context("the gateway has no database yet: check `data` and `database` in the configuration")?;
     create_private(directory)?;
-    let is_empty = fairpost_api::container_support::first_entry(directory)?.is_none();
+    let is_empty = fairpost_api::container_environment::first_entry(directory)?.is_none();
     ensure!(is_empty, "{} is not empty: each backup needs a new directory", directory.display());
 
     let partial = directory.join(format!("{DATABASE}.partial"));

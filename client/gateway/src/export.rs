@@ -13,8 +13,8 @@ use serde::Serialize;
 
 use crate::files::SpooledBuffer;
 use crate::model::{AddressOrDomain, Mail, display_line};
-use crate::store::listing::MailFilter;
 use crate::store::millis;
+use crate::store::paginated_queries::MailFilter;
 use crate::{Gateway, evidence};
 
 const PAGE: u32 = 100;
@@ -61,7 +61,7 @@ pub async fn export(
         .mode(0o700)
         .create(directory)
         .with_context(|| directory.display().to_string())?;
-    let is_empty = fairpost_api::container_support::first_entry(directory)?.is_none();
+    let is_empty = fairpost_api::container_environment::first_entry(directory)?.is_none();
     ensure!(is_empty, "{} is not empty: each export needs a new directory", directory.display());
     for cluster in gateway.clusters.iter() {
         trust::keep(directory, &cluster.trust())?;

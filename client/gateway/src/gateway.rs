@@ -11,6 +11,7 @@ use crate::brand::{Brand, Brands};
 use crate::clusters::ClusterPool;
 use crate::config::Config;
 use crate::customers::Customers;
+use crate::encryption_at_rest::StorageCipher;
 use crate::i18n::{Catalog, LocalizedTexts};
 use crate::oidc::OpenIdProvider;
 use crate::pdf_seal::PdfSealer;
@@ -18,7 +19,6 @@ use crate::recipient_keys::RecipientKeyLookup;
 use crate::sms::SmsService;
 use crate::smtp::Relay;
 use crate::store::Store;
-use crate::vault::Vault;
 use crate::webhooks::Webhooks;
 
 /// A gateway's configuration, store and clients of other services, which all of its parts share.
@@ -36,7 +36,7 @@ pub struct Gateway {
     /// Re-injects outsiders' mail into Postfix, through a port that does not sign it.
     pub inbound_relay: Relay,
     /// Encrypts data at rest.
-    pub vault: Vault,
+    pub vault: StorageCipher,
     pub webhooks: Webhooks,
     /// The texts of mails and pages.
     pub texts: Catalog,
@@ -58,7 +58,7 @@ impl Gateway {
     ///
     /// When something can't be opened; the error names its configuration key.
     pub async fn open(config: Config) -> anyhow::Result<Arc<Self>> {
-        let vault = Vault::open(&config.keys, &config.recovery).context("keys")?;
+        let vault = StorageCipher::open(&config.keys, &config.recovery).context("keys")?;
         let texts = Catalog::open(config.texts.as_deref(), &config.language).context("texts")?;
         let brands = Brands::open(&config)?;
         let seal = config.seal.as_ref().map(PdfSealer::open).transpose().context("[seal]")?;

@@ -17,12 +17,12 @@
 //! | [`lmtp`], [`api`], [`pickup_pages`] | front ends for Postfix, programs and recipients |
 //! | [`well_known`], [`monitor`] | front ends for other providers and Prometheus |
 //! | [`queue`] | runs tasks: deliver, post, remind, poll, withdraw, notify, clean up |
-//! | [`certify`], [`evidence`] | seals and stores a mail; writes its delivery certificates |
+//! | [`certify_mail`], [`evidence`] | seals and stores a mail; writes its delivery certificates |
 //! | [`gateway`] | the shared context |
 //! | [`smtp`], [`webhooks`], [`recipient_keys`], [`customers`], [`clusters`] | outgoing adapters |
-//! | [`provider_ca`], [`pdf_seal`], [`sms`], [`oidc`] | more outgoing adapters |
+//! | [`user_certificate_ca`], [`pdf_seal`], [`sms`], [`oidc`] | more outgoing adapters |
 //! | [`brand`], `message` | names and logos; the layout of the gateway's own mails |
-//! | [`store`], [`files`], [`vault`] | all SQL; directories and buckets; encryption |
+//! | [`store`], [`files`], [`encryption_at_rest`] | all SQL; directories and buckets; encryption |
 //! | [`config`], [`model`], [`i18n`], [`metrics`], `dsn`, `mime` | the bottom layer |
 //!
 //! # Guarantees
@@ -36,7 +36,7 @@
 pub mod api;
 pub mod backup;
 pub mod brand;
-pub mod certify;
+pub mod certify_mail;
 pub mod check;
 mod circuit_breaker;
 pub mod clusters;
@@ -44,6 +44,7 @@ pub mod config;
 pub mod customers;
 pub mod demo;
 mod dsn;
+pub mod encryption_at_rest;
 pub mod evidence;
 pub mod export;
 pub mod files;
@@ -51,7 +52,7 @@ pub mod gateway;
 pub mod i18n;
 pub mod init;
 pub mod lmtp;
-mod local_access;
+mod loopback_and_user;
 mod message;
 pub mod metrics;
 mod mime;
@@ -60,7 +61,6 @@ pub mod monitor;
 pub mod oidc;
 pub mod pdf_seal;
 pub mod pickup_pages;
-pub mod provider_ca;
 pub mod queue;
 pub mod recipient_keys;
 pub mod run;
@@ -70,7 +70,7 @@ mod ssrf_guard;
 pub mod store;
 #[cfg(test)]
 mod testing;
-pub mod vault;
+pub mod user_certificate_ca;
 pub mod webhooks;
 pub mod well_known;
 

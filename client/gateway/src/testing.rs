@@ -10,14 +10,14 @@ use std::sync::Arc;
 use age::secrecy::ExposeSecret as _;
 use fairpost::{Address, Identity, Trust, ca, trust};
 use fairpost_proto::cert_chain::Anchor;
-use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
+use fairpost_proto::cluster_config::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
 use sqlx::any::install_default_drivers;
 use sqlx::{AnyConnection, Connection as _};
 
-use crate::certify::{SubmissionRejection, SubmittedMail, certify};
+use crate::certify_mail::{SubmissionRejection, SubmittedMail, certify};
+use crate::encryption_at_rest::StorageCipher;
 use crate::model::Mail;
-use crate::vault::Vault;
 use crate::{Config, Gateway};
 
 pub(crate) const PNG: &[u8] = include_bytes!("demo/logo.png");
@@ -134,10 +134,10 @@ fn combine(shares: &[KeyShare], message: &Message) -> Token {
 }
 
 /// A vault with a new key.
-pub(crate) fn vault() -> Vault {
+pub(crate) fn vault() -> StorageCipher {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), age::x25519::Identity::generate().to_string().expose_secret()).unwrap();
-    Vault::open(file.path(), &[]).unwrap()
+    StorageCipher::open(file.path(), &[]).unwrap()
 }
 
 /// Certifies a mail with this subject, and a text that begins with `Text of`.

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use fairpost::client::{self, Reason};
 use fairpost::{
     Verdict, address, ca, certificates, content_proof, delivery_certificate, draft, file_import, identity,
-    mail, public_key_card, seal, sealed_mail, secret_file, trust, verify,
+    mail, public_key_file, seal, sealed_mail, secret_file, trust, verify,
 };
 use fairpost_proto::{evidence, mail_sealing, proof, proof_of_posting, request};
 use pyo3::exceptions::{PyOSError, PyRuntimeError, PyTimeoutError, PyValueError};
@@ -205,7 +205,7 @@ macro_rules! invalid {
 invalid! {
     address::Error: "ADDRESS" {};
     ca::Error: "CERTIFICATE" {};
-    public_key_card::Error: "CARD" {};
+    public_key_file::Error: "CARD" {};
     delivery_certificate::Error: "PROOF" { delivery_certificate::Error::Io(error) => error.into() };
     delivery_certificate::ReadError: "PROOF" { delivery_certificate::ReadError::Io(error) => error.into() };
     certificates::Error: "CERTIFICATE" {};

@@ -27,7 +27,7 @@ pub(crate) struct MailMetadata {
 }
 
 impl MailMetadata {
-    pub(crate) fn of(terms: &fairpost_proto::exchange_terms::ExchangeTerms) -> Self {
+    pub(crate) fn of(terms: &fairpost_proto::delivery_terms::DeliveryTerms) -> Self {
         Self {
             exchange: terms.exchange().to_string(),
             sender: terms.sender.address.to_string(),

@@ -6,7 +6,7 @@
 //! delay, or one gave an invalid answer, timed out or made no progress, all servers are asked for their shares at once,
 //! each for at most [`Options::attempt`](super::Options::attempt). A server that returns none, because it knows no
 //! verdict yet or makes no progress, is retried with backoff as long as the call lasts. For a watch, which may last for
-//! days, collection begins later and the backoff is long ([`SignatureShareBackoff`]), until a share shows that `q`
+//! days, collection begins later and the backoff is long ([`PollingBackoff`]), until a share shows that `q`
 //! members have a quorum certificate. `q` shares combine into the token ([`ReceivedSignatureShares`]). The call ends
 //! with its own answer or with the token, whichever comes first.
 //!
@@ -26,10 +26,10 @@ use tokio::time::{Instant, timeout};
 use tonic::Status;
 
 use super::Client;
-use super::call::{self, LONGEST_PAUSE};
 use super::error::{Error, Failure, FailureKind};
 use super::hedging_schedule::HedgingSchedule;
 use super::response_quorum::UnverifiableResponse;
+use super::retrying_call::{self, LONGEST_PAUSE};
 use super::signature_shares::{CombinedSignature, ReceivedSignatureShares};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
@@ -39,9 +39,9 @@ pub(super) type SignatureShareResponse = Result<Result<ShareParts, Status>, Dura
 
 /// The initial backoff, during a watch, for a server that knows no verdict.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct SignatureShareBackoff(pub(super) Duration);
+pub(super) struct PollingBackoff(pub(super) Duration);
 
-impl SignatureShareBackoff {
+impl PollingBackoff {
     /// The maximum backoff, as a multiple of the initial one.
     pub(super) const MOST: u32 = 4;
 
@@ -59,7 +59,7 @@ pub(super) struct SignatureShareCollector<'c> {
     /// When collection starts.
     due: Instant,
     /// For a watch: the backoff that applies until the first share arrives.
-    rest: Option<SignatureShareBackoff>,
+    rest: Option<PollingBackoff>,
     /// Who is asked when, once it has begun.
     schedule: Option<HedgingSchedule>,
     under_way: FuturesUnordered<BoxFuture<'static, (usize, SignatureShareResponse)>>,
@@ -85,7 +85,7 @@ impl<'c> SignatureShareCollector<'c> {
     }
 
     /// Sets the backoff that applies to each server until the first share arrives.
-    pub(super) fn resting(self, rest: SignatureShareBackoff) -> Self {
+    pub(super) fn resting(self, rest: PollingBackoff) -> Self {
         Self { rest: Some(rest), ..self }
     }
 
@@ -157,12 +157,12 @@ impl<'c> SignatureShareCollector<'c> {
                 }
             }
             Ok(Err(status)) => {
-                self.again(place, call::retry_delay(&status));
-                call::interpret(&status)
+                self.again(place, retrying_call::retry_delay(&status));
+                retrying_call::interpret(&status)
             }
             Err(limit) => {
                 self.again(place, Duration::ZERO);
-                call::silent(limit)
+                retrying_call::silent(limit)
             }
         };
         let refusal = match said {
@@ -181,7 +181,7 @@ impl<'c> SignatureShareCollector<'c> {
         let rest = self.rest.filter(|_| self.shares.found() == 0);
         if let Some(schedule) = &mut self.schedule {
             let rest = rest.map_or(Duration::ZERO, |rest| rest.after(schedule.times(place)));
-            let share = call::share();
+            let share = retrying_call::share();
             schedule.failed(place, Instant::now(), told.max(rest.mul_f64(share)), share);
         }
     }
@@ -216,7 +216,7 @@ fn all_but_liars(
     let nodes = client.roster.nodes.len();
     let mut schedule = HedgingSchedule::new(nodes, nodes, Duration::ZERO, now);
     for place in (0..nodes).filter(|place| client.roster.has_lied(*place)) {
-        schedule.failed(place, now, LONGEST_PAUSE, call::share());
+        schedule.failed(place, now, LONGEST_PAUSE, retrying_call::share());
         refusals.insert(
             place,
             (

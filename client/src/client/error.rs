@@ -5,8 +5,8 @@ use std::io;
 
 use fairpost_api::tls::TargetError;
 use fairpost_proto::cert_chain::Chain;
+use fairpost_proto::delivery_terms::{Address, DeliveryTerms};
 use fairpost_proto::evidence;
-use fairpost_proto::exchange_terms::{Address, ExchangeTerms};
 use fairpost_proto::ids::{ClusterId, Digest, KeyId, Timestamp};
 use fairpost_proto::mail_sealing::{self, MalformedContent};
 use fairpost_proto::proof::Proof;
@@ -170,7 +170,7 @@ impl From<evidence::Error> for Error {
 
 impl Error {
     /// The error for a request of `identity`, about a mail with these terms, that more than `f` servers rejected.
-    pub(super) fn rejected(code: Code, reason: Reason, identity: &Identity, terms: &ExchangeTerms) -> Self {
+    pub(super) fn rejected(code: Code, reason: Reason, identity: &Identity, terms: &DeliveryTerms) -> Self {
         let now = crate::now();
         let ended = identity.chain().ok().map(Chain::not_after).filter(|end| *end < now);
         let message = match (&reason, ended) {

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::call::{FIRST_PAUSE, LONGEST_PAUSE};
+use super::retrying_call::{FIRST_PAUSE, LONGEST_PAUSE};
 
 /// One call's schedule of requests to the servers.
 pub(super) struct HedgingSchedule {

@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use fairpost_api::v1::cluster_client::ClusterClient;
 use fairpost_api::v1::{GetTrustRequest, ProofParts};
-use fairpost_proto::cluster_view::Member;
+use fairpost_proto::cluster_config::Member;
 use fairpost_proto::evidence;
 use fairpost_proto::trust::{self, Trust};
 use fairpost_proto::vote::QuorumCertificate;

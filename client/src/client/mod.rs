@@ -13,7 +13,7 @@
 //! When no verified answer arrives within twice the hedge delay, or a server times out, makes no progress or gives an
 //! invalid answer, all servers are also asked for their signature shares, and the client combines the token itself
 //! (`collect_signature_shares`, `signature_shares`). It then submits the token to the servers
-//! (`publish_verdict_signature`). From then on, queries for an existing verdict go to all servers at once, since any
+//! (`submit_combined_signature`). From then on, queries for an existing verdict go to all servers at once, since any
 //! surviving one may have the answer.
 //!
 //! A client that servers reject as overloaded neither hedges nor asks for shares, and has a retry budget (`throttle`).
@@ -48,19 +48,19 @@
 //!   `calls_and_clones_share_one_connection_to_each_node`), and one more for all watches, so that they never starve the
 //!   calls (test `whoever_watches_many_mails_can_still_ask`).
 
-mod call;
 mod collect_signature_shares;
 mod error;
 mod hedging_schedule;
 mod membership_refresh;
 mod nodes;
 mod proof_of_posting;
-mod publish_verdict_signature;
 mod rejection_reason;
 mod response;
 mod response_quorum;
+mod retrying_call;
 mod revocation;
 mod signature_shares;
+mod submit_combined_signature;
 mod throttle;
 mod watch;
 
@@ -78,11 +78,11 @@ use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify::Report;
 
-#[doc(hidden)]
-pub use call::retry_delay;
 pub use error::{Error, Failure, FailureKind, Fraud, Party, Rejection};
 pub(crate) use membership_refresh::FRESH;
 pub use rejection_reason::Reason;
+#[doc(hidden)]
+pub use retrying_call::retry_delay;
 pub use revocation::CertificateRevocation;
 pub use watch::{Event, Watch};
 
@@ -315,7 +315,8 @@ impl Client {
     pub async fn status(&self, identity: &Identity, mail: &SealedMail) -> Result<Option<Outcome>, Error> {
         self.check_mail(mail).await?;
         check_party(identity, mail, Party::Either)?;
-        let call: call::Call<_> = |mut node, request| Box::pin(async move { node.get_status(request).await });
+        let call: retrying_call::Call<_> =
+            |mut node, request| Box::pin(async move { node.get_status(request).await });
         let asker = identity.key_id();
         let judge = |trust: &Trust, given| response::outcome(trust, asker, mail.nro(), crate::now(), given);
         self.ask(Method::Status, identity, mail, None, call, judge).await
@@ -369,7 +370,8 @@ impl Client {
             _ => Ok(None),
         };
         let disclosed = lock.as_ref().ok().and_then(Option::as_ref);
-        let call: call::Call<_> = |mut node, request| Box::pin(async move { node.get_proof(request).await });
+        let call: retrying_call::Call<_> =
+            |mut node, request| Box::pin(async move { node.get_proof(request).await });
         let judged = |trust: &Trust, given| response::proof(trust, mail.exchange(), claim, disclosed, given);
         let judge = |trust: &Trust, given| {
             let is_beyond = membership_refresh::is_beyond(trust, &given);
@@ -434,7 +436,7 @@ impl Client {
         mail: &SealedMail,
         evidence: Vec<u8>,
     ) -> Result<Outcome, Error> {
-        let call: call::Call<_> = match method {
+        let call: retrying_call::Call<_> = match method {
             Method::Withdraw => |mut node, request| Box::pin(async move { node.withdraw(request).await }),
             Method::Refuse => |mut node, request| Box::pin(async move { node.refuse(request).await }),
             _ => |mut node, request| Box::pin(async move { node.redeem(request).await }),

@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use fairpost_api::tls::{self, ChannelOptions, ExpectedPeer, Target};
-use fairpost_proto::cluster_view::{Member, View};
+use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::request::Method;
 use rand::Rng as _;
 use tonic::transport::Channel;

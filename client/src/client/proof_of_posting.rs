@@ -16,9 +16,9 @@ use fairpost_proto::request::Method;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::call::{self, FIRST_PAUSE, LONGEST_PAUSE};
 use super::error::{Error, FailureKind, Party};
 use super::response_quorum::{AgreedResponse, UnverifiableResponse};
+use super::retrying_call::{self, FIRST_PAUSE, LONGEST_PAUSE};
 use super::{Client, check_party};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
@@ -87,8 +87,10 @@ impl Client {
                         }
                     }
                 }
-                Ok(Err(status)) => (call::interpret(&status), call::retry_delay(&status).max(FIRST_PAUSE)),
-                Err(limit) => (call::silent(limit), FIRST_PAUSE),
+                Ok(Err(status)) => {
+                    (retrying_call::interpret(&status), retrying_call::retry_delay(&status).max(FIRST_PAUSE))
+                }
+                Err(limit) => (retrying_call::silent(limit), FIRST_PAUSE),
             };
             if let Some(AgreedResponse::Rejected(code, reason)) = tally.hear(place, said) {
                 return Err(Error::rejected(code, reason, identity, mail.terms()));

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use fairpost_proto::exchange_terms::ExchangeTerms;
+use fairpost_proto::delivery_terms::DeliveryTerms;
 use fairpost_proto::ids::Timestamp;
 
 /// Why a cluster rejects a call.
@@ -85,7 +85,7 @@ impl Reason {
     }
 
     /// Explains the rejection of a mail with these terms: what was expected, what happened, and what to do next.
-    pub(super) fn explain(&self, terms: &ExchangeTerms, now: Timestamp) -> String {
+    pub(super) fn explain(&self, terms: &DeliveryTerms, now: Timestamp) -> String {
         let (created, expires) = (terms.created, terms.expires);
         match self {
             Self::TooLate => format!(
@@ -167,7 +167,7 @@ impl fmt::Display for Reason {
 
 #[cfg(test)]
 mod tests {
-    use fairpost_proto::exchange_terms::{Address, Recipient, Sender, UncheckedTerms};
+    use fairpost_proto::delivery_terms::{Address, Recipient, Sender, UncheckedTerms};
     use fairpost_proto::ids::{ClusterId, Digest, KeyId, Protocol};
 
     use super::*;
@@ -176,7 +176,7 @@ mod tests {
     fn every_reason_in_the_api_has_a_sentence() {
         let (address, now) =
             (Address::parse("anna@example.org").unwrap(), Timestamp::from_seconds(1).unwrap());
-        let terms = ExchangeTerms::new(UncheckedTerms {
+        let terms = DeliveryTerms::new(UncheckedTerms {
             protocol: Protocol::Cmp2,
             cluster: ClusterId::new([1; 32]),
             nonce: [2; 16],

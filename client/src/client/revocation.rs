@@ -12,7 +12,7 @@ use fairpost_proto::ids::{Digest, Timestamp};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, timeout};
 
-use super::{Client, Error, FRESH, Reason, Rejection, call};
+use super::{Client, Error, FRESH, Reason, Rejection, retrying_call};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
@@ -94,8 +94,8 @@ impl Client {
                     Some(revoked) => times.push(revoked.recorded_millis),
                     None => denials += 1,
                 },
-                Ok(Err(status)) => _ = tally.hear(place, call::interpret(&status)),
-                Err(_elapsed) => _ = tally.hear(place, call::silent(limit)),
+                Ok(Err(status)) => _ = tally.hear(place, retrying_call::interpret(&status)),
+                Err(_elapsed) => _ = tally.hear(place, retrying_call::silent(limit)),
             }
             let is_agreed = |time: &&u64| times.iter().filter(|other| other == time).count() > self.faults();
             if let Some(millis) = times.iter().find(is_agreed) {

@@ -26,12 +26,12 @@ use fairpost_proto::vote::QuorumCertificate;
 use super::response;
 
 /// A response type that can also be built locally from a combined token and its supporting data.
-pub(super) trait ResponseFromShares {
+pub(super) trait FromCombinedSignature {
     /// Builds the response.
     fn of(parts: ShareParts, token: &Token) -> Self;
 }
 
-impl ResponseFromShares for v1::Outcome {
+impl FromCombinedSignature for v1::Outcome {
     fn of(parts: ShareParts, token: &Token) -> Self {
         Self {
             state: parts.state,
@@ -42,7 +42,7 @@ impl ResponseFromShares for v1::Outcome {
     }
 }
 
-impl ResponseFromShares for ProofParts {
+impl FromCombinedSignature for ProofParts {
     fn of(ShareParts { state, nro, evidence, certificate, .. }: ShareParts, token: &Token) -> Self {
         Self { state, nro, evidence, certificate, token: token.to_bytes().to_vec() }
     }

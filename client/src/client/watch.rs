@@ -54,14 +54,14 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tonic::{Response, Status, Streaming};
 
-use super::call;
-use super::collect_signature_shares::{self, SignatureShareBackoff, SignatureShareCollector};
+use super::collect_signature_shares::{self, PollingBackoff, SignatureShareCollector};
 use super::error::{Error, FailureKind};
 use super::hedging_schedule::HedgingSchedule;
 use super::membership_refresh::{self, POLL};
 use super::response::{self, CheckedResponse};
 use super::response_quorum::{AgreedResponse, ResponseTally, UnverifiableResponse};
-use super::signature_shares::ResponseFromShares as _;
+use super::retrying_call;
+use super::signature_shares::FromCombinedSignature as _;
 use super::{Client, FRESH, Outcome, Party, check_party};
 use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
@@ -264,7 +264,7 @@ impl Client {
             next_check: now + quiet,
             checked: 0,
             shares: SignatureShareCollector::new(self, identity, mail, now + quiet)
-                .resting(SignatureShareBackoff(quiet)),
+                .resting(PollingBackoff(quiet)),
             tally: self.tally(),
             alone: now,
             left: now,
@@ -340,7 +340,7 @@ impl Watch<'_> {
                 let mut tally = mem::replace(&mut self.tally, self.client.tally());
                 if let Some(place) = self.line.place() {
                     let limits = &self.client.options;
-                    tally.cut_off(place, call::silent(limits.attempt.min(limits.deadline)));
+                    tally.cut_off(place, retrying_call::silent(limits.attempt.min(limits.deadline)));
                 }
                 // From here on it may be dropped: then the caller has had no error, and gets it after as long again.
                 self.alone = Instant::now();
@@ -392,8 +392,8 @@ impl Watch<'_> {
             self.checks.push(Box::pin(async move {
                 let given = match timeout(limit, exchange.get_status(request)).await {
                     Ok(Ok(given)) => Ok(given.into_inner()),
-                    Ok(Err(status)) => Err(call::interpret(&status)),
-                    Err(_elapsed) => Err(call::silent(limit)),
+                    Ok(Err(status)) => Err(retrying_call::interpret(&status)),
+                    Err(_elapsed) => Err(retrying_call::silent(limit)),
                 };
                 (place, given)
             }));
@@ -434,8 +434,8 @@ impl Watch<'_> {
             // The node ends a stream that has lasted long enough, or it stops.
             Word::Ended => None,
             Word::Status(status) => {
-                told = call::retry_delay(&status);
-                let said = call::interpret(&status);
+                told = retrying_call::retry_delay(&status);
+                let said = retrying_call::interpret(&status);
                 if let UnverifiableResponse::Failed(FailureKind::Overloaded, message) = &said
                     && !mem::replace(&mut self.turned_away, true)
                 {
@@ -448,9 +448,9 @@ impl Watch<'_> {
                 }
                 Some(said)
             }
-            Word::Silent if self.line.is_heard() => Some(call::silent(limits.silence)),
+            Word::Silent if self.line.is_heard() => Some(retrying_call::silent(limits.silence)),
             Word::Silent => {
-                let said = call::silent(limits.attempt);
+                let said = retrying_call::silent(limits.attempt);
                 if let Line::Opening { until, late, .. } = &mut self.line
                     && !*late
                 {
@@ -477,7 +477,7 @@ impl Watch<'_> {
         if matches!(line, Line::Open { since, .. } if now.duration_since(since) >= GOOD) {
             self.schedule = self.client.one_at_a_time(now);
         }
-        self.schedule.failed(place, now, told, call::share());
+        self.schedule.failed(place, now, told, retrying_call::share());
     }
 
     /// Verifies a response, and turns it into an event.

@@ -96,7 +96,7 @@ impl Weight {
         let shown =
             |character| if self.metrics.glyph_index(character).is_some() { character } else { MISSING };
         // A soft hyphen is nothing to see.
-        crate::sanitize::printable(text)
+        crate::escape_control_characters::printable(text)
             .chars()
             .filter(|character| *character != '\u{AD}')
             .map(shown)

@@ -41,10 +41,10 @@ pub(super) struct DrawItem {
     pub(super) page: usize,
     pub(super) x: f32,
     pub(super) y: f32,
-    pub(super) shape: Shape,
+    pub(super) shape: DrawingElement,
 }
 
-pub(super) enum Shape {
+pub(super) enum DrawingElement {
     Line { text: String, size: f32, is_bold: bool, ink: TextStyle },
     Image { image: Image, width: f32, height: f32 },
     QrCode { code: QrCode, side: f32 },
@@ -170,7 +170,7 @@ impl<'f> Pen<'f> {
         }
     }
 
-    fn place(&mut self, x: f32, y: f32, shape: Shape) -> DrawItemRange {
+    fn place(&mut self, x: f32, y: f32, shape: DrawingElement) -> DrawItemRange {
         self.layout.marks.push(DrawItem { page: self.layout.last_page, x, y, shape });
         self.layout.marks.len() - 1..self.layout.marks.len()
     }
@@ -181,7 +181,7 @@ impl<'f> Pen<'f> {
         let (width, height) = (width * factor, height * factor);
         let x = self.right - width;
         (self.right, self.letterhead) = (x - 12.0, self.letterhead.max(MARGIN + height));
-        self.place(x, MARGIN, Shape::Image { image: image.clone(), width, height })
+        self.place(x, MARGIN, DrawingElement::Image { image: image.clone(), width, height })
     }
 
     fn tinted(&mut self, blocks: &[LayoutBlock]) {
@@ -210,8 +210,10 @@ impl<'f> Pen<'f> {
         blocks.iter().for_each(|block| self.set(block));
         self.right = RIGHT;
         if let Some((code, url)) = code {
-            let marks = self.place(RIGHT - QR_SIDE, top, Shape::QrCode { code, side: QR_SIDE });
-            self.layout.parts.push(AccessibilityTag::Figure(marks, crate::sanitize::printable(url)));
+            let marks = self.place(RIGHT - QR_SIDE, top, DrawingElement::QrCode { code, side: QR_SIDE });
+            self.layout
+                .parts
+                .push(AccessibilityTag::Figure(marks, crate::escape_control_characters::printable(url)));
             self.y = self.y.max(top + QR_SIDE);
         }
     }
@@ -261,7 +263,11 @@ impl<'f> Pen<'f> {
     fn lines(&mut self, lines: Vec<String>, style: Style, x: f32) -> DrawItemRange {
         let (first, size) = (self.layout.marks.len(), style.size * self.scale);
         for text in lines {
-            self.place(x, self.y + size, Shape::Line { text, size, is_bold: style.is_bold, ink: style.ink });
+            self.place(
+                x,
+                self.y + size,
+                DrawingElement::Line { text, size, is_bold: style.is_bold, ink: style.ink },
+            );
             self.y += size * LEADING;
         }
         first..self.layout.marks.len()

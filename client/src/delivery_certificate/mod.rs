@@ -31,11 +31,11 @@ mod fonts;
 mod layout;
 mod page;
 pub(crate) mod pdf_loader;
+mod proved_content;
 mod read;
 mod summary;
 mod texts;
 mod timeline;
-mod verified_facts;
 mod write;
 
 use std::io::{self, Read, Seek};
@@ -53,7 +53,7 @@ pub use timeline::{Event, EventKind};
 
 use crate::authentication::Method;
 use crate::content_proof;
-use verified_facts::VerifiedFacts;
+use proved_content::VerifiedFacts;
 
 /// The maximum combined size of the sealed part and the opening in a certificate, in bytes.
 pub const MAX_SEALED: usize = 64 << 20;

@@ -2,8 +2,8 @@
 
 use fairpost_proto::ids::{Timestamp, Verdict};
 
+use super::proved_content::{EmbeddedMailKind, VerifiedFacts};
 use super::summary::Summary;
-use super::verified_facts::{EmbeddedMailKind, VerifiedFacts};
 use super::{Brand, Certificate, Logo, Texts, TimeZone};
 
 /// How a certificate is checked. It is the same in every language.

@@ -22,12 +22,12 @@ use time::OffsetDateTime;
 
 use super::fonts::Fonts;
 use super::layout::{
-    self, AccessibilityTag, DrawItem, DrawItemRange, Layout, MARGIN, PAGE, Shape, TextStyle,
+    self, AccessibilityTag, DrawItem, DrawItemRange, DrawingElement, Layout, MARGIN, PAGE, TextStyle,
 };
 use super::page::PageContentBuilder;
-use super::verified_facts::{CBOR, VerifiedFacts};
+use super::proved_content::{CBOR, VerifiedFacts};
 use super::{Certificate, Error, Texts};
-use crate::sanitize::printable;
+use crate::escape_control_characters::printable;
 
 /// The background of what only the provider states.
 const TINT: [u8; 3] = [0xf3, 0xf0, 0xe8];
@@ -144,7 +144,7 @@ fn tag_tree(layout: &Layout, identifiers: &[Identifier]) -> TagTree {
     let heading = |level: NonZeroU16, marks: &DrawItemRange| {
         let lines =
             layout.marks.get(marks.clone()).unwrap_or_default().iter().map(|mark| match &mark.shape {
-                Shape::Line { text, .. } => text.as_str(),
+                DrawingElement::Line { text, .. } => text.as_str(),
                 _ => "",
             });
         group(Tag::Hn(level, Some(lines.collect())).into(), marks)
@@ -218,21 +218,21 @@ impl Canvas<'_> {
     }
 
     fn draw(&mut self, mark: &DrawItem) -> Identifier {
-        let is_text = matches!(mark.shape, Shape::Line { .. });
+        let is_text = matches!(mark.shape, DrawingElement::Line { .. });
         let tag = if is_text { ContentTag::Span(SpanTag::empty()) } else { ContentTag::Other };
         let identifier = self.surface.start_tagged(tag);
         match &mark.shape {
-            Shape::Line { text, size, is_bold, ink } => {
+            DrawingElement::Line { text, size, is_bold, ink } => {
                 self.text(Point::from_xy(mark.x, mark.y), text, *size, *is_bold, *ink)
             }
-            Shape::Image { image, width, height } => {
+            DrawingElement::Image { image, width, height } => {
                 self.surface.push_transform(&Transform::from_translate(mark.x, mark.y));
                 if let Some(size) = Size::from_wh(*width, *height) {
                     self.surface.draw_image(image.clone(), size);
                 }
                 self.surface.pop();
             }
-            Shape::QrCode { code, side } => {
+            DrawingElement::QrCode { code, side } => {
                 let step = side / code.size() as f32;
                 let modules = (0..code.size()).flat_map(|y| (0..code.size()).map(move |x| (x, y)));
                 let squares = modules.filter(|&(x, y)| code.get_module(x, y)).map(|(x, y)| {

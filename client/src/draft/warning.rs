@@ -2,9 +2,9 @@
 
 use std::fmt;
 
-use fairpost_proto::exchange_terms::Address;
+use fairpost_proto::delivery_terms::Address;
 
-use super::scan::ScanResult;
+use super::private_header_scan::ScanResult;
 
 /// The size above which some mail systems reject a mail: many accept 25 MB, several only 20 MB.
 const LONG: u64 = 20_000_000;

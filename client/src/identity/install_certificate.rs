@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::mem;
 
 use fairpost_proto::cert_chain::{self, Anchor, Chain};
-use fairpost_proto::exchange_terms::Address;
+use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::ids::{KeyId, Timestamp};
 use fairpost_proto::trust::Trust;
 

@@ -27,24 +27,24 @@
 
 mod body;
 mod cover_mail;
-mod find_sealed_part;
+mod find_encrypted_attachment;
 mod line_reader;
 mod mime_headers;
 pub(crate) mod mime_walk;
 mod normalize;
+#[cfg(test)]
+mod simulated_relay_edits;
 mod smime_opaque_signed;
 #[cfg(test)]
 mod tests;
 mod tnef;
-#[cfg(test)]
-mod transit_changes;
 
 use std::io;
 
 use fairpost_proto::ids::Timestamp;
 
 pub use cover_mail::{CoverMail, pack};
-pub use find_sealed_part::{DetectionMethod, SealedPart, find};
+pub use find_encrypted_attachment::{DetectionMethod, SealedPart, find};
 
 // The released names, which programs may use.
 #[doc(hidden)]

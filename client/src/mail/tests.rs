@@ -2,12 +2,12 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use fairpost_proto::exchange_terms::Address;
+use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
 use mail_parser::{MessageParser, MimeHeaders as _};
 use proptest::prelude::*;
 
-use super::transit_changes::{
+use super::simulated_relay_edits::{
     FILE_NAMES, MtaRewrite, TransferEncoding, any_mangle, any_recoding, encoded, mangled, recoded,
 };
 use super::*;

@@ -27,7 +27,7 @@ pub(super) fn read_pem(text: &str) -> Result<Vec<Vec<u8>>, String> {
 
 /// A name that is safe to print.
 pub(super) fn name(name: &X509Name<'_>) -> String {
-    crate::sanitize::printable(&name.to_string()).chars().take(300).collect()
+    crate::escape_control_characters::printable(&name.to_string()).chars().take(300).collect()
 }
 
 pub(super) fn timestamp(time: ASN1Time) -> Timestamp {

@@ -17,7 +17,7 @@ use std::time::Duration;
 use fairpost_api::tls::{self, ChannelOptions, ExpectedPeer, Target};
 use fairpost_api::v1::GetNodeRequest;
 use fairpost_api::v1::cluster_client::ClusterClient;
-use fairpost_proto::cluster_view::{Member, View};
+use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::ids::{Span, Timestamp};
 use fairpost_proto::request::WINDOW;
 use fairpost_proto::trust::Trust;

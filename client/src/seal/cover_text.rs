@@ -139,7 +139,7 @@ fn document(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use fairpost_proto::exchange_terms::Address;
+    use fairpost_proto::delivery_terms::Address;
     use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
     use mail_parser::MessageParser;
 

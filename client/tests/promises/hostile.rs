@@ -8,7 +8,7 @@ use std::path::Path;
 use fairpost::mail::{self, CoverMail, MAGIC};
 use fairpost::{Card, Identity, SealedMail, ca, trust};
 use fairpost_hostile::{Target, run};
-use fairpost_proto::exchange_terms::Address;
+use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
 
 use crate::support::World;

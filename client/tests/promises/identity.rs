@@ -13,7 +13,7 @@ use fairpost::identity::{CertifyError, Identity};
 use fairpost::trust::{self, Trust};
 use fairpost::{Address, armor};
 use fairpost_proto::cert_chain::{Anchor, Chain};
-use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
+use fairpost_proto::cluster_config::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::threshold_signing;
 use rand::rngs::OsRng;
 use rcgen::{

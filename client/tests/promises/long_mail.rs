@@ -4,7 +4,7 @@
 use std::io::{self, BufReader, Read, Write};
 
 use fairpost::mail::{self, CoverMail, MAGIC};
-use fairpost_proto::exchange_terms::Address;
+use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
 
 use crate::own_process::{in_own_process, peak_memory};

@@ -20,7 +20,14 @@ fn root() -> PathBuf {
 const SERVICES: [(&str, &[&str]); 6] = [
     (
         "exchange",
-        &["admission", "../coordinator", "../members/error.rs", "exchange.rs", "watch.rs", "exchange"],
+        &[
+            "admission",
+            "../coordinator",
+            "../members/error.rs",
+            "mail_requests.rs",
+            "watch.rs",
+            "mail_requests",
+        ],
     ),
     ("cluster", &["cluster.rs"]),
     ("revocations", &["revocation_status.rs"]),
@@ -30,7 +37,7 @@ const SERVICES: [(&str, &[&str]); 6] = [
 ];
 
 /// What members hear of each other, and of tokens that are handed in.
-const MEMBERS: [&str; 5] = ["epoch_routing.rs", "peer.rs", "peers.rs", "raft.rs", "verdict_signatures.rs"];
+const MEMBERS: [&str; 5] = ["epoch_routing.rs", "peer.rs", "peers.rs", "raft.rs", "signature_replication.rs"];
 
 /// The reasons that the Rust sources at this path put into an ErrorInfo.
 fn given(path: &Path) -> BTreeSet<String> {

@@ -19,7 +19,7 @@ use fairpost_api::tls::{Credentials, Incoming, IncomingOptions, server_config};
 use fairpost_api::v1::cluster_server::{Cluster, ClusterServer};
 use fairpost_api::v1::{GetNodeRequest, GetNodeResponse, GetTrustRequest, GetTrustResponse};
 use fairpost_proto::cert_chain::Anchor;
-use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
+use fairpost_proto::cluster_config::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::threshold_signing;
 use rand::rngs::OsRng;
 use tokio::task::JoinSet;

@@ -19,7 +19,7 @@ use tonic::codegen::{BoxFuture, Service, http};
 use tonic::{Code, Status};
 use tower::Layer;
 
-use super::http_body_inspection::{BodyFramePoll, seen};
+use super::http_body_observer::{BodyFramePoll, seen};
 
 /// What is counted for services and methods that are not served here.
 const OTHER: &str = "other";

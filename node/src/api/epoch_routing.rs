@@ -27,7 +27,7 @@ use tonic::{Request, Status};
 use tower::{Service, ServiceExt as _};
 
 use super::auth::Authenticator;
-use super::exchange::ExchangeService;
+use super::mail_requests::MailRequestService;
 use super::{audit, error};
 use crate::coordinator::RequestCoordinator;
 use crate::reconfiguration::driver::ReconfigurationDriver;
@@ -35,19 +35,19 @@ use crate::reconfiguration::joining::JoiningServer;
 use crate::telemetry::Gauges;
 
 /// The services of a running epoch's engine.
-pub struct RunningEpochServices {
+pub struct GrpcServicesOfEpoch {
     pub port: u16,
     pub gate: Authenticator,
     pub contact: RequestCoordinator,
     pub member: Arc<ReconfigurationDriver>,
-    pub exchange: ExchangeService,
+    pub exchange: MailRequestService,
     pub audit: audit::AuditDataSources,
     /// The services that exist once for each epoch.
     pub routes: Routes,
     pub gauges: Gauges,
 }
 
-impl RunningEpochServices {
+impl GrpcServicesOfEpoch {
     pub fn epoch(&self) -> u32 {
         self.contact.view.epoch()
     }
@@ -70,7 +70,7 @@ pub struct EpochRoutingTable(Arc<RwLock<All>>);
 
 #[derive(Default)]
 struct All {
-    serving: BTreeMap<u32, Arc<RunningEpochServices>>,
+    serving: BTreeMap<u32, Arc<GrpcServicesOfEpoch>>,
     pending: Option<PendingEpoch>,
 }
 
@@ -92,7 +92,7 @@ pub(super) fn named_epoch(headers: &http::HeaderMap) -> Result<Option<u32>, Stat
 }
 
 impl EpochRoutingTable {
-    pub fn add(&self, serving: Arc<RunningEpochServices>) {
+    pub fn add(&self, serving: Arc<GrpcServicesOfEpoch>) {
         self.0.write().serving.insert(serving.epoch(), serving);
     }
 
@@ -108,21 +108,21 @@ impl EpochRoutingTable {
         self.0.read().pending.clone()
     }
 
-    pub fn get(&self, epoch: u32) -> Option<Arc<RunningEpochServices>> {
+    pub fn get(&self, epoch: u32) -> Option<Arc<GrpcServicesOfEpoch>> {
         self.0.read().serving.get(&epoch).cloned()
     }
 
-    pub fn newest(&self) -> Option<Arc<RunningEpochServices>> {
+    pub fn newest(&self) -> Option<Arc<GrpcServicesOfEpoch>> {
         self.0.read().serving.values().next_back().cloned()
     }
 
     /// All running engines, newest first.
-    pub fn all(&self) -> Vec<Arc<RunningEpochServices>> {
+    pub fn all(&self) -> Vec<Arc<GrpcServicesOfEpoch>> {
         self.0.read().serving.values().rev().cloned().collect()
     }
 
     /// The engine that this call is for.
-    pub(super) fn of<T>(&self, request: &Request<T>) -> Result<Arc<RunningEpochServices>, Status> {
+    pub(super) fn of<T>(&self, request: &Request<T>) -> Result<Arc<GrpcServicesOfEpoch>, Status> {
         self.select(request.metadata().as_ref(), request.extensions())
     }
 
@@ -130,7 +130,7 @@ impl EpochRoutingTable {
         &self,
         headers: &http::HeaderMap,
         extensions: &http::Extensions,
-    ) -> Result<Arc<RunningEpochServices>, Status> {
+    ) -> Result<Arc<GrpcServicesOfEpoch>, Status> {
         if let Some(epoch) = named_epoch(headers)? {
             return self.get(epoch).ok_or_else(|| {
                 error::unavailable(format!(

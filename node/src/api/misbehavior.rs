@@ -1,7 +1,7 @@
 //! Reports blamed members and refusals to sign to operators.
 
 use fairpost_api::v1::{Blame, BlameKind, Blames, Clearing, Refusal};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::KeyId;
 use tonic::Status;
 

@@ -2,11 +2,11 @@
 //!
 //! | service | who may call | module |
 //! |---|---|---|
-//! | `Exchange` | anybody with a request signed by a party | [`exchange`] |
+//! | `Exchange` | anybody with a request signed by a party | [`mail_requests`] |
 //! | `Cluster` | anybody | [`cluster`] |
 //! | `Revocations` | anybody | [`revocation_status`] |
 //! | `Peer`, `Consensus` | members of the view, by TLS client certificate | [`peer`], [`raft`] |
-//! | `Tokens` | members; anybody who has combined a token may submit it | [`verdict_signatures`] |
+//! | `Tokens` | members; anybody who has combined a token may submit it | [`signature_replication`] |
 //! | `History` | members and operators of the newest view | [`history`] |
 //! | `Epochs` | operators and members | [`reconfiguration`] |
 //! | `Audit` | operators only | [`audit`] |
@@ -24,10 +24,10 @@ pub mod audit;
 pub mod call_metrics;
 pub mod cluster;
 pub mod epoch_routing;
-pub mod exchange;
 mod feature_level;
 pub mod history;
-mod http_body_inspection;
+mod http_body_observer;
+pub mod mail_requests;
 pub mod metrics;
 mod misbehavior;
 pub mod peer;
@@ -35,7 +35,7 @@ pub mod raft;
 pub mod reconfiguration;
 mod revocation;
 pub mod revocation_status;
-pub mod verdict_signatures;
+pub mod signature_replication;
 pub mod watch;
 
 pub use crate::coordinator::{self, leader_progress_probes};

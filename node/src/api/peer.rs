@@ -13,10 +13,10 @@ use fairpost_api::v1::{
     HandOverResponse, HealRequest, HealResponse, ShareResult, SuspectRequest, SuspectResponse,
 };
 use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_proto::log_entry::{self, Command, EntryHeader, NewRoundJustification};
 use fairpost_proto::threshold_signing::SignatureShare;
-use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 use futures::stream::{BoxStream, FuturesUnordered, StreamExt as _};
 use tokio::sync::watch;
@@ -27,21 +27,21 @@ use super::admission::Admission;
 use super::auth::Authenticator;
 use super::coordinator::RequestCoordinator;
 use super::error::{self, GrpcResult};
-use super::exchange::limit;
+use super::mail_requests::limit;
 use crate::consensus::{MAX_SUSPICIONS, PeerLogComparison, PeerLogPosition, sequencer};
 use crate::host::shutdown::halted;
 use crate::host::trace_spans::{self, TARGET, step};
 use crate::ledger::{EpochResponsibleForMail, RecordedMailOutcome, voting_round};
-use crate::members::wire::{
+use crate::members::wire_format::{
     self, HEADS, OLD, acknowledgement, ballot_vote, bounded, received, received_bundle,
 };
 use crate::members::{LogResetStatus, VoteReceiver};
 use crate::messages::ReceivedVote;
 use crate::messages::quorum_certificate::OWN;
 use crate::recovery::log_fork::equivocation::LogHeaderLookup;
-use crate::recovery::log_reset;
+use crate::recovery::raft_log_reset;
 use crate::signing::{self, SigningHandle};
-use crate::store::{self, VerifiedVerdictSignature};
+use crate::store::{self, VerifiedThresholdSignature};
 
 /// The most items in one request.
 const MOST: usize = 1024;
@@ -60,7 +60,7 @@ pub struct PeerService {
     pub admission: Arc<Admission>,
     pub contact: RequestCoordinator,
     pub heads: LogHeaderLookup,
-    pub healing: log_reset::LogResetHandle,
+    pub healing: raft_log_reset::LogResetHandle,
     pub calls: Arc<ConcurrencyLimit<u16>>,
     /// Open streams end when this becomes true.
     pub halted: watch::Receiver<bool>,
@@ -238,7 +238,7 @@ impl Peer for PeerService {
     async fn get_statement(&self, request: Request<GetStatementRequest>) -> GrpcResult<GetStatementResponse> {
         let (_, _place) = self.caller(&request)?;
         let GetStatementRequest { exchange, round } = request.into_inner();
-        let exchange = wire::exchange(&exchange)?;
+        let exchange = wire_format::exchange(&exchange)?;
         let malformed =
             || error::bad_field("round", "malformed", "the voting round number must be at least 1".into());
         let round = VotingRound::new(round).ok_or_else(malformed)?;
@@ -388,7 +388,7 @@ fn tell(witness: &SigningHandle, sequences: Vec<u64>) -> Result<VotesAndAcks, si
 /// What this node can return for an exchange.
 enum Ready {
     /// Its token, whatever this node has promised.
-    Decided(Verdict, VerifiedVerdictSignature),
+    Decided(Verdict, VerifiedThresholdSignature),
     /// A share: it is certified.
     Certified(RecordedMailOutcome),
     /// Possibly a share, based on a quorum certificate that another member sent, or on this node's own.

@@ -22,7 +22,7 @@ use fairpost_api::tls::Credentials;
 use fairpost_api::v1::RaftMessage;
 use fairpost_api::v1::consensus_client::ConsensusClient;
 use fairpost_api::v1::consensus_server::Consensus;
-use fairpost_proto::cluster_view;
+use fairpost_proto::cluster_config;
 use fairpost_proto::ids::ClusterId;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
@@ -298,7 +298,7 @@ impl Transport for RaftTransport {
 
 /// Lazily opened connections to these members, in the same order.
 pub fn connections(
-    members: &[cluster_view::Member],
+    members: &[cluster_config::Member],
     credentials: &Credentials,
 ) -> Result<Vec<ConsensusClient<Channel>>, grpc_clients::Error> {
     members.iter().map(|member| Ok(consensus_client(connect(member, credentials)?))).collect()

@@ -22,18 +22,18 @@ use tonic::{Request, Response, Status};
 use zeroize::Zeroizing;
 
 use super::auth::Authenticator;
-use super::epoch_routing::{EpochRoutingTable, PendingEpoch, RunningEpochServices};
+use super::epoch_routing::{EpochRoutingTable, GrpcServicesOfEpoch, PendingEpoch};
 use super::error::{self, GrpcResult};
 use crate::history_replication;
 use crate::host::keyed_lock::KeyedLock;
-use crate::host::{background_work, clock, stagger};
+use crate::host::{background_work, clock, staggered_start};
 use crate::keys::Passphrase;
 use crate::reconfiguration::driver::ReconfigurationDriver;
 use crate::reconfiguration::epoch_files::ClusterSignedConfig;
 use crate::reconfiguration::handover::EpochHandover;
 use crate::reconfiguration::joining::{self, JoiningServer};
-use crate::reconfiguration::next_epoch::SharedMemberState;
-use crate::reconfiguration::sign_next_config::ReconfigurationInitiator;
+use crate::reconfiguration::next_epoch::StateKeptAcrossEpochs;
+use crate::reconfiguration::sign_next_config::SignatureRequester;
 use crate::reconfiguration::{fetch_previous_epoch_votes, sign_next_config};
 
 const NOT_YET: &str = "this server's epoch (cluster configuration) has not begun yet";
@@ -44,7 +44,7 @@ pub struct ReconfigurationService {
     /// Accepts every caller that any of this server's engines accepts.
     pub gate: Authenticator,
     pub engines: EpochRoutingTable,
-    pub succession: Arc<SharedMemberState>,
+    pub succession: Arc<StateKeptAcrossEpochs>,
     pub history: history_replication::HistoryReplicator,
     /// Every old member announces the next epoch at once. Announcements of the same trust file are serialized, so that
     /// it is verified only once.
@@ -59,7 +59,7 @@ impl ReconfigurationService {
     }
 
     /// The engine of the epoch that this reconfiguration ends.
-    fn ended_by(&self, change: &ApprovedChange) -> Option<Arc<RunningEpochServices>> {
+    fn ended_by(&self, change: &ApprovedChange) -> Option<Arc<GrpcServicesOfEpoch>> {
         self.engines.get(change.change().epoch() - 1)
     }
 
@@ -206,7 +206,7 @@ impl Epochs for ReconfigurationService {
         let caller = engine
             .gate
             .operator(&request)?
-            .map_or(ReconfigurationInitiator::Operator, |_| ReconfigurationInitiator::Member);
+            .map_or(SignatureRequester::Operator, |_| SignatureRequester::Member);
         let (member, request) = (&engine.member, request.into_inner());
         let ends = Arc::clone(member);
         let given = in_background(move || {
@@ -242,7 +242,7 @@ impl Epochs for ReconfigurationService {
         if let Some(before) = self.engines.get(epoch - 1) {
             // Opening databases and connections would slow the running epoch if all members did it at once.
             if clock::now().plus(STAGGERED_START_LEAD) < begun.from {
-                delay = stagger::delay(before.member.index);
+                delay = staggered_start::delay(before.member.index);
             }
             Arc::clone(&before.member).take_next(begun.clone()).await.map_err(error::internal)?;
         }

@@ -33,7 +33,7 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_api::tls::{ClientNetwork, ConcurrencyLimit, ConcurrencyPermit, Connection};
+use fairpost_api::tls::{ClientIpPrefix, ConcurrencyLimit, ConcurrencyPermit, Connection};
 use fairpost_api::v1::Outcome;
 use fairpost_proto::ids::{ExchangeId, KeyId, Timestamp, Verdict};
 use futures::future::BoxFuture;
@@ -49,12 +49,12 @@ use super::admission::layer::InFlightRequestPermit;
 use super::admission::{Admission, ClientQuotaKey};
 use super::coordinator::{RequestCoordinator, VerifiedRequest};
 use super::error;
-use super::exchange::outcome;
+use super::mail_requests::outcome;
 use crate::config::Limits;
 use crate::host::clock;
 use crate::host::shutdown::halted;
 use crate::ledger::{DecidedMailRecord, EpochHandoverStage, EpochResponsibleForMail};
-use crate::store::VerifiedVerdictSignature;
+use crate::store::VerifiedThresholdSignature;
 
 /// The keepalive interval, at which "undecided" is repeated.
 const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
@@ -92,7 +92,7 @@ impl WatchStreamLimiter {
     pub(super) fn watch(
         &self,
         admitted: VerifiedRequest,
-        source: ClientNetwork,
+        source: ClientIpPrefix,
         arrival: Option<&InFlightRequestPermit>,
     ) -> Result<BoxStream<'static, Result<Outcome, Status>>, Status> {
         let place = self.places.take(admitted.party, admitted.signer);
@@ -192,7 +192,7 @@ impl Drop for WatchPermit {
     }
 }
 
-type Decided = (DecidedMailRecord, VerifiedVerdictSignature);
+type Decided = (DecidedMailRecord, VerifiedThresholdSignature);
 
 struct Watching {
     exchange: ExchangeId,
@@ -231,7 +231,7 @@ async fn verdict(
     contact: RequestCoordinator,
     admitted: VerifiedRequest,
     window: ConcurrencyWindow,
-    source: ClientNetwork,
+    source: ClientIpPrefix,
 ) -> Result<Decided, Status> {
     let certified = async {
         let certified = contact.witness.certified(&admitted.exchange).await;
@@ -260,7 +260,7 @@ async fn expiry(
     contact: &RequestCoordinator,
     admitted: &VerifiedRequest,
     window: &ConcurrencyWindow,
-    source: ClientNetwork,
+    source: ClientIpPrefix,
 ) -> Result<Decided, Status> {
     let due = admitted.nro.payload().terms.expires.plus(contact.view.parameters().grace);
     loop {

@@ -12,7 +12,7 @@
 //! | `lost` | while a lost ledger is being restored: the last entry that this server had |
 //! | `forgotten` | present if this log replaced one that was lost |
 //! | `had` | the last entry before the log was truncated or purged beyond its end, as for a snapshot |
-//! | `era` | the start of the current era, after a log reset ([`log_ids_after_reset`](super::log_ids_after_reset)) |
+//! | `era` | the start of the current era, after a log reset ([`log_id_encoding`](super::log_id_encoding)) |
 //! | `next era` | the start of the next era, until the server restarts for it |
 //! | `back` | the plan for truncating a fork ([`crate::recovery::log_fork`]) |
 //!

@@ -37,7 +37,7 @@ mod follower_acks;
 mod handle;
 mod leader_suspicion;
 mod leader_transfer;
-pub mod log_ids_after_reset;
+pub mod log_id_encoding;
 mod log_size;
 mod log_store;
 pub mod message;

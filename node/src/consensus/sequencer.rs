@@ -31,7 +31,7 @@ pub use fair_queue::QueuePermit;
 use fair_queue::{FairQueue, MemberQuotas, QueuedCommandBatch};
 use fairpost_api::v1::{CommandResult, ForwardResponse};
 use fairpost_proto::cert_chain;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::log_entry::{self, Command, EntryHeader};

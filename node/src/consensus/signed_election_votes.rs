@@ -30,9 +30,9 @@ use std::sync::Arc;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
 use ed25519_dalek::{SigningKey, VerifyingKey};
+use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::cert_chain;
-use fairpost_proto::cluster_proposal::Proposal;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::election_vote::{self, VoteGrant};
 use fairpost_proto::ids::ClusterId;
@@ -131,8 +131,8 @@ impl VoterSet {
     }
 }
 
-fn voters(members: &[fairpost_proto::cluster_view::Member]) -> BTreeMap<u64, Voter> {
-    let voter = |member: &fairpost_proto::cluster_view::Member| Voter {
+fn voters(members: &[fairpost_proto::cluster_config::Member]) -> BTreeMap<u64, Voter> {
+    let voter = |member: &fairpost_proto::cluster_config::Member| Voter {
         member: Member { name: member.name.clone(), address: member.address.clone() },
         identity: member.identity,
     };

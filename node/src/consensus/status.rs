@@ -9,7 +9,7 @@ use tracing::warn;
 
 use super::codec::Encode as _;
 use super::types::LogId;
-use super::{LogStore, RaftHandle, log_ids_after_reset};
+use super::{LogStore, RaftHandle, log_id_encoding};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RaftStatus {
@@ -89,14 +89,12 @@ impl RaftHandle {
                 ServerState::Learner => "learner",
                 ServerState::Shutdown => "shutdown",
             },
-            term: log_ids_after_reset::within(metrics.current_term),
-            era: u32::try_from(log_ids_after_reset::of(metrics.current_term)).unwrap_or(u32::MAX),
+            term: log_id_encoding::within(metrics.current_term),
+            era: u32::try_from(log_id_encoding::of(metrics.current_term)).unwrap_or(u32::MAX),
             leader: metrics.current_leader.filter(|leader| silent != Some((*leader, metrics.current_term))),
-            last_log_index: log_ids_after_reset::within(metrics.last_log_index.unwrap_or_default()),
-            applied_index: metrics
-                .last_applied
-                .map_or(0, |applied| log_ids_after_reset::within(applied.index)),
-            purged_index: metrics.purged.map_or(0, |purged| log_ids_after_reset::within(purged.index)),
+            last_log_index: log_id_encoding::within(metrics.last_log_index.unwrap_or_default()),
+            applied_index: metrics.last_applied.map_or(0, |applied| log_id_encoding::within(applied.index)),
+            purged_index: metrics.purged.map_or(0, |purged| log_id_encoding::within(purged.index)),
         }
     }
 

@@ -6,7 +6,8 @@
 //! progress: within the [progress timeout](consensus::RaftHandle::progress_timeout), a valid command must get its
 //! quorum certificate, or be rejected for a reason that this server can confirm (`settles`).
 //!
-//! - The timer runs only while this process does, and only for the oldest pending command ([`super::progress_timers`]).
+//! - The timer runs only while this process does, and only for the oldest pending command
+//!   ([`super::leader_stall_timers`]).
 //! - After half of the timeout, the server that received the command starts a probe and asks the other members to do so
 //!   too: `f + 1` suspicions are needed, and each member suspects only on its own evidence.
 //! - During a probe a member validates the command and keeps resubmitting it. At the timeout it suspects the leader,
@@ -29,7 +30,7 @@ use std::time::Duration;
 
 use fairpost_api::v1::command_result::Kind;
 use fairpost_api::v1::{CommandResult, SuspectRequest};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::feature_level::FeatureLevel;
@@ -38,7 +39,7 @@ use fairpost_proto::log_entry::{ClientCommand, Command};
 use tracing::debug;
 
 use super::RequestCoordinator;
-use super::progress_timers::Timer;
+use super::leader_stall_timers::Timer;
 use crate::consensus;
 use crate::host::{clock, pause_aware_timers};
 use crate::key_ceremony::leader_timeout::{self, LONGEST, RETRY};
@@ -47,7 +48,7 @@ use crate::members::MemberClients;
 /// Maximum number of concurrent probes per requesting member.
 const EACH: usize = 4;
 
-pub type LeaderProbes = leader_timeout::LeaderCheckLimiter<u16, Key, EACH>;
+pub type LeaderProbes = leader_timeout::ProbeConcurrencyLimiter<u16, Key, EACH>;
 
 /// A probe's exchange and verdict, and whether the command is this node's own. A probe that another member requested
 /// does not replace the one for an own command, which involves the others: otherwise a leader could pre-empt it.

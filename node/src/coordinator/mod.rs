@@ -10,8 +10,8 @@
 //! retry after any failure, on any server.
 
 pub mod leader_progress_probes;
+pub mod leader_stall_timers;
 pub(crate) mod metrics;
-pub mod progress_timers;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use fairpost_api::v1::CommandResult;
 use fairpost_api::v1::command_result::Kind;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::feature_level::FeatureLevel;
@@ -39,10 +39,10 @@ use crate::host::trace_spans::step;
 use crate::ledger::{DecidedMailRecord, EpochHandoverStage, MailOutcomeLookup as _, revoked};
 use crate::members::{MemberClients, error};
 use crate::recovery::log_fork::CommandResubmitter;
-use crate::recovery::log_reset::PendingCommandCount;
+use crate::recovery::raft_log_reset::UncommittedRequestCounter;
 use crate::signing::collect_signature_shares::{self, SignatureShareCollector};
-use crate::signing::voting_rounds::{self, RaftLeaderInterface};
-use crate::store::{Ledger, VerifiedVerdictSignature};
+use crate::signing::voting_rounds::{self, CommandProposer};
+use crate::store::{Ledger, VerifiedThresholdSignature};
 use crate::{disk_space, signing};
 
 /// Delay before resubmitting a command when there is no leader.
@@ -111,12 +111,12 @@ pub struct RequestCoordinator {
     pub rounds: voting_rounds::NewRoundTrigger,
     /// Probes the leader, and suspects it if it makes no progress.
     pub trials: LeaderProbes,
-    pub timers: progress_timers::ProgressTimers,
+    pub timers: leader_stall_timers::ProgressTimers,
     /// Whether the parties' requests are accepted.
     pub drain: DrainState,
     pub space: disk_space::DiskSpaceHandle,
     /// Counts the commands that wait to be ordered.
-    pub waiting: PendingCommandCount,
+    pub waiting: UncommittedRequestCounter,
 }
 
 impl RequestCoordinator {
@@ -159,7 +159,7 @@ impl RequestCoordinator {
         &self,
         admitted: &VerifiedRequest,
         demand: &ClientCommand,
-    ) -> Result<(DecidedMailRecord, VerifiedVerdictSignature), Status> {
+    ) -> Result<(DecidedMailRecord, VerifiedThresholdSignature), Status> {
         if self.stands(&admitted.exchange)? {
             return self.finish(&admitted.exchange).await;
         }
@@ -320,7 +320,7 @@ impl RequestCoordinator {
     pub async fn finish(
         &self,
         exchange: &ExchangeId,
-    ) -> Result<(DecidedMailRecord, VerifiedVerdictSignature), Status> {
+    ) -> Result<(DecidedMailRecord, VerifiedThresholdSignature), Status> {
         self.finish_since(exchange, Instant::now()).await
     }
 
@@ -329,7 +329,7 @@ impl RequestCoordinator {
         &self,
         exchange: &ExchangeId,
         since: Instant,
-    ) -> Result<(DecidedMailRecord, VerifiedVerdictSignature), Status> {
+    ) -> Result<(DecidedMailRecord, VerifiedThresholdSignature), Status> {
         let started = Instant::now();
         let mut missing = None;
         loop {
@@ -358,7 +358,7 @@ impl RequestCoordinator {
     }
 }
 
-impl RaftLeaderInterface for RequestCoordinator {
+impl CommandProposer for RequestCoordinator {
     fn entries(&self) -> Option<mpsc::Receiver<Bytes>> {
         Some(self.consensus.watch_entries())
     }
@@ -404,6 +404,6 @@ impl CommandResubmitter for RequestCoordinator {
     }
 
     fn order(&self, command: Command) -> BoxFuture<'static, Result<(), String>> {
-        RaftLeaderInterface::order(self, command)
+        CommandProposer::order(self, command)
     }
 }

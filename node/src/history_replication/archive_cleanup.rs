@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use tokio::task::spawn_blocking;
 use tokio::time::sleep_until;
 use tracing::{info, warn};

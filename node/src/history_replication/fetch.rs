@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use fairpost_api::limits;
 use fairpost_api::v1::history_client::HistoryClient;
 use fairpost_api::v1::{ExportEvidenceResponse, ExportLogRequest, Holding, ListVerdictRecordsRequest};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::{
     Entry, Header, PendingSignatures, Record, VerdictRecord, Verifier, split,
 };

@@ -5,7 +5,7 @@
 //! | task | file |
 //! |---|---|
 //! | ask the other members which epochs they have, and learn the newest view | `peers` |
-//! | archive this member's ledger after the handover, or copy a 0.1.0-2 archive | `archive_local_data` |
+//! | archive this member's ledger after the handover, or copy a 0.1.0-2 archive | `archive_own_databases` |
 //! | choose a member with a more complete copy of an epoch | `fetch_plan` |
 //! | fetch from it, and verify the data | `fetch` |
 //! | enforce retention in the archived ledgers, and bound their number | `archive_cleanup` |
@@ -26,7 +26,7 @@
 //! - The retention period is measured by the time of the newest ledger.
 
 mod archive_cleanup;
-mod archive_local_data;
+mod archive_own_databases;
 mod fetch;
 mod fetch_plan;
 pub mod metrics;
@@ -42,7 +42,7 @@ use std::{fs, io};
 
 use fairpost_api::tls::Credentials;
 use fairpost_api::v1::{Holding, HoldingState, Holdings};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{ExchangeId, KeyId, Timestamp};
 use fairpost_proto::trust::Trust;
@@ -52,8 +52,8 @@ use tracing::{error, info};
 
 use crate::reconfiguration::directory_layout::remove;
 use crate::store::{self, EpochImportStatus, LegacyArchive, MemoryBudget};
-pub use archive_local_data::RunningEpochStores;
-pub(crate) use archive_local_data::{entry_of, kept_of};
+pub use archive_own_databases::OpenDatabases;
+pub(crate) use archive_own_databases::{entry_of, kept_of};
 pub use fetch_plan::{completeness, holders};
 pub use peers::Peer;
 
@@ -103,7 +103,7 @@ struct Inner {
     /// Archives of 0.1.0-2 that are not imported yet, by their data directory.
     archives: Mutex<BTreeMap<PathBuf, LegacyArchive>>,
     /// The epochs whose engines run here.
-    local: watch::Sender<BTreeMap<u32, Arc<RunningEpochStores>>>,
+    local: watch::Sender<BTreeMap<u32, Arc<OpenDatabases>>>,
     peers: watch::Sender<Vec<Peer>>,
     fetching: Mutex<Option<Progress>>,
     /// The epochs whose ledgers were copied after all conditions for retiring were met.
@@ -174,7 +174,7 @@ impl HistoryReplicator {
     }
 
     /// Registers an engine that has started.
-    pub fn add_engine(&self, local: RunningEpochStores) {
+    pub fn add_engine(&self, local: OpenDatabases) {
         self.0.local.send_modify(|all| drop(all.insert(local.view.epoch(), Arc::new(local))));
     }
 
@@ -182,12 +182,12 @@ impl HistoryReplicator {
         self.0.local.send_modify(|all| drop(all.remove(&epoch)));
     }
 
-    fn engine(&self, epoch: u32) -> Option<Arc<RunningEpochStores>> {
+    fn engine(&self, epoch: u32) -> Option<Arc<OpenDatabases>> {
         self.0.local.borrow().get(&epoch).cloned()
     }
 
     /// The engine of the newest view; none if this member has left, or has not joined yet.
-    fn current_engine(&self) -> Option<Arc<RunningEpochStores>> {
+    fn current_engine(&self) -> Option<Arc<OpenDatabases>> {
         self.engine(self.trust().view().epoch())
     }
 

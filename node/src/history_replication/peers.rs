@@ -8,7 +8,7 @@ use fairpost_api::limits;
 use fairpost_api::v1::cluster_client::ClusterClient;
 use fairpost_api::v1::history_client::HistoryClient;
 use fairpost_api::v1::{GetHoldingsRequest, GetTrustRequest, Holding, Holdings};
-use fairpost_proto::cluster_view::{Member, View};
+use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::trust::{self, Trust};
 use futures::future::join_all;
 use tonic::transport::Channel;

@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use fairpost_api::v1::{Holding, HoldingState};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::KeyId;
 use metrics::counter;
 use tokio::time::sleep;
@@ -13,7 +13,7 @@ use tracing::{info, warn};
 
 use super::fetch::PastEpochDownload;
 use super::{DAMAGE_MARKER, DAMAGED_STORE, Error, HistoryReplicator, Peer, Progress, fetch_plan, remove};
-use crate::host::{background_work, stagger};
+use crate::host::{background_work, staggered_start};
 use crate::keys::atomic_file;
 use crate::store::{DiskSpace, EpochImportStatus};
 
@@ -70,7 +70,7 @@ impl HistoryReplicator {
 
     async fn await_turn(&self, view: &View) {
         if let Some((index, _)) = view.member_by_key(self.0.options.key) {
-            sleep(stagger::delay(index)).await;
+            sleep(staggered_start::delay(index)).await;
         }
     }
 

@@ -11,7 +11,7 @@ pub(crate) mod log_throttle;
 pub(crate) mod pause_aware_timers;
 pub mod resource_usage;
 pub(crate) mod shutdown;
-pub(crate) mod stagger;
+pub(crate) mod staggered_start;
 pub mod systemd_notify;
 pub mod ticker;
 pub mod trace_spans;

@@ -19,13 +19,13 @@ pub(crate) const RETRY: Duration = Duration::from_millis(200);
 
 /// Limits this node's leader probes: `EACH` per requester, and one per subject. Clones share the same state.
 #[derive(Clone)]
-pub struct LeaderCheckLimiter<Who, What, const EACH: usize> {
+pub struct ProbeConcurrencyLimiter<Who, What, const EACH: usize> {
     pub(crate) places: Arc<ConcurrencyLimit<Who>>,
     pub(crate) running: Arc<ConcurrencyLimit<What>>,
 }
 
 impl<Who: Copy + Eq + Hash, What: Copy + Eq + Hash, const EACH: usize> Default
-    for LeaderCheckLimiter<Who, What, EACH>
+    for ProbeConcurrencyLimiter<Who, What, EACH>
 {
     fn default() -> Self {
         Self {

@@ -9,7 +9,7 @@
 //! The proposal's members run a separate Raft group that orders the messages of [`fairpost_proto::key_ceremony`];
 //! [`state_machine`] applies them. Messages are submitted to the leader ([`service`]), which commits the valid ones.
 //! Each server takes its next step whenever the log changes ([`participant`]), and persists its secrets in a file
-//! ([`state_file`]). A leader that does not commit valid messages is replaced ([`leader_progress_probe`]).
+//! ([`state_file`]). A leader that does not commit valid messages is replaced ([`leader_liveness_probe`]).
 //!
 //! Once the genesis has its threshold signature, the server writes its share, the transcript and the trust file, in
 //! this order, and destroys its state file ([`install_key_files`]). It is then a cluster member, and serves the
@@ -29,7 +29,7 @@
 //! - The ceremony's secret state is destroyed before the server joins the cluster (`install_key_files`).
 
 pub mod install_key_files;
-pub mod leader_progress_probe;
+pub mod leader_liveness_probe;
 pub(crate) mod leader_timeout;
 pub mod participant;
 pub mod peers;

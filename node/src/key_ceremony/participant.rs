@@ -25,9 +25,9 @@ use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 use tracing::{debug, error, info, warn};
 
-use super::leader_progress_probe::LeaderCheckRequester;
+use super::leader_liveness_probe::ProbeRequester;
 use super::peers::Peers;
-use super::service::MessageProposer;
+use super::service::RaftProposer;
 use super::state_machine::{KeyCeremonyStateMachine, State};
 use super::{Error, state_file};
 
@@ -41,7 +41,7 @@ pub struct Options {
     pub identity: Arc<SigningKey>,
     pub log: KeyCeremonyStateMachine,
     pub kept: state_file::StateFile,
-    pub orderer: MessageProposer,
+    pub orderer: RaftProposer,
     pub peers: Arc<Peers>,
     /// Publishes the reason why this member cannot continue, if there is one.
     pub lost: watch::Sender<Option<String>>,
@@ -98,7 +98,7 @@ async fn act(options: Options) -> Result<CeremonyResult, Error> {
                 Action::Send(message) => {
                     let digest = Digest::of(&message);
                     if sent.insert(digest) {
-                        orderer.order_with_retry(LeaderCheckRequester::Own, message.clone());
+                        orderer.order_with_retry(ProbeRequester::Own, message.clone());
                         under_way.push(send(orderer.clone(), digest, message));
                     }
                 }
@@ -131,8 +131,8 @@ fn keep(file: &state_file::StateFile, kept: Option<&MemberSecrets>) -> Result<()
 }
 
 /// Sends a message once, and comes back when it was ordered, or when it is time to try again.
-async fn send(orderer: MessageProposer, digest: Digest, message: Vec<u8>) -> Digest {
-    match orderer.submit(LeaderCheckRequester::Own, message, false).await {
+async fn send(orderer: RaftProposer, digest: Digest, message: Vec<u8>) -> Digest {
+    match orderer.submit(ProbeRequester::Own, message, false).await {
         Ok(refusal) if refusal.is_empty() => {}
         Ok(refusal) => {
             // The log of whoever leads may be ahead of this node's; then this is not said again.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fairpost_api::tls::Credentials;
 use fairpost_api::v1::ceremony_client::CeremonyClient;
 use fairpost_api::v1::{CeremonySuspectRequest, GetProgressRequest, GetTranscriptRequest, SubmitRequest};
-use fairpost_proto::cluster_proposal::Proposal;
+use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::key_ceremony::Transcript;
 use futures::future::{BoxFuture, join_all};
 use tonic::Status;

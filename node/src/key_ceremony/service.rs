@@ -10,7 +10,7 @@ use fairpost_api::v1::{
     CeremonySuspectRequest, CeremonySuspectResponse, GetProgressRequest, GetTranscriptRequest, SubmitRequest,
     SubmitResponse, TranscriptPart,
 };
-use fairpost_proto::cluster_proposal::Proposal;
+use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::key_ceremony::{Message, MessageRejection, Misbehavior, Step};
 use fairpost_proto::leader_suspicion;
 use futures::future::BoxFuture;
@@ -18,10 +18,10 @@ use futures::stream::BoxStream;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-use super::leader_progress_probe::{LeaderCheckRequester, LeaderProbes};
+use super::leader_liveness_probe::{LeaderProbes, ProbeRequester};
 use super::leader_timeout;
 use super::state_machine::KeyCeremonyStateMachine;
-use super::transcript::{TranscriptServer, TranscriptSource};
+use super::transcript::{TranscriptDownloadService, TranscriptSource};
 use crate::consensus::{self, MAX_SUSPICIONS};
 use crate::host::fair_queue::{QueueLimits, RequestLimits};
 use crate::host::fair_semaphore::{FairSemaphore, off_thread};
@@ -33,13 +33,13 @@ const WAITING: usize = 64;
 
 /// Proposes messages to Raft: directly if this node leads, otherwise through the leader. Clones share the same state.
 #[derive(Clone)]
-pub struct MessageProposer {
+pub struct RaftProposer {
     pub consensus: consensus::RaftHandle,
     pub log: KeyCeremonyStateMachine,
     pub peers: Arc<dyn PeerTransport>,
     pub(crate) trials: LeaderProbes,
     /// Parses one message per requester at a time, because parsing is slow and a requester may send any number.
-    reading: FairSemaphore<LeaderCheckRequester, ()>,
+    reading: FairSemaphore<ProbeRequester, ()>,
     /// The most bytes that a message has.
     most: usize,
 }
@@ -54,7 +54,7 @@ pub trait PeerTransport: Send + Sync + 'static {
     fn suspect(&self, suspicions: Vec<Vec<u8>>, message: Vec<u8>) -> BoxFuture<'static, ()>;
 }
 
-impl MessageProposer {
+impl RaftProposer {
     pub fn new(
         consensus: consensus::RaftHandle,
         log: KeyCeremonyStateMachine,
@@ -77,7 +77,7 @@ impl MessageProposer {
     /// Runs slow work on a message once the fair queue admits `account`. Fails if that has too many messages queued.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
-        account: LeaderCheckRequester,
+        account: ProbeRequester,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, String> {
         let turn =
@@ -86,7 +86,7 @@ impl MessageProposer {
     }
 
     /// Starts a leader probe, which resubmits a valid message until it is ordered, even across leader changes.
-    pub fn order_with_retry(&self, account: LeaderCheckRequester, message: Vec<u8>) {
+    pub fn order_with_retry(&self, account: ProbeRequester, message: Vec<u8>) {
         self.trials.begin(self, account, message);
     }
 
@@ -99,7 +99,7 @@ impl MessageProposer {
     ) -> Result<(), leader_suspicion::Error> {
         self.consensus.hear_suspicions(suspicions)?;
         if !message.is_empty() {
-            self.order_with_retry(LeaderCheckRequester::Member(member), message);
+            self.order_with_retry(ProbeRequester::Member(member), message);
         }
         Ok(())
     }
@@ -116,7 +116,7 @@ impl MessageProposer {
     /// why it has not been ordered yet: there is no leader, or the leader did not answer.
     pub async fn submit(
         &self,
-        account: LeaderCheckRequester,
+        account: ProbeRequester,
         message: Vec<u8>,
         passed_on: bool,
     ) -> Result<String, String> {
@@ -131,7 +131,7 @@ impl MessageProposer {
         self.peers.submit(leader, message).await
     }
 
-    async fn order(&self, account: LeaderCheckRequester, bytes: Vec<u8>) -> Result<String, String> {
+    async fn order(&self, account: ProbeRequester, bytes: Vec<u8>) -> Result<String, String> {
         let log = self.log.clone();
         // What does not count is not worth a place in the log.
         let judged = self.read(account, move || match Message::parse(&bytes) {
@@ -153,7 +153,7 @@ impl MessageProposer {
 
 pub enum CeremonyStage {
     Running {
-        orderer: MessageProposer,
+        orderer: RaftProposer,
         /// Why this node can't go on, if it can't.
         lost: watch::Receiver<Option<String>>,
     },
@@ -168,13 +168,13 @@ pub struct CeremonyService {
     gate: Authenticator,
     name: String,
     stage: CeremonyStage,
-    transcripts: TranscriptServer,
+    transcripts: TranscriptDownloadService,
 }
 
 impl CeremonyService {
     /// Creates the service of the node `name`, for the callers that `gate` accepts.
     pub fn new(gate: Authenticator, name: String, stage: CeremonyStage) -> Self {
-        let transcripts = TranscriptServer::new(match &stage {
+        let transcripts = TranscriptDownloadService::new(match &stage {
             CeremonyStage::Running { orderer, .. } => TranscriptSource::Log(orderer.log.clone()),
             CeremonyStage::Finished { transcript, .. } => TranscriptSource::File(transcript.clone()),
         });
@@ -187,10 +187,7 @@ impl Service for CeremonyService {
     type GetTranscriptStream = BoxStream<'static, Result<TranscriptPart, Status>>;
 
     async fn submit(&self, request: Request<SubmitRequest>) -> GrpcResult<SubmitResponse> {
-        let account = self
-            .gate
-            .operator(&request)?
-            .map_or(LeaderCheckRequester::Operators, LeaderCheckRequester::Member);
+        let account = self.gate.operator(&request)?.map_or(ProbeRequester::Operators, ProbeRequester::Member);
         let SubmitRequest { message, passed_on } = request.into_inner();
         let CeremonyStage::Running { orderer, .. } = &self.stage else { return Err(is_over()) };
         let (found, most) = (message.len(), orderer.most);
@@ -203,7 +200,7 @@ impl Service for CeremonyService {
             orderer.order_with_retry(account, message.clone());
         }
         // What a member sends is not passed on unread: it would be read on this node's account.
-        let passed_on = passed_on || account != LeaderCheckRequester::Operators;
+        let passed_on = passed_on || account != ProbeRequester::Operators;
         let refusal = orderer.submit(account, message, passed_on).await.map_err(Status::unavailable)?;
         Ok(Response::new(SubmitResponse { refusal }))
     }

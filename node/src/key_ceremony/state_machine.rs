@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fairpost_proto::cluster_proposal::Proposal;
+use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::key_ceremony::{Ceremony, Message, MessageRejection, Transcript};
 use fairpost_proto::proposal_approval::ApprovedProposal;
 use futures::future::BoxFuture;

@@ -1,7 +1,7 @@
 //! In-memory key ceremonies for this module's tests.
 
+use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_proposal::Proposal;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::key_ceremony::{Action, Ceremony, MemberSecrets, Message, Transcript};
 use fairpost_proto::proposal_approval::ApprovedProposal;

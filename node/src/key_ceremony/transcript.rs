@@ -50,12 +50,12 @@ impl TranscriptSource {
     }
 }
 
-pub(super) struct TranscriptServer {
+pub(super) struct TranscriptDownloadService {
     source: TranscriptSource,
     places: Arc<ConcurrencyLimit<KeyId>>,
 }
 
-impl TranscriptServer {
+impl TranscriptDownloadService {
     pub(super) fn new(source: TranscriptSource) -> Self {
         let all = match source {
             TranscriptSource::Log(_) => IN_MEMORY,
@@ -125,7 +125,7 @@ mod tests {
 
     /// What comes of a hundred calls of which nobody takes a part.
     async fn given(
-        transcripts: &TranscriptServer,
+        transcripts: &TranscriptDownloadService,
         caller: impl Fn(u8) -> KeyId,
     ) -> Vec<BoxStream<'static, Result<TranscriptPart, Status>>> {
         let mut given = Vec::new();
@@ -143,7 +143,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("transcript");
         std::fs::write(&path, vec![1; 3 * PART]).unwrap();
-        let transcripts = TranscriptServer::new(TranscriptSource::File(path.clone()));
+        let transcripts = TranscriptDownloadService::new(TranscriptSource::File(path.clone()));
         let [rogue, other] = [1, 2].map(|key| KeyId::new([key; 32]));
         let mut held = given(&transcripts, |_| rogue).await;
         assert_eq!(held.len(), EACH);
@@ -164,7 +164,7 @@ mod tests {
         let state = state(&World::new(), "ours");
         let proposal = state.ceremony.proposal();
         let log = KeyCeremonyStateMachine::new(proposal, ApprovedProposal::new(proposal.clone()));
-        let transcripts = TranscriptServer::new(TranscriptSource::Log(log));
+        let transcripts = TranscriptDownloadService::new(TranscriptSource::Log(log));
         let mut held = given(&transcripts, |call| KeyId::new([call; 32])).await;
         assert_eq!(held.len(), IN_MEMORY);
         let mut parts = held.remove(0);

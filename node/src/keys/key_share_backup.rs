@@ -14,7 +14,7 @@
 use ed25519_dalek::SigningKey;
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_view::{Member, View};
+use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::ids::ClusterId;
 use fairpost_proto::key_share_escrow::{self, Escrow, OperatorKeyShare};
 use fairpost_proto::threshold_signing::KeyShare;

@@ -18,7 +18,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::ClusterId;
 use fairpost_proto::threshold_signing::{KeyShare, PolynomialCommitment, SharePublicKey};
 use parking_lot::RwLock;

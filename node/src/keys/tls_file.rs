@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 use ed25519_dalek::VerifyingKey;
 use fairpost_api::tls::Credentials;
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::tls_binding;
+use fairpost_proto::tls_key_binding;
 use tokio::signal::unix::{SignalKind, signal};
 use tracing::{error, info};
 
@@ -21,7 +21,7 @@ pub enum TlsError {
     #[error("the TLS key {path}: {problem}")]
     Key { path: PathBuf, problem: String },
     #[error("the TLS key in {path} is not bound to the identity of {name}: {source}; restore the right file")]
-    Binding { path: PathBuf, name: String, source: tls_binding::Error },
+    Binding { path: PathBuf, name: String, source: tls_key_binding::Error },
 }
 
 /// The TLS file, and the credentials last loaded from it. Clones share state.

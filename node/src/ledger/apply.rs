@@ -2,14 +2,14 @@
 
 use std::collections::HashMap;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, Entry, NewRoundJustification};
 use fairpost_proto::revocation::{self, ApprovedRevocation};
 use fairpost_proto::upgrade::{self, ApprovedUpgrade};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 use super::revocation_check::revoked;
 use super::{AppliedEntryRecord, CommandDecision, DecidedMailRecord, LedgerState, decide, voting_round};

@@ -1,9 +1,9 @@
 //! The rule that decides a command's effect on an exchange.
 
-use fairpost_proto::cluster_view::Parameters;
+use fairpost_proto::cluster_config::Parameters;
 use fairpost_proto::evidence::VerifiedEvidence;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Timestamp, Verdict};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 /// The effect of a command on an exchange.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
-use super::voted_mail_index::{MailsOwnedByEarlierEpochs, VoteIndexFile};
+use super::mails_kept_by_old_members::{KeptMails, MailIdFile};
 
 /// The range of creation times that an epoch is responsible for, as far as it is known, and the state of its handovers.
 /// The range is initially unbounded.
@@ -23,7 +23,7 @@ pub struct EpochTimeRange {
     /// Set if the previous epoch handed over by state transfer (closings) rather than by claims.
     closings: OnceLock<Weak<dyn PreviousEpochState>>,
     /// The claims of the previous epoch's members, by their index in its view.
-    before: watch::Sender<BTreeMap<u16, Arc<VoteIndexFile>>>,
+    before: watch::Sender<BTreeMap<u16, Arc<MailIdFile>>>,
     /// Whether a quorum of this epoch has enough of those claims to vote.
     is_taken_over: watch::Sender<bool>,
     stage: watch::Sender<EpochHandoverStage>,
@@ -64,7 +64,7 @@ pub enum EpochHandoverStage {
     /// It has also stopped voting, until its claims are on disk.
     Closing,
     /// It votes for these exchanges, and never for another.
-    Closed(Arc<VoteIndexFile>),
+    Closed(Arc<MailIdFile>),
     /// Replaces `Closing` and `Closed` from level 4 on: it no longer votes or gives signature shares.
     Frozen,
 }
@@ -191,13 +191,13 @@ impl EpochTimeRange {
     }
 
     /// Records the claims of the member with this index in the previous view.
-    pub fn hear(&self, member: u16, claims: VoteIndexFile) {
+    pub fn hear(&self, member: u16, claims: MailIdFile) {
         self.before.send_modify(|before| {
             before.entry(member).or_insert_with(|| Arc::new(claims));
         });
     }
 
-    pub fn claims_before(&self, member: u16) -> Option<Arc<VoteIndexFile>> {
+    pub fn claims_before(&self, member: u16) -> Option<Arc<MailIdFile>> {
         self.before.borrow().get(&member).cloned()
     }
 
@@ -247,15 +247,13 @@ impl EpochTimeRange {
     }
 
     /// The exchanges that earlier epochs have kept, either by their claims or because they never handed over.
-    pub fn claimed_before(&self) -> MailsOwnedByEarlierEpochs {
+    pub fn claimed_before(&self) -> KeptMails {
         let Some(begins) = self.begins.get() else {
-            return MailsOwnedByEarlierEpochs::until(Timestamp::EPOCH);
+            return KeptMails::until(Timestamp::EPOCH);
         };
-        let kept =
-            MailsOwnedByEarlierEpochs::by(self.before.borrow().values().cloned().collect(), begins.quorum);
+        let kept = KeptMails::by(self.before.borrow().values().cloned().collect(), begins.quorum);
         // The members before say what they like of later times.
-        kept.filter(|kept| kept.since < begins.behind)
-            .unwrap_or(MailsOwnedByEarlierEpochs::until(begins.behind))
+        kept.filter(|kept| kept.since < begins.behind).unwrap_or(KeptMails::until(begins.behind))
     }
 }
 
@@ -324,7 +322,7 @@ impl EpochTimeRange {
     }
 
     /// Waits until this server has closed the epoch, and returns its claims.
-    pub async fn closed(&self) -> Arc<VoteIndexFile> {
+    pub async fn closed(&self) -> Arc<MailIdFile> {
         let mut stages = self.stage.subscribe();
         loop {
             if let EpochHandoverStage::Closed(claims) = self.stage() {
@@ -348,7 +346,7 @@ pub fn created(nro: &[u8]) -> Option<Timestamp> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::voted_mail_index::tests::claims;
+    use crate::ledger::mails_kept_by_old_members::tests::claims;
     use crate::testing::{CREATED, World, after};
 
     #[test]

@@ -29,13 +29,13 @@
 mod apply;
 mod decide;
 pub mod mail_to_epoch_assignment;
+pub mod mails_kept_by_old_members;
 pub mod metrics;
 mod record;
 mod revocation_check;
 mod snapshot_rebuild;
 #[cfg(test)]
 pub(crate) mod tests;
-pub mod voted_mail_index;
 pub mod voting_round;
 #[cfg(test)]
 mod voting_round_tests;
@@ -46,11 +46,11 @@ pub use mail_to_epoch_assignment::{
     EpochEndTime, EpochHandoverStage, EpochResponsibleForMail, EpochTimeRange, InheritedMailStatus,
     PreviousEpochState, created,
 };
+pub use mails_kept_by_old_members::MailIdFile;
 pub use record::{AppliedEntryRecord, DecidedMailRecord, Error, LedgerState};
 pub(crate) use record::{read_place, read_time};
 pub use revocation_check::revoked;
 pub use snapshot_rebuild::{
-    LedgerPosition, LedgerRebuilder, MerkleRootAtEntry, RebuildProgress, UnverifiedSnapshotPosition,
-    VerifiedEntryRecord,
+    LedgerPosition, LedgerRebuilder, MerkleRootAtEntry, RebuildProgress, UnverifiedSnapshotMetadata,
+    VerifiedLogEntry,
 };
-pub use voted_mail_index::VoteIndexFile;

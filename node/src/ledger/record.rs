@@ -4,11 +4,11 @@
 //! not parse is an [`Error`], never a panic.
 
 use fairpost_proto::cbor::{self, Reader, Writer};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::merkle::{self, MerkleFrontier};
-use fairpost_proto::verdict_leaf::Leaf;
 
 /// Why a record is invalid.
 #[derive(Debug, thiserror::Error)]

@@ -31,10 +31,10 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 use fairpost_proto::cbor::{Reader, Writer};
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, Span, Timestamp};
 use fairpost_proto::merkle::MerkleFrontier;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 use super::{AppliedEntryRecord, DecidedMailRecord, Error, LedgerState, read_place};
 
@@ -89,7 +89,7 @@ impl LedgerPosition {
 
 /// A snapshot's claim about the state of every member's ledger at one position of the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct UnverifiedSnapshotPosition {
+pub struct UnverifiedSnapshotMetadata {
     /// The position up to which the Raft log was committed and applied
     /// ([`AppliedEntry::position`](crate::consensus::state_machine_trait::AppliedPosition::position)).
     pub position: Bytes,
@@ -136,7 +136,7 @@ pub struct LedgerRebuilder {
 }
 
 /// A block that is consistent with the records before it.
-pub struct VerifiedEntryRecord {
+pub struct VerifiedLogEntry {
     pub block: AppliedEntryRecord,
     /// The evidence log's nodes that it completed.
     pub nodes: Vec<(u8, u64, Digest)>,
@@ -190,7 +190,7 @@ impl LedgerRebuilder {
     /// # Errors
     ///
     /// If it does not follow the previous block, or its digests do not match its contents.
-    pub fn block(&mut self, bytes: &[u8]) -> Result<VerifiedEntryRecord, Error> {
+    pub fn block(&mut self, bytes: &[u8]) -> Result<VerifiedLogEntry, Error> {
         let block = AppliedEntryRecord::parse(bytes)?;
         let (sequence, index, time) = self.progress.last;
         self.complete()?;
@@ -248,7 +248,7 @@ impl LedgerRebuilder {
         (self.progress.led, self.progress.raised) = ((block.head, history), block.raised);
         self.progress.awaited = block.leaves.iter().copied().collect();
         self.progress.place = 0;
-        Ok(VerifiedEntryRecord { block, nodes })
+        Ok(VerifiedLogEntry { block, nodes })
     }
 
     /// Verifies the next exchange of the last block.

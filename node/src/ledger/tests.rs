@@ -3,11 +3,11 @@
 use std::collections::HashMap;
 use std::convert::Infallible;
 
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, Entry};
 use fairpost_proto::revocation::ApprovedRevocation;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use proptest::prelude::*;
 
 use super::*;

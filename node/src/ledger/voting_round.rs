@@ -33,13 +33,13 @@
 //! - Statements that determine no leaf yet do so once the deadline and grace period have passed
 //!   (`what_the_clocks_do_not_decide_expires_by_the_time_of_the_entry`).
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::{self, Nro};
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{Command, Entry, NewRoundJustification};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{self, QuorumCertificate};
 use fairpost_proto::voting_round::RoundChangeStatement;
 
@@ -161,7 +161,7 @@ pub fn open(
             .map_err(|source| Error::Evidence { verdict: leaf.verdict, time: leaf.time, source })
     };
     let time = match choose(&known, expires, view.quorum().f()) {
-        SafeProposal::Certified(certified) => {
+        ValueToPropose::Certified(certified) => {
             let handed_in = leaf(certified.verdict, certified.time);
             let (expected, found) =
                 ((certified.nro, certified.evidence), (handed_in.nro, handed_in.evidence));
@@ -171,12 +171,12 @@ pub fn open(
             check(&handed_in)?;
             return Ok(handed_in);
         }
-        SafeProposal::Released(time) => {
+        ValueToPropose::Released(time) => {
             let released = leaf(Verdict::Released, time);
             check(&released)?;
             return Ok(released);
         }
-        SafeProposal::Unreleased(time) => time,
+        ValueToPropose::Unreleased(time) => time,
     };
     for verdict in [Verdict::Withdrawn, Verdict::Refused] {
         let leaf = leaf(verdict, time);
@@ -196,7 +196,7 @@ pub fn open(
 
 /// The contents of a statement, without its signatures.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct PriorVoteReport {
+pub struct PaxosPromise {
     /// The leaf of the author's highest-round quorum certificate.
     pub certified: Option<Leaf>,
     /// Set instead of `certified` if that certificate is from an earlier epoch. It counts only as the author's claim,
@@ -207,7 +207,7 @@ pub struct PriorVoteReport {
     pub clock: Timestamp,
 }
 
-impl PriorVoteReport {
+impl PaxosPromise {
     pub fn of(view: &View, statement: &RoundChangeStatement) -> Self {
         let RoundChangeStatement { certificate, receipt, clock, .. } = statement;
         let is_inherited = |certificate: &&QuorumCertificate| {
@@ -221,7 +221,7 @@ impl PriorVoteReport {
 
 /// What the statements of a quorum decide.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SafeProposal {
+pub enum ValueToPropose {
     /// The leaf of the highest-round quorum certificate, to be proposed again in the new round.
     Certified(Leaf),
     Released(Timestamp),
@@ -230,17 +230,17 @@ pub enum SafeProposal {
 }
 
 /// Chooses the safe proposal from a quorum's statements, for terms that expire at `expires`.
-pub fn choose(stated: &[PriorVoteReport], expires: Timestamp, f: usize) -> SafeProposal {
+pub fn choose(stated: &[PaxosPromise], expires: Timestamp, f: usize) -> ValueToPropose {
     // Two certificates of one round have one leaf: any two quorums share an honest member.
     let highest = stated.iter().filter_map(|stated| stated.certified).max_by_key(|leaf| leaf.round);
     if let Some(certified) = highest {
-        return SafeProposal::Certified(certified);
+        return ValueToPropose::Certified(certified);
     }
     // If an earlier epoch can have made a token, every honest member has inherited its leaf.
     let inherited =
         || stated.iter().filter_map(|it| it.inherited).map(|leaf| Leaf { round: VotingRound::FIRST, ..leaf });
     if let Some(leaf) = inherited().find(|leaf| inherited().filter(|other| other == leaf).count() > f) {
-        return SafeProposal::Certified(leaf);
+        return ValueToPropose::Certified(leaf);
     }
     let earliest = |times: Vec<Timestamp>| {
         let mut times = times;
@@ -249,10 +249,10 @@ pub fn choose(stated: &[PriorVoteReport], expires: Timestamp, f: usize) -> SafeP
     };
     let in_time = stated.iter().filter_map(|stated| stated.receipt).filter(|seen| *seen < expires);
     if let Some(time) = earliest(in_time.collect()) {
-        return SafeProposal::Released(time);
+        return ValueToPropose::Released(time);
     }
     // A quorum has more than f members.
-    SafeProposal::Unreleased(
+    ValueToPropose::Unreleased(
         earliest(stated.iter().map(|stated| stated.clock).collect()).unwrap_or(Timestamp::EPOCH),
     )
 }
@@ -263,12 +263,12 @@ fn statements(
     exchange: ExchangeId,
     round: VotingRound,
     statements: &[Vec<u8>],
-) -> Result<Vec<PriorVoteReport>, Error> {
+) -> Result<Vec<PaxosPromise>, Error> {
     let (needed, found) = (view.quorum().q(), statements.len());
     if needed != found {
         return Err(Error::Count { needed, found });
     }
-    let (mut before, mut stated): (Option<KeyId>, Vec<PriorVoteReport>) = (None, Vec::with_capacity(needed));
+    let (mut before, mut stated): (Option<KeyId>, Vec<PaxosPromise>) = (None, Vec::with_capacity(needed));
     for (place, bytes) in statements.iter().enumerate() {
         let signed = Signed::<RoundChangeStatement>::parse(bytes)
             .map_err(|source| Error::Statement { place, source })?;
@@ -288,7 +288,7 @@ fn statement(
     round: VotingRound,
     place: usize,
     signed: &Signed<RoundChangeStatement>,
-) -> Result<PriorVoteReport, Error> {
+) -> Result<PaxosPromise, Error> {
     let statement = signed.payload();
     signed_by(view, signed).map_err(|source| Error::Signer { place, source })?;
     let (expected, found) = (exchange, statement.exchange);
@@ -299,7 +299,7 @@ fn statement(
     if expected != found {
         return Err(Error::Round { place, expected, found });
     }
-    let known = PriorVoteReport::of(view, statement);
+    let known = PaxosPromise::of(view, statement);
     if let Some(certificate) = statement.certificate.as_ref().filter(|_| known.certified.is_some()) {
         certificate.check(view).map_err(|source| Error::Certificate { place, source })?;
     }

@@ -1,9 +1,9 @@
 //! Tests of later voting rounds, with real signatures.
 
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{Command, NewRoundJustification};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use proptest::prelude::*;
 
 use super::tests::Memory;

@@ -17,11 +17,11 @@ use fairpost_api::v1::{
     GetVotesRequest, GetVotesResponse, HandInTokensRequest, HealRequest, HealResponse, SuspectRequest,
 };
 use fairpost_api::{FOR_EPOCH, limits};
-use fairpost_proto::cluster_view::{self, View};
+use fairpost_proto::cluster_config::{self, View};
 use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::{Command, EntryHeader};
-use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 use futures::future::{BoxFuture, join_all};
 use tokio::sync::{mpsc, oneshot};
@@ -33,11 +33,11 @@ use tonic::{Request, Response, Status};
 use tracing::debug;
 
 use super::send_queues::{self, ForwardedCommand, OutgoingVote, SignatureShareRequest};
-use super::{CallFuture, LogResetStatus, PeerRpcClient, VoteReceiver, wire};
+use super::{CallFuture, LogResetStatus, PeerRpcClient, VoteReceiver, wire_format};
 use crate::host::trace_spans::RemoteSpanContext;
-use crate::ledger::UnverifiedSnapshotPosition;
+use crate::ledger::UnverifiedSnapshotMetadata;
 use crate::messages::{
-    EVIDENCE, NewVotingRoundReply, QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature,
+    EVIDENCE, NewVotingRoundReply, QuorumCertificateBundle, ReceivedVote, ReplicatedThresholdSignature,
     SignatureShareReply, SignatureShareRequestError, TOKENS,
 };
 
@@ -189,7 +189,7 @@ pub fn for_epoch(channel: Channel, epoch: u32) -> EpochChannel {
 }
 
 /// A connection that is pinned to the member's identity key.
-pub(crate) fn connect(member: &cluster_view::Member, credentials: &Credentials) -> Result<Channel, Error> {
+pub(crate) fn connect(member: &cluster_config::Member, credentials: &Credentials) -> Result<Channel, Error> {
     let target: Target =
         member.address.parse().map_err(|source| Error::Address { name: member.name.clone(), source })?;
     let config = client_config(ExpectedPeer::Identity(member.identity), Some(credentials))
@@ -331,7 +331,7 @@ impl PeerRpcClient for MemberClients {
         handed: QuorumCertificateBundle,
     ) -> BoxFuture<'static, SignatureShareReply> {
         let client = self.of(member, |member| &member.peer);
-        let request = timed(TIMEOUT, wire::hand_over(&handed));
+        let request = timed(TIMEOUT, wire_format::hand_over(&handed));
         Box::pin(async move {
             let answer =
                 answered(TIMEOUT, client.map_err(SignatureShareRequestError::None)?.hand_over(request)).await;
@@ -341,23 +341,27 @@ impl PeerRpcClient for MemberClients {
         })
     }
 
-    fn send_tokens(&self, member: u16, copies: Vec<ReplicatedVerdictSignature>) -> CallFuture<()> {
+    fn send_tokens(&self, member: u16, copies: Vec<ReplicatedThresholdSignature>) -> CallFuture<()> {
         let client = self.of(member, |member| &member.tokens);
         Box::pin(async move {
-            let tokens = copies.iter().map(wire::token).collect();
+            let tokens = copies.iter().map(wire_format::token).collect();
             let request = timed(TIMEOUT, HandInTokensRequest { tokens });
             answered(TIMEOUT, client?.hand_in(request)).await.map(drop)
         })
     }
 
-    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> CallFuture<Vec<ReplicatedVerdictSignature>> {
+    fn tokens(
+        &self,
+        member: u16,
+        exchanges: Vec<ExchangeId>,
+    ) -> CallFuture<Vec<ReplicatedThresholdSignature>> {
         let client = self.of(member, |member| &member.tokens);
         Box::pin(async move {
             let exchanges = exchanges.iter().map(|exchange| exchange.as_bytes().to_vec()).collect();
             let request = timed(TIMEOUT, GetTokensRequest { exchanges });
             let tokens = answered(TIMEOUT, client?.get_tokens(request)).await?.tokens;
             // What is malformed is not worth more than nothing.
-            Ok(tokens.iter().take(TOKENS).filter_map(|token| wire::token_copy(token).ok()).collect())
+            Ok(tokens.iter().take(TOKENS).filter_map(|token| wire_format::token_copy(token).ok()).collect())
         })
     }
 
@@ -366,11 +370,11 @@ impl PeerRpcClient for MemberClients {
         let answers = self.ask_all(&request);
         Box::pin(async move {
             let votes = answers.await.into_iter().flat_map(|answer| answer.votes);
-            votes.filter_map(|vote| wire::received(vote).ok()).collect()
+            votes.filter_map(|vote| wire_format::received(vote).ok()).collect()
         })
     }
 
-    fn committed(&self, claim: UnverifiedSnapshotPosition) -> BoxFuture<'static, usize> {
+    fn committed(&self, claim: UnverifiedSnapshotMetadata) -> BoxFuture<'static, usize> {
         let (position, history) = (claim.position.to_vec(), claim.history.as_bytes().to_vec());
         let request = GetVotesRequest { sequences: vec![], position, last: claim.sequence, history };
         let answers = self.ask_all(&request);
@@ -393,7 +397,7 @@ impl PeerRpcClient for MemberClients {
             let heads = heads.iter().map(|head| head.bytes().to_vec()).collect();
             let request = timed(TIMEOUT, CompareEntriesRequest { heads });
             let heads = answered(TIMEOUT, client?.compare_entries(request)).await?.heads;
-            let heads = heads.iter().take(wire::HEADS).map(|bytes| Signed::parse(bytes));
+            let heads = heads.iter().take(wire_format::HEADS).map(|bytes| Signed::parse(bytes));
             heads.collect::<Result<_, _>>().map_err(|error| error.to_string())
         })
     }

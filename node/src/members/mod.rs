@@ -2,27 +2,27 @@
 //!
 //! Callers depend on the trait [`PeerRpcClient`], of which tests implement only what they need. A new call needs a
 //! method here, a client in `grpc_clients`, and a handler in [`crate::api::peer`] or
-//! [`crate::api::verdict_signatures`]. Both sides convert messages with `wire`.
+//! [`crate::api::signature_replication`]. Both sides convert messages with `wire`.
 
 pub mod auth;
 pub mod error;
 pub(crate) mod grpc_clients;
 mod send_queues;
-pub(crate) mod wire;
+pub(crate) mod wire_format;
 
 use std::future::ready;
 
 use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::EntryHeader;
-use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 use futures::future::BoxFuture;
 
 pub use self::grpc_clients::{EpochChannel, Error, MemberClients, for_epoch};
-use crate::ledger::UnverifiedSnapshotPosition;
+use crate::ledger::UnverifiedSnapshotMetadata;
 use crate::messages::{
-    NewVotingRoundReply, QuorumCertificateBundle, ReceivedVote, ReplicatedVerdictSignature,
+    NewVotingRoundReply, QuorumCertificateBundle, ReceivedVote, ReplicatedThresholdSignature,
     SignatureShareReply, SignatureShareRequestError,
 };
 
@@ -37,7 +37,7 @@ pub type CallFuture<T> = BoxFuture<'static, Result<T, String>>;
 
 const UNREACHED: &str = "the member is unreachable";
 
-/// The log reset state that members exchange ([`crate::recovery::log_reset`]).
+/// The log reset state that members exchange ([`crate::recovery::raft_log_reset`]).
 #[derive(Clone, Debug, Default)]
 pub struct LogResetStatus {
     /// The member's current era.
@@ -105,12 +105,16 @@ pub trait PeerRpcClient: Send + Sync + 'static {
         Box::pin(ready(Err(SignatureShareRequestError::None(UNREACHED.to_owned()))))
     }
 
-    fn send_tokens(&self, member: u16, copies: Vec<ReplicatedVerdictSignature>) -> CallFuture<()> {
+    fn send_tokens(&self, member: u16, copies: Vec<ReplicatedThresholdSignature>) -> CallFuture<()> {
         let _ = (member, copies);
         unreached()
     }
 
-    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> CallFuture<Vec<ReplicatedVerdictSignature>> {
+    fn tokens(
+        &self,
+        member: u16,
+        exchanges: Vec<ExchangeId>,
+    ) -> CallFuture<Vec<ReplicatedThresholdSignature>> {
         let _ = (member, exchanges);
         unreached()
     }
@@ -122,7 +126,7 @@ pub trait PeerRpcClient: Send + Sync + 'static {
     }
 
     /// How many other members confirm `claim` from their own log and ledger.
-    fn committed(&self, claim: UnverifiedSnapshotPosition) -> BoxFuture<'static, usize> {
+    fn committed(&self, claim: UnverifiedSnapshotMetadata) -> BoxFuture<'static, usize> {
         drop(claim);
         Box::pin(ready(0))
     }

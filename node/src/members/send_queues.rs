@@ -22,7 +22,7 @@ use tracing::debug;
 
 use super::grpc_clients::EpochChannel;
 use super::grpc_clients::{TIMEOUT, answered, describe, timed, within};
-use super::{VoteReceiver, wire};
+use super::{VoteReceiver, wire_format};
 use crate::host::trace_spans::{self, RemoteSpanContext};
 use crate::messages::{
     PartialOrFullSignature, ReceivedVote, SignatureShareReply, SignatureShareRequestError,
@@ -82,7 +82,7 @@ pub(super) async fn cast(mut client: PeerClient<EpochChannel>, mut queue: mpsc::
                 let rest = votes.split_off(votes.len().min(VOTES));
                 let later = acknowledgements.split_off(acknowledgements.len().min(VOTES));
                 let request = CastVotesRequest {
-                    votes: votes.into_iter().map(wire::ballot_vote).collect(),
+                    votes: votes.into_iter().map(wire_format::ballot_vote).collect(),
                     acknowledgements: acknowledgements.iter().map(|signed| signed.bytes().to_vec()).collect(),
                 };
                 if sender.send(request).await.is_err() {
@@ -115,7 +115,7 @@ pub(super) async fn ask(
     while let Some(first) = queue.recv().await {
         let mut sequences = BTreeSet::from([first]);
         // No more than is answered: the others go with the next call.
-        while sequences.len() < wire::OLD
+        while sequences.len() < wire_format::OLD
             && let Ok(more) = queue.try_recv()
         {
             sequences.insert(more);
@@ -125,9 +125,9 @@ pub(super) async fn ask(
         match answered(TIMEOUT, client.get_votes(request)).await {
             Ok(GetVotesResponse { votes, acknowledgements, .. }) => {
                 // What is malformed is not worth more than no answer.
-                let votes = votes.into_iter().filter_map(|vote| wire::received(vote).ok());
+                let votes = votes.into_iter().filter_map(|vote| wire_format::received(vote).ok());
                 let acknowledgements =
-                    acknowledgements.iter().filter_map(|bytes| wire::acknowledgement(bytes).ok());
+                    acknowledgements.iter().filter_map(|bytes| wire_format::acknowledgement(bytes).ok());
                 if let Some(hears) = hears.load_full() {
                     hears.hear_votes(member, votes.collect());
                     hears.hear_acknowledgements(member, acknowledgements.collect());

@@ -49,7 +49,7 @@ pub enum SignatureShareRequestError {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ReplicatedVerdictSignature {
+pub struct ReplicatedThresholdSignature {
     pub exchange: ExchangeId,
     /// The verdict that the token claims to prove.
     pub verdict: Verdict,

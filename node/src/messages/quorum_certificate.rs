@@ -33,11 +33,11 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, KeyId};
 use fairpost_proto::log_entry::ClientCommand;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{self, QuorumCertificate};
 use fairpost_proto::voting_round::QuorumCertificateAck;
 

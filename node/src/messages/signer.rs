@@ -1,6 +1,6 @@
 //! The single place that verifies that a member of this view signed something.
 
-use fairpost_proto::cluster_view::{Member, View};
+use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::cose::{self, Payload, Signed};
 use fairpost_proto::ids::{ClusterId, KeyId};
 use fairpost_proto::log_entry::EntryHeader;
@@ -8,13 +8,13 @@ use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 
 /// A member's message, which names the cluster and epoch that it belongs to.
-pub trait EpochScopedMessage: Payload<Signer = KeyId> {
+pub trait MessageWithClusterId: Payload<Signer = KeyId> {
     fn view(&self) -> (ClusterId, u32);
 }
 
 macro_rules! of_view {
     ($($payload:ty),*) => {$(
-        impl EpochScopedMessage for $payload {
+        impl MessageWithClusterId for $payload {
             fn view(&self) -> (ClusterId, u32) {
                 (self.cluster, self.epoch)
             }
@@ -38,7 +38,7 @@ pub enum SignerError {
 }
 
 /// The member of this view that claims to have signed the message. Does not verify the signature.
-pub fn author<'v, P: EpochScopedMessage>(
+pub fn author<'v, P: MessageWithClusterId>(
     view: &'v View,
     signed: &Signed<P>,
 ) -> Result<(u16, &'v Member), SignerError> {
@@ -53,7 +53,7 @@ pub fn author<'v, P: EpochScopedMessage>(
 }
 
 /// Like `author`, but also verifies the signature. Returns the member's index.
-pub fn signed_by<P: EpochScopedMessage>(view: &View, signed: &Signed<P>) -> Result<u16, SignerError> {
+pub fn signed_by<P: MessageWithClusterId>(view: &View, signed: &Signed<P>) -> Result<u16, SignerError> {
     let (index, member) = author(view, signed)?;
     signed.verify(&member.identity)?;
     Ok(index)

@@ -19,7 +19,7 @@ use fairpost_api::tls::Credentials;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::{BeginEpochRequest, EndEpochRequest, EndEpochResponse};
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::trust::Trust;
 use futures::future::join_all;
@@ -34,10 +34,10 @@ use super::epoch_files::{self, ClusterSignedConfig};
 use super::handover::EpochHandover;
 use super::next_config_signatures::{self, ConfigSignature};
 use super::next_epoch::{self, NextEpochPreparer};
-use super::sign_next_config::{self, ConfigSignatureShare, NextConfigSigner, ReconfigurationInitiator};
+use super::sign_next_config::{self, ConfigSignatureShare, NextConfigSigner, SignatureRequester};
 use crate::host::shutdown::halted;
-use crate::host::{background_work, clock, stagger};
-use crate::ledger::{EpochEndTime, EpochHandoverStage, EpochTimeRange, VoteIndexFile};
+use crate::host::{background_work, clock, staggered_start};
+use crate::ledger::{EpochEndTime, EpochHandoverStage, EpochTimeRange, MailIdFile};
 use crate::members;
 use crate::members::grpc_clients::connect;
 
@@ -113,7 +113,7 @@ impl ReconfigurationDriver {
 
     /// This member's claims at the end of `epoch`, which is either this engine's epoch or the previous one, whose
     /// engine may have retired.
-    pub fn claims(&self, epoch: u32) -> Option<Arc<VoteIndexFile>> {
+    pub fn claims(&self, epoch: u32) -> Option<Arc<MailIdFile>> {
         let NextConfigSigner { trust, ledger, witness, identity, .. } = &self.ending;
         match (trust.view().epoch().checked_sub(epoch)?, ledger.tenure().stage()) {
             // Whoever was set back does not know all that it has voted for.
@@ -167,7 +167,7 @@ impl ReconfigurationDriver {
         let own = Arc::clone(self);
         let own = spawn_blocking(move || {
             let (now, skew) = (clock::now(), own.ending.trust.view().parameters().skew);
-            let given = own.ending.end(&EndEpochRequest::default(), ReconfigurationInitiator::Member)?;
+            let given = own.ending.end(&EndEpochRequest::default(), SignatureRequester::Member)?;
             if !may_move || sign_next_config::is_in_time(given.start.payload().from, now, skew) {
                 return Ok(given);
             }
@@ -176,7 +176,7 @@ impl ReconfigurationDriver {
                     from_millis: sign_next_config::next_start(now, skew).millis(),
                     ..given.asked
                 },
-                ReconfigurationInitiator::Member,
+                SignatureRequester::Member,
             )
         });
         let own = EndEpochResponse::from(own.await??);
@@ -204,7 +204,7 @@ impl ReconfigurationDriver {
     /// If the disk fails.
     pub async fn take_next(self: Arc<Self>, begun: ClusterSignedConfig) -> Result<(), Error> {
         // After the members have started their new engines.
-        let turn = HEAD_START * 2 + stagger::delay(self.index);
+        let turn = HEAD_START * 2 + staggered_start::delay(self.index);
         self.adopt(begun, turn).await
     }
 

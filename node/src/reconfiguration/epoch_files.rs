@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use fairpost_api::v1::EndEpochRequest;
 use fairpost_proto::cbor::{Reader, Writer};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::epoch;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, Timestamp};
@@ -15,8 +15,8 @@ use fairpost_proto::trust::{self, Trust};
 use prost::Message as _;
 
 use crate::keys::atomic_file;
-use crate::ledger::VoteIndexFile;
-use crate::ledger::voted_mail_index::SortedIds;
+use crate::ledger::MailIdFile;
+use crate::ledger::mails_kept_by_old_members::SortedIds;
 
 /// Why an epoch file cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -186,16 +186,15 @@ impl EpochFilePaths {
     }
 
     /// This server's claims, once it has closed the epoch.
-    pub fn claims(&self) -> Result<Option<VoteIndexFile>, Error> {
+    pub fn claims(&self) -> Result<Option<MailIdFile>, Error> {
         claims(&self.claims)
     }
 
     /// Durably stores this server's claims.
-    pub fn put_claims(&self, since: Timestamp, exchanges: SortedIds<'_>) -> Result<VoteIndexFile, Error> {
-        let written =
-            atomic_file::write_with(&self.claims, |file| VoteIndexFile::write(file, since, exchanges));
+    pub fn put_claims(&self, since: Timestamp, exchanges: SortedIds<'_>) -> Result<MailIdFile, Error> {
+        let written = atomic_file::write_with(&self.claims, |file| MailIdFile::write(file, since, exchanges));
         written
-            .and_then(|()| VoteIndexFile::open(&self.claims))
+            .and_then(|()| MailIdFile::open(&self.claims))
             .map_err(|source| Error::Io { path: self.claims.clone(), source })
     }
 
@@ -205,7 +204,7 @@ impl EpochFilePaths {
     }
 
     /// The claims of a member of the previous view, once they have been fetched.
-    pub fn claims_before(&self, member: u16) -> Result<Option<VoteIndexFile>, Error> {
+    pub fn claims_before(&self, member: u16) -> Result<Option<MailIdFile>, Error> {
         claims(&self.path_of_claims_before(member))
     }
 
@@ -305,8 +304,8 @@ impl EpochFilePaths {
     }
 }
 
-fn claims(path: &Path) -> Result<Option<VoteIndexFile>, Error> {
-    match VoteIndexFile::open(path) {
+fn claims(path: &Path) -> Result<Option<MailIdFile>, Error> {
+    match MailIdFile::open(path) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         opened => opened.map(Some).map_err(|source| Error::Io { path: path.to_owned(), source }),
     }

@@ -17,7 +17,7 @@ use std::time::Duration;
 use fairpost_api::tls::Credentials;
 use fairpost_api::v1::GetClaimsRequest;
 use fairpost_api::v1::epochs_client::EpochsClient;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use futures::future::join_all;
 use tokio::fs::{self, File};
 use tokio::io::AsyncWriteExt as _;
@@ -32,7 +32,7 @@ use super::backoff::Backoff;
 use super::driver::timed;
 use super::epoch_files::EpochFilePaths;
 use crate::keys::secret_file::sync_names;
-use crate::ledger::{EpochTimeRange, VoteIndexFile};
+use crate::ledger::{EpochTimeRange, MailIdFile};
 use crate::members::grpc_clients::connect;
 
 /// How many bytes of a member's claims one call returns.
@@ -111,7 +111,7 @@ impl PreviousEpochVoteFetcher<'_> {
         place: u16,
         server: EpochsClient<Channel>,
         sizes: &watch::Sender<Sizes>,
-    ) -> Result<VoteIndexFile, Error> {
+    ) -> Result<MailIdFile, Error> {
         let size = self.ask(&server, u64::MAX).await?.0;
         sizes.send_modify(|sizes| {
             sizes.insert(place, size);
@@ -125,8 +125,7 @@ impl PreviousEpochVoteFetcher<'_> {
             return Err(error);
         }
         let kept = spawn_blocking(move || {
-            let claims =
-                VoteIndexFile::open(&partial).inspect_err(|_| drop(std::fs::remove_file(&partial)))?;
+            let claims = MailIdFile::open(&partial).inspect_err(|_| drop(std::fs::remove_file(&partial)))?;
             std::fs::rename(&partial, &path)?;
             sync_names(&path).map(|()| claims)
         });

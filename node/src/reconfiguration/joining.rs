@@ -13,7 +13,7 @@ use std::sync::Arc;
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::PendingChange;
 use fairpost_proto::armor;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::{self, ApprovedChange};
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::key_ceremony::{

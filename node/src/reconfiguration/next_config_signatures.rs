@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use fairpost_api::v1::EndEpochResponse;
-use fairpost_proto::cluster_view::{self, View};
+use fairpost_proto::cluster_config::{self, View};
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::epoch::{self, EpochStart, write_starts};
 use fairpost_proto::ids::{Digest, Timestamp};
@@ -16,7 +16,7 @@ use super::epoch_files::ClusterSignedConfig;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
-    View(#[from] cluster_view::Error),
+    View(#[from] cluster_config::Error),
     #[error(transparent)]
     Share(#[from] threshold_signing::Error),
     #[error(transparent)]

@@ -7,7 +7,7 @@
 //!    the member's original address. Below that it has another port, since version 0.1.0-2 runs one process per epoch.
 //! 2. An approved change with that card creates the epoch's [directory](super::directory_layout)
 //!    ([`NextEpochPreparer::prepare`]).
-//! 3. The host is notified, and starts an engine there ([`SharedMemberState::changed`]).
+//! 3. The host is notified, and starts an engine there ([`StateKeptAcrossEpochs::changed`]).
 //!
 //! # Guarantees
 //!
@@ -28,9 +28,9 @@ use fairpost_proto::config_change::{self, ApprovedChange};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Digest;
-use fairpost_proto::node_identity_card::{self, NodeCard};
+use fairpost_proto::server_identity_file::{self, NodeCard};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::{armor, cluster_view};
+use fairpost_proto::{armor, cluster_config};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::{info, warn};
@@ -72,7 +72,7 @@ pub enum Error {
 }
 
 /// What a member's epochs have in common.
-pub struct SharedMemberState {
+pub struct StateKeptAcrossEpochs {
     /// The member's configuration, which is that of its first epoch.
     pub config: Config,
     pub identity: Arc<SigningKey>,
@@ -85,7 +85,7 @@ pub struct SharedMemberState {
     writing: Mutex<()>,
 }
 
-impl SharedMemberState {
+impl StateKeptAcrossEpochs {
     pub fn new(config: Config, identity: Arc<SigningKey>) -> Self {
         let (changed, ports, joining, writing) = Default::default();
         Self { config, identity, changed, ports, joining, writing }
@@ -103,7 +103,7 @@ impl SharedMemberState {
     }
 
     /// This member in the view of its first epoch.
-    fn first_member<'t>(&self, trust: &'t Trust) -> Result<&'t cluster_view::Member, Error> {
+    fn first_member<'t>(&self, trust: &'t Trust) -> Result<&'t cluster_config::Member, Error> {
         let epoch =
             EpochFilePaths::new(&self.config.data).own(trust)?.map_or(0, |own| own.trust.view().epoch());
         let member =
@@ -112,7 +112,7 @@ impl SharedMemberState {
     }
 
     /// Where to listen for this advertised address. Behind a firewall the ports differ, by the same amount.
-    fn listen(&self, trust: &Trust, member: &cluster_view::Member) -> Result<SocketAddr, Error> {
+    fn listen(&self, trust: &Trust, member: &cluster_config::Member) -> Result<SocketAddr, Error> {
         let (first, listen) = (port(self.first_member(trust)?)?, self.config.listen);
         Ok(SocketAddr::new(listen.ip(), listen.port().wrapping_add(port(member)?).wrapping_sub(first)))
     }
@@ -150,7 +150,7 @@ impl SharedMemberState {
     fn derive(
         &self,
         trust: &Trust,
-        member: &cluster_view::Member,
+        member: &cluster_config::Member,
         share_before: &Path,
     ) -> Result<Config, Error> {
         let own = &self.config;
@@ -179,7 +179,7 @@ impl SharedMemberState {
 /// Prepares the epoch that follows one engine's.
 #[derive(Clone)]
 pub struct NextEpochPreparer {
-    pub succession: Arc<SharedMemberState>,
+    pub succession: Arc<StateKeptAcrossEpochs>,
     /// The engine's configuration and trust.
     pub config: Config,
     pub trust: Arc<Trust>,
@@ -214,8 +214,9 @@ impl NextEpochPreparer {
         let (host, _) = own.address.rsplit_once(':').ok_or(Error::NoMember)?;
         let first = port(own)? - port(own)? % 100 + port(own)? % STEP;
         let mut others = (0..STEP).map(|place| format!("{host}:{}", first + place * STEP));
-        let free = others
-            .find(|address| self.is_free(&cluster_view::Member { address: address.clone(), ..own.clone() }));
+        let free = others.find(|address| {
+            self.is_free(&cluster_config::Member { address: address.clone(), ..own.clone() })
+        });
         let card = self.card_at(free.ok_or(Error::NoPort { first, last: first + 9 * STEP })?)?;
         write(&directory, CARD, &armor::encode(armor::NODE_CARD, &card))?;
         Ok(card)
@@ -223,12 +224,12 @@ impl NextEpochPreparer {
 
     fn card_at(&self, address: String) -> Result<Vec<u8>, Error> {
         let own = self.member()?;
-        let card = NodeCard(cluster_view::Member { address, ..own.clone() });
+        let card = NodeCard(cluster_config::Member { address, ..own.clone() });
         Ok(Signed::sign(card, own.key_id(), &self.succession.identity).bytes().to_vec())
     }
 
     /// Whether no epoch of this member that still runs has this address, and nobody else listens there.
-    fn is_free(&self, member: &cluster_view::Member) -> bool {
+    fn is_free(&self, member: &cluster_config::Member) -> bool {
         let succession = &self.succession;
         let Ok(listen) = succession.listen(&self.trust, member) else { return false };
         let has_it = |(_, directory): (u32, PathBuf)| {
@@ -241,7 +242,7 @@ impl NextEpochPreparer {
             && (succession.ports.lock().contains(&listen.port()) || TcpListener::bind(listen).is_ok())
     }
 
-    fn member(&self) -> Result<&cluster_view::Member, Error> {
+    fn member(&self) -> Result<&cluster_config::Member, Error> {
         let key = key_id(&self.succession.identity.verifying_key());
         self.trust.view().member_by_key(key).map(|(_, member)| member).ok_or(Error::NoMember)
     }
@@ -305,7 +306,7 @@ impl NextEpochPreparer {
     }
 }
 
-fn port(member: &cluster_view::Member) -> Result<u16, Error> {
+fn port(member: &cluster_config::Member) -> Result<u16, Error> {
     member.address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).ok_or(Error::NoMember)
 }
 
@@ -333,10 +334,10 @@ fn read(path: &Path, label: &'static str) -> Result<Option<Vec<u8>>, Error> {
     }
 }
 
-fn read_card(directory: &Path) -> Result<Option<(Vec<u8>, cluster_view::Member)>, Error> {
+fn read_card(directory: &Path) -> Result<Option<(Vec<u8>, cluster_config::Member)>, Error> {
     let path = directory.join(CARD);
     let Some(card) = read(&path, armor::NODE_CARD)? else { return Ok(None) };
-    let member = node_identity_card::check(&card).map_err(|error| damaged(&path, error))?;
+    let member = server_identity_file::check(&card).map_err(|error| damaged(&path, error))?;
     Ok(Some((card, member)))
 }
 
@@ -357,7 +358,7 @@ mod tests {
 
     fn successor(world: &World, config: Config) -> NextEpochPreparer {
         let succession =
-            Arc::new(SharedMemberState::new(config.clone(), Arc::new(world.identities[0].clone())));
+            Arc::new(StateKeptAcrossEpochs::new(config.clone(), Arc::new(world.identities[0].clone())));
         NextEpochPreparer { succession, config, trust: Arc::new(world.trust()) }
     }
 
@@ -372,7 +373,7 @@ mod tests {
     fn from_level_three_the_address_stays() {
         let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
         let next = successor(&world, config(directory.path()));
-        let member = |level| node_identity_card::check(&next.card(level).unwrap()).unwrap();
+        let member = |level| server_identity_file::check(&next.card(level).unwrap()).unwrap();
         assert_ne!(member(FeatureLevel::SECOND).address, world.view.members()[0].address);
         assert_eq!(member(FeatureLevel::THIRD), world.view.members()[0]);
     }
@@ -384,7 +385,7 @@ mod tests {
             (successor(&world, config(root.path())), world.trust(), FeatureLevel::SECOND);
         let card = next.card(level).unwrap();
         assert_eq!(next.card(level).unwrap(), card, "it stays");
-        let (member, directory) = (node_identity_card::check(&card).unwrap(), next.directory(level));
+        let (member, directory) = (server_identity_file::check(&card).unwrap(), next.directory(level));
 
         let until = Timestamp::from_seconds(4_000_000_000).unwrap();
         let change = |takes_it: bool| {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use fairpost_api::tls::Credentials;
 use fairpost_api::v1::RevokeCertificateRequest;
 use fairpost_api::v1::admin_client::AdminClient;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{Digest, KeyId};
 use fairpost_proto::revocation::ApprovedRevocation;
 use tokio::time::sleep;

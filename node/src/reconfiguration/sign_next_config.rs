@@ -14,7 +14,7 @@ use std::sync::Arc;
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::EndEpochRequest;
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::{self, ApprovedChange};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch::EpochStart;
@@ -85,7 +85,7 @@ fn earliest(now: Timestamp, skew: Span) -> Timestamp {
 
 /// Who asks a server to end its epoch.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum ReconfigurationInitiator {
+pub enum SignatureRequester {
     Operator,
     Member,
 }
@@ -152,7 +152,7 @@ impl NextConfigSigner {
     pub fn end(
         &self,
         request: &EndEpochRequest,
-        caller: ReconfigurationInitiator,
+        caller: SignatureRequester,
     ) -> Result<ConfigSignatureShare, Error> {
         let _writing = self.writing.lock();
         let (successor, is_new) = match self.files.successor(&self.trust)? {
@@ -224,7 +224,7 @@ impl NextConfigSigner {
     fn choose(
         &self,
         request: &EndEpochRequest,
-        caller: ReconfigurationInitiator,
+        caller: SignatureRequester,
     ) -> Result<SignedNextConfig, Error> {
         let asked = SigningRequest::read(request)?;
         let change = asked.change.agreed(&self.trust)?;
@@ -236,7 +236,7 @@ impl NextConfigSigner {
         let (log_size, log_root) = asked.log;
         let view = change.view(&self.trust, asked.shares.commitment().clone(), log_size, log_root)?;
         // A change leaves parts of the view open, and members that sign different views never make a quorum.
-        if caller == ReconfigurationInitiator::Member
+        if caller == SignatureRequester::Member
             && view.level() >= FeatureLevel::FOURTH
             && !self.is_requested(&view, request)
         {

@@ -2,12 +2,12 @@
 //!
 //! # Specification
 //!
-//! An era begins after one entry of one member's ledger ([`fairpost_proto::log_reset`]). The server restarts, and
+//! An era begins after one entry of one member's ledger ([`fairpost_proto::raft_log_reset`]). The server restarts, and
 //! before Raft starts:
 //!
 //! 1. It finds the last landmark that both ledgers share, and undoes everything after it. As when
 //!    [truncating a fork](super::log_fork), blocks and evidence move to the witness store and are resubmitted.
-//! 2. Its Raft log restarts empty, with [terms and indexes](crate::consensus::log_ids_after_reset) above all
+//! 2. Its Raft log restarts empty, with [terms and indexes](crate::consensus::log_id_encoding) above all
 //!    earlier ones. A server that has the era's starting entry can be elected. One that lacks it gets a snapshot, which
 //!    it can verify because the era's start names its history.
 //!
@@ -18,23 +18,23 @@
 
 use std::collections::BTreeMap;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
-use fairpost_proto::log_reset::{self, LedgerEntryId, ResetStartingPoint};
+use fairpost_proto::raft_log_reset::{self, LedgerEntryId, ResetStartingPoint};
 use tracing::warn;
 
 use super::log_fork;
-use crate::consensus::log_ids_after_reset::RaftStateAfterReset;
+use crate::consensus::log_id_encoding::RaftStateAfterReset;
 use crate::consensus::{CodecError, LogStore, Member};
-use crate::ledger::{LedgerState, UnverifiedSnapshotPosition};
+use crate::ledger::{LedgerState, UnverifiedSnapshotMetadata};
 use crate::signing::store::Store;
 use crate::store::Ledger;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     #[error(transparent)]
-    Start(#[from] log_reset::Error),
+    Start(#[from] raft_log_reset::Error),
     #[error(transparent)]
     Back(#[from] log_fork::Error),
     #[error(transparent)]
@@ -90,7 +90,7 @@ pub(crate) async fn resume_by(
 }
 
 fn read(view: &View, start: &[u8]) -> Result<ResetStartingPoint, Error> {
-    Ok(log_reset::check(view, &Signed::parse(start)?)?)
+    Ok(raft_log_reset::check(view, &Signed::parse(start)?)?)
 }
 
 async fn begin(
@@ -149,10 +149,10 @@ pub fn first(beginning: &ResetStartingPoint) -> LedgerEntryId {
 /// # Errors
 ///
 /// If a member's name is too long to encode.
-pub fn agreed(beginning: &ResetStartingPoint) -> Result<UnverifiedSnapshotPosition, CodecError> {
+pub fn agreed(beginning: &ResetStartingPoint) -> Result<UnverifiedSnapshotMetadata, CodecError> {
     let LedgerEntryId { sequence, history } = first(beginning);
     let position = RaftStateAfterReset::new(beginning.era, true, BTreeMap::new())?.position;
-    Ok(UnverifiedSnapshotPosition { position, sequence, history })
+    Ok(UnverifiedSnapshotMetadata { position, sequence, history })
 }
 
 /// The last landmark that this ledger has, too.

@@ -6,7 +6,7 @@
 //! and tells all that theirs is committed. No wrong result leaves the cluster, but progress stops: an isolated member
 //! can follow no leader, and the others may need its vote.
 //!
-//! 1. **Detect.** Entries that do not follow the local log raise [`LogDivergenceSignals`]. The witness compares the
+//! 1. **Detect.** Entries that do not follow the local log raise [`LogDivergenceNotifier`]. The witness compares the
 //!    others' signatures, queries those that are ahead, and finds that more than `f` have a different log
 //!    (`signing::engine::log_fork_detection`).
 //! 2. **Plan** ([`plan`]). The server syncs the ledger, and then records the truncation point: its last checkpoint, the
@@ -31,7 +31,7 @@
 //! - The log is not purged beyond the last checkpoint (`server::SignerRaftLogReader`).
 //! - The cluster's guarantees rest on votes, certificates and the witness stores. Truncation breaks Raft's rule that
 //!   acknowledged entries are kept. But anything lost was either never certified, or is certified, with its evidence,
-//!   on other honest members. `log_reset` handles the cases that truncation does not repair.
+//!   on other honest members. `raft_log_reset` handles the cases that truncation does not repair.
 //!
 //! # Guarantees
 //!
@@ -56,12 +56,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, Entry};
-use fairpost_proto::verdict_leaf::VotingRound;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use metrics::{counter, describe_counter, describe_gauge, gauge};
@@ -74,7 +74,7 @@ use crate::ledger::{MailOutcomeLookup as _, voting_round};
 use crate::signing::store::{ForkedLogEntry, Store};
 use crate::store::Ledger;
 
-pub use crate::signing::LogDivergenceSignals;
+pub use crate::signing::LogDivergenceNotifier;
 
 /// Approximate number of bytes of a fork that are truncated in one step.
 pub(super) const STEP: usize = 8 << 20;

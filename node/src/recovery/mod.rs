@@ -3,5 +3,5 @@
 pub mod apply_log_reset;
 pub mod evidence_retention;
 pub mod log_fork;
-pub mod log_reset;
+pub mod raft_log_reset;
 mod stall_detection;

@@ -16,10 +16,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Span, Timestamp};
-use fairpost_proto::log_reset::{
+use fairpost_proto::raft_log_reset::{
     self, EraId, LAST, LedgerEntryId, LogResetAnnouncement, ResetStartingPoint, ResetVote,
 };
 
@@ -111,7 +111,7 @@ struct Heard {
 }
 
 /// The other members' votes for a log reset.
-pub(super) struct LogResetVotes {
+pub(super) struct VotesToDiscardRaftLog {
     view: Arc<View>,
     own: u16,
     /// The current era.
@@ -123,7 +123,7 @@ pub(super) struct LogResetVotes {
     begun: BTreeMap<u16, u32>,
 }
 
-impl LogResetVotes {
+impl VotesToDiscardRaftLog {
     pub(super) fn new(view: Arc<View>, own: u16, running: u32) -> Self {
         let (heard, begun) = (BTreeMap::new(), BTreeMap::new());
         Self { view, own, running, heard, wanted: (running.saturating_add(1), None), begun }
@@ -138,7 +138,7 @@ impl LogResetVotes {
         let ResetVote { era: EraId { number, .. }, clock: theirs, .. } = call.payload();
         let counts = *number > self.running
             && theirs.distance(clock) <= FRESH
-            && log_reset::check_call(&self.view, *number, &call)
+            && raft_log_reset::check_call(&self.view, *number, &call)
                 .is_ok_and(|signer| signer == from && from != self.own);
         if counts {
             self.heard.insert(from, Heard { call, at: now });
@@ -197,7 +197,7 @@ impl LogResetVotes {
     ) -> Option<LogResetAnnouncement> {
         let (number, since) = self.wanted;
         let (quorum, id) = (self.view.quorum(), own.payload().era);
-        if id.number != number || log_reset::starter(&self.view, number) != self.own {
+        if id.number != number || raft_log_reset::starter(&self.view, number) != self.own {
             return None;
         }
         let others = self.fresh(now).filter(|(_, call)| call.payload().era == id);
@@ -269,8 +269,8 @@ mod tests {
             Self { world: World::new(), now: Instant::now() }
         }
 
-        fn calls(&self, own: u16) -> LogResetVotes {
-            LogResetVotes::new(Arc::new(self.world.view.clone()), own, 0)
+        fn calls(&self, own: u16) -> VotesToDiscardRaftLog {
+            VotesToDiscardRaftLog::new(Arc::new(self.world.view.clone()), own, 0)
         }
 
         fn call(&self, member: u16, number: u32, last: LedgerEntryId) -> Signed<ResetVote> {
@@ -280,14 +280,14 @@ mod tests {
             Signed::sign(call, self.world.key(member), &self.world.identities[member])
         }
 
-        fn says(&self, calls: &mut LogResetVotes, member: u16, number: u32, last: LedgerEntryId) {
+        fn says(&self, calls: &mut VotesToDiscardRaftLog, member: u16, number: u32, last: LedgerEntryId) {
             calls.hear(member, self.call(member, number, last), after(1), self.now);
         }
 
         /// The start that this member makes, as the others read it.
         fn start(
             &self,
-            calls: &LogResetVotes,
+            calls: &VotesToDiscardRaftLog,
             own: &Signed<ResetVote>,
             later: Duration,
         ) -> Option<ResetStartingPoint> {
@@ -295,7 +295,7 @@ mod tests {
             let start = calls.start(own, |landmark| landmark.sequence <= here.sequence, self.now + later)?;
             let member = usize::from(calls.own);
             let signed = Signed::sign(start, self.world.key(member), &self.world.identities[member]);
-            Some(log_reset::check(&self.world.view, &signed).unwrap())
+            Some(raft_log_reset::check(&self.world.view, &signed).unwrap())
         }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::feature_level::FeatureLevel;
 use tokio::sync::watch;
 
@@ -35,7 +35,7 @@ impl Databases {
         memory: &MemoryBudget,
         fatal: &watch::Sender<Option<String>>,
     ) -> Result<Self, Error> {
-        let owner = store::DataDirOwner { node: config.name.clone(), cluster: view.cluster() };
+        let owner = store::MemberAndClusterId { node: config.name.clone(), cluster: view.cluster() };
         let folder = Arc::new(DataDir::open(&config.data, &owner)?);
         if view.level() > FeatureLevel::FIRST {
             folder.raise()?;

@@ -13,7 +13,7 @@
 
 use std::io;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::feature_level::FeatureLevel;
 use tokio::task::spawn_blocking;
 use tracing::info;

@@ -1,7 +1,7 @@
 //! The engine of one epoch: opens its databases, starts its parts in order, and stops them in the reverse order.
 
-mod consensus_components;
-mod services;
+mod grpc_services;
+mod start_raft_and_signer;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
@@ -16,7 +16,7 @@ use super::databases::Databases;
 use super::identity_files::{load_identity, load_share, load_trust};
 use super::shared_resources::SharedServerResources;
 use super::{Error, RAFT_STOPPED, StopReason, describe_metrics};
-use crate::api::epoch_routing::RunningEpochServices;
+use crate::api::epoch_routing::GrpcServicesOfEpoch;
 use crate::config::Config;
 use crate::consensus;
 use crate::key_ceremony::CeremonyFilePaths;
@@ -28,7 +28,7 @@ use crate::telemetry::{Gauges, Lifecycle, LocalStatus, RunningState, Verdicts};
 
 pub(super) struct EpochRuntime {
     pub(super) config: Config,
-    pub(super) serving: Arc<RunningEpochServices>,
+    pub(super) serving: Arc<GrpcServicesOfEpoch>,
     pub(super) own: LocalStatus,
     pub(super) since: Instant,
     index: u16,
@@ -124,9 +124,9 @@ impl EpochRuntime {
         let disks = Databases::open(&config, view, &host.memory, &signals.fatal)?;
         let setting =
             Setting { host, config: &config, trust: &trust, index, disks: &disks, signals: &signals };
-        let core = Box::pin(consensus_components::start(&setting, share, &mut tasks)).await?;
+        let core = Box::pin(start_raft_and_signer::start(&setting, share, &mut tasks)).await?;
         let (log, is_current) = (core.log.clone(), Arc::<AtomicBool>::default());
-        let (serving, own, verdicts) = services::start(&setting, core, &is_current, &mut tasks)?;
+        let (serving, own, verdicts) = grpc_services::start(&setting, core, &is_current, &mut tasks)?;
         let (serving, since) = (Arc::new(serving), Instant::now());
         Ok(Self {
             config,

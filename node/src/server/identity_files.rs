@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::DecodePrivateKey as _;
-use fairpost_proto::cluster_view::{Member, View};
+use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::{armor, cert_chain};
 use tracing::error;

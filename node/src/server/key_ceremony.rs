@@ -24,7 +24,7 @@ use crate::host::systemd_notify::SystemdNotifier;
 use crate::key_ceremony::install_key_files::{finish, remove_log};
 use crate::key_ceremony::participant::{self, CeremonyResult};
 use crate::key_ceremony::peers::Peers;
-use crate::key_ceremony::service::{CeremonyService, CeremonyStage, MessageProposer, PeerTransport};
+use crate::key_ceremony::service::{CeremonyService, CeremonyStage, PeerTransport, RaftProposer};
 use crate::key_ceremony::state_machine::KeyCeremonyStateMachine;
 use crate::key_ceremony::{CeremonyFilePaths, read_proposal, state_file};
 use crate::keys;
@@ -54,7 +54,7 @@ pub(super) async fn run(
     let (halt, halted) = watch::channel(false);
     // Before there is a cluster, the proposal stands for it.
     let group = ClusterId::new(*proposal.digest().as_bytes());
-    let owner = store::DataDirOwner { node: config.name.clone(), cluster: group };
+    let owner = store::MemberAndClusterId { node: config.name.clone(), cluster: group };
     let folder = match DataDir::open(&paths.log, &owner) {
         Err(store::Error::OtherCluster { found, .. }) => {
             warn!(proposal = %found, "the cluster proposal was replaced: discarding the key generation state of the \
@@ -85,8 +85,7 @@ pub(super) async fn run(
     raft.initialize(formed).await?;
 
     let peers = Arc::new(Peers::new(&proposal, index, &credentials)?);
-    let orderer =
-        MessageProposer::new(raft.clone(), log.clone(), Arc::clone(&peers) as Arc<dyn PeerTransport>);
+    let orderer = RaftProposer::new(raft.clone(), log.clone(), Arc::clone(&peers) as Arc<dyn PeerTransport>);
     let passing_on = tokio::spawn(orderer.clone().pass_on());
     let (losing, lost) = watch::channel(None);
     let kept = state_file::StateFile::new(paths.kept.clone());

@@ -38,9 +38,9 @@ use crate::api::auth::Authenticator;
 use crate::api::call_metrics::CallMetricsLayer;
 use crate::api::cluster::ClusterService;
 use crate::api::epoch_routing::EpochRoutingTable;
-use crate::api::exchange::early_load_shedding::EarlyLoadShedder;
-use crate::api::exchange::epoch_router::RequestRouter;
 use crate::api::history::HistoryService;
+use crate::api::mail_requests::epoch_router::RequestRouter;
+use crate::api::mail_requests::shed_before_parsing::EarlyLoadShedder;
 use crate::api::reconfiguration::ReconfigurationService;
 use crate::api::revocation_status::RevocationsService;
 use crate::config::Config;
@@ -50,13 +50,13 @@ use crate::host::systemd_notify::SystemdNotifier;
 use crate::keys::{TlsFile, load_credentials};
 use crate::reconfiguration::epoch_files::at_own_epoch;
 use crate::reconfiguration::joining::{self, JoinStage};
-use crate::reconfiguration::next_epoch::SharedMemberState;
+use crate::reconfiguration::next_epoch::StateKeptAcrossEpochs;
 use crate::store::MemoryBudget;
 use crate::telemetry::{self, health};
 
 pub(super) struct SharedServerResources {
     /// Includes the member's configuration and identity.
-    pub(super) succession: Arc<SharedMemberState>,
+    pub(super) succession: Arc<StateKeptAcrossEpochs>,
     pub(super) credentials: Credentials,
     pub(super) tls: TlsFile,
     pub(super) memory: MemoryBudget,
@@ -109,7 +109,7 @@ impl SharedServerResources {
         let (reporter, health) = health::reporter().await;
         let (listeners, accepted) = mpsc::unbounded_channel();
         let _ = listeners.send(listener);
-        let succession = Arc::new(SharedMemberState::new(config.clone(), Arc::clone(&identity)));
+        let succession = Arc::new(StateKeptAcrossEpochs::new(config.clone(), Arc::clone(&identity)));
         succession.ports.lock().insert(config.listen.port());
         Ok(Self {
             succession,

@@ -30,7 +30,7 @@ use super::{DRAIN, Error, StopReason};
 use crate::api::auth::Authenticator;
 use crate::api::epoch_routing::PendingEpoch;
 use crate::config::Config;
-use crate::history_replication::RunningEpochStores;
+use crate::history_replication::OpenDatabases;
 use crate::keys::Passphrase;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::joining::{self, JoinStage, JoiningServer};
@@ -339,7 +339,7 @@ impl Supervisor {
         let (host, serving) = (&self.host, &engine.serving);
         host.history.learn(&Arc::clone(&serving.member.newest.borrow()));
         serving.gate.admit(serving.contact.view.members(), host.history.trust().view());
-        host.history.add_engine(RunningEpochStores {
+        host.history.add_engine(OpenDatabases {
             name: engine.config.name.clone(),
             view: Arc::clone(&serving.contact.view),
             ledger: serving.contact.ledger.clone(),

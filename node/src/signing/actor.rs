@@ -9,11 +9,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ed25519_dalek::SigningKey;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::threshold_signing::SignatureShare;
-use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use futures::StreamExt as _;
 use futures::future::BoxFuture;
@@ -25,20 +25,20 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{self, sleep_until, timeout};
 use tracing::{debug, error, info, warn};
 
+use super::actor_handle::SigningHandle;
 use super::disk_storage::{DiskStorage, Error, LocalRaftLog};
 use super::engine::{
-    AddVoteResult, ClockReading, DurableWrite, MemberIdentity, OutgoingMessage, OwnSignedMessages,
-    PARTED_TIME, ROUND_TIME, SigningEngine, ThrottledLogEvent, VOTED_TOGETHER,
+    AddVoteResult, ClockReading, DurableWrite, MemberIdentity, OutgoingMessage, PARTED_TIME, ROUND_TIME,
+    RateLimitedWarning, SignedMessageRebuilder, SigningEngine, VOTED_TOGETHER,
 };
-use super::handle::SigningHandle;
 use super::inbox::{VoteInbox, VoteInboxSender, inbox};
-use super::log_divergence::LogDivergenceSignals;
+use super::log_divergence::LogDivergenceNotifier;
 use super::persistent_state::SigningState;
 use super::quorum_certificate::QuorumCertificateBundle;
-use super::quorum_waiters::QuorumCertificateWaiters;
 use super::refusals::{RecentRefusalsToSign, SigningRequestKind};
 use super::store::Store;
 use super::vote_tally::ReceivedVote;
+use super::wait_for_vote_quorum::QuorumCertificateWaiters;
 use super::{metrics, misbehavior};
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::host::shutdown::halted;
@@ -72,7 +72,7 @@ pub struct Options {
     pub members: Arc<dyn PeerRpcClient>,
     pub blame: misbehavior::MisbehaviorReporter,
     /// Signals entries that do not follow the local log.
-    pub signs: LogDivergenceSignals,
+    pub signs: LogDivergenceNotifier,
     /// Set to the ledger entry to which this node must truncate its log, if it must.
     pub back: watch::Sender<Option<u64>>,
     pub clock: fn() -> Timestamp,
@@ -98,7 +98,7 @@ type Parted = (u16, u64, bool);
 pub(super) struct SharedEngine {
     engine: Mutex<SigningEngine<DiskStorage>>,
     /// The storage that the engine reads, for callers that do not need the engine itself.
-    pub(super) past: OwnSignedMessages<DiskStorage>,
+    pub(super) past: SignedMessageRebuilder<DiskStorage>,
     pub(super) share: Box<dyn KeyShareProvider + Sync>,
     /// Recent shares, cached because a hedging client makes several contacts request the same one.
     pub(super) signed: Mutex<LruCache<(ExchangeId, Verdict), SignatureShare>>,
@@ -170,27 +170,27 @@ impl SharedEngine {
     }
 
     /// Logs events that other members can trigger, throttled per member and kind.
-    fn report(&self, report: ThrottledLogEvent) {
+    fn report(&self, report: RateLimitedWarning) {
         let own = self.past.member.index;
         match report {
-            ThrottledLogEvent::EntryRefused { sequence, refusal } => {
+            RateLimitedWarning::EntryRefused { sequence, refusal } => {
                 throttled!(self.reported, (own, "entry") => warn, sequence, %refusal, "refusing to vote on a log \
                     entry");
             }
-            ThrottledLogEvent::LeafRefused { leaf, refusal } => throttled!(
+            RateLimitedWarning::LeafRefused { leaf, refusal } => throttled!(
                 self.reported, (own, "leaf") => warn,
                 exchange = %leaf.exchange, round = %leaf.round, verdict = %leaf.verdict, %refusal, "refusing to vote \
                     on a mail's proposed outcome"
             ),
-            ThrottledLogEvent::Fork { from, signer, sequence, ours, theirs } => throttled!(
+            RateLimitedWarning::Fork { from, signer, sequence, ours, theirs } => throttled!(
                 self.reported, (from, "root") => error,
                 sequence, %signer, %ours, %theirs, "fork detected: a member's evidence log has a different Merkle root"
             ),
-            ThrottledLogEvent::VoteIgnored { from, signer, sequence, problem } => throttled!(
+            RateLimitedWarning::VoteIgnored { from, signer, sequence, problem } => throttled!(
                 self.reported, (from, "vote") => warn,
                 sequence, from, %signer, problem, "ignoring an invalid vote"
             ),
-            ThrottledLogEvent::AcknowledgementIgnored { from, signer, exchange, problem } => throttled!(
+            RateLimitedWarning::AcknowledgementIgnored { from, signer, exchange, problem } => throttled!(
                 self.reported, (from, "acknowledgement") => warn,
                 %exchange, from, %signer, problem, "ignoring an invalid acknowledgement of a quorum certificate"
             ),
@@ -244,7 +244,7 @@ impl SigningTask {
         }
         let disk =
             DiskStorage { store, ledger, log, signs, waiting: Arc::<QuorumCertificateWaiters>::default() };
-        let past = OwnSignedMessages { member: MemberIdentity { view, index, identity }, facts: disk };
+        let past = SignedMessageRebuilder { member: MemberIdentity { view, index, identity }, facts: disk };
         let now = ClockReading { instant: Instant::now(), clock: clock() };
         let shared = Arc::new(SharedEngine {
             engine: Mutex::new(SigningEngine::new(past.clone(), state, incomplete, now)),

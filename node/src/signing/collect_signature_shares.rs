@@ -39,11 +39,11 @@ use std::task::Poll;
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::{Message, Token};
-use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::RoundChangeStatement;
 use futures::future::BoxFuture;
@@ -64,7 +64,7 @@ use crate::host::trace_spans::step;
 use crate::ledger::{DecidedMailRecord, MailOutcomeLookup as _, RecordedMailOutcome};
 use crate::members::PeerRpcClient;
 use crate::messages::{PartialOrFullSignature, SignatureShareReply, SignatureShareRequestError};
-use crate::store::{self, Ledger, VerifiedVerdictSignature};
+use crate::store::{self, Ledger, VerifiedThresholdSignature};
 
 /// Lower and upper bound on the time that a member gets before the next one is asked as well.
 pub(super) const NEXT_MEMBER_AFTER: Duration = Duration::from_millis(100);
@@ -183,7 +183,7 @@ impl SignatureShareCollector {
     pub async fn token(
         &self,
         id: &ExchangeId,
-    ) -> Result<(DecidedMailRecord, VerifiedVerdictSignature), Error> {
+    ) -> Result<(DecidedMailRecord, VerifiedThresholdSignature), Error> {
         self.token_since(id, Instant::now()).await
     }
 
@@ -192,7 +192,7 @@ impl SignatureShareCollector {
         &self,
         id: &ExchangeId,
         since: Instant,
-    ) -> Result<(DecidedMailRecord, VerifiedVerdictSignature), Error> {
+    ) -> Result<(DecidedMailRecord, VerifiedThresholdSignature), Error> {
         let _collecting = self.collecting.lock(*id).await;
         // Once it has a token an exchange has its verdict, whatever rounds come after.
         if let Some(last) = self.ledger.standing(id)?
@@ -217,7 +217,7 @@ impl SignatureShareCollector {
     pub async fn received_bundle(
         &self,
         id: &ExchangeId,
-    ) -> Result<Option<(DecidedMailRecord, QuorumCertificate, VerifiedVerdictSignature)>, Error> {
+    ) -> Result<Option<(DecidedMailRecord, QuorumCertificate, VerifiedThresholdSignature)>, Error> {
         if let Some(last) = self.ledger.standing(id)?
             && self.ledger.token(id, last.verdict)?.is_some()
         {

@@ -20,7 +20,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::{self, Message, SignatureShare, Token};
 use rand::rngs::OsRng;
@@ -55,9 +55,9 @@ pub struct CombinerHandle {
 }
 
 /// Marks a collection of shares as in progress until it is dropped.
-pub struct CollectionInProgressGuard(Arc<AtomicUsize>);
+pub struct ShareCollectionGuard(Arc<AtomicUsize>);
 
-impl Drop for CollectionInProgressGuard {
+impl Drop for ShareCollectionGuard {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -65,9 +65,9 @@ impl Drop for CollectionInProgressGuard {
 
 impl CombinerHandle {
     /// Announces that shares will be submitted soon, so that the current batch waits for them.
-    pub fn expect(&self) -> CollectionInProgressGuard {
+    pub fn expect(&self) -> ShareCollectionGuard {
         self.expected.fetch_add(1, Ordering::Relaxed);
-        CollectionInProgressGuard(Arc::clone(&self.expected))
+        ShareCollectionGuard(Arc::clone(&self.expected))
     }
 
     /// Combines `q` or more shares into the token for this verdict. Returns `None` if the node is shutting down.

@@ -4,25 +4,25 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp};
 use fairpost_proto::log_entry::{ClientCommand, Entry};
-use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 
-use super::engine::{SigningDisabled, Storage};
-use super::log_divergence::LogDivergenceSignals;
+use super::engine::{SigningDisabledError, Storage};
+use super::log_divergence::LogDivergenceNotifier;
 use super::persistent_state::{
-    PersistedVoteBatch, PreviousEpochMailState, QuorumCertificateLocation, SeenRecipientReceipt,
-    StoredPriorVoteReport,
+    PersistedVoteBatch, PreviousEpochMailState, QuorumCertificateLocation, ReceiptArrivalRecord,
+    StoredPaxosPromise,
 };
-use super::quorum_waiters::QuorumCertificateWaiters;
 use super::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
 use super::store::{self, Store};
 use super::vote_tally::CountedVote;
+use super::wait_for_vote_quorum::QuorumCertificateWaiters;
 use crate::ledger::{
     AppliedEntryRecord, DecidedMailRecord, InheritedMailStatus, MailOutcomeLookup as _, RecordedMailOutcome,
     created,
@@ -43,8 +43,8 @@ pub enum Error {
     Ledger(#[from] crate::store::Error),
 }
 
-impl From<SigningDisabled> for Error {
-    fn from(SigningDisabled(reason): SigningDisabled) -> Self {
+impl From<SigningDisabledError> for Error {
+    fn from(SigningDisabledError(reason): SigningDisabledError) -> Self {
         Self::Closed(reason)
     }
 }
@@ -69,7 +69,7 @@ pub(super) struct DiskStorage {
     pub(super) ledger: Ledger,
     pub(super) log: Arc<dyn LocalRaftLog>,
     /// Signals entries that do not follow the local log.
-    pub(super) signs: LogDivergenceSignals,
+    pub(super) signs: LogDivergenceNotifier,
     /// Tasks that wait for an exchange's quorum certificate.
     pub(super) waiting: Arc<QuorumCertificateWaiters>,
 }
@@ -162,11 +162,7 @@ impl Storage for DiskStorage {
         Ok(self.store.all_promised()?)
     }
 
-    fn stated(
-        &self,
-        exchange: &ExchangeId,
-        round: VotingRound,
-    ) -> Result<Option<StoredPriorVoteReport>, Error> {
+    fn stated(&self, exchange: &ExchangeId, round: VotingRound) -> Result<Option<StoredPaxosPromise>, Error> {
         Ok(self.store.stated(exchange, round)?)
     }
 
@@ -214,7 +210,7 @@ impl Storage for DiskStorage {
         Ok(self.store.left_block(sequence, entry)?)
     }
 
-    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<SeenRecipientReceipt>, Error> {
+    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ReceiptArrivalRecord>, Error> {
         Ok(self.store.receipt(exchange)?)
     }
 

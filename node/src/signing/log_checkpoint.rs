@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::vote::Vote;
 

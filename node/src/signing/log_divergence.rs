@@ -8,14 +8,14 @@ use tokio::sync::watch;
 /// Signals entries that do not follow the local log. A Byzantine leader can trigger this too, so it is only a reason to
 /// query the other members.
 #[derive(Clone, Debug)]
-pub struct LogDivergenceSignals {
+pub struct LogDivergenceNotifier {
     /// The highest sequence at which an applied entry or a snapshot named a different history; 0 if none has.
     strange: Arc<AtomicU64>,
     /// Whether the leader's log contradicts what is committed here.
     contradicted: watch::Receiver<bool>,
 }
 
-impl LogDivergenceSignals {
+impl LogDivergenceNotifier {
     /// `contradicted` is set by Raft, for conflicts with committed entries, and `strange` by the state machine.
     pub fn new(contradicted: watch::Receiver<bool>, strange: Arc<AtomicU64>) -> Self {
         Self { strange, contradicted }

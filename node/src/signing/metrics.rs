@@ -2,7 +2,7 @@
 
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 
-use super::handle::SigningHandle;
+use super::actor_handle::SigningHandle;
 use super::persistent_state::SigningState;
 use super::safety_rules::RefusalToSign;
 

@@ -34,7 +34,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fairpost_proto::cbor::Writer;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{Command, EntryHeader};
@@ -46,7 +46,7 @@ use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
-pub use record::{ClearedByOperator, MisbehaviorKind, MisbehaviorRecord};
+pub use record::{AccusationClearedRecord, MisbehaviorKind, MisbehaviorRecord};
 
 use super::metrics;
 use super::store::misbehavior::MisbehaviorRecordUpdate;
@@ -78,7 +78,7 @@ pub struct Options {
 #[derive(Default)]
 struct State {
     records: BTreeMap<(KeyId, MisbehaviorKind), MisbehaviorRecord>,
-    cleared: BTreeMap<KeyId, ClearedByOperator>,
+    cleared: BTreeMap<KeyId, AccusationClearedRecord>,
     places: Places,
     changed: BTreeSet<(KeyId, MisbehaviorKind)>,
     newly_cleared: BTreeSet<KeyId>,
@@ -180,7 +180,7 @@ impl MisbehaviorRecorder {
                 }
             }
             let newly = std::mem::take(&mut state.newly_cleared);
-            let cleared: Vec<(KeyId, ClearedByOperator)> =
+            let cleared: Vec<(KeyId, AccusationClearedRecord)> =
                 newly.iter().filter_map(|member| Some((*member, *state.cleared.get(member)?))).collect();
             (records, gone, cleared, std::mem::take(&mut state.waiting))
         };
@@ -216,7 +216,7 @@ impl MisbehaviorReporter {
     }
 
     /// The most recent clearing of each member that has been cleared.
-    pub fn cleared(&self) -> Vec<(KeyId, ClearedByOperator)> {
+    pub fn cleared(&self) -> Vec<(KeyId, AccusationClearedRecord)> {
         self.0.state.lock().cleared.iter().map(|(member, cleared)| (*member, *cleared)).collect()
     }
 
@@ -256,7 +256,7 @@ impl MisbehaviorReporter {
                 state.changed.extend(keys);
                 state
                     .cleared
-                    .insert(member, ClearedByOperator { time: (self.0.options.clock)(), by, records });
+                    .insert(member, AccusationClearedRecord { time: (self.0.options.clock)(), by, records });
                 state.newly_cleared.insert(member);
             }
             records

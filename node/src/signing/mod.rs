@@ -54,18 +54,17 @@
 //!   and grace period.
 
 pub mod actor;
+pub mod actor_handle;
 pub mod collect_signature_shares;
 pub mod combine_signature_shares;
 mod disk_storage;
 mod engine;
-pub mod handle;
 mod inbox;
 pub mod log_checkpoint;
 mod log_divergence;
 pub mod metrics;
 pub mod misbehavior;
 pub mod persistent_state;
-mod quorum_waiters;
 pub mod refusals;
 pub mod rollback_detection;
 pub mod safety_rules;
@@ -78,10 +77,11 @@ pub(crate) mod tests;
 pub mod vote_tally;
 mod voting_round_validation;
 pub mod voting_rounds;
+mod wait_for_vote_quorum;
 
+pub use actor_handle::SigningHandle;
 pub use disk_storage::{Error, LocalRaftLog};
 pub use engine::DisputedMailSortKey;
-pub use handle::SigningHandle;
-pub use log_divergence::LogDivergenceSignals;
+pub use log_divergence::LogDivergenceNotifier;
 
 pub use crate::messages::{ReceivedVote, quorum_certificate};

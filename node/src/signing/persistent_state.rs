@@ -1,8 +1,8 @@
 //! The witness's persistent records: [`super::store`] reads and writes them, and `engine` decides by them.
 
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::log_entry::ClientCommand;
-use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::vote::QuorumCertificate;
 
 use super::vote_tally::{self, VoteBitmap};
@@ -101,7 +101,7 @@ pub struct QuorumCertificateLocation {
 
 /// The contents of a statement, without its exchange and round. Stored before the statement is signed.
 #[derive(Clone, Debug)]
-pub struct StoredPriorVoteReport {
+pub struct StoredPaxosPromise {
     pub number: u64,
     /// The certificate of the highest round.
     pub certificate: Option<QuorumCertificate>,
@@ -111,7 +111,7 @@ pub struct StoredPriorVoteReport {
 
 /// A receipt that this server saw.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SeenRecipientReceipt {
+pub struct ReceiptArrivalRecord {
     /// When it saw the first one for the exchange.
     pub seen: Timestamp,
     /// The NRO and the NRR, if they are kept here; else the ledger has them.

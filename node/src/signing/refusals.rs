@@ -8,8 +8,8 @@
 
 use std::collections::VecDeque;
 
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
-use fairpost_proto::verdict_leaf::VotingRound;
 use parking_lot::Mutex;
 
 use super::metrics;

@@ -20,12 +20,12 @@
 //!
 //! - Only the highest-numbered message of each member is kept ([`LatestSignatures::note`];
 //!   `the_highest_number_stands`).
-//! - A member accepts as evidence only its own signature from this epoch ([`SequencedSignedMessage::check`];
+//! - A member accepts as evidence only its own signature from this epoch ([`SignedMessageWithCounter::check`];
 //!   `only_what_a_member_signed_itself_tells_it_anything`).
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::{self, Payload, Signed};
 use fairpost_proto::ids::KeyId;
 use fairpost_proto::vote::Vote;
@@ -46,13 +46,13 @@ pub enum Error {
 
 /// A signed message that carries its signer's counter. Parsed, but not yet verified.
 #[derive(Debug)]
-pub enum SequencedSignedMessage {
+pub enum SignedMessageWithCounter {
     Vote(Signed<Vote>),
     Statement(Box<Signed<RoundChangeStatement>>),
     Acknowledgement(Signed<QuorumCertificateAck>),
 }
 
-impl SequencedSignedMessage {
+impl SignedMessageWithCounter {
     pub fn parse(bytes: &[u8]) -> Result<Self, cose::Error> {
         // First those that may be the longest: what is too long for its type is told of before the type is looked at.
         if let Some(statement) = of_type(Signed::parse(bytes))? {
@@ -167,7 +167,7 @@ mod tests {
     fn only_what_a_member_signed_itself_tells_it_anything() {
         let world = World::new();
         let check =
-            |bytes: &[u8]| SequencedSignedMessage::parse(bytes).unwrap().check(&world.view, world.key(0));
+            |bytes: &[u8]| SignedMessageWithCounter::parse(bytes).unwrap().check(&world.view, world.key(0));
         let leaf = world.leaf(2, Verdict::Released, after(4));
         let acknowledgement = world.acknowledgement(0, &leaf, |said| said.number = 8);
         let statement = world.statement(0, (1, 2), after(4), |statement| statement.number = 9);
@@ -181,9 +181,9 @@ mod tests {
         assert!(matches!(other, Err(Error::Signer { .. })), "{other:?}");
         let earlier = check(vote(&world, (0, 0), 1).bytes());
         assert!(matches!(earlier, Err(Error::Signed(SignerError::Epoch { found: 1, .. }))), "{earlier:?}");
-        assert!(SequencedSignedMessage::parse(b"nothing").is_err());
+        assert!(SignedMessageWithCounter::parse(b"nothing").is_err());
         assert!(
-            SequencedSignedMessage::parse(world.nro(1).bytes()).is_err(),
+            SignedMessageWithCounter::parse(world.nro(1).bytes()).is_err(),
             "another kind of signed object"
         );
     }

@@ -1,12 +1,12 @@
 //! The safety rules for what an honest server signs. Pure: no clock, disk or network.
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::quorum::Quorum;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 use super::persistent_state::SigningState;
 use crate::ledger::AppliedEntryRecord;
@@ -269,7 +269,7 @@ pub fn may_acknowledge(signed: &PriorSignatures, leaf: &Leaf) -> Result<(), Refu
 
 /// How many acknowledgements of a leaf's certificate this server has stored, and how many it needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct AcknowledgementCount {
+pub struct PeerAcknowledgementCount {
     pub needed: usize,
     /// Distinct members of the view that acknowledged exactly this leaf, including its round.
     pub found: usize,
@@ -284,11 +284,11 @@ pub fn may_share(
     signed: &PriorSignatures,
     asked: (ExchangeId, VotingRound),
     certified: Option<&Leaf>,
-    acknowledged: AcknowledgementCount,
+    acknowledged: PeerAcknowledgementCount,
 ) -> Result<Verdict, RefusalToSign> {
     let leaf =
         certified.filter(|leaf| (leaf.exchange, leaf.round) == asked).ok_or(RefusalToSign::NotCertified)?;
-    let (round, AcknowledgementCount { needed, found }) = (leaf.round, acknowledged);
+    let (round, PeerAcknowledgementCount { needed, found }) = (leaf.round, acknowledged);
     if round == VotingRound::FIRST {
         signed.not_promised_above(round)?;
     } else if found < needed {
@@ -401,8 +401,8 @@ mod tests {
     use super::*;
 
     const SKEW: Span = Span::from_seconds(10);
-    const NONE: AcknowledgementCount = AcknowledgementCount { needed: 3, found: 0 };
-    const ALL: AcknowledgementCount = AcknowledgementCount { needed: 3, found: 3 };
+    const NONE: PeerAcknowledgementCount = PeerAcknowledgementCount { needed: 3, found: 0 };
+    const ALL: PeerAcknowledgementCount = PeerAcknowledgementCount { needed: 3, found: 3 };
 
     fn at(seconds: u64) -> Timestamp {
         Timestamp::from_seconds(seconds).unwrap()
@@ -489,7 +489,7 @@ mod tests {
     fn share(
         signed: &PriorSignatures,
         leaf: &Leaf,
-        acknowledged: AcknowledgementCount,
+        acknowledged: PeerAcknowledgementCount,
     ) -> Result<Verdict, RefusalToSign> {
         may_share(signed, (leaf.exchange, leaf.round), Some(leaf), acknowledged)
     }
@@ -539,7 +539,7 @@ mod tests {
             assert_eq!(share(&signed, &later(2), ALL), Ok(Verdict::Released));
             for found in 0..3 {
                 let refusal = RefusalToSign::NotAcknowledged { round: round(2), needed: 3, found };
-                let acknowledged = AcknowledgementCount { found, ..ALL };
+                let acknowledged = PeerAcknowledgementCount { found, ..ALL };
                 assert_eq!(share(&signed, &later(2), acknowledged), Err(refusal));
             }
             let asked = (later(2).exchange, round(2));

@@ -42,19 +42,19 @@ use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log::VoteRecord;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::log_entry::NewRoundJustification;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 use parking_lot::Mutex;
 use rand::RngCore as _;
 
 pub use super::persistent_state::{
-    PersistedVoteBatch, QuorumCertificateLocation, SeenRecipientReceipt, SigningState, StoredPriorVoteReport,
+    PersistedVoteBatch, QuorumCertificateLocation, ReceiptArrivalRecord, SigningState, StoredPaxosPromise,
     name,
 };
-use super::rollback_detection::{LatestSignatures, SequencedSignedMessage};
+use super::rollback_detection::{LatestSignatures, SignedMessageWithCounter};
 use super::safety_rules::{MerkleTreeHead, PriorSignatures};
 use super::vote_tally::{self, CountedVote, Tally, VoteBitmap};
 use crate::host::background_work::BackgroundThrottle;
@@ -137,7 +137,7 @@ impl From<MalformedVoteRecord> for Error {
     }
 }
 
-impl StoredPriorVoteReport {
+impl StoredPaxosPromise {
     fn to_bytes(&self) -> Vec<u8> {
         let certificate = self.certificate.as_ref().map(QuorumCertificate::to_bytes);
         let mut writer = Writer::new();
@@ -162,7 +162,7 @@ impl StoredPriorVoteReport {
     }
 }
 
-impl SeenRecipientReceipt {
+impl ReceiptArrivalRecord {
     fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
         reader.array_of("a receipt", 3, "3")?;
@@ -174,7 +174,7 @@ impl SeenRecipientReceipt {
     }
 }
 
-pub struct MailDeadlinePage {
+pub struct PageOfMailDeadlines {
     /// Each exchange with its deadline.
     pub found: Vec<(ExchangeId, Timestamp)>,
     /// The key at which the next page starts, if there is one.
@@ -366,10 +366,10 @@ impl Store {
     }
 
     /// The first receipt that this server saw for the exchange.
-    pub fn receipt(&self, exchange: &ExchangeId) -> Result<Option<SeenRecipientReceipt>, Error> {
+    pub fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ReceiptArrivalRecord>, Error> {
         self.database
             .get(RECEIPTS, exchange.as_bytes())?
-            .map(|bytes| SeenRecipientReceipt::parse(&bytes))
+            .map(|bytes| ReceiptArrivalRecord::parse(&bytes))
             .transpose()
     }
 
@@ -377,7 +377,7 @@ impl Store {
     pub async fn put_receipt(
         &self,
         exchange: &ExchangeId,
-        receipt: &SeenRecipientReceipt,
+        receipt: &ReceiptArrivalRecord,
     ) -> Result<(), Error> {
         if self.receipt(exchange)?.is_some() {
             return Ok(());
@@ -404,13 +404,13 @@ impl Store {
         column: ColumnFamilySpec,
         from: &[u8],
         most: usize,
-    ) -> Result<MailDeadlinePage, Error> {
+    ) -> Result<PageOfMailDeadlines, Error> {
         let mut records = self.database.range(column, from, None, ScanOrder::Ascending)?;
         let mut found = Vec::new();
         for record in records.by_ref().take(most) {
             let (_, value) = record?;
             let nro = if column == RECEIPTS {
-                SeenRecipientReceipt::parse(&value)?.signed.map(|(nro, _)| nro)
+                ReceiptArrivalRecord::parse(&value)?.signed.map(|(nro, _)| nro)
             } else if column == LEFT_OPENINGS {
                 Some(forked_log_entries::read_opening(&value)?.nro)
             } else {
@@ -423,7 +423,7 @@ impl Store {
             }
         }
         let next = records.next().transpose()?.map(|(key, _)| key.into_vec());
-        Ok(MailDeadlinePage { found, next })
+        Ok(PageOfMailDeadlines { found, next })
     }
 
     /// Deletes the signed evidence of these exchanges, and records that entries before `next` have none left. Keeps the
@@ -431,8 +431,8 @@ impl Store {
     pub async fn drop_signed(&self, exchanges: &[ExchangeId], next: u64) -> Result<(), Error> {
         let mut ops = WriteOps::new();
         for exchange in exchanges {
-            if let Some(SeenRecipientReceipt { seen, signed: Some(_) }) = self.receipt(exchange)? {
-                put_receipt(&mut ops, exchange, &SeenRecipientReceipt { seen, signed: None });
+            if let Some(ReceiptArrivalRecord { seen, signed: Some(_) }) = self.receipt(exchange)? {
+                put_receipt(&mut ops, exchange, &ReceiptArrivalRecord { seen, signed: None });
             }
             for column in [LEFT, LEFT_OPENINGS, HANDED_EVIDENCE] {
                 for stored in self.database.prefix(column, exchange.as_bytes(), ScanOrder::Ascending)? {
@@ -513,7 +513,7 @@ impl Store {
         let mut ops = WriteOps::new();
         for (exchange, seen) in receipts {
             if self.receipt(exchange)?.is_none() {
-                put_receipt(&mut ops, exchange, &SeenRecipientReceipt { seen: *seen, signed: None });
+                put_receipt(&mut ops, exchange, &ReceiptArrivalRecord { seen: *seen, signed: None });
             }
         }
         let (mut number, mut log) = (self.number()?, self.log()?);
@@ -575,9 +575,9 @@ impl Store {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Option<StoredPriorVoteReport>, Error> {
+    ) -> Result<Option<StoredPaxosPromise>, Error> {
         let bytes = self.database.get(STATEMENTS, round_key(exchange, round))?;
-        bytes.map(|bytes| StoredPriorVoteReport::parse(&bytes)).transpose()
+        bytes.map(|bytes| StoredPaxosPromise::parse(&bytes)).transpose()
     }
 
     /// Atomically syncs a statement for an exchange and round, its promise, and the commands that opened earlier
@@ -586,11 +586,11 @@ impl Store {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-        stated: StoredPriorVoteReport,
+        stated: StoredPaxosPromise,
         openings: &[NewRoundJustification],
-    ) -> Result<StoredPriorVoteReport, Error> {
+    ) -> Result<StoredPaxosPromise, Error> {
         let number = self.number()?.checked_add(1).ok_or_else(|| damaged("the signature counter"))?;
-        let stated = StoredPriorVoteReport { number, ..stated };
+        let stated = StoredPaxosPromise { number, ..stated };
         let mut ops = WriteOps::new();
         ops.put(PROMISED, exchange.as_bytes(), round.get().to_be_bytes().to_vec());
         ops.put(STATEMENTS, round_key(exchange, round), stated.to_bytes());
@@ -707,7 +707,7 @@ pub(super) fn read_votes(bytes: &[u8], block: &AppliedEntryRecord) -> Result<Vec
     counted.collect()
 }
 
-fn put_receipt(ops: &mut WriteOps, exchange: &ExchangeId, receipt: &SeenRecipientReceipt) {
+fn put_receipt(ops: &mut WriteOps, exchange: &ExchangeId, receipt: &ReceiptArrivalRecord) {
     let (nro, nrr) = match &receipt.signed {
         Some((nro, nrr)) => (Some(nro.as_slice()), Some(nrr.as_slice())),
         None => (None, None),
@@ -725,7 +725,7 @@ fn voted_key(exchange: &ExchangeId, round: VotingRound) -> Vec<u8> {
 
 /// The number of a stored message, which was verified before it was stored.
 pub(crate) fn stored_number(bytes: &[u8]) -> Result<u64, Error> {
-    SequencedSignedMessage::parse(bytes)
+    SignedMessageWithCounter::parse(bytes)
         .map(|object| object.number())
         .map_err(|error| Error::Damaged(error.to_string()))
 }

@@ -13,12 +13,12 @@
 
 use std::collections::BTreeMap;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::Digest;
 use fairpost_proto::merkle::{self, InclusionProof};
 use fairpost_proto::misconduct::VerdictVote;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::QuorumCertificateAck;
 

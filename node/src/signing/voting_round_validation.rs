@@ -12,7 +12,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::log_entry::{self, Command, Entry, NewRoundJustification};
 use tokio::sync::mpsc;
 

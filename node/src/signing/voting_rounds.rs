@@ -31,13 +31,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, NewRoundJustification};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::voting_round::RoundChangeStatement;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -50,7 +50,7 @@ use super::{metrics, voting_round_validation};
 use crate::host::shutdown::halted;
 use crate::host::ticker;
 use crate::ledger::MailOutcomeLookup as _;
-use crate::ledger::voting_round::{self, PriorVoteReport, SafeProposal};
+use crate::ledger::voting_round::{self, PaxosPromise, ValueToPropose};
 use crate::members::PeerRpcClient;
 use crate::messages::{EVIDENCE, NewVotingRoundReply};
 use crate::signing;
@@ -73,7 +73,7 @@ pub(super) const LIMIT: Duration = Duration::from_secs(8);
 const QUEUE: usize = 1024;
 
 /// This task's interface to Raft: leadership, and the submission of commands.
-pub trait RaftLeaderInterface: Send + Sync + 'static {
+pub trait CommandProposer: Send + Sync + 'static {
     /// A stream of the entries that arrive from leaders; `None` if there is no such stream.
     fn entries(&self) -> Option<mpsc::Receiver<Bytes>> {
         None
@@ -89,7 +89,7 @@ pub struct Options {
     /// Assembles the token if that turns out to be possible without a new round.
     pub collector: SignatureShareCollector,
     pub members: Arc<dyn PeerRpcClient>,
-    pub lead: Arc<dyn RaftLeaderInterface>,
+    pub lead: Arc<dyn CommandProposer>,
 }
 
 /// Reports exchanges whose signature shares are refused.
@@ -112,16 +112,16 @@ pub struct VotingRoundTask {
     turns: RoundScheduler,
 }
 
-pub struct RevoteQueue(mpsc::Receiver<ExchangeId>);
+pub struct FailedVoteRetryQueue(mpsc::Receiver<ExchangeId>);
 
 /// Creates the channel over which stuck exchanges are reported to the task.
-pub fn reports() -> (NewRoundTrigger, RevoteQueue) {
+pub fn reports() -> (NewRoundTrigger, FailedVoteRetryQueue) {
     let (sender, receiver) = mpsc::channel(QUEUE);
-    (NewRoundTrigger(sender), RevoteQueue(receiver))
+    (NewRoundTrigger(sender), FailedVoteRetryQueue(receiver))
 }
 
 impl VotingRoundTask {
-    pub fn new(options: Options, reports: RevoteQueue) -> Self {
+    pub fn new(options: Options, reports: FailedVoteRetryQueue) -> Self {
         Self { options, stuck: reports.0, told: HashMap::new(), turns: RoundScheduler::default() }
     }
 
@@ -214,7 +214,7 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
     }
     // What is here is evidence even where the own statement is refused.
     let evidence = options.witness.evidence(&exchange).map_err(|error| fail(&error))?;
-    let mut collected = PriorVoteReports { evidence, ..PriorVoteReports::default() };
+    let mut collected = CollectedPaxosPromises { evidence, ..CollectedPaxosPromises::default() };
     let q = view.quorum().q();
     // Those who don't answer are not waited for where they would be too few; but this node itself is: it tries to get
     // the token first.
@@ -272,13 +272,13 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
 
 /// The statements and evidence collected for one round.
 #[derive(Clone, Debug, Default)]
-pub struct PriorVoteReports {
+pub struct CollectedPaxosPromises {
     /// Valid statements, by their authors' indices.
     statements: BTreeMap<u16, Signed<RoundChangeStatement>>,
     evidence: Vec<ClientCommand>,
 }
 
-impl PriorVoteReports {
+impl CollectedPaxosPromises {
     /// Adds a reply if its statement is valid for this exchange and round, with its first [`EVIDENCE`] evidence items.
     pub fn add(
         &mut self,
@@ -313,7 +313,7 @@ pub fn assemble(
     view: &View,
     exchange: ExchangeId,
     last: VotingRound,
-    collected: &PriorVoteReports,
+    collected: &CollectedPaxosPromises,
     now: Timestamp,
 ) -> Option<(NewRoundJustification, Leaf)> {
     let q = view.quorum().q();
@@ -335,7 +335,7 @@ pub fn assemble(
     let shown: Vec<_> = all.iter().copied().filter(is_shown).collect();
     let all = if shown.len() < q { all } else { shown };
     let certified = |statement: &Signed<RoundChangeStatement>| {
-        let PriorVoteReport { certified, inherited, .. } = PriorVoteReport::of(view, statement.payload());
+        let PaxosPromise { certified, inherited, .. } = PaxosPromise::of(view, statement.payload());
         certified.map_or(inherited.is_some().into(), |leaf| leaf.round.get().saturating_add(1))
     };
     let receipt =
@@ -395,13 +395,13 @@ fn openings(
             nros.push((demand.nro.as_slice(), terms.expires));
         }
     }
-    let known: Vec<PriorVoteReport> =
-        set.iter().map(|statement| PriorVoteReport::of(view, statement.payload())).collect();
+    let known: Vec<PaxosPromise> =
+        set.iter().map(|statement| PaxosPromise::of(view, statement.payload())).collect();
     let statements: Vec<Vec<u8>> = set.iter().map(|statement| statement.bytes().to_vec()).collect();
     let opening = |(nro, expires): (&[u8], Timestamp)| {
         let (certified, time) = match voting_round::choose(&known, expires, view.quorum().f()) {
-            SafeProposal::Certified(leaf) => (Some(leaf), leaf.time),
-            SafeProposal::Released(time) | SafeProposal::Unreleased(time) => (None, time),
+            ValueToPropose::Certified(leaf) => (Some(leaf), leaf.time),
+            ValueToPropose::Released(time) | ValueToPropose::Unreleased(time) => (None, time),
         };
         let of = |verdict: Verdict| {
             let mut found = evidence.iter().filter(|demand| demand.nro == nro && demand.verdict == verdict);
@@ -441,8 +441,8 @@ mod tests {
         world: &World,
         statements: Vec<Signed<RoundChangeStatement>>,
         verdicts: &[Verdict],
-    ) -> PriorVoteReports {
-        let mut collected = PriorVoteReports::default();
+    ) -> CollectedPaxosPromises {
+        let mut collected = CollectedPaxosPromises::default();
         let exchange = world.exchange(1);
         let evidence: Vec<ClientCommand> =
             verdicts.iter().map(|verdict| world.command(1, *verdict)).collect();
@@ -454,11 +454,11 @@ mod tests {
     }
 
     /// The leaf that they make when it has long been due.
-    fn assembled(world: &World, collected: &PriorVoteReports) -> Option<Leaf> {
+    fn assembled(world: &World, collected: &CollectedPaxosPromises) -> Option<Leaf> {
         assembled_at(world, collected, 3 * DUE)
     }
 
-    fn assembled_at(world: &World, collected: &PriorVoteReports, seconds: u64) -> Option<Leaf> {
+    fn assembled_at(world: &World, collected: &CollectedPaxosPromises, seconds: u64) -> Option<Leaf> {
         let (exchange, now) = (world.exchange(1), after(seconds));
         let found = assemble(FeatureLevel::NEWEST, &world.view, exchange, VotingRound::FIRST, collected, now);
         found.map(|(opening, leaf)| {
@@ -480,7 +480,7 @@ mod tests {
     }
 
     /// What comes if members state when they first saw a receipt, and their clocks, and have evidence for this verdict.
-    fn said(world: &World, verdict: Verdict, said: &[(Option<u64>, u64)]) -> PriorVoteReports {
+    fn said(world: &World, verdict: Verdict, said: &[(Option<u64>, u64)]) -> CollectedPaxosPromises {
         let state = |(member, (receipt, clock)): (usize, &(Option<u64>, u64))| {
             world.statement(member, (1, 2), after(*clock), |statement| {
                 statement.receipt = receipt.map(after);
@@ -520,7 +520,7 @@ mod tests {
         for verdict in [Verdict::Released, Verdict::Withdrawn, Verdict::Refused] {
             let real = world.command(1, verdict);
             let lie = ClientCommand { evidence: world.command(2, verdict).evidence, ..real.clone() };
-            let mut collected = PriorVoteReports::default();
+            let mut collected = CollectedPaxosPromises::default();
             for (member, demand) in [(3, &lie), (0, &real), (1, &real)] {
                 let statement = world.statement(member, (1, 2), after(20), |statement| {
                     statement.receipt = (verdict == Verdict::Released).then(|| after(10));
@@ -562,7 +562,7 @@ mod tests {
     fn a_statement_that_does_not_hold_is_not_taken() {
         let world = World::new();
         let exchange = world.exchange(1);
-        let mut collected = PriorVoteReports::default();
+        let mut collected = CollectedPaxosPromises::default();
         let statement = world.statement(0, (1, 3), after(10), |_| {});
         let answer = NewVotingRoundReply { statement, evidence: vec![world.command(1, Verdict::Withdrawn)] };
         let refused = collected.add(&world.view, exchange, VotingRound::new(2).unwrap(), answer).unwrap_err();
@@ -574,7 +574,7 @@ mod tests {
     fn no_member_can_send_evidence_without_end() {
         let world = World::new();
         let exchange = world.exchange(1);
-        let mut collected = PriorVoteReports::default();
+        let mut collected = CollectedPaxosPromises::default();
         for member in 0..2_usize {
             let demand = |number: usize| ClientCommand {
                 verdict: Verdict::Withdrawn,

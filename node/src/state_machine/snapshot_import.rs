@@ -11,7 +11,7 @@
 //!    before the switch ([`RestoredLedger::check`]).
 //! 4. A quorum signs only the log's size and root, not the Raft position, the grouping of leaves into entries, or the
 //!    last header. So more than `f` members, including an honest one, must have committed that position with the same
-//!    history ([`UnverifiedSnapshotPosition`]). Otherwise this server might overestimate its log and block all
+//!    history ([`UnverifiedSnapshotMetadata`]). Otherwise this server might overestimate its log and block all
 //!    elections, or be unable to prove its certificates or continue from the last entry.
 //! 5. The quorum's votes are stored with the ledger, for members that fetch a snapshot from this server before the next
 //!    checkpoint.
@@ -35,9 +35,9 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use metrics::{counter, describe_counter};
 use tokio::runtime;
 use tokio::time::Instant;
@@ -47,7 +47,7 @@ use crate::consensus::state_machine_trait::{self, AppliedPosition, SnapshotRecor
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::ledger::{
     self, AppliedEntryRecord, DecidedMailRecord, LedgerPosition, LedgerRebuilder, LedgerState,
-    MerkleRootAtEntry, RebuildProgress, UnverifiedSnapshotPosition, VerifiedEntryRecord,
+    MerkleRootAtEntry, RebuildProgress, UnverifiedSnapshotMetadata, VerifiedLogEntry,
 };
 use crate::members::PeerRpcClient;
 use crate::signing::{ReceivedVote, log_checkpoint};
@@ -113,7 +113,7 @@ pub(super) struct Options<'a> {
     pub(super) vouchers: &'a dyn PeerRpcClient,
     pub(super) reported: &'a LogThrottle<&'static str>,
     pub(super) unfinished: &'a PartialSnapshot,
-    pub(super) agreed: Option<&'a UnverifiedSnapshotPosition>,
+    pub(super) agreed: Option<&'a UnverifiedSnapshotMetadata>,
     pub(super) now: Timestamp,
 }
 
@@ -252,7 +252,7 @@ async fn committed(
     state: &LedgerState,
 ) -> Result<(), Error> {
     let Some(position) = applied.position.clone() else { return Ok(()) };
-    let claim = UnverifiedSnapshotPosition { position, sequence: state.sequence, history: state.history };
+    let claim = UnverifiedSnapshotMetadata { position, sequence: state.sequence, history: state.history };
     if options.agreed == Some(&claim) {
         return Ok(());
     }
@@ -271,7 +271,7 @@ async fn committed(
 
 /// A record that was verified against all preceding ones.
 pub(crate) enum VerifiedSnapshotRecord {
-    Block(VerifiedEntryRecord),
+    Block(VerifiedLogEntry),
     Exchange(DecidedMailRecord),
 }
 

@@ -30,14 +30,14 @@ use crate::store::{Ledger, LedgerReadView};
 
 /// Decides at which entry snapshots end.
 #[derive(Clone)]
-pub struct SnapshotIndexPolicy {
+pub struct SnapshotEndIndexPolicy {
     witness: Store,
     log: LogStore,
     /// The highest sequence at which a snapshot has ended.
     furthest: Arc<AtomicU64>,
 }
 
-impl SnapshotIndexPolicy {
+impl SnapshotEndIndexPolicy {
     /// `witness` supplies the checkpoint, and `log` the entries after it.
     pub fn new(witness: Store, log: LogStore) -> Self {
         Self { witness, log, furthest: Arc::default() }

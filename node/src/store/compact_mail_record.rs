@@ -19,8 +19,8 @@
 
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::cose;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 use crate::ledger::{DecidedMailRecord, Error, RecordedMailOutcome, read_place, read_time};
 

@@ -26,7 +26,7 @@ const WITH_HISTORY: u32 = 6;
 
 /// The member and cluster that own a data directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct DataDirOwner {
+pub struct MemberAndClusterId {
     /// The node's name in the view.
     pub node: String,
     pub cluster: ClusterId,
@@ -36,7 +36,7 @@ pub struct DataDirOwner {
 #[derive(Debug)]
 pub struct DataDir {
     path: PathBuf,
-    identity: DataDirOwner,
+    identity: MemberAndClusterId,
     // Dropping the file unlocks the directory.
     _lock: File,
 }
@@ -49,7 +49,7 @@ impl DataDir {
     /// [`Error::InUse`] if another process has it; [`Error::OtherNode`], [`Error::OtherCluster`], [`Error::Format`] or
     /// [`Error::NoIdentity`] if it is not this node's, in which case nothing in it was changed; otherwise the file
     /// system's error.
-    pub fn open(path: &Path, identity: &DataDirOwner) -> Result<Self, Error> {
+    pub fn open(path: &Path, identity: &MemberAndClusterId) -> Result<Self, Error> {
         DirBuilder::new()
             .recursive(true)
             .mode(0o700)
@@ -183,7 +183,7 @@ struct Versioned {
 }
 
 impl Stored {
-    fn check(self, path: &Path, identity: &DataDirOwner) -> Result<(), Error> {
+    fn check(self, path: &Path, identity: &MemberAndClusterId) -> Result<(), Error> {
         let mut cluster = [0; 32];
         hex::decode_to_slice(&self.cluster, &mut cluster).map_err(|error| Error::Corrupt {
             path: path.join(IDENTITY),
@@ -241,7 +241,7 @@ fn read(folder: &Path) -> Result<Option<Stored>, Error> {
     serde_json::from_slice(&bytes).map(Some).map_err(corrupt)
 }
 
-fn write(folder: &Path, identity: &DataDirOwner, format: u32) -> Result<(), Error> {
+fn write(folder: &Path, identity: &MemberAndClusterId, format: u32) -> Result<(), Error> {
     let stored = Stored { format, node: identity.node.clone(), cluster: identity.cluster.to_string() };
     write_file(folder, IDENTITY, &stored)
 }
@@ -265,8 +265,8 @@ pub(super) fn write_file(folder: &Path, name: &str, content: &impl Serialize) ->
 mod tests {
     use super::*;
 
-    fn identity(node: &str, cluster: u8) -> DataDirOwner {
-        DataDirOwner { node: node.into(), cluster: ClusterId::new([cluster; 32]) }
+    fn identity(node: &str, cluster: u8) -> MemberAndClusterId {
+        MemberAndClusterId { node: node.into(), cluster: ClusterId::new([cluster; 32]) }
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Searches the ledger's entries by content.
 
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{Digest, ExchangeId};
-use fairpost_proto::verdict_leaf::VotingRound;
 
 use super::ledger::records::of_round;
 use super::{Error, Ledger};

@@ -11,7 +11,7 @@
 //! | `index` | exchange | where its verdict is |
 //! | `epochs` | epoch | [`ArchivedEpochMetadata`] |
 //!
-//! The log of an epoch that this member took part in stays in that epoch's ledger (`linked_ledgers`).
+//! The log of an epoch that this member took part in stays in that epoch's ledger (`hard_linked_ledgers`).
 //!
 //! # Relies on
 //!
@@ -23,8 +23,8 @@
 //! - Copies of a log can be merged in any order, and no verdict is ever dropped (`merging_adds_tokens_and_votes`,
 //!   `a_diverging_log_loses_no_verdict`).
 
+mod hard_linked_ledgers;
 mod import;
-mod linked_ledgers;
 mod retention;
 #[cfg(test)]
 mod tests;
@@ -36,11 +36,11 @@ use std::sync::Arc;
 use fairpost_proto::cbor::{self, Reader};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::{Entry, RawVerdictEvidence, Record, VerdictEvidence, VerdictRecord};
+use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::merkle::MerkleFrontier;
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::Leaf;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
@@ -49,8 +49,8 @@ use super::{
     ColumnFamilySpec, Database, Durability, Error, IdPage, Ledger, MemoryBudget, ScanOrder,
     WriteBatchSink as _, WriteOps, without_caching,
 };
+pub use hard_linked_ledgers::{LinkedLedger, MAX_LINKED_LEDGERS};
 pub use import::AppendPolicy;
-pub use linked_ledgers::{LinkedLedger, MAX_LINKED_LEDGERS};
 
 const ENTRIES: ColumnFamilySpec = ColumnFamilySpec::unfiltered("entries");
 const KEPT: ColumnFamilySpec = ColumnFamilySpec::unfiltered("kept");

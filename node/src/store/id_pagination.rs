@@ -7,7 +7,7 @@ use fairpost_proto::ids::ExchangeId;
 use super::ledger::records::EXCHANGES;
 use super::{ColumnFamilySpec, Database, Error, Ledger};
 use crate::ledger::MailOutcomeLookup as _;
-use crate::ledger::voted_mail_index::SortedIds;
+use crate::ledger::mails_kept_by_old_members::SortedIds;
 
 /// Ascending ids.
 #[derive(Default)]

@@ -21,12 +21,12 @@ use std::sync::{Arc, Weak};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::merkle::MerkleNodeSource;
 use fairpost_proto::threshold_signing::Token;
-use fairpost_proto::verdict_leaf::VotingRound;
 use parking_lot::RwLock;
 use tokio::sync::{Mutex, MutexGuard, watch};
 
@@ -51,9 +51,9 @@ use crate::ledger::{
 
 /// An encoded token that this node has verified. Its recipients verify it again, so it is not parsed here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct VerifiedVerdictSignature([u8; Token::SIZE]);
+pub struct VerifiedThresholdSignature([u8; Token::SIZE]);
 
-impl VerifiedVerdictSignature {
+impl VerifiedThresholdSignature {
     pub const fn to_bytes(&self) -> [u8; Token::SIZE] {
         self.0
     }
@@ -324,9 +324,9 @@ impl Ledger {
         &self,
         exchange: &ExchangeId,
         verdict: Verdict,
-    ) -> Result<Option<VerifiedVerdictSignature>, Error> {
+    ) -> Result<Option<VerifiedThresholdSignature>, Error> {
         let bytes = self.generation().database.get(TOKENS, token_key(exchange, verdict))?;
-        Ok(bytes.and_then(|bytes| Some(VerifiedVerdictSignature(bytes.try_into().ok()?))))
+        Ok(bytes.and_then(|bytes| Some(VerifiedThresholdSignature(bytes.try_into().ok()?))))
     }
 
     /// Stores a verified token, unless disk space is low: it can be recomputed, and is equally valid if it is not
@@ -336,9 +336,9 @@ impl Ledger {
         exchange: &ExchangeId,
         verdict: Verdict,
         token: &Token,
-    ) -> Result<VerifiedVerdictSignature, Error> {
+    ) -> Result<VerifiedThresholdSignature, Error> {
         match self.put_tokens(&[(*exchange, verdict, *token)]).await {
-            Ok(()) | Err(Error::NoRoom { .. }) => Ok(VerifiedVerdictSignature(token.to_bytes())),
+            Ok(()) | Err(Error::NoRoom { .. }) => Ok(VerifiedThresholdSignature(token.to_bytes())),
             Err(error) => Err(error),
         }
     }

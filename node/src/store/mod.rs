@@ -45,24 +45,24 @@ mod error;
 mod history;
 mod id_pagination;
 mod ledger;
+mod ledger_truncation;
 mod legacy_archive;
 pub mod metrics;
 mod options;
-mod proof_summary;
-mod proof_watermark;
+mod proved_mail_count;
+mod proved_up_to_index;
 mod revocations;
 mod secure_deletion;
 mod snapshot_install;
 pub(crate) mod stored_votes;
 mod torn_writes;
-mod undo_ledger_entries;
 mod write_batch;
 mod writer;
 
 pub use block_cache_bypass::without_caching;
 #[cfg(test)]
 pub(crate) use compact_mail_record::pack;
-pub use data_dir::{DataDir, DataDirOwner};
+pub use data_dir::{DataDir, MemberAndClusterId};
 pub use database::{ColumnFamilySpec, Database, KeyValue, KeyValueIterator, ReadSnapshot, ScanOrder};
 pub use disk_reserve::{DiskReserve, DiskSpace, LowDiskWritePolicy};
 pub use error::Error;
@@ -71,7 +71,7 @@ pub use history::{
     MAX_LINKED_LEDGERS, PastEpochStore, StoredVerdictRecord,
 };
 pub use id_pagination::IdPage;
-pub use ledger::{Ledger, LedgerReadView, RetentionProgress, SnapshotRecord, VerifiedVerdictSignature};
+pub use ledger::{Ledger, LedgerReadView, RetentionProgress, SnapshotRecord, VerifiedThresholdSignature};
 pub use legacy_archive::LegacyArchive;
 pub use options::MemoryBudget;
 pub use secure_deletion::LastSecureDeletion;

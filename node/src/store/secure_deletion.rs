@@ -178,11 +178,11 @@ mod tests {
     use super::*;
     use crate::ledger::apply;
     use crate::store::ledger::records;
-    use crate::store::{DataDir, DataDirOwner, LedgerOpenOptions, MemoryBudget, without_caching};
+    use crate::store::{DataDir, LedgerOpenOptions, MemberAndClusterId, MemoryBudget, without_caching};
     use crate::testing::{World, after};
 
     fn open(world: &World, folder: &tempfile::TempDir) -> Ledger {
-        let identity = DataDirOwner { node: "alpha".into(), cluster: world.view.cluster() };
+        let identity = MemberAndClusterId { node: "alpha".into(), cluster: world.view.cluster() };
         let folder = Arc::new(DataDir::open(folder.path(), &identity).unwrap());
         Ledger::open(LedgerOpenOptions::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}")))
             .unwrap()

@@ -23,8 +23,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::JoinHandle;
 
 use bytes::Bytes;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::ExchangeId;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 use tracing::warn;
@@ -37,7 +37,7 @@ use super::{
     ColumnFamilySpec, DataDir, Database, DatabaseKind, Durability, Error, Ledger, MemoryBudget, ScanOrder,
     WriteOps, Writer, WriterHandle,
 };
-use crate::ledger::{DecidedMailRecord, LedgerState, RebuildProgress, VerifiedEntryRecord};
+use crate::ledger::{DecidedMailRecord, LedgerState, RebuildProgress, VerifiedLogEntry};
 
 /// How many bytes of a snapshot are written at once.
 const BATCH_BYTES: usize = 2 << 20;
@@ -183,7 +183,7 @@ impl StagedLedger {
         }
     }
 
-    pub async fn put_block(&mut self, verified: &VerifiedEntryRecord) -> Result<(), Error> {
+    pub async fn put_block(&mut self, verified: &VerifiedLogEntry) -> Result<(), Error> {
         put_block(&mut self.ops, &verified.block);
         put_nodes(&mut self.ops, &verified.nodes);
         self.write_if_large().await
@@ -328,11 +328,11 @@ mod tests {
     use fairpost_proto::ids::ClusterId;
 
     use super::*;
-    use crate::store::DataDirOwner;
+    use crate::store::MemberAndClusterId;
     use crate::store::ledger::records::BLOCKS;
 
     fn home(path: &std::path::Path) -> LedgerOpenOptions {
-        let identity = DataDirOwner { node: "alpha".into(), cluster: ClusterId::new([1; 32]) };
+        let identity = MemberAndClusterId { node: "alpha".into(), cluster: ClusterId::new([1; 32]) };
         let folder = Arc::new(DataDir::open(path, &identity).unwrap());
         LedgerOpenOptions::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}"))
     }

@@ -7,8 +7,8 @@ use std::path::Path;
 use fairpost_proto::cbor::{self, Reader};
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence_log::VoteRecord;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use super::{ColumnFamilySpec, Database, Error, MemoryBudget};

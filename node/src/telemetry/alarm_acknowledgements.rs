@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fairpost_api::v1;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::Timestamp;
 use metrics::{Unit, describe_gauge, gauge};
 use parking_lot::Mutex;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use tokio::sync::Mutex;
 
 use super::cluster_health::{Report, StatusQuery, StatusResponse};

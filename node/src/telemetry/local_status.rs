@@ -25,7 +25,7 @@ pub struct LocalStatus {
     pub tls: TlsFile,
     pub data: PathBuf,
     pub history: crate::history_replication::HistoryReplicator,
-    pub succession: std::sync::Arc<crate::reconfiguration::next_epoch::SharedMemberState>,
+    pub succession: std::sync::Arc<crate::reconfiguration::next_epoch::StateKeptAcrossEpochs>,
     pub hand_over: EpochHandover,
     pub acknowledgements: Acknowledgements,
 }

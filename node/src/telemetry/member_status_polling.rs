@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use fairpost_api::v1::GetNodeStatusRequest;
 use fairpost_api::v1::admin_client::AdminClient;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use futures::future::join_all;
 use tokio::time::timeout;
 

@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime};
 use fairpost::interrupt;
 use fairpost_api::v1::Holding;
 use fairpost_node::host::resource_usage;
-use fairpost_proto::cluster_view::Member;
+use fairpost_proto::cluster_config::Member;
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::quorum::Quorum;
 use futures::future::join_all;
@@ -23,7 +23,7 @@ use tokio::time::{Instant, sleep_until};
 
 use super::report::MissingLog;
 use super::{AuditInput, origin};
-use crate::backup::verdict_file;
+use crate::backup::mail_outcomes_file;
 use crate::cluster::Cluster;
 use crate::evidence::{EpochReplicas, Error, Options, Progress, export_from, is_archived, keep_trust};
 use crate::operator;
@@ -310,7 +310,7 @@ async fn fetch_replicas(
     }
     // Files of records are small beside a log, and must not make every log look too long.
     let (record_files, logs) =
-        all.sources.into_iter().partition(|source| verdict_file::is_named_so(&source.path));
+        all.sources.into_iter().partition(|source| mail_outcomes_file::is_named_so(&source.path));
     let (logs, made_up) = to_read(logs, quorum.f());
     all.sources = [logs, record_files].concat();
     all.missing.extend(made_up);
@@ -342,9 +342,9 @@ async fn fetch_replica(
         files.push(path.to_owned());
     }
     if holding.is_some_and(|holding| holding.records > 0 || !holding.has_log) {
-        let path = path.with_extension(verdict_file::EXTENSION);
-        let header = verdict_file::FileHeader { cluster: cluster.trust.cluster(), epoch, replaces_log };
-        verdict_file::fetch(cluster, member, header, &path, options.room).await?;
+        let path = path.with_extension(mail_outcomes_file::EXTENSION);
+        let header = mail_outcomes_file::FileHeader { cluster: cluster.trust.cluster(), epoch, replaces_log };
+        mail_outcomes_file::fetch(cluster, member, header, &path, options.room).await?;
         files.push(path);
     }
     Ok(files)

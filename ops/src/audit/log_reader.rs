@@ -5,7 +5,7 @@ use std::io::{self, BufReader};
 use std::sync::Arc;
 
 use fairpost_proto::evidence_log::{
-    self, Entry, Header, InvalidVerdictSignature, PendingSignatures, Reader, Record, Verifier,
+    self, Entry, Header, InvalidThresholdSignature, PendingSignatures, Reader, Record, Verifier,
 };
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
@@ -126,7 +126,7 @@ impl<'t> LogReader<'t> {
         }
     }
 
-    pub(super) fn refuse(&mut self, refused: &InvalidVerdictSignature) {
+    pub(super) fn refuse(&mut self, refused: &InvalidThresholdSignature) {
         if let Some((_, verifier)) = &mut self.reading {
             verifier.refuse(refused);
         }

@@ -34,7 +34,7 @@
 //! whatever it contains (test `many_leaves_for_one_exchange_hold_no_audit_up`).
 
 mod compare;
-mod conflicting_verdicts;
+mod conflicting_mail_outcomes;
 mod fetch;
 mod log_reader;
 mod render;
@@ -55,12 +55,12 @@ use rand::rngs::OsRng;
 pub use compare::{AgreeingLogGroup, LogDivergence, ProvenMisconduct};
 pub use fetch::{FetchedLogs, LogDirectory, fetch};
 pub use render::table;
-pub use report::{AuditResult, AuditedEpoch, AuditedLog, AuditedOutcomeRecords, MissingLog, Report};
+pub use report::{AuditResult, AuditedEpoch, AuditedLog, MissingLog, RecordFileResult, Report};
 
-use crate::backup::verdict_file;
+use crate::backup::mail_outcomes_file;
 use crate::evidence::IncompleteEpoch;
 use compare::{LogComparator, LogComparison};
-use conflicting_verdicts::ConflictingVerdictDetector;
+use conflicting_mail_outcomes::ConflictingVerdictDetector;
 use log_reader::LogReader;
 
 /// A log to audit, or a file of verdict records.
@@ -126,8 +126,8 @@ pub fn audit_fetched(trust: &Trust, epochs: &[FetchedLogs], progress: &dyn Fn(u6
 
 /// The cluster and the epoch that a file says it is of.
 fn origin(path: &Path) -> Option<(ClusterId, u32)> {
-    if verdict_file::is_named_so(path) {
-        return verdict_file::Reader::open(path)
+    if mail_outcomes_file::is_named_so(path) {
+        return mail_outcomes_file::Reader::open(path)
             .ok()
             .map(|reader| (reader.header.cluster, reader.header.epoch));
     }
@@ -144,7 +144,7 @@ fn audit_epochs(
         (ConflictingVerdictDetector::default(), Vec::new(), Vec::new());
     for fetched in epochs {
         let (record_files, log_files): (Vec<_>, Vec<_>) =
-            fetched.sources.iter().partition(|source| verdict_file::is_named_so(&source.path));
+            fetched.sources.iter().partition(|source| mail_outcomes_file::is_named_so(&source.path));
         let (logs, mut compared) = compare_logs(trust, fetched.epoch, &log_files, &mut decided, progress)?;
         let records = record_files.into_iter().map(|source| verify_records(trust, source, &mut decided));
         let records = records.collect::<Result<_, _>>()?;
@@ -198,16 +198,17 @@ fn verify_records(
     trust: &Trust,
     source: &AuditInput,
     decided: &mut ConflictingVerdictDetector,
-) -> Result<AuditedOutcomeRecords, Error> {
-    let verified = verdict_file::verify(&source.path, trust, |record| decided.add(&record.leaf));
-    let verdict_file::VerifiedRecords { records, replaces_log, problem } = verified.map_err(|error| {
-        let cause = match error {
-            crate::backup::Error::Io { source, .. } => source,
-            other => io::Error::other(other),
-        };
-        Error { path: source.path.clone(), source: cause }
-    })?;
-    Ok(AuditedOutcomeRecords { name: source.name.clone(), records, replaces_log, problem })
+) -> Result<RecordFileResult, Error> {
+    let verified = mail_outcomes_file::verify(&source.path, trust, |record| decided.add(&record.leaf));
+    let mail_outcomes_file::VerifiedRecords { records, replaces_log, problem } =
+        verified.map_err(|error| {
+            let cause = match error {
+                crate::backup::Error::Io { source, .. } => source,
+                other => io::Error::other(other),
+            };
+            Error { path: source.path.clone(), source: cause }
+        })?;
+    Ok(RecordFileResult { name: source.name.clone(), records, replaces_log, problem })
 }
 
 fn check(tokens: &mut PendingSignatures, logs: &mut [LogReader<'_>]) {

@@ -71,7 +71,7 @@ pub struct AuditedEpoch {
     pub compared_size: u64,
     pub logs: Vec<AuditedLog>,
     /// Verdict records that supplement or replace the logs.
-    pub records: Vec<AuditedOutcomeRecords>,
+    pub records: Vec<RecordFileResult>,
     /// Current members that have no copy of the epoch.
     pub not_held_by: Vec<String>,
     /// Nodes whose logs could not be fetched.
@@ -84,7 +84,7 @@ pub struct AuditedEpoch {
 
 /// One member's verdict records of an epoch.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct AuditedOutcomeRecords {
+pub struct RecordFileResult {
     /// The name of the node or of the file.
     pub name: String,
     /// How many are valid, up to the first problem.
@@ -132,7 +132,7 @@ impl AuditedEpoch {
     pub(super) fn new(
         fetched: &FetchedLogs,
         mut logs: Vec<AuditedLog>,
-        records: Vec<AuditedOutcomeRecords>,
+        records: Vec<RecordFileResult>,
         compared: LogComparison,
     ) -> Self {
         let longest = logs.iter().map(AuditedLog::size).max().unwrap_or_default();

@@ -9,10 +9,10 @@ use ed25519_dalek::SigningKey;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::{Entry, Header, VerdictEvidence, VerdictRecord, VoteRecord, Writer};
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::merkle::{self, MerkleFrontier};
 use fairpost_proto::threshold_signing::{Message, Token};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 
 use super::*;
@@ -249,8 +249,8 @@ fn two_tokens_are_found_across_kinds_of_files() {
     let leaf = Leaf { verdict: Verdict::Refused, evidence: Some(Digest::of(b"refusal")), ..leaf(0, 7) };
     let (dropped, token) =
         (Some(leaf.time.plus(trust.view().parameters().retention)), made(&leaf).to_bytes());
-    let header = verdict_file::FileHeader { cluster: trust.cluster(), epoch: 0, replaces_log: false };
-    let mut writer = verdict_file::Writer::new(Vec::new(), header).unwrap();
+    let header = mail_outcomes_file::FileHeader { cluster: trust.cluster(), epoch: 0, replaces_log: false };
+    let mut writer = mail_outcomes_file::Writer::new(Vec::new(), header).unwrap();
     writer
         .put(&VerdictRecord { epoch: 0, leaf, nro: None, evidence: None, dropped, certificate: None, token })
         .unwrap();

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::VoteRecord;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId};
 use fairpost_proto::merkle;
 use fairpost_proto::misconduct::{Equivocation, VerdictVote};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 use hashlink::LruCache;
 

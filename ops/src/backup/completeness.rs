@@ -1,8 +1,8 @@
 //! Tracks which leaves of an epoch have their token and votes in some part of a backup.
 
 use fairpost_proto::evidence_log::Record;
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{Span, Timestamp};
-use fairpost_proto::verdict_leaf::VotingRound;
 
 use super::Error;
 use super::segments::LogSegment;
@@ -15,7 +15,7 @@ const LATE: Span = Span::from_seconds(86_400);
 
 /// One byte of flags for each leaf, starting at index `from`.
 #[derive(Clone)]
-pub(super) struct ProofTracker {
+pub(super) struct ProvedMailFlags {
     from: u64,
     leaves: Vec<u8>,
     /// Index of the first leaf that is not older than [`LATE`].
@@ -24,7 +24,7 @@ pub(super) struct ProofTracker {
     now: Timestamp,
 }
 
-impl ProofTracker {
+impl ProvedMailFlags {
     pub(super) const fn new(from: u64, quorum: usize, now: Timestamp) -> Self {
         Self { from, leaves: Vec::new(), recent: None, quorum, now }
     }

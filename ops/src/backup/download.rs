@@ -5,12 +5,12 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use fairpost_proto::cluster_view::Member;
+use fairpost_proto::cluster_config::Member;
 
-use super::completeness::ProofTracker;
+use super::completeness::ProvedMailFlags;
 use super::segments::{LogSegment, file_name, name, parts};
 use super::summary::RecordCounts;
-use super::{Error, verdict_file};
+use super::{Error, mail_outcomes_file};
 use crate::cluster::Cluster;
 use crate::evidence::Error::{Lacks, Other, Unreached};
 use crate::evidence::{self, Options, Progress, StoredEpochSize, export_from};
@@ -38,7 +38,7 @@ pub(super) struct EpochFiles<'a> {
     parts: Vec<LogSegment>,
     records: Vec<PathBuf>,
     /// Of all parts, once they have been read.
-    coverage: Option<ProofTracker>,
+    coverage: Option<ProvedMailFlags>,
     pub(super) new: Vec<DownloadedFile>,
 }
 
@@ -55,7 +55,7 @@ impl<'a> EpochFiles<'a> {
         progress: Progress<'a>,
     ) -> Result<Self, Error> {
         let quorum = cluster.trust.view_of(epoch).ok_or(evidence::Error::NoEpoch { epoch })?.quorum().q();
-        let records = verdict_file::files(folder)?.into_iter().filter(|(found, _)| *found == epoch);
+        let records = mail_outcomes_file::files(folder)?.into_iter().filter(|(found, _)| *found == epoch);
         let records = records.map(|(_, path)| path).collect();
         let parts = parts(folder)?.into_iter().filter(|part| part.header.epoch == epoch).collect();
         Ok(Self { cluster, folder, progress, epoch, quorum, parts, records, coverage: None, new: Vec::new() })
@@ -69,7 +69,7 @@ impl<'a> EpochFiles<'a> {
     pub(super) fn extent(&self, final_size: Option<u64>) -> Result<StoredEpochSize, Error> {
         let mut replaces_log = false;
         for path in &self.records {
-            replaces_log |= verdict_file::Reader::open(path)?.header.replaces_log;
+            replaces_log |= mail_outcomes_file::Reader::open(path)?.header.replaces_log;
         }
         Ok(StoredEpochSize { size: self.size(), replaces_log, final_size })
     }
@@ -95,11 +95,11 @@ impl<'a> EpochFiles<'a> {
         Ok(amount)
     }
 
-    fn coverage(&mut self) -> Result<&ProofTracker, Error> {
+    fn coverage(&mut self) -> Result<&ProvedMailFlags, Error> {
         let coverage = match self.coverage.take() {
             Some(coverage) => coverage,
             None => {
-                let mut coverage = ProofTracker::new(0, self.quorum, now());
+                let mut coverage = ProvedMailFlags::new(0, self.quorum, now());
                 self.parts.iter().try_for_each(|part| coverage.add(part).map(drop))?;
                 coverage
             }
@@ -111,7 +111,7 @@ impl<'a> EpochFiles<'a> {
     /// tokens or votes. Uses the first of `members` that answers.
     pub(super) async fn continue_log(&mut self, members: &[&Member]) -> Result<(), Error> {
         let last = self.parts.iter().max_by_key(|part| part.header.size);
-        let mut coverage = ProofTracker::new(last.map_or(0, LogSegment::from), self.quorum, now());
+        let mut coverage = ProvedMailFlags::new(last.map_or(0, LogSegment::from), self.quorum, now());
         last.map(|last| coverage.add(last)).transpose()?;
         let (node, part) = self.download(members, coverage.first_recent_lacking()).await?;
         if coverage.add(&part)? || self.parts.is_empty() {
@@ -144,16 +144,17 @@ impl<'a> EpochFiles<'a> {
     /// Downloads and verifies this member's verdict records.
     pub(super) async fn add_records(&mut self, member: &Member, replaces_log: bool) -> Result<(), Error> {
         let (trust, node, next) = (&self.cluster.trust, member.name.clone(), self.next()?);
-        let header = verdict_file::FileHeader { cluster: trust.cluster(), epoch: self.epoch, replaces_log };
-        if let Err(error) = verdict_file::fetch(self.cluster, member, header, &next, None).await {
+        let header =
+            mail_outcomes_file::FileHeader { cluster: trust.cluster(), epoch: self.epoch, replaces_log };
+        if let Err(error) = mail_outcomes_file::fetch(self.cluster, member, header, &next, None).await {
             remove(&next)?;
             return Err(error.into());
         }
-        if let Some(reason) = verdict_file::verify(&next, trust, |_| ())?.problem {
+        if let Some(reason) = mail_outcomes_file::verify(&next, trust, |_| ())?.problem {
             remove(&next)?;
             return Err(evidence::Error::Log { node, reason }.into());
         }
-        let path = self.unused(&verdict_file::name(self.epoch));
+        let path = self.unused(&mail_outcomes_file::name(self.epoch));
         self.add(&next, &path, node, None)?;
         self.records.push(path);
         Ok(())
@@ -241,7 +242,7 @@ impl<'a> EpochFiles<'a> {
 /// How many records a file has, and how many of them have a quorum certificate.
 fn count_records(path: &Path) -> Result<(u64, u64), Error> {
     let (mut records, mut proofs) = (0, 0);
-    verdict_file::read(path, |record| {
+    mail_outcomes_file::read(path, |record| {
         (records, proofs) = (records + 1, proofs + u64::from(record.certificate.is_some()));
         Ok(())
     })?;

@@ -26,12 +26,12 @@
 
 mod completeness;
 mod download;
+pub(crate) mod mail_outcomes_file;
 mod render;
 mod restore;
 mod save;
 mod segments;
 mod summary;
-pub(crate) mod verdict_file;
 mod verify;
 
 use std::io;

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::save::SavedEpoch;
 use super::segments::{file_name, parts};
 use super::verify::Report;
-use super::{Error, verdict_file};
+use super::{Error, mail_outcomes_file};
 use crate::table;
 
 /// Lists the files in a backup directory from their headers, without verifying them.
@@ -22,7 +22,7 @@ pub fn listed(folder: &Path) -> Result<String, Error> {
         let [epoch, from, to, bytes] = numbers;
         [epoch, from, to, bytes, header.node.clone(), file_name(&part.path)]
     }));
-    for (epoch, path) in verdict_file::files(folder)? {
+    for (epoch, path) in mail_outcomes_file::files(folder)? {
         let bytes = path.metadata().map_err(|source| Error::Io { path: path.clone(), source })?.len();
         rows.push([
             epoch.to_string(),

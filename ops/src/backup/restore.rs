@@ -9,15 +9,16 @@ use fairpost_node::config::Config;
 use fairpost_node::history_replication::completeness;
 use fairpost_node::reconfiguration::joining::{self, JoinStage};
 use fairpost_node::store::{
-    AppendPolicy, ArchivedLogEntry, DataDir, DataDirOwner, EpochImportStatus, MemoryBudget, PastEpochStore,
+    AppendPolicy, ArchivedLogEntry, DataDir, EpochImportStatus, MemberAndClusterId, MemoryBudget,
+    PastEpochStore,
 };
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::{Entry, Record};
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
 
 use super::segments::{LogSegment, TRUST, parts};
-use super::{Error, verdict_file, verify};
+use super::{Error, mail_outcomes_file, verify};
 use crate::evidence::Progress;
 use crate::{local_servers, settings};
 
@@ -56,8 +57,10 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
     let past = |of: u32| trust.view_of(of).filter(|_| of < epoch);
     let parts: Vec<_> =
         parts(folder)?.into_iter().filter_map(|part| Some((past(part.header.epoch)?, part))).collect();
-    let files: Vec<_> =
-        verdict_file::files(folder)?.into_iter().filter_map(|(of, path)| Some((past(of)?, path))).collect();
+    let files: Vec<_> = mail_outcomes_file::files(folder)?
+        .into_iter()
+        .filter_map(|(of, path)| Some((past(of)?, path)))
+        .collect();
     if parts.is_empty() && files.is_empty() {
         return Err(Error::Nothing { epoch });
     }
@@ -73,7 +76,7 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
     }
     for (view, path) in &files {
         put_records(&history, view, path)?;
-        if verdict_file::Reader::open(path)?.header.replaces_log {
+        if mail_outcomes_file::Reader::open(path)?.header.replaces_log {
             epochs.insert(view.epoch(), EpochImportStatus::Complete);
         }
     }
@@ -100,7 +103,10 @@ pub(crate) fn take_folder(config: &Config, trust: &Trust) -> Result<DataDir, Err
     if owner.is_some_and(|owner| owner != 0) && rustix::process::geteuid().is_root() {
         return Err(Error::OtherUser { path: config.data.clone() });
     }
-    Ok(DataDir::open(&config.data, &DataDirOwner { node: config.name.clone(), cluster: trust.cluster() })?)
+    Ok(DataDir::open(
+        &config.data,
+        &MemberAndClusterId { node: config.name.clone(), cluster: trust.cluster() },
+    )?)
 }
 
 /// The server's epoch, also if that has not begun yet, and the newest trust that it has.
@@ -164,7 +170,7 @@ fn put_skipped(history: &PastEpochStore, view: &View, part: &LogSegment) -> Resu
 
 fn put_records(history: &PastEpochStore, view: &View, path: &Path) -> Result<(), Error> {
     let mut batch = Vec::new();
-    verdict_file::read(path, |record| {
+    mail_outcomes_file::read(path, |record| {
         batch.push(record);
         if batch.len() >= BATCH {
             history.put_records(view, std::mem::take(&mut batch))?;

@@ -5,7 +5,7 @@ use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
 use fairpost_api::v1::Holding;
-use fairpost_proto::cluster_view::Member;
+use fairpost_proto::cluster_config::Member;
 
 use super::Error;
 use super::download::{DownloadedFile, EpochFiles};

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::segments::{LogSegment, file_name, parts};
 use super::summary::CachedEpochSummary;
-use super::{Error, verdict_file};
+use super::{Error, mail_outcomes_file};
 use crate::evidence::{self, IncompleteEpoch, MemoryLimits, Progress, StoredEpochSize};
 
 /// Version of the JSON schema.
@@ -73,7 +73,7 @@ pub struct VerifiedFile {
 ///
 /// If a file cannot be read, or there are no files. Problems with the contents go into the report instead.
 pub fn verify(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Report, Error> {
-    let (parts, record_files) = (parts(folder)?, verdict_file::files(folder)?);
+    let (parts, record_files) = (parts(folder)?, mail_outcomes_file::files(folder)?);
     if parts.is_empty() && record_files.is_empty() {
         return Err(Error::Empty { path: folder.to_owned() });
     }
@@ -166,8 +166,8 @@ fn verify_records(
 ) -> Result<bool, Error> {
     let bytes = fs::metadata(path).map_err(|source| Error::Io { path: path.to_owned(), source })?.len();
     let (file, mut done) = (file_name(path), 0);
-    let verdict_file::VerifiedRecords { records, replaces_log, problem } =
-        verdict_file::verify(path, trust, |_| {
+    let mail_outcomes_file::VerifiedRecords { records, replaces_log, problem } =
+        mail_outcomes_file::verify(path, trust, |_| {
             done += 1;
             progress(&file, done, 0);
         })?;

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 
 use super::load::CompletedTestMail;
 use super::report::{self, Report};

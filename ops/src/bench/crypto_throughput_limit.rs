@@ -33,7 +33,7 @@ use std::time::{Duration, Instant};
 
 use ed25519_dalek::SigningKey;
 use fairpost_proto::cert_chain;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::{Nro, Nrr};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};

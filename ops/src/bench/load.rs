@@ -16,7 +16,7 @@ use fairpost_api::tls::{
 };
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_api::v1::{Outcome, PartyRequest, ProofParts, State};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId};
 use fairpost_proto::request::{self, Method};
 use futures::future::try_join_all;

@@ -7,11 +7,11 @@
 use std::io::Cursor;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use fairpost::public_key_card::{self, Card};
+use fairpost::public_key_file::{self, Card};
 use fairpost::{identity, seal};
 use fairpost_proto::cose::Signed;
+use fairpost_proto::delivery_terms::{self, DeliveryTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::evidence::{MailReference, Nro, Nrr};
-use fairpost_proto::exchange_terms::{self, ExchangeTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::ids::{Digest, ExchangeId, Protocol, Span, Timestamp};
 use fairpost_proto::request;
 use fairpost_proto::trust::Trust;
@@ -32,13 +32,13 @@ const MAIL: &[u8] =
 pub enum Error {
     /// The terms are inconsistent.
     #[error(transparent)]
-    ExchangeTerms(#[from] exchange_terms::Error),
+    ExchangeTerms(#[from] delivery_terms::Error),
     /// Signing failed.
     #[error(transparent)]
     Identity(#[from] identity::Error),
     /// The recipient's card is invalid.
     #[error(transparent)]
-    Card(#[from] public_key_card::Error),
+    Card(#[from] public_key_file::Error),
     /// Sealing the mail failed.
     #[error(transparent)]
     Seal(#[from] seal::Error),
@@ -113,7 +113,7 @@ fn one(
         (sealed.nro, Some(mail))
     } else {
         let created = Timestamp::from_seconds(now.seconds()).unwrap_or(now);
-        let terms = ExchangeTerms::new(UncheckedTerms {
+        let terms = DeliveryTerms::new(UncheckedTerms {
             protocol: Protocol::Cmp2,
             cluster: trust.cluster(),
             nonce: random(),

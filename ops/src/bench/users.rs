@@ -4,7 +4,7 @@ use std::path::Path;
 
 use fairpost::ca;
 use fairpost::identity::{self, Identity};
-use fairpost_proto::exchange_terms::{Address, AddressError};
+use fairpost_proto::delivery_terms::{Address, AddressError};
 use fairpost_proto::ids::Timestamp;
 
 /// How long their certificates last, in days.

@@ -120,7 +120,7 @@ mod tests {
     use super::super::prepare::prepare;
     use super::super::users::TestUsers;
     use super::*;
-    use crate::{cluster_proposal, init, operator};
+    use crate::{bootstrap_proposal, init, operator};
 
     /// A cluster that does not run: its trust, prepared exchanges, and the token of each.
     struct Paper {
@@ -134,7 +134,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let now = operator::now();
         init::run(&init::Options::new(folder.path()), now).unwrap();
-        let approved = cluster_proposal::read(&folder.path().join(init::PROPOSAL)).unwrap();
+        let approved = bootstrap_proposal::read(&folder.path().join(init::PROPOSAL)).unwrap();
         let (commitment, keys) = threshold_signing::deal(3, 4, &mut OsRng).unwrap();
         let genesis = approved.agreed().unwrap().genesis(commitment).unwrap();
         let sign = |message: Message| {

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use fairpost_api::tls::{CredentialsError, ExpectedPeer, Target, TargetError, client_config};
 use fairpost_node::config::Config;
-use fairpost_proto::cluster_view::{Member, View};
-use fairpost_proto::{armor, tls_binding};
+use fairpost_proto::cluster_config::{Member, View};
+use fairpost_proto::{armor, tls_key_binding};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection};
 
@@ -58,7 +58,7 @@ pub enum ShowError {
     #[error(
         "{path}: the certificate does not belong to {name}: {source}. Create a new one: fairpostctl cert renew"
     )]
-    Binding { path: String, name: String, source: tls_binding::Error },
+    Binding { path: String, name: String, source: tls_key_binding::Error },
     /// TLS can't be set up, or the certificate can't be written.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),

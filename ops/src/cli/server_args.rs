@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use clap::Args;
 use fairpost_ops::cluster::Cluster;
-use fairpost_ops::key_share::{Error, LocalServerKeyShare, ServerWithCredentials};
+use fairpost_ops::key_share::{Error, LocalServerKeyShare, ServerAdminAccess};
 use fairpost_ops::{local_servers, member};
 
 use super::{ClusterFileArgs, ERROR, ExitError, TEMPORARY_FAILURE};
@@ -33,7 +33,7 @@ impl ServerArgs {
 
     /// The selected server, local or remote, with the credentials for it. On its own machine, its identity key is
     /// sufficient.
-    pub(crate) fn door(&self) -> anyhow::Result<ServerWithCredentials> {
+    pub(crate) fn door(&self) -> anyhow::Result<ServerAdminAccess> {
         match &self.config {
             Some(config) => {
                 Ok(LocalServerKeyShare::open(&local_servers::newest(config)?, self.patience())?.door)
@@ -43,11 +43,11 @@ impl ServerArgs {
     }
 
     /// The remote server selected with `--member`, with the operator's credentials.
-    pub(crate) fn far(&self) -> anyhow::Result<ServerWithCredentials> {
+    pub(crate) fn far(&self) -> anyhow::Result<ServerAdminAccess> {
         let Cluster { trust, operator, patience } = self.files.open(self.patience())?;
         let name = self.member.as_deref().unwrap_or_default();
         let member = member::find(trust.view(), name).map_err(ExitError::usage)?;
-        Ok(ServerWithCredentials::new(member, operator, patience))
+        Ok(ServerAdminAccess::new(member, operator, patience))
     }
 }
 

@@ -15,7 +15,8 @@ use crate::cli::{ClusterArgs, DEGRADED, ERROR, ExitError, OutputArgs, TEMPORARY_
 /// Benchmark a running cluster, and compare it with the limit that its cryptography sets.
 #[derive(Debug, Parser)]
 #[command(after_help = "Example:\n  fairpostctl bench --dir demo --clients 64 --seconds 30\n\n\
-    The benchmark fills the cluster with exchanges: use a dedicated test cluster.")]
+    The benchmark fills the cluster with exchanges: use a dedicated test cluster.\n\n\
+    Exit codes: 0 done, 1 error, 2 a member is not ready, 64 wrong usage, 75 a member does not answer.")]
 pub(crate) struct Bench {
     #[command(flatten)]
     cluster: ClusterArgs,
@@ -55,7 +56,6 @@ pub(crate) struct Bench {
 }
 
 impl RunCommand for Bench {
-    /// Exits with 2 if a member is not ready, and with 75 if one cannot be reached.
     fn run(self) -> anyhow::Result<ExitCode> {
         let options = self.options()?;
         let cluster = self.cluster.open()?;

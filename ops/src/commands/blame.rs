@@ -7,7 +7,7 @@ use anyhow::bail;
 use clap::Parser;
 use fairpost_ops::cluster::MemberResponse;
 use fairpost_ops::misbehavior::{self, Report};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::misconduct::VerifiedMisconduct;
 
 use crate::RunCommand;

@@ -9,7 +9,7 @@ use fairpost_ops::cert::{self, ShowError};
 use fairpost_ops::cluster::{Cluster, newest_trust};
 use fairpost_ops::operator::OperatorCredentials;
 use fairpost_ops::{operator, revocation, settings, status};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 
 use crate::RunCommand;
 use crate::cli::{

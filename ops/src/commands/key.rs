@@ -11,7 +11,7 @@ use fairpost_node::keys::atomic_file;
 use fairpost_ops::key_ceremony::{self, Error, GeneratedKey, Options, ProgressLine};
 use fairpost_ops::operator::{OperatorCredentials, read_key};
 use fairpost_ops::reconfiguration::ConfigEdit;
-use fairpost_ops::{cluster_proposal, settings};
+use fairpost_ops::{bootstrap_proposal, settings};
 use fairpost_proto::armor;
 
 use crate::RunCommand;
@@ -102,7 +102,7 @@ impl RunCommand for ClusterKeyCommand {
                 let proposal = files.file("--proposal", proposal.as_ref(), "cluster.proposal")?;
                 let key = files.operator()?;
                 let out = files.file("--out", out.as_ref(), "cluster.trust")?;
-                let approved = cluster_proposal::read(&proposal)?;
+                let approved = bootstrap_proposal::read(&proposal)?;
                 let agreed = approved.agreed()?;
                 let (key, operator) = (read_key(&key)?, OperatorCredentials::open(&key)?);
                 let timeout = Duration::from_secs(timeout);

@@ -20,7 +20,7 @@ use crate::commands::change::{PROPOSE_HELP, ReconfigurationArgs};
 
 /// Create an operator key, or add or remove operators.
 #[derive(Debug, Parser)]
-pub(crate) enum Operator {
+pub(crate) enum OperatorKeyCommand {
     /// Create an operator key, and print its public key.
     #[command(after_help = "Example:\n  fairpostctl operator new --out ada.key > ada.pub\n\n\
         The key's id goes to standard error: `fairpostctl proposal show` lists operators by this id.")]
@@ -47,7 +47,7 @@ pub(crate) enum Operator {
     },
 }
 
-impl RunCommand for Operator {
+impl RunCommand for OperatorKeyCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
         let out = match self {
             Self::New { out } => out,

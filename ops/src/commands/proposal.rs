@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser};
-use fairpost_ops::cluster_proposal::{self, Error, Options};
+use fairpost_ops::bootstrap_proposal::{self, Error, Options};
 use fairpost_ops::operator;
-use fairpost_proto::cluster_view::Parameters;
+use fairpost_proto::cluster_config::Parameters;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Span;
 
@@ -113,17 +113,17 @@ impl RunCommand for ClusterProposalCommand {
                 let parameters = rules.parameters();
                 let options =
                     Options { name, cards, faults, operators, agreeing, anchors, auditors, parameters };
-                cluster_proposal::text(&cluster_proposal::new(&options).map_err(|error| match error {
+                bootstrap_proposal::text(&bootstrap_proposal::new(&options).map_err(|error| match error {
                     Error::Proposal(_) => ExitError::usage(error).into(),
                     other => anyhow::Error::from(other),
                 })?)
             }
-            Self::Show { file } => cluster_proposal::describe(&cluster_proposal::read(&file)?),
-            Self::Approve { operator, file } => cluster_proposal::describe(&cluster_proposal::approve(
+            Self::Show { file } => bootstrap_proposal::describe(&bootstrap_proposal::read(&file)?),
+            Self::Approve { operator, file } => bootstrap_proposal::describe(&bootstrap_proposal::approve(
                 &file,
                 &operator::read_key(&operator)?,
             )?),
-            Self::Merge { files } => cluster_proposal::text(&cluster_proposal::merge(&files)?),
+            Self::Merge { files } => bootstrap_proposal::text(&bootstrap_proposal::merge(&files)?),
         })?;
         Ok(ExitCode::SUCCESS)
     }

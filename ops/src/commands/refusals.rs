@@ -13,14 +13,14 @@ use crate::cli::{ClusterArgs, OutputArgs, block_on};
 #[derive(Debug, Parser)]
 #[command(after_help = "Example:\n  fairpostctl refusals --dir demo\n\n\
     Exit codes: 0 all answered, 1 error, 2 some did not answer, 64 wrong usage, 75 no server answered.")]
-pub(crate) struct SigningRefusalsCommand {
+pub(crate) struct ListRefusedSignaturesCommand {
     #[command(flatten)]
     cluster: ClusterArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
 
-impl RunCommand for SigningRefusalsCommand {
+impl RunCommand for ListRefusedSignaturesCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
         let cluster = self.cluster.open()?;
         let said = block_on(misbehavior::refusals(&cluster))??;

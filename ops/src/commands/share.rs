@@ -11,7 +11,7 @@ use anyhow::bail;
 use clap::{Args, Parser};
 use fairpost::interrupt;
 use fairpost_node::keys::{Passphrase, read_passphrase};
-use fairpost_ops::key_share::{self, LocalServerKeyShare, ServerWithCredentials};
+use fairpost_ops::key_share::{self, LocalServerKeyShare, ServerAdminAccess};
 use fairpost_ops::{local_servers, operator};
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
@@ -141,7 +141,7 @@ impl RunCommand for KeyShareCommand {
 }
 
 fn open(which: &KeyShareArgs, decrypt_file: bool) -> anyhow::Result<()> {
-    let opened = |door: &ServerWithCredentials, passphrase: Option<&Passphrase>| {
+    let opened = |door: &ServerAdminAccess, passphrase: Option<&Passphrase>| {
         block_on(door.open(passphrase))?.map_err(ExitError::from)?;
         anyhow::Ok(print(
             "the key share is unlocked: the server starts signing once its peers confirm that it has not been rolled \
@@ -168,7 +168,7 @@ fn open(which: &KeyShareArgs, decrypt_file: bool) -> anyhow::Result<()> {
 }
 
 fn close(which: &KeyShareArgs, keep_open: bool) -> anyhow::Result<()> {
-    let closed = |door: &ServerWithCredentials| {
+    let closed = |door: &ServerAdminAccess| {
         block_on(door.close())?.map_err(ExitError::from)?;
         anyhow::Ok(print(
             "the key share is locked: the server has cleared it from memory, and does not sign until it \

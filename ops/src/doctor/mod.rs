@@ -19,7 +19,7 @@ mod machine;
 use std::path::PathBuf;
 use std::time::Duration;
 
-pub use fairpost::diagnosis::{Finding, Report, Severity};
+pub use fairpost::diagnostic_report::{Finding, Report, Severity};
 use fairpost_node::config::Config;
 use fairpost_proto::ids::Timestamp;
 

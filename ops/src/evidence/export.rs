@@ -5,12 +5,12 @@ use std::path::PathBuf;
 
 use fairpost::interrupt;
 use fairpost_api::v1::{ExportEvidenceRequest, ExportEvidenceResponse};
-use fairpost_proto::cluster_view::Member;
+use fairpost_proto::cluster_config::Member;
 use fairpost_proto::evidence_log::split;
 use tonic::Streaming;
 
 use super::export_file::ExportFile;
-use super::history_replicas::{EpochReplicas, is_archived};
+use super::find_archive_replicas::{EpochReplicas, is_archived};
 use crate::cluster::{Cluster, OperatorKeyRejected, in_epoch};
 use crate::member::{UnknownMember, find};
 use crate::status::explain;

@@ -339,9 +339,9 @@ fn fits(begun: &Begun, trust: &Trust, options: &Options, part: &Path) -> Result<
 #[cfg(test)]
 mod tests {
     use fairpost_proto::evidence_log::Entry;
+    use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
     use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
     use fairpost_proto::merkle::MerkleFrontier;
-    use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
     use super::*;
     use crate::misbehavior::tests::trust;

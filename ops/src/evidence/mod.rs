@@ -9,7 +9,7 @@
 
 mod export;
 mod export_file;
-mod history_replicas;
+mod find_archive_replicas;
 pub(crate) mod parallel_jobs;
 mod render;
 mod report;
@@ -20,8 +20,8 @@ mod verify;
 
 pub(crate) use export::export_from;
 pub use export::{Error, ExportSummary, Options, Progress, export};
-pub use history_replicas::IncompleteEpoch;
-pub(crate) use history_replicas::{EpochReplicas, StoredEpochSize, is_archived};
+pub use find_archive_replicas::IncompleteEpoch;
+pub(crate) use find_archive_replicas::{EpochReplicas, StoredEpochSize, is_archived};
 pub use render::table;
 pub(crate) use render::{findings_text, numbered};
 pub use report::{Checkpoint, PerCheckStatistics, ReportedProblem, VerificationReport, VerifiedLogSummary};

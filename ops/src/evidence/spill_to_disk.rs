@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::{self, Write as _};
 use std::os::unix::fs::FileExt as _;
 
-use fairpost_proto::evidence_log::VerdictSummary;
+use fairpost_proto::evidence_log::MailOutcomeSummary;
 
 /// Exchange ids are hashes, so their first byte spreads the leaves evenly.
 const BUCKETS: usize = 256;
@@ -21,7 +21,7 @@ pub(super) struct DiskSpillBuffer {
 
 #[derive(Clone, Default)]
 struct Bucket {
-    buffer: Vec<VerdictSummary>,
+    buffer: Vec<MailOutcomeSummary>,
     /// Offset and length of its pieces in the file.
     spilled: Vec<(u64, usize)>,
 }
@@ -31,7 +31,7 @@ impl DiskSpillBuffer {
         Self { capacity, buffered: 0, buckets: vec![Bucket::default(); BUCKETS], file: None, length: 0 }
     }
 
-    pub(super) fn extend(&mut self, leaves: Vec<VerdictSummary>) -> io::Result<()> {
+    pub(super) fn extend(&mut self, leaves: Vec<MailOutcomeSummary>) -> io::Result<()> {
         self.buffered += leaves.len();
         for seen in leaves {
             let [first, ..] = *seen.exchange().as_bytes();
@@ -58,12 +58,12 @@ impl DiskSpillBuffer {
     }
 
     /// Passes all leaves to `each` in groups. The leaves of one exchange are always in the same group.
-    pub(super) fn drain(self, mut each: impl FnMut(Vec<VerdictSummary>)) -> io::Result<()> {
+    pub(super) fn drain(self, mut each: impl FnMut(Vec<MailOutcomeSummary>)) -> io::Result<()> {
         for Bucket { mut buffer, spilled } in self.buckets {
             for ((offset, length), file) in spilled.into_iter().zip(self.file.iter().cycle()) {
                 let mut bytes = vec![0; length];
                 file.read_exact_at(&mut bytes, offset).map_err(in_temporary_file)?;
-                for seen in bytes.chunks(VerdictSummary::SIZE).map(VerdictSummary::parse) {
+                for seen in bytes.chunks(MailOutcomeSummary::SIZE).map(MailOutcomeSummary::parse) {
                     buffer.push(seen.ok_or_else(|| in_temporary_file(io::ErrorKind::InvalidData.into()))?);
                 }
             }

@@ -4,7 +4,7 @@ use std::fs::{self, DirBuilder};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
-use fairpost_api::container_support;
+use fairpost_api::container_environment;
 
 use super::Error;
 
@@ -19,7 +19,7 @@ impl CreatedFiles {
         let io = |source| Error::Io { path: root.to_owned(), source };
         let mut files = Self { created: vec![] };
         if root.exists() {
-            if let Some(found) = container_support::first_entry(root).map_err(io)? {
+            if let Some(found) = container_environment::first_entry(root).map_err(io)? {
                 return Err(Error::NotEmpty { folder: root.to_owned(), found });
             }
         } else {

@@ -33,13 +33,13 @@ use fairpost_api::tls::{CredentialsError, TargetError};
 use fairpost_node::config::{self, Config};
 use fairpost_node::keys;
 use fairpost_proto::armor;
+use fairpost_proto::bootstrap_proposal::{self, Proposal, ProposedClusterConfig};
 use fairpost_proto::cert_chain::{self, Anchor};
-use fairpost_proto::cluster_proposal::{self, Proposal, ProposedClusterConfig};
-use fairpost_proto::cluster_view::Parameters;
+use fairpost_proto::cluster_config::Parameters;
 use fairpost_proto::ids::{Digest, Timestamp};
-use fairpost_proto::node_identity_card;
 use fairpost_proto::proposal_approval::{self, ApprovedProposal};
 use fairpost_proto::quorum::{self, Quorum};
+use fairpost_proto::server_identity_file;
 use rand::rngs::OsRng;
 
 pub(crate) use self::files::CreatedFiles;
@@ -101,7 +101,7 @@ pub enum Error {
     },
     /// The proposal would not be valid.
     #[error(transparent)]
-    Proposal(#[from] cluster_proposal::Error),
+    Proposal(#[from] bootstrap_proposal::Error),
     /// The proposal can't be approved, or read back.
     #[error(transparent)]
     Approval(#[from] proposal_approval::Error),
@@ -117,10 +117,10 @@ pub enum Error {
     },
     /// The name or address is not valid in a card.
     #[error(transparent)]
-    Card(#[from] node_identity_card::Error),
+    Card(#[from] server_identity_file::Error),
     /// A file is not a valid node card.
     #[error("{path}: {source}")]
-    CardFile { path: PathBuf, source: node_identity_card::Error },
+    CardFile { path: PathBuf, source: server_identity_file::Error },
     /// The development CA can't be made.
     #[error("can't create the development CA: {0}")]
     Ca(#[from] ca::Error),
@@ -267,7 +267,7 @@ fn make(
     for CreatedNode { name, listen, metrics, .. } in &nodes {
         let folder = files.folder(root.join(name))?;
         let (address, names) = (listen.to_string(), [listen.ip().to_string()]);
-        let new = node::NewServer {
+        let new = node::NewServerSettings {
             name,
             address: &address,
             listen: *listen,

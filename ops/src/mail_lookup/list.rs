@@ -33,7 +33,7 @@ pub struct ListFilter {
 
 /// Serialised, the JSON form of `fairpostctl exchange list`.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub struct ExchangeList {
+pub struct MailListPage {
     /// Version of the JSON schema: 1.
     pub version: u32,
     /// The cluster's id.
@@ -70,7 +70,7 @@ pub struct MailListRow {
 /// # Errors
 ///
 /// A message, and whether a retry may help.
-pub async fn list(cluster: &Cluster, list: &ListFilter) -> Result<ExchangeList, (String, bool)> {
+pub async fn list(cluster: &Cluster, list: &ListFilter) -> Result<MailListPage, (String, bool)> {
     let (view, patience) = (cluster.view(), cluster.patience);
     let named = |name: &str| match view.member_by_name(name) {
         Some((_, member)) => Ok(vec![member]),
@@ -129,7 +129,7 @@ pub async fn list(cluster: &Cluster, list: &ListFilter) -> Result<ExchangeList, 
             }
             cursor = answer.cursor;
             if cursor.is_empty() || exchanges.len() >= list.limit as usize {
-                return Ok(ExchangeList {
+                return Ok(MailListPage {
                     version: VERSION,
                     cluster: view.cluster().to_string(),
                     node: member.name.clone(),

@@ -8,7 +8,7 @@ mod list;
 mod render;
 mod show;
 
-pub use list::{ExchangeList, ListFilter, list};
+pub use list::{ListFilter, MailListPage, list};
 pub use render::{list_table, show_table};
 pub use show::{LookupResult, MailStatusOnServer, MailStatusReport, VotingRoundReport, show};
 

@@ -1,6 +1,6 @@
 //! Formats the exchange reports as text.
 
-use super::list::ExchangeList;
+use super::list::MailListPage;
 use super::show::{LookupResult, MailStatusOnServer, MailStatusReport};
 use crate::evidence::numbered;
 use crate::misbehavior::silent;
@@ -123,7 +123,7 @@ fn lines(node: &MailStatusOnServer) -> Vec<[String; 12]> {
 }
 
 /// Formats a listing of one node's exchanges.
-pub fn list_table(listed: &ExchangeList) -> String {
+pub fn list_table(listed: &MailListPage) -> String {
     if listed.exchanges.is_empty() {
         return format!("{} has no such exchange in epoch {}\n", listed.node, listed.epoch);
     }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use fairpost_api::v1::{ExchangeDetails, ExchangeRound, ExchangeStage, GetExchangeRequest};
-use fairpost_proto::cluster_view::{Member, View};
+use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use serde::Serialize;
 

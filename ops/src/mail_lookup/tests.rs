@@ -2,7 +2,7 @@
 
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{ExchangeDetails, ExchangeRound, ExchangeStage};
-use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
+use fairpost_proto::cluster_config::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::threshold_signing;
 use rand::rngs::OsRng;

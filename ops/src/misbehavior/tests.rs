@@ -3,7 +3,7 @@
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{Blame as BlameMessage, BlameKind, Clearing as ClearingMessage};
 use fairpost_proto::cert_chain;
-use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters};
+use fairpost_proto::cluster_config::{ClusterConfig, Member, Parameters};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::misconduct::Equivocation;
 use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};

@@ -2,8 +2,8 @@
 //!
 //! # Specification
 //!
-//! 1. Unless departing members are still [needed](super::replica_check), the change is sent to all servers of the next
-//!    epoch.
+//! 1. Unless departing members are still [needed](super::remaining_replicas_check), the change is sent to all servers
+//!    of the next epoch.
 //! 2. Those servers generate new key shares among themselves ([`super::key_resharing`]).
 //! 3. The current servers sign the next view and its start time, and `q` of their signature shares form its token.
 //!    After a loss of quorum the new servers sign it, and the approved change sets the start time
@@ -32,8 +32,10 @@ use tonic::{Code, Status};
 
 use super::key_resharing::reshare;
 use super::next_config_signing::{end, found, propose, signed};
-use super::replica_check;
-use super::servers::{CONNECT_TIMEOUT, RETRY_INTERVAL, ServerConnection, connect, prepare, statuses, timed};
+use super::remaining_replicas_check;
+use super::server_connections::{
+    CONNECT_TIMEOUT, RETRY_INTERVAL, ServerConnection, connect, prepare, statuses, timed,
+};
 use crate::cluster;
 use crate::operator::{self, OperatorCredentials};
 use crate::revocation;
@@ -150,7 +152,7 @@ pub async fn apply(
         prepare(plan, &old, &new).await;
         Box::pin(end(plan, &old, request, key)).await?
     } else {
-        Box::pin(replica_check::wait(plan, operator, &mut tell)).await?;
+        Box::pin(remaining_replicas_check::wait(plan, operator, &mut tell)).await?;
         let shares = Box::pin(make_shares(plan, operator, key, &mut tell)).await?;
         if lost {
             tell("the new servers are signing the new configuration");

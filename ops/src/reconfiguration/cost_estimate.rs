@@ -2,7 +2,7 @@
 
 use fairpost_api::v1::NodeStatus;
 use fairpost_node::store::MAX_LINKED_LEDGERS;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::Change;
 use fairpost_proto::feature_level::FeatureLevel;
 

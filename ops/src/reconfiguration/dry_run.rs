@@ -1,14 +1,14 @@
 //! `change apply --dry-run`: reports whether a reconfiguration could be applied now.
 
 use fairpost_api::v1::{ReshareRequest, ShareState};
-use fairpost_proto::cluster_view::Member;
+use fairpost_proto::cluster_config::Member;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::key_ceremony::ResharingTranscript;
 use tonic::Code;
 
 use super::apply::{ApplyOptions, Error};
-use super::servers::{CONNECT_TIMEOUT, connect, statuses, timed};
-use super::{cost_estimate, replica_check};
+use super::server_connections::{CONNECT_TIMEOUT, connect, statuses, timed};
+use super::{cost_estimate, remaining_replicas_check};
 use crate::cluster;
 use crate::operator::{self, OperatorCredentials};
 
@@ -45,7 +45,7 @@ pub async fn check(
     lines
         .push(format!("{there} current servers are available, and {needed} must sign the new configuration"));
     lines.extend(cost_estimate::describe(view, change, &answers));
-    if let Some(reason) = Box::pin(replica_check::objection(plan, operator)).await {
+    if let Some(reason) = Box::pin(remaining_replicas_check::objection(plan, operator)).await {
         lines.push(reason);
         ready = false;
     }

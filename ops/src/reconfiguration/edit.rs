@@ -7,17 +7,17 @@ use fairpost_api::tls::ChannelOptions;
 use fairpost_api::v1::GetNextCardRequest;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_view::Member;
+use fairpost_proto::cluster_config::Member;
 use fairpost_proto::config_change::{ApprovedChange, Change};
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::node_identity_card;
 use fairpost_proto::quorum::Quorum;
+use fairpost_proto::server_identity_file;
 use fairpost_proto::trust::Trust;
 use futures::future::join_all;
 use tonic::Request;
 
 use super::Error;
-use crate::cluster_proposal::{self, read_anchors, read_public_key};
+use crate::bootstrap_proposal::{self, read_anchors, read_public_key};
 use crate::node::read_card;
 use crate::operator::OperatorCredentials;
 use crate::status::explain;
@@ -72,7 +72,7 @@ pub async fn edit(
     let mut draft = trust.view().constitution().draft();
     // No change may lower the level, which can have been raised since the view was signed.
     draft.parameters.feature_level = crate::cluster::level(trust.view(), Duration::from_secs(3)).await;
-    let card = |path: &PathBuf| read_card(path).map_err(cluster_proposal::Error::from);
+    let card = |path: &PathBuf| read_card(path).map_err(bootstrap_proposal::Error::from);
     let place = |members: &[Member], name: &String| {
         let names = || members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
         let found = members.iter().position(|member| member.name == *name);
@@ -140,7 +140,7 @@ async fn next_card(operator: &OperatorCredentials, member: &Member) -> Result<Me
     request.set_timeout(PATIENCE);
     let card = EpochsClient::new(channel).get_next_card(request).await;
     let card = card.map_err(|status| silent(explain(&status)))?.into_inner().card;
-    let next = node_identity_card::check(&card).map_err(|error| silent(error.to_string()))?;
+    let next = server_identity_file::check(&card).map_err(|error| silent(error.to_string()))?;
     // It speaks for itself alone.
     if next.identity == member.identity {
         Ok(next)

@@ -16,7 +16,7 @@ use futures::future::join_all;
 use tonic::Code;
 
 use super::apply::{ApplyOptions, Error};
-use super::servers::{RETRY_INTERVAL, ServerConnection, prepare, timed, why};
+use super::server_connections::{RETRY_INTERVAL, ServerConnection, prepare, timed, why};
 
 /// Servers that have just been given the change take a moment: only what lasts longer is reported.
 const QUIET: Duration = Duration::from_secs(2);

@@ -6,8 +6,8 @@ mod dry_run;
 mod edit;
 mod key_resharing;
 mod next_config_signing;
-mod replica_check;
-mod servers;
+mod remaining_replicas_check;
+mod server_connections;
 mod summary;
 
 use std::fs;
@@ -26,7 +26,7 @@ pub use self::dry_run::check;
 pub use self::edit::{ConfigEdit, FaultAndApprovalThresholds, edit};
 pub use self::next_config_signing::end_request;
 pub use self::summary::ReconfigurationSummary;
-use crate::cluster_proposal::{self, read_anchors, read_public_key};
+use crate::bootstrap_proposal::{self, read_anchors, read_public_key};
 use crate::node::read_card;
 
 /// Why a change can't be made, read or approved.
@@ -66,7 +66,7 @@ pub enum Error {
     NoCard { name: String, problem: String },
     /// A card, a key or a certificate is invalid.
     #[error(transparent)]
-    Part(#[from] cluster_proposal::Error),
+    Part(#[from] bootstrap_proposal::Error),
     /// The change is invalid.
     #[error(transparent)]
     Change(#[from] config_change::Error),
@@ -98,7 +98,7 @@ pub fn new(trust: &Trust, level: u16, options: &Options, until: Timestamp) -> Re
     let mut draft = trust.view().constitution().draft();
     draft.parameters.feature_level = level;
     let members = options.cards.iter().map(|path| read_card(path)).collect::<Result<Vec<_>, _>>();
-    draft.members = members.map_err(cluster_proposal::Error::from)?;
+    draft.members = members.map_err(bootstrap_proposal::Error::from)?;
     draft.faults = options.faults.unwrap_or_else(|| Quorum::most_faults(draft.members.len()));
     if !options.operators.is_empty() {
         let keys = options.operators.iter().map(|path| read_public_key(path));

@@ -6,7 +6,7 @@ use fairpost_node::reconfiguration::epoch_files::ClusterSignedConfig;
 use fairpost_node::reconfiguration::next_config_signatures::{self, ConfigSignature};
 use fairpost_node::reconfiguration::sign_next_config;
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::{self, ApprovedChange};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch;
@@ -19,7 +19,7 @@ use futures::future::join_all;
 use tonic::{Code, Status};
 
 use super::apply::{ApplyOptions, Error};
-use super::servers::{ServerConnection, statuses, timed, why};
+use super::server_connections::{ServerConnection, statuses, timed, why};
 use crate::operator;
 
 /// The request that the current servers have already signed, as most of them report it; `None` if none has signed.

@@ -5,7 +5,7 @@ mod differences;
 use std::fmt::Write as _;
 
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_view::{self, View};
+use fairpost_proto::cluster_config::{self, View};
 use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
@@ -67,10 +67,10 @@ struct Authority {
 }
 
 /// These members, and which of them are not among the others.
-fn members(all: &[cluster_view::Member], others: &[cluster_view::Member]) -> Vec<Member> {
+fn members(all: &[cluster_config::Member], others: &[cluster_config::Member]) -> Vec<Member> {
     let is_new =
-        |member: &cluster_view::Member| !others.iter().any(|other| other.key_id() == member.key_id());
-    let member = |member: &cluster_view::Member| Member {
+        |member: &cluster_config::Member| !others.iter().any(|other| other.key_id() == member.key_id());
+    let member = |member: &cluster_config::Member| Member {
         name: member.name.clone(),
         address: member.address.clone(),
         identity: member.key_id().to_string(),
@@ -90,7 +90,7 @@ impl ReconfigurationSummary {
         let before: &View = change.check(trust)?;
         let (next, quorum, asked) = (change.next(), change.next().quorum(), before.constitution());
         let approvers: Vec<_> = approved.approvers().collect();
-        let stays = |member: &&cluster_view::Member| {
+        let stays = |member: &&cluster_config::Member| {
             next.members().iter().any(|next| next.key_id() == member.key_id())
         };
         let leaves: Vec<_> = before.members().iter().filter(|member| !stays(member)).cloned().collect();

@@ -6,7 +6,7 @@ use fairpost_api::limits;
 use fairpost_api::v1::GetNodeStatusRequest;
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_node::telemetry::cluster_health::{Report, StatusQuery, StatusResponse};
-use fairpost_proto::cluster_view::Member;
+use fairpost_proto::cluster_config::Member;
 use tonic::transport::Channel;
 
 use crate::cluster::{Cluster, OperatorKeyRejected};

@@ -11,8 +11,8 @@ use std::process::{Command, Output};
 use fairpost_node::config::Config;
 use fairpost_ops::init::{self, Error, Options};
 use fairpost_ops::operator::{self, OperatorCredentials, read_key};
-use fairpost_ops::{cluster_proposal, node, settings};
-use fairpost_proto::cluster_proposal::Proposal;
+use fairpost_ops::{bootstrap_proposal, node, settings};
+use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::ids::Span;
 
 fn run(options: &Options) -> Result<init::CreatedCluster, Error> {
@@ -424,7 +424,7 @@ fn servers_that_never_met_become_a_proposal_that_two_operators_approve() {
 }
 
 fn agreed(folder: &Path) -> Proposal {
-    cluster_proposal::read(&folder.join("cluster.proposal")).unwrap().agreed().unwrap().clone()
+    bootstrap_proposal::read(&folder.join("cluster.proposal")).unwrap().agreed().unwrap().clone()
 }
 
 #[test]

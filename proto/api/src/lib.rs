@@ -4,9 +4,9 @@
 //!   parsed by `fairpost-proto`.
 //! - [`tls`]: authenticates the peer. Server, SDK and operators' tools share it.
 //! - [`limits`]: the largest messages, to be set on clients and servers.
-//! - [`secret_files`] and [`container_support`]: secret files, and what all programs must tolerate in a container.
+//! - [`secret_files`] and [`container_environment`]: secret files, and what all programs must tolerate in a container.
 
-pub mod container_support;
+pub mod container_environment;
 pub mod limits;
 pub mod secret_files;
 pub mod tls;

@@ -22,7 +22,7 @@ use fairpost_api::v1::{GetNodeRequest, GetNodeResponse, GetTrustRequest, GetTrus
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, KeyId, Timestamp};
-use fairpost_proto::tls_binding::{self, TlsKeyBinding};
+use fairpost_proto::tls_key_binding::{self, TlsKeyBinding};
 use rcgen::{CertificateParams, CustomExtension, KeyPair, PublicKeyData as _};
 use rustls::crypto::ring;
 use rustls::server::ResolvesServerCert;
@@ -119,7 +119,7 @@ fn certified(bind: impl FnOnce(KeyId) -> Option<Signed<TlsKeyBinding>>) -> Certi
     let mut parameters = CertificateParams::default();
     if let Some(binding) = bind(KeyId::new(*Digest::of(&key.subject_public_key_info()).as_bytes())) {
         let content = OctetStringRef::new(binding.bytes()).unwrap().to_der().unwrap();
-        parameters.custom_extensions = vec![CustomExtension::from_oid_content(tls_binding::OID, content)];
+        parameters.custom_extensions = vec![CustomExtension::from_oid_content(tls_key_binding::OID, content)];
     }
     let certificate = parameters.self_signed(&key).unwrap().der().clone();
     let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialize_der()));
@@ -187,7 +187,7 @@ async fn a_client_refuses_another_identity() {
 async fn a_client_refuses_a_forged_binding() {
     let server = Server::start(server_with(certified(forged)), IncomingOptions::default()).await;
     let status = server.call(client_config(pin(MEMBER), None).unwrap()).await.unwrap_err();
-    assert!(matches!(refusal(&status), tls::Error::Binding(tls_binding::Error::Cose(_))), "{status:?}");
+    assert!(matches!(refusal(&status), tls::Error::Binding(tls_key_binding::Error::Cose(_))), "{status:?}");
 }
 
 #[tokio::test]

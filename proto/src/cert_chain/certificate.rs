@@ -11,9 +11,9 @@ use super::constraints::{ADDRESS, DNS, URI, X400};
 use super::der::{self, OBJECT_IDENTIFIER, sequence};
 use super::fields::{BASIC_CONSTRAINTS, CertificateFields, KEY_USAGE, PURPOSES};
 use super::{Chain, Error, names};
+use crate::escaped_excerpt;
 use crate::feature_level::FeatureLevel;
 use crate::ids::Timestamp;
-use crate::quote_input;
 
 /// id-kp-emailProtection (RFC 5280 §4.2.1.12), as the content of an OBJECT IDENTIFIER.
 const EMAIL_PROTECTION: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x04];
@@ -90,7 +90,7 @@ impl Certificate {
         if self.addresses.iter().any(is_expected) {
             return Ok(());
         }
-        Err(Error::Address { expected: expected.to_owned(), found: quote_input::list(&self.addresses) })
+        Err(Error::Address { expected: expected.to_owned(), found: escaped_excerpt::list(&self.addresses) })
     }
 
     /// Checks that the certificate is valid at this time.
@@ -136,7 +136,7 @@ impl Certificate {
         match &self.purposes {
             Some(purposes) if !purposes.iter().any(is_for_mail) => {
                 let found: Vec<String> = purposes.iter().map(|purpose| oid_text(purpose)).collect();
-                let found = quote_input::list(&found);
+                let found = escaped_excerpt::list(&found);
                 Err(Error::Purpose { place, expected: "1.3.6.1.5.5.7.3.4 (emailProtection)", found })
             }
             _ => Ok(()),

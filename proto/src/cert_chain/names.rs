@@ -7,20 +7,20 @@ use x509_cert::name::Name;
 use x509_cert::spki::ObjectIdentifier;
 
 use super::der::{Error, OBJECT_IDENTIFIER, Reader, SET, Value, sequence};
-use super::legacy_validation::{der_lengths, der_sets};
-use crate::quote_input;
+use super::feature_level_1_rules::{der_length_check, der_set_sorting};
+use crate::escaped_excerpt;
 
 /// Formats a name as text (RFC 4514), truncated if it is long.
 pub(super) fn text(name: &[u8]) -> String {
-    if der_lengths::check(name, 0, 0).is_ok()
-        && let Ok(name) = Name::from_der(&der_sets::sort(name))
+    if der_length_check::check(name, 0, 0).is_ok()
+        && let Ok(name) = Name::from_der(&der_set_sorting::sort(name))
     {
-        return quote_input::start(&name);
+        return escaped_excerpt::start(&name);
     }
     let Ok(mut sets) = sets_of(name) else { return format!("#{}", hex::encode(shown_bytes(name))) };
     sets.reverse();
     let sets = sets.iter().map(|set| set.iter().map(Attribute::text).collect::<Vec<_>>().join("+"));
-    quote_input::plain(&sets.collect::<Vec<_>>().join(","))
+    escaped_excerpt::plain(&sets.collect::<Vec<_>>().join(","))
 }
 
 /// Whether `name` is in the directory subtree `tree`, that is, equals it or begins with it (RFC 5280 §4.2.1.10).

@@ -156,7 +156,7 @@ fn attributes_in_reverse_are_read_as_fast_as_in_order() {
     let in_reverse = name(&attributes);
     let cost = |subject: &[u8], other: &[u8]| {
         let certificate = certificate(subject, other);
-        let parse = || legacy_validation::parse(std::slice::from_ref(&certificate)).map(drop).unwrap();
+        let parse = || feature_level_1_rules::parse(std::slice::from_ref(&certificate)).map(drop).unwrap();
         (0..10).map(|_| spent(parse)).min().unwrap()
     };
     assert!(cost(&in_reverse, &nobody) < 4 * cost(&in_order, &nobody), "as the subject");

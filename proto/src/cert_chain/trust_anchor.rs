@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 
 use super::certificate::{Certificate, Role};
 use super::fields::CertificateFields;
-use super::{Ed25519PublicKey, Error, legacy_validation, signature};
+use super::{Ed25519PublicKey, Error, feature_level_1_rules, signature};
 use crate::feature_level::FeatureLevel;
 use crate::ids::Timestamp;
 
@@ -20,7 +20,7 @@ pub struct Anchor {
     subject: String,
     certificate: Certificate,
     /// What the first level reads of it, once somebody has asked.
-    first: OnceLock<Option<legacy_validation::Anchor>>,
+    first: OnceLock<Option<feature_level_1_rules::Anchor>>,
 }
 
 impl Anchor {
@@ -86,10 +86,10 @@ impl Anchor {
     }
 
     /// The anchor as parsed by the rules of level 1; `None` if that level rejects it.
-    pub(super) fn first(&self) -> Option<&legacy_validation::Anchor> {
+    pub(super) fn first(&self) -> Option<&feature_level_1_rules::Anchor> {
         let read = || {
             self.certificate.check_role(FeatureLevel::FIRST, 0, Role::Issuer).ok()?;
-            legacy_validation::Anchor::parse(&self.der).ok()
+            feature_level_1_rules::Anchor::parse(&self.der).ok()
         };
         self.first.get_or_init(read).as_ref()
     }

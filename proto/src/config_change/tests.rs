@@ -1,7 +1,7 @@
 //! Which changes a cluster takes, and from whom.
 
 use super::*;
-use crate::cluster_view::{Member, Parameters};
+use crate::cluster_config::{Member, Parameters};
 use crate::epoch;
 use crate::threshold_signing::{KeyShare, combine, deal};
 use rand::SeedableRng as _;

@@ -15,7 +15,7 @@ type Place = (usize, u64);
 
 /// A token that is not the cluster's signature on the verdict that it accompanies.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct InvalidVerdictSignature {
+pub struct InvalidThresholdSignature {
     /// In which log.
     pub log: usize,
     /// The leaf's index.
@@ -57,7 +57,7 @@ impl PendingSignatures {
     }
 
     /// Verifies all pending tokens, and returns the invalid ones.
-    pub fn verify<R: RngCore + CryptoRng>(&mut self, rng: &mut R) -> Vec<InvalidVerdictSignature> {
+    pub fn verify<R: RngCore + CryptoRng>(&mut self, rng: &mut R) -> Vec<InvalidThresholdSignature> {
         let (waiting, mut refused) = (std::mem::take(&mut self.waiting), Vec::new());
         self.known.clear();
         let signed: Vec<(Message, Token)> = waiting
@@ -70,7 +70,7 @@ impl PendingSignatures {
         self.search(&signed, 0, rng, &mut wrong);
         for place in wrong {
             let Some((exchange, verdict, _, places)) = waiting.get(place) else { continue };
-            refused.extend(places.iter().map(|(log, index)| InvalidVerdictSignature {
+            refused.extend(places.iter().map(|(log, index)| InvalidThresholdSignature {
                 log: *log,
                 index: *index,
                 exchange: *exchange,

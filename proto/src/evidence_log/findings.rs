@@ -46,7 +46,7 @@ impl CheckKind {
 
 /// Where something was found.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Location {
+pub struct PositionInLog {
     /// The entry's sequence.
     pub sequence: Option<u64>,
     /// The leaf's index in the log.
@@ -61,7 +61,7 @@ pub struct Finding {
     /// The check that found it.
     pub check: CheckKind,
     /// Its location in the log.
-    pub mark: Location,
+    pub mark: PositionInLog,
     /// What was expected, and what found.
     pub problem: String,
 }
@@ -76,7 +76,7 @@ pub struct Findings {
 }
 
 impl Findings {
-    pub(super) fn add(&mut self, check: CheckKind, mark: Location, problem: String) {
+    pub(super) fn add(&mut self, check: CheckKind, mark: PositionInLog, problem: String) {
         self.count = self.count.saturating_add(1);
         if self.first.len() < SHOWN {
             self.first.push(Finding { check, mark, problem });

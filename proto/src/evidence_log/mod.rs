@@ -23,7 +23,7 @@
 //!   [`Verifier`] checks whether its content is *true*.
 
 mod batch_verification;
-mod duplicate_verdicts;
+mod duplicate_outcome_check;
 mod error;
 mod file;
 mod findings;
@@ -31,11 +31,13 @@ mod record;
 mod verdict;
 mod verifier;
 
-pub use batch_verification::{InvalidVerdictSignature, PendingSignatures};
-pub use duplicate_verdicts::VerdictSummary;
+pub use batch_verification::{InvalidThresholdSignature, PendingSignatures};
+pub use duplicate_outcome_check::MailOutcomeSummary;
 pub use error::{Error, Problem};
 pub use file::{Position, Reader, Writer, frame, split};
-pub use findings::{CheckKind, Finding, Findings, Location, RecordCounts, SignedRoot, VerificationResult};
+pub use findings::{
+    CheckKind, Finding, Findings, PositionInLog, RecordCounts, SignedRoot, VerificationResult,
+};
 pub use record::{
     EncodedToken, Entry, FileTrailer, Header, RawVerdictEvidence, Record, VerdictEvidence, VoteRecord,
 };
@@ -45,7 +47,7 @@ pub use verifier::Verifier;
 // The released names, which programs may use.
 #[doc(hidden)]
 pub use self::{
-    CheckKind as Check, FileTrailer as End, InvalidVerdictSignature as InvalidToken,
+    CheckKind as Check, FileTrailer as End, InvalidThresholdSignature as InvalidToken,
     PendingSignatures as Tokens, PendingSignatures as PendingTokens, RecordCounts as Counts,
     VerificationResult as Verified, VoteRecord as Ballot,
 };

@@ -3,15 +3,15 @@
 use super::{MAX_RECORD, Problem, TAG};
 use crate::cbor::{self, Reader, Writer};
 use crate::cose::{self, Signed};
+use crate::evidence_log_leaf::Leaf;
 use crate::ids::{ClusterId, Digest, Timestamp};
 use crate::log_entry::MAX_COMMANDS;
 use crate::merkle::MerkleFrontier;
 use crate::quorum::Quorum;
 use crate::threshold_signing::Token;
-use crate::verdict_leaf::Leaf;
 use crate::vote::{self, QuorumCertificate, Vote};
 use crate::voting_round::QuorumCertificateAck;
-use crate::{exchange_terms, merkle, threshold_signing};
+use crate::{delivery_terms, merkle, threshold_signing};
 
 const ENTRY: u64 = 1;
 const KEPT: u64 = 2;
@@ -235,7 +235,7 @@ impl Entry {
         map.key(reader, 1)?;
         let sequence = reader.uint()?;
         map.key(reader, 2)?;
-        let time = exchange_terms::read_millis(reader, "the entry's time")?;
+        let time = delivery_terms::read_millis(reader, "the entry's time")?;
         map.key(reader, 3)?;
         let log_size = reader.uint()?;
         map.key(reader, 4)?;
@@ -315,7 +315,7 @@ impl VerdictEvidence<EncodedToken> {
         let dropped = if reader.null() {
             None
         } else {
-            Some(exchange_terms::read_millis(reader, "the time of the evidence's deletion")?)
+            Some(delivery_terms::read_millis(reader, "the time of the evidence's deletion")?)
         };
         let found = match (&nro, &evidence, dropped) {
             (Some(_), _, None) | (None, None, Some(_)) => None,

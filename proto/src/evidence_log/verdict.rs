@@ -2,12 +2,12 @@
 
 use super::{MAX_RECORD, Problem};
 use crate::cbor::{Reader, Writer};
-use crate::cluster_view::View;
+use crate::cluster_config::View;
+use crate::evidence_log_leaf::Leaf;
 use crate::ids::{Digest, Timestamp};
 use crate::threshold_signing::{Message, Token};
-use crate::verdict_leaf::Leaf;
 use crate::vote::{self, QuorumCertificate};
-use crate::{evidence, exchange_terms, verify};
+use crate::{delivery_terms, evidence, verify};
 
 const TAG: &str = "fairpost/verdict-record/v1";
 
@@ -68,7 +68,7 @@ impl VerdictRecord {
         let dropped = if reader.null() {
             None
         } else {
-            Some(exchange_terms::read_millis(&mut reader, "the time of the evidence's deletion")?)
+            Some(delivery_terms::read_millis(&mut reader, "the time of the evidence's deletion")?)
         };
         map.key(&mut reader, 6)?;
         let certificate = reader.bytes_or_null()?.map(<[u8]>::to_vec);

@@ -27,18 +27,18 @@
 
 use std::collections::HashMap;
 
-use super::duplicate_verdicts::VerdictSummary;
+use super::duplicate_outcome_check::MailOutcomeSummary;
 use super::{
-    CheckKind, Entry, FileTrailer, Findings, Header, InvalidVerdictSignature, Location, PendingSignatures,
-    Record, RecordCounts, SignedRoot, VerdictEvidence, VerificationResult,
+    CheckKind, Entry, FileTrailer, Findings, Header, InvalidThresholdSignature, PendingSignatures,
+    PositionInLog, Record, RecordCounts, SignedRoot, VerdictEvidence, VerificationResult,
 };
-use crate::cluster_view::View;
+use crate::cluster_config::View;
 use crate::cose::{Payload, Signed};
 use crate::evidence;
+use crate::evidence_log_leaf::{Leaf, VotingRound};
 use crate::ids::{ClusterId, Digest, KeyId, Timestamp};
 use crate::merkle;
 use crate::trust::Trust;
-use crate::verdict_leaf::{Leaf, VotingRound};
 use crate::verify;
 use crate::voting_round::QuorumCertificateAck;
 
@@ -57,9 +57,9 @@ pub struct Verifier<'t> {
     log: usize,
     pub(super) verified: VerificationResult,
     entry: Option<Open>,
-    pub(super) seen: Vec<VerdictSummary>,
+    pub(super) seen: Vec<MailOutcomeSummary>,
     /// The last time at which statements are said to have been dropped, and whose.
-    dropped: Option<(Timestamp, Location)>,
+    dropped: Option<(Timestamp, PositionInLog)>,
 }
 
 impl<'t> Verifier<'t> {
@@ -146,27 +146,27 @@ impl<'t> Verifier<'t> {
     }
 
     /// Records that a token failed verification.
-    pub fn refuse(&mut self, refused: &InvalidVerdictSignature) {
-        let InvalidVerdictSignature { index, exchange, verdict, .. } = *refused;
+    pub fn refuse(&mut self, refused: &InvalidThresholdSignature) {
+        let InvalidThresholdSignature { index, exchange, verdict, .. } = *refused;
         if let Some(seen) = self.seen_at(index) {
             seen.token = false;
         }
-        let mark = Location { sequence: None, index: Some(index), exchange: Some(exchange) };
+        let mark = PositionInLog { sequence: None, index: Some(index), exchange: Some(exchange) };
         let problem = format!("the cluster's threshold signature on the verdict {verdict} does not verify");
         self.verified.findings.add(CheckKind::Token, mark, problem);
     }
 
-    fn seen_at(&mut self, index: u64) -> Option<&mut VerdictSummary> {
+    fn seen_at(&mut self, index: u64) -> Option<&mut MailOutcomeSummary> {
         let place = index.checked_sub(self.seen.first()?.index)?;
         self.seen.get_mut(usize::try_from(place).ok()?)
     }
 
-    pub(super) fn wrong(&mut self, check: CheckKind, mark: Location, problem: String) {
+    pub(super) fn wrong(&mut self, check: CheckKind, mark: PositionInLog, problem: String) {
         self.verified.findings.add(check, mark, problem);
     }
 
     fn entry(&mut self, entry: Entry) {
-        let mark = Location { sequence: Some(entry.sequence), ..Location::default() };
+        let mark = PositionInLog { sequence: Some(entry.sequence), ..PositionInLog::default() };
         let (expected, found) = (self.verified.sequence.saturating_add(1), entry.sequence);
         if expected != found {
             self.wrong(CheckKind::Order, mark, format!("expected entry {expected}, found entry {found}"));
@@ -179,7 +179,7 @@ impl<'t> Verifier<'t> {
         }
         let mut hashes = Vec::with_capacity(entry.leaves.len());
         for (leaf, index) in entry.leaves.iter().zip(self.verified.log.size()..) {
-            let mark = Location { index: Some(index), exchange: Some(leaf.exchange), ..mark };
+            let mark = PositionInLog { index: Some(index), exchange: Some(leaf.exchange), ..mark };
             if leaf.round == VotingRound::FIRST && leaf.time != time {
                 let problem = format!(
                     "the record of a mail's outcome should have its log entry's time, {time}, but has {}",
@@ -204,7 +204,7 @@ impl<'t> Verifier<'t> {
         self.verified.counts.leaves += entry.leaves.len() as u64;
         let certified = self.votes(&entry, &hashes, mark);
         let first = size.saturating_sub(entry.leaves.len() as u64);
-        let seen = entry.leaves.iter().enumerate().map(|(place, leaf)| VerdictSummary {
+        let seen = entry.leaves.iter().enumerate().map(|(place, leaf)| MailOutcomeSummary {
             exchange: leaf.exchange,
             index: first.saturating_add(place as u64),
             round: leaf.round,
@@ -218,7 +218,7 @@ impl<'t> Verifier<'t> {
     }
 
     /// Counts the votes on an entry; says which of its leaves a quorum voted for.
-    fn votes(&mut self, entry: &Entry, hashes: &[Digest], mark: Location) -> Vec<bool> {
+    fn votes(&mut self, entry: &Entry, hashes: &[Digest], mark: PositionInLog) -> Vec<bool> {
         let log = (self.verified.log.size(), self.verified.log.root());
         let (mut for_each, mut same) = (vec![0_usize; hashes.len()], 0);
         // Most members vote for the same leaves.
@@ -311,7 +311,8 @@ impl<'t> Verifier<'t> {
         open.place += 1;
         let first = self.verified.log.size().saturating_sub(open.hashes.len() as u64);
         let index = first.saturating_add(place as u64);
-        let mark = Location { sequence: Some(sequence), index: Some(index), exchange: Some(leaf.exchange) };
+        let mark =
+            PositionInLog { sequence: Some(sequence), index: Some(index), exchange: Some(leaf.exchange) };
         if kept.index != index {
             let problem =
                 format!("expected the evidence for log record {index}, found that for record {}", kept.index);
@@ -403,7 +404,7 @@ impl<'t> Verifier<'t> {
                  {}, size {} and root {}",
                 end.sequence, end.log_size, end.log_root
             );
-            self.wrong(CheckKind::End, Location::default(), problem);
+            self.wrong(CheckKind::End, PositionInLog::default(), problem);
         }
         let header = &self.verified.header;
         if (header.until, header.size) != (sequence, size) {
@@ -412,7 +413,7 @@ impl<'t> Verifier<'t> {
                  size {size}",
                 header.until, header.size
             );
-            self.wrong(CheckKind::End, Location::default(), problem);
+            self.wrong(CheckKind::End, PositionInLog::default(), problem);
         }
     }
 

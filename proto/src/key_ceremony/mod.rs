@@ -5,7 +5,7 @@
 //!
 //! Distributed key generation after Pedersen (1991), with the symmetric bivariate polynomials that
 //! [`crate::threshold_signing`] describes, over a log that delivers the same messages to everybody in the same order.
-//! Each message is a COSE_Sign1 with its own type, and is bound to the [proposal](crate::cluster_proposal), to the
+//! Each message is a COSE_Sign1 with its own type, and is bound to the [proposal](crate::bootstrap_proposal), to the
 //! attempt's number, and to the message that began the attempt.
 //!
 //! 1. **Begin.** An operator of the proposal (any member, if it names no operators) starts an attempt and names the
@@ -92,8 +92,8 @@ pub use resharing::{NewShares, NewSharesError, Resharing, ResharingTranscript};
 pub use secrets::{Error, MemberSecrets};
 pub use transcript::{Error as TranscriptError, Transcript};
 
-use crate::cluster_proposal::Proposal;
-use crate::cluster_view::View;
+use crate::bootstrap_proposal::Proposal;
+use crate::cluster_config::View;
 use crate::cose::{Payload, Signed};
 use crate::ids::KeyId;
 use crate::threshold_signing::Token;

@@ -4,8 +4,8 @@ use ed25519_dalek::VerifyingKey;
 
 use super::attempt::LoggedKeyContribution;
 use super::{Kind, MessageRejection, MisbehaviorKind};
-use crate::cluster_proposal::Proposal;
-use crate::cluster_view::View;
+use crate::bootstrap_proposal::Proposal;
+use crate::cluster_config::View;
 use crate::config_change::{self, Change};
 use crate::ids::{Digest, KeyId};
 use crate::threshold_signing::{

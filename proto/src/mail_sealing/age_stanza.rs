@@ -8,9 +8,9 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use super::header::{self, Header};
 use super::key::COPY;
 use super::{Error, SealingKey};
+use crate::escaped_excerpt;
 use crate::ids::{Digest, ExchangeId, Protocol};
 use crate::key_encryption::EncryptedFileKey;
-use crate::quote_input;
 
 /// A valid stanza: of a Fairpost type, canonical, with parts of the right length, and in CMP1 with a valid lock.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -34,7 +34,7 @@ enum Body {
 pub fn inspect<R: Read>(body: R, protocol: Protocol, exchange: ExchangeId) -> Result<Stanza, Error> {
     let header = Header::parse(&header::read(&mut BufReader::new(body))?)?;
     if header.tag != tag(protocol) {
-        return Err(Error::StanzaType { expected: tag(protocol), found: quote_input::text(&header.tag) });
+        return Err(Error::StanzaType { expected: tag(protocol), found: escaped_excerpt::text(&header.tag) });
     }
     let stanza = Stanza::from_header(&header)?;
     if stanza.exchange != exchange {
@@ -100,7 +100,10 @@ impl Stanza {
         let Header { tag: found, args, body } = header;
         let protocols = [Protocol::Cmp1, Protocol::Cmp2];
         let protocol = protocols.into_iter().find(|protocol| tag(*protocol) == found).ok_or_else(|| {
-            Error::StanzaType { expected: "fairpost-cmp1 or fairpost-cmp2", found: quote_input::text(found) }
+            Error::StanzaType {
+                expected: "fairpost-cmp1 or fairpost-cmp2",
+                found: escaped_excerpt::text(found),
+            }
         })?;
         let arguments = |expected| Error::Arguments { expected, found: args.len() };
         match protocol {
@@ -156,5 +159,5 @@ fn argument(what: &'static str, found: &str) -> Result<[u8; 32], Error> {
     let bytes = BASE64_URL_SAFE_NO_PAD.decode(found).ok();
     bytes
         .and_then(|bytes| bytes.try_into().ok())
-        .ok_or_else(|| Error::Argument { what, found: quote_input::text(found) })
+        .ok_or_else(|| Error::Argument { what, found: escaped_excerpt::text(found) })
 }

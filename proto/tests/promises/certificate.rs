@@ -2,9 +2,9 @@
 
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{self, Signed};
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ClusterId, Digest, Verdict};
 use fairpost_proto::merkle;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{Error, QuorumCertificate, Vote};
 
 use crate::vectors::second_view;

@@ -2,10 +2,10 @@
 
 use fairpost_proto::cert_chain;
 use fairpost_proto::cose::{self, Signed};
+use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::evidence::{
     Error, EvidenceKind, MailReference, Nro, Nrr, Refusal, VerifiedEvidence, Withdrawal, check, check_at,
 };
-use fairpost_proto::exchange_terms::Address;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Protocol, Span, Timestamp, Verdict};
 use rcgen::CustomExtension;
@@ -350,7 +350,7 @@ fn any_change_of_the_terms_makes_another_exchange() {
     let world = world();
     let plain = world.nro(|_| {}).payload().terms.exchange();
     let mut seen: Vec<ExchangeId> = vec![plain];
-    let mut other = |change: &dyn Fn(&mut fairpost_proto::exchange_terms::UncheckedTerms)| {
+    let mut other = |change: &dyn Fn(&mut fairpost_proto::delivery_terms::UncheckedTerms)| {
         let id = world.nro(|terms| change(terms)).payload().terms.exchange();
         assert!(!seen.contains(&id));
         seen.push(id);

@@ -7,9 +7,9 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::{
     CheckKind, Entry, Error, Header, Problem, Reader, Record, VerdictEvidence, VerificationResult, Writer,
 };
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ClusterId, Digest, Span, Timestamp, Verdict};
 use fairpost_proto::merkle::MerkleFrontier;
-use fairpost_proto::verdict_leaf::VotingRound;
 
 use crate::item::Item;
 use crate::logbook::{
@@ -262,7 +262,7 @@ fn each_rule_finds_what_breaks_it_and_says_where() {
             "acknowledgement of another leaf",
             Box::new(|it| {
                 let leaf = entry(it, 2).leaves[1];
-                let other = fairpost_proto::verdict_leaf::Leaf { time: after(1), ..leaf };
+                let other = fairpost_proto::evidence_log_leaf::Leaf { time: after(1), ..leaf };
                 kept(it, 5).acknowledgements[0] = acknowledge(0, &other);
             }),
             CheckKind::Acknowledgements,

@@ -4,31 +4,31 @@ mod targets;
 
 use std::sync::LazyLock;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::{ApprovedChange, ChangeApproval};
 use fairpost_proto::cose::{self, Payload, Signed};
+use fairpost_proto::delivery_terms::{Address, DeliveryTerms};
 use fairpost_proto::election_vote::VoteGrant;
 use fairpost_proto::epoch::EpochStart;
 use fairpost_proto::evidence::{self, Nro, Nrr, Refusal, Withdrawal};
-use fairpost_proto::exchange_terms::{Address, ExchangeTerms};
+use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::key_ceremony::{NewShares, ResharingTranscript, Transcript};
 use fairpost_proto::leader_suspicion::Suspicion;
 use fairpost_proto::leader_transfer::Transfer;
 use fairpost_proto::log_entry::{self, ClientCommand, Command, Entry, EntryHeader};
 use fairpost_proto::misconduct::{self, Misconduct};
-use fairpost_proto::node_identity_card::{self, NodeCard};
 use fairpost_proto::proof::Proof;
 use fairpost_proto::proposal_approval::{Approval, ApprovedProposal};
-use fairpost_proto::public_key_card::PublicKeyCard;
+use fairpost_proto::public_key_file::PublicKeyCard;
 use fairpost_proto::request::Request;
-use fairpost_proto::tls_binding::TlsKeyBinding;
+use fairpost_proto::server_identity_file::{self, NodeCard};
+use fairpost_proto::tls_key_binding::TlsKeyBinding;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::Leaf;
 use fairpost_proto::verify::verify;
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
-use fairpost_proto::{armor, cert_chain, log_reset, public_key_card, sealed_mail_header};
+use fairpost_proto::{armor, cert_chain, public_key_file, raft_log_reset, sealed_mail_header};
 
 use crate::vectors::{
     self, a_node_card, a_transcript, acknowledgement, approved, call, opening, proposal, request, sealed,
@@ -65,10 +65,10 @@ fn parse_all(bytes: &[u8]) -> usize {
         signed::<ChangeApproval>(bytes),
         signed::<Suspicion>(bytes),
         signed::<Transfer>(bytes),
-        signed::<log_reset::ResetVote>(bytes),
-        signed::<log_reset::LogResetAnnouncement>(bytes),
+        signed::<raft_log_reset::ResetVote>(bytes),
+        signed::<raft_log_reset::LogResetAnnouncement>(bytes),
         signed::<EpochStart>(bytes),
-        ExchangeTerms::parse(bytes).is_ok(),
+        DeliveryTerms::parse(bytes).is_ok(),
         Leaf::parse(bytes).is_ok(),
         QuorumCertificate::parse(bytes).is_ok(),
         View::parse_genesis(bytes).is_ok(),
@@ -84,7 +84,7 @@ fn parse_all(bytes: &[u8]) -> usize {
         Entry::parse(bytes).is_ok(),
         Command::parse(bytes).is_ok(),
         sealed_mail_header::parse_header(bytes).is_ok(),
-        public_key_card::check(bytes, world().genesis.anchors(), now()).is_ok(),
+        public_key_file::check(bytes, world().genesis.anchors(), now()).is_ok(),
         Address::parse(&text).is_ok(),
         armor::decode(armor::TRUST, &text).is_ok(),
     ]
@@ -287,9 +287,9 @@ fn no_flipped_bit_of_an_entry_is_its_leaders() {
 fn no_flipped_bit_makes_another_cluster() {
     // Of a card, an approved proposal or change, new shares, or a transcript: all that is in them is signed.
     let card = a_node_card();
-    node_identity_card::check(&card).unwrap();
+    server_identity_file::check(&card).unwrap();
     for bit in bits(&card, 1) {
-        assert!(node_identity_card::check(&flipped(&card, bit)).is_err(), "bit {bit} of the card");
+        assert!(server_identity_file::check(&flipped(&card, bit)).is_err(), "bit {bit} of the card");
     }
     let approved = an_approved_proposal();
     let agreed =
@@ -338,10 +338,10 @@ fn an_object_that_is_too_large_is_not_read() {
     assert!(
         matches!(Entry::parse(&vec![0; found]), Err(log_entry::Error::TooLarge { found: size }) if size == found)
     );
-    let found = fairpost_proto::cluster_view::MAX_BYTES + 1;
+    let found = fairpost_proto::cluster_config::MAX_BYTES + 1;
     let outcome = View::parse_genesis(&vec![0; found]);
     assert!(
-        matches!(outcome, Err(fairpost_proto::cluster_view::Error::TooLarge { found: size }) if size == found)
+        matches!(outcome, Err(fairpost_proto::cluster_config::Error::TooLarge { found: size }) if size == found)
     );
 }
 

@@ -2,15 +2,15 @@
 
 use std::io::{self, Cursor};
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence::{self, MailReference, Nro, Nrr};
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, Timestamp, Verdict};
 use fairpost_proto::mail_sealing::{self, MalformedContent};
 use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::threshold_signing::Message;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::verify::{ContentCheck, Error, Report, verify, verify_with_mail};
 use fairpost_proto::vote::{self, QuorumCertificate};
 use fairpost_proto::{cert_chain, cose, threshold_signing};

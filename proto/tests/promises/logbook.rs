@@ -9,9 +9,9 @@ use fairpost_proto::evidence_log::{
     Entry, FileTrailer, Header, PendingSignatures, Reader, Record, VerdictEvidence, VerificationResult,
     Verifier, VoteRecord, Writer,
 };
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, Timestamp, Verdict};
 use fairpost_proto::merkle::{self, MerkleFrontier};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 use rand::SeedableRng as _;

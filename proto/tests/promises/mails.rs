@@ -1,9 +1,9 @@
 //! Exchanges whose mail is sealed.
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
+use fairpost_proto::delivery_terms::{DeliveryTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::evidence::Nro;
-use fairpost_proto::exchange_terms::{ExchangeTerms, Recipient, Sender, UncheckedTerms};
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Protocol, Timestamp};
 use fairpost_proto::key_encryption::EncryptedFileKey;
 use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters, content_commitment, seal};
@@ -60,7 +60,7 @@ impl Mails<'_> {
     ) -> Exchange {
         let nonce = Digest::of(name.as_bytes()).as_bytes()[..16].try_into().unwrap();
         let fields = fields(self.genesis, self.sender, self.recipient, protocol, nonce);
-        let terms = ExchangeTerms::new(fields).unwrap();
+        let terms = DeliveryTerms::new(fields).unwrap();
         let stored = stored_body(name);
         let fits = |body: &Vec<u8>| mail_sealing::inspect(&body[..], protocol, terms.exchange()).is_ok();
         let body = match stored.filter(fits) {
@@ -79,7 +79,7 @@ impl Mails<'_> {
         Exchange { nro, container, disclosure }
     }
 
-    fn seal(&self, terms: &ExchangeTerms, mail: &[u8], locked_to: ClusterId) -> Vec<u8> {
+    fn seal(&self, terms: &DeliveryTerms, mail: &[u8], locked_to: ClusterId) -> Vec<u8> {
         let access = match terms.protocol {
             Protocol::Cmp1 => DecryptionPolicy::Cmp1,
             Protocol::Cmp2 => DecryptionPolicy::Cmp2 {

@@ -3,7 +3,7 @@
 use ed25519_dalek::SigningKey;
 use fairpost_proto::cert_chain::{Anchor, Chain, key_id};
 use fairpost_proto::cose::{Payload, Signed};
-use fairpost_proto::exchange_terms::Address;
+use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::ids::KeyId;
 use fairpost_proto::mail_sealing::SealingKey;
 use rcgen::{

@@ -1,6 +1,6 @@
 //! Whether a genesis and the views after it hold together.
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{Digest, Span};
 use fairpost_proto::threshold_signing::{self, Message};
 use fairpost_proto::trust::{Error, Trust};

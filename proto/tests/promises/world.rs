@@ -6,16 +6,16 @@ use std::sync::LazyLock;
 
 use ed25519_dalek::SigningKey;
 use fairpost_proto::cert_chain::{Anchor, key_id};
-use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
+use fairpost_proto::cluster_config::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::cose::Signed;
+use fairpost_proto::delivery_terms::{DeliveryTerms, UncheckedTerms};
 use fairpost_proto::evidence::{MailReference, Nro, Nrr, Refusal, Withdrawal};
-use fairpost_proto::exchange_terms::{ExchangeTerms, UncheckedTerms};
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Protocol, Timestamp, Verdict};
 use fairpost_proto::merkle::{self, InclusionProof};
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::threshold_signing::{KeyShare, Message, PolynomialCommitment, Token, combine, deal};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::verify;
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use rand::SeedableRng;
@@ -208,7 +208,7 @@ impl World {
     pub(crate) fn nro(&self, change: impl FnOnce(&mut UncheckedTerms)) -> Signed<Nro> {
         let mut fields = self.fields();
         change(&mut fields);
-        self.sender.sign(Nro { terms: ExchangeTerms::new(fields).unwrap(), sealed: Digest::of(b"sealed") })
+        self.sender.sign(Nro { terms: DeliveryTerms::new(fields).unwrap(), sealed: Digest::of(b"sealed") })
     }
 
     /// What is signed for this verdict, by whom it should be; none for Expired.

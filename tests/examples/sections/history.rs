@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, ensure};
 use ed25519_dalek::VerifyingKey;
 use fairpost_api::v1::{Holding, HoldingState};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{Nro, Nrr};
 use fairpost_proto::evidence_log::{EncodedToken, Reader, Record};

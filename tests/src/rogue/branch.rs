@@ -12,7 +12,7 @@ use fairpost_node::consensus::{LogRetention, LogStore, Proposal};
 use fairpost_node::ledger::{self, AppliedEntryRecord, LedgerState, MailOutcomeLookup, RecordedMailOutcome};
 use fairpost_node::store::{DatabaseKind, MemoryBudget, Writer};
 use fairpost_proto::cert_chain;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::log_entry::{self, Command, EntryHeader};

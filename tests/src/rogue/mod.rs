@@ -35,7 +35,7 @@ use fairpost_node::consensus::message::Vote;
 use fairpost_node::keys::{KeyShareFile, KeyShareProvider as _, read_private};
 use fairpost_ops::operator::read_key;
 use fairpost_proto::cert_chain;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::election_vote::VoteGrant;
 use fairpost_proto::ids::{ClusterId, ExchangeId, Verdict};

@@ -13,11 +13,11 @@ use fairpost_api::v1::{
 use fairpost_node::ledger::AppliedEntryRecord;
 use fairpost_proto::cert_chain;
 use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{Command, EntryHeader};
 use fairpost_proto::merkle;
 use fairpost_proto::threshold_signing::{self, SignatureShare, Token};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::verify;
 use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};

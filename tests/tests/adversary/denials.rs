@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use fairpost_api::v1::{Outcome, ProofParts, ShareParts, State};
 use fairpost_proto::evidence::{MailReference, Refusal};
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, Verdict};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_tests::rogue::{Asked, Face};
 use fairpost_tests::stage::Stage;

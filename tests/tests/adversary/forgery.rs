@@ -3,8 +3,8 @@
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_api::v1::command_result::Kind;
+use fairpost_proto::delivery_terms::DeliveryTerms;
 use fairpost_proto::evidence::{MailReference, Nro, Nrr, Refusal, Withdrawal};
-use fairpost_proto::exchange_terms::ExchangeTerms;
 use fairpost_proto::ids::{Digest, Protocol, Span, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::Method;
@@ -64,7 +64,7 @@ fn forged(
             "terms of too long a life",
             {
                 let expires = fields.created.plus(Span::from_seconds(3650 * 24 * 3600));
-                fairpost_proto::exchange_terms::UncheckedTerms { expires, ..fields.clone() }
+                fairpost_proto::delivery_terms::UncheckedTerms { expires, ..fields.clone() }
             },
             &people.sender,
         ),
@@ -72,13 +72,13 @@ fn forged(
             "terms that begin later",
             {
                 let created = fields.created.plus(Span::from_seconds(1800));
-                fairpost_proto::exchange_terms::UncheckedTerms { created, ..fields }
+                fairpost_proto::delivery_terms::UncheckedTerms { created, ..fields }
             },
             &people.sender,
         ),
     ];
     for (what, fields, signer) in altered {
-        let nro = signer.sign(Nro { terms: ExchangeTerms::new(fields)?, sealed: Digest::of(b"sealed") })?;
+        let nro = signer.sign(Nro { terms: DeliveryTerms::new(fields)?, sealed: Digest::of(b"sealed") })?;
         let receipt = people.recipient.sign(Nrr(MailReference::to(&nro)))?;
         let evidence = Some(receipt.bytes().to_vec());
         all.push((

@@ -1,7 +1,7 @@
 //! It keeps its vote, its share and its acknowledgement back until B has opened, and then gives them to the other side.
 
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, Verdict};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_tests::rogue::place;
 use fairpost_tests::{mail, open, prove};
 

@@ -2,9 +2,9 @@
 
 use fairpost_node::consensus::message::{AppendRequest, AppendResponse};
 use fairpost_node::consensus::transport::Error;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Span, Verdict};
 use fairpost_proto::request::Method;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_tests::rogue::append;
 use fairpost_tests::{call, envelope, open, request};
 

@@ -3,10 +3,10 @@
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::command_result::Kind;
 use fairpost_api::v1::{Outcome, State};
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::request::Method;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_tests::eventually;
 use fairpost_tests::rogue::Face;
 use fairpost_tests::stage::{Stage, demand};

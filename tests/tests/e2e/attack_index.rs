@@ -119,7 +119,8 @@ fn every_test_in_the_threat_model_exists() {
     for folder in ["proto", "node", "client", "ops", "tests"] {
         functions(&root.join(folder), &mut there);
     }
-    let header: String = include_str!("attack_index.rs").lines().filter(|line| line.starts_with("//!")).collect();
+    let header: String =
+        include_str!("attack_index.rs").lines().filter(|line| line.starts_with("//!")).collect();
     let named = header.split('`').skip(1).step_by(2);
     let tests: Vec<&str> = named.filter(|name| name.matches('_').count() >= 2).collect();
     assert!(tests.len() > 30, "it names {}", tests.len());

@@ -18,7 +18,7 @@ use fairpost_api::v1::{
 use fairpost_node::config::Config;
 use fairpost_node::key_ceremony::read_proposal;
 use fairpost_ops::operator;
-use fairpost_proto::cluster_proposal::Proposal;
+use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::ids::{ClusterId, Protocol, Span, Verdict};
 use fairpost_proto::key_ceremony::Message;
 use fairpost_proto::proposal_approval::ApprovedProposal;
@@ -185,7 +185,7 @@ async fn another_proposal_takes_the_place_of_one_whose_ceremony_waits() {
     let mut approved = ApprovedProposal::new(Proposal::new("another", draft).unwrap());
     let key = operator::read_key(&cluster.path().join("operator/operator.key")).unwrap();
     approved.approve(&key).unwrap();
-    std::fs::write(&path, fairpost_ops::cluster_proposal::text(&approved)).unwrap();
+    std::fs::write(&path, fairpost_ops::bootstrap_proposal::text(&approved)).unwrap();
     for node in 0..4 {
         cluster.launch(node).unwrap();
     }
@@ -323,7 +323,7 @@ async fn a_proposal_that_is_not_approved_starts_nothing() {
     let proposal = cluster.path().join("cluster.proposal");
     let approved = read_proposal(&proposal).unwrap();
     let bare = fairpost_proto::proposal_approval::ApprovedProposal::new(approved.proposal().clone());
-    std::fs::write(&proposal, fairpost_ops::cluster_proposal::text(&bare)).unwrap();
+    std::fs::write(&proposal, fairpost_ops::bootstrap_proposal::text(&bare)).unwrap();
     let config = cluster.nodes[0].config.display().to_string();
     let ended = run("fairpostd", ["run", "--config", &config], b"").await.unwrap();
     assert_eq!(ended.code, Some(1), "{}", ended.err);

@@ -8,6 +8,7 @@
     reason = "a test that fails panics; clippy excuses only the functions marked as tests themselves"
 )]
 
+mod attack_index;
 mod audit;
 mod backup;
 mod bench;
@@ -16,7 +17,6 @@ mod ceremony;
 mod cli;
 mod decade;
 mod demo;
-mod attack_index;
 mod epochs;
 mod exchange;
 mod history;

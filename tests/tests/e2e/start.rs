@@ -10,7 +10,7 @@ use std::process::Command;
 use fairpost_node::config::Config;
 use fairpost_node::key_ceremony::read_proposal;
 use fairpost_ops::operator;
-use fairpost_proto::cluster_proposal::Proposal;
+use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::proposal_approval::ApprovedProposal;
 use fairpost_tests::{Cluster, People, Settings, dealer, eventually, mail, open, prove, run};
@@ -199,7 +199,7 @@ async fn a_node_ends_while_a_name_is_still_looked_up() {
     draft.members[1].address = "n2.example:7400".into();
     let mut approved = ApprovedProposal::new(Proposal::new("named", draft).unwrap());
     approved.approve(&operator::read_key(&folder.join("operator/operator.key")).unwrap()).unwrap();
-    fs::write(&proposal, fairpost_ops::cluster_proposal::text(&approved)).unwrap();
+    fs::write(&proposal, fairpost_ops::bootstrap_proposal::text(&approved)).unwrap();
     cluster.trust = dealer::deal(&folder).unwrap();
 
     // Whoever looks a name up reads this file first, and here waits for somebody who writes to it.

@@ -4,8 +4,8 @@ use std::io::Cursor;
 
 use fairpost::seal::{Options, seal_to_address};
 use fairpost::{Address, SealedMail};
+use fairpost_proto::delivery_terms::DeliveryTerms;
 use fairpost_proto::evidence::Nro;
-use fairpost_proto::exchange_terms::ExchangeTerms;
 use fairpost_proto::ids::Protocol;
 use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters};
 use fairpost_tests::postfix::{COPY, FORWARDS};
@@ -75,14 +75,14 @@ async fn gateway_domain_accepts_only_known_addresses() {
 }
 
 /// The sealed part of a mail that its sender has signed, with something else locked in it.
-fn defraud(site: &Site, people: &People) -> (ExchangeTerms, Vec<u8>) {
+fn defraud(site: &Site, people: &People) -> (DeliveryTerms, Vec<u8>) {
     let (salt, trust) = (Salt::generate(&mut OsRng), &site.cluster.trust);
     let promised =
         mail_sealing::content_commitment(&salt, &b"Subject: Lease\n\nYou may stay.\n"[..]).unwrap();
     let mut fields = people.terms(&site.cluster, Protocol::Cmp1, promised);
     // To whoever is certified for the address, as to people without a card.
     fields.recipient.key = None;
-    let terms = ExchangeTerms::new(fields).unwrap();
+    let terms = DeliveryTerms::new(fields).unwrap();
     let (cluster, key, exchange) = (trust.cluster(), trust.public_key(), terms.exchange());
     let (mut part, mut body) = (Vec::new(), Vec::new());
     let sealing = SealParameters { cluster, key, exchange, access: DecryptionPolicy::Cmp1 };

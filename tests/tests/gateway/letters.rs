@@ -1,10 +1,10 @@
 //! Mails that tests write, and what they look for in them.
 
 use fairpost::mail::CoverMail;
-use fairpost_proto::exchange_terms::ExchangeTerms;
+use fairpost_proto::delivery_terms::DeliveryTerms;
 
 /// A mail with this sealed part, as another provider sends it.
-pub(crate) fn pack(terms: &ExchangeTerms, part: &[u8]) -> String {
+pub(crate) fn pack(terms: &DeliveryTerms, part: &[u8]) -> String {
     let cover = CoverMail {
         from: &terms.sender.address,
         to: &terms.recipient.address,

@@ -11,11 +11,11 @@ use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
-use super::idempotency::{ApiResponse, ReplayInputs, once};
-use super::problem::Problem;
+use super::error_response::Problem;
+use super::idempotency::{ApiResponse, StoredRandomSeedAndTime, once};
 use super::submit::{from_fields, idempotency_key, json_limit, refused};
 use super::{Shared, body};
-use crate::certify::{self, SubmittedMail};
+use crate::certify_mail::{self, SubmittedMail};
 use crate::model::{ApiKey, MailObject, is_same};
 
 pub(super) const MAX_RECIPIENTS: usize = 100;
@@ -65,13 +65,13 @@ pub(super) async fn send(
                 ));
             }
             recipients.push(original.recipient.clone());
-            Box::pin(certify::check(&api.gateway, original)).await.map_err(refused)?;
+            Box::pin(certify_mail::check(&api.gateway, original)).await.map_err(refused)?;
         }
         for index in 0..count {
             let original = original(&api, &key, &fields, index, attempt).await?;
             let original = SubmittedMail { key: idempotency_key(&key, &headers), ..original };
             mails.push(MailObject::new(
-                &Box::pin(certify::certify(&api.gateway, original)).await.map_err(refused)?,
+                &Box::pin(certify_mail::certify(&api.gateway, original)).await.map_err(refused)?,
             ));
         }
         ApiResponse::new(StatusCode::CREATED, None, &Batch { mails })
@@ -85,7 +85,7 @@ async fn original(
     key: &ApiKey,
     fields: &Value,
     index: usize,
-    mut attempt: ReplayInputs,
+    mut attempt: StoredRandomSeedAndTime,
 ) -> Result<SubmittedMail, Problem> {
     let mut fields = fields.clone();
     if let Some(to) = fields.get_mut("to") {

@@ -11,7 +11,7 @@ use futures::StreamExt as _;
 use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
 
-use super::problem::{Code, Problem};
+use super::error_response::{Code, Problem};
 
 /// The media type of a request with JSON.
 pub(super) const JSON: &str = "application/json";

@@ -4,7 +4,7 @@
 //!
 //! - Users' text stays text: a line break in a subject, a name or a media type is refused, so that it adds no line to
 //!   the header (`line_breaks_add_no_header_lines`).
-//! - The same fields and the same [`ReplayInputs`] make the same bytes
+//! - The same fields and the same [`StoredRandomSeedAndTime`] make the same bytes
 //!   (`the_same_request_makes_the_same_mail`).
 
 use std::collections::BTreeMap;
@@ -24,10 +24,10 @@ use mail_builder::mime::MimePart;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use super::idempotency::ReplayInputs;
+use super::error_response::Problem;
+use super::idempotency::StoredRandomSeedAndTime;
 use super::mail_options::SecondFactorRequest;
-use super::problem::Problem;
-use crate::certify::{RequestedOptions, WaivedAuthFactor};
+use crate::certify_mail::{RequestedOptions, WaivedAuthFactor};
 use crate::model::{DelayAfterSubmission, domain};
 
 /// The longest subject, name or file name in bytes: mail programs show no more, and some refuse longer lines.
@@ -144,7 +144,7 @@ impl NewMail {
     }
 
     /// Composes the MIME message.
-    pub(super) fn compose(self, attempt: &ReplayInputs) -> Result<ComposedMail, Problem> {
+    pub(super) fn compose(self, attempt: &StoredRandomSeedAndTime) -> Result<ComposedMail, Problem> {
         let (from, to) = (Mailbox::read("from", &self.from)?, Mailbox::read("to", &self.to)?);
         expect_line("subject", &self.subject)?;
         let seed = hex::encode(attempt.seed);

@@ -6,11 +6,11 @@ use axum::{Extension, Json};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::error_response::{Code, Problem};
 use super::paging::PageRequest;
-use super::problem::{Code, Problem};
 use super::{Shared, parameters, webhooks};
 use crate::model::{ApiKey, Event, Stage, Task};
-use crate::store::listing::EventRecord;
+use crate::store::paginated_queries::EventRecord;
 
 /// A list of events.
 #[derive(Serialize, ToSchema)]

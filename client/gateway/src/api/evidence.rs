@@ -11,8 +11,8 @@ use bytes::Bytes;
 use futures::stream;
 
 use super::Shared;
+use super::error_response::{Code, Problem};
 use super::mails::own;
-use super::problem::{Code, Problem};
 use crate::evidence;
 use crate::files::SpooledBuffer;
 use crate::model::{ApiKey, Mail, Task};

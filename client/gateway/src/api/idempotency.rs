@@ -13,8 +13,8 @@
 //! # Guarantees
 //!
 //! - If the gateway dies while a request is in progress, the next one with its key produces the same bytes: both get
-//!   the same [`ReplayInputs`], from which everything random or time-dependent is derived. So sealing recognizes the
-//!   mail as a duplicate.
+//!   the same [`StoredRandomSeedAndTime`], from which everything random or time-dependent is derived. So sealing
+//!   recognizes the mail as a duplicate.
 //! - The keys are in the database: any gateway can replay the response.
 
 use axum::body::Body;
@@ -27,7 +27,7 @@ use rand::rngs::OsRng;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::problem::{Code, Problem};
+use super::error_response::{Code, Problem};
 use crate::Gateway;
 use crate::model::AddressOrDomain;
 
@@ -41,7 +41,7 @@ pub(super) const HEADER: &str = "idempotency-key";
 
 /// The non-deterministic inputs of a request. A retry gets the same ones, and so produces the same mail.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct ReplayInputs {
+pub(super) struct StoredRandomSeedAndTime {
     /// Replaces random numbers.
     pub(super) seed: [u8; 16],
     /// When the request first arrived.
@@ -83,7 +83,7 @@ impl IntoResponse for ApiResponse {
 /// What is known of a request.
 enum Known {
     /// It is to be done now, by us.
-    Ours(ReplayInputs),
+    Ours(StoredRandomSeedAndTime),
     /// It was done.
     Done(ApiResponse),
 }
@@ -95,12 +95,12 @@ pub(super) async fn once(
     owner: &AddressOrDomain,
     headers: &HeaderMap,
     request: &str,
-    work: impl AsyncFnOnce(ReplayInputs) -> Result<ApiResponse, Problem>,
+    work: impl AsyncFnOnce(StoredRandomSeedAndTime) -> Result<ApiResponse, Problem>,
 ) -> Result<Response, Problem> {
     let Some(key) = headers.get(HEADER) else {
         let mut seed = [0; 16];
         OsRng.fill_bytes(&mut seed);
-        return Ok(work(ReplayInputs { seed, time: fairpost::now() }).await?.into_response());
+        return Ok(work(StoredRandomSeedAndTime { seed, time: fairpost::now() }).await?.into_response());
     };
     let name = name(owner, key)?;
     let attempt = match begin(gateway, &name, request, fairpost::now()).await? {
@@ -134,12 +134,12 @@ fn name(owner: &AddressOrDomain, key: &HeaderValue) -> Result<String, Problem> {
 }
 
 /// The seed follows from name and time, so that nothing else must be kept.
-fn attempt(name: &str, created: Timestamp) -> ReplayInputs {
+fn attempt(name: &str, created: Timestamp) -> StoredRandomSeedAndTime {
     let digest =
         Sha256::new().chain_update(name).chain_update([0]).chain_update(created.millis().to_be_bytes());
     let mut seed = [0; 16];
     seed.iter_mut().zip(digest.finalize()).for_each(|(to, from)| *to = from);
-    ReplayInputs { seed, time: created }
+    StoredRandomSeedAndTime { seed, time: created }
 }
 
 async fn begin(gateway: &Gateway, name: &str, request: &str, now: Timestamp) -> Result<Known, Problem> {

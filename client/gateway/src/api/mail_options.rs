@@ -6,7 +6,7 @@ use std::fmt;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
-use super::problem::Problem;
+use super::error_response::Problem;
 use crate::model::SecondFactor;
 
 /// The second factor that the recipient needs besides access to the mailbox: set one of these fields.

@@ -7,12 +7,12 @@ use fairpost::Span;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::error_response::{Code, Problem};
 use super::paging::PageRequest;
-use super::problem::{Code, Problem};
 use super::{Shared, parameters};
 use crate::model::{ApiKey, MAX_REMINDERS, Mail, MailObject, Stage, Task, TimelineEventKind, parse_time};
-use crate::store::listing::MailFilter;
 use crate::store::millis;
+use crate::store::paginated_queries::MailFilter;
 
 /// The minimum time between the last reminder and one on request, and the limit on all reminders of a mail.
 const REMINDER_PAUSE: Span = Span::from_seconds(3600);

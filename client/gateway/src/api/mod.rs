@@ -15,13 +15,14 @@
 //!
 //! # Guarantees
 //!
-//! - A mail goes through [`certify`](crate::certify::certify) like one from a mail program, and is stored before the
-//!   response is sent.
+//! - A mail goes through [`certify`](crate::certify_mail::certify) like one from a mail program, and is stored before
+//!   the response is sent.
 //! - A key sees its owner's mails. It does not learn that others exist (`others_mails_are_not_found`).
 
 mod batch;
 mod body;
 mod compose_mime;
+mod error_response;
 mod events;
 mod evidence;
 mod idempotency;
@@ -30,7 +31,6 @@ mod mail_options;
 mod mails;
 mod openapi;
 mod paging;
-mod problem;
 mod rate_limit;
 mod raw_message;
 mod strict_input;
@@ -57,9 +57,9 @@ use tracing::Instrument as _;
 
 use crate::Gateway;
 use crate::config::Api as Settings;
-use problem::{Code, Problem};
+use error_response::{Code, Problem};
 use rate_limit::RateLimiter;
-use strict_input::InputFilter;
+use strict_input::AllowedRequestParts;
 
 /// How many mails are composed in memory concurrently.
 const COMPOSING: usize = 4;
@@ -115,7 +115,7 @@ struct Route {
     problems: &'static [Code],
     /// Whether it is for those who have no key.
     is_open: bool,
-    input: InputFilter,
+    input: AllowedRequestParts,
 }
 
 /// What can go wrong with each request that needs a key.
@@ -129,15 +129,15 @@ impl Route {
         handler: MethodRouter<Shared>,
         problems: &'static [Code],
     ) -> Self {
-        Self { method, path, handler, problems, is_open: false, input: InputFilter::default() }
+        Self { method, path, handler, problems, is_open: false, input: AllowedRequestParts::default() }
     }
 
     fn with_query(self) -> Self {
-        Self { input: InputFilter { has_query: true, ..self.input }, ..self }
+        Self { input: AllowedRequestParts { has_query: true, ..self.input }, ..self }
     }
 
     fn with_body(self) -> Self {
-        Self { input: InputFilter { has_body: true, ..self.input }, ..self }
+        Self { input: AllowedRequestParts { has_body: true, ..self.input }, ..self }
     }
 
     fn open(path: &'static str, handler: MethodRouter<Shared>, problems: &'static [Code]) -> Self {
@@ -217,7 +217,7 @@ fn routes() -> Vec<Route> {
         Route::new(Method::GET, "/v1/webhooks/{id}", get(webhooks::show), &[NotFound]),
         Route::new(Method::POST, "/v1/webhooks/{id}/enable", post(webhooks::enable), &[NotFound]),
         Route::new(Method::DELETE, "/v1/webhooks/{id}", delete(webhooks::remove), &[NotFound]),
-        Route::open("/v1/problems/{code}", get(problem::explain), &[NotFound]),
+        Route::open("/v1/problems/{code}", get(error_response::explain), &[NotFound]),
         Route::open("/v1/openapi.json", get(openapi::openapi), &[]),
     ]
 }

@@ -8,7 +8,7 @@ use axum::response::IntoResponse;
 use serde_json::{Value, json};
 use utoipa::OpenApi;
 
-use super::problem::{self, Code, Problem};
+use super::error_response::{self, Code, Problem};
 use super::{Route, batch, events, evidence, mails, routes, submit, usage, webhooks};
 use crate::model::{Event, Stage};
 
@@ -46,7 +46,7 @@ use crate::model::{Event, Stage};
         webhooks::show,
         webhooks::enable,
         webhooks::remove,
-        problem::explain,
+        error_response::explain,
         openapi,
     ),
     components(schemas(Problem, Event)),
@@ -83,7 +83,7 @@ pub(super) fn document() -> Value {
         let responses = format!("/paths/{path}/{}/responses", route.method.as_str().to_ascii_lowercase());
         for (status, description) in problems(&route) {
             let schema = json!({"$ref": "#/components/schemas/Problem"});
-            let content = json!({problem::MEDIA_TYPE: {"schema": schema}});
+            let content = json!({error_response::MEDIA_TYPE: {"schema": schema}});
             set(&mut document, &responses, &status, json!({"description": description, "content": content}));
         }
     }

@@ -1,7 +1,7 @@
 //! Cursor pagination: the `limit` and `cursor` parameters of all lists.
 
-use super::problem::Problem;
-use crate::store::listing::Cursor;
+use super::error_response::Problem;
+use crate::store::paginated_queries::Cursor;
 
 const MAX_LIMIT: u32 = 100;
 const DEFAULT_LIMIT: u32 = 20;

@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use super::problem::{Code, Problem};
+use super::error_response::{Code, Problem};
 
 const MINUTE: Duration = Duration::from_secs(60);
 

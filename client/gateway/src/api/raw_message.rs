@@ -8,8 +8,8 @@ use mail_builder::headers::Header as _;
 use mail_builder::headers::date::Date;
 use mail_parser::MessageParser;
 
-use super::idempotency::ReplayInputs;
-use super::problem::{Code, Problem};
+use super::error_response::{Code, Problem};
+use super::idempotency::StoredRandomSeedAndTime;
 use crate::model::domain;
 
 /// The longest header that is read, in bytes.
@@ -17,7 +17,7 @@ const LONGEST_HEADER: u64 = 1 << 20;
 
 /// Returns the mail's sender, and the mail with `Date` and `Message-ID` added if they are missing, as a submission
 /// server would.
-pub(super) fn read(mut mail: Spool, attempt: &ReplayInputs) -> Result<(Address, Spool), Problem> {
+pub(super) fn read(mut mail: Spool, attempt: &StoredRandomSeedAndTime) -> Result<(Address, Spool), Problem> {
     let mut start = Vec::new();
     (&mut mail).take(LONGEST_HEADER).read_to_end(&mut start).map_err(Problem::internal)?;
     mail.rewind().map_err(Problem::internal)?;
@@ -69,7 +69,8 @@ mod tests {
     }
 
     fn read_text(mail: &str) -> Result<(Address, Spool), Problem> {
-        let attempt = ReplayInputs { seed: [7; 16], time: Timestamp::from_seconds(1_700_000_000).unwrap() };
+        let attempt =
+            StoredRandomSeedAndTime { seed: [7; 16], time: Timestamp::from_seconds(1_700_000_000).unwrap() };
         read(Spool::of(mail.as_bytes()).unwrap(), &attempt)
     }
 

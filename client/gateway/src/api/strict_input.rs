@@ -5,7 +5,7 @@ use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::Response;
 
-use super::problem::{Code, Problem};
+use super::error_response::{Code, Problem};
 
 /// What HTTP libraries send in place of no body.
 const EMPTY_BODIES: [&[u8]; 3] = [b"", b"{}", b"null"];
@@ -14,12 +14,12 @@ const MAX_EMPTY_BYTES: usize = 64;
 
 /// Which parts of a request a route reads.
 #[derive(Clone, Copy, Default)]
-pub(super) struct InputFilter {
+pub(super) struct AllowedRequestParts {
     pub(super) has_query: bool,
     pub(super) has_body: bool,
 }
 
-impl InputFilter {
+impl AllowedRequestParts {
     pub(super) async fn check(self, mut request: Request, next: Next) -> Result<Response, Problem> {
         let refuse = |part: &str| {
             let detail = format!("This endpoint accepts no {part}. /v1/openapi.json lists what it accepts.");

@@ -10,10 +10,10 @@ use fairpost::spool::Spool;
 use serde::Deserialize;
 
 use super::compose_mime::{ComposedMail, NewMail};
-use super::idempotency::{ApiResponse, HEADER, ReplayInputs, once};
-use super::problem::{Code, Problem};
+use super::error_response::{Code, Problem};
+use super::idempotency::{ApiResponse, HEADER, StoredRandomSeedAndTime, once};
 use super::{Shared, body, parameters, raw_message};
-use crate::certify::{SubmissionRejection, SubmittedMail, certify};
+use crate::certify_mail::{SubmissionRejection, SubmittedMail, certify};
 use crate::i18n::Catalog;
 use crate::model::{AddressOrDomain, ApiKey, MailObject, is_same};
 
@@ -91,7 +91,7 @@ fn read(
     wishes: Wishes,
     owner: &AddressOrDomain,
     texts: &Catalog,
-    attempt: &ReplayInputs,
+    attempt: &StoredRandomSeedAndTime,
 ) -> Result<SubmittedMail, Problem> {
     let to = wishes.to.as_deref().map(recipient).transpose()?;
     if is_json {
@@ -120,7 +120,7 @@ pub(super) fn from_fields(
     mut new: NewMail,
     owner: &AddressOrDomain,
     texts: &Catalog,
-    attempt: &ReplayInputs,
+    attempt: &StoredRandomSeedAndTime,
 ) -> Result<SubmittedMail, Problem> {
     let (requested, language) = (new.requested()?, language(texts, new.language.take())?);
     let ComposedMail { sender, recipient, mail } = new.compose(attempt)?;

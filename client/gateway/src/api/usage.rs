@@ -6,7 +6,7 @@ use axum::{Extension, Json};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-use super::problem::Problem;
+use super::error_response::Problem;
 use super::{Shared, parameters};
 use crate::model::ApiKey;
 use crate::store::usage::{Usage, is_month};

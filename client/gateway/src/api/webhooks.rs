@@ -11,8 +11,8 @@ use rand::rngs::OsRng;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+use super::error_response::{Code, Problem};
 use super::idempotency::{ApiResponse, once};
-use super::problem::{Code, Problem};
 use super::{Shared, body};
 use crate::model::{ApiKey, Event};
 use crate::store::webhooks::Endpoint;

@@ -6,9 +6,9 @@ use tokio::time::timeout;
 
 use super::{Check, Finding, Severity};
 use crate::Config;
+use crate::encryption_at_rest::StorageCipher;
 use crate::files::Files;
 use crate::store::{Database, schema};
-use crate::vault::Vault;
 
 /// How long database and files may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -71,7 +71,7 @@ async fn inspect(config: &Config, check: Check<'_>) -> anyhow::Result<Vec<Findin
 
 /// None if there is nothing to try, or no key: another check reports that.
 fn key_fits(config: &Config, secrets: &[Vec<u8>]) -> Option<Finding> {
-    let vault = Vault::open(&config.keys, &config.recovery).ok().filter(|_| !secrets.is_empty())?;
+    let vault = StorageCipher::open(&config.keys, &config.recovery).ok().filter(|_| !secrets.is_empty())?;
     let check = Check { name: "database", subject: "keys" };
     Some(if secrets.iter().all(|secret| vault.decrypt(secret).is_ok()) {
         check.ok("the gateway's keys decrypt the oldest and the newest customer identity in the database")

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use super::{Check, Finding, Severity, there};
 
-use crate::vault::Vault;
-use crate::{Config, local_access, provider_ca};
+use crate::encryption_at_rest::StorageCipher;
+use crate::{Config, loopback_and_user, user_certificate_ca};
 
 /// A CA whose certificate expires within this many days should be replaced: adding the next one to a cluster takes
 /// time.
@@ -14,7 +14,8 @@ const SOON: u64 = 180;
 
 pub(super) async fn look(config: &Config) -> Vec<Finding> {
     let mut checks = vec![keys(config), recovery(config)];
-    checks.extend(provider_ca::all(config).map(|(certified, folder)| ends(config, certified, folder)));
+    checks
+        .extend(user_certificate_ca::all(config).map(|(certified, folder)| ends(config, certified, folder)));
     checks.push(data(config));
     if checks.last().is_some_and(|data| data.level <= Severity::Note) {
         checks.extend(super::database::look(config).await);
@@ -25,7 +26,7 @@ pub(super) async fn look(config: &Config) -> Vec<Finding> {
 fn keys(config: &Config) -> Finding {
     let name = config.keys.display().to_string();
     let check = Check { name: "keys", subject: &name };
-    match Vault::open(&config.keys, &config.recovery) {
+    match StorageCipher::open(&config.keys, &config.recovery) {
         Ok(_) => check.ok("the file contains a key, and only its owner may read it"),
         Err(error) => {
             let advice = "for a new gateway, create the key file with `fairpost-gateway key new`; if the \
@@ -49,10 +50,10 @@ fn recovery(config: &Config) -> Finding {
     check.ok(format!("{} recovery keys can decrypt the secrets in the database", config.recovery.len()))
 }
 
-fn ends(config: &Config, certified: provider_ca::CaRole, folder: &Path) -> Finding {
+fn ends(config: &Config, certified: user_certificate_ca::CertifiedUserGroup, folder: &Path) -> Finding {
     let check = Check { name: "authority", subject: certified.key() };
     let now = fairpost::now();
-    let end = match provider_ca::end(config, folder, now) {
+    let end = match user_certificate_ca::end(config, folder, now) {
         Ok(end) => end,
         Err(error) => {
             let advice = "the directory must contain ca.crt and ca.key (mode 0600); `fairpostctl ca init` creates \
@@ -83,7 +84,7 @@ fn data(config: &Config) -> Finding {
         return check
             .fails("the data directory cannot be inspected", "run this command as the gateway's user");
     };
-    if Some(found.uid()) != local_access::user() {
+    if Some(found.uid()) != loopback_and_user::user() {
         let advice = "run the check as the gateway's user, who owns the database: `runuser -u fairpost -- \
                       fairpost-gateway check …`";
         return check.is(Severity::Warning, format!("{} is owned by another user", folder.display()), advice);

@@ -18,7 +18,7 @@
 //! | `milters` | whether the DKIM milter answers, and signs no incoming mail |
 
 mod bucket;
-mod clusters;
+mod cluster_connectivity;
 mod database;
 mod files;
 mod milters;
@@ -30,7 +30,7 @@ mod services;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-pub use fairpost::diagnosis::{Finding, Report, Severity};
+pub use fairpost::diagnostic_report::{Finding, Report, Severity};
 
 use crate::Config;
 
@@ -89,7 +89,7 @@ pub async fn run(subject: &CheckOptions) -> Report {
     let mut checks = vec![check.ok("the configuration is valid")];
     checks.extend(files::look(&config).await);
     checks.extend(bucket::look(&config, subject.patience).await);
-    checks.extend(clusters::look(&config, subject.patience).await);
+    checks.extend(cluster_connectivity::look(&config, subject.patience).await);
     checks.extend(Box::pin(services::look(&config, subject.patience)).await);
     checks.extend(ports::look(&config, subject.patience).await);
     checks.extend(public_urls::look(&config, subject.patience).await);

@@ -9,9 +9,9 @@
 //! | `envelope` | the running Postfix accepts a recipient from this machine |
 
 mod aliases;
-pub(super) mod clients;
 mod domain;
 pub(super) mod envelope;
+pub(super) mod mynetworks;
 mod networks;
 mod postconf;
 
@@ -37,7 +37,7 @@ pub(super) async fn look(config: &Config, folder: Option<&Path>, patience: Durat
         Ok(postfix) => {
             checks.extend(postfix.look(config, submission.listen, patience).await);
             checks.extend(milters::look(&postfix, config, patience).await);
-            checks.extend(clients::look(&postfix, config, Path::new(OPENDKIM)));
+            checks.extend(mynetworks::look(&postfix, config, Path::new(OPENDKIM)));
         }
         Err(error) if error.kind() == ErrorKind::NotFound => {
             let found = "postconf is not installed on this machine, so Postfix was not checked";

@@ -4,7 +4,7 @@ use fairpost::ca;
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpListener;
 
-use super::postfix::{Postfix, clients, envelope};
+use super::postfix::{Postfix, envelope, mynetworks};
 use super::*;
 use crate::testing::Provider;
 
@@ -132,7 +132,7 @@ async fn second_gateway_needs_mynetworks_and_internal_hosts() {
     let directory = tempfile::tempdir().unwrap();
     let [opendkim, hosts] = ["opendkim.conf", "hosts"].map(|name| directory.path().join(name));
     let levels = async |changes: &[(&str, &str)]| {
-        let found = clients::look(&shipped_postfix(changes).await.0, &config, &opendkim);
+        let found = mynetworks::look(&shipped_postfix(changes).await.0, &config, &opendkim);
         found.into_iter().map(|finding| finding.level).collect::<Vec<_>>()
     };
     let second = ("[127.0.0.1]:10025", "[127.0.0.1]:10025,[203.0.113.2]:10025");
@@ -264,7 +264,7 @@ async fn lost_and_open_files_are_found() {
 async fn an_authority_that_no_cluster_knows_is_found() {
     let provider = Provider::new();
     // Nobody runs this cluster.
-    let look = async || clusters::look(&provider.config(""), Duration::from_millis(100)).await;
+    let look = async || cluster_connectivity::look(&provider.config(""), Duration::from_millis(100)).await;
     let name = "authority in the cluster's view";
     let checks = look().await;
     assert_eq!(
@@ -285,7 +285,7 @@ async fn an_authority_must_be_bound_just_so() {
         let provider = Provider::bound_to(domains);
         let config = provider
             .config("[pickup]\nlisten = '127.0.0.1:1'\nurl = 'https://p.example.org'\nauthority = 'ca'\n");
-        let checks = clusters::look(&config, Duration::from_millis(100)).await;
+        let checks = cluster_connectivity::look(&config, Duration::from_millis(100)).await;
         checks.iter().skip(1).map(|finding| finding.level).collect::<Vec<_>>()
     };
     // For customers, and for recipients.

@@ -9,7 +9,7 @@ use fairpost_gateway::Gateway;
 use fairpost_gateway::api::keys::read_owner;
 use fairpost_gateway::export::{ExportSummary, export};
 use fairpost_gateway::model::parse_time;
-use fairpost_gateway::store::listing::MailFilter;
+use fairpost_gateway::store::paginated_queries::MailFilter;
 use fairpost_gateway::store::usage::{self, is_month};
 use serde::Serialize;
 
@@ -76,7 +76,7 @@ impl Export {
 /// Count mails and SMS by month and sender, for billing.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway usage --month 2026-03 -o json")]
-pub(super) struct Usage {
+pub(super) struct BillingUsageCommand {
     #[command(flatten)]
     config: Configured,
     /// A customer's address, or a customer domain [default: all].
@@ -94,7 +94,7 @@ struct UsageReport {
     usage: Vec<usage::Usage>,
 }
 
-impl Usage {
+impl BillingUsageCommand {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         ensure!(self.month.as_deref().is_none_or(is_month), "--month requires a month such as 2026-03");
         let (config, owner) = (self.config.read()?, self.owner.as_deref().map(read_owner).transpose()?);

@@ -52,7 +52,7 @@ enum Command {
     Backup(backup::Backup),
     Restore(backup::Restore),
     Export(export::Export),
-    Usage(export::Usage),
+    Usage(export::BillingUsageCommand),
     Texts(translations::PrintTranslations),
     #[command(subcommand)]
     Customer(customer::Subcommands),

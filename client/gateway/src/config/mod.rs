@@ -6,14 +6,14 @@
 
 mod branding_and_defaults;
 mod services;
-mod tables;
+mod toml_sections;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use fairpost::armor;
-use fairpost_api::container_support;
+use fairpost_api::container_environment;
 use figment::Figment;
 use figment::providers::{Env, Format as _, Toml};
 use serde::{Deserialize, Serialize};
@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use crate::model::{MAX_REMINDERS, domain};
 pub use branding_and_defaults::BrandingAndMailDefaults;
 pub use services::{DeliveryEvidenceConfig, Oidc, PdfSigningConfig, Pkcs11, Sms};
-pub use tables::{
+pub use toml_sections::{
     Api, Cluster, KeyDirectoryConfig, MAX_BYTES, NotificationMailLimits, PickupPagesConfig,
     RecipientKeySources, Relay, Submission,
 };
@@ -161,13 +161,13 @@ impl Config {
             return Err(Error::Conflict { path: path.to_owned(), problem });
         }
         let text = armor::text(&std::fs::read(path).map_err(io)?);
-        let ignored = container_support::service_links(ENVIRONMENT).join(", ");
+        let ignored = container_environment::service_links(ENVIRONMENT).join(", ");
         if !ignored.is_empty() {
             tracing::warn!(ignored, "ignoring variables that Kubernetes sets for a Service");
         }
         let environment = Env::prefixed(ENVIRONMENT).ignore(FLAGS);
         let environment =
-            environment.filter(|key| !container_support::is_service_link(key.as_str())).split("__");
+            environment.filter(|key| !container_environment::is_service_link(key.as_str())).split("__");
         let config = Figment::new().merge(Toml::string(&text)).merge(environment).extract();
         let mut config: Self =
             config.map_err(|source| Error::Invalid { path: path.to_owned(), source: Box::new(source) })?;

@@ -9,7 +9,7 @@
 //! - An identity that a cluster has revoked gets new keys, and is never renewed. The old keys are kept for the mails
 //!   that were sealed with them (test `a_replaced_identity_serves_its_old_mails`).
 
-mod identity_issuer;
+mod issue_certificate;
 #[cfg(test)]
 mod tests;
 
@@ -25,10 +25,10 @@ use tokio::task::spawn_blocking;
 
 use crate::clusters::ClusterPool;
 use crate::config::Config;
+use crate::encryption_at_rest::StorageCipher;
 use crate::store::Store;
 use crate::store::customers::Customer;
-use crate::vault::Vault;
-use identity_issuer::IdentityIssuer;
+use issue_certificate::IdentityIssuer;
 
 /// How many identities are cached: a few kilobytes each.
 const CACHED: usize = 2000;
@@ -68,7 +68,7 @@ impl Customers {
     pub fn new(
         config: &Config,
         store: Store,
-        vault: Vault,
+        vault: StorageCipher,
         clusters: Arc<ClusterPool>,
     ) -> anyhow::Result<Self> {
         let longest =

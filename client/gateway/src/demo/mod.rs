@@ -16,9 +16,9 @@
 mod mailboxes;
 mod pages;
 mod postfix;
-mod scripted;
 mod servers;
 mod submit;
+mod without_browser;
 
 use std::fs;
 use std::future::pending;
@@ -115,7 +115,7 @@ async fn play(folder: &Path, form: DemoMode, tell: &impl Fn(&str)) -> anyhow::Re
     let showing = async {
         is_ready.await?;
         if form == DemoMode::Story {
-            return Box::pin(scripted::play(folder, &desk, tell)).await;
+            return Box::pin(without_browser::play(folder, &desk, tell)).await;
         }
         tell(&format!(
             "\nAnna writes a certified mail:  http://{address}/anna\nBen reads his mail:            http://{address}/ben"
@@ -195,7 +195,7 @@ async fn configure(
 fn empty(folder: &Path) -> anyhow::Result<PathBuf> {
     let named = || folder.display().to_string();
     fs::create_dir_all(folder).with_context(named)?;
-    if fairpost_api::container_support::first_entry(folder).with_context(named)?.is_some() {
+    if fairpost_api::container_environment::first_entry(folder).with_context(named)?.is_some() {
         bail!("{} is not empty; choose another directory, or remove this one first", folder.display());
     }
     folder.canonicalize().with_context(named)

@@ -19,7 +19,7 @@ use serde::Deserialize;
 use super::mailboxes::Mailboxes;
 use super::submit::DemoMailSubmitter;
 use super::{ANNA, BEN, PASSPHRASE};
-use crate::local_access;
+use crate::loopback_and_user;
 
 /// No script runs, nothing is loaded, and only this server's own pages are shown in frames.
 const POLICY: (HeaderName, &str) = (
@@ -56,7 +56,7 @@ pub(super) fn routes(desk: PageState) -> Router {
         .route("/mailbox/{address}", get(mailbox))
         .route("/mail/{number}", get(formatted))
         .route("/mail/{number}/{part}", get(attachment))
-        .layer(middleware::from_fn(local_access::serve_only))
+        .layer(middleware::from_fn(loopback_and_user::serve_only))
         .with_state(desk)
 }
 

@@ -9,7 +9,7 @@ use tokio::process::{Child, Command};
 
 use super::GATEWAY;
 use super::servers::run;
-use crate::local_access;
+use crate::loopback_and_user;
 
 /// What providers add to their own files.
 const MAIN: &str = include_str!("../../../../ops/postfix/main.cf");
@@ -68,7 +68,7 @@ pub(super) fn is_there() -> Result<(), PostfixUnavailable> {
     if !places.iter().any(|place| Path::new(place).exists()) {
         return Err(PostfixUnavailable::Program);
     }
-    if local_access::user() == Some(0) { Ok(()) } else { Err(PostfixUnavailable::Root) }
+    if loopback_and_user::user() == Some(0) { Ok(()) } else { Err(PostfixUnavailable::Root) }
 }
 
 impl Postfix {

@@ -12,7 +12,7 @@
 //!   again when it is next needed.
 //! - A recipient gets the full certificate only if the verdict is *Released*.
 
-mod document;
+mod certificate_pdf;
 
 use std::io::Read as _;
 
@@ -24,8 +24,8 @@ use crate::Gateway;
 use crate::clusters::Cluster;
 use crate::files::SpooledBuffer;
 use crate::model::{Mail, MailForPickup, Stage};
-pub(crate) use document::method;
-use document::{CertifiedMailDetails, DeliveryCertificateInputs};
+pub(crate) use certificate_pdf::method;
+use certificate_pdf::{CertifiedMailDetails, DeliveryCertificateInputs};
 
 /// A larger opening is not put into a certificate, which is made in memory. It is a file of its own.
 const MAX_EMBEDDED_OPENING: u64 = 4 << 20;
@@ -72,7 +72,7 @@ pub(crate) async fn posting_certificate(
     let Some(posting) = posting(gateway, &case).await? else { return Ok(None) };
     let opening = if with_opening { small_opening(gateway, mail).await? } else { None };
     let has_opening = opening.is_some();
-    let pdf = document::write(
+    let pdf = certificate_pdf::write(
         gateway,
         &case,
         DeliveryCertificateInputs { posting: Some(posting), opening, ..DeliveryCertificateInputs::default() },
@@ -153,7 +153,7 @@ async fn write_and_store(
     parts: DeliveryCertificateInputs,
     name: &str,
 ) -> anyhow::Result<Option<SpooledBuffer>> {
-    let Some(pdf) = document::write(gateway, case, parts).await? else { return Ok(None) };
+    let Some(pdf) = certificate_pdf::write(gateway, case, parts).await? else { return Ok(None) };
     gateway.store.files().put(name, pdf).await?;
     gateway.store.files().read(name).await
 }

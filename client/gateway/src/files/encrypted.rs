@@ -7,17 +7,17 @@ use fairpost::spool::Spool;
 use tokio::task::spawn_blocking;
 
 use super::{Files, SpooledBuffer};
-use crate::vault::{self, Vault};
+use crate::encryption_at_rest::{self, StorageCipher};
 
 /// [`Files`] that are encrypted when they are written. Those that 0.1.0-2 wrote in the clear are read as they are.
 #[derive(Clone)]
 pub struct EncryptedFiles {
     files: Files,
-    vault: Vault,
+    vault: StorageCipher,
 }
 
 impl EncryptedFiles {
-    pub const fn new(files: Files, vault: Vault) -> Self {
+    pub const fn new(files: Files, vault: StorageCipher) -> Self {
         Self { files, vault }
     }
 
@@ -92,7 +92,7 @@ impl EncryptedFiles {
 
 fn is_encrypted(stored: &mut SpooledBuffer) -> io::Result<bool> {
     let mut start = Vec::new();
-    stored.take(vault::MAGIC.len() as u64).read_to_end(&mut start)?;
+    stored.take(encryption_at_rest::MAGIC.len() as u64).read_to_end(&mut start)?;
     stored.rewind()?;
-    Ok(vault::is_encrypted(&start))
+    Ok(encryption_at_rest::is_encrypted(&start))
 }

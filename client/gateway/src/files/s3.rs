@@ -1,7 +1,7 @@
 //! Files in an S3 bucket: Amazon's, or any server that speaks its protocol.
 
+mod access_check;
 mod credentials;
-mod inspect;
 #[cfg(test)]
 mod tests;
 mod upload;

@@ -12,7 +12,7 @@ use anyhow::{Context as _, ensure};
 use fairpost::{address, ca, trust};
 
 use crate::model::domain;
-use crate::{provider_ca, vault};
+use crate::{encryption_at_rest, user_certificate_ca};
 
 /// The package's templates, which are for `example.org`.
 const POSTFIX: [(&str, &str); 4] = [
@@ -51,7 +51,7 @@ pub fn run(setup: &InitOptions) -> anyhow::Result<String> {
             .to_owned();
     let cluster = trust::load(&setup.trust).with_context(|| setup.trust.display().to_string())?;
     if let Some(ca) = &setup.ca {
-        provider_ca::is_believed(&domain, ca, &cluster, now)
+        user_certificate_ca::is_believed(&domain, ca, &cluster, now)
             .with_context(|| format!("the CA in {} can't be used with this cluster", ca.display()))?;
     }
     let own = ["gateway.toml", "gateway.key", "cluster.trust", "ca", "postfix", "install.sh"]
@@ -69,9 +69,9 @@ pub fn run(setup: &InitOptions) -> anyhow::Result<String> {
         .create(directory)
         .with_context(|| directory.display().to_string())?;
 
-    let (recovery_secret, recovery) = vault::generate_key();
+    let (recovery_secret, recovery) = encryption_at_rest::generate_key();
     create(&setup.recovery_key, 0o600, recovery_secret.as_bytes())?;
-    create(&directory.join("gateway.key"), 0o600, vault::generate_key().0.as_bytes())?;
+    create(&directory.join("gateway.key"), 0o600, encryption_at_rest::generate_key().0.as_bytes())?;
     trust::save(&directory.join("cluster.trust"), &cluster)?;
     match &setup.ca {
         Some(source) => {

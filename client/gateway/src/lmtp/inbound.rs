@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use super::reply::Reply;
 use super::session::Envelope;
 use crate::Gateway;
-use crate::certify::mail_header::{self, MailHeader};
+use crate::certify_mail::mail_header::{self, MailHeader};
 use crate::files::SpooledBuffer;
 use crate::message::{Message, PICKUP_AT_SENDER, RecipientInvitationMail};
 use crate::model::{MailForPickup, MailOptions, random_id, sealed_file};

@@ -21,7 +21,7 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::reply::Reply;
 use super::{Settings, bounce, inbound, submission};
-use crate::certify::SubmissionRejection;
+use crate::certify_mail::SubmissionRejection;
 use crate::files::SpooledBuffer;
 use crate::{Gateway, metrics};
 

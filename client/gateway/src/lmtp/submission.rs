@@ -4,7 +4,7 @@ use fairpost::{Address, address};
 
 use super::reply::Reply;
 use crate::Gateway;
-use crate::certify::{SmtpStatus, SubmissionRejection, SubmittedMail, certify};
+use crate::certify_mail::{SmtpStatus, SubmissionRejection, SubmittedMail, certify};
 use crate::config::Config;
 use crate::files::SpooledBuffer;
 

@@ -2,8 +2,8 @@
 //!
 //! No text can inject a header field or an HTML element (test `hostile_text_adds_no_header_or_element`).
 
-mod invitation;
 mod layout;
+mod recipient_invitation;
 #[cfg(test)]
 mod tests;
 
@@ -24,8 +24,8 @@ use crate::brand::Brand;
 use crate::files::SpooledBuffer;
 use crate::i18n::LocalizedTexts;
 use crate::model::display_line;
-pub(crate) use invitation::{PICKUP_AT_SENDER, RecipientInvitationMail, factor_notice};
 pub(crate) use layout::TextBlock;
+pub(crate) use recipient_invitation::{PICKUP_AT_SENDER, RecipientInvitationMail, factor_notice};
 
 const BOUNDARY_PREFIX: &str = "=_gateway_";
 const MAX_SUBJECT_CHARS: usize = 400;

@@ -23,7 +23,7 @@ use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
 use crate::metrics::{recorder, seconds};
-use crate::{Gateway, local_access, provider_ca, store};
+use crate::{Gateway, loopback_and_user, store, user_certificate_ca};
 
 /// The pause between two looks at the database.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -47,7 +47,7 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Resu
         .route("/healthz", get(health))
         .with_state(Arc::clone(&gateway));
     if listener.local_addr()?.ip().is_loopback() {
-        router = router.layer(middleware::from_fn(local_access::serve_only));
+        router = router.layer(middleware::from_fn(loopback_and_user::serve_only));
     }
     let serving = axum::serve(listener, router).with_graceful_shutdown(gateway.stopping());
     tokio::select! {
@@ -106,8 +106,8 @@ async fn count(gateway: &Gateway) -> store::Result<()> {
     if let Some(seal) = &gateway.seal {
         gauge!("fairpost_gateway_seal_not_after_timestamp_seconds").set(seconds(seal.expires()));
     }
-    for (name, directory) in provider_ca::all(&gateway.config) {
-        if let Ok(end) = provider_ca::end(&gateway.config, directory, fairpost::now()) {
+    for (name, directory) in user_certificate_ca::all(&gateway.config) {
+        if let Ok(end) = user_certificate_ca::end(&gateway.config, directory, fairpost::now()) {
             let name = name.word();
             gauge!("fairpost_gateway_authority_not_after_timestamp_seconds", "authority" => name)
                 .set(seconds(end));

@@ -9,7 +9,7 @@ use fairpost::Verdict;
 use maud::html;
 use serde::Deserialize;
 
-use super::external_services::{RecipientAction, ReinjectionRoute};
+use super::cluster_and_smtp_calls::{RecipientRequest, ReinjectionRoute};
 use super::landing::{self, FormError};
 use super::one_time_codes::{CodeCheck, IssueResult, OneTimeCodes};
 use super::read_mail::note;
@@ -88,21 +88,21 @@ async fn send(visit: &MailPageContext) -> anyhow::Result<Response> {
 /// `POST /m/LINK/accept`: with the right code the recipient accepts the mail, or reads it again.
 pub(super) async fn accept(visit: MailPageContext, typed: Typed) -> Response {
     let typed = typed.map(|Form(answer)| answer).unwrap_or_default();
-    let result = Box::pin(decide(&visit, &typed, RecipientAction::Accept)).await;
+    let result = Box::pin(decide(&visit, &typed, RecipientRequest::Accept)).await;
     result.unwrap_or_else(|error| layout::failure(&visit.reader, &error))
 }
 
 /// `POST /m/LINK/refuse`: with the right code the recipient declines the mail, after a confirmation.
 pub(super) async fn refuse(visit: MailPageContext, typed: Typed) -> Response {
     let typed = typed.map(|Form(answer)| answer).unwrap_or_default();
-    let result = Box::pin(decide(&visit, &typed, RecipientAction::Decline)).await;
+    let result = Box::pin(decide(&visit, &typed, RecipientRequest::Decline)).await;
     result.unwrap_or_else(|error| layout::failure(&visit.reader, &error))
 }
 
 async fn decide(
     visit: &MailPageContext,
     typed: &DecisionForm,
-    request: RecipientAction,
+    request: RecipientRequest,
 ) -> anyhow::Result<Response> {
     let standing = visit.standing();
     if let MailState::Ended(_) = standing {
@@ -118,7 +118,7 @@ async fn decide(
     if visit.delivery.token.is_some() && standing == MailState::Accepted {
         return begin_reading(visit).await;
     }
-    if request == RecipientAction::Decline && typed.sure != "yes" {
+    if request == RecipientRequest::Decline && typed.sure != "yes" {
         return Ok(ask_again(visit, typed));
     }
     if standing == MailState::Open {
@@ -147,7 +147,7 @@ async fn decide(
         AcceptOrDeclineResult::Undecided => (StatusCode::ACCEPTED, "fault-undecided"),
         AcceptOrDeclineResult::Unreachable => (StatusCode::SERVICE_UNAVAILABLE, "fault-later"),
     };
-    let below = if request == RecipientAction::Decline { "/refuse" } else { "/accept" };
+    let below = if request == RecipientRequest::Decline { "/refuse" } else { "/accept" };
     let retry = landing::again(
         visit,
         below,

@@ -6,7 +6,7 @@ use maud::{Markup, html};
 
 use super::read_mail::{ReadError, answer, download, open};
 use super::request_context::MailPageContext;
-use super::sign_receipt_or_refusal::{self, OpenMailError};
+use super::sign_receipt_or_refusal::{self, DecryptMailError};
 
 const PROOF: &str = "proof.cbor";
 const SEALED_MAIL: &str = "message.fairpost";
@@ -45,15 +45,15 @@ async fn proof_file(visit: &MailPageContext) -> Result<Response, ReadError> {
 async fn sealed_file(visit: &MailPageContext) -> Result<Response, ReadError> {
     expect_fraud(visit).await?;
     let sealed = visit.pickup.gateway.store.files().get(&visit.delivery.sealed_file()).await?;
-    let sealed: Spool = sealed.ok_or(ReadError::Mail(OpenMailError::Gone))?;
+    let sealed: Spool = sealed.ok_or(ReadError::Mail(DecryptMailError::Gone))?;
     Ok(download(SEALED_MAIL, "application/octet-stream", sealed)?)
 }
 
 /// There is nothing to keep of a mail that opens.
 async fn expect_fraud(visit: &MailPageContext) -> Result<(), ReadError> {
     match open(visit).await {
-        Ok(_) => Err(ReadError::Mail(OpenMailError::Gone)),
-        Err(ReadError::Mail(OpenMailError::Fraud)) => Ok(()),
+        Ok(_) => Err(ReadError::Mail(DecryptMailError::Gone)),
+        Err(ReadError::Mail(DecryptMailError::Fraud)) => Ok(()),
         Err(closed) => Err(closed),
     }
 }

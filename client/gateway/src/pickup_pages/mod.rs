@@ -22,8 +22,8 @@
 //!   (`mail_viewer::html`).
 
 mod accept_or_decline;
+mod cluster_and_smtp_calls;
 mod delivery_certificate;
-mod external_services;
 mod fraud_evidence;
 mod idle_timeout;
 mod landing;
@@ -52,7 +52,7 @@ use tokio::net::TcpListener;
 
 use crate::Gateway;
 use crate::config::PickupPagesConfig as Settings;
-use external_services::Backends;
+use cluster_and_smtp_calls::ClusterAndSmtpClient;
 
 /// Serves the pages until the gateway shuts down.
 ///
@@ -72,11 +72,11 @@ struct Pickup {
     settings: Settings,
     /// The path in the public address, without a slash at its end: where pages lie behind a proxy.
     base: String,
-    outside: Box<dyn Backends>,
+    outside: Box<dyn ClusterAndSmtpClient>,
 }
 
 impl Pickup {
-    async fn new(gateway: Arc<Gateway>, outside: Box<dyn Backends>) -> anyhow::Result<Arc<Self>> {
+    async fn new(gateway: Arc<Gateway>, outside: Box<dyn ClusterAndSmtpClient>) -> anyhow::Result<Arc<Self>> {
         let settings = gateway.config.pickup.clone().context("the configuration has no table [pickup]")?;
         let (_, place) =
             settings.url.split_once("://").context("pickup.url must begin with https:// or http://")?;

@@ -9,7 +9,7 @@
 //! # Guarantees
 //!
 //! - All gateways that share a database share the counts: an attempt is counted in the transaction that checks it.
-//! - Whoever reads the database learns no code: it is encrypted by the [`Vault`].
+//! - Whoever reads the database learns no code: it is encrypted by the [`StorageCipher`].
 
 use anyhow::Context as _;
 use fairpost::{Span, Timestamp};
@@ -19,9 +19,9 @@ use rand::rngs::OsRng;
 use subtle::ConstantTimeEq as _;
 
 use crate::Gateway;
+use crate::encryption_at_rest::StorageCipher;
 use crate::store::Store;
 use crate::store::one_time_codes::CodeRecord as Record;
-use crate::vault::Vault;
 
 pub(super) const HOUR: Span = Span::from_seconds(3600);
 /// How long a code is valid.
@@ -63,7 +63,7 @@ pub(super) enum CodeCheck {
 /// The codes of all mails.
 pub(super) struct OneTimeCodes<'a> {
     pub(super) store: &'a Store,
-    pub(super) vault: &'a Vault,
+    pub(super) vault: &'a StorageCipher,
 }
 
 impl<'a> OneTimeCodes<'a> {

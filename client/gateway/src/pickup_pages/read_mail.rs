@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use super::mail_viewer::render::{Body as Text, RenderedMail};
 use super::mail_viewer::{Attachment, AttachmentRole, MailStructure, OmittedContent, attachment_names};
 use super::request_context::{MailPageContext, no_mail};
-use super::sign_receipt_or_refusal::{self, OpenMailError};
+use super::sign_receipt_or_refusal::{self, DecryptMailError};
 use super::{delivery_certificate, fraud_evidence, layout, sessions};
 use crate::mime;
 
@@ -67,12 +67,12 @@ pub(super) async fn leave(visit: MailPageContext) -> Response {
 pub(super) enum ReadError {
     /// The browser has no session.
     Stranger,
-    Mail(OpenMailError),
+    Mail(DecryptMailError),
 }
 
 impl<E: Into<anyhow::Error>> From<E> for ReadError {
     fn from(error: E) -> Self {
-        Self::Mail(OpenMailError::Other(error.into()))
+        Self::Mail(DecryptMailError::Other(error.into()))
     }
 }
 
@@ -83,15 +83,15 @@ pub(super) fn answer(visit: &MailPageContext, result: Result<Response, ReadError
             let form = html! { form method="post" action=(visit.path("/code")) { button { (visit.say("code-send")) } } };
             note(visit, StatusCode::FORBIDDEN, "fault-identify", &form)
         }
-        Err(ReadError::Mail(OpenMailError::Gone)) => no_mail(&visit.reader),
-        Err(ReadError::Mail(OpenMailError::Fraud)) => {
+        Err(ReadError::Mail(DecryptMailError::Gone)) => no_mail(&visit.reader),
+        Err(ReadError::Mail(DecryptMailError::Fraud)) => {
             tracing::warn!(
                 exchange = visit.delivery.exchange,
                 "sender fraud: the decrypted content differs from what the sender signed"
             );
             note(visit, StatusCode::OK, "fault-fraud", &fraud_evidence::keep(visit))
         }
-        Err(ReadError::Mail(OpenMailError::Other(error))) => layout::failure(&visit.reader, &error),
+        Err(ReadError::Mail(DecryptMailError::Other(error))) => layout::failure(&visit.reader, &error),
     }
 }
 

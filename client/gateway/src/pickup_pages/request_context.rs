@@ -9,7 +9,7 @@ use axum::http::{StatusCode, Uri};
 use axum::response::Response;
 use fairpost::{Address, Protocol, Timestamp, Verdict};
 
-use super::external_services::ReinjectionRoute;
+use super::cluster_and_smtp_calls::ReinjectionRoute;
 use super::{Pickup, layout, sessions};
 use crate::brand::Brand;
 use crate::i18n::{Catalog, LocalizedTexts};

@@ -26,7 +26,7 @@ use fairpost_proto::threshold_signing::Token;
 use tokio::task::spawn_blocking;
 
 use super::Pickup;
-use super::external_services::{ClusterRequestError, RecipientAction};
+use super::cluster_and_smtp_calls::{ClusterRequestError, RecipientRequest};
 use crate::metrics::{self, RecipientPageEvent};
 use crate::model::DeliveryReport;
 use crate::model::MailForPickup;
@@ -55,7 +55,7 @@ pub(super) enum AcceptOrDeclineResult {
 
 /// Why a mail that was accepted can't be shown.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum OpenMailError {
+pub(super) enum DecryptMailError {
     /// The sender has locked something other than what it signed.
     #[error("the decrypted content differs from what the sender signed")]
     Fraud,
@@ -70,7 +70,7 @@ pub(super) enum OpenMailError {
 pub(super) async fn answer(
     pickup: Arc<Pickup>,
     delivery: MailForPickup,
-    request: RecipientAction,
+    request: RecipientRequest,
     authentication: Authentication,
 ) -> anyhow::Result<AcceptOrDeclineResult> {
     // A task of its own: it goes on if the browser does not wait.
@@ -80,7 +80,7 @@ pub(super) async fn answer(
 async fn decide(
     pickup: &Pickup,
     delivery: &MailForPickup,
-    request: RecipientAction,
+    request: RecipientRequest,
     authentication: Authentication,
 ) -> anyhow::Result<AcceptOrDeclineResult> {
     let now = fairpost::now();
@@ -89,7 +89,7 @@ async fn decide(
     };
     let mail =
         spawn_blocking(|| SealedMail::read(part)).await?.context("cannot parse a stored encrypted mail")?;
-    let request = if now >= delivery.expires { RecipientAction::Ask } else { request };
+    let request = if now >= delivery.expires { RecipientRequest::Ask } else { request };
     let Some(identity) = identity(pickup, delivery, &mail, Some(authentication)).await? else {
         return Ok(AcceptOrDeclineResult::ForeignKey);
     };
@@ -206,27 +206,30 @@ pub(super) async fn prove(pickup: &Pickup, delivery: &MailForPickup) -> anyhow::
 async fn accepted(
     pickup: &Pickup,
     delivery: &MailForPickup,
-) -> Result<(SealedMail, Arc<Identity>), OpenMailError> {
+) -> Result<(SealedMail, Arc<Identity>), DecryptMailError> {
     let part =
-        pickup.gateway.store.files().read(&delivery.sealed_file()).await?.ok_or(OpenMailError::Gone)?;
+        pickup.gateway.store.files().read(&delivery.sealed_file()).await?.ok_or(DecryptMailError::Gone)?;
     let mail = spawn_blocking(|| SealedMail::read(part))
         .await
         .context("the task that reads an encrypted mail failed")?;
     let mail = mail.context("cannot parse a stored encrypted mail")?;
     let identity = identity(pickup, delivery, &mail, None).await?;
-    Ok((mail, identity.ok_or(OpenMailError::Gone)?))
+    Ok((mail, identity.ok_or(DecryptMailError::Gone)?))
 }
 
 /// The proof that the sender of this mail locked something other than what it signed. Verifying it requires the sealed
 /// mail.
-pub(super) async fn prove_fraud(pickup: &Pickup, delivery: &MailForPickup) -> Result<Proof, OpenMailError> {
+pub(super) async fn prove_fraud(
+    pickup: &Pickup,
+    delivery: &MailForPickup,
+) -> Result<Proof, DecryptMailError> {
     let (mail, identity) = accepted(pickup, delivery).await?;
     let proof = pickup.outside.prove_fraud(&delivery.cluster, &identity, &mail).await;
     Ok(proof.context("cannot build the proof of sender fraud (content that differs from what was signed)")?)
 }
 
 /// Decrypts an accepted mail, and returns its exact content, positioned at its start.
-pub(super) async fn open(pickup: &Pickup, delivery: &MailForPickup) -> Result<Spool, OpenMailError> {
+pub(super) async fn open(pickup: &Pickup, delivery: &MailForPickup) -> Result<Spool, DecryptMailError> {
     let token =
         delivery.token.as_deref().context("the cluster has not released the mail's decryption key yet")?;
     let token =
@@ -236,13 +239,13 @@ pub(super) async fn open(pickup: &Pickup, delivery: &MailForPickup) -> Result<Sp
     opened.await.context("the task that decrypts a mail failed")?
 }
 
-fn unlock(mut mail: SealedMail, identity: &Identity, token: &Token) -> Result<Spool, OpenMailError> {
+fn unlock(mut mail: SealedMail, identity: &Identity, token: &Token) -> Result<Spool, DecryptMailError> {
     let lock =
         mail.lock_for(identity.sealing_key()).context("cannot read the encrypted key of a stored mail")?;
     let mut content = Spool::new().context("no temporary disk space for the mail")?;
     match mail.unlock(&lock, token, BufWriter::new(&mut content)) {
         Ok(_) => {}
-        Err(mail_sealing::Error::Garbage(_)) => return Err(OpenMailError::Fraud),
+        Err(mail_sealing::Error::Garbage(_)) => return Err(DecryptMailError::Fraud),
         Err(error) => return Err(anyhow::Error::new(error).context("cannot decrypt a stored mail").into()),
     }
     content.rewind().context("cannot rewind the decrypted mail")?;

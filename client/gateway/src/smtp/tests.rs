@@ -9,7 +9,7 @@ use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::*;
 use crate::Gateway;
-use crate::certify::{SubmittedMail, certify};
+use crate::certify_mail::{SubmittedMail, certify};
 use crate::model::Stage;
 use crate::queue;
 use crate::testing::Provider;
@@ -204,7 +204,7 @@ async fn deliver(address: SocketAddr, is_done: impl Fn(&Mail) -> bool) -> (Provi
         recipient: ben(),
         mail: mail("From: anna@example.org\r\nSubject: Secret\r\n\r\nHello\r\n"),
         language: Some("de".to_owned()),
-        requested: crate::certify::RequestedOptions::default(),
+        requested: crate::certify_mail::RequestedOptions::default(),
         key: None,
         max_bytes: None,
     };

@@ -5,8 +5,8 @@ use futures::{StreamExt as _, stream};
 
 use super::Store;
 use super::retention::BATCH;
+use crate::encryption_at_rest;
 use crate::model::{Mail, MailForPickup};
-use crate::vault;
 
 /// How many mails are encrypted concurrently, since each waits for the disk or the bucket.
 const CONCURRENCY: usize = 4;
@@ -59,7 +59,7 @@ impl Store {
 
     async fn encrypt_delivery(&self, delivery: MailForPickup) -> anyhow::Result<()> {
         self.files.encrypt_in_place(&delivery.sealed_file()).await?;
-        let plain = delivery.token.as_deref().filter(|token| !vault::is_encrypted(token));
+        let plain = delivery.token.as_deref().filter(|token| !encryption_at_rest::is_encrypted(token));
         let update =
             sqlx::query("UPDATE deliveries SET encrypted = 1, token = COALESCE($2, token) WHERE link = $1");
         let update = update.bind(&delivery.link).bind(plain.map(|token| self.encrypt(token)).transpose()?);

@@ -6,8 +6,8 @@ use sqlx::{AnyConnection, Row as _};
 
 use super::database::Query;
 use super::{Store, address, millis, protocol, tasks, time};
+use crate::encryption_at_rest;
 use crate::model::MailForPickup;
-use crate::vault;
 
 /// The head start of the recipient, who is waiting for the opened mail, over the sender's delivery certificate, which
 /// is expensive to compute.
@@ -46,7 +46,7 @@ impl Store {
         let Some(mut delivery) = self.fetch_deliveries(sqlx::query(query).bind(value)).await?.pop() else {
             return Ok(None);
         };
-        if let Some(token) = delivery.token.as_mut().filter(|token| vault::is_encrypted(token)) {
+        if let Some(token) = delivery.token.as_mut().filter(|token| encryption_at_rest::is_encrypted(token)) {
             *token = self.decrypt(token)?;
         }
         Ok(Some(delivery))

@@ -20,7 +20,7 @@
 //!
 //! - A write is synced before the call returns: SQLite with `synchronous = FULL`, PostgreSQL as it is configured, files
 //!   by `fsync`.
-//! - Files, subjects, options, postings, tokens and reports are encrypted by the [`Vault`].
+//! - Files, subjects, options, postings, tokens and reports are encrypted by the [`StorageCipher`].
 
 mod api_keys;
 pub mod customers;
@@ -31,11 +31,11 @@ mod evidence;
 mod group_commit;
 pub(crate) mod idempotent_requests;
 mod key_directories;
-pub mod listing;
 mod logins;
 mod mails;
 mod mails_for_pickup;
 pub(crate) mod one_time_codes;
+pub mod paginated_queries;
 pub mod personal_data_erasure;
 mod retention;
 pub mod schema;
@@ -54,8 +54,8 @@ use sqlx::any::AnyRow;
 pub use sqlx::{Error, Result};
 use tokio::sync::watch;
 
+use crate::encryption_at_rest::StorageCipher;
 use crate::files::{EncryptedFiles, Files};
-use crate::vault::Vault;
 pub use database::Database;
 
 /// The gateway's database and files, with the key that decrypts them. A clone is cheap.
@@ -63,7 +63,7 @@ pub use database::Database;
 pub struct Store {
     database: Database,
     files: EncryptedFiles,
-    vault: Vault,
+    vault: StorageCipher,
     task_added: watch::Sender<()>,
 }
 
@@ -73,7 +73,7 @@ impl Store {
     /// # Errors
     ///
     /// When either can't be reached or written.
-    pub async fn open(database: &str, files: &str, vault: Vault) -> anyhow::Result<Self> {
+    pub async fn open(database: &str, files: &str, vault: StorageCipher) -> anyhow::Result<Self> {
         let database = Database::open(database).await?;
         let files = EncryptedFiles::new(Files::open(files).await?, vault.clone());
         Ok(Self { database, files, vault, task_added: watch::Sender::new(()) })

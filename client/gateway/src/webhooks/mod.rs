@@ -27,10 +27,10 @@ use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
 use tokio::time::timeout;
 
+use crate::encryption_at_rest::StorageCipher;
 use crate::model::{Event, Mail, Stage, TaskOutcome};
 use crate::store::Store;
 use crate::store::webhooks::{Endpoint, PendingDelivery, WebhookStore};
-use crate::vault::Vault;
 use crate::{config, metrics};
 use client::{PATIENCE, WebhookClient};
 
@@ -53,7 +53,7 @@ const ABREAST: usize = 32;
 pub struct Webhooks {
     pub(crate) endpoints: WebhookStore,
     caller: WebhookClient,
-    vault: Vault,
+    vault: StorageCipher,
     under_way: Arc<Mutex<HashMap<String, usize>>>,
 }
 
@@ -63,7 +63,7 @@ impl Webhooks {
     /// # Errors
     ///
     /// When [`config::Api::internal_webhooks`] is malformed.
-    pub fn new(settings: Option<&config::Api>, store: &Store, vault: &Vault) -> anyhow::Result<Self> {
+    pub fn new(settings: Option<&config::Api>, store: &Store, vault: &StorageCipher) -> anyhow::Result<Self> {
         let internal = settings.map_or(&[][..], |settings| &settings.internal_webhooks);
         let (endpoints, caller, vault) =
             (WebhookStore::new(store), WebhookClient::new(internal)?, vault.clone());

@@ -1,6 +1,6 @@
 //! This provider's card directory: serves its customers' cards (certified public keys) under `/.well-known`.
 
-mod mailbox_list;
+mod local_recipients_file;
 #[cfg(test)]
 mod tests;
 
@@ -20,7 +20,7 @@ use tokio::task::spawn_blocking;
 use crate::Gateway;
 use crate::model::address_hash;
 use crate::recipient_keys::PATH;
-use mailbox_list::MailboxList;
+use local_recipients_file::LocalRecipients;
 
 /// Serves the directory until the gateway shuts down.
 ///
@@ -34,13 +34,14 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Resu
 
 fn router(gateway: Arc<Gateway>) -> Router {
     let mailboxes = gateway.config.directory.as_ref().and_then(|settings| settings.mailboxes.as_deref());
-    let directory = Directory { mailboxes: mailboxes.map(|path| Arc::new(MailboxList::new(path))), gateway };
+    let directory =
+        Directory { mailboxes: mailboxes.map(|path| Arc::new(LocalRecipients::new(path))), gateway };
     Router::new().route(&format!("{PATH}/{{hash}}"), get(answer)).with_state(Arc::new(directory))
 }
 
 struct Directory {
     gateway: Arc<Gateway>,
-    mailboxes: Option<Arc<MailboxList>>,
+    mailboxes: Option<Arc<LocalRecipients>>,
 }
 
 #[derive(Deserialize)]

@@ -10,7 +10,7 @@ use tower::ServiceExt as _;
 
 use super::*;
 use crate::Config;
-use crate::certify::find_card;
+use crate::certify_mail::find_card;
 use crate::testing::Provider;
 
 fn address(text: &str) -> Address {

@@ -46,12 +46,12 @@ pub(crate) struct UsageError(pub(crate) String);
 /// The file that was given as a proof is not one.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct NotAProof(pub(crate) &'static str);
+pub(crate) struct NotAProofError(pub(crate) &'static str);
 
 /// Invalid supporting evidence that came with a valid proof.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
-pub(crate) struct SupportingEvidenceError(pub(crate) String);
+pub(crate) struct InvalidPdfOrAttachmentError(pub(crate) String);
 
 /// Formats an error and its causes without repetition: most of our errors include their cause in their message.
 pub(crate) fn text(error: &anyhow::Error) -> String {
@@ -70,8 +70,8 @@ pub(crate) fn of(error: &anyhow::Error) -> Exit {
         if cause.is::<UsageError>() {
             return Exit::Usage;
         }
-        if cause.is::<NotAProof>()
-            || cause.is::<SupportingEvidenceError>()
+        if cause.is::<NotAProofError>()
+            || cause.is::<InvalidPdfOrAttachmentError>()
             || cause.is::<verify::Error>()
             || cause.is::<proof::Error>()
             || cause.is::<evidence::Error>()

@@ -13,7 +13,7 @@ use fairpost::client::{Client, Options};
 use fairpost::file_import::{self, FileType};
 use fairpost::identity::Identity;
 pub(crate) use fairpost::path_args::named;
-use fairpost::public_key_card::Card;
+use fairpost::public_key_file::Card;
 use fairpost::sealed_mail::SealedMail;
 use fairpost::secret_file::OutputPath;
 use fairpost::spool::Spool;
@@ -81,7 +81,7 @@ pub(crate) struct SealedMailArgs {
 }
 
 /// The loaded identity, client and mail that [`SealedMailArgs`] names.
-pub(crate) struct SealedMailContext {
+pub(crate) struct LoadedCommandInputs {
     pub(crate) identity: Identity,
     pub(crate) client: CachingClient,
     pub(crate) mail: SealedMail,
@@ -95,9 +95,9 @@ impl SealedMailArgs {
     }
 
     /// Loads the identity, the client and the whole mail. Call this within a Tokio runtime.
-    pub(crate) fn load(&self) -> anyhow::Result<SealedMailContext> {
+    pub(crate) fn load(&self) -> anyhow::Result<LoadedCommandInputs> {
         let (identity, client) = self.asker()?;
-        Ok(SealedMailContext { identity, client, mail: sealed_mail(&self.mail)? })
+        Ok(LoadedCommandInputs { identity, client, mail: sealed_mail(&self.mail)? })
     }
 
     /// All files that it names.

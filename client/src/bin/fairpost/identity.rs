@@ -12,7 +12,7 @@ use clap::Subcommand;
 use fairpost::certificates::{self, CertificateBundle};
 use fairpost::identity::{CertifyError, Identity, InstallResult};
 use fairpost::{address, ca};
-use fairpost_proto::exchange_terms::Address;
+use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::ids::Timestamp;
 
 use crate::exit::{Exit, UsageError};

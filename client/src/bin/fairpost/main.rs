@@ -17,10 +17,10 @@ mod duration;
 mod exit;
 mod files;
 mod identity;
+mod mail_status_commands;
 mod output;
 mod pdf;
 mod proof_of_posting;
-mod query;
 mod receive;
 mod seal;
 mod trust_cache;
@@ -57,10 +57,10 @@ enum Command {
     Open(receive::OpenArgs),
     Refuse(receive::RefuseArgs),
     Post(proof_of_posting::ProofOfPostingArgs),
-    Withdraw(query::WithdrawArgs),
-    Status(query::StatusArgs),
+    Withdraw(mail_status_commands::WithdrawArgs),
+    Status(mail_status_commands::StatusArgs),
     Watch(watch::WatchArgs),
-    Proof(query::ProofArgs),
+    Proof(mail_status_commands::ProofArgs),
     Verify(verify::VerifyArgs),
     Demo(demo::Demo),
     Completions(completions_and_man::Completions),

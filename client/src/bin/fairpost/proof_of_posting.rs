@@ -12,9 +12,9 @@ use serde::Serialize;
 
 use crate::exit::Exit;
 use crate::files::{OutputFileArgs, SealedMailArgs, block_on, write};
+use crate::mail_status_commands::load_header;
 use crate::output::{VERSION, names, table};
 use crate::pdf::PdfArgs;
-use crate::query::load_header;
 use crate::trust_cache::CachingClient;
 
 /// Get proof of when you posted a mail, accepted or not: for notices where the date of sending counts.

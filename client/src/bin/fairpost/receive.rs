@@ -14,8 +14,8 @@ use fairpost_proto::ids::{ExchangeId, Verdict};
 
 use crate::exit::Exit;
 use crate::files::{OutputFileArgs, SealedMailArgs, block_on, named, not_in_place, sealed_mail, write};
+use crate::mail_status_commands::{no_verdict, stands};
 use crate::output::{MailSummary, OutputFormat, meaning};
-use crate::query::{no_verdict, stands};
 use crate::trust_cache;
 
 /// Show who sent a sealed mail, what signing means, and the deadline. Signs nothing, and tells nobody about the mail.

@@ -1,7 +1,7 @@
 //! `fairpost seal`
 
+mod output_files;
 mod recipient;
-mod sealed_files;
 
 use std::io::{BufReader, BufWriter, Read, Seek};
 use std::path::{Path, PathBuf};
@@ -27,8 +27,8 @@ use crate::files::{
     IdentityArgs, ReadSeek, TrustFileArgs, block_on, named, not_both, not_in_place, open_twice, shown,
 };
 use crate::{proof_of_posting, trust_cache};
+use output_files::OutputDestination;
 use recipient::Recipient;
-use sealed_files::OutputDestination;
 
 /// Seal a mail: the recipient can open it only by signing a receipt.
 #[derive(Debug, Args)]

@@ -14,7 +14,7 @@ use fairpost::secret_file::OutputPath;
 use fairpost::spool::Spool;
 use fairpost::trust::Trust;
 use fairpost::{PostingProof, content_proof, file_import};
-use fairpost_proto::exchange_terms::ExchangeTerms;
+use fairpost_proto::delivery_terms::DeliveryTerms;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::mail_sealing;
 use fairpost_proto::misconduct::{self, Misconduct};
@@ -156,7 +156,7 @@ impl VerifyArgs {
     fn committed_mail(
         &self,
         evidence: &ProofBundle,
-        terms: &ExchangeTerms,
+        terms: &DeliveryTerms,
         annex: &mut SupportingEvidenceReport,
     ) -> anyhow::Result<Option<Spool>> {
         let opening = match (&self.opening, &evidence.opening) {

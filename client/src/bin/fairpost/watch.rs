@@ -13,8 +13,8 @@ use tokio::net::unix::pipe;
 
 use crate::exit::Exit;
 use crate::files::{SealedMailArgs, block_on};
+use crate::mail_status_commands::load_header;
 use crate::output::{OutputFormat, VERSION, meaning, word};
-use crate::query::load_header;
 
 /// Wait for the verdict on a mail that you sent or received, and show it as soon as there is one.
 ///

@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
-use fairpost_proto::exchange_terms::Address;
+use fairpost_proto::delivery_terms::Address;
 
 use super::{Desk, served};
 use crate::support::Behaviour::Honest;

@@ -5,7 +5,7 @@ use std::io::Cursor;
 use fairpost::delivery_certificate::{self, Certificate};
 use fairpost::seal::{self, Addressee};
 use fairpost::{Identity, Protocol, SealedMail, Verdict, content_proof};
-use fairpost_proto::exchange_terms::ExchangeTerms;
+use fairpost_proto::delivery_terms::DeliveryTerms;
 use fairpost_proto::ids::Digest;
 
 use super::{Case, LETTER, assert_has, attached, replaced};
@@ -32,7 +32,7 @@ fn openings_match_their_vectors() {
         let (bytes, mut mail) =
             (|field: &str| hex::decode(vector[field].as_str().unwrap()).unwrap(), Vec::new());
         match content_proof::check(
-            &ExchangeTerms::parse(&bytes("terms")).unwrap(),
+            &DeliveryTerms::parse(&bytes("terms")).unwrap(),
             bytes("opening").as_slice(),
             &mut mail,
         ) {

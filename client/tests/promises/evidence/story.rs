@@ -7,9 +7,9 @@ use fairpost::delivery_certificate::{self, Brand, Certificate, Event, EventKind,
 use fairpost::file_import::FileType;
 use fairpost::{Identity, Proof, SealedMail, Span, Verdict, ca};
 use fairpost_proto::evidence::{MailReference, Nrr};
+use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Digest;
-use fairpost_proto::verdict_leaf::Leaf;
 
 use super::{Case, assert_has, keep, replaced, run};
 

@@ -17,7 +17,7 @@
 //!
 //! Requests that need a verdict or a token also pass the `concurrency_limit`, which sheds load by latency. Under
 //! overload they pass it before the check, so that a rejection costs no signature verification. Those that it would
-//! shed at once skip all four stages ([`early_load_shedding`](super::exchange::early_load_shedding)).
+//! shed at once skip all four stages ([`shed_before_parsing`](super::mail_requests::shed_before_parsing)).
 //!
 //! All stages but the first queue requests round-robin: among sources, then among the clients of a source. Limits apply
 //! per connection until its first valid signature, because anybody can put another's name on a request, and then per
@@ -47,7 +47,7 @@ use std::sync::Arc;
 use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
-use fairpost_api::tls::{ClientNetwork, ConcurrencyLimit, ConnectInfo, Connection};
+use fairpost_api::tls::{ClientIpPrefix, ConcurrencyLimit, ConnectInfo, Connection};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::KeyId;
 use fairpost_proto::request;
@@ -88,7 +88,7 @@ pub(crate) enum ClientId {
 
 #[derive(Clone)]
 pub(crate) struct Client {
-    pub(crate) source: ClientNetwork,
+    pub(crate) source: ClientIpPrefix,
     connection: Option<Arc<Connection>>,
     arrival: Option<InFlightRequestPermit>,
 }
@@ -125,20 +125,20 @@ fn signer(signed: &[u8]) -> Option<KeyId> {
 }
 
 /// A permit for the start stage. Dropping it lets the source's next request start.
-pub(crate) type ParsePermit = FairPermit<ClientNetwork, u64>;
+pub(crate) type ParsePermit = FairPermit<ClientIpPrefix, u64>;
 
 /// A permit for the work stage, released on drop.
-pub(crate) type WorkPermit = FairPermit<ClientNetwork, ClientId>;
+pub(crate) type WorkPermit = FairPermit<ClientIpPrefix, ClientId>;
 
 pub struct Admission {
     pub(crate) window: ConcurrencyWindow,
     /// Among a source's connections.
-    begins: FairSemaphore<ClientNetwork, u64>,
-    checks: FairSemaphore<ClientNetwork, ClientId>,
-    work: FairSemaphore<ClientNetwork, ClientId>,
+    begins: FairSemaphore<ClientIpPrefix, u64>,
+    checks: FairSemaphore<ClientIpPrefix, ClientId>,
+    work: FairSemaphore<ClientIpPrefix, ClientId>,
     shares: FairSemaphore<u16, ()>,
-    refusals: Mutex<RejectedClients<ClientNetwork, Option<ClientId>>>,
-    held_back: Arc<ConcurrencyLimit<ClientNetwork>>,
+    refusals: Mutex<RejectedClients<ClientIpPrefix, Option<ClientId>>>,
+    held_back: Arc<ConcurrencyLimit<ClientIpPrefix>>,
     clock: fn() -> Instant,
 }
 

@@ -27,7 +27,7 @@ pub(super) fn at_once(limits: &Limits) -> Arc<Admission> {
 }
 
 /// Has a source ask without waiting until it is told to wait for seconds: what it asks next comes too early.
-pub(super) fn hurry(admission: &Admission, source: ClientNetwork) {
+pub(super) fn hurry(admission: &Admission, source: ClientIpPrefix) {
     for _ in 0..1000 {
         admission.refusals.lock().refuse(source, None, (admission.clock)());
     }
@@ -222,7 +222,7 @@ struct Flood<'a> {
 const FLOOD: (usize, usize) = (8, 100);
 
 impl<'a> Flood<'a> {
-    fn at(gate: &'a FairSemaphore<ClientNetwork, ClientId>) -> Self {
+    fn at(gate: &'a FairSemaphore<ClientIpPrefix, ClientId>) -> Self {
         let clients = [(); FLOOD.0].map(|()| client(1));
         let mut flood = Self { waiting: VecDeque::new(), working: VecDeque::new(), refused: 0 };
         for client in clients.iter().flat_map(|client| std::iter::repeat_n(client, FLOOD.1)) {

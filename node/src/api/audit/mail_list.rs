@@ -4,8 +4,8 @@
 //! The cursor is the position after the last scanned leaf, and stays valid because the log is append-only.
 
 use fairpost_api::v1::{ExchangeStage, ExchangeSummary, ListExchangesRequest, ListExchangesResponse};
+use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Timestamp, Verdict};
-use fairpost_proto::verdict_leaf::Leaf;
 use tonic::Status;
 
 use super::{AuditDataSources, code};

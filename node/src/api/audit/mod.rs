@@ -22,7 +22,7 @@ use fairpost_api::v1::{
     ExchangeDetails, ExportEvidenceRequest, ExportEvidenceResponse, GetExchangeRequest, ListExchangesRequest,
     ListExchangesResponse,
 };
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{KeyId, Verdict};
 use futures::stream::BoxStream;
 use tokio::sync::watch;
@@ -36,7 +36,7 @@ use super::epoch_routing::{EpochRoutingTable, named_epoch};
 use super::error::{self, GrpcResult};
 use crate::history_replication;
 use crate::host::fair_semaphore::off_thread;
-use crate::members::wire;
+use crate::members::wire_format;
 use crate::signing::{self, signature_replication};
 use crate::store::Ledger;
 
@@ -95,7 +95,7 @@ impl Audit for AuditService {
     async fn get_exchange(&self, request: Request<GetExchangeRequest>) -> GrpcResult<ExchangeDetails> {
         let (operator, place) = self.enter(&request, &self.calls)?;
         let GetExchangeRequest { exchange, addresses } = request.into_inner();
-        let exchange = wire::exchange(&exchange)?;
+        let exchange = wire_format::exchange(&exchange)?;
         if addresses {
             info!(%operator, %exchange, "an operator viewed the sender and recipient addresses of a certified mail");
         }

@@ -7,7 +7,7 @@
 
 use super::{BACK, COMMITTED, Error, GRANTS, HAD, LOST, LogStore, META, PURGED, VOTE, damaged};
 use crate::consensus::codec::Encode as _;
-use crate::consensus::log_ids_after_reset;
+use crate::consensus::log_id_encoding;
 use crate::store::{Durability, WriteOps};
 
 /// The start of the era that begins at the next restart.
@@ -76,8 +76,8 @@ impl LogStore {
             ops.delete(META, key);
         }
         let encoded = |key, value: Result<_, _>| value.map_err(|source| damaged(key, source));
-        ops.put(META, PURGED, encoded(PURGED, log_ids_after_reset::beginning(number, is_whole).encode())?);
-        ops.put(META, VOTE, encoded(VOTE, log_ids_after_reset::first_vote(number).encode())?);
+        ops.put(META, PURGED, encoded(PURGED, log_id_encoding::beginning(number, is_whole).encode())?);
+        ops.put(META, VOTE, encoded(VOTE, log_id_encoding::first_vote(number).encode())?);
         ops.put(META, VAIN, encoded(VAIN, vain.encode())?);
         ops.put(META, NOW, start);
         self.extent.lock().truncate(from);

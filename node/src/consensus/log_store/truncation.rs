@@ -17,7 +17,7 @@ use super::{
     AFTER_ALL, BACK, CUT, ENTRIES, Error, LogStore, META, PURGED, VOTE, damaged, put_committed, read_entry,
 };
 use crate::consensus::codec::Encode as _;
-use crate::consensus::log_ids_after_reset;
+use crate::consensus::log_id_encoding;
 use crate::consensus::types::{Entry, LogId, Vote};
 use crate::store::{Database, Durability, ScanOrder, WriteOps};
 
@@ -117,7 +117,7 @@ impl LogStore {
     fn end(&self, index: Option<u64>) -> Result<Option<LogId>, Error> {
         let purged: Option<LogId> = self.meta(PURGED)?;
         let Some(index) = index else {
-            if let Some(beginning) = purged.filter(log_ids_after_reset::is_beginning) {
+            if let Some(beginning) = purged.filter(log_id_encoding::is_beginning) {
                 return Ok(Some(beginning));
             }
             let mut last = None;

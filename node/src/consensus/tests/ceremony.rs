@@ -3,7 +3,7 @@
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
-use fairpost_proto::cluster_proposal::Proposal;
+use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::proposal_approval::ApprovedProposal;
 use futures::future::BoxFuture;
 use parking_lot::Mutex;
@@ -13,8 +13,8 @@ use tokio::time::timeout;
 use super::mocks::{self, Hub, WAIT, Wire, fixed_clock, may_call, members, options, settle};
 use crate::consensus::signed_election_votes::tests::electorate;
 use crate::consensus::{RaftHandle, start};
-use crate::key_ceremony::leader_progress_probe::LeaderCheckRequester;
-use crate::key_ceremony::service::{MessageProposer, PeerTransport};
+use crate::key_ceremony::leader_liveness_probe::ProbeRequester;
+use crate::key_ceremony::service::{PeerTransport, RaftProposer};
 use crate::key_ceremony::state_machine::KeyCeremonyStateMachine;
 use crate::key_ceremony::testing;
 use crate::testing::{World, until};
@@ -23,7 +23,7 @@ use crate::testing::{World, until};
 #[derive(Default)]
 struct Net {
     mute: Mutex<Option<u16>>,
-    orderers: Mutex<Vec<(u16, MessageProposer)>>,
+    orderers: Mutex<Vec<(u16, RaftProposer)>>,
 }
 
 /// One member's way to the others.
@@ -41,7 +41,7 @@ impl PeerTransport for Link {
             if mute {
                 return std::future::pending().await;
             }
-            found.ok_or("no such member")?.submit(LeaderCheckRequester::Member(own), message, true).await
+            found.ok_or("no such member")?.submit(ProbeRequester::Member(own), message, true).await
         })
     }
 
@@ -60,7 +60,7 @@ impl PeerTransport for Link {
 }
 
 struct Node {
-    orderer: MessageProposer,
+    orderer: RaftProposer,
     _folder: tempfile::TempDir,
 }
 
@@ -76,7 +76,7 @@ async fn four(world: &World, net: &Arc<Net>) -> Vec<Node> {
         let consensus =
             start(options(own), electorate(own, 4), stored, Arc::new(log.clone()), wire).await.unwrap();
         hub.add(consensus.clone());
-        let orderer = MessageProposer::new(consensus, log, Arc::new(Link { net: Arc::clone(net), own: id }));
+        let orderer = RaftProposer::new(consensus, log, Arc::new(Link { net: Arc::clone(net), own: id }));
         tokio::spawn(orderer.clone().pass_on());
         net.orderers.lock().push((id, orderer.clone()));
         nodes.push(Node { orderer, _folder: folder });
@@ -93,7 +93,7 @@ async fn what_a_member_would_have_tried_is_read_in_its_turn() {
     let nodes = four(&world, &net).await;
     let orderer = &nodes[0].orderer;
     let ((begin, begun), (end, ended)) = (oneshot::channel(), mpsc::channel::<()>());
-    let member = LeaderCheckRequester::Member(2);
+    let member = ProbeRequester::Member(2);
     let first = orderer.read(member, move || {
         begin.send(()).unwrap();
         ended.recv()
@@ -127,10 +127,10 @@ async fn a_leader_that_does_not_order_a_message_is_replaced() {
     until("a leader", || nodes.iter().all(|node| leads(node).is_some_and(|of| Some(of) == leads(&nodes[0]))))
         .await;
     let (began, patience) = (Instant::now(), nodes[0].orderer.consensus.progress_timeout());
-    nodes[0].orderer.order_with_retry(LeaderCheckRequester::Own, first.clone());
+    nodes[0].orderer.order_with_retry(ProbeRequester::Own, first.clone());
     let attempt = |node: &Node| node.orderer.log.ceremony().progress().attempt;
     let begun = async {
-        while nodes[0].orderer.submit(LeaderCheckRequester::Own, first.clone(), false).await.is_err() {
+        while nodes[0].orderer.submit(ProbeRequester::Own, first.clone(), false).await.is_err() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
@@ -149,7 +149,7 @@ async fn a_leader_that_does_not_order_a_message_is_replaced() {
     let others: Vec<&Node> = (1..).zip(&nodes).filter(|(id, _)| *id != mute).map(|(_, node)| node).collect();
     let second = testing::begin(&mut state, &world);
     // Whoever sent it goes on until it is there.
-    let insist = || others[0].orderer.order_with_retry(LeaderCheckRequester::Operators, second.clone());
+    let insist = || others[0].orderer.order_with_retry(ProbeRequester::Operators, second.clone());
     let replaced = || {
         insist();
         others.iter().all(|node| leads(node).is_some_and(|of| of != mute))

@@ -4,13 +4,13 @@ use std::collections::BTreeMap;
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
-use fairpost_proto::log_reset::{self, EraId, LedgerEntryId, LogResetAnnouncement, ResetVote};
+use fairpost_proto::raft_log_reset::{self, EraId, LedgerEntryId, LogResetAnnouncement, ResetVote};
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
 use openraft::{CommittedLeaderId, EntryPayload};
 
 use super::truncation::Node;
 use crate::consensus::codec::Encode as _;
-use crate::consensus::log_ids_after_reset::{beginning, first_vote, is_beginning};
+use crate::consensus::log_id_encoding::{beginning, first_vote, is_beginning};
 use crate::consensus::types::{Entry, LogId, Member};
 use crate::ledger::MailOutcomeLookup as _;
 use crate::recovery::{apply_log_reset as begins, log_fork};
@@ -24,7 +24,7 @@ fn start(world: &World, number: u32, landmarks: &[LedgerEntryId]) -> Vec<u8> {
     let call = ResetVote { era, clock: after(0), landmarks: landmarks.to_vec() };
     let call = |member: usize| Signed::sign(call.clone(), world.key(member), &world.identities[member]);
     let calls = (0..3).map(|member| call(member).bytes().to_vec()).collect();
-    let starter = usize::from(log_reset::starter(&world.view, number));
+    let starter = usize::from(raft_log_reset::starter(&world.view, number));
     let start = LogResetAnnouncement { era, chosen: 0, calls };
     Signed::sign(start, world.key(starter), &world.identities[starter]).bytes().to_vec()
 }
@@ -51,7 +51,7 @@ async fn an_era_begins_whenever_a_node_is_killed() {
                 |sequence| log_fork::held(to, sequence, &world.view, ledger, log).map(|(left, _)| left);
             let (last, left) = log_fork::newest(to, 1, ledger, held).unwrap();
             witness.leave(&left).await.unwrap();
-            let footing = crate::consensus::log_ids_after_reset::RaftStateAfterReset::new(
+            let footing = crate::consensus::log_id_encoding::RaftStateAfterReset::new(
                 3,
                 is_whole,
                 parts.voters.clone(),

@@ -12,7 +12,7 @@ use super::truncation::Node;
 use crate::consensus::state_machine_trait::{
     ReplicatedStateMachine as _, Snapshot, SnapshotRecords, SnapshotStager as _, StagedSnapshot,
 };
-use crate::ledger::UnverifiedSnapshotPosition;
+use crate::ledger::UnverifiedSnapshotMetadata;
 use crate::members::PeerRpcClient;
 use crate::messages::ReceivedVote;
 use crate::state_machine::LedgerStateMachine;
@@ -39,7 +39,7 @@ impl PeerRpcClient for Vouching {
         Box::pin(ready(votes.collect()))
     }
 
-    fn committed(&self, _: UnverifiedSnapshotPosition) -> BoxFuture<'static, usize> {
+    fn committed(&self, _: UnverifiedSnapshotMetadata) -> BoxFuture<'static, usize> {
         Box::pin(ready(3))
     }
 }

@@ -7,11 +7,11 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use bytes::Bytes;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::{self, ClientCommand, Command};
 use fairpost_proto::merkle;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};
@@ -30,9 +30,9 @@ use crate::members::StubPeerRpcClient;
 use crate::recovery::evidence_retention;
 use crate::recovery::log_fork::equivocation::LogHeaderLookup;
 use crate::recovery::log_fork::{self, CommandResubmitter, DivergentLogTruncation};
-use crate::signing::store::{SeenRecipientReceipt, Store as WitnessStore};
+use crate::signing::store::{ReceiptArrivalRecord, Store as WitnessStore};
 use crate::signing::{self, misbehavior};
-use crate::state_machine::{LedgerStateMachine, SnapshotIndexPolicy};
+use crate::state_machine::{LedgerStateMachine, SnapshotEndIndexPolicy};
 use crate::store::{self, DatabaseKind, Durability, Ledger, Writer};
 use crate::testing::{LIFETIME, World, after};
 
@@ -133,7 +133,7 @@ impl Node {
 
     /// Its machine, with snapshots up to what is vouched for.
     fn ending(&self) -> LedgerStateMachine {
-        self.machine.clone().ending(SnapshotIndexPolicy::new(self.witness.clone(), self.log.clone()))
+        self.machine.clone().ending(SnapshotEndIndexPolicy::new(self.witness.clone(), self.log.clone()))
     }
 
     async fn last(&mut self) -> Option<LogId> {
@@ -149,9 +149,9 @@ impl Node {
     }
 
     /// Has seen the receipt of this exchange.
-    async fn see_receipt(&self, number: u8, seen: Timestamp) -> SeenRecipientReceipt {
+    async fn see_receipt(&self, number: u8, seen: Timestamp) -> ReceiptArrivalRecord {
         let ClientCommand { nro, evidence, .. } = self.world.command(number, Verdict::Released);
-        let receipt = SeenRecipientReceipt { seen, signed: evidence.map(|nrr| (nro, nrr)) };
+        let receipt = ReceiptArrivalRecord { seen, signed: evidence.map(|nrr| (nro, nrr)) };
         self.witness.put_receipt(&self.world.exchange(number), &receipt).await.unwrap();
         receipt
     }
@@ -654,7 +654,7 @@ async fn what_the_ledger_drops_the_witness_store_drops_too() {
     assert_eq!(node.witness.left_openings().unwrap().len(), 0);
     assert_eq!(
         node.witness.receipt(&refused).unwrap(),
-        Some(SeenRecipientReceipt { signed: None, ..receipt })
+        Some(ReceiptArrivalRecord { signed: None, ..receipt })
     );
     let kept = node.witness.receipt(&last).unwrap().unwrap();
     assert!(kept.signed.is_some(), "{kept:?}");
@@ -712,7 +712,7 @@ async fn what_never_got_a_verdict_is_dropped_too() {
     }
     assert_eq!(
         node.witness.receipt(&never).unwrap(),
-        Some(SeenRecipientReceipt { seen: after(12), signed: None })
+        Some(ReceiptArrivalRecord { seen: after(12), signed: None })
     );
 }
 

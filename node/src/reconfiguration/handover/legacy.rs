@@ -4,7 +4,7 @@
 //!
 //! 1. **Stop.** When the next epoch begins, the server submits no new commands. It first needs to know which exchanges
 //!    it received from the previous epoch.
-//! 2. **Close.** Once it has everything that the leader committed, it writes its [claims](VoteIndexFile): the
+//! 2. **Close.** Once it has everything that the leader committed, it writes its [claims](MailIdFile): the
 //!    exchanges that it voted for, those in its ledger, and those that earlier epochs retained. It then votes for no
 //!    others. The next epoch [takes over](crate::reconfiguration::fetch_previous_epoch_votes) those that a quorum does
 //!    not claim.
@@ -37,7 +37,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tracing::info;
 
 use super::{EpochHandover, Error, Options};
-use crate::ledger::{EpochHandoverStage, VoteIndexFile, voted_mail_index};
+use crate::ledger::{EpochHandoverStage, MailIdFile, mails_kept_by_old_members};
 use crate::reconfiguration::backoff::{self, Backoff, persist};
 use crate::reconfiguration::fetch_previous_epoch_votes::PreviousEpochVoteFetcher;
 use crate::signing::store::MailIndex;
@@ -101,13 +101,13 @@ impl EpochHandover {
         ledger.tenure().reach(EpochHandoverStage::Closed(Arc::new(claims)));
     }
 
-    fn write_claims(&self) -> Result<VoteIndexFile, Error> {
+    fn write_claims(&self) -> Result<MailIdFile, Error> {
         let Options { files, ledger, witness, .. } = &*self.own;
         let kept = ledger.tenure().claimed_before();
         let voted = IdPage::chain(|from| witness.exchange_ids(MailIndex::Voted, from));
         let lists =
             vec![voted, IdPage::chain(|from| ledger.exchange_ids(from)), kept.exchanges(&IdPage::FIRST)?];
-        Ok(files.put_claims(kept.since, voted_mail_index::merge(lists, 1))?)
+        Ok(files.put_claims(kept.since, mails_kept_by_old_members::merge(lists, 1))?)
     }
 
     pub(super) async fn erase(&self) {

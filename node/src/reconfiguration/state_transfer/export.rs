@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use fairpost_api::v1::{GetClosingResponse, ListExchangeIdsRequest, ListExchangeIdsResponse, LogPrefix};
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::log_entry::Command;
-use fairpost_proto::verdict_leaf::VotingRound;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tonic::Status;

@@ -7,15 +7,15 @@ use fairpost_api::limits;
 use fairpost_api::tls::Credentials;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::{GetClosingRequest, GetClosingResponse};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::QuorumCertificate;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -35,7 +35,7 @@ use crate::host::keyed_lock::KeyedLock;
 use crate::ledger::{InheritedMailStatus, PreviousEpochState};
 use crate::members::{self, grpc_clients::connect};
 use crate::messages::EVIDENCE;
-use crate::signing::persistent_state::{PreviousEpochMailState, SeenRecipientReceipt};
+use crate::signing::persistent_state::{PreviousEpochMailState, ReceiptArrivalRecord};
 use crate::signing::store::Store;
 use crate::{history_replication, signing};
 
@@ -79,7 +79,7 @@ enum Finding {
     Undecided {
         inherited: PreviousEpochMailState,
         evidence: Vec<ClientCommand>,
-        receipt: Option<SeenRecipientReceipt>,
+        receipt: Option<ReceiptArrivalRecord>,
     },
 }
 
@@ -256,7 +256,7 @@ impl StateImporter {
         Ok(Finding::Undecided {
             evidence: submitted.filter(|_| !inherited.is_blocked).collect(),
             inherited,
-            receipt: receipt.map(|(seen, demand)| SeenRecipientReceipt {
+            receipt: receipt.map(|(seen, demand)| ReceiptArrivalRecord {
                 seen,
                 signed: demand.evidence.clone().map(|nrr| (demand.nro.clone(), nrr)),
             }),

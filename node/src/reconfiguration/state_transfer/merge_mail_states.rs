@@ -1,7 +1,7 @@
 //! Combines a quorum's reports (closings) on an exchange for which none has a token. Pure.
 
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::verdict_leaf::VotingRound;
 
 /// One member's closing, verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

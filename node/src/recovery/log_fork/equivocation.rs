@@ -22,7 +22,7 @@ use std::collections::hash_map::Entry;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::log_entry::EntryHeader;
 use futures::future::join_all;
@@ -30,7 +30,7 @@ use tracing::{debug, warn};
 
 use super::Error;
 use crate::consensus::LogStore;
-use crate::members::{PeerRpcClient, wire};
+use crate::members::{PeerRpcClient, wire_format};
 use crate::messages::signer::signed_by;
 use crate::signing::misbehavior;
 use crate::store::Ledger;
@@ -88,7 +88,7 @@ impl LogHeaderLookup {
     }
 
     async fn show_to(&self, member: u16, cut: &[Signed<EntryHeader>], others: &dyn PeerRpcClient) {
-        for heads in cut.chunks(wire::HEADS) {
+        for heads in cut.chunks(wire_format::HEADS) {
             let mut pause = AGAIN;
             let answer = loop {
                 match others.compare(member, heads.to_vec()).await {

@@ -1,6 +1,6 @@
 //! Resubmits operators' commands from a truncated fork, because the operators were told that they succeeded.
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::log_entry::{Command, Entry};

@@ -39,7 +39,7 @@ fn has(log: &[u8], landmark: &LedgerEntryId) -> bool {
 
 struct Honest {
     log: Log,
-    calls: LogResetVotes,
+    calls: VotesToDiscardRaftLog,
 }
 
 struct Cluster<'w> {
@@ -59,7 +59,7 @@ impl Cluster<'_> {
     fn begun(&self, starter: u16, start: LogResetAnnouncement) -> ResetStartingPoint {
         let starter = usize::from(starter);
         let signed = Signed::sign(start, self.world.key(starter), &self.world.identities[starter]);
-        log_reset::check(&self.view, &signed).unwrap()
+        raft_log_reset::check(&self.view, &signed).unwrap()
     }
 
     /// A member goes back to what it has of where this era begins.
@@ -67,7 +67,7 @@ impl Cluster<'_> {
         let honest = &mut self.members[usize::from(member)];
         let common = beginning.landmarks.iter().find(|landmark| has(&honest.log, landmark));
         honest.log.truncate(common.map_or(0, |landmark| usize::try_from(landmark.sequence).unwrap()));
-        honest.calls = LogResetVotes::new(Arc::clone(&self.view), member, beginning.era);
+        honest.calls = VotesToDiscardRaftLog::new(Arc::clone(&self.view), member, beginning.era);
     }
 
     /// They call until an era begins; gives how.
@@ -101,7 +101,7 @@ impl Cluster<'_> {
             }
             let number = own[0].payload().era.number;
             let agree = all.iter().all(|(_, call)| call.payload().era.number == number);
-            if liar == Liar::Parts && agree && log_reset::starter(&self.view, number) == LIAR {
+            if liar == Liar::Parts && agree && raft_log_reset::starter(&self.view, number) == LIAR {
                 let calls = all.iter().map(|(_, call)| call.bytes().to_vec()).collect();
                 let start = LogResetAnnouncement {
                     era: EraId::new(&self.view, number),
@@ -142,7 +142,7 @@ fn from_every_state_all_find_together() {
         for (one, two, three) in threes(&logs) {
             let member = |(log, member): (&Log, u16)| Honest {
                 log: log.clone(),
-                calls: LogResetVotes::new(Arc::clone(&view), member, 0),
+                calls: VotesToDiscardRaftLog::new(Arc::clone(&view), member, 0),
             };
             let members = [one, two, three].into_iter().zip(0..).map(member).collect();
             let (view, now) = (Arc::clone(&view), Instant::now());

@@ -4,9 +4,9 @@ use fairpost_proto::ids::KeyId;
 use fairpost_proto::quorum::Quorum;
 use tracing::{error, info, warn};
 
-use super::{DurableWrite, OutgoingMessage, SigningDisabled, SigningEngine, Storage};
+use super::{DurableWrite, OutgoingMessage, SigningDisabledError, SigningEngine, Storage};
 use crate::signing::persistent_state::SigningState;
-use crate::signing::rollback_detection::{self, SequencedSignedMessage};
+use crate::signing::rollback_detection::{self, SignedMessageWithCounter};
 use crate::signing::{metrics, safety_rules};
 
 /// The signing state before any member has answered the rollback check.
@@ -33,8 +33,8 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// Fails unless this member may sign.
-    pub(crate) fn check_open(&self) -> Result<(), SigningDisabled> {
-        self.state.problem().map_or(Ok(()), |problem| Err(SigningDisabled(problem)))
+    pub(crate) fn check_open(&self) -> Result<(), SigningDisabledError> {
+        self.state.problem().map_or(Ok(()), |problem| Err(SigningDisabledError(problem)))
     }
 
     /// Handles the unlocking of the key share: if it was locked, the rollback check runs as it does after a start.
@@ -50,7 +50,7 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// Disables signing because the key share is being locked.
-    pub(crate) fn lock(&mut self) -> Result<(), SigningDisabled> {
+    pub(crate) fn lock(&mut self) -> Result<(), SigningDisabledError> {
         if !matches!(self.state, SigningState::Open | SigningState::Waits { .. } | SigningState::Locked) {
             return self.check_open();
         }
@@ -88,7 +88,7 @@ impl<F: Storage> SigningEngine<F> {
     /// The counter value in the message that a member returned; 0 if this member did not sign it.
     fn number_of(&self, member: u16, bytes: &[u8]) -> u64 {
         let (view, own) = (&self.past.member.view, self.past.member.key());
-        let checked = SequencedSignedMessage::parse(bytes).map_err(rollback_detection::Error::from);
+        let checked = SignedMessageWithCounter::parse(bytes).map_err(rollback_detection::Error::from);
         match checked.and_then(|object| object.check(view, own)) {
             Ok(number) => number,
             Err(problem) => {

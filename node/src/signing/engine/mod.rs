@@ -25,7 +25,7 @@
 mod disk_rollback_check;
 mod log_fork_detection;
 mod new_voting_round;
-mod own_signed_messages;
+mod rebuild_signed_messages;
 mod side_effects;
 mod signature_shares;
 mod storage;
@@ -34,8 +34,8 @@ mod votes;
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::time::Instant;
 
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
-use fairpost_proto::verdict_leaf::VotingRound;
 
 use super::metrics;
 use super::persistent_state::SigningState;
@@ -44,9 +44,9 @@ use super::safety_rules::RefusalToSign;
 use super::vote_tally::{ReceivedVote, Tally};
 pub(crate) use log_fork_detection::PARTED_TIME;
 pub(crate) use new_voting_round::ROUND_TIME;
-pub(crate) use own_signed_messages::{MemberIdentity, OwnSignedMessages};
-pub(crate) use side_effects::{DurableWrite, OutgoingMessage, ThrottledLogEvent};
-pub(crate) use storage::{SigningDisabled, Storage};
+pub(crate) use rebuild_signed_messages::{MemberIdentity, SignedMessageRebuilder};
+pub(crate) use side_effects::{DurableWrite, OutgoingMessage, RateLimitedWarning};
+pub(crate) use storage::{SigningDisabledError, Storage};
 pub(crate) use votes::{AddVoteResult, BATCH as VOTED_TOGETHER};
 
 /// Sorts contested exchanges by log position: the entry's sequence, then the number of contested exchanges before it in
@@ -64,7 +64,7 @@ pub(crate) struct ClockReading {
 
 /// One member's state machine for the voting protocol.
 pub(crate) struct SigningEngine<F> {
-    past: OwnSignedMessages<F>,
+    past: SignedMessageRebuilder<F>,
     now: ClockReading,
     /// Once it is closed for a reason other than a locked share, it is never opened again.
     state: SigningState,
@@ -104,7 +104,7 @@ pub(crate) struct SigningEngine<F> {
 impl<F: Storage> SigningEngine<F> {
     /// Creates the engine of a member that starts in `state`.
     pub(crate) fn new(
-        past: OwnSignedMessages<F>,
+        past: SignedMessageRebuilder<F>,
         state: SigningState,
         incomplete: usize,
         now: ClockReading,

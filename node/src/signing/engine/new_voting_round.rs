@@ -6,20 +6,20 @@ use std::time::Duration;
 
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence::{self, Nro};
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, NewRoundJustification};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use tracing::{error, info};
 
 use super::{
-    DisputedMailSortKey, DurableWrite, OutgoingMessage, SigningDisabled, SigningEngine, Storage,
-    ThrottledLogEvent,
+    DisputedMailSortKey, DurableWrite, OutgoingMessage, RateLimitedWarning, SigningDisabledError,
+    SigningEngine, Storage,
 };
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome, voting_round};
 use crate::messages::signer::SignerError;
 use crate::signing::metrics;
-use crate::signing::persistent_state::{StoredPriorVoteReport, UndecidedMailState};
+use crate::signing::persistent_state::{StoredPaxosPromise, UndecidedMailState};
 use crate::signing::refusals::SigningRequestKind;
 use crate::signing::safety_rules::{self, ReasonsToRetryVoting, RefusalToSign, VotingRoundStatus};
 use crate::signing::vote_tally::{InvalidVoteReason, Tally};
@@ -186,7 +186,7 @@ impl<F: Storage> SigningEngine<F> {
             Err(problem) => {
                 let said = problem.to_string();
                 let report =
-                    ThrottledLogEvent::AcknowledgementIgnored { from, signer, exchange, problem: said };
+                    RateLimitedWarning::AcknowledgementIgnored { from, signer, exchange, problem: said };
                 self.messages.push(OutgoingMessage::Report(report));
                 let is_forged = matches!(problem, InvalidVoteReason::Signer(SignerError::Signature(_)));
                 if is_forged {
@@ -238,7 +238,7 @@ impl<F: Storage> SigningEngine<F> {
         // A certificate that was still to be written would be missing in the statement, and a share could be given on
         // it before the promise is on disk.
         if self.has_writes() {
-            return Err(SigningDisabled("an earlier database write is still in progress".into()).into());
+            return Err(SigningDisabledError("an earlier database write is still in progress".into()).into());
         }
         let (contested, stated) = self.look_at(exchange)?;
         if contested.last.is_some() && !self.past.facts.is_of_this_epoch(exchange)? {
@@ -412,7 +412,7 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     /// The exchange's local voting status, and the contents of a statement about it.
-    fn look_at(&mut self, id: &ExchangeId) -> Result<(VotingRoundStatus, StoredPriorVoteReport), F::Error> {
+    fn look_at(&mut self, id: &ExchangeId) -> Result<(VotingRoundStatus, StoredPaxosPromise), F::Error> {
         let (clock, rounds) = (self.now.clock, self.past.facts.rounds(id)?);
         let UndecidedMailState { certificate, receipt, evidence } = self.undecided(id, &rounds)?;
         let (mut waited, mut token) = (Duration::ZERO, false);
@@ -435,7 +435,7 @@ impl<F: Storage> SigningEngine<F> {
         });
         let last = rounds.last().map(|last| last.leaf.round);
         let contested = VotingRoundStatus { last, waited: span(waited), token, outlook };
-        Ok((contested, StoredPriorVoteReport { number: 0, certificate, receipt, clock }))
+        Ok((contested, StoredPaxosPromise { number: 0, certificate, receipt, clock }))
     }
 
     pub(crate) fn undecided(

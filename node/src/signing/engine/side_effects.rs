@@ -1,14 +1,14 @@
 //! The engine's outputs: records to sync, and messages to send.
 
 use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::log_entry::NewRoundJustification;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
-use crate::signing::persistent_state::StoredPriorVoteReport;
+use crate::signing::persistent_state::StoredPaxosPromise;
 use crate::signing::refusals::SigningRequestKind;
 use crate::signing::safety_rules::RefusalToSign;
 use crate::signing::vote_tally::{ReceivedVote, Tally, VoteBitmap};
@@ -48,7 +48,7 @@ pub(crate) enum DurableWrite {
     Statement {
         exchange: ExchangeId,
         round: VotingRound,
-        stated: StoredPriorVoteReport,
+        stated: StoredPaxosPromise,
         /// Saved because they could be lost with the ledger.
         openings: Vec<NewRoundJustification>,
     },
@@ -89,12 +89,12 @@ pub(crate) enum OutgoingMessage {
     /// To operators: a refusal to sign.
     Refused { asked: SigningRequestKind, exchange: ExchangeId, round: VotingRound, refusal: RefusalToSign },
     /// To the log file.
-    Report(ThrottledLogEvent),
+    Report(RateLimitedWarning),
 }
 
 /// An event that other members can trigger repeatedly, so that its logging is rate-limited.
 #[derive(Clone, Debug)]
-pub(crate) enum ThrottledLogEvent {
+pub(crate) enum RateLimitedWarning {
     EntryRefused { sequence: u64, refusal: RefusalToSign },
     LeafRefused { leaf: Leaf, refusal: RefusalToSign },
     Fork { from: u16, signer: KeyId, sequence: u64, ours: Digest, theirs: Digest },

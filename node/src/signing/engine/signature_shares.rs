@@ -3,16 +3,16 @@
 use std::time::Duration;
 
 use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::misconduct::VerdictVote;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use super::{SigningEngine, Storage};
 use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
 use crate::signing::refusals::SigningRequestKind;
-use crate::signing::safety_rules::{self, AcknowledgementCount};
+use crate::signing::safety_rules::{self, PeerAcknowledgementCount};
 use crate::signing::vote_tally::{ReceivedVote, Tally};
 
 impl<F: Storage> SigningEngine<F> {
@@ -57,7 +57,7 @@ impl<F: Storage> SigningEngine<F> {
     ) -> Result<Verdict, F::Error> {
         let (exchange, round) = asked;
         let signed = self.past.facts.signed(&exchange, round)?;
-        let acknowledged = AcknowledgementCount { needed: self.past.member.view.quorum().q(), found };
+        let acknowledged = PeerAcknowledgementCount { needed: self.past.member.view.quorum().q(), found };
         safety_rules::may_share(&signed, asked, certified, acknowledged).map_err(|refusal| {
             self.refuse(SigningRequestKind::Share, &exchange, round, &refusal);
             refusal.into()

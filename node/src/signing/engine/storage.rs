@@ -3,19 +3,19 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp};
 use fairpost_proto::log_entry::{ClientCommand, Entry};
-use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
 use crate::signing::persistent_state::{
-    PersistedVoteBatch, PreviousEpochMailState, QuorumCertificateLocation, SeenRecipientReceipt,
-    StoredPriorVoteReport,
+    PersistedVoteBatch, PreviousEpochMailState, QuorumCertificateLocation, ReceiptArrivalRecord,
+    StoredPaxosPromise,
 };
 use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
 use crate::signing::vote_tally::CountedVote;
@@ -23,11 +23,11 @@ use crate::signing::vote_tally::CountedVote;
 /// Signing is currently disabled on this server, for this reason.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("signing is disabled on this server: {0}")]
-pub(crate) struct SigningDisabled(pub(crate) String);
+pub(crate) struct SigningDisabledError(pub(crate) String);
 
 /// The engine's read-only access to the witness store, the ledger and the Raft log.
 pub(crate) trait Storage {
-    type Error: From<RefusalToSign> + From<SigningDisabled> + Debug;
+    type Error: From<RefusalToSign> + From<SigningDisabledError> + Debug;
 
     /// This member's signature counter: the number of its last signed message.
     fn number(&self) -> Result<u64, Self::Error>;
@@ -48,7 +48,7 @@ pub(crate) trait Storage {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Option<StoredPriorVoteReport>, Self::Error>;
+    ) -> Result<Option<StoredPaxosPromise>, Self::Error>;
     /// What it has acknowledged for an exchange and round: the number, and the leaf's hash.
     fn acknowledged(
         &self,
@@ -74,7 +74,7 @@ pub(crate) trait Storage {
     /// [`name`](crate::signing::persistent_state::name).
     fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Self::Error>;
     /// The first receipt that was seen for an exchange.
-    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<SeenRecipientReceipt>, Self::Error>;
+    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ReceiptArrivalRecord>, Self::Error>;
     /// Evidence for an exchange from outside the ledger: from truncated forks and certificate bundles.
     fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Self::Error>;
 

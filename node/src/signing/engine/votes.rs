@@ -4,14 +4,14 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 use tracing::info;
 
-use super::{DurableWrite, OutgoingMessage, ROUND_TIME, SigningEngine, Storage, ThrottledLogEvent};
+use super::{DurableWrite, OutgoingMessage, ROUND_TIME, RateLimitedWarning, SigningEngine, Storage};
 use crate::ledger::{AppliedEntryRecord, RecordedMailOutcome};
 use crate::messages::signer::SignerError;
 use crate::signing::metrics;
@@ -136,7 +136,7 @@ impl<F: Storage> SigningEngine<F> {
             }
             let sequence = block.sequence;
             self.messages
-                .push(OutgoingMessage::Report(ThrottledLogEvent::EntryRefused { sequence, refusal }));
+                .push(OutgoingMessage::Report(RateLimitedWarning::EntryRefused { sequence, refusal }));
             return Ok(None);
         }
         let mut leaves = VoteBitmap::none(block.leaves.len());
@@ -161,7 +161,7 @@ impl<F: Storage> SigningEngine<F> {
                 Ok(()) => leaves.insert(place),
                 Err(refusal) => {
                     self.refuse(SigningRequestKind::Vote, &leaf.exchange, leaf.round, &refusal);
-                    self.messages.push(OutgoingMessage::Report(ThrottledLogEvent::LeafRefused {
+                    self.messages.push(OutgoingMessage::Report(RateLimitedWarning::LeafRefused {
                         leaf: *leaf,
                         refusal,
                     }));
@@ -241,7 +241,7 @@ impl<F: Storage> SigningEngine<F> {
                 self.note(signer, vote.payload().number, vote.bytes())?;
                 self.compare_logs(&vote, ours != theirs);
                 if ours != theirs {
-                    self.messages.push(OutgoingMessage::Report(ThrottledLogEvent::Fork {
+                    self.messages.push(OutgoingMessage::Report(RateLimitedWarning::Fork {
                         from,
                         signer,
                         sequence,
@@ -256,7 +256,7 @@ impl<F: Storage> SigningEngine<F> {
             Err(problem) => problem,
         };
         let said = problem.to_string();
-        self.messages.push(OutgoingMessage::Report(ThrottledLogEvent::VoteIgnored {
+        self.messages.push(OutgoingMessage::Report(RateLimitedWarning::VoteIgnored {
             from,
             signer,
             sequence,

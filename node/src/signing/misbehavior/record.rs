@@ -105,14 +105,14 @@ impl MisbehaviorRecord {
 
 /// A record that an operator cleared a member's blame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ClearedByOperator {
+pub struct AccusationClearedRecord {
     pub time: Timestamp,
     /// The operator's key.
     pub by: KeyId,
     pub records: u64,
 }
 
-impl ClearedByOperator {
+impl AccusationClearedRecord {
     pub(crate) fn to_bytes(self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.array(3).uint(self.time.millis()).bytes(self.by.as_bytes()).uint(self.records).finish()

@@ -222,7 +222,7 @@ async fn what_a_member_is_blamed_for_survives_a_restart_and_a_clearing_too() {
         (2, &b"bad"[..]),
         "the first is kept, and all are counted"
     );
-    let cleared = ClearedByOperator { time: after(20), by: operator, records: 1 };
+    let cleared = AccusationClearedRecord { time: after(20), by: operator, records: 1 };
     assert_eq!(node.blame.cleared(), [(world.key(3), cleared)]);
     node.close().await;
 }

@@ -9,14 +9,14 @@ use tracing::debug;
 
 use crate::ledger::{EpochHandoverStage, EpochTimeRange};
 use crate::members::PeerRpcClient;
-use crate::messages::{ReplicatedVerdictSignature, TOKENS};
+use crate::messages::{ReplicatedThresholdSignature, TOKENS};
 
 /// How long tokens are batched.
 const GATHER: Duration = Duration::from_millis(400);
 
 /// Broadcasts new tokens until the channel is closed.
 pub(super) async fn run(
-    mut made: mpsc::Receiver<ReplicatedVerdictSignature>,
+    mut made: mpsc::Receiver<ReplicatedThresholdSignature>,
     others: Vec<u16>,
     members: Arc<dyn PeerRpcClient>,
     ownership: &EpochTimeRange,

@@ -27,7 +27,7 @@ mod verification;
 use std::sync::Arc;
 use std::time::Duration;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::Token;
 use tokio::sync::{Notify, mpsc, watch};
@@ -41,9 +41,9 @@ use crate::host::shutdown::halted;
 use crate::host::{background_work, ticker};
 use crate::ledger::MailOutcomeLookup as _;
 use crate::members::PeerRpcClient;
-use crate::messages::ReplicatedVerdictSignature;
+use crate::messages::ReplicatedThresholdSignature;
 use crate::signing;
-use crate::store::{self, Ledger, StoredVotes, VerifiedVerdictSignature};
+use crate::store::{self, Ledger, StoredVotes, VerifiedThresholdSignature};
 use pending::VerificationQueue;
 use repair::MissingSignatureScanner;
 use verification::VerificationResult;
@@ -58,7 +58,7 @@ struct Inner {
     blame: misbehavior::MisbehaviorReporter,
     pending: VerificationQueue,
     arrived: Notify,
-    made: mpsc::Sender<ReplicatedVerdictSignature>,
+    made: mpsc::Sender<ReplicatedThresholdSignature>,
 }
 
 /// Looks up tokens, and accepts new ones for replication or verification.
@@ -76,7 +76,7 @@ impl ReplicationHandle {
         &self,
         exchange: &ExchangeId,
         verdict: Verdict,
-    ) -> Result<Option<VerifiedVerdictSignature>, store::Error> {
+    ) -> Result<Option<VerifiedThresholdSignature>, store::Error> {
         let held = self.0.ledger.token(exchange, verdict)?;
         if held.is_some() || !self.0.pending.has(exchange, verdict) {
             return Ok(held);
@@ -100,7 +100,7 @@ impl ReplicationHandle {
 
     /// Queues a token that this server has assembled for broadcast to the other members.
     pub fn made(&self, exchange: &ExchangeId, verdict: Verdict, token: &Token) {
-        let copy = ReplicatedVerdictSignature { exchange: *exchange, verdict, token: token.to_bytes() };
+        let copy = ReplicatedThresholdSignature { exchange: *exchange, verdict, token: token.to_bytes() };
         if self.0.made.try_send(copy).is_err() {
             debug!(%exchange, "the queue for replicating threshold signatures is full: the other members \
                 will fetch the dropped ones later");
@@ -122,7 +122,7 @@ impl ReplicationHandle {
     }
 
     /// Queues tokens from member `from` for later verification.
-    pub fn ingest(&self, from: u16, copies: Vec<ReplicatedVerdictSignature>) -> Result<(), store::Error> {
+    pub fn ingest(&self, from: u16, copies: Vec<ReplicatedThresholdSignature>) -> Result<(), store::Error> {
         for copy in copies {
             if self.0.ledger.token(&copy.exchange, copy.verdict)?.is_none()
                 && !self.0.pending.insert(from, copy)
@@ -153,14 +153,14 @@ impl ReplicationHandle {
     }
 
     /// The stored tokens for the current verdicts of these exchanges.
-    pub fn held(&self, exchanges: &[ExchangeId]) -> Result<Vec<ReplicatedVerdictSignature>, store::Error> {
+    pub fn held(&self, exchanges: &[ExchangeId]) -> Result<Vec<ReplicatedThresholdSignature>, store::Error> {
         let ledger = &self.0.ledger;
         let mut copies = Vec::new();
         for exchange in exchanges {
             if let Some(last) = ledger.standing(exchange)?
                 && let Some(token) = ledger.token(exchange, last.verdict)?
             {
-                copies.push(ReplicatedVerdictSignature {
+                copies.push(ReplicatedThresholdSignature {
                     exchange: *exchange,
                     verdict: last.verdict,
                     token: token.to_bytes(),
@@ -175,7 +175,7 @@ impl Inner {
     /// Stores the valid tokens, and blames the senders of the others.
     async fn settle(&self, checked: VerificationResult) -> Result<(), store::Error> {
         let VerificationResult { right, wrong, all } = checked;
-        for (from, ReplicatedVerdictSignature { exchange, verdict, token }) in wrong {
+        for (from, ReplicatedThresholdSignature { exchange, verdict, token }) in wrong {
             self.blame.share(from, &exchange, verdict, &token);
         }
         if !right.is_empty() {
@@ -191,7 +191,7 @@ impl Inner {
 /// Runs the broadcast, verification and repair of tokens.
 pub struct ReplicationTask {
     inner: Arc<Inner>,
-    made: mpsc::Receiver<ReplicatedVerdictSignature>,
+    made: mpsc::Receiver<ReplicatedThresholdSignature>,
     index: u16,
     members: Arc<dyn PeerRpcClient>,
 }

@@ -8,20 +8,20 @@ use std::ops::Bound;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use parking_lot::Mutex;
 
-use super::ReplicatedVerdictSignature;
+use super::ReplicatedThresholdSignature;
 
 /// Maximum number of pending tokens per member, which amounts to a few megabytes.
 const EACH: usize = 32 * 1024;
 
 type Key = (ExchangeId, Verdict, u16);
-pub(super) type UnverifiedSignature = (u16, ReplicatedVerdictSignature);
+pub(super) type UnverifiedSignature = (u16, ReplicatedThresholdSignature);
 
 #[derive(Default)]
 pub(super) struct VerificationQueue(Mutex<Waiting>);
 
 #[derive(Default)]
 struct Waiting {
-    copies: BTreeMap<Key, ReplicatedVerdictSignature>,
+    copies: BTreeMap<Key, ReplicatedThresholdSignature>,
     counts: BTreeMap<u16, usize>,
     /// The last that was given out to be checked: the next ones come after it.
     last: Option<Key>,
@@ -29,7 +29,7 @@ struct Waiting {
 
 impl VerificationQueue {
     /// Queues a token. Returns `false` if the member's quota is used up.
-    pub(super) fn insert(&self, from: u16, copy: ReplicatedVerdictSignature) -> bool {
+    pub(super) fn insert(&self, from: u16, copy: ReplicatedThresholdSignature) -> bool {
         let waiting = &mut *self.0.lock();
         let count = waiting.counts.entry(from).or_default();
         let key = (copy.exchange, copy.verdict, from);
@@ -70,7 +70,7 @@ impl VerificationQueue {
     pub(super) fn next(&self, most: usize) -> Vec<UnverifiedSignature> {
         let waiting = &mut *self.0.lock();
         let start = waiting.last.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut next: Vec<(Key, ReplicatedVerdictSignature)> = waiting
+        let mut next: Vec<(Key, ReplicatedThresholdSignature)> = waiting
             .copies
             .range((start, Bound::Unbounded))
             .take(most)
@@ -100,8 +100,8 @@ impl VerificationQueue {
 mod tests {
     use super::*;
 
-    fn copy(number: u8, byte: u8) -> ReplicatedVerdictSignature {
-        ReplicatedVerdictSignature {
+    fn copy(number: u8, byte: u8) -> ReplicatedThresholdSignature {
+        ReplicatedThresholdSignature {
             exchange: ExchangeId::new([number; 32]),
             verdict: Verdict::Released,
             token: [byte; 96],
@@ -131,7 +131,7 @@ mod tests {
         let numbered = |number: usize| {
             let mut id = [0; 32];
             id[..8].copy_from_slice(&number.to_be_bytes());
-            ReplicatedVerdictSignature { exchange: ExchangeId::new(id), ..copy(0, 0) }
+            ReplicatedThresholdSignature { exchange: ExchangeId::new(id), ..copy(0, 0) }
         };
         assert!((0..EACH).all(|number| pending.insert(1, numbered(number))));
         assert!(!pending.insert(1, numbered(EACH)));

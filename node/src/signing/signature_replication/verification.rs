@@ -7,7 +7,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::{Message, Token};
 use rand::rngs::OsRng;
@@ -16,8 +16,8 @@ use tokio::time::{sleep, timeout};
 use tracing::warn;
 
 use super::pending::UnverifiedSignature;
-use super::{Inner, ReplicatedVerdictSignature};
-use crate::host::stagger;
+use super::{Inner, ReplicatedThresholdSignature};
+use crate::host::staggered_start;
 
 /// Maximum number of tokens verified in one batch.
 pub(super) const TOGETHER: usize = 128;
@@ -39,7 +39,7 @@ pub(super) struct VerificationResult {
 
 /// Verifies pending tokens until the future is dropped.
 pub(super) async fn run(inner: &Arc<Inner>, index: u16) {
-    let quiet = QUIET + stagger::delay(index);
+    let quiet = QUIET + staggered_start::delay(index);
     loop {
         let copies = inner.pending.next(TOGETHER);
         if copies.is_empty() {
@@ -73,7 +73,7 @@ pub(super) fn check(view: &View, copies: Vec<UnverifiedSignature>) -> Verificati
     let (key, mut checked) = (view.public_key(), VerificationResult::default());
     let mut parsed = Vec::new();
     for (from, copy) in &copies {
-        let ReplicatedVerdictSignature { exchange, verdict, token } = *copy;
+        let ReplicatedThresholdSignature { exchange, verdict, token } = *copy;
         let message = Message::Verdict { cluster: view.cluster(), verdict, exchange };
         match Token::parse(&token) {
             Ok(token) => parsed.push((*from, *copy, (message, token))),

@@ -5,21 +5,21 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, Entry};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 
 use crate::ledger::tests::Memory;
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
 use crate::messages::ReceivedVote;
-use crate::signing::engine::{DurableWrite, SigningDisabled, Storage};
+use crate::signing::engine::{DurableWrite, SigningDisabledError, Storage};
 use crate::signing::persistent_state::{
-    PersistedVoteBatch, QuorumCertificateLocation, SeenRecipientReceipt, StoredPriorVoteReport, name,
+    PersistedVoteBatch, QuorumCertificateLocation, ReceiptArrivalRecord, StoredPaxosPromise, name,
 };
 use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
 use crate::signing::vote_tally::{self, CountedVote, VoteBitmap};
@@ -141,10 +141,10 @@ pub(super) struct Disk {
     held: BTreeMap<(ExchangeId, VotingRound), QuorumCertificateLocation>,
     blocks: HashMap<(u64, Digest), AppliedEntryRecord>,
     promised: BTreeMap<ExchangeId, VotingRound>,
-    stated: HashMap<(ExchangeId, VotingRound), StoredPriorVoteReport>,
+    stated: HashMap<(ExchangeId, VotingRound), StoredPaxosPromise>,
     acknowledged: HashMap<(ExchangeId, VotingRound), (u64, Digest)>,
     quorums: HashMap<(ExchangeId, VotingRound), Vec<Cose<QuorumCertificateAck>>>,
-    receipts: HashMap<ExchangeId, SeenRecipientReceipt>,
+    receipts: HashMap<ExchangeId, ReceiptArrivalRecord>,
     newest: HashMap<KeyId, (u64, Vec<u8>)>,
     vouched: u64,
     tokens: BTreeSet<(ExchangeId, Verdict)>,
@@ -159,7 +159,7 @@ impl Disk {
         match write {
             DurableWrite::Ballots { choices, receipts, .. } => {
                 for (exchange, seen) in receipts {
-                    let receipt = SeenRecipientReceipt { seen: *seen, signed: None };
+                    let receipt = ReceiptArrivalRecord { seen: *seen, signed: None };
                     self.receipts.entry(*exchange).or_insert(receipt);
                 }
                 for (block, leaves) in choices {
@@ -208,7 +208,7 @@ impl Disk {
                 self.promised.insert(*exchange, *round);
                 self.stated.insert(
                     (*exchange, *round),
-                    StoredPriorVoteReport { number: self.number, ..stated.clone() },
+                    StoredPaxosPromise { number: self.number, ..stated.clone() },
                 );
             }
             DurableWrite::RolledBack { own, found } => self.rolled_back = Some((*own, *found)),
@@ -233,7 +233,7 @@ impl Disk {
         self.newest.get(member).map_or(0, |(number, _)| *number)
     }
 
-    pub(super) fn see_receipt(&mut self, exchange: &ExchangeId, receipt: SeenRecipientReceipt) {
+    pub(super) fn see_receipt(&mut self, exchange: &ExchangeId, receipt: ReceiptArrivalRecord) {
         self.receipts.entry(*exchange).or_insert(receipt);
     }
 
@@ -340,7 +340,7 @@ pub(super) enum SigningError {
     #[error(transparent)]
     Refused(#[from] RefusalToSign),
     #[error(transparent)]
-    Closed(#[from] SigningDisabled),
+    Closed(#[from] SigningDisabledError),
 }
 
 impl Storage for MemberStorage {
@@ -397,7 +397,7 @@ impl Storage for MemberStorage {
         &self,
         exchange: &ExchangeId,
         round: VotingRound,
-    ) -> Result<Option<StoredPriorVoteReport>, SigningError> {
+    ) -> Result<Option<StoredPaxosPromise>, SigningError> {
         Ok(self.disk(|disk| disk.stated.get(&(*exchange, round)).cloned()))
     }
 
@@ -441,7 +441,7 @@ impl Storage for MemberStorage {
         Ok(self.disk(|disk| disk.blocks.get(&(sequence, *entry)).cloned()))
     }
 
-    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<SeenRecipientReceipt>, SigningError> {
+    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ReceiptArrivalRecord>, SigningError> {
         let receipt = self.disk(|disk| disk.receipts.get(exchange).cloned());
         Ok(receipt.filter(|_| !self.is(DisabledSafetyRule::Receipts)))
     }

@@ -5,19 +5,19 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 
 use super::MEMBERS;
 use super::disk::{DisabledSafetyRule, Disk, ForkedLogs, MemberStorage};
 use crate::messages::ReceivedVote;
 use crate::signing::engine::{
-    AddVoteResult, ClockReading, DurableWrite, MemberIdentity, OutgoingMessage, OwnSignedMessages,
+    AddVoteResult, ClockReading, DurableWrite, MemberIdentity, OutgoingMessage, SignedMessageRebuilder,
     SigningEngine, Storage as _,
 };
-use crate::signing::persistent_state::{SeenRecipientReceipt, SigningState};
+use crate::signing::persistent_state::{ReceiptArrivalRecord, SigningState};
 use crate::testing::{World, after};
 
 /// How many tallies may be incomplete.
@@ -144,7 +144,7 @@ pub(super) struct HonestMember {
     world: Arc<World>,
     index: usize,
     place: MemberStorage,
-    past: OwnSignedMessages<MemberStorage>,
+    past: SignedMessageRebuilder<MemberStorage>,
     engine: SigningEngine<MemberStorage>,
     start: Instant,
     /// How far its clock is from the others', in milliseconds.
@@ -174,7 +174,7 @@ impl HonestMember {
             index: index as u16,
             identity: Arc::new(world.identities[index].clone()),
         };
-        let past = OwnSignedMessages { member, facts: place.clone() };
+        let past = SignedMessageRebuilder { member, facts: place.clone() };
         let now = ClockReading { instant: start, clock: after(0) };
         let mut engine = SigningEngine::new(past.clone(), SigningState::Open, INCOMPLETE, now);
         for other in (0..MEMBERS as u16).filter(|other| usize::from(*other) != index) {
@@ -419,7 +419,7 @@ impl HonestMember {
 
     pub(super) fn see_receipt(&self, clock: u64, exchange: &ExchangeId, demand: &ClientCommand) {
         let signed = demand.evidence.clone().map(|nrr| (demand.nro.clone(), nrr));
-        let receipt = SeenRecipientReceipt { seen: self.now(clock).clock, signed };
+        let receipt = ReceiptArrivalRecord { seen: self.now(clock).clock, signed };
         self.place.disk(|disk| disk.see_receipt(exchange, receipt));
     }
 

@@ -25,17 +25,17 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use self::disk::{DisabledSafetyRule, ForkedLogs};
 use self::members::{HonestMember, InFlightMessage, SimulatedNetwork};
-use super::voting_rounds::{self, PriorVoteReports};
+use super::voting_rounds::{self, CollectedPaxosPromises};
 use crate::messages::NewVotingRoundReply;
 use crate::testing::{LIFETIME, World, after};
 
@@ -233,7 +233,7 @@ impl<'s> Run<'s> {
         let Some(last) = self.logs.last(log, &exchange) else { return };
         let next = last.next().unwrap();
         let world = Arc::clone(&self.stage.world);
-        let (mut collected, clock) = (PriorVoteReports::default(), self.clock);
+        let (mut collected, clock) = (CollectedPaxosPromises::default(), self.clock);
         for member in asked {
             let answer = if self.lies(*member) {
                 let receipt = self.random.gen_bool(0.5).then(|| after(1));

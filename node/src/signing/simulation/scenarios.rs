@@ -1,8 +1,8 @@
 //! Scripted scenarios that random runs rarely reach, each with and without the rule that it exercises.
 
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::Command;
-use fairpost_proto::verdict_leaf::VotingRound;
 
 use super::disk::DisabledSafetyRule;
 use super::members::INCOMPLETE;

@@ -7,13 +7,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use fairpost_proto::cbor::{Reader, Writer};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, NewRoundJustification};
-use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::voting_round::RoundChangeStatement;
 
 use super::{
-    COMMAND, Error, HEARD, LEFT, LEFT_BLOCKS, LEFT_OPENINGS, META, SeenRecipientReceipt, Store, TIMES, VAIN,
+    COMMAND, Error, HEARD, LEFT, LEFT_BLOCKS, LEFT_OPENINGS, META, ReceiptArrivalRecord, Store, TIMES, VAIN,
     VOUCHED, certificate_key, damaged, parse_round, put_receipt, round_key,
 };
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord};
@@ -121,7 +121,7 @@ impl Store {
                     let first = held.as_ref().map_or(*seen, |held| held.seen.min(*seen));
                     let signed =
                         held.and_then(|held| held.signed).or_else(|| Some((nro.clone(), nrr.clone())));
-                    put_receipt(&mut ops, &leaf.exchange, &SeenRecipientReceipt { seen: first, signed });
+                    put_receipt(&mut ops, &leaf.exchange, &ReceiptArrivalRecord { seen: first, signed });
                 }
             }
         }

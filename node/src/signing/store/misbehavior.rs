@@ -3,7 +3,7 @@
 use fairpost_proto::ids::KeyId;
 
 use super::{BLAMED, Error, Store, damaged};
-use crate::signing::misbehavior::{ClearedByOperator, MisbehaviorKind, MisbehaviorRecord};
+use crate::signing::misbehavior::{AccusationClearedRecord, MisbehaviorKind, MisbehaviorRecord};
 use crate::store::{Durability, ScanOrder, WriteOps};
 
 /// Used in a key instead of a kind, for the record of when the member was last cleared.
@@ -16,10 +16,10 @@ pub(in crate::signing) enum MisbehaviorRecordUpdate<'a> {
     /// Deletes a member's record of this kind.
     Remove(KeyId, MisbehaviorKind),
     /// Records that a member was cleared.
-    Cleared(KeyId, &'a ClearedByOperator),
+    Cleared(KeyId, &'a AccusationClearedRecord),
 }
 
-type Blamed = (Vec<MisbehaviorRecord>, Vec<(KeyId, ClearedByOperator)>);
+type Blamed = (Vec<MisbehaviorRecord>, Vec<(KeyId, AccusationClearedRecord)>);
 
 impl Store {
     /// All blame records, and the members that were cleared.
@@ -33,7 +33,7 @@ impl Store {
             let member = KeyId::from_slice(member)
                 .ok_or_else(|| damaged("the database key of a misbehaviour record"))?;
             match kind {
-                [CLEARED] => cleared.push((member, ClearedByOperator::parse(&value)?)),
+                [CLEARED] => cleared.push((member, AccusationClearedRecord::parse(&value)?)),
                 [kind] => {
                     let kind = MisbehaviorKind::from_code(*kind)
                         .ok_or_else(|| damaged("the kind of a misbehaviour record"))?;

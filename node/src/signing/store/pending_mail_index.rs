@@ -15,7 +15,7 @@
 
 use std::time::Duration;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::ExchangeId;
 use tokio::time::sleep_until;

@@ -2,16 +2,16 @@
 //! to the next.
 
 use fairpost_proto::cbor::{Reader, Writer};
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::log_entry::ClientCommand;
-use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::vote::QuorumCertificate;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use super::forked_log_entries::{left_key, write_demand};
 use super::pending_mail_index::{self, UNLOGGED};
-use super::{Error, HANDED, HELD, LEFT, META, RECEIPTS, SeenRecipientReceipt, Store, VOTED, put_receipt};
+use super::{Error, HANDED, HELD, LEFT, META, RECEIPTS, ReceiptArrivalRecord, Store, VOTED, put_receipt};
 use crate::ledger::read_time;
 use crate::signing::persistent_state::PreviousEpochMailState;
 use crate::store::{Durability, IdPage, WriteOps};
@@ -76,7 +76,7 @@ impl Store {
         exchange: &ExchangeId,
         inherited: &PreviousEpochMailState,
         evidence: &[ClientCommand],
-        receipt: Option<SeenRecipientReceipt>,
+        receipt: Option<ReceiptArrivalRecord>,
     ) -> Result<(), Error> {
         let (PreviousEpochMailState { since, is_blocked, voted, certificate }, mut ops) =
             (inherited, WriteOps::new());

@@ -22,12 +22,12 @@ use crate::ledger::LedgerState;
 use crate::members::{CallFuture, StubPeerRpcClient};
 use crate::messages::{
     NewVotingRoundReply, PartialOrFullSignature, QuorumCertificateBundle, ReceivedVote,
-    ReplicatedVerdictSignature, SignatureShareReply, SignatureShareRequestError,
+    ReplicatedThresholdSignature, SignatureShareReply, SignatureShareRequestError,
 };
 use crate::signing::collect_signature_shares::{self, SignatureShareCollector};
 use crate::signing::combine_signature_shares;
 use crate::signing::signature_replication::{ReplicationHandle as Copies, ReplicationTask as Copying};
-use crate::signing::voting_rounds::{self, RaftLeaderInterface};
+use crate::signing::voting_rounds::{self, CommandProposer};
 use crate::state_machine::LedgerStateMachine;
 
 pub(super) const MEMBERS: usize = 4;
@@ -281,14 +281,18 @@ impl PeerRpcClient for Link {
         })
     }
 
-    fn send_tokens(&self, member: u16, copies: Vec<ReplicatedVerdictSignature>) -> CallFuture<()> {
+    fn send_tokens(&self, member: u16, copies: Vec<ReplicatedThresholdSignature>) -> CallFuture<()> {
         let (handle, own) = (self.copies(member), self.own);
         Box::pin(async move {
             handle.ok_or("not reached")?.ingest(own, copies).map_err(|error| error.to_string())
         })
     }
 
-    fn tokens(&self, member: u16, exchanges: Vec<ExchangeId>) -> CallFuture<Vec<ReplicatedVerdictSignature>> {
+    fn tokens(
+        &self,
+        member: u16,
+        exchanges: Vec<ExchangeId>,
+    ) -> CallFuture<Vec<ReplicatedThresholdSignature>> {
         let handle = self.copies(member);
         Box::pin(
             async move { handle.ok_or("not reached")?.held(&exchanges).map_err(|error| error.to_string()) },
@@ -300,7 +304,7 @@ fn none(error: &dyn std::fmt::Display) -> SignatureShareRequestError {
     SignatureShareRequestError::None(error.to_string())
 }
 
-impl RaftLeaderInterface for Link {
+impl CommandProposer for Link {
     fn leads(&self) -> bool {
         self.own == 0
     }
@@ -473,7 +477,7 @@ async fn member(
     let (actor, witness, blaming) =
         witness(world, index, (store.clone(), share, state), &ledger, around, |options| {
             options.signs =
-                LogDivergenceSignals::new(net.contradicted.subscribe(), machine.highest_conflict());
+                LogDivergenceNotifier::new(net.contradicted.subscribe(), machine.highest_conflict());
             options.back = leave;
             change(options);
         });

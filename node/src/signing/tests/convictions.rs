@@ -1,8 +1,8 @@
 //! Detecting equivocation and forged messages.
 
+use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Digest, KeyId, Verdict};
 use fairpost_proto::misconduct::{self, Misconduct};
-use fairpost_proto::verdict_leaf::Leaf;
 use fairpost_proto::vote::Vote;
 
 use super::single_member::{Node, all, counted, idle};

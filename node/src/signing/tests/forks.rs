@@ -10,7 +10,7 @@ use crate::api::peer;
 use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, SnapshotStager as _};
 use crate::ledger::{LedgerState, MailOutcomeLookup as _};
 use crate::signing::collect_signature_shares;
-use crate::signing::store::{ForkedLogEntry, SeenRecipientReceipt};
+use crate::signing::store::{ForkedLogEntry, ReceiptArrivalRecord};
 
 impl Cluster {
     /// These members' logs get an entry of their own with this command, in one place of the log: each group its own.
@@ -227,7 +227,7 @@ async fn what_was_in_a_branch_that_was_left_is_still_there() {
     });
     let number = store.number().unwrap();
     // It had heard of the receipt alone, and later.
-    store.put_receipt(&exchange, &SeenRecipientReceipt { seen: after(15), signed: None }).await.unwrap();
+    store.put_receipt(&exchange, &ReceiptArrivalRecord { seen: after(15), signed: None }).await.unwrap();
     store.leave(&left).await.unwrap();
     store.count_left().await.unwrap();
     ledger.undo(0, Bytes::from_static(b"position")).await.unwrap();

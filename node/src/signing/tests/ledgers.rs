@@ -3,15 +3,15 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::{ClientCommand, Command, Entry};
-use fairpost_proto::verdict_leaf::Leaf;
 use futures::future::BoxFuture;
 
 use super::single_member::{Node, all, counted, counted_for, idle};
 use super::*;
 use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, SnapshotStager as _};
-use crate::ledger::UnverifiedSnapshotPosition;
+use crate::ledger::UnverifiedSnapshotMetadata;
 use crate::ledger::tests::Memory as LedgerMemory;
 use crate::ledger::{
     self, AppliedEntryRecord, DecidedMailRecord, LedgerRebuilder, LedgerState, MailOutcomeLookup as _,
@@ -90,7 +90,7 @@ impl PeerRpcClient for All {
         Box::pin(async { votes })
     }
 
-    fn committed(&self, _: UnverifiedSnapshotPosition) -> BoxFuture<'static, usize> {
+    fn committed(&self, _: UnverifiedSnapshotMetadata) -> BoxFuture<'static, usize> {
         Box::pin(async { 3 })
     }
 }

@@ -16,15 +16,15 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
-use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_proto::voting_round::RoundChangeStatement;
 use tokio::sync::watch;
 
 use super::actor::{Options, SigningTask};
 use super::safety_rules::RefusalToSign;
 use super::store::{SigningState, Store};
-use super::{Error, LocalRaftLog, LogDivergenceSignals, SigningHandle, misbehavior};
+use super::{Error, LocalRaftLog, LogDivergenceNotifier, SigningHandle, misbehavior};
 use crate::keys::KeyShareFile;
 use crate::members::PeerRpcClient;
 use crate::store::{self, Database, Ledger, MemoryBudget, Writer};
@@ -98,7 +98,7 @@ fn witness(
         log,
         members,
         blame,
-        signs: LogDivergenceSignals::none(),
+        signs: LogDivergenceNotifier::none(),
         back: watch::channel(None).0,
         clock: || after(20),
         incomplete: 4096,

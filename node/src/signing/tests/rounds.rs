@@ -9,7 +9,7 @@ use crate::api::peer;
 use crate::ledger::LedgerState;
 use crate::recovery::evidence_retention;
 use crate::signing::misbehavior::MisbehaviorKind;
-use crate::signing::store::SeenRecipientReceipt;
+use crate::signing::store::ReceiptArrivalRecord;
 use crate::signing::voting_rounds::LIMIT;
 use crate::testing::LIFETIME;
 
@@ -58,7 +58,7 @@ async fn who_asks_only_after_the_retention_gets_expired_although_a_receipt_was_s
         let service =
             evidence_retention::RetentionTask::new(ledger.clone(), store.clone(), Span::from_millis(0));
         service.drop_undecided(1).await.unwrap();
-        let bare = SeenRecipientReceipt { seen: after(990), signed: None };
+        let bare = ReceiptArrivalRecord { seen: after(990), signed: None };
         assert_eq!(store.receipt(&exchange).unwrap(), Some(bare));
     }
     cluster.order(1, Verdict::Expired).await;

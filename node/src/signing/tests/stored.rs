@@ -2,9 +2,9 @@
 
 use std::fs;
 
+use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::log_entry::Command;
-use fairpost_proto::verdict_leaf::Leaf;
 
 use super::*;
 use crate::host::clock;
@@ -12,7 +12,7 @@ use crate::keys::KeyShareProvider as _;
 use crate::ledger::AppliedEntryRecord;
 use crate::ledger::tests::Memory as LedgerMemory;
 use crate::signing::safety_rules;
-use crate::signing::store::{PersistedVoteBatch, SeenRecipientReceipt, StoredPriorVoteReport, name};
+use crate::signing::store::{PersistedVoteBatch, ReceiptArrivalRecord, StoredPaxosPromise, name};
 use crate::signing::vote_tally::{Tally, VoteBitmap};
 use crate::store::ColumnFamilySpec;
 
@@ -91,7 +91,7 @@ async fn the_first_sight_of_a_receipt_stands() {
     assert_eq!(store.receipt(&exchange).unwrap(), None);
     let now = clock::now();
     let receipt =
-        |seen, signed: &[u8]| SeenRecipientReceipt { seen, signed: Some((b"nro".to_vec(), signed.to_vec())) };
+        |seen, signed: &[u8]| ReceiptArrivalRecord { seen, signed: Some((b"nro".to_vec(), signed.to_vec())) };
     for (seen, signed) in [(now, &b"first"[..]), (after(0), b"second")] {
         store.put_receipt(&exchange, &receipt(seen, signed)).await.unwrap();
         assert_eq!(store.receipt(&exchange).unwrap(), Some(receipt(now, b"first")));
@@ -99,7 +99,7 @@ async fn the_first_sight_of_a_receipt_stands() {
     // Nor does a ballot's own sight of another change it.
     store.choose(&[], &[(exchange, after(5)), (ExchangeId::new([8; 32]), after(6))]).await.unwrap();
     assert_eq!(store.receipt(&exchange).unwrap(), Some(receipt(now, b"first")));
-    let bare = SeenRecipientReceipt { seen: after(6), signed: None };
+    let bare = ReceiptArrivalRecord { seen: after(6), signed: None };
     assert_eq!(store.receipt(&ExchangeId::new([8; 32])).unwrap(), Some(bare));
 }
 
@@ -145,7 +145,7 @@ async fn votes_statements_and_acknowledgements_share_one_counter() {
     let (first, second) = (block.leaves[0], round(2));
     store.choose(&[(block, VoteBitmap::none(1))], &[]).await.unwrap();
     let certificate = Some(world.certificate(first, &[0, 1, 2]));
-    let stated = StoredPriorVoteReport { number: 0, certificate, receipt: Some(after(9)), clock: after(12) };
+    let stated = StoredPaxosPromise { number: 0, certificate, receipt: Some(after(9)), clock: after(12) };
     assert_eq!(store.state(&first.exchange, second, stated, &[]).await.unwrap().number, 2);
     let leaf = Leaf { round: second, ..first };
     store.acknowledge(&[leaf]).await.unwrap();

@@ -6,7 +6,7 @@ use super::cluster::{Cluster, Fault, Member};
 use super::*;
 use crate::host::background_work::REST_CALLS;
 use crate::ledger::MailOutcomeLookup as _;
-use crate::messages::ReplicatedVerdictSignature;
+use crate::messages::ReplicatedThresholdSignature;
 
 impl Cluster {
     /// From now on members copy tokens to each other.
@@ -72,7 +72,7 @@ async fn waiting_copies_are_checked_when_asked() {
         let exchange = cluster.order(number, Verdict::Refused).await;
         let token = cluster.world.token(&exchange, Verdict::Refused).to_bytes();
         copies
-            .ingest(1, vec![ReplicatedVerdictSignature { exchange, verdict: Verdict::Refused, token }])
+            .ingest(1, vec![ReplicatedThresholdSignature { exchange, verdict: Verdict::Refused, token }])
             .unwrap();
         exchanges.push(exchange);
     }
@@ -104,10 +104,10 @@ async fn a_wrong_copy_keeps_no_right_one_out() {
     let exchange = cluster.order(1, Verdict::Released).await;
     let copy = |verdict| {
         let token = cluster.world.token(&exchange, verdict).to_bytes();
-        ReplicatedVerdictSignature { exchange, verdict: Verdict::Released, token }
+        ReplicatedThresholdSignature { exchange, verdict: Verdict::Released, token }
     };
     let (Member { copies, ledger, witness, .. }, wrong) = (&cluster.members[0], copy(Verdict::Refused));
-    copies.ingest(1, vec![wrong, ReplicatedVerdictSignature { token: [7; 96], ..wrong }]).unwrap();
+    copies.ingest(1, vec![wrong, ReplicatedThresholdSignature { token: [7; 96], ..wrong }]).unwrap();
     assert_eq!(copies.token(&exchange, Verdict::Released).await.unwrap(), None);
     until("blame", || witness.blame().is_blamed(1)).await;
 

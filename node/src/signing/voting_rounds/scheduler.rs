@@ -120,7 +120,7 @@ mod tests {
     use std::collections::BTreeSet;
     use std::ops::Bound;
 
-    use fairpost_proto::verdict_leaf::VotingRound;
+    use fairpost_proto::evidence_log_leaf::VotingRound;
 
     use super::*;
     use crate::signing::voting_rounds::{self, LEADER, OTHERS};

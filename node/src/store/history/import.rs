@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::ExchangeId;
 

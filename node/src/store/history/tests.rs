@@ -1,6 +1,6 @@
 use fairpost_proto::evidence_log::VoteRecord;
+use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Span, Verdict};
-use fairpost_proto::verdict_leaf::Leaf;
 
 use super::*;
 use crate::testing::{World, after};

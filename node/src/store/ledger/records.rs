@@ -1,8 +1,8 @@
 //! The ledger's column families and keys, and the reading and writing of single records.
 
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 use fairpost_proto::merkle::{MerkleFrontier, MerkleNodeSource};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 use crate::ledger::{
     AppliedEntry, AppliedEntryRecord, DecidedMailRecord, LedgerState, RebuildProgress, RecordedMailOutcome,

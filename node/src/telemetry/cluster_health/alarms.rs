@@ -5,7 +5,7 @@ mod kind;
 use std::collections::BTreeMap;
 
 use fairpost_proto::cert_chain::Anchor;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::Timestamp;
 
 use super::{KeyShareStatus, MemberStatus, StatusResponse, expiry};

@@ -6,7 +6,7 @@
 //! `fine_requires_hand_over_and_enough_holders`).
 
 use fairpost_api::v1::{Holding, HoldingState, NodeStatus};
-use fairpost_proto::cluster_view::{Member, View};
+use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::epoch::last_deadline;
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;

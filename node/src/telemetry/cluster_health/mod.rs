@@ -28,7 +28,7 @@ mod response;
 use std::collections::BTreeMap;
 
 use fairpost_api::v1::{NodeStatus, ShareState};
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use fairpost_proto::cert_chain::Anchor;
-use fairpost_proto::cluster_view::{ClusterConfig, View};
+use fairpost_proto::cluster_config::{ClusterConfig, View};
 
 use super::*;
 use crate::testing::{World, anchor};

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 
 use ed25519_dalek::VerifyingKey;
+use fairpost_proto::bootstrap_proposal::ProposedClusterConfig;
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_proposal::ProposedClusterConfig;
-use fairpost_proto::cluster_view::{Member, Parameters, View};
+use fairpost_proto::cluster_config::{Member, Parameters, View};
 use fairpost_proto::config_change::Change;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::quorum::Quorum;
@@ -103,7 +103,7 @@ mod tests {
 
     use ed25519_dalek::SigningKey;
     use fairpost_proto::cert_chain::Anchor;
-    use fairpost_proto::cluster_view::ClusterConfig;
+    use fairpost_proto::cluster_config::ClusterConfig;
     use fairpost_proto::config_change::ApprovedChange;
     use fairpost_proto::ids::{Span, Timestamp};
     use fairpost_proto::threshold_signing;

@@ -11,9 +11,9 @@ use fairpost_proto::ids::KeyId;
 /// The unit for per-client limits: an IPv4 address, or the /64 network of an IPv6 address, which is what one customer
 /// gets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct ClientNetwork(IpAddr);
+pub struct ClientIpPrefix(IpAddr);
 
-impl From<IpAddr> for ClientNetwork {
+impl From<IpAddr> for ClientIpPrefix {
     fn from(address: IpAddr) -> Self {
         match address.to_canonical() {
             IpAddr::V4(address) => Self(address.into()),
@@ -24,7 +24,7 @@ impl From<IpAddr> for ClientNetwork {
     }
 }
 
-impl std::fmt::Display for ClientNetwork {
+impl std::fmt::Display for ClientIpPrefix {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self.0 {
             IpAddr::V4(address) => write!(f, "{address}"),
@@ -111,7 +111,7 @@ impl<K: Copy + Eq + Hash> Drop for ConcurrencyPermit<K> {
 #[derive(Debug)]
 pub(super) enum ConnectionSlot {
     /// For an unknown client, counted by its network.
-    Of(#[expect(dead_code, reason = "kept until the connection ends")] ConcurrencyPermit<ClientNetwork>),
+    Of(#[expect(dead_code, reason = "kept until the connection ends")] ConcurrencyPermit<ClientIpPrefix>),
     /// For a member or an operator, counted by its identity key.
     Known(#[expect(dead_code, reason = "kept until the connection ends")] ConcurrencyPermit<KeyId>),
 }
@@ -119,7 +119,7 @@ pub(super) enum ConnectionSlot {
 /// Live counters of a server's connections.
 #[derive(Clone, Debug)]
 pub struct ConnectionCounts {
-    pub(super) strangers: Arc<ConcurrencyLimit<ClientNetwork>>,
+    pub(super) strangers: Arc<ConcurrencyLimit<ClientIpPrefix>>,
     pub(super) known: Arc<ConcurrencyLimit<KeyId>>,
     pub(super) handshakes: Arc<AtomicU64>,
     pub(super) refused: Arc<AtomicU64>,
@@ -153,7 +153,7 @@ mod tests {
 
     #[test]
     fn an_ipv6_network_is_one_source_and_a_mapped_address_is_ipv4() {
-        let source = |text: &str| ClientNetwork::from(text.parse::<IpAddr>().unwrap());
+        let source = |text: &str| ClientIpPrefix::from(text.parse::<IpAddr>().unwrap());
         assert_eq!(source("2001:db8:1:2::1"), source("2001:db8:1:2:ffff::9"));
         assert_ne!(source("2001:db8:1:2::1"), source("2001:db8:1:3::1"));
         assert_eq!(source("::ffff:192.0.2.1"), source("192.0.2.1"));

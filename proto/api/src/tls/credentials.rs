@@ -8,7 +8,7 @@ use ed25519_dalek::SigningKey;
 use fairpost_proto::cert_chain;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, KeyId, Span, Timestamp};
-use fairpost_proto::tls_binding::{self, TlsKeyBinding};
+use fairpost_proto::tls_key_binding::{self, TlsKeyBinding};
 use rcgen::{
     CertificateParams, CustomExtension, DistinguishedName, DnType, ExtendedKeyUsagePurpose, KeyPair,
     KeyUsagePurpose, PKCS_ECDSA_P256_SHA256, PublicKeyData as _,
@@ -197,7 +197,7 @@ fn parameters(
     parameters.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     parameters.custom_extensions =
-        vec![CustomExtension::from_oid_content(tls_binding::OID, peer::wrap(binding)?)];
+        vec![CustomExtension::from_oid_content(tls_key_binding::OID, peer::wrap(binding)?)];
     Ok(parameters)
 }
 
@@ -238,7 +238,7 @@ mod tests {
     }
 
     fn extension(content: Vec<u8>) -> CustomExtension {
-        CustomExtension::from_oid_content(tls_binding::OID, content)
+        CustomExtension::from_oid_content(tls_key_binding::OID, content)
     }
 
     #[test]
@@ -249,7 +249,7 @@ mod tests {
         assert!(parsed.speaks_for(&identity(1).verifying_key()).is_ok());
         assert!(matches!(
             parsed.speaks_for(&identity(2).verifying_key()),
-            Err(tls_binding::Error::Cose(fairpost_proto::cose::Error::Signature { .. }))
+            Err(tls_key_binding::Error::Cose(fairpost_proto::cose::Error::Signature { .. }))
         ));
     }
 
@@ -309,7 +309,7 @@ mod tests {
     fn a_binding_for_another_key_is_refused() {
         let stolen = generate(1).certificate().binding().clone();
         let found = PeerCertificate::from_der(&certificate(vec![extension(peer::wrap(&stolen).unwrap())]));
-        let Err(peer::Error::Binding(tls_binding::Error::Key { found, expected })) = found else {
+        let Err(peer::Error::Binding(tls_key_binding::Error::Key { found, expected })) = found else {
             panic!("{found:?}")
         };
         assert_eq!(found, stolen.payload().tls_key);

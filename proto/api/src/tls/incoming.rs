@@ -21,12 +21,12 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_rustls::TlsAcceptor;
 use tonic::transport::server::Connected;
 
-use super::concurrency::{ClientNetwork, ConcurrencyLimit, ConnectionCounts, ConnectionSlot};
+use super::concurrency::{ClientIpPrefix, ConcurrencyLimit, ConnectionCounts, ConnectionSlot};
 use super::connection::Connection;
-use super::cooperative_reader::CooperativeReader;
 use super::io_batching::BatchingStream;
 use super::load_shedding::{LoadShedder, SheddingStream};
 use super::peer::{Error, PeerCertificate};
+use super::task_yielding_reader::TaskYieldingReader;
 
 /// How long to wait when the system has no file or no memory for a connection: none of them tells when it has.
 const EXHAUSTED: Duration = Duration::from_millis(100);
@@ -46,13 +46,13 @@ pub struct IncomingOptions {
     /// aborted, so a flood of silent connections hurts its sender more than an honest client, which finishes in a round
     /// trip or two. Default: 512.
     pub max_handshakes: usize,
-    /// How many of them may come from one [`ClientNetwork`]. Beyond that, the oldest one of that source is aborted.
+    /// How many of them may come from one [`ClientIpPrefix`]. Beyond that, the oldest one of that source is aborted.
     /// Default: 64.
     pub max_handshakes_per_source: usize,
     /// How many connections of unknown clients may be open. Any more are closed right after their handshake. Default:
     /// 4,096.
     pub max_connections: usize,
-    /// How many of them may come from one [`ClientNetwork`]. Default: 128.
+    /// How many of them may come from one [`ClientIpPrefix`]. Default: 128.
     pub max_connections_per_source: usize,
     /// How many connections each peer that [`IsKnownPeer`] accepts may have open. They do not count against the other
     /// connection limits. Default: 64.
@@ -182,7 +182,7 @@ struct Acceptor {
     /// Each in a task of its own, so that none waits for another.
     handshakes: JoinSet<Option<TlsStream>>,
     /// Oldest first. Some may have finished since.
-    unfinished: VecDeque<(ClientNetwork, AbortHandle)>,
+    unfinished: VecDeque<(ClientIpPrefix, AbortHandle)>,
 }
 
 /// Who may sit down.
@@ -194,7 +194,7 @@ struct Seating {
 }
 
 impl Seating {
-    fn seat(&self, source: ClientNetwork, peer: Option<&PeerCertificate>) -> Option<ConnectionSlot> {
+    fn seat(&self, source: ClientIpPrefix, peer: Option<&PeerCertificate>) -> Option<ConnectionSlot> {
         let key: Option<KeyId> = peer.filter(|peer| (self.known)(peer)).map(PeerCertificate::identity_key_id);
         let seat = match key {
             Some(key) => self.connections.known.take(key).map(ConnectionSlot::Known),
@@ -229,7 +229,7 @@ impl Acceptor {
     }
 
     fn begin(&mut self, socket: TcpStream, remote_addr: SocketAddr) {
-        let source = ClientNetwork::from(remote_addr.ip());
+        let source = ClientIpPrefix::from(remote_addr.ip());
         self.make_room(source);
         let (config, limit) = (self.config.load_full(), self.seating.options.handshake_timeout);
         let (seating, under_way) = (self.seating.clone(), Handshake::new(&self.seating.connections));
@@ -253,14 +253,14 @@ impl Acceptor {
     /// Ends the oldest handshake of the source, or of the busiest source, if there are too many.
     ///
     /// Who comes is known only at a handshake's end. So nobody is turned away before it: members would be too.
-    fn make_room(&mut self, source: ClientNetwork) {
+    fn make_room(&mut self, source: ClientIpPrefix) {
         let options = &self.seating.options;
         let (each, all) = (options.max_handshakes_per_source.max(1), options.max_handshakes.max(1));
         if self.unfinished.len() < each.min(all) {
             return;
         }
         self.unfinished.retain(|(_, handshake)| !handshake.is_finished());
-        let mut counts: HashMap<ClientNetwork, usize> = HashMap::new();
+        let mut counts: HashMap<ClientIpPrefix, usize> = HashMap::new();
         for (of, _) in &self.unfinished {
             *counts.entry(*of).or_default() += 1;
         }
@@ -322,7 +322,7 @@ async fn shake_hands(
     });
     let info = ConnectInfo { remote_addr, peer, connection: Connection::at(port) };
     let stream = SheddingStream::new(BatchingStream::new(stream, Arc::clone(&info.connection)));
-    let stream = CooperativeReader::new(stream, if cut.is_some() { PORTION } else { usize::MAX });
+    let stream = TaskYieldingReader::new(stream, if cut.is_some() { PORTION } else { usize::MAX });
     Ok(TlsStream { stream, info, cut, _seat: seat })
 }
 
@@ -355,7 +355,7 @@ fn of_one_connection(error: &io::Error) -> bool {
 
 /// A connection with a finished handshake.
 pub struct TlsStream {
-    stream: CooperativeReader<SheddingStream<BatchingStream<tokio_rustls::server::TlsStream<TcpStream>>>>,
+    stream: TaskYieldingReader<SheddingStream<BatchingStream<tokio_rustls::server::TlsStream<TcpStream>>>>,
     info: ConnectInfo,
     /// None for whom the server knows: those may be silent, and are found dead by pings.
     cut: Option<Cut>,

@@ -3,8 +3,8 @@
 //! # Specification
 //!
 //! There is no CA. A peer that wants to authenticate signs, with an Ed25519 identity key, a binding for a TLS key
-//! ([`fairpost_proto::tls_binding`]); a self-signed certificate for that TLS key carries it. TLS proves possession of
-//! the TLS key, and the binding says which identity it speaks for.
+//! ([`fairpost_proto::tls_key_binding`]); a self-signed certificate for that TLS key carries it. TLS proves possession
+//! of the TLS key, and the binding says which identity it speaks for.
 //!
 //! - A client names the server identity that it expects ([`ExpectedPeer`]), and connects to no other.
 //! - A server asks for a certificate but does not require one. It accepts any that proves possession and carries a
@@ -35,18 +35,18 @@ mod channel;
 mod concurrency;
 mod config;
 mod connection;
-mod cooperative_reader;
 mod credentials;
 mod incoming;
 mod io_batching;
 mod load_shedding;
 mod peer;
+mod task_yielding_reader;
 
 pub use channel::{ChannelOptions, ConnectError, Target, TargetError, channel, connect_error};
-pub use concurrency::{ClientNetwork, ConcurrencyLimit, ConcurrencyPermit, ConnectionCounts};
+pub use concurrency::{ClientIpPrefix, ConcurrencyLimit, ConcurrencyPermit, ConnectionCounts};
 pub use config::{ExpectedPeer, client_config, server_config};
 pub use connection::{Connection, InFlightRequestGuard};
 pub use credentials::{Credentials, CredentialsError};
 pub use incoming::{ConnectInfo, Incoming, IncomingOptions, IsKnownPeer, TlsStream};
-pub use load_shedding::{EncodedStatus, LoadShedder};
+pub use load_shedding::{EncodedGrpcError, LoadShedder};
 pub use peer::{Error, PeerCertificate};

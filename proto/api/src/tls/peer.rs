@@ -5,7 +5,7 @@ use std::sync::OnceLock;
 use ed25519_dalek::VerifyingKey;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, KeyId};
-use fairpost_proto::tls_binding::{self, TlsKeyBinding};
+use fairpost_proto::tls_key_binding::{self, TlsKeyBinding};
 use rustls_pki_types::CertificateDer;
 use webpki::EndEntityCert;
 use x509_cert::der::{self, AnyRef, Decode, Reader as _, SliceReader, Tag, TagNumber, Tagged as _};
@@ -41,7 +41,7 @@ pub enum Error {
     },
     /// Its binding is malformed, for another TLS key, or not signed by the identity that it names.
     #[error("the signature that binds the TLS certificate to an identity key does not verify: {0}")]
-    Binding(#[from] tls_binding::Error),
+    Binding(#[from] tls_key_binding::Error),
     /// It belongs to an unexpected identity.
     #[error("the peer's TLS certificate belongs to identity key {found}, expected {}", one_of(.expected))]
     OtherIdentity {
@@ -80,10 +80,10 @@ impl PeerCertificate {
         let found = bindings(der).map_err(Error::Extensions)?;
         let [content] = found.as_slice() else { return Err(Error::Bindings { found: found.len() }) };
         let content = unwrap(content).map_err(Error::Extensions)?;
-        let binding = Signed::<TlsKeyBinding>::parse(content).map_err(tls_binding::Error::from)?;
+        let binding = Signed::<TlsKeyBinding>::parse(content).map_err(tls_key_binding::Error::from)?;
         let bound = binding.payload().tls_key;
         if bound != tls_key {
-            return Err(tls_binding::Error::Key { expected: tls_key, found: bound }.into());
+            return Err(tls_key_binding::Error::Key { expected: tls_key, found: bound }.into());
         }
         Ok(Self { tls_key, binding, spoken_for: OnceLock::new() })
     }
@@ -99,9 +99,9 @@ impl PeerCertificate {
     }
 
     /// Checks that `identity` signed the binding, so that the holder of the certificate's key acts for that identity.
-    pub fn speaks_for(&self, identity: &VerifyingKey) -> Result<(), tls_binding::Error> {
+    pub fn speaks_for(&self, identity: &VerifyingKey) -> Result<(), tls_key_binding::Error> {
         if self.spoken_for.get() != Some(identity) {
-            tls_binding::check(&self.binding, identity, self.tls_key)?;
+            tls_key_binding::check(&self.binding, identity, self.tls_key)?;
             let _ = self.spoken_for.set(*identity);
         }
         Ok(())
@@ -129,7 +129,7 @@ fn unwrap(value: &[u8]) -> Result<&[u8], der::Error> {
 ///
 /// Walked by hand: x509-cert holds OIDs in integers of 32 bits, and fails on a certificate with any larger arc.
 fn bindings(der: &[u8]) -> Result<Vec<&[u8]>, der::Error> {
-    let oid = encode_oid(tls_binding::OID);
+    let oid = encode_oid(tls_key_binding::OID);
     let mut found = Vec::new();
     let Some(to_be_signed) = elements(AnyRef::from_der(der)?)?.first().copied() else { return Ok(found) };
     for field in elements(to_be_signed)? {

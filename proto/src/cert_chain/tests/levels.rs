@@ -223,7 +223,7 @@ proptest! {
         prop_assume!(changed.is_some());
         let changed = changed.unwrap();
         // Whatever level 1 reads, the others read as well.
-        if legacy_validation::parse(std::slice::from_ref(&changed)).is_ok() {
+        if feature_level_1_rules::parse(std::slice::from_ref(&changed)).is_ok() {
             prop_assert!(Certificate::parse(&changed, 0).err().is_none());
         }
         match certificates.get_mut(place) {

@@ -7,7 +7,7 @@ use rand::seq::SliceRandom as _;
 use super::harness::{Weather, draft_of};
 use super::rogues::all_rogues;
 use super::*;
-use crate::cluster_view::View;
+use crate::cluster_config::View;
 use crate::config_change::{ApprovedChange, Change};
 use crate::ids::{ExchangeId, Timestamp};
 use crate::threshold_signing::{self, KeyShare, combine, deal};

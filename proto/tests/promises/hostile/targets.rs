@@ -1,16 +1,17 @@
 //! Every decoder of the formats, as a target of [`fairpost_hostile`]. What the targets have to keep is said there.
 
 use fairpost_hostile::{Target, run};
+use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::cert_chain::{Anchor, Chain, key_id};
-use fairpost_proto::cluster_proposal::Proposal;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::{ApprovedChange, ChangeApproval};
 use fairpost_proto::cose::{self, Payload, Signed, Signer};
+use fairpost_proto::delivery_terms::{Address, DeliveryTerms};
 use fairpost_proto::election_vote::VoteGrant;
 use fairpost_proto::epoch::EpochStart;
 use fairpost_proto::evidence::{self, MailReference, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::evidence_log::{self, Record};
-use fairpost_proto::exchange_terms::{Address, ExchangeTerms};
+use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Digest, KeyId, Protocol, Timestamp, Verdict};
 use fairpost_proto::key_ceremony::{
     self, Action, Ceremony, Kind, MemberSecrets, Message, NewShares, ResharingTranscript, Transcript,
@@ -23,20 +24,19 @@ use fairpost_proto::log_entry::{self, ClientCommand, Command, Entry, EntryHeader
 use fairpost_proto::mail_sealing::{self, SealingPublicKey};
 use fairpost_proto::merkle::{self, ConsistencyProof, InclusionProof, MerkleFrontier};
 use fairpost_proto::misconduct::{self, Misconduct};
-use fairpost_proto::node_identity_card::{self, NodeCard};
 use fairpost_proto::proof::Proof;
 use fairpost_proto::proposal_approval::{Approval, ApprovedProposal};
-use fairpost_proto::public_key_card::{self, PublicKeyCard};
+use fairpost_proto::public_key_file::{self, PublicKeyCard};
 use fairpost_proto::request::Request;
+use fairpost_proto::server_identity_file::{self, NodeCard};
 use fairpost_proto::threshold_signing::{
     self, KeyShare, PolynomialCommitment, PublicKey, SharePublicKey, SignatureShare, Token,
 };
-use fairpost_proto::tls_binding::TlsKeyBinding;
+use fairpost_proto::tls_key_binding::TlsKeyBinding;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::Leaf;
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
-use fairpost_proto::{armor, log_reset, sealed_mail_header};
+use fairpost_proto::{armor, raft_log_reset, sealed_mail_header};
 
 use super::{a_grant, a_suspicion, a_transfer, a_trust_file, an_entry};
 use crate::logbook::{file, found, logbook};
@@ -198,8 +198,8 @@ fn what_people_and_servers_sign() {
     let binding = TlsKeyBinding { tls_key: KeyId::new([7; 32]), created: now() };
     run(vec![
         Target::one_encoding("terms", |bytes| {
-            ExchangeTerms::parse(bytes)
-                .and_then(|terms| Ok(ExchangeTerms::new((*terms).clone())?.bytes().to_vec()))
+            DeliveryTerms::parse(bytes)
+                .and_then(|terms| Ok(DeliveryTerms::new((*terms).clone())?.bytes().to_vec()))
         })
         .seed(nro.payload().terms.bytes())
         .places(SIGNED),
@@ -213,9 +213,9 @@ fn what_people_and_servers_sign() {
         signed::<VoteGrant>("grant", &a_grant()),
         signed::<Suspicion>("suspicion", &a_suspicion()),
         signed::<Transfer>("transfer", &a_transfer()),
-        signed::<log_reset::ResetVote>("era-call", vectors::call(1, 0).bytes())
+        signed::<raft_log_reset::ResetVote>("era-call", vectors::call(1, 0).bytes())
             .places(&["era", "landmark", "history"]),
-        signed::<log_reset::LogResetAnnouncement>("era-start", vectors::start(1, &[0, 1, 2]).bytes())
+        signed::<raft_log_reset::LogResetAnnouncement>("era-start", vectors::start(1, &[0, 1, 2]).bytes())
             .places(&["era", "calls", "log reset"]),
         signed::<EpochStart>("epoch-start", vectors::epoch_start(0, now()).bytes())
             .places(&["the start", "epoch"]),
@@ -382,7 +382,7 @@ fn what_comes_before_and_after_a_key_ceremony() {
     let files: &[&str] = &["approv", "transcript"];
     run(vec![
         card(signed::<NodeCard>("node-card", &vectors::a_node_card())),
-        card(Target::new("check-node-card", node_identity_card::check)).seed(vectors::a_node_card()),
+        card(Target::new("check-node-card", server_identity_file::check)).seed(vectors::a_node_card()),
         signed::<Approval>("approval", &approval).places(&["the proposal"]),
         heavy(Target::one_encoding("approved-proposal", |bytes| {
             ApprovedProposal::parse(bytes).map(|approved| approved.to_bytes())
@@ -544,7 +544,7 @@ fn what_a_judge_and_a_server_check() {
         })
         .seed(receipt)
         .places(&["receipt", "NRR"]),
-        Target::new("check-card", move |bytes| public_key_card::check(bytes, world.genesis.anchors(), now()))
+        Target::new("check-card", move |bytes| public_key_file::check(bytes, world.genesis.anchors(), now()))
             .seed(world.recipient.sign(card).bytes())
             .places(&["card"]),
         Target::new("judge", move |bytes| judge(bytes, &world.trust, None))

@@ -2,8 +2,8 @@
 
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ClusterId, Digest, Timestamp, Verdict};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
 use serde_json::json;
 

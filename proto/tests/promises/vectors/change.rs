@@ -1,8 +1,8 @@
 //! Changes of a cluster, with the operators' approvals.
 
 use ed25519_dalek::SigningKey;
+use fairpost_proto::bootstrap_proposal::ProposedClusterConfig;
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_proposal::ProposedClusterConfig;
 use fairpost_proto::config_change::{ApprovedChange, Change, ChangeApproval};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Verdict};

@@ -1,7 +1,7 @@
 //! Authorities' revocation lists.
 
 use fairpost_proto::cert_chain::Anchor;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::revocation::ApprovedRevocation;
 use rcgen::{
     CertificateParams, CertificateRevocationListParams, CrlDistributionPoint, CrlIssuingDistributionPoint,

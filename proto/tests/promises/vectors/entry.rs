@@ -6,7 +6,7 @@ use fairpost_proto::election_vote::{self, VoteGrant};
 use fairpost_proto::ids::{Digest, KeyId, Verdict};
 use fairpost_proto::leader_suspicion::{self, Suspicion};
 use fairpost_proto::log_entry::{self, ClientCommand, Command, Entry, EntryHeader};
-use fairpost_proto::tls_binding::{self, TlsKeyBinding};
+use fairpost_proto::tls_key_binding::{self, TlsKeyBinding};
 use serde_json::json;
 
 use super::envelope::Envelope;
@@ -325,6 +325,6 @@ fn bindings_are_believed_as_in_the_vectors() {
         let identity = field(vector, "identity").try_into().unwrap();
         let identity = ed25519_dalek::VerifyingKey::from_bytes(&identity).unwrap();
         let tls_key = KeyId::from_slice(&field(vector, "tls_key")).unwrap();
-        tls_binding::check(&binding, &identity, tls_key).map_err(show)
+        tls_key_binding::check(&binding, &identity, tls_key).map_err(show)
     });
 }

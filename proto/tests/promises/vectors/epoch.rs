@@ -102,7 +102,7 @@ fn epochs_begin_as_in_the_vectors() {
     let forged = of(&world.members[order[2]], &stranger);
     made.invalid("forged", "Another key signs.", "is not by key", fields(&among(forged.bytes().to_vec())));
     made.keep("epoch.json", |vector| {
-        let view = fairpost_proto::cluster_view::View::parse_view(&field(vector, "view"), world.cluster())
+        let view = fairpost_proto::cluster_config::View::parse_view(&field(vector, "view"), world.cluster())
             .map_err(show)?;
         let starts = epoch::read_starts(&field(vector, "starts")).map_err(show)?;
         let from = epoch::agreed(&world.genesis, &view, &starts).map_err(show)?;

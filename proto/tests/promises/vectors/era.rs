@@ -3,7 +3,7 @@
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
-use fairpost_proto::log_reset::{self, EraId, LedgerEntryId, LogResetAnnouncement, ResetVote};
+use fairpost_proto::raft_log_reset::{self, EraId, LedgerEntryId, LogResetAnnouncement, ResetVote};
 use serde_json::json;
 
 use super::envelope::Envelope;
@@ -93,7 +93,7 @@ fn eras_begin_as_in_the_vectors() {
     refused("call-forged", "A call that its member has not signed.", "is not by key", 1, spoiled);
     made.keep("era.json", |vector| {
         let signed = Signed::<LogResetAnnouncement>::parse(&field(vector, "start")).map_err(show)?;
-        let beginning = log_reset::check(&world.genesis, &signed).map_err(show)?;
+        let beginning = raft_log_reset::check(&world.genesis, &signed).map_err(show)?;
         same(vector, "era", beginning.era)?;
         same(vector, "sequence", beginning.landmarks[0].sequence)
     });

@@ -1,6 +1,6 @@
 //! NRO, NRR, withdrawal and refusal.
 
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, MailReference, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{ClusterId, Digest, Protocol, Timestamp, Verdict};

@@ -1,6 +1,6 @@
 //! Geneses.
 
-use fairpost_proto::cluster_view::{ClusterConfig, Parameters, View};
+use fairpost_proto::cluster_config::{ClusterConfig, Parameters, View};
 use serde_json::json;
 
 use super::faults::{self, Fault, fault};

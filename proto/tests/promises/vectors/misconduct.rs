@@ -1,14 +1,14 @@
 //! What convicts a server, and what convicts nobody.
 
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_view::View;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ClusterId, Digest, Verdict};
 use fairpost_proto::log_entry::EntryHeader;
 use fairpost_proto::misconduct::{self, Culprit, Equivocation, Misconduct, VerdictSignature, VerdictVote};
 use fairpost_proto::threshold_signing::{Message, combine, deal};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::vote::Vote;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;

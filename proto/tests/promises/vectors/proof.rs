@@ -1,11 +1,11 @@
 //! Proof files and what the judge says of them, with and without the mail.
 
+use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::mail_sealing;
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::threshold_signing::Message;
 use fairpost_proto::trust::Trust;
-use fairpost_proto::verdict_leaf::Leaf;
 use fairpost_proto::verify::ContentCheck;
 use fairpost_proto::vote::QuorumCertificate;
 use serde_json::{Value, json};
@@ -56,7 +56,7 @@ fn sealed_mails_lie_in_the_vectors() {
         made.valid(name, meaning, fields);
     }
     made.keep("mails.json", |vector| {
-        let terms = fairpost_proto::exchange_terms::ExchangeTerms::parse(&field(vector, "terms")).unwrap();
+        let terms = fairpost_proto::delivery_terms::DeliveryTerms::parse(&field(vector, "terms")).unwrap();
         let body = field(vector, "body");
         let stanza = mail_sealing::inspect(&body[..], terms.protocol, terms.exchange()).unwrap();
         for person in [&world.sender, &world.recipient] {
@@ -349,7 +349,7 @@ fn before_certificates() -> fairpost_proto::ids::Timestamp {
 pub(crate) fn foreign_trust(world: &World) -> Trust {
     let (commitment, shares) = crate::world::foreign_deal();
     let body = crate::world::constitution(&world.members, &commitment, &world.ca);
-    let genesis = fairpost_proto::cluster_view::View::genesis("vectors", body).unwrap();
+    let genesis = fairpost_proto::cluster_config::View::genesis("vectors", body).unwrap();
     let token = crate::world::token_of(&shares, &genesis.message());
     Trust::new(genesis, token).unwrap()
 }

@@ -1,13 +1,13 @@
 //! What comes before a ceremony: node cards, proposals, and the operators' approvals.
 
 use ed25519_dalek::SigningKey;
+use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_proposal::Proposal;
-use fairpost_proto::cluster_view::Member;
+use fairpost_proto::cluster_config::Member;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Verdict};
-use fairpost_proto::node_identity_card::{self, NodeCard};
 use fairpost_proto::proposal_approval::{Approval, ApprovedProposal};
+use fairpost_proto::server_identity_file::{self, NodeCard};
 use serde_json::json;
 
 use super::envelope::Envelope;
@@ -415,7 +415,7 @@ fn node_cards_are_believed_as_in_the_vectors() {
 
     made.keep("node_card.json", |vector| {
         let bytes = field(vector, "card");
-        let member = node_identity_card::check(&bytes).map_err(show)?;
+        let member = server_identity_file::check(&bytes).map_err(show)?;
         let signed = Signed::<NodeCard>::parse(&bytes).unwrap();
         let again = Signed::sign(signed.payload().clone(), member.key_id(), key);
         assert_eq!(again.bytes(), bytes);

@@ -3,7 +3,7 @@
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{Timestamp, Verdict};
-use fairpost_proto::public_key_card::{self, PublicKeyCard};
+use fairpost_proto::public_key_file::{self, PublicKeyCard};
 use fairpost_proto::request::{self, Method, Request};
 use serde_json::json;
 
@@ -239,7 +239,7 @@ fn cards_are_believed_as_in_the_vectors() {
 
     made.keep("card.json", |vector| {
         let card =
-            public_key_card::check(&field(vector, "card"), world.genesis.anchors(), time(vector, "at"))
+            public_key_file::check(&field(vector, "card"), world.genesis.anchors(), time(vector, "at"))
                 .map_err(show)?;
         assert_eq!(card.payload().sealing_key, world.recipient.sealing.public());
         Ok(())

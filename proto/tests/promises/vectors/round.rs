@@ -3,9 +3,9 @@
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::evidence::Nro;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ExchangeId, KeyId, Verdict};
 use fairpost_proto::log_entry::NewRoundJustification;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use serde_json::{Value, json};
 

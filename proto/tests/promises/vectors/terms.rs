@@ -1,6 +1,6 @@
 //! Terms, and the header of a sealed mail.
 
-use fairpost_proto::exchange_terms::{ExchangeTerms, UncheckedTerms};
+use fairpost_proto::delivery_terms::{DeliveryTerms, UncheckedTerms};
 use fairpost_proto::ids::{Protocol, Timestamp, Verdict};
 use fairpost_proto::sealed_mail_header;
 use serde_json::json;
@@ -10,10 +10,10 @@ use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes, raw, text};
 use crate::world::{CREATED, world};
 
-fn terms_of(change: impl FnOnce(&mut UncheckedTerms)) -> ExchangeTerms {
+fn terms_of(change: impl FnOnce(&mut UncheckedTerms)) -> DeliveryTerms {
     let mut fields = world().fields();
     change(&mut fields);
-    ExchangeTerms::new(fields).unwrap()
+    DeliveryTerms::new(fields).unwrap()
 }
 
 /// Everything that can be wrong with the values of terms.
@@ -116,7 +116,7 @@ pub(super) fn terms_values(terms: &Item) -> Vec<Fault> {
 #[test]
 fn terms_are_taken_as_in_the_vectors() {
     let mut made = Made::default();
-    let mut valid = |name: &str, meaning: &str, terms: ExchangeTerms| {
+    let mut valid = |name: &str, meaning: &str, terms: DeliveryTerms| {
         let exchange = terms.exchange().to_string();
         made.valid(name, meaning, json!({ "terms": hex::encode(terms.bytes()), "exchange": exchange }));
     };
@@ -141,7 +141,7 @@ fn terms_are_taken_as_in_the_vectors() {
     made.faults("", terms_values(&item), fields);
     made.keep("terms.json", |vector| {
         let bytes = field(vector, "terms");
-        let terms = ExchangeTerms::parse(&bytes).map_err(show)?;
+        let terms = DeliveryTerms::parse(&bytes).map_err(show)?;
         assert_eq!(terms.bytes(), bytes);
         same(vector, "exchange", terms.exchange())
     });

@@ -1,8 +1,8 @@
 //! Transcripts of finished ceremonies.
 
 use ed25519_dalek::SigningKey;
+use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_proposal::Proposal;
 use fairpost_proto::key_ceremony::{Action, Ceremony, Kind, MemberSecrets, Message, Transcript};
 use fairpost_proto::proposal_approval::ApprovedProposal;
 use rand::SeedableRng as _;

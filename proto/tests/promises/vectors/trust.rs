@@ -1,6 +1,6 @@
 //! Views, and the trust in them.
 
-use fairpost_proto::cluster_view::{ClusterConfig, View};
+use fairpost_proto::cluster_config::{ClusterConfig, View};
 use fairpost_proto::ids::Digest;
 use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::trust::Trust;

@@ -11,11 +11,11 @@
 //! may. Later rounds are one step here: [`super::machine`] checks what happens within them. What a server inherits, and
 //! what a round decides, is for the server's own rules to say ([`combine`], [`choose`], [`may_vote_on_inherited`]).
 
-use fairpost_node::ledger::voting_round::{PriorVoteReport, SafeProposal, choose};
+use fairpost_node::ledger::voting_round::{PaxosPromise, ValueToPropose, choose};
 use fairpost_node::reconfiguration::state_transfer::merge_mail_states::{ReportedMailState, combine};
 use fairpost_node::signing::safety_rules::may_vote_on_inherited;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
 
 const EPOCHS: u32 = 3;
@@ -205,17 +205,12 @@ impl Machine {
             let own = statement.certificate.filter(|it| it.epoch == epoch || self.0 == Without::Agreement);
             let inherited = statement.certificate.filter(|_| own.is_none() && self.0 != Without::Stating);
             let receipt = statement.has_receipt.then(time);
-            PriorVoteReport {
-                certified: own.map(leaf),
-                inherited: inherited.map(leaf),
-                receipt,
-                clock: time(),
-            }
+            PaxosPromise { certified: own.map(leaf), inherited: inherited.map(leaf), receipt, clock: time() }
         };
         match choose(&statements.iter().map(known).collect::<Vec<_>>(), Timestamp::MAX, FAULTS) {
-            SafeProposal::Certified(leaf) => leaf.verdict,
-            SafeProposal::Released(_) => Verdict::Released,
-            SafeProposal::Unreleased(_) => Verdict::Expired,
+            ValueToPropose::Certified(leaf) => leaf.verdict,
+            ValueToPropose::Released(_) => Verdict::Released,
+            ValueToPropose::Unreleased(_) => Verdict::Expired,
         }
     }
 

@@ -4,8 +4,8 @@ use fairpost::identity::Identity;
 use fairpost::{ca, sealed_mail::SealedMail};
 use fairpost_api::v1::{PartyRequest, State};
 use fairpost_proto::cose::Signed;
+use fairpost_proto::delivery_terms::{DeliveryTerms, UncheckedTerms};
 use fairpost_proto::evidence::{MailReference, Nro, Nrr, Refusal, Withdrawal};
-use fairpost_proto::exchange_terms::{ExchangeTerms, UncheckedTerms};
 use fairpost_proto::ids::{ClusterId, Digest, Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::request::{Method, Request};
 use fairpost_tests::stage::level;
@@ -354,7 +354,7 @@ impl Scene<'_> {
         let mut fields = self.people.terms(self.cluster, Protocol::Cmp2, Digest::of(b"content"));
         change(&mut fields);
         sender
-            .sign(Nro { terms: ExchangeTerms::new(fields).unwrap(), sealed: Digest::of(b"sealed") })
+            .sign(Nro { terms: DeliveryTerms::new(fields).unwrap(), sealed: Digest::of(b"sealed") })
             .unwrap()
     }
 

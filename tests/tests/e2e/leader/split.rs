@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fairpost::sealed_mail::SealedMail;
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::{Command, NewRoundJustification};
-use fairpost_proto::verdict_leaf::VotingRound;
 use fairpost_tests::rogue::{Branch, Page, Reign};
 use fairpost_tests::{Settings, eventually, stage};
 

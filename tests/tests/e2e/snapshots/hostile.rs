@@ -115,7 +115,7 @@ fn head(cluster: &Cluster, granting: &[usize]) -> Vec<u8> {
     let text = |text: &str| [&(text.len() as u16).to_be_bytes()[..], text.as_bytes()].concat();
     let last = numbers(&[TERM - 1, LIAR as u64, 1_000_000]);
     let view = cluster.trust.view();
-    let member = |(id, member): (u64, &fairpost_proto::cluster_view::Member)| {
+    let member = |(id, member): (u64, &fairpost_proto::cluster_config::Member)| {
         [numbers(&[id]), text(&member.name), text(&member.address)].concat()
     };
     let members: Vec<Vec<u8>> = (0..).zip(view.members()).map(member).collect();

@@ -8,9 +8,9 @@ use mail_parser::{MessageParser, MimeHeaders as _};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::api::problem::Code;
+use crate::api::error_response::Code;
 
-const ATTEMPT: ReplayInputs = ReplayInputs { seed: [7; 16], time: Timestamp::EPOCH };
+const ATTEMPT: StoredRandomSeedAndTime = StoredRandomSeedAndTime { seed: [7; 16], time: Timestamp::EPOCH };
 
 /// A whole request, with these fields in place of its own.
 fn with(fields: Value) -> NewMail {

@@ -6,7 +6,7 @@ use axum::http::Method;
 use serde_json::Value;
 
 use super::{ApiResponse, Site};
-use crate::api::problem::{self, Code};
+use crate::api::error_response::{self, Code};
 use crate::api::{openapi, routes};
 
 const METHODS: [&str; 3] = ["get", "post", "delete"];
@@ -48,7 +48,7 @@ pub(super) fn expect_described(document: &Value, method: &Method, path: &str, an
     let Some(media_type) = answer.header("content-type") else { return };
     let content = &response["content"][media_type];
     assert!(content.is_object(), "{method} {template} does not say that it answers {media_type}");
-    if media_type == problem::MEDIA_TYPE {
+    if media_type == error_response::MEDIA_TYPE {
         let code = format!("`{}`", answer.text("code"));
         assert!(
             response["description"].as_str().unwrap().contains(&code),

@@ -10,9 +10,9 @@ use serde_json::Value;
 use tower::ServiceExt as _;
 
 use super::conformance;
+use crate::api::error_response::{self, Problem};
 use crate::api::keys;
 use crate::api::openapi;
-use crate::api::problem::{self, Problem};
 use crate::model::{Mail, Stage};
 use crate::testing::Provider;
 use crate::{Gateway, api};
@@ -146,7 +146,7 @@ impl ApiResponse {
 
     /// The status, and the code of the problem.
     pub(super) fn problem(&self) -> (u16, String) {
-        assert_eq!(self.headers["content-type"], problem::MEDIA_TYPE, "{self:?}");
+        assert_eq!(self.headers["content-type"], error_response::MEDIA_TYPE, "{self:?}");
         let problem: Problem = serde_json::from_slice(&self.body).unwrap();
         assert_eq!(problem.status, self.status);
         assert!(problem.detail.len() > 20, "{problem:?}");

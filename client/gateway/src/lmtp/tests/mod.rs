@@ -13,7 +13,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 
 use super::*;
-use crate::certify;
+use crate::certify_mail;
 use crate::model::{AddressOrDomain, Mail, Stage};
 use crate::smtp::tests::{Heard, no_cards, serve as serve_relay, willing};
 
@@ -244,16 +244,16 @@ async fn programs_repeat_mails_by_their_keys() {
     let provider = Provider::new();
     let gateway = gateway(&provider).await;
     let certify = async |key: Option<&str>| {
-        let original = certify::SubmittedMail {
+        let original = certify_mail::SubmittedMail {
             sender: Address::parse(ANNA).unwrap(),
             recipient: Address::parse("ben@example.net").unwrap(),
             mail: Spool::of(MAIL.as_bytes()).unwrap(),
             language: None,
-            requested: certify::RequestedOptions { days: Some(1), ..Default::default() },
+            requested: certify_mail::RequestedOptions { days: Some(1), ..Default::default() },
             key: key.map(str::to_owned),
             max_bytes: None,
         };
-        certify::certify(&gateway, original).await.unwrap()
+        certify_mail::certify(&gateway, original).await.unwrap()
     };
     let first = certify(Some("1")).await;
     assert_eq!(first.expires, first.created.plus(Span::from_seconds(86_400)));

@@ -5,7 +5,7 @@ use std::io::{self, BufRead as _, Read as _};
 use mail_parser::decoders::html::html_to_text;
 use percent_encoding::percent_decode_str;
 
-use super::temp_file_ranges::TempFileRange;
+use super::spooled_content::TempFileRange;
 use crate::mime::find;
 
 /// Longer runs without a comma are read in pieces.

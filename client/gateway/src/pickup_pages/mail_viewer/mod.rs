@@ -5,7 +5,7 @@
 //! | [`mime_walk`] | decides for each part whether it is shown, listed or unwrapped |
 //! | [`tnef`], [`rtf`], [`smime`], [`plain_text`], [`data_urls`], [`calendar`] | read one format each |
 //! | [`render`], [`html`], [`images_and_links`] | turn the text into sanitized markup |
-//! | [`temp_file_ranges`], [`attachment_names`] | content on disk; file names and media types |
+//! | [`spooled_content`], [`attachment_names`] | content on disk; file names and media types |
 //!
 //! # Guarantees
 //!
@@ -26,7 +26,7 @@ mod plain_text;
 pub(super) mod render;
 mod rtf;
 mod smime;
-mod temp_file_ranges;
+mod spooled_content;
 mod tnef;
 
 use std::collections::BTreeSet;
@@ -38,7 +38,7 @@ use fairpost::spool::Spool;
 use crate::i18n::LocalizedTexts;
 use crate::mime::{Encoding, Entity, TransferDecoder};
 use calendar::Event;
-use temp_file_ranges::TempFileRange;
+use spooled_content::TempFileRange;
 
 /// How many mailboxes of an address field are shown.
 const MAX_MAILBOXES: usize = 50;

@@ -5,7 +5,7 @@ use std::io::{self, BufRead as _, Read as _};
 use maud::{Markup, PreEscaped, Render as _};
 use url::Url;
 
-use super::temp_file_ranges::TempFileRange;
+use super::spooled_content::TempFileRange;
 
 /// Longer lines are read in pieces.
 const MAX_LINE: u64 = 4 << 10;

@@ -4,7 +4,7 @@
 
 use std::io::{self, BufReader, ErrorKind, Read};
 
-use super::temp_file_ranges::{TempFileRange, bytes};
+use super::spooled_content::{TempFileRange, bytes};
 
 const INTEGER: u8 = 0x02;
 const OCTET_STRING: u8 = 0x04;

@@ -2,7 +2,7 @@
 
 use std::io::{self, BufReader, ErrorKind, Read as _};
 
-use super::temp_file_ranges::{TempFileRange, bytes, is_malformed};
+use super::spooled_content::{TempFileRange, bytes, is_malformed};
 use crate::mime::{charset, find};
 
 pub(super) const SIGNATURE: &[u8] = b"\x78\x9f\x3e\x22";

@@ -9,7 +9,7 @@ use fairpost::{Protocol, Span, Verdict};
 use super::{Browser, CUSTOMER, MAIL, RECIPIENT, State, World};
 use crate::model::Task;
 use crate::model::{Mail, Stage};
-use crate::pickup_pages::external_services::RecipientAction;
+use crate::pickup_pages::cluster_and_smtp_calls::RecipientRequest;
 
 #[tokio::test]
 async fn looking_signs_nothing_and_shows_no_content() {
@@ -245,7 +245,7 @@ async fn declining_takes_the_code_and_two_steps() {
     assert_eq!(browser.post(&refuse, "sure=yes&code=1").await.status, StatusCode::UNPROCESSABLE_ENTITY);
     let declined = browser.post(&refuse, &format!("{form}&sure=yes")).await;
     assert_eq!(declined.header("location"), format!("/m/{}", delivery.link));
-    assert!(matches!(world.signed()[..], [(RecipientAction::Decline, _)]));
+    assert!(matches!(world.signed()[..], [(RecipientRequest::Decline, _)]));
     let page = browser.get(&format!("/m/{}", delivery.link)).await;
     assert!(page.text().contains("You have declined this mail") && !page.text().contains("<form"));
 }
@@ -308,7 +308,7 @@ async fn customers_open_with_their_own_identity() {
     let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
     assert!(page.text().contains("in June."), "{}", page.text());
     let customer = world.gateway.customers.identity(&super::address(CUSTOMER)).await.unwrap();
-    assert_eq!(world.signed(), [(RecipientAction::Accept, customer.key_id())]);
+    assert_eq!(world.signed(), [(RecipientRequest::Accept, customer.key_id())]);
 }
 
 #[tokio::test]

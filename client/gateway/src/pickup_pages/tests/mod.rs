@@ -28,7 +28,7 @@ use fairpost::seal::{self, seal_to_address};
 use fairpost::spool::Spool;
 use fairpost::{Address, Identity, Proof, Protocol, SealedMail, Span, Timestamp, Trust, Verdict, ca, trust};
 use fairpost_proto::cert_chain::Anchor;
-use fairpost_proto::cluster_view::{ClusterConfig, Member, Parameters, View};
+use fairpost_proto::cluster_config::{ClusterConfig, Member, Parameters, View};
 use fairpost_proto::ids::{ExchangeId, KeyId};
 use fairpost_proto::threshold_signing::{self, KeyShare, Message};
 use futures::future::BoxFuture;
@@ -36,7 +36,9 @@ use rand::rngs::OsRng;
 use tokio::sync::Notify;
 use tower::ServiceExt as _;
 
-use super::external_services::{Backends, ClusterRequestError, RecipientAction, ReinjectionRoute};
+use super::cluster_and_smtp_calls::{
+    ClusterAndSmtpClient, ClusterRequestError, RecipientRequest, ReinjectionRoute,
+};
 use super::{Pickup, router};
 use crate::model::MailForPickup;
 use crate::{Config, Gateway, smtp};
@@ -63,7 +65,7 @@ pub(super) struct Fake {
     /// The verdict on each mail.
     pub(super) verdicts: Mutex<HashMap<ExchangeId, Verdict>>,
     /// What was signed, by which key.
-    pub(super) signed: Mutex<Vec<(RecipientAction, KeyId)>>,
+    pub(super) signed: Mutex<Vec<(RecipientRequest, KeyId)>>,
     pub(super) mails: Mutex<Vec<(Address, Vec<u8>)>>,
     pub(super) routes: Mutex<Vec<ReinjectionRoute>>,
     pub(super) state: Mutex<State>,
@@ -86,32 +88,32 @@ pub(super) enum State {
 }
 
 impl Fake {
-    fn decide(&self, request: RecipientAction, identity: &Identity, mail: &SealedMail) -> Option<Outcome> {
+    fn decide(&self, request: RecipientRequest, identity: &Identity, mail: &SealedMail) -> Option<Outcome> {
         let terms = mail.terms();
         // A cluster believes an authority of its view, now and until the verdict.
         for at in [fairpost::now(), terms.expires.plus(Span::from_seconds(86_400))] {
             let chain = identity.chain().unwrap();
             chain.verify(self.trust.view().anchors(), terms.recipient.address.as_str(), at).unwrap();
         }
-        if request != RecipientAction::Ask {
+        if request != RecipientRequest::Ask {
             self.signed.lock().unwrap().push((request, identity.key_id()));
         }
         let mut verdicts = self.verdicts.lock().unwrap();
         let verdict = match request {
-            RecipientAction::Accept => *verdicts.entry(mail.exchange()).or_insert(Verdict::Released),
-            RecipientAction::Decline => *verdicts.entry(mail.exchange()).or_insert(Verdict::Refused),
-            RecipientAction::Ask => *verdicts.get(&mail.exchange())?,
+            RecipientRequest::Accept => *verdicts.entry(mail.exchange()).or_insert(Verdict::Released),
+            RecipientRequest::Decline => *verdicts.entry(mail.exchange()).or_insert(Verdict::Refused),
+            RecipientRequest::Ask => *verdicts.get(&mail.exchange())?,
         };
         let message = Message::Verdict { cluster: self.trust.cluster(), verdict, exchange: mail.exchange() };
         Some(Outcome { verdict, token: sign(&self.shares, &message), evidence: None })
     }
 }
 
-impl Backends for Arc<Fake> {
+impl ClusterAndSmtpClient for Arc<Fake> {
     fn request<'a>(
         &'a self,
         cluster: &'a str,
-        request: RecipientAction,
+        request: RecipientRequest,
         identity: &'a Identity,
         mail: &'a SealedMail,
     ) -> BoxFuture<'a, Result<Option<Outcome>, ClusterRequestError>> {
@@ -343,7 +345,7 @@ impl World {
         *self.outside.state.lock().unwrap() = state;
     }
 
-    pub(super) fn signed(&self) -> Vec<(RecipientAction, KeyId)> {
+    pub(super) fn signed(&self) -> Vec<(RecipientRequest, KeyId)> {
         self.outside.signed.lock().unwrap().clone()
     }
 }

@@ -5,7 +5,7 @@ use fairpost::Verdict;
 
 use super::{CUSTOMER, MAIL, RECIPIENT, World, address};
 use crate::model::{Mail, MailForPickup, Stage, Task, TaskOutcome};
-use crate::pickup_pages::external_services::ReinjectionRoute;
+use crate::pickup_pages::cluster_and_smtp_calls::ReinjectionRoute;
 use crate::smtp::ReturnPath;
 use crate::testing::send;
 

@@ -14,7 +14,7 @@ use super::verdicts::Post;
 use super::verdicts::support::Behaviour::{Dead, Honest};
 use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::queue::{attempt, cleanup, perform, take};
-use crate::store::listing::MailFilter;
+use crate::store::paginated_queries::MailFilter;
 use crate::testing::{stored_file, submit, write_seal};
 use crate::{Config, Gateway, backup, evidence, export};
 

@@ -4,7 +4,7 @@ use fairpost::Span;
 
 use crate::Gateway;
 use crate::model::{AddressOrDomain, Stage, Task, TaskOutcome, TimelineEventKind};
-use crate::store::listing::MailFilter;
+use crate::store::paginated_queries::MailFilter;
 use crate::testing::{Provider, postgres, submit};
 
 #[tokio::test]

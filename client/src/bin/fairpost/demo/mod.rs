@@ -78,7 +78,7 @@ impl Demo {
 fn empty(directory: &Path) -> anyhow::Result<PathBuf> {
     let named = || directory.display().to_string();
     std::fs::create_dir_all(directory).with_context(named)?;
-    if fairpost_api::container_support::first_entry(directory).with_context(named)?.is_some() {
+    if fairpost_api::container_environment::first_entry(directory).with_context(named)?.is_some() {
         bail!("{} is not empty; choose another directory, or remove this one first", directory.display());
     }
     directory.canonicalize().with_context(named)

@@ -11,7 +11,7 @@ use fairpost::{delivery_certificate, mail};
 use fairpost_proto::cbor::Reader;
 use fairpost_proto::proof;
 
-use crate::exit::NotAProof;
+use crate::exit::NotAProofError;
 use crate::files::{open, shown};
 
 /// The evidence found in the input of `fairpost verify`.
@@ -117,5 +117,5 @@ pub(super) fn no_proof(bytes: &[u8], error: proof::Error) -> anyhow::Error {
     } else {
         return error.into();
     };
-    NotAProof(why).into()
+    NotAProofError(why).into()
 }

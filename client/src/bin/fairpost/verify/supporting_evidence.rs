@@ -6,10 +6,10 @@ use fairpost::authentication::Authentication;
 use fairpost::pades::{self, Status, TrustedCas};
 use fairpost::spool::Spool;
 use fairpost::{PostingProof, Trust, content_proof};
-use fairpost_proto::exchange_terms::ExchangeTerms;
+use fairpost_proto::delivery_terms::DeliveryTerms;
 use serde::Serialize;
 
-use crate::exit::SupportingEvidenceError;
+use crate::exit::InvalidPdfOrAttachmentError;
 use crate::output::{names, table};
 
 /// Further keys of the JSON form; each is null if there was nothing to verify.
@@ -81,7 +81,7 @@ impl SupportingEvidenceReport {
     }
 
     /// Verifies the proof of posting that came with a proof about `terms`.
-    pub(super) fn add_posting(&mut self, bytes: &[u8], trust: &Trust, terms: &ExchangeTerms) {
+    pub(super) fn add_posting(&mut self, bytes: &[u8], trust: &Trust, terms: &DeliveryTerms) {
         let posted = PostingProof::parse_for(bytes, trust.cluster()).and_then(|proof| proof.verify(trust));
         let invalid =
             |problem| Posting { valid: false, posted: None, witnesses: Vec::new(), problem: Some(problem) };
@@ -104,7 +104,7 @@ impl SupportingEvidenceReport {
     pub(super) fn add_opening(
         &mut self,
         opening: Spool,
-        terms: &ExchangeTerms,
+        terms: &DeliveryTerms,
     ) -> anyhow::Result<Option<Spool>> {
         let mut mail = Spool::new()?;
         let checked = match content_proof::check(terms, opening, &mut mail) {
@@ -124,7 +124,7 @@ impl SupportingEvidenceReport {
     }
 
     /// Fails if anything here is not valid, although the proof is.
-    pub(super) fn check(&self) -> Result<(), SupportingEvidenceError> {
+    pub(super) fn check(&self) -> Result<(), InvalidPdfOrAttachmentError> {
         let seal = self.seal.as_ref().filter(|seal| seal.is_rejected).map(|seal| match &seal.problem {
             Some(problem) => format!("the PDF's digital seal is {}: {problem}", seal.status),
             None => "the PDF has no seal (digital signature), which --seal-ca requires".to_owned(),
@@ -132,7 +132,7 @@ impl SupportingEvidenceReport {
         let posting = self.posting.as_ref().and_then(|posting| posting.problem.clone());
         let problem = posting.or_else(|| self.commitment.as_ref()?.problem.clone()).or(seal);
         problem.map_or(Ok(()), |problem| {
-            Err(SupportingEvidenceError(format!("the proof itself is valid, but {problem}")))
+            Err(InvalidPdfOrAttachmentError(format!("the proof itself is valid, but {problem}")))
         })
     }
 

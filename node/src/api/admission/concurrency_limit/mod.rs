@@ -23,7 +23,7 @@ use std::hash::{BuildHasher as _, Hash, RandomState};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fairpost_api::tls::ClientNetwork;
+use fairpost_api::tls::ClientIpPrefix;
 use metrics::{Counter, Unit, counter, describe_counter, describe_gauge, gauge};
 use parking_lot::Mutex;
 use rand::Rng as _;
@@ -42,7 +42,7 @@ const LONGEST_WAIT: Duration = Duration::from_secs(2);
 type Answer = Result<u64, Duration>;
 
 struct State {
-    queue: AdmissionQueue<ClientNetwork>,
+    queue: AdmissionQueue<ClientIpPrefix>,
     answers: HashMap<u64, oneshot::Sender<Answer>>,
 }
 
@@ -103,7 +103,7 @@ impl ConcurrencyWindow {
     }
 
     /// Returns a permit if a slot is free and no request is queued.
-    pub(crate) fn try_enter(&self, source: ClientNetwork) -> Option<AdmissionPermit> {
+    pub(crate) fn try_enter(&self, source: ClientIpPrefix) -> Option<AdmissionPermit> {
         let number = self.0.state.lock().queue.try_admit(source, Instant::now())?;
         Some(self.permit(number))
     }
@@ -111,7 +111,7 @@ impl ConcurrencyWindow {
     /// Waits for a slot. `what` must be the same for a request and its retries.
     pub(crate) async fn enter(
         &self,
-        source: ClientNetwork,
+        source: ClientIpPrefix,
         what: impl Hash,
         is_urgent: bool,
     ) -> Result<AdmissionPermit, Status> {
@@ -146,7 +146,7 @@ impl ConcurrencyWindow {
     }
 
     /// The rejection that [`Self::enter`] would return at once for a request that is not urgent, if any.
-    pub(crate) fn shed_if_last(&self, source: ClientNetwork, what: impl Hash) -> Option<OverloadResponse> {
+    pub(crate) fn shed_if_last(&self, source: ClientIpPrefix, what: impl Hash) -> Option<OverloadResponse> {
         let request = AdmissionRequest { source, key: self.0.keys.hash_one(what), is_urgent: false };
         let retry = self.0.state.lock().queue.shed_if_last(request, jitter(), Instant::now())?;
         Some(self.reject(retry))

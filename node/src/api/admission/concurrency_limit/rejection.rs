@@ -5,7 +5,7 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use fairpost_api::tls::EncodedStatus;
+use fairpost_api::tls::EncodedGrpcError;
 use tonic::Status;
 
 use crate::api::error;
@@ -14,10 +14,10 @@ use crate::api::error;
 const DELAYS: (u64, u64) = (150, 60_000);
 
 /// Ascending, each about an eighth longer than the one before.
-static RESPONSES: LazyLock<Vec<(Duration, EncodedStatus)>> = LazyLock::new(|| {
+static RESPONSES: LazyLock<Vec<(Duration, EncodedGrpcError)>> = LazyLock::new(|| {
     std::iter::successors(Some(DELAYS.0), |&millis| (millis < DELAYS.1).then_some(millis + millis / 8))
         .map(Duration::from_millis)
-        .map(|delay| (delay, EncodedStatus::new(status(delay))))
+        .map(|delay| (delay, EncodedGrpcError::new(status(delay))))
         .collect()
 });
 
@@ -29,7 +29,7 @@ fn status(delay: Duration) -> Status {
 pub(crate) struct OverloadResponse {
     delay: Duration,
     /// None if the delay is longer than all in [`RESPONSES`].
-    encoded: Option<&'static EncodedStatus>,
+    encoded: Option<&'static EncodedGrpcError>,
 }
 
 impl OverloadResponse {
@@ -41,8 +41,8 @@ impl OverloadResponse {
         }
     }
 
-    pub(crate) fn encoded(self) -> EncodedStatus {
-        self.encoded.cloned().unwrap_or_else(|| EncodedStatus::new(status(self.delay)))
+    pub(crate) fn encoded(self) -> EncodedGrpcError {
+        self.encoded.cloned().unwrap_or_else(|| EncodedGrpcError::new(status(self.delay)))
     }
 }
 
@@ -75,7 +75,7 @@ mod tests {
     #[test]
     fn the_cached_response_equals_the_status() {
         for rejection in [3, 300].map(Duration::from_secs).map(OverloadResponse::new) {
-            assert_eq!(rejection.encoded(), EncodedStatus::new(rejection.into()));
+            assert_eq!(rejection.encoded(), EncodedGrpcError::new(rejection.into()));
         }
     }
 }

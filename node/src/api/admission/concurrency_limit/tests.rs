@@ -131,7 +131,7 @@ fn an_early_retry_has_no_seniority() {
 
 #[tokio::test]
 async fn the_excess_is_refused_at_once() {
-    let (window, source) = (ConcurrencyWindow::new(1), ClientNetwork::from(IpAddr::from([192, 0, 2, 1])));
+    let (window, source) = (ConcurrencyWindow::new(1), ClientIpPrefix::from(IpAddr::from([192, 0, 2, 1])));
     let permit = window.try_enter(source).unwrap();
     let mut waiting = Vec::new();
     let refused = loop {

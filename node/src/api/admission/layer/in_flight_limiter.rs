@@ -5,7 +5,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use fairpost_api::limits;
-use fairpost_api::tls::{ClientNetwork, ConcurrencyLimit, ConcurrencyPermit, ConnectInfo, Connection};
+use fairpost_api::tls::{ClientIpPrefix, ConcurrencyLimit, ConcurrencyPermit, ConnectInfo, Connection};
 use fairpost_proto::ids::KeyId;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SetOnce};
@@ -37,8 +37,8 @@ pub struct InFlightRequestLimiter(pub(super) Arc<LimiterState>);
 pub(super) struct LimiterState {
     pub(super) admission: Arc<Admission>,
     pub(super) gate: Authenticator,
-    strangers: Arc<ConcurrencyLimit<ClientNetwork>>,
-    endless: Arc<ConcurrencyLimit<ClientNetwork>>,
+    strangers: Arc<ConcurrencyLimit<ClientIpPrefix>>,
+    endless: Arc<ConcurrencyLimit<ClientIpPrefix>>,
     known: Arc<ConcurrencyLimit<KeyId>>,
     allowances: Mutex<HashMap<KeyId, PerPeerMemoryLimit>>,
     /// Anonymous requests in order of arrival, and the length at which finished ones are next pruned.
@@ -105,7 +105,7 @@ impl LimiterState {
 
     /// Evicts overdue requests: only those of `source`, unless the total limit is reached. If all slots are still in
     /// use, also evicts the oldest request of the busiest source, provided that it has more requests than `source`.
-    fn make_room(&self, source: ClientNetwork) {
+    fn make_room(&self, source: ClientIpPrefix) {
         let (noted, _) = &*self.noted.lock();
         let oldest_first = || noted.iter().filter_map(Weak::upgrade);
         let full = self.strangers.is_full();
@@ -148,7 +148,7 @@ fn is_endless(path: &str) -> bool {
 
 pub(super) enum MemoryInUse {
     Known(#[expect(dead_code, reason = "kept until the answer has gone out")] ConcurrencyPermit<KeyId>),
-    Stranger(ConcurrencyPermit<ClientNetwork>),
+    Stranger(ConcurrencyPermit<ClientIpPrefix>),
     Watching(#[expect(dead_code, reason = "kept until the answer has gone out")] WatchPermit),
 }
 
@@ -188,7 +188,7 @@ impl InFlightRequestPermit {
 
 impl InFlightRequest {
     /// Whether this request holds one of `source`'s slots.
-    fn is_of(&self, source: ClientNetwork) -> bool {
+    fn is_of(&self, source: ClientIpPrefix) -> bool {
         matches!(&*self.taken.lock(), Some(MemoryInUse::Stranger(place)) if place.key() == source)
     }
 

@@ -30,7 +30,7 @@ use self::in_flight_limiter::PerPeerMemoryLimit;
 use super::Client;
 use super::retry_backoff::RETRY;
 use crate::api::error;
-use crate::api::http_body_inspection::{BodyFramePoll, seen};
+use crate::api::http_body_observer::{BodyFramePoll, seen};
 
 /// The services for members and operators alone.
 const APART: [&str; 6] = [

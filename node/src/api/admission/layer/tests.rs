@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::pin::Pin;
 use std::time::{Duration, Instant};
 
-use fairpost_api::tls::{ClientNetwork, ConcurrencyLimit, Connection, Credentials, PeerCertificate};
+use fairpost_api::tls::{ClientIpPrefix, ConcurrencyLimit, Connection, Credentials, PeerCertificate};
 use fairpost_proto::ids::KeyId;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -345,7 +345,7 @@ async fn answers_without_end_take_no_place_of_others() {
 async fn who_is_refused_takes_nobodys_place() {
     let limits = Limits { requests_per_party: 1, ..Limits::default() };
     let admission = at_once(&limits);
-    let (places, source) = (ConcurrencyLimit::new(1, 1), ClientNetwork::from(IpAddr::from([192, 0, 2, 1])));
+    let (places, source) = (ConcurrencyLimit::new(1, 1), ClientIpPrefix::from(IpAddr::from([192, 0, 2, 1])));
     let connection = Connection::new();
     let arrival =
         InFlightRequestPermit::new(&connection, MemoryInUse::Stranger(places.take(source).unwrap()));

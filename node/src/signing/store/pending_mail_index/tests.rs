@@ -1,9 +1,9 @@
 use bytes::Bytes;
+use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::{Command, Entry};
-use fairpost_proto::verdict_leaf::Leaf;
 
-use super::super::{SeenRecipientReceipt, VOTED};
+use super::super::{ReceiptArrivalRecord, VOTED};
 use super::*;
 use crate::ledger::{self, AppliedEntryRecord};
 use crate::messages::QuorumCertificateBundle;
@@ -92,7 +92,7 @@ async fn every_kind_of_record_is_indexed() {
         QuorumCertificateBundle::held(world.certificate(leaf, &[0, 1, 2]), Vec::new(), None, Vec::new());
     store.take_over(&[bundle]).await.unwrap();
     store
-        .put_receipt(&world.exchange(4), &SeenRecipientReceipt { seen: after(1), signed: None })
+        .put_receipt(&world.exchange(4), &ReceiptArrivalRecord { seen: after(1), signed: None })
         .await
         .unwrap();
     store.inherit(&world.exchange(5), &PreviousEpochMailState::nothing(after(1)), &[], None).await.unwrap();

@@ -8,7 +8,7 @@ use tokio::io::ReadBuf;
 
 use super::LoadShedder;
 use super::http2_frames::{
-    ACK, DATA, END_HEADERS, END_STREAM, EncodedStatus, Frame, FrameHeader, HEADERS, RST_STREAM,
+    ACK, DATA, END_HEADERS, END_STREAM, EncodedGrpcError, Frame, FrameHeader, HEADERS, RST_STREAM,
     ReceivedFrames, SETTINGS, SentFrames, WINDOW_UPDATE, put_frame,
 };
 use crate::tls::ConnectInfo;
@@ -38,7 +38,7 @@ enum OwnSettings {
     Acknowledged,
 }
 
-pub(super) struct FrameFilter {
+pub(super) struct Http2FrameFilter {
     shedder: Arc<dyn LoadShedder>,
     client: ConnectInfo,
     pub(super) received: ReceivedFrames,
@@ -58,7 +58,7 @@ pub(super) struct FrameFilter {
     unended: HashSet<u32>,
 }
 
-impl FrameFilter {
+impl Http2FrameFilter {
     pub(super) fn new(shedder: Arc<dyn LoadShedder>, client: ConnectInfo) -> Self {
         Self {
             shedder,
@@ -190,7 +190,7 @@ impl FrameFilter {
             && frames.iter().map(|frame| frame.bytes.len()).sum::<usize>() < LOOKAHEAD_BYTES
     }
 
-    fn reject(&mut self, stream: u32, status: &EncodedStatus) {
+    fn reject(&mut self, stream: u32, status: &EncodedGrpcError) {
         // The connection is not idle.
         drop(self.client.connection.begin());
         put_frame(&mut self.unsent, HEADERS, END_HEADERS | END_STREAM, stream, &status.0);

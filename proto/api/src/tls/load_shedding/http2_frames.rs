@@ -159,9 +159,9 @@ impl SentFrames {
 
 /// A gRPC error as a trailers-only response, encoded without HPACK's dynamic table. Cloning is cheap.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct EncodedStatus(pub(super) Bytes);
+pub struct EncodedGrpcError(pub(super) Bytes);
 
-impl EncodedStatus {
+impl EncodedGrpcError {
     /// Encodes a status whose message and details are much shorter than a frame, which has 16 KiB.
     pub fn new(status: Status) -> Self {
         // `:status: 200` from the static table.

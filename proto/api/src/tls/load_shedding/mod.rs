@@ -33,8 +33,8 @@ use prost::bytes::{Buf as _, BufMut as _, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, ReadBuf};
 use tokio::task::JoinHandle;
 
-use self::filter::{FilterAction, FrameFilter};
-pub use self::http2_frames::EncodedStatus;
+use self::filter::{FilterAction, Http2FrameFilter};
+pub use self::http2_frames::EncodedGrpcError;
 use super::incoming::ConnectInfo;
 
 /// The most bytes that one read takes from the connection.
@@ -48,12 +48,12 @@ pub trait LoadShedder: Send + Sync {
     fn is_overloaded(&self) -> bool;
 
     /// The response to the call that carries this protobuf message, or `None` to let the call through.
-    fn reject(&self, client: &ConnectInfo, message: &[u8]) -> Option<EncodedStatus>;
+    fn reject(&self, client: &ConnectInfo, message: &[u8]) -> Option<EncodedGrpcError>;
 }
 
 pub(super) struct SheddingStream<S> {
     stream: S,
-    filter: Option<Box<FrameFilter>>,
+    filter: Option<Box<Http2FrameFilter>>,
     /// An empty task. Once it has run, the call that was let through last has most likely reached the admission queue.
     pause: Option<JoinHandle<()>>,
 }
@@ -65,7 +65,7 @@ impl<S> SheddingStream<S> {
 
     /// Call this before the first read or write.
     pub(super) fn set_shedder(&mut self, shedder: Arc<dyn LoadShedder>, client: ConnectInfo) {
-        self.filter = Some(Box::new(FrameFilter::new(shedder, client)));
+        self.filter = Some(Box::new(Http2FrameFilter::new(shedder, client)));
     }
 }
 

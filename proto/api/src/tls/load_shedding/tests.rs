@@ -34,10 +34,10 @@ impl LoadShedder for Shedder {
         self.is_overloaded.load(Ordering::Relaxed)
     }
 
-    fn reject(&self, _: &ConnectInfo, message: &[u8]) -> Option<EncodedStatus> {
+    fn reject(&self, _: &ConnectInfo, message: &[u8]) -> Option<EncodedGrpcError> {
         (self.is_overloaded() && message.starts_with(b"r")).then(|| {
             self.rejected.fetch_add(1, Ordering::Relaxed);
-            EncodedStatus::new(status())
+            EncodedGrpcError::new(status())
         })
     }
 }
@@ -180,7 +180,7 @@ fn unary(stream: u32, message: &[u8]) -> Vec<u8> {
 }
 
 fn rejection(stream: u32) -> Vec<u8> {
-    frame(HEADERS, END_HEADERS | END_STREAM, stream, &EncodedStatus::new(status()).0)
+    frame(HEADERS, END_HEADERS | END_STREAM, stream, &EncodedGrpcError::new(status()).0)
 }
 
 #[tokio::test]

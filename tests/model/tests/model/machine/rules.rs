@@ -1,13 +1,13 @@
 //! The rules, which are the server's own: each question that can come up is put to them once, and the answers are kept.
 
-use fairpost_node::ledger::voting_round::{self, PriorVoteReport, SafeProposal};
+use fairpost_node::ledger::voting_round::{self, PaxosPromise, ValueToPropose};
 use fairpost_node::signing::safety_rules::{
-    AcknowledgementCount, MailFirstSeenTimes, PriorSignatures, ReasonsToRetryVoting, VotingRoundStatus,
+    MailFirstSeenTimes, PeerAcknowledgementCount, PriorSignatures, ReasonsToRetryVoting, VotingRoundStatus,
     may_acknowledge, may_share, may_state, may_vote,
 };
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict as Decided};
 use fairpost_proto::quorum::Quorum;
-use fairpost_proto::verdict_leaf::{Leaf, VotingRound};
 
 use super::state::{EXPIRED, HONEST, Member, RELEASED, ROUNDS, Statement, Verdict, WITHDRAWN};
 
@@ -208,7 +208,7 @@ impl Rules {
                     let signed =
                         PriorSignatures { promised: promise(promised), ..PriorSignatures::default() };
                     for found in 0..=HONEST + LIAR {
-                        let acknowledged = AcknowledgementCount { needed: HONEST, found };
+                        let acknowledged = PeerAcknowledgementCount { needed: HONEST, found };
                         let asked = (leaf.exchange, leaf.round);
                         share.push(may_share(&signed, asked, Some(&leaf), acknowledged).is_ok());
                     }
@@ -231,29 +231,29 @@ impl Rules {
         let known = |code: usize| {
             let statement = Statement(code as u8);
             let certified = statement.certificate();
-            statement.is_there().then(|| PriorVoteReport {
+            statement.is_there().then(|| PaxosPromise {
                 certified: certified.map(|(round, verdict)| leaf(round.into(), verdict.into())),
                 inherited: None,
                 receipt: statement.receipt().then(time),
                 clock: time(),
             })
         };
-        let known: Vec<Option<PriorVoteReport>> = (0..END).map(known).collect();
+        let known: Vec<Option<PaxosPromise>> = (0..END).map(known).collect();
         let f = Quorum::new(HONEST + LIAR, LIAR).unwrap().f();
         for first in 0..END {
             for second in first..END {
                 for third in second..END {
                     let set = [first, second, third].map(|code| known[code]);
-                    let set: Vec<PriorVoteReport> = set.into_iter().flatten().collect();
+                    let set: Vec<PaxosPromise> = set.into_iter().flatten().collect();
                     if set.len() < self.quorum() {
                         continue;
                     }
                     self.opened[place(&[(first, END), (second, END), (third, END)])] =
                         match voting_round::choose(&set, deadline(), f) {
-                            SafeProposal::Certified(leaf) => [verdict(&leaf)].into_iter().collect(),
-                            SafeProposal::Released(_) => [RELEASED].into_iter().collect(),
+                            ValueToPropose::Certified(leaf) => [verdict(&leaf)].into_iter().collect(),
+                            ValueToPropose::Released(_) => [RELEASED].into_iter().collect(),
                             // Whether there is a withdrawal is up to those who cheat.
-                            SafeProposal::Unreleased(_) => {
+                            ValueToPropose::Unreleased(_) => {
                                 self.verdicts.iter().filter(|verdict| *verdict != RELEASED).collect()
                             }
                         };

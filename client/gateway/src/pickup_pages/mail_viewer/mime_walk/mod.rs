@@ -4,7 +4,7 @@ mod nested_messages;
 
 use std::io::{self, Read as _};
 
-use super::temp_file_ranges::TempFileRange;
+use super::spooled_content::TempFileRange;
 use super::{
     Attachment, AttachmentRole, Block, DisplayedHeaders, MailStructure, OmittedContent, attachment_names,
     calendar, data_urls, html, plain_text, tnef,

@@ -6,7 +6,7 @@ use mail_parser::decoders::html::html_to_text;
 
 use super::{Context, MAX_HTML, Part, Walk};
 use crate::mime::{Encoding, Entity};
-use crate::pickup_pages::mail_viewer::temp_file_ranges::is_malformed;
+use crate::pickup_pages::mail_viewer::spooled_content::is_malformed;
 use crate::pickup_pages::mail_viewer::{
     AttachmentRole, Block, DisplayedHeaders, OmittedContent, attachment_names, rtf, smime, tnef,
 };

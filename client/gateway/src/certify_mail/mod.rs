@@ -1,0 +1,313 @@
+//! Certifies a customer's mail: seals it, stores it and queues its tasks. LMTP and the HTTP API share this.
+//!
+//! # Guarantees
+//!
+//! - Nobody signs in another's name: the header names the same sender as the login, in one of this provider's domains.
+//! - Header fields that servers have added, and those private to the sender (`Bcc`), are not sealed. Each recipient's
+//!   mail is sealed separately.
+//! - Submission is idempotent. A mail is identified by its sender, recipient and content, including the Message-ID. A
+//!   mail without one is identified by Postfix's `Received` field; one from the API, by its idempotency key. So two
+//!   identical mails that were sent on purpose remain two.
+//! - When a mail is returned, its sealed part, its opening, its link and its tasks are stored and synced.
+//! - Header fields with options, which may hold a passphrase, are in neither the sealed mail nor the opening.
+//! - The terms of a mail with a second factor name a one-time key, so no other certificate for the address can sign.
+
+pub(crate) mod mail_header;
+mod rejection;
+mod sender_options;
+#[cfg(test)]
+mod tests;
+mod validation;
+
+use std::io::{BufWriter, Seek as _, Write as _};
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use fairpost::seal::{self, Addressee, Options, Sealed};
+use fairpost::spool::Spool;
+use fairpost::{Address, Card, Identity, Protocol, Span, Trust};
+use fairpost_proto::ids::KeyId;
+use tokio::task::spawn_blocking;
+
+use crate::Gateway;
+use crate::files::SpooledBuffer;
+use crate::model::{Mail, MailForPickup, MailOptions, Stage, Task, opening_file, random_id, sealed_file};
+pub use rejection::{SmtpStatus, SubmissionRejection};
+pub use sender_options::{MailOptionName, RequestedOptions, WaivedAuthFactor};
+use validation::ValidatedMail;
+
+/// A mail that a customer wants certified, for one recipient.
+#[derive(Debug)]
+pub struct SubmittedMail<M = Spool> {
+    /// The sender, who is already authenticated: by the login in Postfix, or by an API key.
+    pub sender: Address,
+    pub recipient: Address,
+    /// The message, as a mail client sends it.
+    pub mail: M,
+    /// The code of the sender's language; by default that of the mail's header, or else of the configuration.
+    pub language: Option<String>,
+    /// The options that were given outside the mail, through the API.
+    pub requested: RequestedOptions,
+    /// An idempotency key, unique per customer, with which a program can resubmit the mail without sending it twice.
+    pub key: Option<String>,
+    /// The size limit in bytes; by default `submission.max_bytes`.
+    pub max_bytes: Option<u64>,
+}
+
+impl<M> SubmittedMail<M> {
+    /// A submission with default options.
+    pub fn new(sender: Address, recipient: Address, mail: M) -> Self {
+        Self {
+            sender,
+            recipient,
+            mail,
+            language: None,
+            requested: RequestedOptions::default(),
+            key: None,
+            max_bytes: None,
+        }
+    }
+}
+
+/// Seals and stores a submitted mail, and queues its delivery.
+///
+/// # Errors
+///
+/// A [`SubmissionRejection`], worded for the sender. If it [is temporary](SubmissionRejection::is_temporary), the same
+/// mail may be submitted again.
+pub async fn certify(
+    gateway: &Gateway,
+    original: SubmittedMail<impl Into<SpooledBuffer>>,
+) -> Result<Mail, SubmissionRejection> {
+    let mut examined = examine(gateway, original).await?;
+    let (store, fingerprint) = (&gateway.store, examined.fingerprint.clone());
+    if let Some(known) =
+        store.mail_by_fingerprint(&fingerprint).await.context("cannot look up the mail in the database")?
+    {
+        return Ok(known);
+    }
+    let plan = Box::pin(plan(gateway, &mut examined)).await?;
+    let (mail, identity) = Box::pin(seal(gateway, examined, plan)).await?;
+    let mut tasks = vec![Task::Deliver { mail: mail.id.clone() }];
+    tasks.extend(gateway.config.evidence.posting.then(|| Task::Post { mail: mail.id.clone() }));
+    // Under CMP2 the recipient's own provider has his keys, or he himself.
+    let opens_here = mail.protocol == Protocol::Cmp1 || gateway.config.is_customer(&mail.recipient);
+    let delivery = opens_here.then(|| delivery(&mail, identity));
+    if store.add_mail_for(&mail, delivery.as_ref(), &tasks).await.context("cannot store the mail")? {
+        return Ok(mail);
+    }
+    // The same mail came by another connection meanwhile.
+    store.files().remove(&mail.sealed_file()).await?;
+    store.files().remove(&mail.opening_file()).await?;
+    let known =
+        store.mail_by_fingerprint(&fingerprint).await.context("cannot look up the mail in the database")?;
+    Ok(known.context("the mail was removed from the database in the meantime")?)
+}
+
+/// Checks whether [`certify`] would reject this mail, without storing it.
+pub(crate) async fn check(gateway: &Gateway, original: SubmittedMail) -> Result<(), SubmissionRejection> {
+    let mut examined = examine(gateway, original).await?;
+    Box::pin(plan(gateway, &mut examined)).await.map(drop)
+}
+
+async fn examine(
+    gateway: &Gateway,
+    original: SubmittedMail<impl Into<SpooledBuffer>>,
+) -> Result<ValidatedMail, SubmissionRejection> {
+    let SubmittedMail { sender, recipient, mail, language, requested, key, max_bytes } = original;
+    let original =
+        SubmittedMail { sender, recipient, mail: mail.into(), language, requested, key, max_bytes };
+    let (config, texts) = (gateway.config.clone(), gateway.texts.clone());
+    let examined = spawn_blocking(move || validation::examine(&config, &texts, original)).await;
+    examined.map_err(|error| SubmissionRejection::Later(error.into()))?
+}
+
+/// How a mail is to be sealed.
+struct Plan {
+    lifetime: Span,
+    options: MailOptions,
+    card: Option<Card>,
+}
+
+async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, SubmissionRejection> {
+    let (requested, recipient) = (std::mem::take(&mut examined.requested), &examined.recipient);
+    let resolved =
+        requested.resolve(&gateway.config, gateway.clusters.max_days(), &examined.sender, recipient)?;
+    let mut options = MailOptions {
+        sender_name: examined.sender_name.clone().unwrap_or_default(),
+        is_name_dropped: examined.sender_name.is_none(),
+        reply_to: examined.reply_to.as_ref().map(Address::to_string),
+        ..resolved.options
+    };
+    let needs_factor = options.factor.is_some() || resolved.missing_factor.is_some();
+    let card = match resolved.waive {
+        Some(WaivedAuthFactor::Card) if needs_factor => None,
+        _ => {
+            find_card(gateway, recipient).await.context("cannot look up the recipient's card (public key)")?
+        }
+    };
+    match (&card, resolved.waive, resolved.missing_factor) {
+        (Some(_), Some(WaivedAuthFactor::Factor), _) => options.factor = None,
+        (Some(_), ..) if needs_factor => {
+            return Err(sender_options::WAIVE.refuse(format!(
+                "{recipient} has their own key, and could accept the mail without the second factor that you \
+                 require. Set this option to `card` to ignore that key and require the second factor on \
+                 our web page, or to `factor` to drop the second factor and encrypt the mail to that key"
+            )));
+        }
+        (None, _, Some(refusal)) => return Err(refusal),
+        _ => {}
+    }
+    Ok(Plan { lifetime: resolved.lifetime, options, card })
+}
+
+/// The recipient's card, if a cluster trusts it; `None` if the recipient has none.
+pub(crate) async fn find_card(gateway: &Gateway, recipient: &Address) -> anyhow::Result<Option<Card>> {
+    let now = fairpost::now();
+    let is_trusted =
+        |card: &Card| gateway.clusters.iter().any(|cluster| card.check(&cluster.trust(), now).is_ok());
+    if !gateway.config.is_customer(recipient) {
+        return gateway.cards.find(recipient, is_trusted).await;
+    }
+    let Some(identity) = gateway.customers.existing(recipient).await? else { return Ok(None) };
+    Ok(Some(Card::parse(&identity.card(now)?)?).filter(is_trusted))
+}
+
+/// Who can sign the receipt.
+enum Signer {
+    Card(Box<Card>),
+    /// Whoever has a certificate for the address.
+    Address,
+    /// This gateway, after the second factor.
+    OneTimeKey(KeyId),
+}
+
+/// Also returns the recipient's identity, encrypted, if it was made for this mail.
+///
+/// An address of the provider's that has no identity yet may be a typo, so it gets one for this mail alone. That
+/// becomes the customer's when she answers the mail.
+async fn signer(
+    gateway: &Gateway,
+    recipient: &Address,
+    plan: &Plan,
+    trust: &Trust,
+) -> anyhow::Result<(Signer, Option<Vec<u8>>)> {
+    let encrypted = |identity: &Identity| gateway.vault.encrypt(identity.to_secret_text()?.as_bytes());
+    if plan.options.factor.is_some() {
+        let identity = Identity::generate(recipient.clone());
+        return Ok((Signer::OneTimeKey(identity.key_id()), Some(encrypted(&identity)?)));
+    }
+    let now = fairpost::now();
+    let (card, identity) = match &plan.card {
+        None if gateway.config.is_customer(recipient) => {
+            let identity = gateway.customers.generate(recipient, now).await?;
+            (Some(Card::parse(&identity.card(now)?)?), Some(encrypted(&identity)?))
+        }
+        card => (card.clone(), None),
+    };
+    // Another cluster may trust a card that this one does not.
+    let card = card.filter(|card| card.check(trust, fairpost::now()).is_ok());
+    Ok(card.map_or((Signer::Address, None), |card| (Signer::Card(Box::new(card)), identity)))
+}
+
+/// Seals the mail, and stores its files. Also returns the recipient's identity, if it is for this mail alone.
+async fn seal(
+    gateway: &Gateway,
+    examined: ValidatedMail,
+    plan: Plan,
+) -> Result<(Mail, Option<Vec<u8>>), SubmissionRejection> {
+    let ValidatedMail { sender, recipient, draft, language, subject, message_id, fingerprint, .. } = examined;
+    let cluster = gateway.clusters.choose()?;
+    let identity =
+        gateway.customers.identity(&sender).await.context("cannot get the sender's key and certificate")?;
+    // As it stands in the identity, which may have other capital letters.
+    let sender = identity.address().clone();
+    let trust = cluster.trust();
+    let (signer, own_identity) =
+        signer(gateway, &recipient, &plan, &trust).await.context("cannot get the recipient's keys")?;
+    let lock = Lock { identity, signer, recipient, trust, lifetime: plan.lifetime };
+    let sealing = spawn_blocking(move || lock.seal(draft)).await.context("sealing")?;
+    let (sealed, part, opening) = sealing.context("sealing")?;
+
+    let (exchange, files) = (sealed.exchange.to_string(), gateway.store.files());
+    let needs_opening = !plan.options.is_silent || gateway.config.keeps_content(&sender);
+    let (sealed_name, opening_name) = (sealed_file(&exchange), opening_file(&exchange));
+    let store_opening =
+        async { if needs_opening { files.put(&opening_name, opening).await } else { Ok(()) } };
+    let (stored_part, stored_opening) = tokio::join!(files.put(&sealed_name, part), store_opening);
+    if let Err(error) = stored_part.and(stored_opening) {
+        // No row will name it, so no retention would ever remove it.
+        files.remove(&opening_name).await?;
+        return Err(error.into());
+    }
+    let mail = Mail {
+        id: random_id(),
+        fingerprint,
+        sender,
+        // As it stands on the card, which may have other capital letters.
+        recipient: sealed.terms.recipient.address.clone(),
+        subject,
+        message_id,
+        language,
+        cluster: cluster.name.clone(),
+        exchange,
+        protocol: sealed.terms.protocol,
+        created: sealed.terms.created,
+        expires: sealed.terms.expires,
+        stage: Stage::Sealed,
+        decided: None,
+        detail: String::new(),
+        posted: None,
+        is_archived: false,
+        options: plan.options,
+    };
+    Ok((mail, own_identity))
+}
+
+/// The mail as its recipient sees it.
+fn delivery(mail: &Mail, identity: Option<Vec<u8>>) -> MailForPickup {
+    MailForPickup {
+        link: random_id(),
+        exchange: mail.exchange.clone(),
+        cluster: mail.cluster.clone(),
+        sender: mail.sender.clone(),
+        recipient: mail.recipient.clone(),
+        language: mail.language.clone(),
+        protocol: mail.protocol,
+        created: mail.created,
+        expires: mail.expires,
+        identity,
+        verdict: None,
+        token: None,
+    }
+}
+
+/// The inputs for sealing a mail.
+struct Lock {
+    identity: Arc<Identity>,
+    signer: Signer,
+    recipient: Address,
+    trust: Arc<Trust>,
+    lifetime: Span,
+}
+
+impl Lock {
+    /// The sealed part of a draft and its opening, ready to be read.
+    fn seal(self, mut draft: validation::Draft) -> anyhow::Result<(Sealed, SpooledBuffer, SpooledBuffer)> {
+        let Self { identity, signer, recipient, trust, lifetime } = self;
+        let (to, protocol) = match &signer {
+            Signer::Card(card) => (Addressee::Card(card), Protocol::Cmp2),
+            Signer::Address => (Addressee::Address(&recipient), Protocol::Cmp1),
+            Signer::OneTimeKey(key) => (Addressee::Key(&recipient, *key), Protocol::Cmp1),
+        };
+        let (mut part, mut opening, options) =
+            (SpooledBuffer::new(), SpooledBuffer::new(), Options { protocol, lifetime, now: None });
+        let mut out = BufWriter::new(&mut part);
+        let sealed =
+            seal::seal_with_opening(&identity, to, &trust, options, &mut draft, &mut out, &mut opening)?;
+        out.flush()?;
+        drop(out);
+        part.rewind()?;
+        Ok((sealed, part, opening))
+    }
+}

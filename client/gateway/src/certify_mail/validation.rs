@@ -1,0 +1,148 @@
+//! Validates a mail before it is sealed, and extracts what is stored about it.
+
+use std::io::{self, Read as _, Seek as _};
+
+use fairpost::draft::{self, Draft as AnyDraft};
+use fairpost::{Address, address};
+use mail_parser::Message;
+use sha2::{Digest as _, Sha256};
+
+use super::mail_header::{self, MailHeader, one_line};
+use super::sender_options::{RequestedOptions, display_name};
+use super::{SubmissionRejection, SubmittedMail};
+use crate::config::Config;
+use crate::config::MAX_BYTES;
+use crate::files::SpooledBuffer;
+use crate::i18n::Catalog;
+use crate::model::random_id;
+use crate::smtp::MARK;
+
+/// A mail without the header fields that its recipient must not see.
+pub(super) type Draft = AnyDraft<SpooledBuffer>;
+
+/// A submitted mail that has passed validation.
+pub(super) struct ValidatedMail {
+    pub(super) sender: Address,
+    pub(super) recipient: Address,
+    pub(super) draft: Draft,
+    pub(super) language: String,
+    pub(super) requested: RequestedOptions,
+    /// The display name; `None` if it imitates an address.
+    pub(super) sender_name: Option<String>,
+    pub(super) reply_to: Option<Address>,
+    /// In one line.
+    pub(super) subject: String,
+    /// With angle brackets; empty if there is none.
+    pub(super) message_id: String,
+    pub(super) fingerprint: String,
+}
+
+/// Validates a submitted mail. Reads all of it twice.
+pub(super) fn examine(
+    config: &Config,
+    texts: &Catalog,
+    original: SubmittedMail<SpooledBuffer>,
+) -> Result<ValidatedMail, SubmissionRejection> {
+    let SubmittedMail { sender, recipient, mut mail, language, key, max_bytes, requested } = original;
+    if !config.is_customer(&sender) {
+        return Err(SubmissionRejection::NoCustomer { sender });
+    }
+    let header = MailHeader::read(&mut mail)?.ok_or(SubmissionRejection::Header)?;
+    if header.all(MARK).any(|mark| mark.eq_ignore_ascii_case(&config.domain)) {
+        return Err(SubmissionRejection::Loop);
+    }
+    let bytes = header.bytes();
+    let Some(parsed) = mail_header::parse(&bytes) else {
+        return Err(SubmissionRejection::From { found: String::new(), login: sender });
+    };
+    check_from(&header, &parsed, &sender)?;
+    let requested = requested.with_header(&header)?;
+    let has_subject = parsed.subject().is_some_and(|subject| !mail_header::is_empty(subject));
+    if !has_subject && header.is_blank(&mut mail)? {
+        return Err(SubmissionRejection::Empty);
+    }
+    let mail = header.without_trace(&mut mail)?;
+    let limit =
+        max_bytes.or(config.submission.as_ref().map(|settings| settings.max_bytes)).unwrap_or(MAX_BYTES);
+    let size = mail.size()?;
+    if size > limit {
+        return Err(SubmissionRejection::TooLarge { size, limit });
+    }
+    let mut draft = Draft::read(mail).map_err(|error| match error {
+        draft::Error::Empty => SubmissionRejection::Empty,
+        other => SubmissionRejection::Later(other.into()),
+    })?;
+
+    let message_id = message_id(&parsed);
+    let distinct = match key {
+        Some(key) => format!("key {key}"),
+        None if !message_id.is_empty() => String::new(),
+        None if header.count("received") > 0 => format!("received {}", header.last("received")),
+        None => format!("random {}", random_id()),
+    };
+    let fingerprint = fingerprint([sender.as_str(), recipient.as_str(), &distinct], &mut draft)?;
+    let said = ["content-language", "accept-language", "x-accept-language"];
+    let said = said.into_iter().find_map(|name| texts.accepted(&header.last(name)));
+    let name = parsed.from().and_then(|from| from.first()?.name()).unwrap_or_default();
+    let reply_to = parsed.reply_to().and_then(|reply_to| address::read(reply_to.first()?.address()?).ok());
+    Ok(ValidatedMail {
+        language: language.unwrap_or_else(|| said.unwrap_or(texts.get(&config.language)).code().to_owned()),
+        requested,
+        sender_name: display_name(name, &sender),
+        reply_to,
+        subject: one_line(&crate::mime::subject(&bytes)),
+        sender,
+        recipient,
+        draft,
+        message_id,
+        fingerprint,
+    })
+}
+
+/// That the header names the one who has logged in, and nobody else.
+fn check_from(header: &MailHeader, parsed: &Message<'_>, login: &Address) -> Result<(), SubmissionRejection> {
+    let from = parsed.from().into_iter().flat_map(|from| from.iter());
+    let from: Vec<&str> = from.filter_map(|one| one.address.as_deref()).collect();
+    let is_login =
+        |one: &&str| address::read(one).is_ok_and(|one| one.as_str().eq_ignore_ascii_case(login.as_str()));
+    match from.as_slice() {
+        [one] if header.count("from") == 1 && is_login(one) => Ok(()),
+        _ => {
+            // Several fields are several senders, of which a mail program may show any.
+            let found = if header.count("from") > 1 {
+                header.all("from").collect::<Vec<_>>().join(", ")
+            } else {
+                from.join(", ")
+            };
+            Err(SubmissionRejection::From { found: one_line(&found), login: login.clone() })
+        }
+    }
+}
+
+/// The Message-ID with its brackets; empty if it has none that can be written into another mail.
+fn message_id(parsed: &Message<'_>) -> String {
+    const LONGEST: usize = 900;
+    let id = parsed.message_id().unwrap_or_default();
+    let is_plain = id.bytes().all(|byte| byte.is_ascii_graphic() && !b"<>".contains(&byte));
+    if is_plain && (1..=LONGEST).contains(&id.len()) { format!("<{id}>") } else { String::new() }
+}
+
+/// What is the same for the same mail. The draft is then where it was.
+fn fingerprint(names: [&str; 3], draft: &mut Draft) -> io::Result<String> {
+    const CHUNK: usize = 64 << 10;
+    let mut hash = Sha256::new();
+    for name in names {
+        hash.update((name.len() as u64).to_be_bytes());
+        hash.update(name);
+    }
+    let mut chunk = vec![0; CHUNK];
+    loop {
+        let length = draft.read(&mut chunk)?;
+        if length == 0 {
+            break;
+        }
+        hash.update(chunk.get(..length).unwrap_or_default());
+    }
+    draft.rewind()?;
+    Ok(hex::encode(hash.finalize()))
+}

@@ -1,0 +1,101 @@
+//! Whether the clusters are reachable, agree with this machine's clock, and trust the provider's CAs.
+
+use std::path::Path;
+use std::time::Duration;
+
+use fairpost::client::{Client, Options};
+use fairpost::seal::clock_skew::ClockSkew;
+use fairpost::{Trust, trust};
+use tokio::time::timeout;
+
+use super::{Check, Finding, Severity};
+use crate::config::{self, Config};
+use crate::user_certificate_ca::{self, CertifiedUserGroup};
+
+/// A domain that is nobody's (RFC 2606), and that no CA is bound to.
+const ELSEWHERE: &str = "elsewhere.invalid";
+
+pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
+    let mut checks = Vec::new();
+    for cluster in &config.clusters {
+        let check = Check { name: "cluster", subject: &cluster.name };
+        let trust = match trust::load(&cluster.trust) {
+            Ok(trust) => latest(trust::newest(&config.data, trust), patience).await,
+            Err(error) => {
+                let advice =
+                    "install the cluster's trust file at this path: get it from the cluster's operators";
+                checks.push(check.fails(error, advice));
+                continue;
+            }
+        };
+        checks.push(reached(check, cluster, &trust, patience).await);
+        checks.extend(
+            user_certificate_ca::all(config)
+                .map(|(certified, folder)| believes(config, &cluster.name, &trust, certified, folder)),
+        );
+    }
+    checks
+}
+
+/// The cluster's latest trust file if it answers in time, or else `trust`.
+async fn latest(trust: Trust, patience: Duration) -> Trust {
+    let Ok(client) = Client::new(trust.clone(), Options::default()) else { return trust };
+    let _ = timeout(patience, client.latest_trust()).await;
+    client.known_trust().as_ref().clone()
+}
+
+async fn reached(check: Check<'_>, cluster: &config::Cluster, trust: &Trust, patience: Duration) -> Finding {
+    match ClockSkew::compare(trust, patience).await {
+        ClockSkew::Right if cluster.weight == 0 => {
+            check.ok("the cluster answers, and gets no new mails (weight 0)")
+        }
+        ClockSkew::Right => check.ok("the cluster answers, and this machine's clock is right"),
+        ClockSkew::Unknown => {
+            let servers: Vec<&str> =
+                trust.view().members().iter().map(|member| member.address.as_str()).collect();
+            let found = format!("too few of the cluster's servers answer: {}", servers.join(", "));
+            let advice =
+                "check for a firewall in between, and ask the cluster's operators (`fairpostctl status`)";
+            check.fails(found, advice)
+        }
+        wrong => {
+            let level = if wrong.is_refused() { Severity::Failure } else { Severity::Warning };
+            check.is(level, wrong, "synchronize the clock with NTP: chrony or systemd-timesyncd")
+        }
+    }
+}
+
+/// Whether the cluster trusts whom a CA certifies: all whom it is for, and no others.
+fn believes(
+    config: &Config,
+    name: &str,
+    trust: &Trust,
+    certified: CertifiedUserGroup,
+    folder: &Path,
+) -> Finding {
+    let (check, key) = (Check { name: "authority in the cluster's view", subject: name }, certified.key());
+    let at = |domain: &str| user_certificate_ca::is_believed(domain, folder, trust, fairpost::now());
+    let refused = config.customers.iter().find_map(|domain| at(domain).err());
+    match (certified, refused, at(ELSEWHERE).is_ok()) {
+        (_, Some(error), _) => check.fails(
+            format!("{key}: {error:#}"),
+            "the cluster trusts only its own list of CAs, each for its domains: ask its operators to add this CA \
+             with `fairpostctl authority add`",
+        ),
+        (CertifiedUserGroup::Customers, None, true) => check.is(
+            Severity::Note,
+            format!(
+                "the cluster trusts the CA {key} for any address, so whoever has its key can send mail in anybody's \
+                 name"
+            ),
+            "use a CA that is name-constrained to the customers' domains: `fairpostctl ca init --domain`",
+        ),
+        (CertifiedUserGroup::Recipients, None, false) => check.is(
+            Severity::Warning,
+            format!("the CA {key} is name-constrained: recipients in other domains can't accept mail unless they have \
+                a card (their own certified key)"),
+            "use a CA without name constraints",
+        ),
+        _ => check.ok(format!("the cluster trusts the certificates that {key} issues")),
+    }
+}

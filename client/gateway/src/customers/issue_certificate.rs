@@ -1,0 +1,117 @@
+//! Creates identities, and certifies them with the provider's CA.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use fairpost::certificates::CertificateBundle;
+use fairpost::{Address, Identity, Span, Timestamp, address, ca};
+use fairpost_proto::cert_chain::{Anchor, Chain};
+
+use crate::config::Config;
+use crate::encryption_at_rest::StorageCipher;
+
+const DAY: Span = Span::from_seconds(86_400);
+/// A certificate is valid for this many days beyond the longest deadline of a mail.
+const YEAR: u32 = 365;
+/// A certificate is renewed this long before it would expire within a mail's deadline, which leaves time to fix the CA.
+const MARGIN: Span = Span::from_seconds(60 * 86_400);
+
+pub(super) struct IdentityIssuer {
+    /// The CA's directory.
+    authority: PathBuf,
+    vault: StorageCipher,
+    /// The longest that a cluster gives a recipient to accept.
+    longest: Span,
+}
+
+impl IdentityIssuer {
+    pub(super) fn new(authority: &Path, vault: StorageCipher, longest: Span) -> Self {
+        Self { authority: authority.to_owned(), vault, longest }
+    }
+
+    /// Checks that the CA can certify each customer domain, with a throwaway key.
+    pub(super) fn check(&self, config: &Config, now: Timestamp) -> anyhow::Result<()> {
+        for domain in &config.customers {
+            let address = address::read(&format!("nobody@{domain}"));
+            let address = address.with_context(|| format!("{domain:?} is not a valid mail domain"))?;
+            self.certify(&mut Identity::generate(address), now)?;
+        }
+        Ok(())
+    }
+
+    /// Whether its certificate need not be renewed yet.
+    pub(super) fn is_lasting(&self, identity: &Identity, now: Timestamp) -> bool {
+        let needed = now.plus(self.longest).plus(MARGIN);
+        identity.chain().is_ok_and(|chain| chain.not_after() >= needed)
+    }
+
+    /// A new, certified identity.
+    pub(super) fn generate(&self, address: Address, now: Timestamp) -> anyhow::Result<Identity> {
+        let mut identity = Identity::generate(address);
+        self.certify(&mut identity, now)?;
+        Ok(identity)
+    }
+
+    /// Returns the stored identity with a new certificate; `None` if it has to keep its current one.
+    pub(super) fn renewed(&self, encrypted: &[u8], now: Timestamp) -> anyhow::Result<Option<Identity>> {
+        let mut identity = self.decrypt(encrypted)?;
+        match self.certify(&mut identity, now) {
+            // The certificate that it has may do for a while, and this machine may have no CA.
+            Err(error) if identity.chain().is_ok_and(|chain| chain.not_after() > now) => {
+                tracing::warn!("the certificate of {} can't be renewed: {error:#}", identity.address());
+                Ok(None)
+            }
+            is_changed => Ok(is_changed?.then_some(identity)),
+        }
+    }
+
+    pub(super) fn encrypt(&self, identity: &Identity) -> anyhow::Result<Vec<u8>> {
+        self.vault.encrypt(identity.to_secret_text()?.as_bytes())
+    }
+
+    pub(super) fn decrypt(&self, encrypted: &[u8]) -> anyhow::Result<Identity> {
+        Ok(Identity::from_secret_text(std::str::from_utf8(&self.vault.decrypt(encrypted)?)?)?)
+    }
+
+    /// Issues a new certificate, unless the identity has a long-lived one from this CA. Returns `false` if it is
+    /// unchanged.
+    fn certify(&self, identity: &mut Identity, now: Timestamp) -> anyhow::Result<bool> {
+        let (path, address) = (self.authority.join(ca::CERTIFICATE), identity.address().clone());
+        let file = std::fs::read(&path).with_context(|| path.display().to_string())?;
+        let authority = CertificateBundle::read(&file).with_context(|| path.display().to_string())?;
+        let own =
+            authority.certificates().first().context("the CA's certificate file contains no certificate")?;
+        let anchors = [Anchor::parse(own.clone()).with_context(|| path.display().to_string())?];
+        let is_own = |chain: &&Chain| chain.verify(&anchors, address.as_str(), now).is_ok();
+        let until = identity.chain().ok().filter(is_own).map(Chain::not_after);
+        if until.is_some() && self.is_lasting(identity, now) {
+            return Ok(false);
+        }
+
+        let wanted = days(self.longest) + YEAR;
+        let issue = |days| ca::issue_for_key(&self.authority, &address, &identity.verifying_key(), days, now);
+        let issued = match issue(wanted) {
+            // The authority ends earlier, and nothing that it issues can last longer.
+            Err(ca::Error::Days { not_after, .. }) => {
+                let left = if not_after > now { days(now.distance(not_after)) } else { 0 };
+                ensure!(left > 0, "the CA in {} expired at {not_after}: create a new one", path.display());
+                if until.is_some_and(|until| {
+                    until.plus(DAY) >= now.plus(Span::from_seconds(u64::from(left) * 86_400))
+                }) {
+                    return Ok(false);
+                }
+                issue(left)
+            }
+            issued => issued,
+        };
+        let mut bundle = CertificateBundle::read(issued?.as_bytes())?;
+        bundle.extend(authority);
+        identity.certify(&bundle, None, now)?;
+        Ok(true)
+    }
+}
+
+/// The whole days in a span.
+fn days(span: Span) -> u32 {
+    u32::try_from(span.millis() / DAY.millis()).unwrap_or(u32::MAX / 2)
+}

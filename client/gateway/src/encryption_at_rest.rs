@@ -1,0 +1,198 @@
+//! Encryption at rest: secrets, subjects and files are encrypted with age, to this gateway's key and to the provider's
+//! recovery keys.
+//!
+//! What is encrypted is an ordinary age file: `age --decrypt -i RECOVERY-KEY` decrypts it without this program.
+//!
+//! The file with the keys is `age-keygen`'s: one identity a line. Secrets are encrypted for the first, and decrypted
+//! with any of them. So a key is rotated by putting a new one first, and a lost one is replaced by adding a recovery
+//! key: nothing has to be encrypted again.
+
+use std::io::{self, BufRead, Read, Write};
+use std::path::Path;
+use std::sync::Arc;
+
+use age::secrecy::ExposeSecret as _;
+use age::stream::StreamReader;
+use age::x25519::{Identity, Recipient};
+use age::{Decryptor, Encryptor};
+use anyhow::{Context as _, anyhow, bail};
+use fairpost::secret_file;
+use zeroize::Zeroizing;
+
+/// Encrypts and decrypts secrets. A clone is cheap.
+#[derive(Clone)]
+pub struct StorageCipher {
+    identities: Arc<[Identity]>,
+    recipients: Arc<[Recipient]>,
+}
+
+impl StorageCipher {
+    /// Opens the age identities at `keys`; secrets are encrypted for `recovery` as well.
+    ///
+    /// # Errors
+    ///
+    /// When the file is missing, is open to others, or holds no age identity; when a recovery recipient is invalid.
+    pub fn open(keys: &Path, recovery: &[String]) -> anyhow::Result<Self> {
+        let path = keys.display();
+        let text = secret_file::read(keys).map_err(|error| {
+            let is_missing = !keys.exists();
+            let error = anyhow::Error::from(error);
+            if is_missing {
+                error.context(format!(
+                    "the gateway's key file is missing: create it with `age-keygen -o {path}`"
+                ))
+            } else {
+                error
+            }
+        })?;
+        let identities = read_identities(&text).with_context(|| path.to_string())?;
+        let first = identities.first().map(Identity::to_public);
+        let own = first.with_context(|| format!("{path} contains no key: create one with `age-keygen`"))?;
+        let mut recipients = vec![own];
+        for recipient in recovery {
+            let problem = |problem| {
+                anyhow!(
+                    "the setting `recovery` contains {recipient:?}, which is not a valid public key for \
+                    the encryption tool age (age1…): {problem}"
+                )
+            };
+            recipients.push(recipient.trim().parse().map_err(problem)?);
+        }
+        Ok(Self { identities: identities.into(), recipients: recipients.into() })
+    }
+
+    /// Encrypts a secret.
+    ///
+    /// # Errors
+    ///
+    /// When the system's random number generator fails.
+    pub fn encrypt(&self, secret: &[u8]) -> anyhow::Result<Vec<u8>> {
+        let mut encrypted = Vec::with_capacity(secret.len() + 1024);
+        self.encrypt_stream(secret, &mut encrypted)?;
+        Ok(encrypted)
+    }
+
+    /// Encrypts all of `input` into `output`, in constant memory.
+    pub(crate) fn encrypt_stream(&self, mut input: impl Read, output: impl Write) -> anyhow::Result<()> {
+        let recipients = self.recipients.iter().map(|recipient| recipient as &dyn age::Recipient);
+        let mut writer = Encryptor::with_recipients(recipients)?.wrap_output(output)?;
+        io::copy(&mut input, &mut writer)?;
+        writer.finish()?;
+        Ok(())
+    }
+
+    /// Returns a reader that decrypts `input` as a stream.
+    pub(crate) fn decrypt_stream<R: BufRead>(&self, input: R) -> anyhow::Result<StreamReader<R>> {
+        let identities = self.identities.iter().map(|identity| identity as &dyn age::Identity);
+        let opened = Decryptor::new_buffered(input).and_then(|decryptor| decryptor.decrypt(identities));
+        opened.context(
+            "no key in the gateway's key file (`keys` in the configuration) can decrypt this stored secret",
+        )
+    }
+
+    /// Decrypts the output of [`StorageCipher::encrypt`].
+    ///
+    /// # Errors
+    ///
+    /// When it was encrypted for another key, or was modified.
+    pub fn decrypt(&self, encrypted: &[u8]) -> anyhow::Result<Zeroizing<Vec<u8>>> {
+        let mut reader = self.decrypt_stream(encrypted)?;
+        // Room for all of it: growing would leave copies behind.
+        let mut secret = Zeroizing::new(Vec::with_capacity(encrypted.len()));
+        reader.read_to_end(&mut secret)?;
+        Ok(secret)
+    }
+}
+
+/// Generates a key in `age-keygen`'s format, and returns it with its public key.
+pub fn generate_key() -> (Zeroizing<String>, String) {
+    let key = Identity::generate();
+    let public = key.to_public().to_string();
+    (Zeroizing::new(format!("# public key: {public}\n{}\n", key.to_string().expose_secret())), public)
+}
+
+/// What every age file begins with.
+pub(crate) const MAGIC: &[u8] = b"age-encryption.org/v1\n";
+
+/// Whether a vault wrote these bytes. Version 0.1.0-2 stored some things in the clear.
+pub(crate) fn is_encrypted(bytes: &[u8]) -> bool {
+    bytes.starts_with(MAGIC)
+}
+
+fn read_identities(text: &str) -> anyhow::Result<Vec<Identity>> {
+    let mut identities = Vec::new();
+    for (place, line) in text.lines().enumerate() {
+        let line = line.trim();
+        if line.is_empty() || line.starts_with('#') {
+            continue;
+        }
+        // The line itself may be a secret.
+        let Ok(identity) = line.parse() else {
+            bail!("line {} is not an age identity (AGE-SECRET-KEY-1…)", place + 1);
+        };
+        identities.push(identity);
+    }
+    Ok(identities)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs::{Permissions, set_permissions, write};
+    use std::os::unix::fs::PermissionsExt as _;
+
+    use super::*;
+
+    /// A file with these keys, as `age-keygen` writes it.
+    fn key_file(identities: &[&Identity]) -> tempfile::NamedTempFile {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let line = |identity: &&Identity| {
+            let secret = identity.to_string();
+            format!("# public key: {}\r\n{}\r\n", identity.to_public(), secret.expose_secret())
+        };
+        write(file.path(), identities.iter().map(line).collect::<String>()).unwrap();
+        file
+    }
+
+    #[test]
+    fn a_recovery_key_opens_secrets() {
+        let (own, recovery) = (Identity::generate(), Identity::generate());
+        let file = key_file(&[&own]);
+        let vault = StorageCipher::open(file.path(), &[recovery.to_public().to_string()]).unwrap();
+        let encrypted = vault.encrypt(b"secret").unwrap();
+        assert_eq!(vault.decrypt(&encrypted).unwrap().as_slice(), b"secret");
+        // As `age --decrypt -i` does it.
+        assert_eq!(age::decrypt(&recovery, &encrypted).unwrap(), b"secret");
+        let stranger = StorageCipher::open(key_file(&[&Identity::generate()]).path(), &[]).unwrap();
+        assert!(stranger.decrypt(&encrypted).is_err());
+        let changed: Vec<u8> = encrypted.iter().rev().copied().collect();
+        assert!(vault.decrypt(&changed).is_err());
+    }
+
+    #[test]
+    fn a_new_key_goes_before_the_old() {
+        let (old, new) = (Identity::generate(), Identity::generate());
+        let before = StorageCipher::open(key_file(&[&old]).path(), &[]).unwrap().encrypt(b"before").unwrap();
+        let vault = StorageCipher::open(key_file(&[&new, &old]).path(), &[]).unwrap();
+        assert_eq!(vault.decrypt(&before).unwrap().as_slice(), b"before");
+        let after = vault.encrypt(b"after").unwrap();
+        assert!(age::decrypt(&new, &after).is_ok() && age::decrypt(&old, &after).is_err());
+    }
+
+    #[test]
+    fn unusable_key_files_are_named() {
+        let own = Identity::generate();
+        let file = key_file(&[&own]);
+        let error =
+            |recovery: &[String]| format!("{:#}", StorageCipher::open(file.path(), recovery).err().unwrap());
+        assert!(error(&["age1x".to_owned()]).contains("`recovery` contains \"age1x\""));
+        set_permissions(file.path(), Permissions::from_mode(0o640)).unwrap();
+        assert!(error(&[]).contains("chmod 600"), "{}", error(&[]));
+        set_permissions(file.path(), Permissions::from_mode(0o600)).unwrap();
+        write(file.path(), "# a key\nsecret words\n").unwrap();
+        assert!(error(&[]).contains("line 2") && !error(&[]).contains("words"), "{}", error(&[]));
+        write(file.path(), "").unwrap();
+        assert!(error(&[]).contains("contains no key"), "{}", error(&[]));
+        let missing = StorageCipher::open(Path::new("/nowhere/gateway.key"), &[]).err().unwrap();
+        assert!(format!("{missing:#}").contains("age-keygen -o /nowhere/gateway.key"));
+    }
+}

@@ -1,0 +1,135 @@
+//! The external services of the pickup pages: clusters for verdicts, and Postfix for mail. Tests substitute their own.
+
+use std::sync::Arc;
+use std::time::Instant;
+
+use fairpost::client::{self, Outcome};
+use fairpost::spool::Spool;
+use fairpost::{Address, Identity, Proof, SealedMail};
+use futures::future::BoxFuture;
+
+use crate::smtp::{self, ReturnPath};
+use crate::{Gateway, metrics};
+
+/// A recipient's request to a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum RecipientRequest {
+    /// Sign and submit the receipt.
+    Accept,
+    /// Sign and submit the refusal.
+    Decline,
+    /// Query the verdict, without signing a receipt or a refusal.
+    Ask,
+}
+
+/// Through which of Postfix's ports a mail goes, and with which return path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum ReinjectionRoute {
+    Signed(ReturnPath),
+    /// The port that does not sign, for content that outsiders wrote.
+    Unsigned(ReturnPath),
+}
+
+/// Why there is no verdict.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ClusterRequestError {
+    #[error(transparent)]
+    Client(#[from] client::Error),
+    #[error(transparent)]
+    Configuration(anyhow::Error),
+}
+
+/// Clusters and Postfix, as the pages need them.
+pub(super) trait ClusterAndSmtpClient: Send + Sync {
+    /// Makes the request, and returns the mail's verdict; `None` if it is undecided.
+    fn request<'a>(
+        &'a self,
+        cluster: &'a str,
+        request: RecipientRequest,
+        identity: &'a Identity,
+        mail: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Option<Outcome>, ClusterRequestError>>;
+
+    /// The proof of this mail's verdict.
+    fn prove<'a>(
+        &'a self,
+        cluster: &'a str,
+        identity: &'a Identity,
+        mail: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Proof, ClusterRequestError>>;
+
+    /// The proof that the sender of this mail locked something other than what it signed.
+    fn prove_fraud<'a>(
+        &'a self,
+        cluster: &'a str,
+        identity: &'a Identity,
+        mail: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Proof, ClusterRequestError>>;
+
+    /// Submits a mail to Postfix.
+    fn send<'a>(
+        &'a self,
+        route: ReinjectionRoute,
+        to: &'a Address,
+        mail: Spool,
+    ) -> BoxFuture<'a, Result<(), smtp::Error>>;
+}
+
+impl ClusterAndSmtpClient for Arc<Gateway> {
+    fn request<'a>(
+        &'a self,
+        cluster: &'a str,
+        request: RecipientRequest,
+        identity: &'a Identity,
+        mail: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Option<Outcome>, ClusterRequestError>> {
+        Box::pin(async move {
+            let client = &self.clusters.get(cluster).map_err(ClusterRequestError::Configuration)?.client;
+            let began = Instant::now();
+            let outcome = match request {
+                RecipientRequest::Accept => Some(client.redeem(identity, mail).await?),
+                RecipientRequest::Decline => Some(client.refuse(identity, mail).await?),
+                RecipientRequest::Ask => client.status(identity, mail).await?,
+            };
+            metrics::cluster_answered(began.elapsed());
+            Ok(outcome)
+        })
+    }
+
+    fn prove<'a>(
+        &'a self,
+        cluster: &'a str,
+        identity: &'a Identity,
+        mail: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Proof, ClusterRequestError>> {
+        Box::pin(async move {
+            let client = &self.clusters.get(cluster).map_err(ClusterRequestError::Configuration)?.client;
+            Ok(Box::pin(client.proof(identity, mail, client::ContentDisclosure::Content)).await?.0)
+        })
+    }
+
+    fn prove_fraud<'a>(
+        &'a self,
+        cluster: &'a str,
+        identity: &'a Identity,
+        mail: &'a SealedMail,
+    ) -> BoxFuture<'a, Result<Proof, ClusterRequestError>> {
+        Box::pin(async move {
+            let client = &self.clusters.get(cluster).map_err(ClusterRequestError::Configuration)?.client;
+            Ok(Box::pin(client.fraud_proof(identity, mail)).await?.0)
+        })
+    }
+
+    fn send<'a>(
+        &'a self,
+        route: ReinjectionRoute,
+        to: &'a Address,
+        mail: Spool,
+    ) -> BoxFuture<'a, Result<(), smtp::Error>> {
+        let (relay, return_path) = match route {
+            ReinjectionRoute::Signed(path) => (&self.relay, path),
+            ReinjectionRoute::Unsigned(path) => (&self.inbound_relay, path),
+        };
+        Box::pin(async move { relay.send(Some(&return_path.address(&self.config)), to, mail).await })
+    }
+}

@@ -1,0 +1,207 @@
+//! `fairpost withdraw`, `status` and `proof`, which need only a sealed mail's header.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, bail};
+use clap::Args;
+use fairpost::PostingProof;
+use fairpost::client::{self, ContentDisclosure};
+use fairpost::delivery_certificate::Certificate;
+use fairpost::identity::Identity;
+use fairpost::sealed_mail::SealedMail;
+use fairpost_proto::ids::{Protocol, Verdict};
+use serde::Serialize;
+
+use crate::exit::{Exit, UsageError};
+use crate::files::{
+    LoadedCommandInputs, OutputFileArgs, SealedMailArgs, block_on, named, open, shown, write,
+};
+use crate::output::{OutputFormat, VERSION, meaning, names, print, table, word};
+use crate::pdf::PdfArgs;
+use crate::trust_cache::CachingClient;
+use crate::verify::proof_bundle::read_evidence;
+
+/// Withdraw a mail that you sent, if it is still undecided.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost withdraw --identity anna.id --cluster cluster.trust sealed.eml")]
+pub(crate) struct WithdrawArgs {
+    #[command(flatten)]
+    exchange: SealedMailArgs,
+}
+
+impl WithdrawArgs {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
+        let outcome = block_on(async {
+            let (identity, client, mail) = load_header(&self.exchange)?;
+            client.withdraw(&identity, &mail).await.map_err(no_verdict)
+        })?;
+        stands(outcome.verdict, Verdict::Withdrawn)
+    }
+}
+
+/// Loads the caller's identity, the client and the mail's header; the rest of the mail may be missing. Call this within
+/// a Tokio runtime.
+pub(crate) fn load_header(
+    exchange: &SealedMailArgs,
+) -> anyhow::Result<(Identity, CachingClient, SealedMail)> {
+    let (identity, client) = exchange.asker()?;
+    let mut input = open(&exchange.mail)?;
+    let mail = SealedMail::read_header(&mut input).with_context(|| shown(&exchange.mail))?;
+    if exchange.mail == Path::new("-") {
+        // Whoever writes the rest into a pipe would fail if nobody read it.
+        io::copy(&mut input, &mut io::sink()).with_context(|| shown(&exchange.mail))?;
+    }
+    Ok((identity, client, mail))
+}
+
+/// Converts the error of a signed request, adding a warning if the request may have arrived and can still take effect.
+pub(crate) fn no_verdict(error: client::Error) -> anyhow::Error {
+    if !error.may_have_arrived() {
+        return error.into();
+    }
+    let told = format!(
+        "{error}. Your signed request may have reached the cluster and may still take effect: check the status, \
+         or run this again"
+    );
+    anyhow::Error::new(error).context(told)
+}
+
+/// Prints the final verdict, or fails if it differs from the one that was requested.
+pub(crate) fn stands(verdict: Verdict, wanted: Verdict) -> anyhow::Result<Exit> {
+    if verdict != wanted {
+        bail!(
+            "too late to change the mail's outcome, which is already final. Verdict: {verdict}: {}",
+            meaning(verdict)
+        );
+    }
+    print(&format!("{verdict}: {}\n", meaning(verdict)))?;
+    Ok(Exit::Yes)
+}
+
+/// Show the verdict on a mail that you sent or received.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost status --identity anna.id --cluster cluster.trust sealed.eml")]
+pub(crate) struct StatusArgs {
+    #[command(flatten)]
+    exchange: SealedMailArgs,
+    #[command(flatten)]
+    form: OutputFormat,
+}
+
+/// The JSON form of `fairpost status`.
+#[derive(Serialize)]
+struct Standing {
+    version: u32,
+    exchange: String,
+    verdict: String,
+    meaning: &'static str,
+    expires: String,
+}
+
+impl StatusArgs {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
+        let standing = block_on(async {
+            let (identity, client, mail) = load_header(&self.exchange)?;
+            let outcome = client.status(&identity, &mail).await?;
+            let verdict = outcome.map(|outcome| outcome.verdict);
+            Ok(Standing {
+                version: VERSION,
+                exchange: mail.exchange().to_string(),
+                verdict: word(verdict),
+                meaning: verdict.map_or("no verdict yet", meaning),
+                expires: mail.terms().expires.to_string(),
+            })
+        })?;
+        self.form.print(&standing, |standing| {
+            table(&[
+                ("Verdict", format!("{}: {}", standing.verdict, standing.meaning)),
+                ("Deadline", standing.expires.clone()),
+                ("Exchange", standing.exchange.clone()),
+            ])
+        })?;
+        Ok(Exit::Yes)
+    }
+}
+
+/// Get the proof of a mail's verdict, which anybody with the cluster's trust file can verify.
+#[derive(Debug, Args)]
+#[command(
+    after_help = "Examples:\n  fairpost proof --identity anna.id --cluster cluster.trust sealed.eml > proof\n  \
+                  fairpost proof --identity anna.id --cluster cluster.trust --pdf --output certificate.pdf \
+                  sealed.eml\n\n\
+                  The delivery certificate is a human-readable PDF/A-3 with the proof and the sealed mail \
+                  attached. `fairpost verify` accepts it in place of a proof with --mail."
+)]
+pub(crate) struct ProofArgs {
+    #[command(flatten)]
+    exchange: SealedMailArgs,
+    /// Prove that the mail was accepted, but leave out the key that would let the proof's readers open it. For CMP2
+    /// only.
+    #[arg(long, conflicts_with = "opening")]
+    without_content: bool,
+    /// Write a human-readable delivery certificate, as a PDF. The mail is embedded: whoever has the certificate of an
+    /// accepted mail can read it, and the page shows its subject and attachments, unless you give --without-content.
+    #[arg(long)]
+    pdf: bool,
+    /// Embed this proof of posting, from `fairpost post` or `fairpost seal --post`. May be a PDF that contains it.
+    #[arg(long, value_name = "FILE", requires = "pdf", value_parser = named())]
+    posting: Option<PathBuf>,
+    #[command(flatten)]
+    certificate: PdfArgs,
+    #[command(flatten)]
+    output: OutputFileArgs,
+}
+
+impl ProofArgs {
+    pub(crate) fn run(self) -> anyhow::Result<Exit> {
+        self.output.not_to_a_terminal()?;
+        let inputs =
+            self.exchange.files().into_iter().chain(self.certificate.files()).chain(self.posting.as_deref());
+        let output = self.output.find(&inputs.collect::<Vec<_>>())?;
+        let disclosure =
+            if self.without_content { ContentDisclosure::Acceptance } else { ContentDisclosure::Content };
+        let (file, report) = block_on(async {
+            let has_mail = self.pdf && !self.without_content;
+            let (identity, client, mut mail) = if has_mail {
+                let LoadedCommandInputs { identity, client, mail } = self.exchange.load()?;
+                (identity, client, mail)
+            } else {
+                load_header(&self.exchange)?
+            };
+            if self.without_content && mail.terms().protocol == Protocol::Cmp1 {
+                let message = "this mail was sealed with protocol CMP1, whose proofs always reveal the content: \
+                    leave out --without-content";
+                return Err(UsageError(message.to_owned()).into());
+            }
+            let (proof, report) = client.proof(&identity, &mail, disclosure).await?;
+            let file = if self.pdf {
+                let posting = self.posting.as_deref().map(|path| read_posting(path, &client)).transpose()?;
+                let certificate = Certificate::new(&proof, client.trust());
+                let certificate =
+                    posting.as_ref().map_or(certificate, |posting| certificate.posting(posting));
+                self.certificate.write(certificate, report.exchange, has_mail.then_some(&mut mail)).await?
+            } else {
+                proof.to_bytes()
+            };
+            Ok((file, report))
+        })?;
+        write(output, &mut file.as_slice())?;
+        let voters = names(&report.voters);
+        say!("Proof of: {}, recorded at {}, voted for by {voters}.", report.verdict, report.time);
+        Ok(Exit::Yes)
+    }
+}
+
+/// The proof of posting in a file: bare, or in a certificate.
+fn read_posting(path: &Path, client: &CachingClient) -> anyhow::Result<PostingProof> {
+    let evidence = read_evidence(path)?;
+    let bytes = evidence.posting.unwrap_or(evidence.proof);
+    if !PostingProof::is(&bytes) {
+        bail!(
+            "{}: this file is not a proof of posting: give the file that `fairpost post` wrote",
+            shown(path)
+        );
+    }
+    PostingProof::parse_for(&bytes, client.trust().cluster()).with_context(|| shown(path))
+}

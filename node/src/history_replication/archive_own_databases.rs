@@ -1,0 +1,246 @@
+//! Archives local data in the history store: the ledgers of this member's ended epochs, and archives of version
+//! 0.1.0-2.
+//!
+//! A ledger is linked, and only its irregular and later entries are copied. So neither time nor disk space depends on
+//! its size (e2e test `a_reconfiguration_copies_no_stored_mail`).
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::{io, iter};
+
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::evidence_log::{Entry, VerdictRecord, VoteRecord};
+use fairpost_proto::ids::Timestamp;
+use tracing::{error, info};
+
+use super::{Error, HistoryReplicator, fetch_plan};
+use crate::host::background_work;
+use crate::ledger::AppliedEntryRecord;
+use crate::reconfiguration::epoch_files::EpochFilePaths;
+use crate::reconfiguration::handover::EpochHandover;
+use crate::signing::vote_tally::Tally;
+use crate::signing::{self, signature_replication};
+use crate::store::{
+    self, AppendPolicy, ArchivedLogEntry, EpochImportStatus, Ledger, LegacyArchive, StoredVerdictRecord,
+};
+
+/// How many entries, leaves or records are written at once, about.
+const BATCH: usize = 1024;
+
+/// An epoch whose engine runs here.
+pub struct OpenDatabases {
+    pub name: String,
+    pub view: Arc<View>,
+    pub ledger: Ledger,
+    pub witness: signing::SigningHandle,
+    pub copies: signature_replication::ReplicationHandle,
+    pub hand_over: EpochHandover,
+    pub files: EpochFilePaths,
+}
+
+/// Converts a tally to an entry of the evidence log.
+pub(crate) fn entry_of(tally: &Tally) -> Entry {
+    let AppliedEntryRecord { sequence, time, log_size, log_root, leaves, .. } = tally.block().clone();
+    let votes = tally
+        .votes()
+        .map(|counted| VoteRecord { vote: counted.vote.clone(), leaves: counted.leaves.as_bytes().to_vec() });
+    let mut votes: Vec<VoteRecord> = votes.collect();
+    votes.sort_by_key(|ballot| *ballot.vote.signer());
+    Entry { sequence, time, log_size, log_root, leaves, votes }
+}
+
+/// The ledger's record of the leaf at index `place`, or `None` if the ledger has been replaced.
+pub(crate) fn kept_of(
+    ledger: &Ledger,
+    tally: &Tally,
+    place: usize,
+) -> Result<Option<StoredVerdictRecord>, store::Error> {
+    let Some(leaf) = tally.block().leaves.get(place) else { return Ok(None) };
+    StoredVerdictRecord::from_ledger(ledger, leaf, tally.acknowledgements(place).cloned().collect())
+}
+
+impl OpenDatabases {
+    /// Whether the epoch decides nothing any more.
+    pub(super) fn is_over(&self) -> bool {
+        self.files.is_settled() || self.files.is_retired()
+    }
+
+    /// Whether the ledger is complete. One that lacks entries on which this member has voted was lost and is not
+    /// restored yet.
+    pub(super) fn has_whole_ledger(&self) -> bool {
+        !self.witness.has_lost_store() && self.witness.voted().is_ok_and(|voted| voted <= self.ledger.last())
+    }
+
+    /// Ends the epoch for a member that has missed the hand-over, or whose epoch had no quorum for it.
+    pub(super) fn end_if_overdue(&self, erased: usize, now: Timestamp) -> Result<(), Error> {
+        // An honest member erases its share only after a quorum has settled.
+        let is_overdue =
+            erased > self.view.quorum().f() || self.hand_over.last_deadline().is_some_and(|it| it < now);
+        if is_overdue && !self.is_over() {
+            self.files.put_settled()?;
+        }
+        if self.files.is_settled() && !self.files.is_retired() && !self.witness.is_share_erased() {
+            self.witness.erase_share().map_err(|error| Error::Invalid(error.to_string()))?;
+        }
+        Ok(())
+    }
+
+    /// As many of these entries as make a batch.
+    fn read(
+        &self,
+        sequences: impl Iterator<Item = Result<u64, store::Error>>,
+    ) -> Result<Vec<ArchivedLogEntry>, Error> {
+        let replaced = || {
+            Error::Invalid(
+                "a snapshot replaced the ledger (state machine) while it was being archived".into(),
+            )
+        };
+        let (mut entries, mut size) = (Vec::new(), 0);
+        for sequence in sequences {
+            let tally = self.witness.tally(&self.ledger.block(sequence?)?.ok_or_else(replaced)?)?;
+            let entry = entry_of(&tally);
+            let kept = (0..entry.leaves.len())
+                .map(|place| kept_of(&self.ledger, &tally, place)?.ok_or_else(replaced));
+            size += entry.leaves.len().max(1);
+            entries.push(ArchivedLogEntry { kept: kept.collect::<Result<_, Error>>()?, entry });
+            if size >= BATCH {
+                break;
+            }
+        }
+        Ok(entries)
+    }
+
+    /// Verdicts from forks that this member's log lacks, for which other members have sent it the quorum certificate.
+    fn handed_over(&self) -> Result<Vec<VerdictRecord>, Error> {
+        let mut records = Vec::new();
+        for id in self.witness.bundled_exchanges()? {
+            records.extend(self.witness.verdict_record(&id)?);
+        }
+        Ok(records)
+    }
+}
+
+async fn link_ledger(store: &store::PastEpochStore, local: &Arc<OpenDatabases>) -> Result<(), Error> {
+    let (store, local, votes) = (store.clone(), Arc::clone(local), local.witness.stored_votes());
+    local.ledger.summarize_proofs(&votes, local.view.quorum().q(), local.ledger.last()).await?;
+    let link = move || store.link_ledger(local.view.epoch(), &local.name, &local.ledger, &votes);
+    Ok(background_work::spawn_for(0, link).await??)
+}
+
+impl HistoryReplicator {
+    /// Archives what the store lacks of this ledger. Tokens and votes may still arrive, so it can be repeated.
+    pub(super) async fn copy_ledger(&self, local: &Arc<OpenDatabases>) -> Result<(), Error> {
+        let history = self.clone();
+        let store = tokio::task::spawn_blocking(move || history.store_or_create())
+            .await
+            .map_err(io::Error::from)??;
+        let (epoch, is_whole) = (local.view.epoch(), local.has_whole_ledger());
+        local.copies.check_all().await?;
+        self.check_room()?;
+        if is_whole && !local.witness.is_rolled_back() && store.state(epoch).origin.is_none() {
+            link_ledger(&store, local).await?;
+        }
+        let (last, before) = (local.ledger.last(), store.state(epoch));
+        // Behind another member's log the own one may have verdicts anywhere.
+        let is_own = before.origin.as_ref() == Some(&local.name);
+        let size = local.ledger.state().log.size().saturating_sub(if is_own { before.proofs } else { 0 });
+        let mut next = Some(if is_own { before.proved_until + 1 } else { 1 });
+        while let Some(from) = next {
+            self.check_room()?;
+            let (store, local) = (store.clone(), Arc::clone(local));
+            let copied = background_work::spawn_for(size, move || {
+                let skip = |sequence| {
+                    if is_own { store.skip_regular_entries(epoch, sequence) } else { Ok(sequence) }
+                };
+                let sequences =
+                    iter::successors(Some(skip(from)), |before| Some(skip(before.as_ref().ok()? + 1)));
+                let entries =
+                    local.read(sequences.take_while(|sequence| !matches!(sequence, Ok(it) if *it > last)))?;
+                let next = entries.last().map(|read| read.entry.sequence + 1).filter(|next| *next <= last);
+                store.put_entries(&local.view, AppendPolicy::From(&local.name), entries)?;
+                if next.is_none() {
+                    store.put_records(&local.view, local.handed_over()?)?;
+                }
+                Ok::<_, Error>(next)
+            });
+            next = copied.await??;
+        }
+        if is_whole && (before.completeness != EpochImportStatus::Complete || !local.files.is_copied()) {
+            store.finish(epoch, EpochImportStatus::Complete)?;
+            local.files.put_copied()?;
+            info!(
+                epoch,
+                verdicts = store.state(epoch).verdicts,
+                "archived the records of the previous cluster configuration (epoch) in the history store"
+            );
+        }
+        Ok(())
+    }
+
+    /// Opens the archive of version 0.1.0-2 in `data`, the data directory of `epoch`, unless it is already imported.
+    pub fn add_archive(&self, data: &Path, epoch: u32) {
+        let add = || {
+            let Some(archive) = LegacyArchive::open(data, &self.0.options.memory)? else { return Ok(()) };
+            let (epochs, files) = (archive.epochs()?, EpochFilePaths::new(data));
+            if epochs.iter().any(|(archived, _)| archived + 1 == epoch) {
+                files.put_before_retired()?;
+            }
+            let is_stored =
+                |(epoch, _): &(u32, u64)| self.state(*epoch).completeness != EpochImportStatus::Unfinished;
+            if !files.has_imported(&epochs) || !epochs.iter().all(is_stored) {
+                self.0.archives.lock().insert(data.to_owned(), archive);
+            }
+            Ok::<_, Error>(())
+        };
+        if let Err(problem) = add() {
+            error!(%problem, "cannot read an archive of earlier cluster configurations (epochs); its records will be \
+                fetched from the other members");
+        }
+    }
+
+    /// Whether an archive in this data directory is still needed.
+    pub fn needs_archive(&self, data: &Path) -> bool {
+        self.0.archives.lock().contains_key(data)
+    }
+
+    pub(super) async fn import_archives(&self) -> Result<(), Error> {
+        let archives = self.0.archives.lock().clone();
+        for (data, archive) in archives {
+            let (store, trust) = (self.store_or_create()?, self.trust());
+            let mut next = Some(Vec::new());
+            while let Some(cursor) = next {
+                self.check_room()?;
+                let (store, archive, trust) = (store.clone(), archive.clone(), Arc::clone(&trust));
+                let imported = background_work::spawn(move || {
+                    let (records, next) = archive.records(&cursor, BATCH)?;
+                    let mut by_epoch = BTreeMap::<u32, Vec<_>>::new();
+                    for record in records {
+                        by_epoch.entry(record.epoch).or_default().push(record);
+                    }
+                    for (epoch, records) in by_epoch {
+                        trust.view_of(epoch).map(|view| store.put_records(view, records)).transpose()?;
+                    }
+                    Ok::<_, store::Error>(next)
+                });
+                next = match imported.await? {
+                    // It would keep its epochs from being fetched.
+                    Err(error @ store::Error::Corrupt { .. }) => {
+                        self.0.archives.lock().remove(&data);
+                        return Err(error.into());
+                    }
+                    imported => imported?,
+                };
+            }
+            let epochs = archive.epochs()?;
+            for (epoch, size) in &epochs {
+                store.finish(*epoch, fetch_plan::completeness(&trust, *epoch, *size))?;
+            }
+            EpochFilePaths::new(&data).put_imported(&epochs)?;
+            self.0.archives.lock().remove(&data);
+            info!(path = %LegacyArchive::path(&data).display(), "imported the archived records of earlier cluster \
+                configurations (epochs) into the history store");
+        }
+        Ok(())
+    }
+}

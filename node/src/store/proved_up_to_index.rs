@@ -1,0 +1,103 @@
+//! The watermark up to which this server can prove every verdict alone, as found by
+//! [`crate::signing::signature_replication`].
+//!
+//! The entry's sequence number is stored with the ledger's preceding history digest. Version 0.1.0 ignores the
+//! watermark, so during a downgrade entries may be replaced; the watermark is then recomputed.
+
+use fairpost_proto::ids::Digest;
+
+use super::ledger::records::{META, block};
+use super::{Database, Durability, Error, Ledger, LowDiskWritePolicy, WriteOps};
+
+const PROVED: &[u8] = b"proved";
+
+impl Ledger {
+    /// The ledger's generation, and the sequence of the first entry that may decide an exchange which this node cannot
+    /// prove alone.
+    pub fn proved_from(&self) -> Result<(u32, u64), Error> {
+        let current = self.generation();
+        Ok((current.number, from(&current.database)?))
+    }
+
+    /// Records that this node can prove all exchanges before the entry `from`. Does nothing if `database` is no longer
+    /// the current generation.
+    pub async fn put_proved_from(&self, database: u32, from: u64) -> Result<(), Error> {
+        self.check_room(LowDiskWritePolicy::NothingNew)?;
+        let current = self.generation();
+        let last = block(&current.database, from.saturating_sub(1))?;
+        let Some(last) = last.filter(|_| current.number == database) else { return Ok(()) };
+        let mut ops = WriteOps::new();
+        put(&mut ops, from, &last.history);
+        current.writer.write(ops, Durability::Buffered).await
+    }
+}
+
+/// Sequence of the first entry that may decide an exchange whose token or certificate is not here.
+pub(super) fn from(database: &Database) -> Result<u64, Error> {
+    let written = database.get(META, PROVED)?;
+    let Some((from, history)) = written.as_deref().and_then(<[u8]>::split_first_chunk) else { return Ok(1) };
+    let from = u64::from_be_bytes(*from);
+    let last = block(database, from.saturating_sub(1))?;
+    let is_same = last.is_some_and(|last| last.history.as_bytes().as_slice() == history);
+    Ok(if is_same { from } else { 1 })
+}
+
+/// Stores the watermark, with the ledger's history digest before the entry `from`.
+pub(super) fn put(ops: &mut WriteOps, from: u64, history: &Digest) {
+    ops.put(META, PROVED, [&from.to_be_bytes()[..], history.as_bytes()].concat());
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bytes::Bytes;
+    use fairpost_proto::ids::Verdict;
+    use fairpost_proto::log_entry::Entry;
+
+    use super::*;
+    use crate::ledger::apply;
+    use crate::store::{DataDir, LedgerOpenOptions, MemberAndClusterId, MemoryBudget};
+    use crate::testing::{World, after};
+
+    /// The ledger gets an entry that decides this exchange.
+    async fn order(ledger: &Ledger, world: &World, number: u8) {
+        let state = ledger.state();
+        let entry = world.entry(0, &state, after(10), &[world.command(number, Verdict::Released)]);
+        let entry = Entry::parse(&entry).unwrap();
+        let applied = apply(&world.view, &state, &entry, state.sequence + 1, ledger).unwrap().unwrap();
+        ledger.commit(Bytes::from_static(b"position"), None, Some(&applied)).await.unwrap();
+    }
+
+    #[tokio::test]
+    async fn what_replaced_entries_lack_is_found_anew() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let owner = MemberAndClusterId { node: "n1".into(), cluster: world.view.cluster() };
+        let folder = Arc::new(DataDir::open(folder.path(), &owner).unwrap());
+        let ledger = Ledger::open(LedgerOpenOptions::new(folder, MemoryBudget::new(8 << 20), |error| {
+            panic!("{error}")
+        }))
+        .unwrap();
+        for number in 1..=3 {
+            order(&ledger, &world, number).await;
+        }
+        let (database, first) = ledger.proved_from().unwrap();
+        assert_eq!(first, 1);
+        ledger.put_proved_from(database, 4).await.unwrap();
+        assert_eq!(ledger.proved_from().unwrap(), (database, 4));
+
+        let written = ledger.raw().0.get(META, PROVED).unwrap().unwrap();
+        ledger.undo(1, Bytes::from_static(b"position")).await.unwrap();
+        assert_eq!(ledger.proved_from().unwrap(), (database, 2));
+        // As an earlier version leaves it.
+        let mut ops = WriteOps::new();
+        ops.put(META, PROVED, written);
+        ledger.raw().1.write(ops, Durability::Buffered).await.unwrap();
+        assert_eq!(ledger.proved_from().unwrap(), (database, 1), "the entry is gone");
+        for number in 4..=6 {
+            order(&ledger, &world, number).await;
+        }
+        assert_eq!(ledger.proved_from().unwrap(), (database, 1), "another entry is in its place");
+        ledger.close().await.unwrap();
+    }
+}

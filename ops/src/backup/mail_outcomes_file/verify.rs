@@ -1,0 +1,137 @@
+//! Verifying a file of verdict records, on all cores.
+
+use std::path::Path;
+
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::evidence_log::{PendingSignatures, VerdictRecord};
+use fairpost_proto::trust::Trust;
+use rand::rngs::OsRng;
+
+use super::super::Error;
+use super::{Reader, damaged};
+use crate::evidence::parallel_jobs;
+use crate::operator::now;
+
+/// Number of records per verification batch.
+const BATCH: usize = 256;
+
+/// The result of verifying a file of verdict records.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct VerifiedRecords {
+    /// How many records are valid, up to the first problem.
+    pub(crate) records: u64,
+    /// Whether they stand in for the epoch's log.
+    pub(crate) replaces_log: bool,
+    pub(crate) problem: Option<String>,
+}
+
+/// Verifies the file, and calls `each` for every valid record. Fails only if it can't be read.
+pub(crate) fn verify(
+    path: &Path,
+    trust: &Trust,
+    mut each: impl FnMut(&VerdictRecord),
+) -> Result<VerifiedRecords, Error> {
+    let mut verified = VerifiedRecords::default();
+    let outcome = Reader::open(path).and_then(|mut reader| {
+        let (header, newest) = (reader.header, trust.view().epoch());
+        if header.cluster != trust.cluster() {
+            return Err(damaged(
+                path,
+                format!(
+                    "the file belongs to cluster {}, but the trust file is for cluster {}",
+                    header.cluster,
+                    trust.cluster()
+                ),
+            ));
+        }
+        let unknown = || {
+            format!(
+                "the file belongs to epoch {}, but the trust file only covers epochs up to {newest}",
+                header.epoch
+            )
+        };
+        let view = trust.view_of(header.epoch).ok_or_else(|| damaged(path, unknown()))?;
+        verified.replaces_log = header.replaces_log;
+        let mut records = std::iter::from_fn(|| reader.next().transpose()).fuse();
+        let batches = std::iter::from_fn(|| {
+            let batch: Result<Vec<_>, _> = records.by_ref().take(BATCH).collect();
+            batch.map(|batch| Some(batch).filter(|batch| !batch.is_empty())).transpose()
+        });
+        let mut last = None;
+        parallel_jobs::in_order(
+            batches,
+            |batch| check(view, batch?).map_err(|problem| damaged(path, problem)),
+            |batch| {
+                for record in &batch? {
+                    let key = (record.leaf.time, record.leaf.exchange);
+                    if last.replace(key) >= Some(key) {
+                        return Err(damaged(
+                            path,
+                            format!("the records in the backup file are not sorted: the one for mail {} is out of \
+                                order", record.leaf.exchange),
+                        ));
+                    }
+                    each(record);
+                    verified.records += 1;
+                }
+                Ok(())
+            },
+        )
+    });
+    match outcome {
+        Ok(()) => Ok(verified),
+        Err(Error::Records { problem, .. }) => Ok(VerifiedRecords { problem: Some(problem), ..verified }),
+        Err(other) => Err(other),
+    }
+}
+
+fn check(view: &View, batch: Vec<VerdictRecord>) -> Result<Vec<VerdictRecord>, String> {
+    let (mut tokens, now) = (PendingSignatures::new(view.cluster(), view.public_key()), now());
+    for record in &batch {
+        let exchange = record.leaf.exchange;
+        let checked = record.verify_except_token(view, now);
+        let (_, token) =
+            checked.map_err(|problem| format!("the record of mail {exchange} is invalid: {problem}"))?;
+        tokens.add(0, 0, exchange, record.leaf.verdict, token);
+    }
+    match tokens.verify(&mut OsRng).first() {
+        Some(refused) => Err(format!(
+            "exchange {}: the threshold signature (token) on this mail's outcome is not the cluster's",
+            refused.exchange
+        )),
+        None => Ok(batch),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Writer, read};
+    use super::*;
+    use crate::evidence::tests::{bytes, vectors};
+
+    #[test]
+    fn files_are_judged_as_the_vectors_say() {
+        let ((vectors, trust), directory) = (vectors("verdict_file.json"), tempfile::tempdir().unwrap());
+        let path = directory.path().join("0000.verdicts");
+        for vector in vectors {
+            let (name, file) = (&vector["name"], bytes(&vector["file"]));
+            std::fs::write(&path, &file).unwrap();
+            let problem = verify(&path, &trust, |_| ()).unwrap().problem;
+            if let Some(expected) = vector["error"].as_str() {
+                assert!(
+                    problem.as_ref().is_some_and(|found| found.contains(expected)),
+                    "{name}: {problem:?}"
+                );
+                continue;
+            }
+            assert_eq!(problem, None, "{name}");
+            let mut writer = Writer::new(Vec::new(), Reader::open(&path).unwrap().header).unwrap();
+            let copy = |record| {
+                writer.put(&record).unwrap();
+                Ok(())
+            };
+            read(&path, copy).unwrap();
+            assert_eq!(writer.finish().unwrap(), file, "{name}");
+        }
+    }
+}

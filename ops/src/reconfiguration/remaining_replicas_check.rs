@@ -1,0 +1,86 @@
+//! Checks whether a reconfiguration would leave too few replicas of the past epochs.
+
+use std::time::Instant;
+
+use fairpost_node::telemetry::cluster_health::{AlarmKind, Report};
+use fairpost_proto::bootstrap_proposal::Proposal;
+use fairpost_proto::cluster_config::View;
+
+use super::apply::{ApplyOptions, Error};
+use super::server_connections::{CONNECT_TIMEOUT, RETRY_INTERVAL};
+use crate::cluster::Cluster;
+use crate::operator::OperatorCredentials;
+use crate::status;
+
+/// Why the members that leave are still needed, if they are.
+pub(super) async fn objection(plan: &ApplyOptions<'_>, operator: &OperatorCredentials) -> Option<String> {
+    let change = plan.change.change();
+    if plan.force || change.loss().is_some() || plan.trust.view().epoch() == 0 {
+        return None;
+    }
+    let cluster =
+        Cluster { trust: plan.trust.clone(), operator: operator.clone(), patience: CONNECT_TIMEOUT };
+    match status::survey(&cluster).await {
+        Ok(report) if report.history.is_empty() => Some(
+            "can't check that the history is replicated: no member reports which members store the past \
+                epochs"
+                .into(),
+        ),
+        Ok(report) => judge(plan.trust.view(), change.next(), &report),
+        Err(stranger) => Some(stranger.to_string()),
+    }
+}
+
+/// Waits until there is no objection, for at most the timeout in `plan`.
+pub(super) async fn wait(
+    plan: &ApplyOptions<'_>,
+    operator: &OperatorCredentials,
+    tell: &mut impl FnMut(&str),
+) -> Result<(), Error> {
+    let (begun, mut told) = (Instant::now(), String::new());
+    while let Some(reason) = Box::pin(objection(plan, operator)).await {
+        if begun.elapsed() > plan.timeout {
+            return Err(Error::Waiting(reason));
+        }
+        if reason != told {
+            tell(&format!("waiting: {reason}"));
+            told = reason;
+        }
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Why the members that `next` removes are still needed, by this report of the cluster with this view.
+fn judge(view: &View, next: &Proposal, report: &Report) -> Option<String> {
+    let stays = |name: &str| {
+        let member = view.member_by_name(name).map(|(_, member)| member.identity);
+        next.members().iter().any(|next| Some(next.identity) == member)
+    };
+    let leaving: Vec<_> = report.nodes.iter().filter(|node| !stays(&node.name)).collect();
+    if leaving.is_empty() {
+        return None;
+    }
+    let is_loss_acknowledged =
+        report.acknowledged.iter().any(|known| known.alarm == AlarmKind::HistoryLost.word());
+    // A member that does not answer may have the last copy.
+    let is_loss_certain = is_loss_acknowledged || leaving.iter().all(|node| node.reached);
+    let needed = view.quorum().q().min(next.quorum().q());
+    let unfinished = report.earlier_epochs.iter().find(|earlier| !earlier.is_handed_over);
+    let unfinished = unfinished.map(|earlier| {
+        format!(
+            "the old cluster configuration (epoch {}) has not yet transferred its pending mails to the new \
+            one",
+            earlier.epoch
+        )
+    });
+    let scarce = report.history.iter().filter(|past| !(past.is_lost && is_loss_certain)).find_map(|past| {
+        let held = past.holders.iter().filter(|name| stays(name)).count();
+        (held < needed).then(|| {
+            format!("only {held} of the remaining members store the history of epoch {}, but {needed} are required", past.epoch)
+        })
+    });
+    unfinished
+        .or(scarce)
+        .map(|reason| format!("{reason}; `fairpostctl status` shows the progress, and --force overrides"))
+}

@@ -1,0 +1,92 @@
+//! Certificates as level 1 reads them.
+
+use std::collections::BTreeSet;
+
+use rustls_pki_types::CertificateDer;
+use webpki::EndEntityCert;
+use x509_cert::Certificate as Parsed;
+use x509_cert::der::Decode;
+use x509_cert::der::asn1::OctetString;
+use x509_cert::der::oid::AssociatedOid;
+use x509_cert::ext::pkix::{BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAltName};
+use x509_cert::name::Name;
+use x509_cert::spki::{ObjectIdentifier, SubjectPublicKeyInfoOwned};
+
+use super::{Error, der_length_check, der_set_sorting};
+use crate::cert_chain::Chain;
+use crate::cert_chain::certificate::time;
+use crate::escaped_excerpt;
+
+/// The extensions that are read.
+const READ: [ObjectIdentifier; 4] =
+    [SubjectAltName::OID, ExtendedKeyUsage::OID, BasicConstraints::OID, KeyUsage::OID];
+
+/// A certificate that both parsers accept, reduced to the fields that only level 1 reads this way.
+#[derive(Clone)]
+pub(in crate::cert_chain) struct Certificate {
+    pub(super) subject: Name,
+    pub(super) issuer: Name,
+    pub(super) spki: SubjectPublicKeyInfoOwned,
+}
+
+impl Certificate {
+    /// Parses a DER certificate. `place` is its index in the chain, for errors.
+    pub(super) fn parse(der: &[u8], place: usize) -> Result<Self, Error> {
+        let (most, found) = (Chain::MAX_BYTES, der.len());
+        if found > most {
+            return Err(Error::TooLarge { place, most, found });
+        }
+        let malformed = |problem: x509_cert::der::Error| Error::Der { place, problem: problem.to_string() };
+        let lying = |problem: der_length_check::Error| Error::Der { place, problem: problem.to_string() };
+        der_length_check::check(der, 0, 0).map_err(lying)?;
+        let mut parsed = Parsed::from_der(&der_set_sorting::sort(der)).map_err(malformed)?;
+        for extension in parsed.tbs_certificate.extensions.iter_mut().flatten() {
+            if READ.contains(&extension.extn_id) {
+                let value = extension.extn_value.as_bytes();
+                der_length_check::check(value, 0, 0).map_err(|problem| Error::Der {
+                    place,
+                    problem: format!("in extension {}, {problem}", extension.extn_id),
+                })?;
+                extension.extn_value = OctetString::new(der_set_sorting::sort(value)).map_err(malformed)?;
+            }
+        }
+        check_no_duplicates(&parsed, place)?;
+        check_extension::<SubjectAltName>(&parsed).map_err(malformed)?;
+        check_extension::<ExtendedKeyUsage>(&parsed).map_err(malformed)?;
+        check_extension::<BasicConstraints>(&parsed).map_err(malformed)?;
+        check_extension::<KeyUsage>(&parsed).map_err(malformed)?;
+        // What rustls-webpki reads here, it reads again when the path is verified.
+        EndEntityCert::try_from(&CertificateDer::from(der))
+            .map_err(|problem| Error::Unsupported { place, problem })?;
+        let inner = parsed.tbs_certificate;
+        let (not_before, not_after) = (time(inner.validity.not_before), time(inner.validity.not_after));
+        if not_before > not_after {
+            return Err(Error::Validity { place, not_before, not_after });
+        }
+        Ok(Self { subject: inner.subject, issuer: inner.issuer, spki: inner.subject_public_key_info })
+    }
+
+    /// Its subject, as text (RFC 4514).
+    pub(super) fn subject_text(&self) -> String {
+        escaped_excerpt::start(&self.subject)
+    }
+
+    /// Its issuer, as text (RFC 4514).
+    pub(super) fn issuer_text(&self) -> String {
+        escaped_excerpt::start(&self.issuer)
+    }
+}
+
+fn check_no_duplicates(parsed: &Parsed, place: usize) -> Result<(), Error> {
+    let mut seen = BTreeSet::new();
+    let extensions = parsed.tbs_certificate.extensions.as_deref().unwrap_or_default();
+    match extensions.iter().find(|extension| !seen.insert(extension.extn_id)) {
+        Some(twice) => Err(Error::DuplicateExtension { place, oid: twice.extn_id.to_string() }),
+        None => Ok(()),
+    }
+}
+
+/// That the extension of this type can be read, if the certificate has it, and nothing follows within it.
+fn check_extension<'a, T: Decode<'a> + AssociatedOid>(parsed: &'a Parsed) -> x509_cert::der::Result<()> {
+    parsed.tbs_certificate.get::<T>().map(drop)
+}

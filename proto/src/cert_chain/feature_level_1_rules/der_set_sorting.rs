@@ -1,0 +1,54 @@
+//! Sorts the values of each SET into DER's order.
+//!
+//! CAs write the attributes of a name in any order. x509-cert uses insertion sort, which takes milliseconds for
+//! hundreds of attributes in reverse order, and almost no time for sorted ones. So they are sorted first. Rejecting
+//! unsorted names would invalidate existing proofs.
+
+use std::iter;
+
+use super::der_length_check::{CONSTRUCTED, length};
+
+const SET: u8 = 0x31;
+
+/// Returns `der`, whose lengths must have been checked, with the elements of each SET sorted. Values nested inside
+/// those elements are unchanged.
+pub(in crate::cert_chain) fn sort(der: &[u8]) -> Vec<u8> {
+    let mut sorted = Vec::with_capacity(der.len());
+    for (head, content) in values(der) {
+        sorted.extend(head);
+        match head.first() {
+            Some(&SET) => {
+                let mut set: Vec<_> = values(content).collect();
+                set.sort_unstable();
+                sorted.extend(set.into_iter().flat_map(|(head, content)| head.iter().chain(content)));
+            }
+            Some(tag) if tag & CONSTRUCTED != 0 => sorted.extend(sort(content)),
+            _ => sorted.extend(content),
+        }
+    }
+    sorted
+}
+
+/// Each value's tag and length, and its content.
+fn values(mut der: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+    iter::from_fn(move || {
+        let (length, head) = length(der)?;
+        let (head, rest) = der.split_at_checked(head)?;
+        let (content, rest) = rest.split_at_checked(usize::try_from(length).ok()?)?;
+        der = rest;
+        Some((head, content))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_in_a_set_moves() {
+        let (a, b, set) = ([0x0c, 1, b'a'], [0x0c, 2, b'b', b'b'], [SET, 7]);
+        let with = |set: &[&[u8]]| [&[0x30, 16][..], &b, &a, &set.concat()].concat();
+        assert_eq!(sort(&with(&[&set, &b, &a])), with(&[&set, &a, &b]));
+        assert_eq!(sort(&with(&[&set, &a, &b])), with(&[&set, &a, &b]));
+    }
+}
