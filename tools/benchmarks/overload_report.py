@@ -63,7 +63,7 @@ cluster and lasts {SECONDS} s. Under CPU starvation, each measurement lasts {SEC
 
 ![Goodput and p99 by offered load](overload.svg)
 
-The plot shows an open loop (`fairpostctl bench --rate`), in which requests are sent at a fixed rate and never retried. In the runs with a fixed number of clients (closed loop), a client retries a rejected request after the delay that the server asks for. No p99 latency is given for clients that retry, because many are still waiting when the measurement ends. etcd queues the requests that it can't serve.
+The plot shows an open loop (`fairpostctl bench --rate`), in which requests are sent at a fixed rate and never retried. In the runs with a fixed number of clients (closed loop), a client retries a rejected request after the delay that the server asks for. No p99 latency is given for clients that retry, because many are still waiting when the measurement ends. Unlike Fairpost, etcd queues the requests that it can't serve.
 
 {table(["host", "load", "answered/s", "of the peak", "p99 (s)"], rows)}
 Across all these overload tests, Fairpost held {elections:.0f} leader elections and discarded its Raft log (began a new era) {eras:.0f} times.

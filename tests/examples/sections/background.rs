@@ -55,8 +55,8 @@ pub(super) async fn section(exchanges: usize) -> anyhow::Result<String> {
     let mut text = format!(
         "## Background work\n\nWhile {CLIENTS} clients send requests, a background job processes {exchanges} stored \
          mails (four times as many for the job that deletes expired data). The background jobs are measured in turn, \
-         {TURNS} times each. The cluster's throughput is the median over the turns in which the job was \
-         active. For the throughput while a new member catches up, see the section [History](#history).\n\n\
+         {TURNS} times each. The table shows the cluster's median throughput while each job was \
+         running. For the throughput while a new member catches up, see the section [History](#history).\n\n\
          | background work | turns | verdicts/s | of the rate without |\n| --- | --: | --: | --: |\n"
     );
     let rows = rows.map(|(_, name, rates)| (name, rates.len(), median(rates)));

@@ -84,8 +84,8 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
         let (wait, memory, disk) = (large_wait / wait, large_memory / memory, large_disk / disk);
         writeln!(
             text,
-            "\nWith {large} exchanges the longest wait is {wait:.2} times that with {small}, the peak memory \
-             {memory:.2} times, and the extra disk space {disk:.2} times."
+            "\nWith {large} stored mails instead of {small}, a reconfiguration delays requests {wait:.2} times as \
+             long, and needs {memory:.2} times the memory and {disk:.2} times the extra disk space."
         )?;
     }
     Ok(text)

@@ -35,7 +35,7 @@ async fn upgrades() -> anyhow::Result<String> {
     Ok(format!(
         "\nDuring a rolling restart of four servers, each drained first, a recipient waits at most {restart:.2} s to \
          open a mail. During a rolling upgrade from version 0.1.0, a recipient waits at most {upgrade:.2} s. The \
-         upgrade is not comparable with the restart, because the 0.1.0 servers are a debug build.\n"
+         upgrade benchmark overstates the wait, because its 0.1.0 servers are a debug build.\n"
     ))
 }
 

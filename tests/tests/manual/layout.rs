@@ -4,8 +4,9 @@ use crate::pages::{manual, read};
 
 const MAX_COLUMNS: usize = 120;
 const MAX_BYTES: usize = 13_000;
-/// The specification and the references, which nobody reads from start to end.
-const LONG_PAGES: [&str; 2] = ["docs/protocol.md", "docs/metrics.md"];
+const MAX_TOTAL_BYTES: usize = 265_000;
+/// Nobody reads the specification from start to end.
+const LONG_PAGE: &str = "docs/protocol.md";
 
 #[test]
 fn common_searches_find_a_heading() {
@@ -62,11 +63,20 @@ fn prose_is_wrapped_at_120_columns() {
 
 #[test]
 fn pages_are_short() {
-    let pages = manual().into_iter().filter(|page| !LONG_PAGES.contains(&page.as_str()));
+    let pages = manual().into_iter().filter(|page| page != LONG_PAGE);
     let too_long: Vec<_> =
         pages.map(|page| (read(&page).len(), page)).filter(|(bytes, _)| *bytes > MAX_BYTES).collect();
     assert!(
         too_long.is_empty(),
         "split these pages by task, and don't compress their sentences: {too_long:?}"
+    );
+}
+
+#[test]
+fn the_whole_manual_is_short() {
+    let bytes: usize = manual().iter().map(|page| read(page).len()).sum();
+    assert!(
+        bytes <= MAX_TOTAL_BYTES,
+        "the manual has {bytes} bytes: move options into --help and mechanisms into the modules' headers"
     );
 }

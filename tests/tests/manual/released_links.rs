@@ -23,9 +23,10 @@ const PAGES: &str =
 fn released_anchors_lead_to_runbooks() {
     let index = read("docs/incidents.md");
     for wanted in ANCHORS.split_whitespace() {
-        let mut entries = index.split("\n### ").filter_map(|entry| entry.split_once('\n'));
-        let entry = entries.find(|(heading, _)| anchor(heading) == wanted);
-        let (_, text) = entry.unwrap_or_else(|| panic!("docs/incidents.md has no heading for #{wanted}"));
+        // Alerts that share a runbook have consecutive headings.
+        let mut lines = index.lines().skip_while(|line| !line.starts_with("### ") || anchor(line) != wanted);
+        let text = lines.find(|line| !line.is_empty() && !line.starts_with("### "));
+        let text = text.unwrap_or_else(|| panic!("docs/incidents.md has no entry for #{wanted}"));
         assert!(text.contains("](runbooks-"), "#{wanted} links to no runbook");
     }
 }

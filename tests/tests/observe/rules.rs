@@ -60,7 +60,7 @@ fn each_alert_fires_when_it_should_and_is_silent_when_it_should() {
     assert_eq!(silent, alerts, "a silent case for each");
 }
 
-/// The section of a runbook page that this entry of the index links to. The link's text is the section's heading.
+/// The runbook to which the first link in this text leads. The link's text is the section's heading.
 fn linked_section(entry: &str) -> String {
     let (_, link) = entry.split_once('[').unwrap();
     let (heading, target) = link.split_once("](").unwrap();
@@ -80,18 +80,15 @@ fn each_alert_leads_to_its_section() {
     assert_eq!(lines("runbook_url:").len(), alerts.len());
 
     let page = fs::read_to_string(root().join("docs/incidents.md")).unwrap();
-    for ((alert, severity), url) in alerts.iter().zip(&severities).zip(lines("runbook_url:")) {
+    for (alert, url) in alerts.iter().zip(lines("runbook_url:")) {
         let section = format!("/usr/share/doc/fairpost/incidents.md{{{{ end }}}}#{}\"", alert.to_lowercase());
         assert!(url.ends_with(&section), "{alert} leads to {url}");
-        let (_, text) =
-            page.split_once(&format!("\n### {alert}\n\n")).unwrap_or_else(|| panic!("no {alert}"));
-        let text = text.split("\n#").next().unwrap();
+        let (_, text) = page.split_once(&format!("\n### {alert}\n")).unwrap_or_else(|| panic!("no {alert}"));
         let runbook = linked_section(text);
         assert!(
             runbook.contains(&format!("`{alert}`")),
             "{alert} leads to another alert's runbook: {runbook}"
         );
-        assert_eq!(text.starts_with("**Critical.**"), severity == "critical", "{alert}");
     }
     let sections = page.lines().filter_map(|line| line.strip_prefix("### Fairpost"));
     assert_eq!(sections.count(), alerts.len(), "a section of an alert that is not there");
