@@ -41,7 +41,7 @@ pub enum Error {
         found: UnexpectedContent,
     },
     /// The file contains no certificate request.
-    #[error("expected a certificate request: {found}")]
+    #[error("no certificate request was found: {found}")]
     NoRequest {
         /// What it contains instead.
         found: UnexpectedContent,

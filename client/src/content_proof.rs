@@ -54,8 +54,8 @@ pub enum Error {
     NotAnOpening,
     /// It belongs to another mail.
     #[error(
-        "the opening file discloses the content of another mail: it belongs to exchange ID {found}, but the proof is \
-         for exchange ID {expected}"
+        "the file that discloses the mail's content is for another mail: it belongs to exchange ID {found}, \
+         but the proof is for exchange ID {expected}"
     )]
     OtherExchange {
         /// The exchange of the proof.

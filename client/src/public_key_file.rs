@@ -14,7 +14,7 @@ use crate::pem;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// The text contains no card.
-    #[error("cannot read the card: {0}")]
+    #[error("cannot read the public key file: {0}")]
     Armor(#[from] armor::Error),
     /// The text contains several cards.
     #[error("expected one public key (card) in the file, found {found}: leave only the one that you mean")]

@@ -29,7 +29,14 @@ pub enum Error {
     #[error("unknown alarm kind {word:?}; the kinds are {}", AlarmKind::ALL.map(AlarmKind::word).join(", "))]
     Kind { word: String },
     /// The alarm applies to one member and none was named, or to the whole cluster and one was named.
-    #[error("the alarm {kind} applies to {}", if kind.is_members() { "one member: specify which" } else { "the whole cluster: don't specify a member" })]
+    #[error(
+        "wrong arguments for the alarm {kind}, which applies to {}",
+        if kind.is_members() {
+            "one member: specify which"
+        } else {
+            "the whole cluster: don't specify a member"
+        }
+    )]
     Whose { kind: AlarmKind },
     /// There is nothing to acknowledge.
     #[error("{whose} has no active alarm: to acknowledge one in advance, specify its kind with --alarm")]

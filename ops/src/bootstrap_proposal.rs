@@ -29,7 +29,7 @@ pub enum Error {
     #[error("{path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
     /// A file has unexpected contents.
-    #[error("{path}: expected {expected}: {problem}")]
+    #[error("cannot read {expected} from {path}: {problem}")]
     File {
         path: PathBuf,
         /// The expected contents.

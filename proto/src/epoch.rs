@@ -38,7 +38,10 @@ pub enum Error {
     #[error("cannot decode the members' confirmations of the new configuration's start time: {0}")]
     Cbor(#[from] cbor::Error),
     /// It is not well-formed, or its signature does not verify.
-    #[error("a member's confirmation of the new configuration's start time is invalid: {0}")]
+    #[error(
+        "cannot verify when this cluster configuration took effect: a member's signed confirmation of the \
+         time is invalid: {0}"
+    )]
     Cose(#[from] cose::Error),
     /// It is for another epoch, view or time.
     #[error(
@@ -53,8 +56,8 @@ pub enum Error {
     },
     /// The signer was not a member of the previous epoch.
     #[error(
-        "key {found} may not confirm the new configuration's start time: it belongs to no member of the previous \
-         configuration"
+        "cannot verify when this cluster configuration took effect: the time is confirmed by key {found}, \
+         which belongs to no member of the previous configuration"
     )]
     NoMember {
         /// The key.
@@ -80,8 +83,9 @@ pub enum Error {
     /// The approved change does not lead to this view, or is not a disaster recovery, so that the old members must sign
     /// the start time.
     #[error(
-        "cannot verify when this cluster configuration took effect: the attached operator approval is not for a \
-         disaster recovery that created this configuration"
+        "cannot verify when this cluster configuration took effect: the previous members must confirm the \
+         time, unless the operators approved this configuration as a disaster recovery, and the attached \
+         approval is for something else"
     )]
     NoLoss,
 }

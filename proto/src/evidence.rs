@@ -61,7 +61,10 @@ pub enum Error {
         source: cert_chain::Error,
     },
     /// It is signed by another key than the terms name.
-    #[error("{what}: signed by key {found}, but the mail's signed metadata (terms) names key {expected}")]
+    #[error(
+        "invalid {what}: signed by key {found}, but the sender's signed description of the mail requires key \
+         {expected}"
+    )]
     ForeignKey {
         /// Which evidence.
         what: EvidenceKind,

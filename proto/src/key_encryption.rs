@@ -62,7 +62,7 @@ const KEY: usize = 16;
 #[non_exhaustive]
 pub enum Error {
     /// The input is not 80 bytes long.
-    #[error("the encrypted mail key has the wrong length: a lock has {expected} bytes, not {found}")]
+    #[error("the encrypted mail key must have {expected} bytes, not {found}")]
     Length {
         /// The length of a lock.
         expected: usize,
@@ -70,12 +70,12 @@ pub enum Error {
         found: usize,
     },
     /// U is not a valid point.
-    #[error("the lock's U: {0}")]
+    #[error("the encrypted mail key has an invalid curve point: {0}")]
     U(#[from] threshold_signing::Error),
     /// After decryption with this token, U does not equal rP: the lock is corrupt, or is for another message.
     #[error(
-        "the lock (encrypted mail key) does not decrypt: its curve point U is {found}, but the decrypted content gives \
-         {expected}"
+        "the encrypted mail key does not decrypt: it is damaged or belongs to another mail or outcome. Its \
+         integrity check expected the curve point {expected}, but found {found}"
     )]
     WrongU {
         /// rP as computed from the decrypted content, in hexadecimal; "no valid curve point" if there is no such r.

@@ -63,7 +63,8 @@ pub enum Error {
     Damaged,
     /// A part does not belong to this escrow.
     #[error(
-        "the operator's part {0} of the backup key is damaged, or belongs to another key share backup (escrow)"
+        "cannot decrypt the escrowed key share: part {0} of the backup key is damaged, or belongs to another \
+         backup"
     )]
     WrongPart(usize),
     /// There are too few parts.

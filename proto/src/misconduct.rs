@@ -59,12 +59,12 @@ pub enum Error {
     #[error("invalid proof of misconduct: {0}")]
     Statement(#[from] cose::Error),
     /// A token is malformed, or not the cluster's.
-    #[error("proof of misconduct: the cluster's threshold signature (token) is invalid: {0}")]
+    #[error("invalid proof of misconduct: the cluster's threshold signature is invalid: {0}")]
     Token(#[from] threshold_signing::Error),
     /// A vote's ballot does not include the leaf.
     #[error(
-        "proof of misconduct: the member's signed vote does not cover the mail outcome that the proof attributes to \
-         it: {0}"
+        "invalid proof of misconduct: the member's signed vote is not for the mail outcome that the proof \
+         claims: {0}"
     )]
     Ballot(#[from] merkle::Error),
     /// The statements are not in ascending order of their bytes.
@@ -80,8 +80,8 @@ pub enum Error {
     },
     /// A statement is from a view that the file does not contain.
     #[error(
-        "proof of misconduct: a signed message is from cluster configuration number {found}, but the proof contains \
-         configurations only up to number {newest}"
+        "invalid proof of misconduct: a signed message is from cluster configuration number {found}, but the \
+         proof contains configurations only up to number {newest}"
     )]
     Epoch {
         /// The newest view's epoch.
@@ -90,7 +90,9 @@ pub enum Error {
         found: u32,
     },
     /// A statement's signer is not a member of the view.
-    #[error("proof of misconduct: a message is signed by {found}, which is not a member in epoch {epoch}")]
+    #[error(
+        "invalid proof of misconduct: a message is signed by {found}, which is not a member in epoch {epoch}"
+    )]
     NoMember {
         /// The view's epoch.
         epoch: u32,
@@ -120,7 +122,10 @@ pub enum Error {
         second: String,
     },
     /// The statements do not differ.
-    #[error("the proof shows no misconduct: the two messages do not conflict, because both are for {0}")]
+    #[error(
+        "the proof shows no misconduct: the two messages do not conflict, because both state the same value, \
+         {0}"
+    )]
     Alike(String),
 }
 

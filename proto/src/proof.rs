@@ -37,7 +37,7 @@ pub enum Error {
     #[error("invalid proof: {0}")]
     Certificate(#[from] vote::Error),
     /// Its token is malformed.
-    #[error("proof: the token: {0}")]
+    #[error("invalid proof: its threshold signature is malformed: {0}")]
     Token(#[from] threshold_signing::Error),
     /// The lock that it discloses is malformed.
     #[error("the encrypted mail key in the proof is malformed: {0}")]

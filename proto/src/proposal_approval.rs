@@ -27,16 +27,16 @@ const MOST: u64 = 64;
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// It is not the canonical CBOR that the format requires.
-    #[error("invalid approved cluster proposal: {0}")]
+    #[error("cannot decode the proposed cluster configuration and its approvals: {0}")]
     Cbor(#[from] cbor::Error),
     /// The proposal is invalid.
     #[error(transparent)]
     Proposal(#[from] bootstrap_proposal::Error),
     /// An approval is not well-formed, or its signature does not verify.
-    #[error("invalid approval of a cluster proposal: {0}")]
+    #[error("an approval of the proposed cluster configuration is invalid: {0}")]
     Cose(#[from] cose::Error),
     /// An approval is for another proposal.
-    #[error("the approval is for another cluster proposal: {found}, not {expected}")]
+    #[error("the approval is for another proposed cluster configuration: {found}, not {expected}")]
     Other {
         /// The digest of this proposal.
         expected: Digest,

@@ -41,7 +41,7 @@ pub const LANDMARKS: usize = 65;
 #[non_exhaustive]
 pub enum Error {
     /// It is not well-formed, or its signature does not verify.
-    #[error("invalid message about a Raft log reset (new era): {0}")]
+    #[error("a member's message about resetting the stalled Raft log is invalid: {0}")]
     Cose(#[from] cose::Error),
     /// It is for another cluster, view or era.
     #[error(
@@ -61,7 +61,10 @@ pub enum Error {
         found: KeyId,
     },
     /// It is another member's turn.
-    #[error("member {found} may not start Raft log reset number {era}: only member {expected} may")]
+    #[error(
+        "member {found} may not replace the stalled Raft log with a new one: members take turns, and in log \
+         reset {era} only member {expected} may"
+    )]
     Turn {
         /// The era.
         era: u32,
@@ -71,7 +74,10 @@ pub enum Error {
         found: u16,
     },
     /// Too few members voted for the reset.
-    #[error("only {found} members voted for the Raft log reset, but {expected} are required")]
+    #[error(
+        "invalid log reset: only {found} members voted to discard the stalled Raft log, but {expected} are \
+         required"
+    )]
     TooFew {
         /// The quorum size.
         expected: usize,

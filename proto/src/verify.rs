@@ -158,7 +158,8 @@ pub enum Error {
     NotReleased(Verdict),
     /// Step 6: the disclosed lock is missing, or not the one in the mail.
     #[error(
-        "mail content check failed: the proof contains the encrypted mail key {found:?}, but the mail's is {expected}"
+        "mail content check failed: the encrypted key in the proof is not this mail's: its digest is \
+         {found:?}, expected {expected}"
     )]
     Disclosure {
         /// Digest of the lock in the mail.
@@ -174,8 +175,8 @@ pub enum Error {
     Garbage(MalformedContent),
     /// Step 6: fraud is claimed, and the mail opens to what the sender signed.
     #[error(
-        "mail content check failed: the proof accuses the sender of fraud, but the mail decrypts to the content that \
-         the sender signed, with digest {found}"
+        "mail content check failed: the proof wrongly accuses the sender of fraud: the mail decrypts to the \
+         content that the sender signed, with digest {found}"
     )]
     NoFraud {
         /// The content's digest.

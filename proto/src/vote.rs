@@ -89,7 +89,7 @@ pub enum Error {
         epoch: u32,
     },
     /// A vote's ballot does not include the leaf.
-    #[error("vote {place} of the quorum certificate does not cover this outcome of the mail: {source}")]
+    #[error("vote {place} of the quorum certificate is not a vote for this outcome of the mail: {source}")]
     Ballot {
         /// The vote's index.
         place: usize,

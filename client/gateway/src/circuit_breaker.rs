@@ -24,7 +24,10 @@ impl CircuitBreaker {
             probe = timeout(PROBE_WAIT, self.probe.lock()).await.ok();
             match (self.is_open.load(Ordering::Relaxed), &probe) {
                 (false, _) => probe = None,
-                (true, None) => bail!("the last call to this service failed, and a retry is in progress"),
+                (true, None) => bail!(
+                    "the service was not called, because the last call to it failed and \
+                    another call is still testing whether it has recovered"
+                ),
                 (true, Some(_)) => {}
             }
         }

@@ -41,9 +41,9 @@ pub enum CertifyError {
     },
     /// The certificate spells the address differently, and the identity's current certificate is still valid.
     #[error(
-        "the new certificate spells the address {found:?}, but pending mail needs the current spelling, {address:?}. \
-         Ask your CA for a certificate with exactly that spelling, or install this one after the current certificate \
-         expires at {not_after}"
+        "the new certificate is for {found:?}, but your current address is {address:?}, and pending mails \
+         can be opened only if the capitalization matches. Ask your CA for a certificate for exactly the \
+         current address, or install this one after the current certificate expires at {not_after}"
     )]
     OtherSpelling {
         /// The address in the certificate.

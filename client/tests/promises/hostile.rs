@@ -148,7 +148,7 @@ fn files_and_texts_of_people() {
             .memory(24, 512 << 10),
         Target::new("card-text", |bytes| Card::parse(&text(bytes)).map(drop))
             .seed(fs::read(folder.join("recipient.card")).unwrap())
-            .places(&["the card: ", "public key (card)"]),
+            .places(&["the public key file: ", "public key (card)"]),
         Target::new("trust-text", |bytes| trust::parse(&text(bytes)).map(drop))
             .seed(fs::read(folder.join("cluster.trust")).unwrap())
             .places(&["the trust file: ", "cluster in the trust file"])

@@ -159,7 +159,7 @@ fn somebody_without_a_card_gets_a_mail() {
     let (carol, mail) = (desk.hire("carol"), "Subject: Notice\n\nThe lease ends in June.\n");
     let sealed = desk.seal(mail, &["--to-address", "Carol <carol@Example.org>"]);
     let said = String::from_utf8(sealed.stderr).unwrap();
-    assert!(said.contains("Sealed for carol@example.org under CMP1"), "{said}");
+    assert!(said.contains("Sealed for carol@example.org with protocol CMP1"), "{said}");
     assert_eq!(SealedMail::read(sealed.stdout.as_slice()).unwrap().terms().recipient.key, None);
     assert_eq!(desk.open(&carol, &sealed.stdout), mail.as_bytes());
 

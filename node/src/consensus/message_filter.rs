@@ -67,7 +67,8 @@ pub enum RaftProtocolViolation {
     #[error("node {found} sent a message in the name of node {expected}")]
     NotTheSender { expected: u64, found: u64 },
     #[error(
-        "node {found} acts as leader of term {term}, but its message does not say that it won that election"
+        "node {found} acts as leader of term {term}, but its message marks it as only a candidate in that \
+         term"
     )]
     NotElected { term: u64, found: u64 },
     #[error(

@@ -34,7 +34,7 @@ use crate::config::credential;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("the file {path}: {source}")]
+    #[error("cannot access the file {path}: {source}")]
     Io { path: PathBuf, source: std::io::Error },
     #[error(
         "the file {path} has mode {mode:04o}, but it contains a secret: run `chmod 0600` on it. If the platform sets \
@@ -68,8 +68,9 @@ pub enum Error {
     #[error("{path}: {source}")]
     Passphrase { path: PathBuf, source: passphrase::Error },
     #[error(
-        "the key share {path} is a read-only systemd credential, but the server must write its database's ID into it \
-         on first use: point `share` at a file, run the server once, then create the credential from that file"
+        "the key share {path} is a read-only systemd credential, but the server must write to it on first \
+         use, to bind it to this server's database: point `share` at a file, run the server once, then \
+         create the credential from that file"
     )]
     Credential { path: PathBuf },
     #[error("the key share in {path} does not match the cluster's public commitment: restore the right file")]

@@ -53,43 +53,49 @@ pub enum Error {
     #[error("cannot open a new voting round on mail {0}: the log has no earlier round for that mail")]
     NoFirst(ExchangeId),
     #[error(
-        "cannot restart the vote on the outcome of mail {0}: an earlier command in the same log entry has just started \
-         a vote on it"
+        "cannot restart the vote on the outcome of mail {0}: the current vote began in this same log entry"
     )]
     SameEntry(ExchangeId),
     #[error("the vote on the outcome of mail {0} has reached the maximum number of voting rounds")]
     NoMore(ExchangeId),
-    #[error("a request for a new voting round (number {place} in the list) is invalid: {source}")]
+    #[error(
+        "cannot restart the vote on a mail's outcome: the member's request at index {place} is invalid: \
+         {source}"
+    )]
     Statement { place: usize, source: cose::Error },
     /// The statements are not in strictly ascending order of signer, so one could be a duplicate.
     #[error(
-        "the requests for a new voting round must be in ascending order of signer, but number {place} is signed by \
-         {found} and follows one signed by {before}"
+        "cannot restart the vote on a mail's outcome: the members' requests must be sorted by signing key, \
+         without duplicates, but key {found} at index {place} follows key {before}"
     )]
     Order { place: usize, before: KeyId, found: KeyId },
-    #[error("a request for a new voting round (number {place} in the list) is invalid: {source}")]
+    #[error(
+        "cannot restart the vote on a mail's outcome: the member's request at index {place} is invalid: \
+         {source}"
+    )]
     Signer { place: usize, source: SignerError },
     #[error(
-        "a request for a new voting round (number {place} in the list) is for mail {found}, but the round is for \
-         mail {expected}"
+        "cannot restart the vote on a mail's outcome: the member's request at index {place} is for mail \
+         {found}, but the vote is on mail {expected}"
     )]
     Exchange { place: usize, expected: ExchangeId, found: ExchangeId },
     #[error(
-        "a request for a new voting round (number {place} in the list) names round {found}, expected {expected}"
+        "cannot restart the vote on a mail's outcome: the member's request at index {place} names round \
+         {found}, expected {expected}"
     )]
     Round { place: usize, expected: VotingRound, found: VotingRound },
     #[error("only {found} members have signed a request for a new voting round, but {needed} are required")]
     Count { needed: usize, found: usize },
     #[error(
-        "a request for a new voting round (number {place} in the list) has an invalid quorum certificate: \
-         {source}"
+        "cannot restart the vote on a mail's outcome: the member's request at index {place} has an invalid \
+         quorum certificate: {source}"
     )]
     Certificate { place: usize, source: vote::Error },
     #[error("the evidence for the mail outcome {verdict} at {time} is invalid: {source}")]
     Evidence { verdict: Verdict, time: Timestamp, source: evidence::Error },
     #[error(
-        "cannot restart the vote on the mail's outcome: the request has sender and recipient messages with digests \
-         {found:?}, but a quorum already voted on digests {expected:?}"
+        "cannot restart the vote on a mail's outcome: a quorum already voted on evidence with digests \
+         {expected:?}, but the evidence supplied now has digests {found:?}"
     )]
     ForeignEvidence {
         /// The digests that the leaf names: of the NRO and of the evidence.
@@ -97,8 +103,8 @@ pub enum Error {
         found: (Digest, Option<Digest>),
     },
     #[error(
-        "the mail's outcome cannot be decided at {time}: there is no timely receipt, withdrawal or refusal, and the \
-         mail does not expire until {due}"
+        "the mail's outcome cannot be decided at {time}: the mail has not been accepted, refused or \
+         withdrawn in time, and does not expire until {due}"
     )]
     Nothing { time: Timestamp, due: Timestamp },
 }

@@ -51,7 +51,7 @@ const QUEUE: usize = 256;
 /// Why the clients for the other members cannot be created.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    #[error("the address of member {name}: {source}")]
+    #[error("the address of member {name} is invalid: {source}")]
     Address { name: String, source: TargetError },
     #[error("TLS: {0}")]
     Tls(String),

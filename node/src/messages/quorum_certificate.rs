@@ -52,14 +52,14 @@ pub enum Error {
     #[error("the quorum certificate is invalid: {0}")]
     Certificate(#[from] vote::Error),
     #[error(
-        "the sender and recipient messages attached to a quorum's votes have digests {found:?}, but the votes are for \
-         digests {expected:?}"
+        "a quorum's votes on a mail came with the wrong evidence: it has digests {found:?}, but the votes \
+         are for digests {expected:?}"
     )]
     Evidence { expected: (Digest, Option<Digest>), found: (Digest, Option<Digest>) },
     /// An acknowledgement is a duplicate, or names a different exchange, round or leaf.
     #[error(
-        "member {0}'s acknowledgement of the quorum certificate is a duplicate or names a different mail, round or \
-         outcome"
+        "member {0}'s acknowledgement that it stored the quorum's votes is invalid: it is a duplicate or \
+         names a different mail, round or outcome"
     )]
     Acknowledgement(KeyId),
     #[error("a member's signed acknowledgement that it stored the quorum's votes on a mail is invalid: {0}")]

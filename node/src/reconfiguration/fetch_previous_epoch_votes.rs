@@ -86,17 +86,19 @@ impl PreviousEpochVoteFetcher<'_> {
                         self.tenure.hear(place, claims);
                         return info!(
                             member = member.name,
-                            "reconfiguration: fetched an old member's list of the mails that stay with the old \
-                             configuration"
+                            "reconfiguration: fetched an old member's list of the mails whose outcome the \
+                             old configuration still decides"
                         );
                     }
                     Err(Error::NotGiven(status)) => {
-                        debug!(member = member.name, %status, "reconfiguration: failed to fetch an old member's list \
-                            of the mails that stay with the old configuration; retrying")
+                        debug!(member = member.name, %status, "reconfiguration: failed to fetch an old \
+                            member's list of the mails whose outcome the old configuration still decides; \
+                            retrying")
                     }
                     Err(Error::NotKept(error)) => {
-                        warn!(member = member.name, %error, "reconfiguration: failed to store an old member's list of \
-                            the mails that stay with the old configuration; retrying");
+                        warn!(member = member.name, %error, "reconfiguration: failed to store an old \
+                            member's list of the mails whose outcome the old configuration still decides; \
+                            retrying");
                         sleep(REST).await;
                     }
                 }

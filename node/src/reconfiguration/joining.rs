@@ -60,8 +60,8 @@ pub enum Error {
     #[error(transparent)]
     Share(#[from] keys::Error),
     #[error(
-        "refusing to sign the new cluster configuration: this server is still joining, and this reconfiguration is not \
-         a disaster recovery"
+        "refusing to sign the new cluster configuration: a joining server may sign it only in a disaster \
+         recovery, and this is an ordinary reconfiguration"
     )]
     NoLoss,
     #[error("this server's previous key share is encrypted: unlock it with `fairpostctl share open`")]

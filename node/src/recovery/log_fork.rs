@@ -96,9 +96,9 @@ pub enum Error {
     #[error(transparent)]
     Witness(#[from] crate::signing::store::Error),
     #[error(
-        "this server must truncate the evidence log to entry {to}, but {missing} is missing: remove the directory \
-         `ledger` (and those whose names begin with `ledger-`) from its data directory; it will fetch the ledger \
-         from the other members"
+        "this server cannot roll its ledger back to entry {to}, where its log may have forked from the other \
+         members' logs, because {missing} is missing: remove the directory `ledger` (and those whose names \
+         begin with `ledger-`) from its data directory; it will fetch the ledger from the other members"
     )]
     Purged { to: u64, missing: &'static str },
 }
@@ -247,7 +247,8 @@ pub(crate) async fn truncate_fork_in_steps(
     warn!(
         entries = ledger.state().sequence.saturating_sub(to),
         to,
-        "truncating a forked evidence log: undoing entries that no quorum signed, and resubmitting their requests"
+        "this server's log has forked from the other members' logs: truncating it to the last checkpoint; \
+         the client requests in the removed entries will be resubmitted"
     );
     loop {
         let DivergentLogTruncation { to: last, left, position } = step(to, most, view, ledger, log)?;
@@ -375,8 +376,9 @@ async fn bring_in(
         }
         Handed::Missing => Ok(Some(Turn { from: clock::now(), exchange, expires: None })),
         Handed::Refused(problem) => {
-            warn!(%exchange, ?deadline, "a client request was lost when the log was truncated, and its resubmission \
-                was rejected; this server will propose expiring the mail after its deadline");
+            warn!(%exchange, ?deadline, "a client's request about a mail was lost in a log truncation, and \
+                was rejected when resubmitted; this server will ask the cluster to record that mail as \
+                expired after its deadline");
             // What is wrong with a certificate may name its person.
             debug!(%exchange, problem, "reason why the resubmitted client request was rejected");
             Ok(deadline.map(|deadline| Turn { from: deadline, exchange, expires: Some(deadline) }))
@@ -395,8 +397,8 @@ async fn expire(
     let demand = ClientCommand { verdict: Verdict::Expired, nro, evidence: None };
     match order(&exchange, demand, ledger, orders).await? {
         Handed::Decided => {
-            info!(%exchange, "no need to record a mail as expired after a log truncation: the log already has an \
-                outcome for it")
+            info!(%exchange, "finished recovering a mail whose client request was lost in a log truncation: \
+                the log now has an outcome for the mail")
         }
         Handed::Missing => {
             return Ok(Some(Turn { from: clock::now(), exchange, expires: Some(deadline) }));

@@ -309,7 +309,8 @@ impl LogResetHandle {
         info!(
             era = number,
             ?still,
-            "the log is stalled: voting for a log reset, which restarts Raft from the last common entry"
+            "the log is stalled: this server votes to discard the Raft log and restart Raft from the last \
+             entry that the members have in common"
         );
         let call =
             ResetVote { era: EraId::new(view, number), clock: clock::now(), landmarks: self.landmarks()? };

@@ -49,7 +49,7 @@ pub enum Error {
     Joining(#[from] reconfiguration::joining::Error),
     #[error("cannot use the stored state of other cluster configurations (epochs): {0}")]
     Epochs(#[from] reconfiguration::epoch_files::Error),
-    #[error("the history store: {0}")]
+    #[error("cannot use the stored mail records of earlier cluster configurations: {0}")]
     History(#[from] crate::history_replication::Error),
     #[error(transparent)]
     Store(#[from] store::Error),
@@ -57,7 +57,7 @@ pub enum Error {
     Share(#[from] keys::Error),
     #[error(transparent)]
     Witness(#[from] signing::store::Error),
-    #[error("the Raft log: {0}")]
+    #[error("cannot use the Raft log: {0}")]
     Log(#[from] consensus::LogError),
     #[error(transparent)]
     Fork(#[from] log_fork::Error),

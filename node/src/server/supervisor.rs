@@ -246,8 +246,8 @@ impl Supervisor {
             match self.host.succession.config_of(&directory, &self.host.history.trust(), share) {
                 Ok(config) => self.add(epoch, epoch, config, Some(directory)),
                 Err(error) => {
-                    error!(epoch, %error, "cannot use the directory of one of this server's cluster \
-                        configurations (epochs)")
+                    error!(epoch, %error, "skipping one of this server's cluster configurations, because its \
+                        settings cannot be loaded")
                 }
             }
         }

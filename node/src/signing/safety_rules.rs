@@ -24,8 +24,8 @@ pub enum RefusalToSign {
     #[error("the log entry's timestamp is {time}, but the entry arrived at {seen}: more than {skew} apart")]
     NotWitnessed { time: Timestamp, seen: Timestamp, skew: Span },
     #[error(
-        "this server cannot check the log entry's timestamp ({time}), because it has no record of the entry's \
-         arrival time"
+        "this server cannot check that the log entry's timestamp, {time}, is close to the entry's arrival \
+         time, because it has no record of when it received the entry"
     )]
     NeverSeen { time: Timestamp },
     #[error(
@@ -44,11 +44,12 @@ pub enum RefusalToSign {
     )]
     NotAcknowledged { round: VotingRound, needed: usize, found: usize },
     #[error(
-        "this server already acknowledged the mail outcome {held} in round {round}, so cannot acknowledge {asked}"
+        "this server cannot acknowledge a quorum's votes for mail outcome {asked}: it may acknowledge only \
+         one outcome per round, and already acknowledged {held} in round {round}"
     )]
     AlreadyAcknowledged { round: VotingRound, held: Digest, asked: Digest },
     #[error(
-        "invalid request: voting round {asked} is the first round, which needs no round change or acknowledgements"
+        "invalid request: it treats voting round {asked} as a restarted vote, but that is the first round"
     )]
     FirstRound { asked: VotingRound },
     #[error(
@@ -68,8 +69,8 @@ pub enum RefusalToSign {
     #[error("the mail's outcome is already decided: this server has the cluster's threshold signature on it")]
     Decided,
     #[error(
-        "this server cannot supply the quorum certificate of voting round {round}: the log has forked, and this server \
-         lacks the entry that was voted on"
+        "this server cannot supply the quorum's votes of round {round}: they are for an entry that this \
+         server lacks, because the log has forked"
     )]
     Elsewhere { round: VotingRound },
     #[error(
@@ -83,8 +84,8 @@ pub enum RefusalToSign {
     )]
     OtherEpoch,
     #[error(
-        "refusing to vote on the mail's outcome: this round was already used before the last reconfiguration, so the \
-         vote must restart in a new round"
+        "refusing to vote on the mail's outcome: votes were already cast in this or a later round before the \
+         last reconfiguration, so the vote must restart in a new round"
     )]
     Inherited,
 }

@@ -90,13 +90,13 @@ pub enum InvalidVoteReason {
     #[error("the member's vote is for log entry {found}, but was received for entry {expected}")]
     Sequence { expected: u64, found: u64 },
     #[error(
-        "the member's vote does not match the mail outcomes that it lists: it signs the Merkle root {expected}, but \
-         they hash to {found}"
+        "the member's vote does not match the mail outcomes sent with it: the vote signs the Merkle root \
+         {expected}, but the outcomes hash to {found}"
     )]
     Ballot { expected: Digest, found: Digest },
     #[error(
-        "invalid acknowledgement from a member: it refers to mail outcome {found} in round {round}, which is not in \
-         the log entry being voted on"
+        "invalid acknowledgement from a member: the log entry being voted on does not contain the \
+         acknowledged mail outcome {found} of round {round}"
     )]
     NoLeaf { round: VotingRound, found: Digest },
     #[error("{}", contradiction(both))]

@@ -91,7 +91,7 @@ pub enum Error {
     )]
     NotCommitted { index: u64, expected: usize, found: usize },
     #[error(
-        "the snapshot's last block is from entry {found}, but the snapshot claims to end at entry {expected}"
+        "invalid snapshot: it contains data from log entry {found}, but claims to end at entry {expected}"
     )]
     Beyond { expected: u64, found: u64 },
     #[error("invalid snapshot: the voting rounds of mail {exchange} are out of sequence: round {found} follows \

@@ -48,8 +48,8 @@ pub enum Error {
     )]
     Format { path: PathBuf, expected: u32, found: u32 },
     #[error(
-        "fork detected: after entry {sequence} the ledger's log has the root {expected}, but the snapshot's has \
-         {found:?}"
+        "fork detected: after entry {sequence}, this server's log has the Merkle root {expected}, but the \
+         snapshot's log has {found:?}"
     )]
     Fork { sequence: u64, expected: Digest, found: Option<Digest> },
     #[error(

@@ -99,7 +99,11 @@ impl Acknowledgements {
         atomic_file::write(&self.0.path, &serde_json::to_vec_pretty(&form)?)?;
         *kept = form.acknowledged;
         show(&member, &alarm, until);
-        info!(member, alarm, until, by, "an operator changed the acknowledgement of an alarm");
+        if until > 0 {
+            info!(member, alarm, until, by, "an operator acknowledged an alarm");
+        } else {
+            info!(member, alarm, until, by, "an operator withdrew the acknowledgement of an alarm");
+        }
         Ok(())
     }
 

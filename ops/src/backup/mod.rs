@@ -113,8 +113,8 @@ pub enum Error {
     Store(#[from] store::Error),
     /// Root would write files that the server can't open.
     #[error(
-        "{path} is not owned by root: run this command as the server's user, with the prefix `runuser -u fairpost \
-        --`"
+        "refusing to run as root, because {path} belongs to another user, who could not open files that root \
+         creates: run this command as the server's user, with the prefix `runuser -u fairpost --`"
     )]
     OtherUser {
         /// The server's data directory.

@@ -25,7 +25,8 @@ const UTC_TIME: u8 = 0x17;
 pub enum CrlError {
     /// The CRL exceeds the size limit.
     #[error(
-        "the revocation list has {found} bytes, but the limit is {most}: have the operators revoke the certificate"
+        "cannot revoke the certificate with this revocation list: the list has {found} bytes, but the limit \
+         is {most}. Ask the cluster's operators to revoke the certificate instead"
     )]
     TooLarge {
         /// The largest size in bytes.

@@ -34,7 +34,7 @@ pub enum Problem {
     #[error("{0}")]
     Merkle(#[from] merkle::Error),
     /// The token is malformed.
-    #[error("the token (threshold signature) is malformed: {0}")]
+    #[error("the cluster's threshold signature on the mail's outcome is malformed: {0}")]
     Token(#[from] threshold_signing::Error),
     /// It exceeds the size limit.
     #[error("a record of the evidence log has {found} bytes, the limit is {most}")]
@@ -77,8 +77,8 @@ pub enum Problem {
     },
     /// The record must have either the signed statements or the time of their deletion.
     #[error(
-        "the signed statements of sender and recipient are {found}; expected either the statements or the time of \
-         their deletion"
+        "the signed statements of sender and recipient are {found}, but a record must contain either these \
+         statements or the time at which they were deleted"
     )]
     Statements {
         /// What it has instead.

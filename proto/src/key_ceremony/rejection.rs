@@ -41,8 +41,8 @@ pub enum MessageRejection {
     },
     /// It belongs to an attempt with the same number but another begin message.
     #[error(
-        "the key generation message is from a different run with the same attempt number: it refers to start message \
-         {found}, but the current run began with message {expected}"
+        "the key generation message is from another attempt that has the same number as the running one: it \
+         refers to start message {found}, but the running attempt began with message {expected}"
     )]
     Begun {
         /// The digest of the running attempt's begin message.
@@ -224,8 +224,8 @@ pub enum MessageRejection {
     },
     /// An opening is for a dealing that its author did not deal.
     #[error(
-        "{member} may reveal key shares only from its own key generation contribution, but revealed one from \
-         contribution {found}"
+        "{member} may reveal only the key shares that it generated itself, but revealed one from \
+         contribution {found}, which is not its own"
     )]
     NotItsDealing {
         /// The author.
@@ -235,9 +235,8 @@ pub enum MessageRejection {
     },
     /// An opening reveals a row for which no complaint is to be answered.
     #[error(
-        "{member} may not reveal the key generation share of member {reader}: shares are revealed only to the first \
-         {answered} \
-         members that report theirs as invalid"
+        "{member} may not reveal the key generation share of member {reader}: a share is revealed only if \
+         its recipient is among the first {answered} members to report an invalid share from this sender"
     )]
     NotAsked {
         /// The author.

@@ -175,7 +175,7 @@ pub(super) fn refused(refusal: SubmissionRejection) -> Problem {
         return Problem::field(name.field, format!("{}: {problem}.", name.field));
     }
     if let SubmissionRejection::Later(error) = &refusal {
-        tracing::error!("cannot certify a mail now: {error:#}");
+        tracing::error!("temporarily failed to process a submitted certified mail: {error:#}");
     }
     if refusal.is_temporary() {
         return Problem::new(Code::Unavailable, format!("{refusal}.")).retry_after(30);

@@ -82,7 +82,7 @@ pub enum SubmissionRejection {
     #[error(transparent)]
     Revoked(CaRevokedError),
     /// A temporary failure, whose cause is in the log.
-    #[error("this mail can't be certified just now: try again later")]
+    #[error("this mail cannot be sent as certified mail right now: try again later")]
     Later(#[source] anyhow::Error),
 }
 

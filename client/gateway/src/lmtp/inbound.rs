@@ -73,8 +73,8 @@ async fn linked(
         return Ok(mail);
     };
     if let Err(error) = sealed.check(&cluster.trust(), fairpost::now()) {
-        tracing::warn!(%error, "an incoming certified mail failed verification: forwarding it to the customer \
-                                without a link for accepting it");
+        tracing::warn!(%error, "an incoming certified mail failed verification: delivering it to the \
+            customer as ordinary mail, without a link to the pickup page");
         return Ok(mail);
     }
     let exchange = terms.exchange().to_string();

@@ -41,7 +41,7 @@ impl From<SubmissionRejection> for Reply {
     fn from(refusal: SubmissionRejection) -> Self {
         let SmtpStatus { code, enhanced } = refusal.status();
         if let SubmissionRejection::Later(error) = &refusal {
-            tracing::error!("cannot certify a mail now: {error:#}");
+            tracing::error!("temporarily failed to process a submitted certified mail: {error:#}");
         }
         Self::new(code, enhanced, refusal.to_string())
     }

@@ -36,7 +36,7 @@ const KEPT: Duration = Duration::from_secs(30);
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
     /// A retry will not help.
-    #[error("refused permanently: {0}")]
+    #[error("the SMTP server refused the mail permanently: {0}")]
     Permanent(String),
     /// A retry may succeed.
     #[error("deferred: {0}")]

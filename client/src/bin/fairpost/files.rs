@@ -184,7 +184,7 @@ fn told_apart<T, E: std::error::Error + Send + Sync + 'static>(
     if read.is_err()
         && let Some(found) = head().filter(|found| *found != expected)
     {
-        bail!("{}: expected {expected}, but this is {found}", path.display());
+        bail!("cannot use {}: expected {expected}, but this is {found}", path.display());
     }
     read.with_context(|| path.display().to_string())
 }

@@ -112,7 +112,7 @@ impl Subcommands {
                 // Else its reader would be the first to learn it.
                 if let Some(problem) = held.standing(None, now).problem {
                     say!(
-                        "Others will not trust this card (public key file): {}. {}.",
+                        "Others will not trust this public key file: {}. {}.",
                         problem.found,
                         problem.advice
                     );
@@ -145,16 +145,16 @@ impl Subcommands {
                 }
                 if let Some(before) = certified.address_before {
                     say!(
-                        "The new certificate spells your address differently, no longer as {before}: make a new card \
-                         (`fairpost identity card`)."
+                        "The new certificate changes the capitalization of your address, which was {before}: \
+                         create a new public key file with `fairpost identity card`."
                     );
                 }
                 if let Some(issuer) = certified.unproven_issuer {
                     say!(
-                        "The certificate's signature was not verified, because the certificate of its issuer, \
-                         {issuer:?}, is missing. Unless your cluster trusts that CA directly, ask for its \
-                         certificate, and install that as well. To find out, run `fairpost identity check --cluster \
-                         FILE {}`.",
+                        "The certificate's signature was not verified, because the certificate of its \
+                         issuer, {issuer:?}, is missing. Run `fairpost identity check --cluster FILE {}` to \
+                         see whether your cluster trusts this issuer directly. If it does not, ask your CA \
+                         for the issuer's certificate, and install that as well.",
                         identity.display()
                     );
                 }

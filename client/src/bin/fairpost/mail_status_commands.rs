@@ -71,7 +71,7 @@ pub(crate) fn no_verdict(error: client::Error) -> anyhow::Error {
 pub(crate) fn stands(verdict: Verdict, wanted: Verdict) -> anyhow::Result<Exit> {
     if verdict != wanted {
         bail!(
-            "too late to change the mail's outcome, which is already final. Verdict: {verdict}: {}",
+            "too late to change the mail's outcome, which is already final and is {verdict}: {}",
             meaning(verdict)
         );
     }
@@ -188,7 +188,11 @@ impl ProofArgs {
         })?;
         write(output, &mut file.as_slice())?;
         let voters = names(&report.voters);
-        say!("Proof of: {}, recorded at {}, voted for by {voters}.", report.verdict, report.time);
+        say!(
+            "The proof shows the mail's outcome: {}, recorded at {}, voted for by servers {voters}.",
+            report.verdict,
+            report.time
+        );
         Ok(Exit::Yes)
     }
 }

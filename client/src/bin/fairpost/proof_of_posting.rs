@@ -80,7 +80,11 @@ async fn prove(
 }
 
 fn tell(posted: &VerifiedPosting) {
-    say!("Posted by {}, confirmed by {}.", posted.time, names(&posted.witnesses));
+    say!(
+        "The mail was posted no later than {}, as confirmed by servers {}.",
+        posted.time,
+        names(&posted.witnesses)
+    );
 }
 
 /// The JSON form of `fairpost verify` for a proof of posting; null where it does not verify.

@@ -116,7 +116,11 @@ impl OpenArgs {
                 Ok(Exit::Yes)
             }
             Ok(OpenOutcome::Shut(outcome)) => {
-                bail!("the mail cannot be opened. Verdict: {}: {}", outcome.verdict, meaning(outcome.verdict))
+                bail!(
+                    "the mail cannot be opened, because its outcome is {}: {}",
+                    outcome.verdict,
+                    meaning(outcome.verdict)
+                )
             }
             Err(client::Error::Fraud(fraud)) => {
                 keep(&fraud, &fraud_file);
@@ -148,14 +152,15 @@ fn keep(fraud: &Fraud, path: &Path) {
     };
     match written {
         Ok(()) => say!(
-            "The cluster released the mail's key, but the mail does not decrypt to what its sender signed. {path} \
-             proves that. Keep the sealed mail with it: anybody can check both with\n  fairpost verify --cluster \
-             cluster.trust {path} --mail SEALED",
+            "The cluster released the mail's key, but the mail does not decrypt to what its sender signed. \
+             The proof of this fraud is in {path}. Keep both the proof and the sealed mail: anybody can \
+             check them with\n  fairpost verify --cluster cluster.trust {path} --mail SEALED",
             path = path.display()
         ),
         Err(error) => say!(
-            "The cluster released the mail's key, but the mail does not decrypt to what its sender signed. No proof \
-             of that could be written ({error}). Keep the sealed mail, and open it again to get the proof."
+            "The cluster released the mail's key, but the mail does not decrypt to what its sender signed. \
+             The proof of this fraud could not be written: {error}. Keep the sealed mail, and open it again \
+             to retry writing the proof."
         ),
     }
 }

@@ -234,9 +234,10 @@ impl SealArgs {
         if let Some(warning) = Warning::of_length(length).filter(|_| !self.bare) {
             say!("Warning: {warning} (--bare writes only the encrypted attachment, without the cover mail)");
         }
-        let place = file.map(|path| format!(" It is in {}.", path.display())).unwrap_or_default();
+        let location = file.map(|path| format!(" It is in {}.", path.display())).unwrap_or_default();
         say!(
-            "Sealed for {to} under {protocol}; to be accepted before {expires}. Exchange {}.{place}",
+            "Sealed for {to} with protocol {protocol}. The recipient must accept the mail before {expires}. \
+             Its exchange ID is {}.{location}",
             sealed.exchange
         );
         if let (Some(path), Some(mail)) = (&self.post, header) {

@@ -95,8 +95,8 @@ impl EpochHandover {
         .await;
         info!(
             bytes = claims.size(),
-            "old configuration closed: under it, this server now votes only on mails that it already has on record; \
-             the new members take over the rest"
+            "reconfiguration: this server stopped voting on new mails in the old configuration; it finishes \
+             the mails that it has on record, and the new configuration decides all others"
         );
         ledger.tenure().reach(EpochHandoverStage::Closed(Arc::new(claims)));
     }

@@ -125,8 +125,8 @@ impl<F: Storage> SigningEngine<F> {
                     fresh.extend(signed.acknowledged.is_none().then_some(leaf));
                 }
                 Err(refusal) => {
-                    info!(%exchange, %round, %refusal, "refusing to acknowledge a quorum's votes on a mail's outcome \
-                        (quorum certificate): a safety rule forbids it");
+                    info!(%exchange, %round, %refusal, "refusing to acknowledge a quorum's votes on a mail's \
+                        outcome, because that would break the voting protocol");
                     self.refuse(SigningRequestKind::Acknowledgement, &exchange, round, &refusal);
                 }
             }
@@ -246,8 +246,8 @@ impl<F: Storage> SigningEngine<F> {
         }
         let signed = self.past.facts.signed(exchange, round)?;
         safety_rules::may_state(&signed, &contested, round, span(ROUND_TIME))?;
-        info!(%exchange, %round, "signing a request for a new voting round on a mail's outcome: this server will not \
-            vote in that mail's earlier rounds");
+        info!(%exchange, %round, "this server requests a new voting round on a mail's outcome, and will no \
+            longer vote in that mail's earlier rounds");
         metrics::stated();
         let openings = self.unvouched_openings(exchange)?;
         self.writes.push_back(DurableWrite::Statement { exchange: *exchange, round, stated, openings });

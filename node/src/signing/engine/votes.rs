@@ -83,8 +83,8 @@ impl<F: Storage> SigningEngine<F> {
                 info!(
                     from = next,
                     to,
-                    "this server does not vote on the mail outcomes in some log entries, because it received them in \
-                     a snapshot"
+                    "this server skips voting on the mails in some log entries, because it received them in \
+                     a snapshot instead of one by one"
                 );
                 metrics::skipped(from - next);
             }

@@ -264,7 +264,8 @@ impl MissingSignatureScanner {
             if self.written == 1 {
                 info!(
                     entries = first - 1,
-                    "background check: this server has a complete proof of every mail outcome scanned so far"
+                    "background check found no missing signatures: this server has a complete proof of every \
+                     mail outcome in the log entries checked so far"
                 );
             }
             self.written = first;

@@ -573,6 +573,7 @@ fn what_a_sealed_mail_is_made_of() {
         "the digest of a lock",
         "the mail is sealed for",
         "the lock",
+        "the encrypted mail key",
         "what its sender signed",
     ];
     let inspected = |name, exchange: &crate::world::Exchange, protocol| {
@@ -625,7 +626,7 @@ fn what_is_a_point_a_key_or_a_certificate() {
             "share",
             "token",
             "commitment",
-            "lock",
+            "encrypted mail key",
             "X25519 key",
             "a key share",
         ])

@@ -114,8 +114,8 @@ fn leaf_swaps(world: &World, certificate: &Item) -> Vec<Fault> {
         fault(
             name,
             meaning,
-            "vote 0 of the quorum certificate does not cover this outcome of the mail: the Merkle proof yields the \
-             root",
+            "vote 0 of the quorum certificate is not a vote for this outcome of the mail: the Merkle proof \
+             yields the root",
             changed.encode(),
         )
     };
@@ -189,15 +189,15 @@ fn changed_votes(world: &World, certificate: &Item) -> Vec<Fault> {
         fault(
             "ballot",
             "Its ballot does not hold the leaf.",
-            "vote 0 of the quorum certificate does not cover this outcome of the mail: the Merkle proof yields the \
-             root",
+            "vote 0 of the quorum certificate is not a vote for this outcome of the mail: the Merkle proof \
+             yields the root",
             with(&ballot(Digest::of(b"other"))),
         ),
         fault(
             "log-only",
             "The leaf stands in the log, whose root was signed, but not in the ballot: an abstention.",
-            "vote 0 of the quorum certificate does not cover this outcome of the mail: the Merkle proof yields the \
-             root",
+            "vote 0 of the quorum certificate is not a vote for this outcome of the mail: the Merkle proof \
+             yields the root",
             with(&|vote| {
                 (vote.log_root, vote.ballot) = (vote.ballot, Digest::of(b"ballot without the leaf"))
             }),
@@ -335,8 +335,8 @@ fn changed_proofs(certificate: &Item) -> Vec<Fault> {
         fault(
             "index",
             "Another place in the ballot.",
-            "vote 0 of the quorum certificate does not cover this outcome of the mail: the Merkle proof yields the \
-             root",
+            "vote 0 of the quorum certificate is not a vote for this outcome of the mail: the Merkle proof \
+             yields the root",
             proof(&|proof| {
                 proof[1] = Item::Uint(0);
             }),

@@ -72,7 +72,13 @@ fn eras_begin_as_in_the_vectors() {
     let mut refused = |name, meaning, error, chosen, calls| {
         made.invalid(name, meaning, error, fields(begin(1, chosen, calls).bytes()));
     };
-    refused("two", "Two are too few.", "2 members voted for the Raft log reset", 1, calls(1, &[0, 1]));
+    refused(
+        "two",
+        "Two are too few.",
+        "2 members voted to discard the stalled Raft log",
+        1,
+        calls(1, &[0, 1]),
+    );
     refused("twice", "One member twice.", "must be sorted by member", 1, calls(1, &[0, 1, 1]));
     refused("disorder", "Not in the view's order.", "must be sorted by member", 0, calls(1, &[1, 0, 2]));
     refused("call-other", "Calls for another era.", "number: 2", 1, calls(2, &[0, 1, 2]));

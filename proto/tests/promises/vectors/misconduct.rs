@@ -126,18 +126,18 @@ fn servers_are_convicted_as_in_the_vectors() {
     innocent("other-exchange", "Another exchange.", "one is about exchange", act);
     let again = voted(world, 1, released, |vote| vote.number = 4);
     let act = leaves(one(released), again);
-    innocent("same-leaf", "Twice for one leaf.", "both are for Released at", act);
+    innocent("same-leaf", "Twice for one leaf.", "both state the same value, Released at", act);
     innocent(
         "same-vote",
         "One vote, twice.",
-        "both are for Released at",
+        "both state the same value, Released at",
         leaves(one(released), one(released)),
     );
     let borrowed = VerdictVote { leaf: withdrawn, ..one(released) };
     innocent(
         "foreign-proof",
         "The vote is for another leaf.",
-        "signed vote does not cover the mail outcome",
+        "signed vote is not for the mail outcome",
         leaves(one(released), borrowed),
     );
     let act = roots(
@@ -153,14 +153,14 @@ fn servers_are_convicted_as_in_the_vectors() {
         act,
     );
     let act = roots(rooted(world, 1, |_| {}), rooted(world, 1, |vote| vote.number = 4));
-    innocent("same-root", "The same root again.", "both are for root", act);
+    innocent("same-root", "The same root again.", "both state the same value, root", act);
     let act = entries(head(world, 1, |_| {}), head(world, 1, |head| head.sequence = 6));
     innocent("next-entry", "The next entry.", "one is about entry", act);
     let act = entries(head(world, 1, |_| {}), head(world, 1, |head| head.term = 3));
     innocent("next-term", "The same place in another term.", "one is about entry 5 of term", act);
     let act =
         Equivocation::Tokens(Box::new([said(world, Verdict::Released), said(world, Verdict::Released)]));
-    innocent("same-token", "One token, twice.", "both are for Released", act);
+    innocent("same-token", "One token, twice.", "both state the same value, Released", act);
     let exchange = world.cmp1.id();
     let other = VerdictSignature {
         exchange,
@@ -176,7 +176,7 @@ fn servers_are_convicted_as_in_the_vectors() {
     innocent(
         "token-relabelled",
         "A token of another verdict.",
-        "misconduct: the cluster's threshold signature (token) is invalid: the token (threshold signature) on",
+        "misconduct: the cluster's threshold signature is invalid: the token (threshold signature) on",
         act,
     );
     let act = roots(

@@ -174,14 +174,15 @@ fn malformed(world: &World, made: &mut Made) {
             "Votes without a token.",
             5,
             bytes([]),
-            "proof: the token: a token has 96 bytes, not 0",
+            "proof: its threshold signature is malformed: a token has 96 bytes, not 0",
         ),
         (
             "token-identity",
             "The identity for a token.",
             5,
             bytes(identity),
-            "proof: the token: the identity point of the curve (infinity) is not a valid token",
+            "proof: its threshold signature is malformed: the identity point of the curve (infinity) is not \
+             a valid token",
         ),
         (
             "token-off-subgroup",
@@ -190,21 +191,28 @@ fn malformed(world: &World, made: &mut Made) {
             bytes(off_subgroup_g2()),
             "outside the curve's prime-order subgroup",
         ),
-        ("token-share", "95 bytes.", 5, bytes([0x80; 95]), "proof: the token: a token has 96 bytes, not 95"),
+        (
+            "token-share",
+            "95 bytes.",
+            5,
+            bytes([0x80; 95]),
+            "proof: its threshold signature is malformed: a token has 96 bytes, not 95",
+        ),
         (
             "lock-short",
             "79 bytes.",
             6,
             bytes([0x80; 79]),
-            "the encrypted mail key in the proof is malformed: the encrypted mail key has the wrong \
-             length: a lock has 80 bytes, not 79",
+            "the encrypted mail key in the proof is malformed: the encrypted mail key must have 80 bytes, \
+             not 79",
         ),
         (
             "lock-identity",
             "The identity for U.",
             6,
             bytes(lock),
-            "the encrypted mail key in the proof is malformed: the lock's U: the identity",
+            "the encrypted mail key in the proof is malformed: the encrypted mail key has an invalid \
+             curve point: the identity",
         ),
     ];
     made.faults("", faults::values(&good, values), fields);
@@ -426,7 +434,8 @@ fn opened_badly(world: &World, made: &mut Made) {
     refused(
         "lock-other",
         "CMP2 with another lock.",
-        "mail content check failed: the proof contains the encrypted mail key Some(Digest(",
+        "mail content check failed: the encrypted key in the proof is not this mail's: its digest is \
+         Some(Digest(",
         &other,
         &cmp2.container,
     );
@@ -447,7 +456,7 @@ fn opened_badly(world: &World, made: &mut Made) {
             &exchange.container,
         );
     }
-    let error = "mail content check failed: the lock (encrypted mail key) does not decrypt";
+    let error = "mail content check failed: the encrypted mail key does not decrypt";
     refused(
         "garbage-lock",
         "Delivery of a mail that does not open.",
@@ -456,7 +465,8 @@ fn opened_badly(world: &World, made: &mut Made) {
         &world.unopenable.container,
     );
     for (name, exchange) in [("no-fraud-cmp1", cmp1), ("no-fraud-cmp2", cmp2)] {
-        let error = "mail content check failed: the proof accuses the sender of fraud, but the mail decrypts";
+        let error =
+            "mail content check failed: the proof wrongly accuses the sender of fraud: the mail decrypts";
         refused(
             name,
             "Fraud is claimed of an honest mail.",
@@ -466,7 +476,8 @@ fn opened_badly(world: &World, made: &mut Made) {
         );
     }
     let unproved = Proof { claim: Claim::Fraud, disclosure: None, ..released(&world.garbage2) }.to_bytes();
-    let error = "mail content check failed: the proof contains the encrypted mail key None";
+    let error =
+        "mail content check failed: the encrypted key in the proof is not this mail's: its digest is None";
     refused(
         "fraud-without-lock",
         "Fraud is claimed without the lock.",
@@ -494,7 +505,8 @@ fn opened_badly(world: &World, made: &mut Made) {
     refused(
         "fraud-lock-other",
         "Fraud is claimed with a lock that the accuser has made up.",
-        "mail content check failed: the proof contains the encrypted mail key Some(Digest(",
+        "mail content check failed: the encrypted key in the proof is not this mail's: its digest is \
+         Some(Digest(",
         &other,
         &cmp2.container,
     );

@@ -163,7 +163,7 @@ fn approved_proposals_begin_a_ceremony_as_in_the_vectors() {
     assert_eq!(with(&[of(first), of(second)]), four.to_bytes());
     let [auditor, member] = [signing_key(0x43), world().members[0].clone()];
     let other = Proposal::new("other", world().constitution().draft()).unwrap();
-    let error = format!("the approval is for another cluster proposal: {}", other.digest());
+    let error = format!("the approval is for another proposed cluster configuration: {}", other.digest());
     let out_of_place = format!("but key {}", key_id(&first.verifying_key()));
     let none = |key: &SigningKey| {
         format!(
@@ -282,7 +282,7 @@ fn approved_proposals_begin_a_ceremony_as_in_the_vectors() {
                 "SHA-256 of the proposal alone.",
                 1,
                 bytes(Digest::of(four.proposal().bytes()).as_bytes()),
-                "the approval is for another cluster proposal",
+                "the approval is for another proposed cluster configuration",
             ),
         ],
     );

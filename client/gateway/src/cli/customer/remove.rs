@@ -67,7 +67,8 @@ impl Remove {
         );
         ensure!(
             self.dry_run || self.force || data.open_mails == 0,
-            "{} mails from {address} have no verdict yet: wait for their deadline or withdraw them, or use --force",
+            "cannot remove the customer: {} mails from {address} are still pending. Wait for their deadline, \
+             withdraw them, or use --force",
             data.open_mails
         );
         // An identity that no key opens must be erasable too.
