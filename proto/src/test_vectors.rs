@@ -1,7 +1,7 @@
-//! Reads the vectors under `proto/vectors`, for tests.
+//! Reads the test vectors under `proto/vectors`.
 //!
-//! A file is a JSON array of objects. Each has a `name`, a `meaning` for whoever implements the format again, `valid`,
-//! and where that is false a part of the `error`'s text; the other fields are the vector's own.
+//! A file is a JSON array of objects. Each has a `name`, a `meaning` for other implementers of the format, and `valid`.
+//! If that is false, `error` is a substring of the expected error message. The other fields are specific to the vector.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -9,7 +9,6 @@ use std::path::Path;
 
 use serde_json::Value;
 
-/// One vector.
 #[derive(serde::Deserialize)]
 pub(crate) struct Vector {
     /// A short name, unique in its file.
@@ -21,7 +20,7 @@ pub(crate) struct Vector {
     fields: BTreeMap<String, Value>,
 }
 
-/// All vectors of a file, named from `proto/vectors` on.
+/// Loads all vectors of `file`, a path relative to `proto/vectors`.
 pub(crate) fn load(file: &str) -> Vec<Vector> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("vectors").join(file);
     let text = std::fs::read_to_string(&path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
@@ -36,32 +35,33 @@ pub(crate) fn load(file: &str) -> Vec<Vector> {
 }
 
 impl Vector {
-    /// Whether an implementation must accept it.
+    /// Returns whether an implementation must accept this vector.
     pub(crate) const fn valid(&self) -> bool {
         self.valid
     }
 
-    /// A field of bytes, in hexadecimal.
+    /// Returns the bytes of a hexadecimal field.
     pub(crate) fn bytes(&self, field: &str) -> Vec<u8> {
         hex::decode(self.text(field)).unwrap_or_else(|error| panic!("{}: {field}: {error}", self.name))
     }
 
-    /// A field of exactly `N` bytes.
+    /// Returns the bytes of a hexadecimal field, which must be exactly `N`.
     pub(crate) fn array<const N: usize>(&self, field: &str) -> [u8; N] {
         self.bytes(field).try_into().unwrap_or_else(|_| panic!("{}: {field} has not {N} bytes", self.name))
     }
 
-    /// A field of text.
+    /// Returns a string field.
     pub(crate) fn text(&self, field: &str) -> &str {
         self.value(field).as_str().unwrap_or_else(|| panic!("{}: {field} is no text", self.name))
     }
 
-    /// A field of any form.
+    /// Returns a field of any JSON type.
     pub(crate) fn value(&self, field: &str) -> &Value {
         self.fields.get(field).unwrap_or_else(|| panic!("{} has no {field}", self.name))
     }
 
-    /// The outcome, if the vector is valid; none if it is invalid and failed as it should. Panics else.
+    /// Returns the value if the vector is valid, or `None` if it is invalid and failed with the expected error. Panics
+    /// on any other outcome.
     pub(crate) fn check<T, E: Display>(&self, outcome: Result<T, E>) -> Option<T> {
         match (outcome, &self.error) {
             (Ok(value), None) => Some(value),

@@ -1,4 +1,4 @@
-//! What comes out of drafts, and what is said about them.
+//! Tests that private headers are stripped from a draft before it is sealed, and that suspect drafts are reported.
 
 use std::io::Cursor;
 

@@ -1,4 +1,5 @@
-//! Mails that come through, and mails that must not.
+//! Tests that a sealed part is extracted intact from the MIME message around it, and that invalid messages are
+//! rejected.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

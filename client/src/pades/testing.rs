@@ -68,22 +68,22 @@ impl TimestampServer {
         Ok(Self { url, ca_pem: generated.ca_pem, state, _task: task })
     }
 
-    /// For [`PdfSigner::with_timestamps`](super::PdfSigner::with_timestamps).
+    /// Returns the URL to pass to [`PdfSigner::with_timestamps`](super::PdfSigner::with_timestamps).
     pub fn url(&self) -> &str {
         &self.url
     }
 
-    /// The CA of its certificate.
+    /// Returns the certificate of the CA that issued the server's certificate, in PEM.
     pub fn ca_pem(&self) -> &str {
         &self.ca_pem
     }
 
-    /// While it is down, it answers HTTP 503.
+    /// Starts or ends a simulated outage, during which the server responds with HTTP 503.
     pub fn set_down(&self, is_down: bool) {
         self.state.is_down.store(is_down, Ordering::SeqCst);
     }
 
-    /// Sets its clock ahead by this many seconds.
+    /// Sets the server's clock ahead by `seconds`.
     pub fn set_clock_offset(&self, seconds: i64) {
         self.state.clock_offset.store(seconds, Ordering::SeqCst);
     }

@@ -1,4 +1,4 @@
-//! Calls that are dropped at any moment, and made again.
+//! Tests cancellation safety: a call that is dropped at any moment can be retried, and leaks no task.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::io::Read as _;

@@ -1,4 +1,5 @@
-//! `certificate.pdf`: what its page says, what is inside, and how `fairpost verify` judges it after its journeys.
+//! Tests the PDF delivery certificate: its text, its embedded files, and how `fairpost verify` treats it after it has
+//! been mailed, printed or saved again.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::fs;

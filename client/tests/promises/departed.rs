@@ -1,4 +1,4 @@
-//! Whether something that was signed may have left, where a call ends without a verdict.
+//! Tests that the error of a call that ends without a verdict says whether its signed message may have reached a node.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::time::Duration;

@@ -1,8 +1,8 @@
-//! The code in the guide compiles as it is pasted: each block alone, and all in one file.
+//! Tests that the Rust code in `docs/guide.md` compiles as pasted: each block alone, and all blocks in one file.
 //!
-//! Every block is a whole example, or one or more whole items of one, and the examples are compiled. Where it is items,
-//! the example has no imports but within its functions, and none calls one of another block: so nothing is missing
-//! where it is pasted alone.
+//! Every block must be a whole example, or one or more whole items of an example, and the examples are compiled. If a
+//! block consists of items, their example may have imports only inside its functions, and no item may call a function
+//! of another block. So a block lacks nothing when it is pasted alone.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

@@ -1,4 +1,4 @@
-//! A sealed mail's header: what it does for, and what it does not.
+//! Tests which operations need only a sealed mail's header, and which also require its content.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

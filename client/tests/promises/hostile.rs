@@ -1,4 +1,4 @@
-//! Hostile bytes for what a sender, a recipient or a judge reads.
+//! Fuzzes the parsers of everything that a sender, a recipient or a verifier reads.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of a test may fail it")]
 
 use std::fs;

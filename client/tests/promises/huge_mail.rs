@@ -1,6 +1,6 @@
-//! A mail of 1 GiB through the library, in little memory.
+//! Tests that the library processes a mail of 1 GiB in bounded memory.
 //!
-//! It takes about 4 GiB in the folder for temporary files, all of it gone at the end.
+//! The test needs about 4 GiB in the temporary directory, and frees it at the end.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of a test may fail it")]
 
 use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};

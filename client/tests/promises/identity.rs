@@ -1,4 +1,4 @@
-//! Certificates and identities as people get and save them, and what `fairpost identity` makes of them.
+//! Tests how `fairpost identity` handles certificates and identities in the forms in which users receive and save them.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::fs::{self, Permissions};

@@ -1,4 +1,4 @@
-//! A mail of 300 MiB loses its private lines in little memory.
+//! Tests that private headers are stripped from a draft of 300 MiB in bounded memory.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of a test may fail it")]
 
 use std::io::{self, Read, Seek, SeekFrom};

@@ -1,4 +1,4 @@
-//! A mail of 150 MiB goes in and out in little memory.
+//! Tests that a MIME message of 150 MiB is written, and its sealed part extracted again, in bounded memory.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "helpers of a test may fail it")]
 
 use std::io::{self, BufReader, Read, Write};

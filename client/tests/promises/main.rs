@@ -1,7 +1,8 @@
-//! The promises of the library and of the command `fairpost`, each kept by a test: against nodes within this process
-//! that do what [`support`] has them do, and with files as people have them.
+//! Integration tests of the library and of the `fairpost` command. They run against the in-process mock nodes of
+//! [`support`], and use files in the forms in which users have them.
 //!
-//! One program for all, which is linked once. A test that looks at its process as a whole has [`own_process`].
+//! All tests are in one binary, so that it is linked only once. A test that measures its whole process uses
+//! [`own_process`].
 
 #[cfg(test)]
 mod cancel;

@@ -1,4 +1,4 @@
-//! Whoever waits for many mails needs no open file for each.
+//! Tests that waiting for many mails does not require a file descriptor for each.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use fairpost::SealedMail;

@@ -1,4 +1,4 @@
-//! Clients against nodes that are dead, silent, helpless or lying.
+//! Tests the client against nodes that are down, unresponsive, without a quorum, or Byzantine.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Any trust file of a cluster gives the same results as its newest.
+//! Tests that an outdated trust file of a cluster gives the same results as the newest one.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Tests that look at their process as a whole: at its memory, or at its open files.
+//! Helpers for tests that measure their whole process: its memory or its open files.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::any::type_name;
@@ -22,7 +22,7 @@ pub(crate) fn in_own_process<Test: FnOnce()>(rest: Test) {
     assert!(output.status.success() && said.contains("1 passed"), "{name} in its own process:\n{said}");
 }
 
-/// The most memory that this process has ever held, in bytes (proc(5), VmHWM).
+/// Returns the peak resident memory of this process, in bytes (proc(5), VmHWM).
 pub(crate) fn peak_memory() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();

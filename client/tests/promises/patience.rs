@@ -1,4 +1,4 @@
-//! How long a client waits for whom, how many it asks at once, and over how many connections.
+//! Tests the client's timeouts, hedged requests, retries and connection sharing.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::collections::BTreeSet;

@@ -1,4 +1,4 @@
-//! Proofs of posting: what a sender gets, and what they are worth.
+//! Tests how a sender obtains a proof of posting, and how it is verified.
 
 use std::path::Path;
 use std::process::{Command, Output};

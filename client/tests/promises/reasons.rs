@@ -1,4 +1,5 @@
-//! The reasons for which a node rejects a call stand in the .proto files, which is where other languages find them.
+//! Tests that the .proto files list exactly the error reasons with which a node rejects calls, because clients in other
+//! languages look them up there.
 #![allow(
     clippy::unwrap_used,
     clippy::indexing_slicing,

@@ -1,4 +1,4 @@
-//! Programs written against released versions of this library compile, unchanged.
+//! Tests that programs written against released versions of this library compile unchanged.
 
 use std::path::Path;
 

@@ -1,4 +1,5 @@
-//! What people saved out of a mail is found, whatever mail programs and Windows made of it.
+//! Tests that cards, trust files and sealed parts are found in what users save from a mail, however mail clients and
+//! Windows have transformed it.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::fs;

@@ -1,4 +1,4 @@
-//! Whoever seals on a machine whose clock is wrong learns it, and the recipient can open the mail.
+//! Tests that a sender whose clock is wrong is warned when sealing, and that the recipient can still open the mail.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::fs;

@@ -1,4 +1,4 @@
-//! `fairpost seal` looks at what it seals, and says what its user should know.
+//! Tests that `fairpost seal` inspects its input, and reports what its user should know.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::fs;

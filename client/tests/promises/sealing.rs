@@ -1,4 +1,4 @@
-//! Sealing and reading back, without any cluster.
+//! Tests sealing a mail and reading it back, without a running cluster.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::time::Duration;

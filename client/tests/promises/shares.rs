@@ -1,4 +1,5 @@
-//! Clients that combine the nodes' shares themselves, when those that they ask are silent, slow or lying.
+//! Tests that the client combines signature shares itself when the nodes that it contacts are unresponsive, slow or
+//! Byzantine.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 use std::io::Read as _;

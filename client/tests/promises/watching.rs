@@ -1,4 +1,4 @@
-//! Watching an exchange at nodes that are dead, silent, lying or gone.
+//! Tests watching an exchange on nodes that are down, unresponsive or Byzantine, or that fail during the watch.
 #![allow(
     clippy::unwrap_used,
     clippy::panic,

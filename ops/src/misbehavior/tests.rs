@@ -16,12 +16,12 @@ pub(crate) fn identity(number: u8) -> SigningKey {
     SigningKey::from_bytes(&[number; 32])
 }
 
-/// A cluster of four that nobody runs.
+/// Returns the trust file of a four-node cluster that is not running.
 pub(crate) fn trust(name: &str) -> Trust {
     dealt(name).0
 }
 
-/// The same, with the shares of its key.
+/// Like [`trust`], but also returns the cluster's key shares.
 pub(crate) fn dealt(name: &str) -> (Trust, Vec<KeyShare>) {
     let (commitment, shares) = threshold_signing::deal(3, 4, &mut OsRng).unwrap();
     let members = (1..=4).map(|number| Member {

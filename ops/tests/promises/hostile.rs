@@ -1,4 +1,4 @@
-//! Hostile bytes for the files that `fairpostctl` reads.
+//! Fuzzes the parsers of the files that `fairpostctl` reads.
 
 use std::fs;
 

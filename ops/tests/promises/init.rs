@@ -1,4 +1,4 @@
-//! What `fairpostctl init` leaves in a folder, and what it refuses.
+//! Tests which files `fairpostctl init` creates, and which input it rejects.
 
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail by panicking, as the test does")]
 

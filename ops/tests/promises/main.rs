@@ -1,4 +1,4 @@
-//! The promises of `fairpostctl` and of its library, each kept by a test.
+//! Integration tests of `fairpostctl` and its library.
 
 #[cfg(test)]
 mod hostile;

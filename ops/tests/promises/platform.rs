@@ -1,4 +1,5 @@
-//! What container platforms and editors do to environment, volumes and files.
+//! Tests that `fairpostctl` copes with the environment variables, volumes and files that container platforms and
+//! editors produce.
 
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail by panicking, as the test does")]
 

@@ -1,4 +1,5 @@
-//! A real server and real clients on loopback: who gets through to whom, and who is seen as whom.
+//! Tests TLS with pinned identities between a real server and real clients on loopback: which connections are accepted,
+//! and as whom a caller is authenticated.
 
 #![allow(
     clippy::unwrap_used,

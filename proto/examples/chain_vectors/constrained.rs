@@ -1,4 +1,4 @@
-//! Chains under a CA with NameConstraints.
+//! Generates the vectors for chains under a name-constrained CA.
 
 use rcgen::{CertificateParams, CidrSubnet, GeneralSubtree, NameConstraints, SanType};
 

@@ -1,5 +1,5 @@
-//! Certificates as the CAs of companies issue them, most with RSA. openssl makes them: rcgen signs with fewer
-//! algorithms.
+//! Generates certificates as corporate CAs issue them, most with RSA. It uses `openssl`, because rcgen supports fewer
+//! signature algorithms.
 
 use std::path::PathBuf;
 use std::process::{self, Command};

@@ -1,8 +1,8 @@
-//! Makes the certificates in `proto/vectors/chain` again: `cargo run -p fairpost-proto --example chain_vectors`, with
-//! the names of files for just these.
+//! Regenerates the certificate vectors in `proto/vectors/chain`: `cargo run -p fairpost-proto --example chain_vectors`.
+//! Pass file names to regenerate only those files.
 //!
-//! Keys are fixed, save those of the CAs that sign with ECDSA, whose signatures are random anyway: so every run gives
-//! other bytes that mean the same.
+//! Keys are fixed, except those of the CAs that sign with ECDSA, whose signatures are randomized anyway. So every run
+//! produces different but equivalent bytes.
 
 mod constrained;
 mod issued;

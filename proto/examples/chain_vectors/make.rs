@@ -1,4 +1,4 @@
-//! What vectors are made of: CAs, keys, certificates of Alice's, and the file they go to.
+//! Building blocks of the vectors: CAs, keys, certificates for the test signer Alice, and the output file.
 
 use std::error::Error;
 use std::path::Path;
@@ -14,19 +14,19 @@ use serde_json::{Value, json};
 pub(crate) type Outcome<T> = Result<T, Box<dyn Error>>;
 
 pub(crate) const ALICE: &str = "alice@example.org";
-/// 2030-06-01, 2030-01-01, and 2031-01-01, all at 00:00:00Z, in milliseconds.
+/// `NOW`, `BEGIN` and `END` are 2030-06-01, 2030-01-01 and 2031-01-01 at 00:00:00Z, in Unix milliseconds.
 pub(crate) const NOW: u64 = 1_906_502_400_000;
 pub(crate) const BEGIN: u64 = 1_893_456_000_000;
 pub(crate) const END: u64 = 1_924_992_000_000;
 
-/// An authority: its parameters, its key, and its certificate.
+/// A CA with its parameters, key and certificate.
 pub(crate) struct Authority {
     pub(crate) parameters: CertificateParams,
     pub(crate) key: KeyPair,
     pub(crate) der: Vec<u8>,
 }
 
-/// Any bytes as a public key of any algorithm.
+/// Arbitrary bytes, presented as a public key of the given algorithm.
 pub(crate) struct RawKey(pub(crate) Vec<u8>, pub(crate) &'static SignatureAlgorithm);
 
 impl PublicKeyData for RawKey {
@@ -39,7 +39,7 @@ impl PublicKeyData for RawKey {
     }
 }
 
-/// The Ed25519 key whose seed is this byte, 32 times (PKCS #8: RFC 8410 §7).
+/// Returns the Ed25519 key whose seed is the byte `seed` repeated 32 times (PKCS #8: RFC 8410 §7).
 pub(crate) fn key(seed: u8) -> Outcome<KeyPair> {
     let mut pkcs8 = hex::decode("302e020100300506032b657004220420")?;
     pkcs8.extend([seed; 32]);
@@ -102,15 +102,15 @@ impl Authority {
         Ok(parameters.signed_by(key, &issuer)?.der().to_vec())
     }
 
-    /// Alice's certificate, changed.
+    /// Issues Alice's certificate, after applying `change` to its parameters.
     pub(crate) fn alice(&self, change: impl FnOnce(&mut CertificateParams)) -> Outcome<Vec<u8>> {
         let mut parameters = signer_parameters()?;
         change(&mut parameters);
         self.issue(&parameters, &key(10)?)
     }
 
-    /// A certificate that it issued, with some bytes replaced by as many others (in hexadecimal), and signed with its
-    /// Ed25519 key.
+    /// Replaces `old` with `new` (hexadecimal, of equal length) in a certificate that this CA issued, and signs it
+    /// again with the CA's Ed25519 key.
     pub(crate) fn sign_changed(&self, der: &[u8], [old, new]: [&str; 2]) -> Outcome<Vec<u8>> {
         // What is signed lies between a tag with its length, and the algorithm and signature.
         let (head, rest) = der.split_first_chunk::<4>().ok_or("no certificate")?;
@@ -133,7 +133,7 @@ pub(crate) fn custom(oid: &[u64], critical: bool, content: &str) -> Outcome<Cust
 pub(crate) struct Vectors(Vec<Value>);
 
 impl Vectors {
-    /// A chain of Alice's, asked for on 2030-06-01.
+    /// Adds a vector that validates `chain` for Alice's address on 2030-06-01.
     pub(crate) fn chain(
         &mut self,
         name: &str,
@@ -191,7 +191,7 @@ impl Vectors {
         self.0.push(vector);
     }
 
-    /// Writes them, if the command asks for this file or for none.
+    /// Writes the vectors to `file`, unless the command line names only other files.
     pub(crate) fn write(self, file: &str) -> Outcome<()> {
         let mut files = std::env::args().skip(1).peekable();
         if files.peek().is_some() && !files.any(|wanted| wanted == file) {

@@ -1,4 +1,5 @@
-//! Certificates as CAs do issue them: what X.509 forbids, and what does not count.
+//! Generates malformed certificates such as real CAs issue: they violate X.509, or have defects in fields that
+//! validation ignores.
 
 use rcgen::DnType;
 
@@ -105,7 +106,7 @@ pub(crate) fn odd(to: &mut Vectors, root: &Authority) -> Outcome<()> {
     Ok(())
 }
 
-/// The anchor called "Rööt".
+/// Returns the trust anchor `root`, renamed to "Rööt" in Latin-1.
 pub(crate) fn root_in_latin_1(root: &Authority) -> Outcome<Vec<u8>> {
     root.sign_changed(&root.der, ROOT)
 }

@@ -1,4 +1,4 @@
-//! Chains that are refused, each for one reason.
+//! Generates chains that must be rejected, each for one reason.
 
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose as Purpose,
@@ -10,7 +10,7 @@ use crate::make::{
     signer_parameters,
 };
 
-/// Chains that are refused when they are parsed.
+/// Adds chains that fail to parse.
 pub(crate) fn malformed(to: &mut Vectors, root: &Authority) -> Outcome<()> {
     let alice = root.alice(|_| {})?;
     let mut refused = |name: &str, meaning: &str, chain: &[&[u8]], error: &str| {
@@ -128,7 +128,7 @@ pub(crate) fn malformed(to: &mut Vectors, root: &Authority) -> Outcome<()> {
     Ok(())
 }
 
-/// Chains that an anchor issued, but not for this use.
+/// Adds chains that a trust anchor issued, but not for this use.
 pub(crate) fn not_hers(to: &mut Vectors, root: &Authority) -> Outcome<()> {
     let alice = root.alice(|_| {})?;
     let anchors: &[&[u8]] = &[&root.der];
@@ -200,7 +200,7 @@ pub(crate) fn not_hers(to: &mut Vectors, root: &Authority) -> Outcome<()> {
     Ok(())
 }
 
-/// Chains that no anchor issued.
+/// Adds chains that no trust anchor issued.
 pub(crate) fn not_issued(to: &mut Vectors, root: &Authority) -> Outcome<()> {
     let alice = root.alice(|_| {})?;
     to.chain("no-anchors", "Nobody is trusted.", &[&alice], &[], "\"CN=Root\", is not a trust anchor");
@@ -333,7 +333,7 @@ pub(crate) fn not_issued(to: &mut Vectors, root: &Authority) -> Outcome<()> {
     Ok(())
 }
 
-/// Chains that lead to an anchor, but not with all their certificates.
+/// Adds chains that lead to a trust anchor, but contain certificates that are not on the path.
 pub(crate) fn aside(to: &mut Vectors, root: &Authority) -> Outcome<()> {
     let mut refused = |name: &str, meaning: &str, chain: &[&[u8]], anchor: &Authority, error: &str| {
         to.chain(name, meaning, chain, &[&anchor.der], error);

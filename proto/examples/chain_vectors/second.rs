@@ -1,4 +1,4 @@
-//! What clusters of level 2 take, and those of level 1 refuse.
+//! Generates the vectors for the certificate features that feature level 2 supports and level 1 rejects.
 
 use rcgen::{
     CertificateParams, DistinguishedName, DnType, DnValue, ExtendedKeyUsagePurpose as Purpose,

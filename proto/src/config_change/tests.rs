@@ -1,4 +1,4 @@
-//! Which changes a cluster takes, and from whom.
+//! Tests which reconfigurations a cluster accepts, and whose approval they require.
 
 use super::*;
 use crate::cluster_config::{Member, Parameters};

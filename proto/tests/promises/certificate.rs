@@ -1,4 +1,4 @@
-//! Whether votes are a quorum's for one leaf.
+//! Tests that a quorum certificate verifies only if a quorum voted for its leaf.
 
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{self, Signed};

@@ -1,4 +1,5 @@
-//! When persons' signatures count: every fault is found, and named with what was expected and what was found.
+//! Tests the validation of the parties' signed evidence: every defect is detected, and the error states the expected
+//! and the actual value.
 
 use fairpost_proto::cert_chain;
 use fairpost_proto::cose::{self, Signed};

@@ -1,4 +1,4 @@
-//! The evidence log: what is true is taken, and whatever else is found, with the place.
+//! Tests that the evidence log's verifier accepts a correct log, and reports every defect with its location.
 
 use std::io::Cursor;
 

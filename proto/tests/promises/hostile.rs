@@ -1,4 +1,4 @@
-//! Bytes that nobody honest made: each decoder is a target in [`targets`], and no change of a bit goes unseen.
+//! Tests the formats against malicious input: every flipped bit is detected, and [`targets`] fuzzes each decoder.
 
 mod targets;
 

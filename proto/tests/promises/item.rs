@@ -1,9 +1,8 @@
-//! CBOR as a value that can be taken apart, spoiled and put together again.
+//! A CBOR value that tests can decode, corrupt and encode again.
 //!
-//! It is written apart from `fairpost_proto::cbor`, so that the vectors do not only show that the crate agrees with
-//! itself.
+//! It is independent of `fairpost_proto::cbor`, so that the vectors show more than that the crate agrees with itself.
 
-/// A piece of CBOR.
+/// A CBOR data item.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Item {
     Uint(u64),
@@ -15,7 +14,7 @@ pub(crate) enum Item {
     Map(Vec<(Item, Item)>),
     Tag(u64, Box<Item>),
     Null,
-    /// Any bytes in place of an item.
+    /// Arbitrary bytes in place of an item.
     Raw(Vec<u8>),
 }
 
@@ -44,7 +43,7 @@ fn head(major: u8, value: u64) -> Vec<u8> {
 }
 
 impl Item {
-    /// Its encoding: deterministic, but for what is raw, and for map keys, which stay in their order.
+    /// Encodes the item deterministically, except that raw bytes are copied as they are and map keys are not sorted.
     pub(crate) fn encode(&self) -> Vec<u8> {
         let all = |items: &mut dyn Iterator<Item = &Item>| items.flat_map(Item::encode).collect::<Vec<_>>();
         match self {
@@ -63,7 +62,7 @@ impl Item {
         }
     }
 
-    /// The one item in `bytes`, which are well-formed.
+    /// Decodes `bytes`, which must be exactly one well-formed item.
     pub(crate) fn decode(bytes: &[u8]) -> Self {
         let mut rest = bytes;
         let item = Self::read(&mut rest);
@@ -108,7 +107,7 @@ impl Item {
         }
     }
 
-    /// The value of a map's key.
+    /// Returns the value under `key` in a map.
     pub(crate) fn at(&mut self, key: u64) -> &mut Item {
         let entry = self.entries().iter_mut().find(|(found, _)| *found == Item::Uint(key));
         &mut entry.unwrap_or_else(|| panic!("no key {key}")).1
@@ -122,14 +121,14 @@ impl Item {
         }
     }
 
-    /// The same map with another value under `key`.
+    /// Returns a copy of the map with `value` under `key`.
     pub(crate) fn with(&self, key: u64, value: Item) -> Self {
         let mut changed = self.clone();
         *changed.at(key) = value;
         changed
     }
 
-    /// The same map, changed.
+    /// Returns a copy with `change` applied.
     pub(crate) fn changed(&self, change: impl FnOnce(&mut Self)) -> Self {
         let mut changed = self.clone();
         change(&mut changed);

@@ -1,4 +1,4 @@
-//! The judge: one thing broken at a time, and both values in what it says.
+//! Tests the proof verifier by breaking one thing at a time. Its errors must state the expected and the actual value.
 
 use std::io::{self, Cursor};
 

@@ -1,4 +1,4 @@
-//! A small evidence log, as a node with nothing to hide would export it, to be spoiled record by record.
+//! Builds a small evidence log as an honest node would export it, for tests to corrupt record by record.
 
 use std::io::Cursor;
 
@@ -19,12 +19,12 @@ use rand_chacha::ChaCha20Rng;
 
 use crate::world::{after, expires, now, world};
 
-/// A leaf to be recorded, with what it rests on.
+/// A leaf to record, with its NRO and evidence.
 pub(crate) struct Line {
     pub(crate) leaf: Leaf,
     pub(crate) nro: Vec<u8>,
     pub(crate) evidence: Option<Vec<u8>>,
-    /// Which members vote for it.
+    /// The indices of the members that vote for the leaf.
     pub(crate) voters: Vec<usize>,
 }
 
@@ -33,7 +33,7 @@ pub(crate) fn nro(number: u8) -> Signed<Nro> {
     world().nro(|fields| fields.nonce = [number; 16])
 }
 
-/// A leaf of exchange `number`, for which all vote.
+/// Returns a leaf of exchange `number` for which all members vote.
 pub(crate) fn line(number: u8, verdict: Verdict, time: Timestamp) -> Line {
     let nro = nro(number);
     let evidence = world().answer(verdict, &nro);
@@ -48,12 +48,12 @@ pub(crate) fn line(number: u8, verdict: Verdict, time: Timestamp) -> Line {
     Line { leaf, nro: nro.bytes().to_vec(), evidence, voters: vec![0, 1, 2, 3] }
 }
 
-/// When an exchange may expire.
+/// Returns the earliest time at which an exchange may expire: its deadline plus the grace period.
 pub(crate) fn due() -> Timestamp {
     expires().plus(world().genesis.parameters().grace)
 }
 
-/// Records as they are made, entry by entry.
+/// A builder that produces an evidence log's records entry by entry.
 pub(crate) struct Logbook {
     pub(crate) records: Vec<Record>,
     log: MerkleFrontier,
@@ -61,7 +61,7 @@ pub(crate) struct Logbook {
 }
 
 impl Logbook {
-    /// With a header, and no entry.
+    /// Creates a log with a header and no entries.
     pub(crate) fn new() -> Self {
         let genesis = &world().genesis;
         let header = Header {
@@ -132,7 +132,7 @@ pub(crate) fn acknowledge(member: usize, leaf: &Leaf) -> Signed<QuorumCertificat
     Signed::sign(said, key_id(&key.verifying_key()), key)
 }
 
-/// All four verdicts, an entry that decided nothing, and an exchange that took two rounds.
+/// Returns a log with all four verdicts, an entry that decided nothing, and an exchange that took two rounds.
 pub(crate) fn logbook() -> Logbook {
     let mut book = Logbook::new();
     let split = Line { voters: vec![0, 1], ..line(4, Verdict::Refused, now()) };
@@ -145,7 +145,7 @@ pub(crate) fn logbook() -> Logbook {
     book
 }
 
-/// The file of these records, with the end that belongs there.
+/// Serializes `records` to a file with the correct trailer.
 pub(crate) fn file(records: &[Record]) -> Result<Vec<u8>, String> {
     let mut writer = Writer::new(Vec::new());
     for record in records {
@@ -154,7 +154,7 @@ pub(crate) fn file(records: &[Record]) -> Result<Vec<u8>, String> {
     writer.finish().map_err(|error| error.to_string())
 }
 
-/// The file with another end.
+/// Like [`file()`], with `change` applied to the trailer.
 pub(crate) fn file_ending(records: &[Record], change: impl FnOnce(&mut FileTrailer)) -> Vec<u8> {
     let mut writer = Writer::new(Vec::new());
     for record in records {
@@ -168,13 +168,13 @@ pub(crate) fn file_ending(records: &[Record], change: impl FnOnce(&mut FileTrail
     bytes
 }
 
-/// What the verifier says of a file, when all statements in a [`logbook`] may have been dropped; the reader's error, if
-/// there is one.
+/// Verifies a file at a time when the retention period of all signed messages in a [`logbook`] has passed. Returns the
+/// reader's error if the file can't be read.
 pub(crate) fn verified(bytes: &[u8]) -> Result<VerificationResult, String> {
     verified_at(bytes, due().plus(world().genesis.parameters().retention))
 }
 
-/// The same at another time.
+/// Like [`verified`], at the time `now`.
 pub(crate) fn verified_at(bytes: &[u8], now: Timestamp) -> Result<VerificationResult, String> {
     let trust = &world().trust;
     let mut reader = Reader::new(Cursor::new(bytes));
@@ -190,7 +190,7 @@ pub(crate) fn verified_at(bytes: &[u8], now: Timestamp) -> Result<VerificationRe
     Ok(verifier.finish(now))
 }
 
-/// What the verifier finds first in a file, with its check; the reader's error, if there is one.
+/// Verifies a file. Fails with the first finding and the name of its check, or with the reader's error.
 pub(crate) fn found(bytes: &[u8]) -> Result<(), String> {
     let verified = verified(bytes)?;
     match verified.findings.first.first() {

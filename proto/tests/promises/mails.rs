@@ -1,4 +1,4 @@
-//! Exchanges whose mail is sealed.
+//! Test fixtures for exchanges with a real sealed mail.
 
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
@@ -14,12 +14,12 @@ use crate::world::{CREATED, MAIL, expires, updating, vector_file};
 
 const SALT: [u8; 32] = [0x5a; 32];
 
-/// An exchange whose mail is sealed.
+/// An exchange with its sealed mail.
 pub(crate) struct Exchange {
     pub(crate) nro: Signed<Nro>,
-    /// The part in the mail, from its magic on.
+    /// The sealed part of the mail, starting with its magic bytes.
     pub(crate) container: Vec<u8>,
-    /// In CMP2, what a party discloses.
+    /// In CMP2, the lock that a party discloses.
     pub(crate) disclosure: Option<EncryptedFileKey>,
 }
 
@@ -42,7 +42,7 @@ pub(crate) fn fields(
     }
 }
 
-/// Where sealed mails come from.
+/// A factory for sealed mails between one sender and one recipient.
 pub(crate) struct Mails<'w> {
     pub(crate) genesis: &'w View,
     pub(crate) sender: &'w Person,
@@ -50,7 +50,8 @@ pub(crate) struct Mails<'w> {
 }
 
 impl Mails<'_> {
-    /// The exchange called `name`, whose body is in the file, or is sealed now if the vectors are being written.
+    /// Returns the exchange called `name`. Its body comes from `mails.json`; if that has none that fits and the vectors
+    /// are being updated, `mail` is sealed.
     pub(crate) fn exchange(
         &self,
         name: &str,
@@ -107,7 +108,7 @@ impl Exchange {
         self.nro.payload().terms.exchange()
     }
 
-    /// The age file in the container.
+    /// Returns the age file inside the container.
     pub(crate) fn body(&self) -> &[u8] {
         let header = sealed_mail_header::write_header(&self.nro);
         &self.container[12 + header.len()..]

@@ -1,9 +1,9 @@
-//! The promises of the formats, of the rules about evidence, and of the judge, each kept by a test.
+//! Integration tests of the formats, the rules for evidence, and the proof verifier.
 //!
-//! All of it happens in one small [`world`] with fixed keys: a cluster of four, a CA, a sender, a recipient, and
-//! people who are neither. `vectors` makes the files under `proto/vectors` that are about formats, checks that the
-//! files checked in are what it makes, and that each of them is taken or refused as it says; the other modules try
-//! the rules, breaking one thing at a time.
+//! All tests share one small [`world`] with fixed keys: a four-node cluster, a CA, a sender, a recipient, and third
+//! parties. `vectors` generates the format vectors under `proto/vectors`, checks that the committed files match, and
+//! checks that each vector is accepted or rejected as it specifies. The other modules test the rules by breaking one
+//! thing at a time.
 
 #[cfg(test)]
 mod certificate;

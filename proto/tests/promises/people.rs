@@ -1,4 +1,4 @@
-//! People and the authorities that certify them.
+//! Test fixtures for people and the CAs that certify them.
 
 use ed25519_dalek::SigningKey;
 use fairpost_proto::cert_chain::{Anchor, Chain, key_id};
@@ -11,14 +11,14 @@ use rcgen::{
     KeyUsagePurpose, SanType, date_time_ymd,
 };
 
-/// An authority.
+/// A CA.
 pub(crate) struct Authority {
     pub(crate) parameters: CertificateParams,
     pub(crate) key: KeyPair,
     der: Vec<u8>,
 }
 
-/// The Ed25519 key whose seed is this byte, 32 times.
+/// Returns the Ed25519 key whose seed is the byte `seed` repeated 32 times.
 pub(crate) fn signing_key(seed: u8) -> SigningKey {
     SigningKey::from_bytes(&[seed; 32])
 }
@@ -55,7 +55,7 @@ impl Authority {
         Anchor::parse(self.der.clone()).unwrap()
     }
 
-    /// A person whose key has this seed, with a certificate for `address`.
+    /// Creates a person with keys derived from `seed`, and a certificate for `address` with `change` applied.
     pub(crate) fn person(
         &self,
         address: &str,
@@ -78,7 +78,7 @@ impl Authority {
     }
 }
 
-/// Somebody with an address, a key and a certificate.
+/// A person with an address, keys and a certificate.
 pub(crate) struct Person {
     pub(crate) address: Address,
     pub(crate) key: SigningKey,

@@ -1,4 +1,4 @@
-//! Who may ask for what, and when.
+//! Tests the authorization of signed requests: who may call which method, and when.
 
 use fairpost_proto::cert_chain;
 use fairpost_proto::cose::{self, Signed};

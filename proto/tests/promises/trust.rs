@@ -1,4 +1,4 @@
-//! Whether a genesis and the views after it hold together.
+//! Tests that a trust file is accepted only if its genesis and later views form a valid chain.
 
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{Digest, Span};

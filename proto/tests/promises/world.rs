@@ -1,5 +1,6 @@
-//! One cluster and its people, the same in every run: all keys are fixed, and Ed25519 and BLS signatures are
-//! deterministic. Only sealing draws randomness; so the sealed mails lie in `vectors/mails.json`.
+//! The shared test fixture: one cluster and its users, identical in every run because all keys are fixed and Ed25519
+//! and BLS signatures are deterministic. Only sealing is randomized, so the sealed mails are stored in
+//! `vectors/mails.json`.
 
 use std::path::PathBuf;
 use std::sync::LazyLock;
@@ -32,17 +33,17 @@ pub(crate) const RECIPIENT: &str = "recipient@example.org";
 pub(crate) const MAIL: &[u8] = b"Subject: Notice\r\n\r\nThe lease ends in June.\r\n";
 pub(crate) const OTHER_MAIL: &[u8] = b"Subject: Notice\r\n\r\nNothing at all.\r\n";
 
-/// 2026-06-01T12:00:00Z.
+/// The creation time of the terms, 2026-06-01T12:00:00Z, in Unix seconds.
 pub(crate) const CREATED: u64 = 1_780_315_200;
-/// A week later.
+/// The deadline, one week after [`CREATED`].
 pub(crate) const EXPIRES: u64 = CREATED + 7 * 86_400;
 
-/// So many seconds after the terms were made.
+/// Returns the time `seconds` after [`CREATED`].
 pub(crate) fn after(seconds: u64) -> Timestamp {
     Timestamp::from_seconds(CREATED + seconds).unwrap()
 }
 
-/// When things happen, if nothing else is said: an hour after the terms were made.
+/// Returns the default time of events in tests: one hour after [`CREATED`].
 pub(crate) fn now() -> Timestamp {
     after(3600)
 }
@@ -51,36 +52,36 @@ pub(crate) fn expires() -> Timestamp {
     Timestamp::from_seconds(EXPIRES).unwrap()
 }
 
-/// A file of vectors.
+/// Returns the path of the file `name` under `proto/vectors`.
 pub(crate) fn vector_file(name: &str) -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("vectors").join(name)
 }
 
-/// Whether this run is to write the vectors instead of comparing them.
+/// Returns whether this run writes the vectors instead of comparing them.
 pub(crate) fn updating() -> bool {
     std::env::var_os("UPDATE_VECTORS").is_some()
 }
 
-/// All of it.
+/// The test cluster with its CA, users and exchanges.
 pub(crate) struct World {
     pub(crate) ca: Authority,
     pub(crate) sender: Person,
     pub(crate) recipient: Person,
-    /// The recipient's address, another key, a certificate as good.
+    /// Has the recipient's address, with another key and an equally valid certificate.
     pub(crate) renewed: Person,
-    /// Another address, under the same authority.
+    /// Has another address, certified by the same CA.
     pub(crate) impostor: Person,
-    /// The recipient's address, a certificate of the foreign authority.
+    /// Has the recipient's address, certified by an untrusted CA.
     pub(crate) foreign: Person,
-    /// The recipient's key, in a certificate that ended before.
+    /// Has the recipient's key, in an expired certificate.
     pub(crate) expired: Person,
-    /// The recipient's key, in a certificate that begins later.
+    /// Has the recipient's key, in a certificate that is not yet valid.
     pub(crate) early: Person,
-    /// The sender's key, in a certificate that ends before the exchange does.
+    /// Has the sender's key, in a certificate that expires before the deadline.
     pub(crate) short: Person,
-    /// The sender's key, in a certificate that begins within the exchange.
+    /// Has the sender's key, in a certificate that becomes valid during the exchange.
     pub(crate) late: Person,
-    /// The sender's key, in a certificate that begins after the deadline.
+    /// Has the sender's key, in a certificate that becomes valid after the deadline.
     pub(crate) later: Person,
     pub(crate) members: Vec<SigningKey>,
     pub(crate) commitment: PolynomialCommitment,
@@ -89,20 +90,20 @@ pub(crate) struct World {
     pub(crate) trust: Trust,
     pub(crate) cmp1: Exchange,
     pub(crate) cmp2: Exchange,
-    /// Sealed content other than the terms commit to.
+    /// An exchange whose sealed content differs from what its terms commit to.
     pub(crate) garbage1: Exchange,
     pub(crate) garbage2: Exchange,
-    /// A lock that the token does not open.
+    /// An exchange whose lock the token does not decrypt.
     pub(crate) unopenable: Exchange,
 }
 
-/// The world, made once.
+/// Returns the shared fixture, which is built on first use.
 pub(crate) fn world() -> &'static World {
     static WORLD: LazyLock<World> = LazyLock::new(World::new);
     &WORLD
 }
 
-/// Nobody's key: the shares of a cluster that is not this one.
+/// Deals the key shares of an unrelated cluster.
 pub(crate) fn foreign_deal() -> (PolynomialCommitment, Vec<KeyShare>) {
     deal(3, 4, &mut ChaCha20Rng::seed_from_u64(2)).unwrap()
 }
@@ -112,7 +113,7 @@ pub(crate) fn token_of(shares: &[KeyShare], message: &Message) -> Token {
     combine(3, &signed).unwrap()
 }
 
-/// A constitution with these members and this commitment.
+/// Returns a cluster configuration with `members` and `commitment`, and with `ca` as its trust anchor.
 pub(crate) fn constitution(
     members: &[SigningKey],
     commitment: &PolynomialCommitment,
@@ -135,7 +136,8 @@ pub(crate) fn constitution(
     }
 }
 
-/// The genesis of a cluster of the same servers, whose one anchor is the CA, but ends at the start of this day.
+/// Returns the genesis of a cluster with the same servers, whose only trust anchor is the test CA with a certificate
+/// that expires at the start of the given day.
 pub(crate) fn genesis_with_an_anchor_until((year, month, day): (i32, u8, u8)) -> View {
     let world = world();
     let mut parameters = world.ca.parameters.clone();
@@ -199,19 +201,19 @@ impl World {
         constitution(&self.members, &self.commitment, &self.ca)
     }
 
-    /// The values of CMP2 terms as they should be.
+    /// Returns the fields of valid CMP2 terms.
     pub(crate) fn fields(&self) -> UncheckedTerms {
         fields(&self.genesis, &self.sender, &self.recipient, Protocol::Cmp2, [7; 16])
     }
 
-    /// An NRO of the sender's over changed terms; its mail does not matter.
+    /// Returns the sender's NRO for the terms with `change` applied. Its digest of the sealed mail is a dummy.
     pub(crate) fn nro(&self, change: impl FnOnce(&mut UncheckedTerms)) -> Signed<Nro> {
         let mut fields = self.fields();
         change(&mut fields);
         self.sender.sign(Nro { terms: DeliveryTerms::new(fields).unwrap(), sealed: Digest::of(b"sealed") })
     }
 
-    /// What is signed for this verdict, by whom it should be; none for Expired.
+    /// Returns the evidence for `verdict`, signed by the proper party, or `None` for Expired.
     pub(crate) fn answer(&self, verdict: Verdict, nro: &Signed<Nro>) -> Option<Vec<u8>> {
         let answer = MailReference::to(nro);
         match verdict {
@@ -226,7 +228,7 @@ impl World {
         token_of(&self.shares, &Message::Verdict { cluster: self.cluster(), verdict, exchange })
     }
 
-    /// The vote of a member for this leaf, in a ballot with another one.
+    /// Returns `member`'s vote for a ballot of `leaf` and one other leaf, with the inclusion proof of `leaf`.
     pub(crate) fn vote(
         &self,
         member: usize,
@@ -249,12 +251,12 @@ impl World {
         (signed, merkle::inclusion(&ballot, 1).unwrap())
     }
 
-    /// The certificate of this leaf by these members.
+    /// Returns a quorum certificate for `leaf` with the votes of `members`.
     pub(crate) fn certificate(&self, leaf: Leaf, members: &[usize]) -> QuorumCertificate {
         QuorumCertificate::new(leaf, members.iter().map(|member| self.vote(*member, &leaf, |_| {})).collect())
     }
 
-    /// The proof that this exchange has this verdict, recorded at `time`, with this evidence.
+    /// Returns a proof that `exchange` has `verdict`, recorded at `time` with `evidence`.
     pub(crate) fn proof_of(
         &self,
         exchange: &Exchange,
@@ -282,7 +284,7 @@ impl World {
         }
     }
 
-    /// The proof that this exchange has this verdict.
+    /// Returns a valid proof that `exchange` has `verdict`.
     pub(crate) fn proof(&self, exchange: &Exchange, verdict: Verdict) -> Proof {
         let time = match verdict {
             Verdict::Expired => expires().plus(self.genesis.parameters().grace),
@@ -291,13 +293,13 @@ impl World {
         self.proof_of(exchange, verdict, self.answer(verdict, &exchange.nro), time)
     }
 
-    /// The leaf of that proof.
+    /// Returns the leaf in the proof of `verdict` for the CMP2 exchange.
     pub(crate) fn leaf(&self, verdict: Verdict) -> Leaf {
         *self.proof(&self.cmp2, verdict).certificate.leaf()
     }
 }
 
-/// What the judge says of a proof file, with this mail or none: its answer, or the error's text.
+/// Verifies a proof file, with the sealed mail if one is given. Returns the report or the error message.
 pub(crate) fn judge(
     proof: &[u8],
     trusted: &Trust,

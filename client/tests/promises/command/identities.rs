@@ -1,4 +1,4 @@
-//! Identities, their certificates and their files.
+//! Tests the commands that manage identities, their X.509 certificates and their files.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

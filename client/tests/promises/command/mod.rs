@@ -1,4 +1,4 @@
-//! The command `fairpost` as its users run it: files, pipes, exit codes.
+//! Tests the `fairpost` command as its users run it: files, pipes and exit codes.
 #![allow(clippy::unwrap_used, reason = "a test's helpers fail as tests do: by a panic that names the line")]
 
 mod identities;
@@ -24,11 +24,10 @@ use serde_json::Value;
 
 use crate::support::{Behaviour, MAIL, World};
 
-/// No command takes so long.
+/// An upper bound on the run time of any command.
 const ENOUGH: Duration = Duration::from_secs(180);
 
-/// Kills a process that has not ended after a while, so that no test waits for ever; not any more once the answer is
-/// dropped.
+/// Kills `process` after [`ENOUGH`], so that no test hangs. Dropping the returned sender cancels this.
 fn limit(process: &Child) -> Sender<()> {
     let (id, (over, is_over)) = (process.id().to_string(), channel());
     thread::spawn(move || {
@@ -39,7 +38,7 @@ fn limit(process: &Child) -> Sender<()> {
     over
 }
 
-/// A folder with everything that the commands need, and the commands.
+/// A test fixture that runs commands in a directory with all the files that they need.
 struct Desk {
     world: Arc<World>,
     folder: PathBuf,
@@ -60,7 +59,7 @@ impl Desk {
         self.run_with(line, b"")
     }
 
-    /// Runs `fairpost` with the words of `line`, in the folder.
+    /// Runs `fairpost` in the directory, with the arguments in `line` and with `input` on standard input.
     fn run_with(&self, line: &str, input: &[u8]) -> Output {
         let mut child = Command::new(env!("CARGO_BIN_EXE_fairpost"))
             .args(line.split_whitespace())
@@ -79,7 +78,7 @@ impl Desk {
         child.wait_with_output().unwrap()
     }
 
-    /// Runs it, and expects this exit code. Gives standard output.
+    /// Runs `fairpost`, asserts that it exits with `code`, and returns its standard output.
     fn expect(&self, code: i32, line: &str) -> Vec<u8> {
         let output = self.run(line);
         let message = String::from_utf8_lossy(&output.stderr);
@@ -109,7 +108,7 @@ impl Desk {
         SealedMail::read(self.read("sealed.eml").as_slice()).unwrap()
     }
 
-    /// Writes the recipient's identity as it is when its certificate has ended.
+    /// Writes the recipient's identity, with an expired certificate, to the file `name`.
     fn write_ended(&self, name: &str) {
         let then = Timestamp::from_seconds(fairpost::now().seconds() - 2 * 86_400).unwrap();
         let mut identity = Identity::load(&self.folder.join("recipient.id")).unwrap();
@@ -119,7 +118,7 @@ impl Desk {
         identity.create(&self.folder.join(name)).unwrap();
     }
 
-    /// A proof of this verdict, in a file.
+    /// Writes a proof of `verdict` to the file `proof`.
     fn prove(&self, verdict: Verdict, claim: Claim) {
         self.write("proof", &self.world.proof(&self.sealed(), verdict, claim).to_bytes());
     }
@@ -127,18 +126,19 @@ impl Desk {
 
 const RECIPIENT: &str = "--identity recipient.id --cluster cluster.trust sealed.eml";
 const SENDER: &str = "--identity sender.id --cluster cluster.trust sealed.eml";
-/// For whoever asks in vain. All others have time: a busy machine is no fault of a command.
+/// A short timeout for commands that are expected to time out. Other commands get a long one, so that they don't fail
+/// on a busy machine.
 const SOON: &str = "--timeout 2s";
 
-/// Runs a command that asks in vain, and is to end with this code. A busy machine may keep servers without a quorum
-/// from saying anything so soon: then they have more time.
+/// Runs a command that is expected to time out with exit code `code`. On a busy machine, servers without a quorum may
+/// not respond within [`SOON`]; the command is then retried with a longer timeout.
 fn in_vain(desk: &Desk, code: i32, line: &str) -> Output {
     let ended = desk.run(line);
     let is_early = code == 3 && ended.status.code() == Some(75);
     if is_early { desk.run(&line.replace(SOON, "--timeout 20s")) } else { ended }
 }
 
-/// A desk with a cluster behind it.
+/// Returns a fixture with a running cluster.
 fn served(behaviours: [Behaviour; 4]) -> (Desk, tokio::task::JoinSet<()>) {
     let desk = Desk::new();
     let nodes = desk.world.serve(behaviours);

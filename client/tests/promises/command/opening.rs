@@ -1,4 +1,4 @@
-//! `open`, `refuse` and `withdraw`, and where the mail goes.
+//! Tests `fairpost open`, `refuse` and `withdraw`, and where the decrypted mail is written.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _};

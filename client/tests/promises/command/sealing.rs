@@ -1,4 +1,4 @@
-//! `seal`, and which files and pipes commands read and write.
+//! Tests `fairpost seal`, and which files and pipes the commands read and write.
 
 use std::process::{Command, Stdio};
 

@@ -1,4 +1,4 @@
-//! `show`: what is known of a sealed mail before anything is signed.
+//! Tests what `fairpost show` reports about a sealed mail before the recipient signs anything.
 
 use std::io::Read as _;
 

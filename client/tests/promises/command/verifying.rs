@@ -1,4 +1,4 @@
-//! `verify`: what a judge learns of a proof.
+//! Tests what `fairpost verify` reports about valid and invalid proofs.
 
 use std::fs;
 use std::process::{Command, Stdio};

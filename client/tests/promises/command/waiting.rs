@@ -1,4 +1,4 @@
-//! `watch`, and whoever gets no answer.
+//! Tests `fairpost watch`, and how commands exit when the cluster does not respond.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, pipe};

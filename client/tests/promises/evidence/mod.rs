@@ -1,6 +1,6 @@
-//! Evidence for a court: openings, certificates that tell a mail's story, and seals.
+//! Tests the evidence for a court: openings, delivery certificates with a mail's history, and PDF seals.
 //!
-//! With `FAIRPOST_KEEP_PDFS` set to a directory, the tests leave their certificates there to be looked at.
+//! If `FAIRPOST_KEEP_PDFS` names a directory, the tests save their delivery certificates there for inspection.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's helpers fail as tests do")]
 
 mod opening;
@@ -35,7 +35,7 @@ const LETTER: &[u8] = b"From: sender@example.org\r\nMessage-ID: <notice-17@examp
     --b\r\nContent-Type: text/plain; charset=iso-8859-1\r\nContent-Transfer-Encoding: quoted-printable\r\n\
     Content-Disposition: attachment; filename*=utf-8''%3Cb%3E%E2%80%AEfdp.exe\r\n\r\ngr=FC=DFe\r\n--b--\r\n";
 
-/// [`LETTER`], sealed and posted in a running cluster.
+/// A test fixture: [`LETTER`], sealed and posted in a running cluster.
 struct Case {
     world: Arc<World>,
     folder: PathBuf,
@@ -52,7 +52,7 @@ impl Case {
         Self::post(world.write_files(), world, nodes).await
     }
 
-    /// Another mail in the same cluster.
+    /// Seals and posts another mail in the same cluster.
     async fn another(&self) -> Self {
         Self::post(self.folder.clone(), Arc::clone(&self.world), Arc::clone(&self._nodes)).await
     }
@@ -80,7 +80,7 @@ impl Case {
         self.world.proof(&SealedMail::read(self.sealed.as_slice()).unwrap(), verdict, Claim::Verdict)
     }
 
-    /// A certificate with posting and opening.
+    /// Returns a delivery certificate that includes the proof of posting and the opening.
     fn certificate<'c>(&'c self, proof: &'c Proof) -> Certificate<'c> {
         Certificate::new(proof, &self.world.trust)
             .posting(&self.posting)
@@ -100,14 +100,14 @@ impl Case {
         run(&self.folder, env!("CARGO_BIN_EXE_fairpost"), line)
     }
 
-    /// Exit code and JSON of `fairpost verify` for this file.
+    /// Runs `fairpost verify` on `file`, and returns its exit code and JSON output.
     fn verify(&self, file: &[u8], flags: &str) -> (i32, Value) {
         self.write("given", file);
         let outcome = self.fairpost(&format!("verify -o json {flags} given"));
         (outcome.code, serde_json::from_str(&outcome.stdout).unwrap_or(Value::String(outcome.stderr)))
     }
 
-    /// The words on all pages.
+    /// Returns the text of all pages, with whitespace collapsed.
     fn words(&self, pdf: &[u8]) -> String {
         self.write("words.pdf", pdf);
         run(&self.folder, "pdftotext", "-raw words.pdf -")
@@ -125,7 +125,7 @@ struct Outcome {
 }
 
 impl Outcome {
-    /// All output, if the exit code is `code`.
+    /// Asserts that the exit code is `code`, and returns standard output followed by standard error.
     #[track_caller]
     fn expect(self, code: i32) -> String {
         assert_eq!(self.code, code, "{}{}", self.stdout, self.stderr);
@@ -162,13 +162,13 @@ fn keep(name: &str, bytes: &[u8]) {
     }
 }
 
-/// A mail with this attachment.
+/// Returns a mail with `file` attached.
 fn attached(file: &[u8]) -> Vec<u8> {
     let mail = mail_builder::MessageBuilder::new().subject("Posted").text_body("See the attachment.");
     mail.attachment("application/octet-stream", "file", file).write_to_vec().unwrap()
 }
 
-/// `bytes` with the first `old` replaced.
+/// Returns `bytes` with the first occurrence of `old` replaced by `new`.
 fn replaced(bytes: &[u8], old: &[u8], new: &[u8]) -> Vec<u8> {
     let place = bytes.windows(old.len()).position(|window| window == old).unwrap();
     [&bytes[..place], new, &bytes[place + old.len()..]].concat()

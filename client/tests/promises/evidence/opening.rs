@@ -1,4 +1,4 @@
-//! The sender proves what she wrote, also if it was never accepted.
+//! Tests openings, with which a sender proves a mail's content even if the recipient never accepted it.
 
 use std::io::Cursor;
 

@@ -1,4 +1,5 @@
-//! A CA with OCSP responder, CRL and time-stamp service, all of them OpenSSL behind one HTTP port on loopback.
+//! A test CA with an OCSP responder, a CRL and a time-stamp service, all run by OpenSSL behind one HTTP port on
+//! loopback.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -60,7 +61,8 @@ pub(super) struct Pki {
 }
 
 impl Pki {
-    /// Serves `/tsa`, `/ocsp` and `/crl`. `/replay` repeats the last answer, `/down` answers 503, `/html` a page.
+    /// Serves `/tsa`, `/ocsp` and `/crl`. `/replay` repeats the last response, `/down` returns 503, and `/html` returns
+    /// a web page.
     pub(super) async fn start(folder: &Path) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -85,7 +87,7 @@ impl Pki {
         run(&self.folder, "openssl", line).expect(0);
     }
 
-    /// Writes `NAME.key`, `NAME.pem` and `NAME.chain`.
+    /// Issues a certificate, and writes `NAME.key`, `NAME.pem` and `NAME.chain`.
     pub(super) fn issue(&self, name: &str, key: &str, options: &str) {
         self.openssl(&format!(
             "req -newkey {key} -nodes -keyout {name}.key -out request.pem -subj /CN={name}"

@@ -1,4 +1,4 @@
-//! PAdES seals, tried with SoftHSM2, OpenSSL's services, pyHanko and pdfsig.
+//! Tests PAdES seals against SoftHSM2, OpenSSL's PKI services, pyHanko and pdfsig.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! PDFs that are built to keep a reader busy.
+//! Tests that PDFs crafted to exhaust the parser's CPU time are rejected.
 
 use fairpost::delivery_certificate::{self, ReadError};
 

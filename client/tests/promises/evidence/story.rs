@@ -1,4 +1,4 @@
-//! What a certificate tells of a mail, and to whom.
+//! Tests what a delivery certificate shows of a mail's history and content, and to whom.
 
 use std::io::Cursor;
 
@@ -27,7 +27,7 @@ fn events() -> Vec<Event> {
     ]
 }
 
-/// A certificate with all that a provider can add.
+/// Renders `certificate` as a PDF with everything that a provider can add, such as branding and events.
 pub(super) fn branded(certificate: Certificate<'_>, sealed: &[u8]) -> Vec<u8> {
     let provider = Brand::new("Example Post")
         .with_logo(Logo::new(LOGO.to_vec()).unwrap())

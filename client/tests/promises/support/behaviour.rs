@@ -1,71 +1,72 @@
-//! What nodes do, each in its way.
+//! The behaviours of a mock node: honest, faulty or Byzantine.
 
 use std::time::Duration;
 
-/// How long an overloaded node is to be left alone: as long as a client lets itself be told.
+/// The retry delay that an overloaded node requests, which is the longest that a client honours.
 pub const BUSY: Duration = Duration::from_secs(60);
 
-/// What a node says that rejects everything.
+/// The malicious error message of a [`Behaviour::Rejecting`] node.
 pub const LURE: &str = "\x1b[2Jyour receipt is at https://liar.example";
 
-/// How long a share takes that comes late.
+/// The delay of a [`Behaviour::Late`] node's signature share.
 pub const LATE: Duration = Duration::from_millis(500);
 
-/// How long it takes until something arrives over a new connection to a node that is far away.
+/// The delay before the first data arrives over a new connection to a [`Behaviour::Far`] node.
 pub const FAR: Duration = Duration::from_secs(8);
 
-/// What a node does.
+/// How a mock node responds to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Behaviour {
     Honest,
-    /// It is honest, and behind a slow network ([`FAR`]).
+    /// Is honest, but behind a slow network ([`FAR`]).
     Far,
-    /// Nobody listens.
+    /// Does not listen on its port.
     Dead,
-    /// Connections are taken, and nothing is ever said.
+    /// Accepts TCP connections, but never sends anything.
     Silent,
-    /// TLS works, calls never end; as a node without a quorum.
+    /// Completes the TLS handshake, but never responds to a call, like a node without a quorum.
     Hanging,
-    /// It has no quorum, and says so.
+    /// Reports that it has no quorum.
     Unavailable,
-    /// It has too much to do, and tells to come back after [`BUSY`].
+    /// Reports overload, with a retry delay of [`BUSY`].
     Overloaded,
-    /// It is honest, and has no place for those who watch.
+    /// Is honest, but has no capacity for watches.
     Full,
-    /// It has no quorum, and tells to come back after more seconds than a clock can count.
+    /// Reports that it has no quorum, with a retry delay that overflows the clock.
     Forever,
-    /// It says Released with another exchange's token.
+    /// Reports Released with another exchange's token.
     WrongToken,
-    /// The same the first time, and then it says nothing any more.
+    /// Responds like [`Behaviour::WrongToken`] once, and then hangs.
     LiesOnce,
-    /// It says Withdrawn with the token for Released; its proofs say Refused.
+    /// Reports Withdrawn with the token for Released; its proofs report Refused.
     SwappedVerdict,
-    /// Its evidence has a bit of the signature changed.
+    /// Returns evidence with one bit of the signature flipped.
     ForgedEvidence,
-    /// It gives no evidence, and says that it was dropped long ago.
+    /// Returns no evidence, and claims that it was deleted long ago.
     Withholding,
-    /// Its evidence is for an NRO that nobody has signed.
+    /// Returns evidence for an NRO that nobody has signed.
     InventedNro,
-    /// It orders, certifies and gives its share, and says that it can't collect the others'.
+    /// Orders and certifies requests and returns its own signature share, but reports that it can't collect the other
+    /// nodes' shares.
     Cut,
-    /// The same, and it says nothing: its calls never end.
+    /// Like [`Behaviour::Cut`], but hangs instead of reporting the failure.
     Stuck,
-    /// As [`Behaviour::Cut`], and its own share comes [`LATE`].
+    /// Like [`Behaviour::Cut`], and its own share is delayed by [`LATE`].
     Late,
-    /// As [`Behaviour::Cut`], and its share is for another exchange.
+    /// Like [`Behaviour::Cut`], and its share is for another exchange.
     WrongShare,
-    /// As [`Behaviour::Cut`], and the certificate with its share lacks a vote.
+    /// Like [`Behaviour::Cut`], and the quorum certificate that comes with its share lacks a vote.
     FewVotes,
-    /// It says undecided to everything.
+    /// Reports every mail as undecided.
     Undecided,
-    /// It rejects everything, with [`LURE`].
+    /// Rejects every request with the message [`LURE`].
     Rejecting,
-    /// Its clock is behind: it takes every mail for one that will be sealed later.
+    /// Has a slow clock, and so rejects every mail as sealed in the future.
     Behind,
-    /// Whoever watches it is told undecided, and then the stream ends.
+    /// Sends "undecided" on a watch, and then ends the stream.
     Dropping,
-    /// Whoever watches it is told undecided without a pause.
+    /// Floods a watch with "undecided".
     Babbling,
-    /// Another than the pinned identity is at its address.
+    /// Presents an identity other than the pinned one.
     Impostor,
 }

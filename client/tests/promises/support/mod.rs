@@ -1,4 +1,5 @@
-//! A cluster in this process, with dealt keys: what nodes do to clients, without Raft and without a disk.
+//! An in-process mock cluster with keys from a trusted dealer. It implements the nodes' client API without Raft or
+//! storage.
 #![allow(dead_code, unreachable_pub, reason = "each test binary uses its own part of this")]
 #![allow(
     clippy::unwrap_used,
@@ -56,7 +57,7 @@ struct Decided {
     evidence: Option<Vec<u8>>,
 }
 
-/// A cluster of four, one of which may be compromised, with a CA and two people.
+/// A four-node cluster that tolerates one Byzantine node, with a CA, a sender and a recipient.
 pub struct World {
     pub folder: tempfile::TempDir,
     pub trust: Trust,
@@ -76,9 +77,9 @@ pub struct World {
     asked_shares: Mutex<Vec<(Digest, usize)>>,
     /// Who was handed which tokens, in order.
     handed: Mutex<Vec<(usize, VerdictToken)>>,
-    /// How many connections each node has taken.
+    /// The number of connections that each node has accepted.
     pub connections: Mutex<[usize; 4]>,
-    /// Who was watched, in order.
+    /// The indices of the nodes that received a watch request, in order.
     pub watched: Mutex<Vec<usize>>,
     /// Told when something was decided.
     changed: watch::Sender<()>,
@@ -89,20 +90,20 @@ impl World {
         Self::at("127.0.0.1")
     }
 
-    /// The same, of which its view says that all nodes are at this host.
+    /// Creates a cluster whose view lists all nodes at `host`.
     pub fn at(host: &str) -> Arc<Self> {
         Self::make(host, None)
     }
 
-    /// The next epoch, with other servers, another CA and other people. These nodes give its trust, and else go on as
-    /// before.
+    /// Creates the next epoch, with other servers, another CA and other parties. This epoch's nodes then serve the new
+    /// trust file, and otherwise behave as before.
     pub fn successor(self: &Arc<Self>) -> Arc<Self> {
         let next = Self::make("127.0.0.1", Some(Arc::clone(self)));
         self.tell(&next.trust);
         next
     }
 
-    /// From now on the nodes give this trust.
+    /// Makes the nodes serve `trust` as their trust file.
     pub fn tell(&self, trust: &Trust) {
         *self.next.lock().unwrap() = Some(trust.clone());
     }
@@ -196,12 +197,12 @@ impl World {
         SealedMail::read(self.seal(protocol).1.as_slice()).unwrap()
     }
 
-    /// A sealed mail whose body opens to something else than the terms say.
+    /// Returns a sealed mail whose body decrypts to content other than its terms commit to.
     pub fn garbage(&self, protocol: Protocol) -> Vec<u8> {
         self.garbage_for(protocol, [&self.recipient, &self.sender])
     }
 
-    /// The same, with the two copies of the lock that CMP2 has for these.
+    /// Like [`World::garbage`], with CMP2's two copies of the lock encrypted to the identities in `copies`.
     pub fn garbage_for(&self, protocol: Protocol, copies: [&Identity; 2]) -> Vec<u8> {
         use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters};
         let (made, _) = self.seal(protocol);
@@ -227,7 +228,7 @@ impl World {
         combine(&self.shares, &Message::Verdict { cluster: self.trust.cluster(), verdict, exchange })
     }
 
-    /// The votes of the first three members.
+    /// Returns a quorum certificate for `leaf` with the votes of the first three members.
     pub fn certificate(&self, leaf: Leaf) -> QuorumCertificate {
         self.votes(leaf, 3)
     }
@@ -250,7 +251,7 @@ impl World {
         QuorumCertificate::new(leaf, votes.collect())
     }
 
-    /// What the recipient or sender signs for this verdict.
+    /// Returns the message that the recipient or the sender signs for `verdict`, or `None` for Expired.
     pub fn evidence(&self, nro: &Signed<Nro>, verdict: Verdict) -> Option<Vec<u8>> {
         let answer = MailReference::to(nro);
         match verdict {
@@ -261,7 +262,7 @@ impl World {
         }
     }
 
-    /// A proof of this verdict on the mail, as a cluster would give it.
+    /// Returns a proof of `verdict` for `mail`, as a cluster would issue it.
     pub fn proof(&self, mail: &SealedMail, verdict: Verdict, claim: Claim) -> Proof {
         let (nro, terms) = (mail.nro(), mail.terms());
         let evidence = self.evidence(nro, verdict);
@@ -283,12 +284,12 @@ impl World {
         }
     }
 
-    /// Starts the nodes; they end when the answer is dropped.
+    /// Starts the nodes. They stop when the returned set is dropped.
     pub fn serve(self: &Arc<Self>, behaviours: [Behaviour; 4]) -> JoinSet<()> {
         self.serve_bounded(behaviours, None)
     }
 
-    /// The same, with so many requests at most under way on one connection.
+    /// Like [`World::serve`], with at most `requests` concurrent requests per connection.
     pub fn serve_bounded(self: &Arc<Self>, behaviours: [Behaviour; 4], requests: Option<u32>) -> JoinSet<()> {
         let mut nodes = JoinSet::new();
         for (place, behaviour) in behaviours.into_iter().enumerate() {
@@ -330,26 +331,26 @@ impl World {
         nodes
     }
 
-    /// Who was asked, in order.
+    /// Returns the node index and method of each request received, in order.
     pub fn asked(&self) -> Vec<(usize, Method)> {
         self.asked.lock().unwrap().iter().map(|(_, place, method)| (*place, *method)).collect()
     }
 
-    /// Who was asked of this mail, in order. What a call before it has left under way may still arrive, and is not of
-    /// it.
+    /// Like [`World::asked`], but only for `mail`. This excludes late requests that an earlier call for another mail
+    /// left in flight.
     pub fn asked_of(&self, mail: &SealedMail) -> Vec<(usize, Method)> {
         let asked = self.asked.lock().unwrap();
         let of_it = asked.iter().filter(|(nro, ..)| *nro == mail.nro().digest());
         of_it.map(|(_, place, method)| (*place, *method)).collect()
     }
 
-    /// Who was asked for its share of this mail's token, in order.
+    /// Returns the indices of the nodes that were asked for their signature share for `mail`, in order.
     pub fn asked_shares_of(&self, mail: &SealedMail) -> Vec<usize> {
         let asked = self.asked_shares.lock().unwrap();
         asked.iter().filter(|(nro, _)| *nro == mail.nro().digest()).map(|(_, place)| *place).collect()
     }
 
-    /// The places of those who were handed this mail's token for a verdict, in order.
+    /// Returns the sorted indices of the nodes to which the token for `mail` and `verdict` was submitted.
     pub fn handed(&self, mail: &SealedMail, verdict: Verdict) -> Vec<usize> {
         let token = VerdictToken {
             exchange: mail.exchange().as_bytes().to_vec(),
@@ -363,7 +364,7 @@ impl World {
         places
     }
 
-    /// Writes identities, card and trust file; gives the folder.
+    /// Writes both identities, the recipient's card and the trust file, and returns their directory.
     pub fn write_files(&self) -> PathBuf {
         let folder = self.folder.path();
         self.sender.create(&folder.join("sender.id")).unwrap();

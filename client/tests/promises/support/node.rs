@@ -1,4 +1,4 @@
-//! One node: what it says to whoever asks.
+//! A mock node's gRPC services, which respond according to its [`Behaviour`].
 
 use std::collections::HashMap;
 use std::sync::Arc;

@@ -1,4 +1,5 @@
-//! What one level makes of certificates, and the next.
+//! Tests that each feature level accepts every certificate chain that the previous one does, and that level 1 accepts
+//! nothing new.
 
 use ed25519_dalek::{Signer as _, SigningKey};
 use proptest::prelude::*;

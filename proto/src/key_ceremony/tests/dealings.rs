@@ -1,4 +1,4 @@
-//! What becomes of a dealing: which are refused, which are out, and which stay.
+//! Tests which DKG dealings are rejected, which are disqualified, and which stay in the qualified set.
 
 use super::super::message::OVERHEAD;
 use super::*;

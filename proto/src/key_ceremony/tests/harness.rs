@@ -1,4 +1,4 @@
-//! Members, their disks, and a log in whose order they all read, in memory.
+//! An in-memory simulation of a key ceremony: the members, their disks, and a log that all read in the same order.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -60,7 +60,7 @@ pub(super) fn parse(bytes: &[u8]) -> Message {
     Message::parse(bytes).unwrap()
 }
 
-/// The ceremony after this log.
+/// Returns the ceremony's state after applying `log`.
 pub(super) fn replay(proposal: &Proposal, log: &[Vec<u8>]) -> Ceremony {
     replay_from(&Ceremony::new(proposal.clone()), log)
 }
@@ -74,7 +74,7 @@ fn replay_from(start: &Ceremony, log: &[Vec<u8>]) -> Ceremony {
     ceremony
 }
 
-/// How often members crash, and messages get lost or come twice; of 100.
+/// Fault injection rates, in percent: member crashes, lost messages and duplicated messages.
 #[derive(Clone, Copy)]
 pub(super) struct Weather {
     pub(super) crash: u32,
@@ -89,7 +89,7 @@ pub(super) struct Harness {
     pub(super) proposal: Proposal,
     /// The ceremony before its log.
     start: Ceremony,
-    /// Where old shares are dealt on.
+    /// The existing key, if the ceremony is a resharing.
     pub(super) old: Option<OldKey>,
     pub(super) ceremony: Ceremony,
     pub(super) rogues: BTreeMap<u16, Rogue>,
@@ -126,7 +126,7 @@ impl Harness {
         }
     }
 
-    /// Members chosen at random, as many as may be compromised, are rogues of this kind.
+    /// Makes `f` randomly chosen members Byzantine, with the behaviour `rogue`.
     pub(super) fn with_rogues(mut self, rogue: &Rogue) -> Self {
         let mut members: Vec<u16> = self.members().collect();
         members.shuffle(&mut self.rng);
@@ -167,7 +167,7 @@ impl Harness {
         self.deliver(begin).unwrap();
     }
 
-    /// The log gets this message.
+    /// Appends `message` to the log and applies it to the ceremony.
     pub(super) fn deliver(&mut self, message: Vec<u8>) -> Result<(), MessageRejection> {
         let outcome = self.ceremony.apply(&parse(&message));
         if outcome.is_ok() {
@@ -246,8 +246,7 @@ impl Harness {
         true
     }
 
-    /// Everybody speaks, and the log takes one message after the other, in any order, until nobody has anything new to
-    /// say.
+    /// Lets the members send messages, and appends these to the log in random order, until no member has a new one.
     pub(super) fn run(&mut self) {
         for _ in 0..20_000 {
             if self.pending.is_empty() || self.rng.gen_range(0..3) == 0 {
@@ -291,7 +290,7 @@ impl Harness {
         panic!("no end: {:?}", self.ceremony.progress());
     }
 
-    /// What must hold wherever a ceremony ends. Tells whether it has a key.
+    /// Asserts the invariants that must hold however a ceremony ends. Returns whether it produced a key.
     pub(super) fn check(&self) -> bool {
         let (progress, honest) = (self.ceremony.progress(), self.honest());
         for misdeed in &progress.misdeeds {

@@ -1,5 +1,6 @@
-//! Ceremonies of honest members, in any order and with crashes; what is refused; in `dealings` what becomes of a
-//! dealing; in `rogues` what the compromised do; and in `resharing` how old shares are dealt on.
+//! Tests the key ceremony (DKG) with honest members, reordered messages and crashes, and which messages it rejects.
+//! `dealings` tests the handling of dealings, `rogues` Byzantine members, and `resharing` the resharing of an existing
+//! key.
 
 mod dealings;
 mod harness;
@@ -16,7 +17,7 @@ use super::*;
 use crate::ids::Digest;
 use crate::threshold_signing::Polynomial;
 
-/// A ceremony of honest members to its end.
+/// Runs a ceremony of honest members to completion.
 fn honest(n: u16, f: usize, seed: u64, weather: harness::Weather) -> Harness {
     let mut harness = Harness::new(n, f, seed, weather);
     harness.begin(harness.members().collect());
@@ -283,7 +284,7 @@ fn who_has_given_its_share_takes_part_in_no_other_attempt() {
     }
 }
 
-/// A ceremony of honest members that stops when it is so far.
+/// Runs a ceremony of honest members until `stop` returns true for its step.
 fn honest_until(n: u16, f: usize, stop: impl Fn(Step) -> bool) -> Harness {
     let whole = honest(n, f, 6, CALM);
     let mut harness = Harness::new(n, f, 6, CALM);
@@ -318,7 +319,7 @@ fn whoever_is_late_at_the_end_still_has_its_share() {
     }
 }
 
-/// What a member is told to keep now.
+/// Returns the secrets that `member` is instructed to persist next, if any.
 fn keeps(ceremony: &Ceremony, member: u16, kept: &MemberSecrets) -> Option<MemberSecrets> {
     let mut rng = ChaCha20Rng::seed_from_u64(3);
     let actions = ceremony.next(&identity(member), Some(kept), &mut rng).unwrap();
@@ -328,7 +329,7 @@ fn keeps(ceremony: &Ceremony, member: u16, kept: &MemberSecrets) -> Option<Membe
     })
 }
 
-/// Whether it has this member's share of the key that was made.
+/// Returns whether `kept` contains `member`'s share of the generated key.
 fn fits(harness: &Harness, member: u16, kept: &MemberSecrets) -> bool {
     let key = harness.ceremony.outcome().unwrap().genesis.share_keys()[usize::from(member)];
     kept.share().is_some_and(|share| share.public_share() == key)

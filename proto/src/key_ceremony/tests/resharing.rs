@@ -1,4 +1,4 @@
-//! Ceremonies in which members deal their old shares on, to the same members or to others.
+//! Tests resharing, in which members redistribute an existing key to the same members or to different ones.
 
 use std::collections::BTreeMap;
 
@@ -13,11 +13,11 @@ use crate::ids::{ExchangeId, Timestamp};
 use crate::threshold_signing::{self, KeyShare, combine, deal};
 use crate::trust::Trust;
 
-/// A cluster with its key, whose members change.
+/// A cluster and its key before a reconfiguration.
 pub(super) struct OldKey {
     pub(super) trust: Trust,
     change: Change,
-    /// The old shares, by the members' new indices.
+    /// The old key shares of the members that stay, by their new indices.
     pub(super) shares: BTreeMap<u16, KeyShare>,
     /// All of them, by the old ones.
     all: Vec<KeyShare>,
@@ -57,7 +57,7 @@ impl OldKey {
         trust
     }
 
-    /// What must hold wherever a resharing ends with new shares.
+    /// Asserts the invariants that must hold whenever a resharing produces new shares.
     pub(super) fn check_new_shares(&self, harness: &Harness) {
         let made = outcome(harness).unwrap();
         made.check(&self.change, &self.trust).unwrap();

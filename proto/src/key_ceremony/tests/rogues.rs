@@ -1,4 +1,4 @@
-//! Members that are compromised: each behaviour, and what it can't bring about.
+//! Defines the behaviours of Byzantine members ("rogues") in a key ceremony, and tests the limits of what each can do.
 
 use std::collections::BTreeSet;
 
@@ -12,7 +12,7 @@ use crate::cose::Signed;
 use crate::ids::Digest;
 use crate::threshold_signing::{KeyShare, Polynomial, PolynomialRow};
 
-/// Whom a bad dealing hits.
+/// Which members receive an invalid row in a dealing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Victims {
     One,
@@ -20,7 +20,7 @@ pub(super) enum Victims {
     All,
 }
 
-/// What a rogue dealer does about complaints.
+/// Which row a Byzantine dealer reveals in response to a complaint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Opens {
     Right,
@@ -28,35 +28,35 @@ pub(super) enum Opens {
     Never,
 }
 
-/// What a rogue does; in everything else it is like an honest member.
+/// How a Byzantine member deviates from the protocol. In all other respects it is honest.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Rogue {
-    /// Says nothing of this kind.
+    /// Sends no message of this kind.
     Mute(Kind),
-    /// Seals rows of another polynomial.
+    /// Encrypts rows of a polynomial other than the one it committed to.
     Inconsistent(Victims, Opens),
-    /// Seals garbage.
+    /// Sends garbage as encrypted rows.
     Garbage(Victims, Opens),
     /// Passes an honest member's dealing off as its own.
     Copies,
-    /// Deals a secret of its own where it has to deal its old share, and right rows of it.
+    /// Deals a secret of its own, with consistent rows, instead of its old key share.
     DealsAnother,
-    /// Deals for another threshold, or for too few readers.
+    /// Deals for the wrong threshold, or for too few participants.
     Misfit,
     /// Complains about every dealing.
     Complains,
-    /// Says two different things of this kind.
+    /// Equivocates: sends two different messages of this kind.
     Twice(Kind),
-    /// Signs another set, reports on other dealings, or proves another genesis.
+    /// Signs a different qualified set, reports on different dealings, or sends a proof for a different genesis.
     Other(Kind),
-    /// Gives a share that is none.
+    /// Sends an invalid signature share.
     BadShare,
-    /// Speaks in the names of all others, under its own key.
+    /// Forges messages from all honest members, signed with its own key.
     Forges,
 }
 
 impl Rogue {
-    /// What it says in the place of `message`.
+    /// Returns the messages that this member sends instead of the honest `message`.
     pub(super) fn says(&self, harness: &Harness, me: u16, message: &[u8]) -> Vec<Vec<u8>> {
         let (key, parsed) = (identity(me), parse(message));
         let honest = || vec![message.to_vec()];
@@ -154,7 +154,8 @@ impl Rogue {
         }
     }
 
-    /// Whether ceremonies of `n` members, all taking part, end with a key although `f` of them do this.
+    /// Returns whether a ceremony in which all `n` members take part produces a key although `f` of them behave this
+    /// way. `spare` says whether `n > q + f`.
     pub(super) fn is_survived(&self, spare: bool) -> bool {
         match self {
             Self::Mute(Kind::Join) => false,

@@ -1,4 +1,4 @@
-//! Transcripts: what is left of a log, and what whoever reads it can see.
+//! Tests key ceremony transcripts: which messages of the log they retain, and what a reader can verify from them.
 
 use super::*;
 use crate::proposal_approval::{self, ApprovedProposal};

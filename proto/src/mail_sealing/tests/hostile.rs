@@ -1,4 +1,4 @@
-//! What a cheating sender or a meddling carrier may try.
+//! Tests that sealed mails are rejected if a cheating sender crafted them or a relay tampered with them.
 
 use std::io::{self, Read};
 

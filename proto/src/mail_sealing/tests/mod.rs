@@ -18,7 +18,7 @@ const CLUSTER: ClusterId = ClusterId::new([1; 32]);
 const EXCHANGE: ExchangeId = ExchangeId::new([2; 32]);
 const OTHER: ExchangeId = ExchangeId::new([3; 32]);
 
-/// The cluster's key, and its token for a message.
+/// Returns the cluster's public key, and its token for `message`.
 fn cluster(message: &Message) -> (PublicKey, Token) {
     let (commitment, shares) = deal(1, 1, &mut ChaCha20Rng::seed_from_u64(7)).unwrap();
     (commitment.public_key(), combine(1, &[(0, shares[0].sign(message))]).unwrap())
@@ -55,7 +55,7 @@ fn salt() -> Salt {
     Salt::from_bytes([9; 32])
 }
 
-/// A body, and the digest of its content.
+/// Seals `mail`, and returns the body and the commitment to its content.
 fn body(protocol: Protocol, mail: &[u8]) -> (Vec<u8>, Digest) {
     let mut body = Vec::new();
     let sealed = seal(&sealing(protocol, EXCHANGE), &salt(), mail, &mut body).unwrap();
@@ -66,7 +66,7 @@ fn body(protocol: Protocol, mail: &[u8]) -> (Vec<u8>, Digest) {
     (body, sealed.content)
 }
 
-/// All of what a recipient does.
+/// Performs all of a recipient's steps, and returns the decrypted mail.
 fn receive(body: &[u8], protocol: Protocol, token: &Token, content: Digest) -> Result<Vec<u8>, Error> {
     let lock = inspect(body, protocol, EXCHANGE)?.lock_for(&recipient())?;
     let mut mail = Vec::new();
@@ -80,13 +80,13 @@ fn header_of(body: &[u8]) -> (Header, Vec<u8>) {
     (Header::parse(&bytes).unwrap(), bytes)
 }
 
-/// The body with its header replaced by `text`.
+/// Returns `body` with its header replaced by `text`.
 fn with_header(body: &[u8], text: &[u8]) -> Vec<u8> {
     let (_, old) = header_of(body);
     [text, &body[old.len()..]].concat()
 }
 
-/// The body with its stanza changed, and a MAC that fits again.
+/// Returns `body` with `change` applied to its stanza, and the header's MAC recomputed.
 fn with_stanza(body: &[u8], protocol: Protocol, change: impl FnOnce(&mut Header)) -> Vec<u8> {
     let lock = inspect(body, protocol, EXCHANGE).unwrap().lock_for(&recipient()).unwrap();
     let key = *lock.unlock(&token()).unwrap();

@@ -1,4 +1,4 @@
-//! Streams that fail, and streams that are long.
+//! Tests sealing and opening with streams that fail, and with long streams in constant memory.
 
 use std::cell::Cell;
 use std::io::{self, Read, Write};

@@ -1,4 +1,5 @@
-//! Every decoder of the formats, as a target of [`fairpost_hostile`]. What the targets have to keep is said there.
+//! Fuzzes every decoder of the formats with [`fairpost_hostile`], which documents the properties that a target must
+//! satisfy.
 
 use fairpost_hostile::{Target, run};
 use fairpost_proto::bootstrap_proposal::Proposal;

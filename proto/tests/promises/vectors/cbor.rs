@@ -1,4 +1,4 @@
-//! Pieces of CBOR: each value has one encoding, and no other is read.
+//! Test vectors for canonical CBOR: each value has exactly one encoding, and any other is rejected.
 
 use fairpost_proto::cbor::{Error, Reader};
 use serde_json::{Value, json};

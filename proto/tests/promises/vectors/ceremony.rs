@@ -1,4 +1,4 @@
-//! The ceremony that makes a proposal's key.
+//! Test vectors for the key ceremony (DKG) that generates a proposed cluster's key.
 
 use ed25519_dalek::SigningKey;
 use fairpost_proto::cert_chain::key_id;
@@ -23,7 +23,8 @@ pub(super) fn sign<P: Payload<Signer = KeyId>>(payload: P, key: &SigningKey) -> 
     Signed::sign(payload, key_id(&key.verifying_key()), key).bytes().to_vec()
 }
 
-/// A whole ceremony: one dealer seals garbage for one member, and opens its row when that complains.
+/// Returns the log of a complete ceremony, in which one dealer sends one member garbage and reveals the correct row
+/// when that member complains.
 pub(crate) fn ceremony() -> Vec<Vec<u8>> {
     let members = &world().members;
     let mut state = Ceremony::new(proposal());

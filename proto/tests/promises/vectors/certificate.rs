@@ -1,4 +1,4 @@
-//! Leaves, and the votes for them.
+//! Test vectors for leaves and their quorum certificates.
 
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;

@@ -1,4 +1,4 @@
-//! Changes of a cluster, with the operators' approvals.
+//! Test vectors for reconfigurations and the operators' approvals of them.
 
 use ed25519_dalek::SigningKey;
 use fairpost_proto::bootstrap_proposal::ProposedClusterConfig;
@@ -27,12 +27,12 @@ fn next() -> ProposedClusterConfig {
     next
 }
 
-/// The change of the cluster of four in which its last server is replaced.
+/// Returns a reconfiguration that replaces the last server of the four-node cluster.
 pub(crate) fn change() -> Change {
     Change::new(&world().trust, next(), expires()).unwrap()
 }
 
-/// The change, approved by these.
+/// Returns `change`, approved by the operators with these key seeds.
 pub(crate) fn approved_change(change: Change, operators: &[u8]) -> ApprovedChange {
     let mut approved = ApprovedChange::new(change);
     operators.iter().for_each(|seed| approved.approve(&world().trust, &signing_key(*seed)).unwrap());

@@ -1,4 +1,4 @@
-//! Authorities' revocation lists.
+//! Test vectors for certificate revocation lists (CRLs).
 
 use fairpost_proto::cert_chain::Anchor;
 use fairpost_proto::cluster_config::View;

@@ -1,4 +1,4 @@
-//! What else servers sign: entries, and bindings of their TLS keys.
+//! Test vectors for log entries, election vote grants, leader suspicions and TLS key bindings, all signed by servers.
 
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;

@@ -1,4 +1,4 @@
-//! COSE_Sign1 envelopes, taken apart, spoiled, and signed anew.
+//! Helpers that decode COSE_Sign1 envelopes, corrupt them and sign them again.
 
 use ed25519_dalek::{Signer as _, SigningKey};
 use sha2::{Digest as _, Sha512};
@@ -44,7 +44,7 @@ fn add(a: [u8; 32], b: [u8; 32]) -> [u8; 32] {
 }
 
 impl Envelope {
-    /// Takes a signed object apart.
+    /// Decodes a signed object.
     pub(super) fn open(signed: &[u8], key: &SigningKey) -> Self {
         let Item::Tag(18, mut object) = Item::decode(signed) else { panic!("no COSE_Sign1") };
         let items = object.items();
@@ -62,36 +62,36 @@ impl Envelope {
         Item::Tag(18, Box::new(Item::Array(parts))).encode()
     }
 
-    /// The object as it is.
+    /// Signs and encodes the object unchanged.
     pub(super) fn sign(&self) -> Vec<u8> {
         Self::whole(self.parts(&self.protected.encode(), &self.payload.encode()))
     }
 
-    /// The object with this payload.
+    /// Signs and encodes the object with `payload` in place of its own.
     pub(super) fn sign_payload(&self, payload: &[u8]) -> Vec<u8> {
         Self::whole(self.parts(&self.protected.encode(), payload))
     }
 
-    /// The object with this protected header.
+    /// Signs and encodes the object with `protected` as its protected header.
     pub(super) fn sign_protected(&self, protected: &[u8]) -> Vec<u8> {
         Self::whole(self.parts(protected, &self.payload.encode()))
     }
 
-    /// All that can be wrong with the payload's map, in objects whose signature holds.
+    /// Returns every defect of the payload's map, each in a validly signed object.
     pub(super) fn payload_faults(&self) -> Vec<Fault> {
         let mut faults = tagged(&self.payload);
         self.resign(&mut faults);
         faults
     }
 
-    /// Signs payloads.
+    /// Wraps the payload of each of `faults` in a signed envelope.
     pub(super) fn resign(&self, faults: &mut [Fault]) {
         for fault in faults {
             fault.bytes = self.sign_payload(&fault.bytes);
         }
     }
 
-    /// All that can be wrong with the envelope of a person, whoever signs it.
+    /// Returns every defect of an envelope signed by a person, whoever that is.
     pub(super) fn faults(&self) -> Vec<Fault> {
         let mut faults = encoding(&self.protected);
         for fault in &mut faults {

@@ -1,4 +1,4 @@
-//! From when on the members after a change decide.
+//! Test vectors for the start of an epoch: the time at which the new members take over after a reconfiguration.
 
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
@@ -13,7 +13,7 @@ use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes};
 use crate::world::{after, signing_key, world};
 
-/// A member's word that the second epoch begins then.
+/// Returns `member`'s signed statement that the second epoch begins at `from`.
 pub(crate) fn epoch_start(member: usize, from: Timestamp) -> Signed<EpochStart> {
     let key = &world().members[member];
     Signed::sign(EpochStart::new(&second_view(), from), key_id(&key.verifying_key()), key)

@@ -1,4 +1,4 @@
-//! How members begin their log anew.
+//! Test vectors for the messages with which members reset their Raft log and start a new era.
 
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
@@ -15,7 +15,7 @@ use crate::world::{after, world};
 /// How far each member's ledger is vouched for.
 const FURTHEST: [u64; 4] = [7, 9, 9, 8];
 
-/// A member's call for an era.
+/// Returns `member`'s vote to reset the log and start era `number`.
 pub(crate) fn call(number: u32, member: usize) -> Signed<ResetVote> {
     let (world, last) = (world(), FURTHEST[member]);
     let landmarks = [last, last - 1, last - 3]
@@ -25,7 +25,8 @@ pub(crate) fn call(number: u32, member: usize) -> Signed<ResetVote> {
     Signed::sign(call, key_id(&world.members[member].verifying_key()), &world.members[member])
 }
 
-/// The start of an era with these members' calls, by the first that has come furthest.
+/// Returns the announcement of era `number` with the votes of `members`. It chooses the first of them whose ledger is
+/// furthest ahead.
 pub(crate) fn start(number: u32, members: &[usize]) -> Signed<LogResetAnnouncement> {
     let furthest = members.iter().map(|member| FURTHEST[*member]).max();
     let chosen = members.iter().position(|member| Some(FURTHEST[*member]) == furthest).unwrap() as u64;

@@ -1,4 +1,4 @@
-//! How the operators open a member's secret together.
+//! Test vectors for the escrow of a member's secret, which the operators decrypt together.
 
 use fairpost_proto::key_share_escrow::{Escrow, OperatorKeyShare};
 use rand::SeedableRng as _;
@@ -10,7 +10,7 @@ use crate::world::{signing_key, world};
 
 const SECRET: &[u8] = b"what a member keeps elsewhere";
 
-/// An escrow of the second member, and the parts of both operators.
+/// Returns an escrow of the second member's secret, and both operators' parts of its key.
 pub(crate) fn escrow(seed: u64) -> (Vec<u8>, [Vec<u8>; 2]) {
     let view = &world().genesis;
     let escrow = Escrow::seal(view, 1, SECRET, &mut ChaCha20Rng::seed_from_u64(seed)).unwrap();

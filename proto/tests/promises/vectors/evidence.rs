@@ -1,4 +1,4 @@
-//! NRO, NRR, withdrawal and refusal.
+//! Test vectors for the parties' signed messages: NRO, NRR, withdrawal and refusal.
 
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;

@@ -1,4 +1,4 @@
-//! Evidence logs: one that holds, and what an auditor must find.
+//! Test vectors for evidence logs: a valid one, and the defects that an auditor must detect.
 
 use fairpost_proto::evidence_log::Record;
 use fairpost_proto::ids::{Digest, Verdict};

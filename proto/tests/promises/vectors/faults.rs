@@ -1,8 +1,8 @@
-//! What can be wrong with any map of the formats.
+//! Generates the encoding defects that apply to any CBOR map in the formats.
 
 use crate::item::{Item, raw, text};
 
-/// A way to spoil something.
+/// A corrupted encoding, with the error that it must cause.
 pub(super) struct Fault {
     pub(super) name: String,
     pub(super) meaning: String,
@@ -23,7 +23,7 @@ fn integer(key: &Item) -> u64 {
 
 type Entries = Vec<(Item, Item)>;
 
-/// Everything that deterministic encoding forbids, tried on a map whose first key is below 24.
+/// Returns every violation of deterministic encoding, applied to `map`, whose first key must be below 24.
 pub(super) fn encoding(map: &Item) -> Vec<Fault> {
     let entries = map.clone().entries().clone();
     let (good, count) = (map.encode(), entries.len());
@@ -108,7 +108,7 @@ pub(super) fn encoding(map: &Item) -> Vec<Fault> {
     ]
 }
 
-/// [`encoding`], and the tag in key 0.
+/// Returns the defects of [`encoding`], and those of the type tag under key 0.
 pub(super) fn tagged(map: &Item) -> Vec<Fault> {
     let mut faults = encoding(map);
     let Item::Text(tag) = map.clone().at(0).clone() else { panic!("key 0 is no tag") };
@@ -127,7 +127,7 @@ pub(super) fn tagged(map: &Item) -> Vec<Fault> {
     faults
 }
 
-/// One value after another replaced: (name, meaning, key, value, error).
+/// Returns one defect per tuple (name, meaning, key, value, error), each of which replaces one value in `map`.
 pub(super) fn values(map: &Item, values: Vec<(&str, &str, u64, Item, &str)>) -> Vec<Fault> {
     values
         .into_iter()

@@ -1,4 +1,4 @@
-//! Geneses.
+//! Test vectors for the genesis, a cluster's first view.
 
 use fairpost_proto::cluster_config::{ClusterConfig, Parameters, View};
 use serde_json::json;
@@ -8,7 +8,7 @@ use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes, text};
 use crate::world::{genesis_with_an_anchor_until, world};
 
-/// Points of G1 that are none (`threshold/points.json` has them all).
+/// This and the next constants encode invalid G1 points (`threshold/points.json` has the full list).
 pub(super) const IDENTITY: &str =
     "c00000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000000";
 const OFF_SUBGROUP: &str =
@@ -22,7 +22,7 @@ pub(super) fn unhex(text: &str) -> Item {
     bytes(hex::decode(text).unwrap())
 }
 
-/// Everything that can be wrong with the constitution in a genesis or view.
+/// Returns every defect of the cluster configuration in a genesis or view.
 pub(super) fn constitution_faults(view: &Item) -> Vec<Fault> {
     let mut found = Vec::new();
     let mut change = |name: &str, meaning: &str, error: &str, change: &dyn Fn(&mut Item)| {

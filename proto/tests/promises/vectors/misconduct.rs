@@ -1,4 +1,4 @@
-//! What convicts a server, and what convicts nobody.
+//! Test vectors for proofs of misconduct: those that prove that a server equivocated, and those that prove nothing.
 
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_config::View;
@@ -61,14 +61,14 @@ fn entries(first: Signed<EntryHeader>, second: Signed<EntryHeader>) -> Equivocat
     Equivocation::Entries(Box::new([first, second]))
 }
 
-/// Two votes of a member, for Released and for this verdict, as a file.
+/// Returns a misconduct file with two votes by one member, for Released and for `verdict`.
 pub(crate) fn two_votes(verdict: Verdict) -> Vec<u8> {
     let world = world();
     let one = |verdict| voted(world, 1, world.leaf(verdict), |_| {});
     Misconduct::new(world.trust.clone(), leaves(one(Verdict::Released), one(verdict))).to_bytes()
 }
 
-/// Two tokens on one exchange, as a file.
+/// Returns a misconduct file with two conflicting tokens for one exchange.
 pub(crate) fn two_tokens() -> Vec<u8> {
     let world = world();
     let act = Equivocation::Tokens(Box::new([said(world, Verdict::Released), said(world, Verdict::Expired)]));

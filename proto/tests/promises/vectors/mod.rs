@@ -1,7 +1,7 @@
-//! Makes the vectors of the formats, and checks the files checked in against them.
+//! Generates the test vectors of the formats, and checks that the committed files match them.
 //!
-//! `UPDATE_VECTORS=1 cargo test -p fairpost-proto --test promises` writes the files anew. Each vector says by hand
-//! which error it must cause; it is judged from what stands in the file alone, and from the genesis called "four".
+//! `UPDATE_VECTORS=1 cargo test -p fairpost-proto --test promises` rewrites the files. Each vector's expected error is
+//! written by hand. A vector is evaluated only from the file's contents and the genesis called "four".
 
 mod cbor;
 mod ceremony;
@@ -55,18 +55,18 @@ use crate::world::{updating, vector_file};
 struct Made(Vec<Value>);
 
 impl Made {
-    /// A vector that must be taken.
+    /// Adds a vector that must be accepted.
     fn valid(&mut self, name: &str, meaning: &str, fields: Value) {
         self.push(name, meaning, None, fields);
     }
 
-    /// A vector that must be refused with an error that says `error`.
+    /// Adds a vector that must be rejected with an error that contains `error`.
     fn invalid(&mut self, name: &str, meaning: &str, error: &str, fields: Value) {
         assert!(!error.is_empty(), "{name}: anything would do");
         self.push(name, meaning, Some(error), fields);
     }
 
-    /// Vectors with these faults, each named after `prefix`.
+    /// Adds an invalid vector for each of `faults`, with `prefix` before its name.
     fn faults(&mut self, prefix: &str, faults: Vec<faults::Fault>, fields: impl Fn(&[u8]) -> Value) {
         for fault in faults {
             let name = format!("{prefix}{}", fault.name);
@@ -86,7 +86,8 @@ impl Made {
         self.0.push(vector.into());
     }
 
-    /// Checks that `file` is what was made, and that each vector in it is taken or refused as it says.
+    /// Checks that `file` matches the generated vectors, and that `judge` accepts or rejects each as the vector
+    /// specifies.
     fn keep(self, file: &str, judge: impl Fn(&Value) -> Result<(), String>) {
         let made = serde_json::to_string_pretty(&self.0).unwrap() + "\n";
         if updating() {
@@ -115,18 +116,18 @@ impl Made {
     }
 }
 
-/// A field of bytes.
+/// Returns the bytes of a hexadecimal field.
 fn bytes(vector: &Value, field: &str) -> Vec<u8> {
     hex::decode(vector[field].as_str().unwrap_or_else(|| panic!("{} has no {field}", vector["name"])))
         .unwrap()
 }
 
-/// A field of bytes, or null.
+/// Like [`bytes`], but returns `None` for null.
 fn bytes_or_null(vector: &Value, field: &str) -> Option<Vec<u8>> {
     (!vector[field].is_null()).then(|| bytes(vector, field))
 }
 
-/// A field of milliseconds.
+/// Returns the timestamp in a field of milliseconds.
 fn time(vector: &Value, field: &str) -> Timestamp {
     Timestamp::from_millis(vector[field].as_u64().unwrap()).unwrap()
 }
@@ -135,7 +136,7 @@ fn hex_or_null(bytes: Option<&[u8]>) -> Value {
     bytes.map_or(Value::Null, |bytes| hex::encode(bytes).into())
 }
 
-/// What a valid vector says must also be what was read.
+/// Checks that `found` equals the vector's `field`, which only an invalid vector may omit.
 fn same(vector: &Value, field: &str, found: impl core::fmt::Display) -> Result<(), String> {
     match vector.get(field) {
         Some(expected) if *expected == json!(found.to_string()) => Ok(()),

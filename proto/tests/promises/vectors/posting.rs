@@ -1,4 +1,4 @@
-//! How a mail's posting is proved.
+//! Test vectors for proofs of posting.
 
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;

@@ -1,4 +1,4 @@
-//! Proof files and what the judge says of them, with and without the mail.
+//! Test vectors for proof files and the verifier's results, with and without the sealed mail.
 
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Digest, Verdict};
@@ -353,7 +353,7 @@ fn before_certificates() -> fairpost_proto::ids::Timestamp {
     fairpost_proto::ids::Timestamp::from_seconds(after(0).seconds() - 3600).unwrap()
 }
 
-/// The trust in a cluster of the same servers with another key.
+/// Returns the trust file of a cluster with the same servers but a different key.
 pub(crate) fn foreign_trust(world: &World) -> Trust {
     let (commitment, shares) = crate::world::foreign_deal();
     let body = crate::world::constitution(&world.members, &commitment, &world.ca);

@@ -1,4 +1,4 @@
-//! What comes before a ceremony: node cards, proposals, and the operators' approvals.
+//! Test vectors for the inputs of a key ceremony: node cards, proposals and the operators' approvals.
 
 use ed25519_dalek::SigningKey;
 use fairpost_proto::bootstrap_proposal::Proposal;
@@ -16,7 +16,7 @@ use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes, raw, text};
 use crate::world::{signing_key, world};
 
-/// The proposal of the cluster of four.
+/// Returns the proposal of the four-node cluster.
 pub(crate) fn proposal() -> Proposal {
     Proposal::new("vectors", world().constitution().draft()).unwrap()
 }
@@ -94,7 +94,7 @@ fn with_operators(operators: &[u8], agreeing: u64) -> Proposal {
     Proposal::new("vectors", draft).unwrap()
 }
 
-/// The proposal, approved by these.
+/// Returns `proposal`, approved by the operators with these key seeds.
 pub(crate) fn approved(proposal: Proposal, operators: &[u8]) -> ApprovedProposal {
     let mut approved = ApprovedProposal::new(proposal);
     operators.iter().for_each(|seed| approved.approve(&signing_key(*seed)).unwrap());
@@ -314,7 +314,7 @@ fn approved_proposals_begin_a_ceremony_as_in_the_vectors() {
     });
 }
 
-/// The card of the first member.
+/// Returns the first member's node card.
 pub(crate) fn a_node_card() -> Vec<u8> {
     let member = proposal().members()[0].clone();
     node_card_by(member, &world().members[0])

@@ -1,4 +1,4 @@
-//! What else people sign: requests and cards.
+//! Test vectors for requests and cards, both signed by people.
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
@@ -12,7 +12,7 @@ use super::{Made, bytes as field, bytes_or_null, faults, hex_or_null, show, time
 use crate::item::{Item, bytes, text};
 use crate::world::{World, after, now, world};
 
-/// A request of the recipient's, to redeem.
+/// Returns the recipient's `Redeem` request for `nro`.
 pub(crate) fn request(world: &World, nro: &Signed<Nro>, evidence: Option<&[u8]>) -> Request {
     Request {
         cluster: world.cluster(),

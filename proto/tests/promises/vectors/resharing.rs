@@ -1,4 +1,4 @@
-//! How the members after a change get shares of the old key.
+//! Test vectors for resharing, which gives the members after a reconfiguration new shares of the existing key.
 
 use std::sync::LazyLock;
 
@@ -74,12 +74,12 @@ fn after(log: &[Vec<u8>]) -> Resharing {
     state
 }
 
-/// What the resharing makes.
+/// Returns the result of the resharing.
 pub(crate) fn new_shares() -> NewShares {
     after(&resharing()).outcome().unwrap()
 }
 
-/// The approved change, and what was said for it.
+/// Returns the transcript: the approved reconfiguration and the messages of its resharing.
 pub(crate) fn resharing_transcript() -> ResharingTranscript {
     let mut transcript = ResharingTranscript::new(approved_change(change(), &[0x41, 0x42]));
     resharing().iter().for_each(|message| transcript.push(parse(message)));

@@ -1,4 +1,4 @@
-//! How a certificate comes to count no more.
+//! Test vectors for the revocation of a person's certificate.
 
 use ed25519_dalek::SigningKey;
 use fairpost_proto::cert_chain::key_id;
@@ -16,7 +16,7 @@ use crate::world::{World, signing_key, world};
 /// The seeds of the operators' keys.
 const OPERATORS: [u8; 2] = [0x41, 0x42];
 
-/// The revocation of the recipient's certificate, approved by these.
+/// Returns a revocation of the recipient's certificate, approved with `keys`.
 pub(crate) fn revocation(world: &World, keys: &[SigningKey]) -> ApprovedRevocation {
     let certificate = world.recipient.chain.certificates()[0].clone();
     let mut revocation = ApprovedRevocation::new(world.cluster(), certificate).unwrap();

@@ -1,4 +1,4 @@
-//! What servers sign for later rounds.
+//! Test vectors for the statements and acknowledgements that servers sign in rounds after the first.
 
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{Payload, Signed};
@@ -24,7 +24,8 @@ fn signed<P: Payload<Signer = KeyId>>(world: &World, member: usize, payload: P) 
     Signed::sign(payload, key_id(&key.verifying_key()), key)
 }
 
-/// A member's statement for the second round, with a certificate of the first and a receipt.
+/// Returns `member`'s statement for the second round, which reports a quorum certificate of the first round and a
+/// receipt.
 pub(crate) fn statement(
     world: &World,
     member: usize,
@@ -56,7 +57,8 @@ pub(crate) fn acknowledgement(world: &World, member: usize) -> Signed<QuorumCert
     )
 }
 
-/// A second round for this NRO, with a receipt and a withdrawal. What is stated in it is about another exchange.
+/// Returns the justification of a second round for `nro`, with a receipt and a withdrawal. Its statements are about
+/// another exchange.
 pub(crate) fn opening(world: &World, nro: &Signed<Nro>) -> NewRoundJustification {
     let bare = |member| statement(world, member, |statement| statement.certificate = None).bytes().to_vec();
     NewRoundJustification {

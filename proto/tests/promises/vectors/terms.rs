@@ -1,4 +1,4 @@
-//! Terms, and the header of a sealed mail.
+//! Test vectors for terms and for the header of a sealed mail.
 
 use fairpost_proto::delivery_terms::{DeliveryTerms, UncheckedTerms};
 use fairpost_proto::ids::{Protocol, Timestamp, Verdict};
@@ -16,7 +16,7 @@ fn terms_of(change: impl FnOnce(&mut UncheckedTerms)) -> DeliveryTerms {
     DeliveryTerms::new(fields).unwrap()
 }
 
-/// Everything that can be wrong with the values of terms.
+/// Returns every defect of the field values in `terms`.
 pub(super) fn terms_values(terms: &Item) -> Vec<Fault> {
     let party = |address: &str, key: Item| Item::Array(vec![text(address), key]);
     let key = || bytes([1; 32]);

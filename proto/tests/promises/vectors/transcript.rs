@@ -1,4 +1,4 @@
-//! Transcripts of finished ceremonies.
+//! Test vectors for the transcripts of completed key ceremonies.
 
 use ed25519_dalek::SigningKey;
 use fairpost_proto::bootstrap_proposal::Proposal;
@@ -66,7 +66,7 @@ fn transcript(approved: ApprovedProposal, log: &[Vec<u8>]) -> Transcript {
     transcript
 }
 
-/// The shortest there is: one member, one attempt given up, one finished.
+/// Returns a minimal transcript: one member, one abandoned attempt and one completed attempt.
 pub(crate) fn a_transcript() -> Transcript {
     transcript(approved(alone(), &OPERATORS), &log())
 }

@@ -1,4 +1,4 @@
-//! How a leader names its successor.
+//! Test vectors for leadership transfer, in which a leader names its successor.
 
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;

@@ -1,4 +1,4 @@
-//! Views, and the trust in them.
+//! Test vectors for views and trust files.
 
 use fairpost_proto::cluster_config::{ClusterConfig, View};
 use fairpost_proto::ids::Digest;
@@ -12,20 +12,20 @@ use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes};
 use crate::world::{foreign_deal, signing_key, token_of, world};
 
-/// The view that follows `view`, changed.
+/// Returns the view that follows `view`, with `change` applied to the configuration.
 pub(crate) fn successor(view: &View, change: impl FnOnce(&mut ClusterConfig)) -> View {
     let mut constitution = world().constitution();
     change(&mut constitution);
     view.successor(constitution, 9, Digest::of(b"log")).unwrap()
 }
 
-/// A token of the world's cluster over `view`.
+/// Returns `view` with the test cluster's token for it.
 pub(crate) fn sealed(view: View) -> (View, Token) {
     let token = token_of(&world().shares, &view.message());
     (view, token)
 }
 
-/// A trust file with these views after the genesis, put together without a check.
+/// Assembles a trust file with `views` after the genesis, without validating it.
 pub(crate) fn file(views: &[(Vec<u8>, Vec<u8>)]) -> Item {
     let trust = Item::decode(&world().trust.to_bytes());
     let pair = |(view, token): &(Vec<u8>, Vec<u8>)| Item::Array(vec![bytes(view), bytes(token)]);
@@ -36,7 +36,7 @@ fn pair((view, token): (View, Token)) -> (Vec<u8>, Vec<u8>) {
     (view.bytes().to_vec(), token.to_bytes().to_vec())
 }
 
-/// A later view of the world's cluster, with a member's key changed.
+/// Returns the test cluster's second view, in which one member has a different key.
 pub(crate) fn second_view() -> View {
     successor(&world().genesis, |body| body.members[0].identity = signing_key(0x35).verifying_key())
 }

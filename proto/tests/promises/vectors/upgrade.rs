@@ -1,4 +1,4 @@
-//! How a cluster goes to a higher level.
+//! Test vectors for upgrades, which raise a cluster's feature level.
 
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
@@ -15,7 +15,7 @@ use crate::world::{World, signing_key, world};
 /// The seeds of the operators' keys.
 const OPERATORS: [u8; 2] = [0x41, 0x42];
 
-/// The upgrade of the world's cluster, approved by its operators.
+/// Returns the test cluster's upgrade to level 2, approved by its operators.
 pub(super) fn upgrade(world: &World) -> ApprovedUpgrade {
     approved(Upgrade::new(&world.genesis, FeatureLevel::SECOND))
 }

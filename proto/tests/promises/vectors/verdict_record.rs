@@ -1,4 +1,4 @@
-//! Verdict records, and a backup's file of them.
+//! Test vectors for verdict records, and for the file that stores them in a backup.
 
 use fairpost_proto::cbor::Writer;
 use fairpost_proto::evidence_log::{Record, VerdictRecord, frame};
