@@ -1,4 +1,5 @@
-//! What operators and auditors see of exchanges and of the evidence log, on a cluster of real processes.
+//! Tests the `fairpostctl` commands with which operators and auditors inspect exchanges and the evidence log, on a
+//! cluster of real processes.
 
 mod endless;
 mod forged;
@@ -24,7 +25,7 @@ use serde_json::Value;
 
 const HOUR: Span = Span::from_seconds(3600);
 
-/// An auditor's desk: a folder, and the cluster that it looks at.
+/// An auditor's temporary working directory, and the directory of the audited cluster.
 pub(crate) struct Desk {
     pub(crate) folder: tempfile::TempDir,
     pub(crate) cluster: PathBuf,
@@ -48,16 +49,16 @@ impl Desk {
         words.collect()
     }
 
-    /// Runs `fairpostctl`: a word with a leading @ is a file on this desk, one with a leading % in the cluster's
-    /// folder. Where it asks members, it waits longer for them than by itself: on a busy machine one that is silent for
-    /// some seconds is not down.
+    /// Runs `fairpostctl`. An argument `@file` is a path in the working directory, and `%file` a path in the cluster's
+    /// directory. Commands that contact members get a longer timeout than the default, because on a busy machine a
+    /// healthy member may be silent for several seconds.
     pub(crate) async fn run(&self, line: &str) -> Ended {
         let asks = line.contains("--dir %") || line.contains("--operator");
         let patience = if asks && !line.contains("--timeout") { " --timeout 10" } else { "" };
         run("fairpostctl", self.words(&format!("{line}{patience}")), b"").await.unwrap()
     }
 
-    /// The same, which must end with this exit code; gives standard output.
+    /// Like [`Self::run`], but asserts the exit code and returns standard output.
     pub(crate) async fn expect(&self, code: i32, line: &str) -> String {
         let ended = self.run(line).await;
         let out = String::from_utf8(ended.out).unwrap();
@@ -72,7 +73,7 @@ impl Desk {
         value
     }
 
-    /// The error of a command that fails so.
+    /// Runs a command that must fail with this exit code, and returns standard error.
     pub(crate) async fn fails(&self, code: i32, line: &str) -> String {
         let ended = self.run(line).await;
         assert_eq!(ended.code, Some(code), "fairpostctl {line}: {}", ended.err);
@@ -86,7 +87,8 @@ pub(crate) fn client(cluster: &Cluster) -> Client {
     Client::new(cluster.trust.clone(), options).unwrap()
 }
 
-/// Waits until all these nodes have so many leaves, and the votes of all these nodes on them.
+/// Waits until each of these nodes has at least `size` leaves, has voted on all entries, and has a quorum certificate
+/// for every leaf.
 pub(crate) async fn level(cluster: &Cluster, nodes: &[usize], size: u64) {
     let probe = async || {
         for node in nodes {

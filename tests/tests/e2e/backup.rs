@@ -1,4 +1,4 @@
-//! Backups: saved while the cluster runs, and not believed when something is wrong with them.
+//! Tests that a running cluster can be backed up incrementally, and that damaged or foreign backups are rejected.
 
 mod epochs;
 

@@ -1,4 +1,4 @@
-//! The bench of the operators' command, on a cluster of this machine.
+//! Tests `fairpostctl bench` against a local cluster.
 
 use std::time::Instant;
 

@@ -1,5 +1,5 @@
-//! A member that lies to the others, with its real keys: it is found out, shown to operators, and cleared by them
-//! alone.
+//! Tests that a Byzantine member with valid keys is detected and reported to the operators, and that only operators can
+//! clear the blame.
 
 use std::time::Duration;
 

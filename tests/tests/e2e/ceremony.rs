@@ -1,4 +1,5 @@
-//! The key ceremony, by real processes: killed, absent, left out, and with a rogue among them.
+//! Tests the key ceremony (distributed key generation) with real processes, when members are killed, absent, excluded
+//! or Byzantine.
 
 mod liar;
 mod rogue;
@@ -36,7 +37,7 @@ const STEPS: [CeremonyStep; 5] = [
     CeremonyStep::Proving,
 ];
 
-/// Four nodes that wait for their ceremony.
+/// Creates a cluster that has no key yet, and starts the nodes in `running`, which then wait for the ceremony.
 fn prepared(settings: Settings, running: &[usize]) -> Cluster {
     let mut cluster = Cluster::prepare(settings, &[]).unwrap();
     for node in running {
@@ -45,15 +46,15 @@ fn prepared(settings: Settings, running: &[usize]) -> Cluster {
     cluster
 }
 
-/// What `fairpostctl key ceremony` says, with these arguments more.
+/// Runs `fairpostctl key ceremony` with these additional arguments.
 async fn ceremony(cluster: &Cluster, more: &[&str]) -> Ended {
     let folder = cluster.path().display().to_string();
     let arguments = ["key", "ceremony", "--dir", &folder].into_iter().chain(more.iter().copied());
     within("the key ceremony", run("fairpostctl", arguments, b"")).await.unwrap().unwrap()
 }
 
-/// What `fairpostctl key ceremony` says, with these arguments, when its time is over and it still waits. On a slow
-/// machine that may be before it has this to say: then it is run again.
+/// Runs `fairpostctl key ceremony` until it times out with an error that contains `says`, and returns that error. On a
+/// slow machine the command may time out at an earlier step, so it is retried.
 async fn waits(cluster: &Cluster, arguments: &[&str], says: &str) -> String {
     let told = async || {
         let ended = Box::pin(ceremony(cluster, arguments)).await;
@@ -70,7 +71,8 @@ async fn progress(cluster: &Cluster, node: usize) -> Option<CeremonyProgress> {
     Some(client.get_progress(request).await.ok()?.into_inner())
 }
 
-/// That the cluster has one key, whose shares work, and nothing of the ceremony is left that is secret.
+/// Asserts that the cluster has a single key, that the key shares of the nodes in `shares` work, and that these nodes
+/// have deleted the ceremony's secrets.
 async fn works(cluster: &mut Cluster, shares: &[usize]) {
     cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
     for node in shares {

@@ -1,4 +1,4 @@
-//! The commands as people run them, against a running cluster: files, pipes and exit codes.
+//! Tests the command-line tools as users run them against a live cluster: files, pipes and exit codes.
 
 use std::ffi::OsString;
 use std::fs;

@@ -1,5 +1,5 @@
-//! Ten years under an operator who does nothing after `change apply` but switch machines off when `health` says fine.
-//! At the end all disks are lost.
+//! Simulates ten years under an operator whose only action after `change apply` is to switch off removed machines once
+//! `health` succeeds. At the end, all disks are lost and the cluster is restored from backups.
 //!
 //! The test takes about ten minutes. It runs 15 reconfigurations under load with random kills, wipes every machine that
 //! has left, and then has each member prove a mail from every epoch.

@@ -1,4 +1,4 @@
-//! `fairpost demo`: its main story, and what signals do to it. `tests/package.sh` runs `--all`.
+//! Tests the main scenario of `fairpost demo` and its signal handling. `tests/package.sh` runs `--all`.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};

@@ -1,4 +1,4 @@
-//! From one epoch of a cluster to the next, by real processes.
+//! Tests reconfiguration, the transition from one epoch of a cluster to the next, with real processes.
 
 mod closings;
 mod forwarding;
@@ -24,7 +24,7 @@ use crate::loss::ctl;
 
 const HOUR: Span = Span::from_seconds(3600);
 
-/// Waits until all servers are ready, and nothing is wrong but how full this machine's disk is.
+/// Waits until all servers are ready and have no alarms, except about the test machine's disk usage.
 pub(crate) async fn fine(dir: &str) {
     let probe = async || {
         let told = run("fairpostctl", ["status", "--dir", dir, "-o", "json"], b"").await.ok()?;
@@ -37,7 +37,7 @@ pub(crate) async fn fine(dir: &str) {
     eventually("a cluster with nothing wrong", probe).await.unwrap();
 }
 
-/// The servers of the next epoch, and when that begins.
+/// Starts the next epoch's servers and applies the reconfiguration. Returns these servers and the epoch's start time.
 async fn launched(cluster: &Cluster, names: &[&str]) -> (Cluster, Timestamp) {
     let mut next = cluster.successor(names).await.unwrap();
     for server in 0..names.len() {
@@ -51,7 +51,8 @@ async fn launched(cluster: &Cluster, names: &[&str]) -> (Cluster, Timestamp) {
     (next, beginning(&applied))
 }
 
-/// The same once the old servers have handed over, and all but these have erased their shares.
+/// Like [`launched`], but also waits until the old servers have transferred their mails, and all except those in `dead`
+/// have erased their key shares.
 async fn follow(cluster: &Cluster, names: &[&str], dead: &[&str]) -> Cluster {
     let (mut next, from) = launched(cluster, names).await;
     next.handed_over(dead).await.unwrap();
@@ -349,12 +350,12 @@ async fn a_silent_newcomer_is_named_and_replaced() {
     fine(&dir).await;
 }
 
-/// Leads a change as far as its new shares.
+/// Runs a reconfiguration up to the point at which the new key shares exist.
 fn new_shares(cluster: &Cluster, change: &ApprovedChange) -> impl Future<Output = NewShares> + use<> {
     new_shares_logged(cluster, change, cluster.path().join("cluster.resharing"))
 }
 
-/// The same with the log of the resharing in this file.
+/// Like [`new_shares`], but writes the resharing log to `log`.
 fn new_shares_logged(
     cluster: &Cluster,
     change: &ApprovedChange,
@@ -380,7 +381,7 @@ fn end_request(
     reconfiguration::end_request((&cluster.trust, change), shares, (0, Digest::of(b"")), from, &key).unwrap()
 }
 
-/// Has the first server sign that its epoch ends so. Nobody leads the change any further.
+/// Makes the first server sign that its epoch ends at `from`. No operator drives the reconfiguration any further.
 async fn ends_by(cluster: &Cluster, change: &ApprovedChange, shares: &NewShares, from: Timestamp) {
     let request = end_request(cluster, change, shares, from);
     EpochsClient::new(cluster.operator_channel(0).unwrap()).end_epoch(request).await.unwrap();
@@ -396,12 +397,13 @@ async fn waits_for(reason: &str, dir: &str, change: &str) {
     eventually(reason, named).await.unwrap();
 }
 
-/// A change that renews all shares, and that the operator has approved.
+/// Proposes a refresh of all key shares, and approves it as the operator.
 async fn approved_refresh(cluster: &Cluster) -> ApprovedChange {
     approved(cluster, &["key", "refresh"]).await
 }
 
-/// What these words of `fairpostctl` propose, with the operator's approval, in `cluster.change`.
+/// Proposes a reconfiguration by running `fairpostctl` with these arguments, approves it as the operator, and leaves it
+/// in `cluster.change`.
 pub(crate) async fn approved(cluster: &Cluster, words: &[&str]) -> ApprovedChange {
     let (dir, file) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
     let words = [words, &["--dir", &dir]].concat();

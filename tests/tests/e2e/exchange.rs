@@ -1,4 +1,4 @@
-//! Every way an exchange can end, under both protocols.
+//! Tests every verdict of an exchange, under both CMP1 and CMP2.
 
 use fairpost::client::Client;
 use fairpost_proto::ids::{Protocol, Span, Verdict};

@@ -1,4 +1,4 @@
-//! The history of past epochs where it is lost, damaged, or offered by a Byzantine member.
+//! Tests recovery when the history of past epochs is lost, damaged, or served by a Byzantine member.
 
 use std::collections::HashSet;
 use std::fs;

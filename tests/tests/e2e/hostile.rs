@@ -1,7 +1,7 @@
-//! Input that no honest client sends, and calls that nobody has a right to.
+//! Tests that servers reject malicious input and unauthorized calls.
 //!
-//! One cluster takes all of it. Whatever comes is refused by name, with what was expected and what was found, and
-//! decides nothing: afterwards the exchange that all of it was about is as undecided as before, and is completed.
+//! All cases run against one cluster. Each rejection must name its reason, with the expected and the actual value, and
+//! must decide nothing: afterwards the targeted exchange is still undecided, and can be completed.
 
 mod callers;
 mod many;

@@ -1,4 +1,4 @@
-//! Nodes killed with SIGKILL at any moment of an exchange.
+//! Tests a cluster whose nodes are killed with SIGKILL at any moment of an exchange.
 
 use std::time::Duration;
 

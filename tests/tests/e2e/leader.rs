@@ -1,7 +1,8 @@
-//! A member with real keys that leads, elected by the others' signed grants, and lies to them.
+//! Tests a cluster under a Byzantine leader that has valid keys and was elected with the other members' signed vote
+//! grants.
 //!
-//! Whatever it does: no exchange has two tokens, honest nodes serve one verdict for it, whoever could open can be
-//! proved against, and the honest nodes go on answering.
+//! Whatever the leader does, no exchange gets two tokens, all honest nodes serve the same verdict, the sender can prove
+//! the delivery of any mail that the recipient could decrypt, and the honest nodes stay available.
 
 mod censor;
 mod claims;
@@ -27,7 +28,7 @@ use fairpost_tests::stage::{self, Place};
 /// How long a test may take as a whole.
 const WHOLE: Duration = Duration::from_secs(900);
 
-/// The shared [stage](stage::Stage), on which what fails panics.
+/// A wrapper around the shared [`stage::Stage`] whose methods panic on errors.
 pub(crate) struct Stage(stage::Stage);
 
 impl Deref for Stage {
@@ -44,24 +45,26 @@ impl DerefMut for Stage {
     }
 }
 
-/// The test's whole story, in time.
+/// Runs a test scenario with an overall timeout. [`scripted`] restarts it if the Byzantine member loses its leadership
+/// by accident.
 pub(crate) async fn told(story: impl AsyncFnMut()) {
     tokio::time::timeout(WHOLE, scripted(story)).await.expect("told in time");
 }
 
 impl Stage {
-    /// Takes the place of the leader, or of another node, while all have the same log.
+    /// Starts a cluster and, once all nodes have the same log, replaces the leader (if `leader` is true) or a follower
+    /// with the Byzantine member.
     pub(crate) async fn set(settings: Settings, leader: bool) -> Self {
         let place = if leader { Place::Leader } else { Place::Follower(1) };
         Self(stage::Stage::set(settings, place).await.unwrap())
     }
 
-    /// Takes the leader's place.
+    /// Starts a cluster in which the Byzantine member replaces the leader.
     async fn usurped(settings: Settings) -> Self {
         Self::set(settings, true).await
     }
 
-    /// The same, but nobody leads.
+    /// Like [`Self::usurped`], but leaves the cluster without a leader.
     async fn vacant(settings: Settings) -> Self {
         Self(stage::Stage::set(settings, Place::Vacant).await.unwrap())
     }
@@ -86,37 +89,37 @@ impl Stage {
         self.0.refusal(sealed).unwrap()
     }
 
-    /// What comes next after the log that all have, by this leader.
+    /// Builds the entry that this leader would append to the common log for `command`.
     fn next(&self, reign: &Reign, command: Command) -> Page {
         self.0.next(reign, command).unwrap()
     }
 
-    /// The rogue's vote for all of this entry, to these nodes.
+    /// Sends these nodes the Byzantine member's vote for all leaves of this entry.
     async fn lend(&self, page: &Page, nodes: &[usize]) {
         self.0.lend(page, nodes).await.unwrap();
     }
 
-    /// Waits until these nodes have decided the entry of this sequence.
+    /// Waits until these nodes have applied the entry with this sequence number.
     async fn decided(&self, nodes: &[usize], sequence: u64) {
         self.0.decided(nodes, sequence).await.unwrap();
     }
 
-    /// The verdicts of which there is a token, if the rogue gives its share as well.
+    /// Returns the verdicts for which a token can be assembled if the Byzantine member adds its signature share.
     async fn tokens(&self, sealed: &SealedMail) -> BTreeSet<Verdict> {
         self.0.tokens(sealed).await.unwrap()
     }
 
-    /// Waits until the honest nodes have one evidence log.
+    /// Waits until the honest nodes have the same evidence log.
     async fn agree(&self) {
         self.0.agree().await.unwrap();
     }
 
-    /// What must hold whatever the rogue did to this exchange.
+    /// Asserts the invariants for this exchange, which must hold whatever the Byzantine member has done.
     async fn holds(&self, sealed: &mut SealedMail) {
         Box::pin(self.0.holds(&mut [sealed], &[])).await.unwrap();
     }
 
-    /// The cluster decides another exchange through each node with the rogue silent.
+    /// Asserts that the cluster decides a new exchange through each honest node while the Byzantine member is silent.
     pub(crate) async fn decides_another(&self) {
         let wrong = self.0.serves().await;
         let logs: String = self.honest.iter().map(|node| self.cluster.log(*node)).collect();

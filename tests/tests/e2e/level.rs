@@ -1,4 +1,4 @@
-//! A cluster that goes to a higher level while it serves.
+//! Tests raising the feature level of a running cluster.
 
 use std::fs;
 

@@ -1,4 +1,4 @@
-//! All servers are lost, and the cluster goes on with its key.
+//! Tests disaster recovery: after the loss of all servers, the cluster is restored with the same key.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,7 +10,7 @@ use fairpost_tests::{Cluster, People, Settings, begun, eventually, mail, open, p
 
 const HOUR: Span = Span::from_seconds(3600);
 
-/// Runs `fairpostctl`, which must end with this code; gives what it says.
+/// Runs `fairpostctl` and asserts its exit code. Returns standard output followed by standard error.
 pub(crate) async fn ctl(code: i32, arguments: &[&str]) -> String {
     let ended = run("fairpostctl", arguments, b"").await.unwrap();
     assert_eq!(ended.code, Some(code), "fairpostctl {}: {ended:?}", arguments.join(" "));

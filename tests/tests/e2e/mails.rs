@@ -1,4 +1,4 @@
-//! Mails that nobody would write, and files that are none, given to the commands: through files and through pipes.
+//! Tests the command-line tools with unusual mails and malformed input, through both files and pipes.
 
 use std::ffi::OsString;
 use std::fs::{self, File};

@@ -1,4 +1,4 @@
-//! Real clusters of real processes, from the sealed mail to the judge.
+//! End-to-end tests on clusters of real processes, from sealing a mail to verifying its proof.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,5 +1,5 @@
-//! What operators do with nodes that run: another leader, a node out of service, a share closed and opened, another
-//! certificate, a look at what is wrong, and a bundle for whoever helps.
+//! Tests operator tasks on running nodes: changing the leader, draining a node, locking and unlocking a key share,
+//! renewing a TLS certificate, running `doctor`, and collecting a debug bundle.
 
 mod alarms;
 
@@ -35,7 +35,7 @@ async fn ctl(words: &str, input: &[u8]) -> Ended {
     run("fairpostctl", words.split(' '), input).await.unwrap()
 }
 
-/// The command, about this cluster.
+/// Runs `fairpostctl` against this cluster.
 async fn of(cluster: &Cluster, words: &str) -> Ended {
     cluster.ctl(words).await.unwrap()
 }

@@ -1,4 +1,4 @@
-//! More requests than the cluster can serve, outages and freezes, all without a Byzantine member.
+//! Tests a cluster under overload, outages and frozen processes, without a Byzantine member.
 
 use std::time::Duration;
 
@@ -21,7 +21,8 @@ use tonic_types::StatusExt as _;
 
 const HOUR: Span = Span::from_seconds(3600);
 
-/// So many pairs of people: a party has only a few requests at work.
+/// Creates this many sender-recipient pairs. Load tests need many, because each party may have only a few requests in
+/// flight.
 pub(crate) fn crowd(cluster: &Cluster, pairs: usize) -> Vec<People> {
     let person = |name: String| certified(&cluster.ca(), &name, 365, fairpost::now()).unwrap();
     let pair = |n| People {

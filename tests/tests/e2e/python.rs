@@ -1,5 +1,5 @@
-//! The Python example in `client/python`, which knows of Fairpost what the documents say: it opens mails and fetches
-//! proofs on a real cluster, and says of vectors and of damaged proofs what our code says.
+//! Tests the Python example in `client/python`, which is based only on Fairpost's documentation. It must open mails and
+//! fetch proofs on a real cluster, and agree with the Rust code on test vectors and damaged proofs.
 
 mod damage;
 mod pinned;

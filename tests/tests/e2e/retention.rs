@@ -1,4 +1,4 @@
-//! After the retention, people are in no file of any server.
+//! Tests that no file on any server contains the parties' addresses after the retention period.
 
 use std::fs;
 use std::path::{Path, PathBuf};

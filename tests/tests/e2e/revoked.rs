@@ -1,4 +1,4 @@
-//! Whoever is refused because of a revocation is told so.
+//! Tests that a party that is rejected because of a revoked certificate is told the reason.
 
 use std::fs;
 

@@ -1,5 +1,5 @@
-//! A node whose data folder is an old copy: it finds out from the others, and signs nothing any more. And one that has
-//! lost its log, or all of its data.
+//! Tests that a node whose data directory was rolled back to an old copy learns this from its peers and stops signing.
+//! Also tests nodes that have lost their Raft log or all their data.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Entries that too few nodes see in time.
+//! Tests that an exchange is decided in a later round if too few nodes saw its entry in time to vote.
 
 use std::time::Duration;
 

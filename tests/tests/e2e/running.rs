@@ -1,4 +1,4 @@
-//! Nodes that come and go while a cluster works.
+//! Tests that a cluster keeps serving while nodes stop, hang, lose a database and rejoin.
 
 use std::fs;
 use std::sync::Mutex;

@@ -1,4 +1,5 @@
-//! The nodes' shares, each from its node, put together by whoever asks.
+//! Tests that a party can fetch each node's signature share and combine them itself, and how a node with a damaged key
+//! share behaves.
 
 mod rogue;
 

@@ -1,4 +1,4 @@
-//! Logs that are purged, ledgers that are lost behind them, and snapshots that bring them back.
+//! Tests that verified snapshots restore a lagging or lost ledger after the Raft log has been purged.
 
 pub(crate) mod hostile;
 mod retention;
@@ -21,7 +21,7 @@ use tonic::Code;
 
 const HOUR: Span = Span::from_seconds(3600);
 
-/// A cluster whose nodes keep nothing of the log that they do not need.
+/// Starts a cluster whose nodes purge their Raft logs as early as possible.
 async fn forgetful(settings: Settings) -> (Cluster, People) {
     let mut cluster = Cluster::make(settings).unwrap();
     for node in 0..4 {
@@ -41,7 +41,7 @@ async fn opened(cluster: &Cluster, people: &People, node: usize) -> SealedMail {
     sealed
 }
 
-/// Has whoever leads order an entry that decides nothing.
+/// Makes the current leader append an entry that decides no exchange.
 async fn order_nothing(cluster: &Cluster) {
     let invalid = ClientCommand { verdict: Verdict::Released, nro: vec![7], evidence: Some(vec![7]) };
     let command = Command::Party(invalid).to_bytes();
@@ -53,7 +53,7 @@ async fn order_nothing(cluster: &Cluster) {
     eventually("an entry that decides nothing", ordered).await.unwrap();
 }
 
-/// Waits until all entries that these nodes have applied are gone from their logs.
+/// Waits until these nodes have purged the applied entries, except the last two at most, from their Raft logs.
 async fn purged(cluster: &Cluster, nodes: &[usize]) {
     for node in nodes {
         let probe = async || {
@@ -68,7 +68,7 @@ async fn purged(cluster: &Cluster, nodes: &[usize]) {
     }
 }
 
-/// Waits until a node has decided what another has.
+/// Waits until `node` has the same sequence number and evidence log as node `with`.
 async fn level(cluster: &Cluster, node: usize, with: usize) -> NodeStatus {
     let probe = async || {
         let (at, reference) = (cluster.status(node).await.ok()?, cluster.status(with).await.ok()?);
@@ -80,7 +80,7 @@ async fn level(cluster: &Cluster, node: usize, with: usize) -> NodeStatus {
         .unwrap_or_else(|error| panic!("{error:#}\n{}", cluster.log(node)))
 }
 
-/// That one node, by itself, gives all that proves an exchange.
+/// Asserts that this node by itself returns all parts of the exchange's proof.
 async fn has_proof(cluster: &Cluster, node: usize, people: &People, sealed: &SealedMail) {
     let (channel, id) = (cluster.channel(node).unwrap(), cluster.trust.cluster());
     let parts = get_proof(&channel, id, &people.sender, sealed.nro()).await.unwrap();
@@ -88,7 +88,7 @@ async fn has_proof(cluster: &Cluster, node: usize, people: &People, sealed: &Sea
     assert!(!parts.certificate.is_empty() && parts.token.len() == 96 && !parts.evidence.is_empty());
 }
 
-/// Deletes a stopped node's ledger, whatever it is called by now.
+/// Deletes a stopped node's ledger directory, whatever its current name is.
 fn lose_ledger(cluster: &Cluster, node: usize) {
     let data = Config::load(&cluster.nodes[node].config).unwrap().data;
     let mut lost = 0;

@@ -1,4 +1,4 @@
-//! Starting and stopping a node, rightly and wrongly.
+//! Tests starting and stopping a node, with valid and invalid configurations.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -1,4 +1,4 @@
-//! A member that was elected and does nothing.
+//! Tests that an elected leader that sends heartbeats but orders nothing is replaced.
 
 use std::cell::Cell;
 use std::time::Duration;

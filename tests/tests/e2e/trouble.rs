@@ -1,5 +1,5 @@
-//! `fairpostctl` where things are not as they should be: no cluster, another one, half of one, a full disk, nobody who
-//! reads.
+//! Tests the messages and exit codes of `fairpostctl` in error situations: a missing or wrong cluster, a lost quorum, a
+//! full disk, a closed pipe.
 
 use std::fs::{self, File};
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! Watching an exchange while nodes die, hang and stop.
+//! Tests watching an exchange while nodes crash, hang and shut down.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! A member whose evidence log never ends.
+//! Tests that an audit terminates although a Byzantine member streams an endless evidence log.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -78,7 +78,7 @@ impl Audit for Liar {
     }
 }
 
-/// In the place of the last node, which must not run.
+/// Serves an endless log in place of the last node, which must not be running.
 pub(super) async fn a_log_without_an_end_keeps_no_audit_from_its_own(cluster: &Cluster, desk: &Desk) {
     let (node, view) = (cluster.nodes.last().unwrap(), cluster.trust.view());
     let config = Config::load(&node.config).unwrap();

@@ -1,4 +1,5 @@
-//! Logs that contradict each other, of which one was made by a member with its own key.
+//! Tests that an audit finds and proves the contradiction between the honest evidence logs and one that a member has
+//! forged with its own key.
 
 use std::fs;
 

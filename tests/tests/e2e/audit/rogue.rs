@@ -1,4 +1,4 @@
-//! A member that tells each node something else.
+//! Tests that an audit convicts a Byzantine member that sends conflicting votes to different nodes.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Backups, audits and searches after reconfigurations.
+//! Tests backups, audits and exchange lookups after reconfigurations.
 
 use std::fs::{self, File};
 use std::path::Path;

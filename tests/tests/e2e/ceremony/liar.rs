@@ -1,4 +1,4 @@
-//! A member that claims to have finished its ceremony, and has nothing to show for it.
+//! A Byzantine member that claims to have finished the key ceremony, but serves an empty transcript.
 
 use std::sync::Arc;
 
@@ -51,14 +51,14 @@ impl Ceremony for Claims {
     }
 }
 
-/// It stands in the place of a node.
+/// A running mock server that impersonates a node.
 pub(super) struct Liar {
     stop: oneshot::Sender<()>,
     serving: JoinHandle<()>,
 }
 
 impl Liar {
-    /// Takes the place of the node at `index`, which must not run.
+    /// Listens in place of the node at `index`, which must not be running.
     pub(super) async fn start(cluster: &Cluster, index: usize) -> Self {
         let config = Config::load(&cluster.nodes[index].config).unwrap();
         let credentials = Credentials::from_pem(&read_private(&config.tls).unwrap()).unwrap();
@@ -76,7 +76,7 @@ impl Liar {
         Self { stop, serving }
     }
 
-    /// Makes room for the node.
+    /// Stops the server, which frees the port for the real node.
     pub(super) async fn end(self) {
         self.stop.send(()).unwrap();
         within("the liar's end", self.serving).await.unwrap().unwrap();

@@ -1,4 +1,4 @@
-//! A member that holds real keys and does not play by the rules, against three real nodes.
+//! Tests the key ceremony of real nodes with one Byzantine member that has valid keys.
 
 use std::collections::HashSet;
 use std::convert::Infallible;

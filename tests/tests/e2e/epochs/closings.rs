@@ -1,4 +1,5 @@
-//! The hand-over by closings, under a Byzantine leader, crashes and silence.
+//! Tests the transfer of pending mails to the next epoch under a Byzantine leader, crashes and unresponsive servers.
+//! The new members fetch each mail's last state (its closing) from the old members.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

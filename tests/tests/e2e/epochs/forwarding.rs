@@ -1,4 +1,4 @@
-//! Requests that a server of another epoch has forwarded.
+//! Tests how a server answers requests that a server of another epoch has forwarded.
 
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;

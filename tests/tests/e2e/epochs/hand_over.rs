@@ -1,4 +1,4 @@
-//! An epoch leaves its open mails to the next one, and erases its shares.
+//! Tests that an ending epoch transfers its pending mails to the next one and erases its key shares.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -22,7 +22,7 @@ fn settings() -> Settings {
     Settings { skew_millis: 2000, ..Settings::default() }
 }
 
-/// A client that asks this server first, and waits as long as a test does.
+/// Returns a client that contacts server `first` first, and retries until the tests' deadline.
 pub(super) fn client(cluster: &Cluster, first: usize) -> Client {
     Client::new(cluster.trust.clone(), patient(first)).unwrap()
 }
@@ -88,8 +88,8 @@ async fn race(people: &People, [old, new]: &[Client; 2], sealed: &SealedMail) ->
     verdict
 }
 
-/// A member of the new epoch has a mail expire there that the old one has released: the leader orders that, and nobody
-/// votes for it.
+/// Asserts that the new epoch cannot expire a mail that the old epoch has released. A Byzantine member requests the
+/// expiry and the leader orders it, but the members refuse to vote for it.
 pub(super) async fn gets_no_second_verdict(new: &Cluster, released: &SealedMail) {
     let liar = read_key(&Config::load(&new.nodes[0].config).unwrap().identity).unwrap();
     let commands = vec![demand(Verdict::Expired, released, None).to_bytes()];

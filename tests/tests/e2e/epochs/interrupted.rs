@@ -1,4 +1,5 @@
-//! Something comes between a change's new shares and its view: another change, or a restart.
+//! Tests reconfigurations that another reconfiguration or a restart interrupts, after the new key shares exist and
+//! before the new view is signed.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,4 +1,4 @@
-//! One process serves all epochs, and those that have ended retire by themselves.
+//! Tests that one process serves all epochs, and that past epochs retire automatically.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,4 +1,4 @@
-//! Members of the next epoch that lie while its shares are made.
+//! Tests that members of the next epoch that cheat during key resharing are reported by name.
 
 use std::sync::{Arc, Mutex};
 

@@ -1,4 +1,5 @@
-//! Who may call what: members each other, operators the nodes, everybody the rest.
+//! Tests access control: the peer and consensus services are for members, the admin service is for operators, and the
+//! rest is public.
 
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::DecodePrivateKey as _;
@@ -124,7 +125,8 @@ pub(super) async fn only_those_who_may_are_let_in(cluster: &Cluster) {
 /// How many messages of each kind a member sends, and how many lines of a log may speak of such things.
 const NONSENSE: (u64, usize) = (1000, 50);
 
-/// A member sends what is no message of Raft's, and suspects another in ever later terms.
+/// Checks that a member cannot flood a node's log output with malformed Raft messages, or with suspicions against
+/// another member for ever higher terms.
 pub(super) async fn a_members_nonsense_fills_no_log(cluster: &Cluster) {
     let (member, node, (messages, most)) = (2, 0, NONSENSE);
     let (channel, group) = (hostile::connect(cluster, member, node), cluster.trust.cluster());
@@ -160,7 +162,8 @@ pub(super) async fn a_members_nonsense_fills_no_log(cluster: &Cluster) {
 /// How many leaders are tried: on a busy machine one may be replaced for another reason.
 const LEADERS: usize = 4;
 
-/// A member has the leader order what makes no entry: it goes on leading, and orders the next receipt.
+/// Checks that the leader stays in office and orders the next receipt after a member has forwarded an empty and an
+/// oversized batch of commands.
 pub(super) async fn what_makes_no_entry_holds_up_nothing(cluster: &Cluster, people: &People) {
     for _ in 0..LEADERS {
         if leads_on(cluster, people).await {

@@ -1,4 +1,4 @@
-//! Many at once, and too few to decide.
+//! Tests concurrent requests for one exchange, and request deadlines when there is no quorum.
 
 use std::time::Duration;
 

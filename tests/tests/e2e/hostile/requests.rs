@@ -1,4 +1,4 @@
-//! One exchange, and everything that must not decide it.
+//! Tests that no invalid request for an exchange can decide it.
 
 use fairpost::identity::Identity;
 use fairpost::{ca, sealed_mail::SealedMail};

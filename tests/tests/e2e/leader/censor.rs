@@ -1,4 +1,4 @@
-//! It orders what some ask for, and nothing of others.
+//! Tests that a Byzantine leader is replaced if it censors one exchange while it orders all others.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

@@ -1,4 +1,4 @@
-//! It says that it leads, and that terms are later than they are.
+//! Tests that a Byzantine member cannot claim leadership without a majority, or disrupt elections with inflated terms.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use super::{Stage, told};
 /// A term that no cluster gets to in a test.
 const FAR: u64 = 1000;
 
-/// That a node refuses what it was sent, and says so.
+/// Asserts that a node has rejected a message with a reason that contains `says`, ignoring case.
 pub(super) fn refused<T: std::fmt::Debug>(answer: Result<T, Error>, says: &str) {
     match answer {
         Err(Error::Refused(reason)) if reason.to_lowercase().contains(&says.to_lowercase()) => {}

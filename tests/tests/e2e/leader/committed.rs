@@ -1,4 +1,5 @@
-//! It says of entries that they are committed, and takes them back in another term.
+//! Tests that a Byzantine leader cannot cause two verdicts by falsely declaring entries committed, or by replacing them
+//! in a later term.
 
 use std::collections::BTreeSet;
 

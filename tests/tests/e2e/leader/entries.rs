@@ -1,4 +1,4 @@
-//! It sends entries that no honest leader would.
+//! Tests that invalid log entries from a Byzantine leader are rejected or have no effect.
 
 use std::collections::{BTreeMap, BTreeSet};
 

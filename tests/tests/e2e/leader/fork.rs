@@ -1,4 +1,4 @@
-//! It brings the log to fork, as the leader of all, and falls silent: the others find together again.
+//! Tests that the honest nodes converge on one log after a Byzantine leader has forked it and fallen silent.
 
 use std::collections::BTreeSet;
 
@@ -55,7 +55,7 @@ async fn forked(kinds: [Verdict; 3], more: &[Verdict], lends: bool) -> Forked {
 }
 
 impl Stage {
-    /// How often a node says that it has left a branch, if it answers.
+    /// Returns how many times a node has abandoned a branch of a forked log, or `None` if the node does not answer.
     pub(super) async fn times_left(&self, node: usize) -> Option<u64> {
         let metrics = self.cluster.metrics(node).await.ok()?;
         let count = metrics.lines().find_map(|line| line.strip_prefix("fairpost_branches_left_total "));

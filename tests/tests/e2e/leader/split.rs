@@ -1,4 +1,5 @@
-//! It shows one thing to some and another to others.
+//! Tests that a Byzantine leader cannot obtain two tokens for one exchange by equivocating: sending different entries
+//! or votes to different nodes.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

@@ -1,5 +1,5 @@
-//! It leaves the others with logs in which they can't go on together, however far each goes back, and falls silent:
-//! they reset their log.
+//! Tests that the honest nodes reset their Raft log after a Byzantine leader has left them with logs that no truncation
+//! can reconcile, and has fallen silent.
 //!
 //! # The attacks
 //!

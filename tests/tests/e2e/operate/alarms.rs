@@ -1,4 +1,5 @@
-//! A server that is gone for good, and operators who know of it; and a log that tells more for a while.
+//! Tests acknowledging the alarm for a permanently lost server, and raising a server's log level until its next
+//! restart.
 
 use super::*;
 

@@ -1,8 +1,8 @@
-//! Proofs that are damaged in as many ways as come to mind.
+//! Generates many kinds of damaged proofs, on which the Python and Rust verifiers must agree.
 
 use fairpost_proto::cbor::{Reader, Writer};
 
-/// A proof, and the sealed part that it is about.
+/// A proof, and the sealed mail that it refers to.
 #[derive(Clone)]
 pub(super) struct Case {
     pub(super) name: String,
@@ -13,7 +13,7 @@ pub(super) struct Case {
 /// How many bits are flipped in each proof.
 const FLIPS: usize = 32;
 
-/// The proofs as they are, and damaged.
+/// Returns the intact cases in `whole`, followed by damaged variants of each.
 pub(super) fn all(whole: &[Case]) -> Vec<Case> {
     let mut cases = whole.to_vec();
     for (case, other) in whole.iter().zip(whole.iter().cycle().skip(1)) {

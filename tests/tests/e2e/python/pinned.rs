@@ -1,4 +1,4 @@
-//! What clients of other makes do first: pin a server's certificate, and ask which services there are.
+//! Tests the first steps of a third-party client: pinning a server's certificate, and listing its gRPC services.
 
 use std::ffi::OsStr;
 use std::path::Path;
@@ -34,7 +34,7 @@ with grpc.secure_channel(address, grpc.ssl_channel_credentials(root_certificates
     grpc.channel_ready_future(channel).result(timeout=30)
 "#;
 
-/// `fairpostctl cert show` prints what other libraries take as a root.
+/// Checks that other TLS libraries accept the output of `fairpostctl cert show` as a root certificate.
 pub(super) async fn the_shown_certificate_is_a_root(python: &Python, cluster: &Cluster, desk: &Path) {
     let [first, second, ..] = cluster.trust.view().members() else { panic!("a cluster of one") };
     let trust = desk.join("cluster.trust");
@@ -56,7 +56,7 @@ pub(super) async fn the_shown_certificate_is_a_root(python: &Python, cluster: &C
     assert!(nobody.code == Some(64) && nobody.err.contains(&first.name), "{}", nobody.err);
 }
 
-/// Python's client, among others, knows reflection by this name alone.
+/// Checks gRPC reflection `v1alpha`, the only version that some clients support, including Python's.
 pub(super) async fn services_are_listed_by_reflection_v1alpha(cluster: &Cluster) {
     let mut reflection = ServerReflectionClient::new(cluster.channel(0).unwrap());
     let message_request = Some(MessageRequest::ListServices(String::new()));

@@ -1,4 +1,5 @@
-//! Python with the example's libraries, in the target folder. Everything has a time after which it is killed.
+//! Runs Python with the example's libraries, from a virtual environment in the target directory. Every process is
+//! killed after a timeout.
 
 use std::ffi::OsStr;
 use std::fs;
@@ -17,7 +18,7 @@ const INSTALL: Duration = Duration::from_secs(300);
 /// Anything else.
 const RUN: Duration = Duration::from_secs(600);
 
-/// The repository.
+/// Returns the repository's root directory.
 pub(super) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
@@ -26,14 +27,14 @@ fn example() -> PathBuf {
     root().join("client/python")
 }
 
-/// The example, ready to run.
+/// A Python interpreter with the libraries and gRPC stubs that the example needs.
 pub(super) struct Python {
     interpreter: PathBuf,
     stubs: TempDir,
 }
 
 impl Python {
-    /// Makes what is needed, once for all tests.
+    /// Generates the gRPC stubs, and creates the virtual environment once for all tests.
     pub(super) async fn ready() -> Self {
         static INTERPRETER: OnceCell<PathBuf> = OnceCell::const_new();
         let interpreter = INTERPRETER.get_or_init(environment).await.clone();
@@ -47,7 +48,7 @@ impl Python {
         Self { interpreter, stubs }
     }
 
-    /// Runs Python with these arguments, in this folder; a script's name is one of the example's.
+    /// Runs Python with these arguments in `folder`. Names of `.py` files are relative to the example's directory.
     pub(super) async fn run(&self, words: &[&OsStr], folder: &Path) -> Ended {
         let path = std::env::join_paths([self.stubs.path().to_owned(), example()]).unwrap();
         let mut python = command(&self.interpreter);
@@ -63,7 +64,7 @@ impl Python {
         limited("the Python example", &mut python, RUN).await
     }
 
-    /// Runs a command of the example, and expects this exit code. Gives standard output.
+    /// Runs a command of the example and asserts its exit code. Returns standard output.
     pub(super) async fn example(&self, code: i32, line: &str, folder: &Path) -> Vec<u8> {
         let words = ["-m", "fairpost_example"].into_iter().chain(line.split_whitespace());
         let words: Vec<&OsStr> = words.map(OsStr::new).collect();

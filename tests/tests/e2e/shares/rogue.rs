@@ -1,4 +1,4 @@
-//! A member that follows, and gives shares that are of no use.
+//! Tests that a Byzantine follower cannot corrupt a token by withholding its signature share or sending a wrong one.
 
 use fairpost_api::v1::{Outcome, State};
 use fairpost_proto::evidence::{MailReference, Nrr};

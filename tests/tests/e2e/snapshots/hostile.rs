@@ -1,4 +1,4 @@
-//! A member that sends snapshots that do not hold.
+//! Tests that nodes reject invalid snapshots from a Byzantine member.
 
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::DecodePrivateKey as _;
@@ -130,7 +130,8 @@ fn head_of(cluster: &Cluster, granting: &[usize], term: u64, last: &[u8], voters
     [&[1][..], &leader, &[1, 1], last, voters, &[0, 3], b"lie", &grants].concat()
 }
 
-/// What these members sign for another one to lead in a term, behind its length.
+/// Returns the length-prefixed encoding of the vote grants that the members in `granting` sign for `candidate` in
+/// `term`.
 pub(crate) fn granted(cluster: &Cluster, granting: &[usize], candidate: usize, term: u64) -> Vec<u8> {
     let view = cluster.trust.view();
     let candidate = key_id(&view.members()[candidate].identity);
@@ -151,12 +152,12 @@ pub(crate) fn identity(cluster: &Cluster, node: usize) -> SigningKey {
     SigningKey::from_pkcs8_pem(&std::fs::read_to_string(config.identity).unwrap()).unwrap()
 }
 
-/// A connection to a node's Raft in the name of another.
+/// Connects to the Raft service of node `to`, authenticated as member `liar`.
 pub(crate) fn in_the_name_of(cluster: &Cluster, liar: usize, to: usize) -> ConsensusClient<Channel> {
     ConsensusClient::new(connect(cluster, liar, to))
 }
 
-/// A connection to a node in the name of another.
+/// Connects to node `to`, authenticated as member `liar`.
 pub(crate) fn connect(cluster: &Cluster, liar: usize, to: usize) -> Channel {
     member_channel(cluster, &identity(cluster, liar), to).unwrap()
 }

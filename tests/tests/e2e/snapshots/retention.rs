@@ -1,4 +1,4 @@
-//! Signed bytes go when their time is over; what was decided stays.
+//! Tests that the parties' signed messages are deleted after the retention period, while the verdict is kept.
 
 use fairpost::client::{Error, Reason};
 use fairpost::sealed_mail::SealedMail;
