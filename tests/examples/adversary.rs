@@ -1,8 +1,8 @@
-//! The adversaries mixed at random with crashes and partitions, for as long as one wants: `adversary [--seed S]
-//! [--minutes M]`.
+//! Runs the chaos test, which combines random Byzantine attacks with crashes and partitions, for any length of time:
+//! `adversary [--seed S] [--minutes M]`.
 //!
-//! It needs what the tests with faults need (docs/testing.md): root, on Linux. It prints its seed first, and stops at
-//! the first thing that does not hold.
+//! Like the fault tests, it needs root on Linux (docs/testing.md). It prints its seed first, and stops at the first
+//! violation.
 
 use std::process::Command;
 use std::time::Duration;

@@ -1,9 +1,9 @@
-//! What one server that is dead, or that sends wrong shares all the time, costs the others: `degraded [CLIENTS
-//! [SECONDS]]`.
+//! Measures the throughput that a cluster loses when one server is down or keeps sending invalid signature shares:
+//! `degraded [CLIENTS [SECONDS]]`.
 //!
-//! One run, on one cluster of four: all are well; one is killed; a rogue with its keys answers every question for a
-//! share with a wrong one; the server is back. In each phase recipients redeem as fast as they can. The rates depend on
-//! the machine; what counts is how they compare.
+//! One cluster of four goes through four phases: all servers are healthy; one is killed; a rogue with that server's
+//! keys answers every request for a share with an invalid one; the server is back. In each phase, recipients redeem
+//! mails as fast as they can. The rates depend on the machine, so only their ratios matter.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

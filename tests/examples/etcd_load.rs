@@ -1,16 +1,16 @@
-//! Puts values into etcd, for docs/performance.md: the same clients as `fairpostctl bench`, and what a replicated,
-//! synced write costs that nobody signs, votes on or verifies.
+//! A load generator for etcd, the baseline in docs/performance.md. It uses the client pattern of `fairpostctl bench` to
+//! measure the cost of a replicated, synced write without signing, voting or verification.
 //!
-//! It declares the two fields of etcd's put request itself. The crates for etcd bring other versions of the gRPC
-//! library, and etcd's JSON gateway would measure the gateway.
+//! It declares the two fields of etcd's put request itself, because the etcd client crates depend on other versions of
+//! the gRPC library, and going through etcd's JSON gateway would measure the gateway.
 //!
 //! ```text
 //! etcd_load CLIENTS|RATE/s SECONDS ADDRESS...        addresses are host:port; HTTP/2 without TLS
 //! ```
 //!
-//! As there: a closed loop of clients on one thread, two connections to each member, each client going round the
-//! members, two seconds of warm-up; or an open loop, whose puts may take 20 s. Every put is a new key of 32 bytes with
-//! a value of 1 KiB. One JSON object on standard output.
+//! As in `fairpostctl bench`, the load is either a closed loop (clients on one thread, two connections to each member,
+//! round-robin over the members, two seconds of warm-up) or an open loop with a timeout of 20 s per put. Every put
+//! writes a new 32-byte key with a 1 KiB value. The result is one JSON object on standard output.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};

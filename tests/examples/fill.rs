@@ -1,5 +1,5 @@
-//! Fills a cluster that was never started with exchanges: `fill [--no-tokens] CLUSTER EXCHANGES [BLOCK [PEOPLE]]`.
-//! Without tokens the servers make them in the background.
+//! Pre-populates a never-started cluster with exchanges: `fill [--no-tokens] CLUSTER EXCHANGES [BLOCK [PEOPLE]]`.
+//! With `--no-tokens`, the servers create the tokens later in the background.
 
 use std::path::PathBuf;
 use std::time::Instant;

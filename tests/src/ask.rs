@@ -1,4 +1,5 @@
-//! Calls made by hand, to one node and no other: what no honest client sends, and what only this node can answer.
+//! Helpers for raw gRPC calls to a single node, bypassing the SDK: for requests that no honest client sends, and for
+//! checking one particular node's answer.
 
 use anyhow::Context as _;
 use ed25519_dalek::SigningKey;
@@ -18,7 +19,7 @@ use tonic::{Code, Status};
 
 use crate::{Cluster, DEADLINE, within};
 
-/// A connection to a node in the name of the member with this identity key.
+/// Creates a channel to node `to`, authenticated as the member with this identity key.
 pub fn member_channel(cluster: &Cluster, member: &SigningKey, to: usize) -> anyhow::Result<Channel> {
     let credentials = Credentials::generate(member, &[], fairpost::now())?;
     let asked = cluster.trust.view().members().get(to).context("no such member")?;
@@ -29,7 +30,7 @@ pub fn member_channel(cluster: &Cluster, member: &SigningKey, to: usize) -> anyh
     Ok(channel(&target, client_config(pin, Some(&credentials))?, options))
 }
 
-/// The request that an honest party would sign now.
+/// Builds the request that an honest party would sign now.
 pub fn request(cluster: ClusterId, method: Method, nro: &Signed<Nro>, evidence: Option<&[u8]>) -> Request {
     let mut nonce = [0; 16];
     rand::rngs::OsRng.fill_bytes(&mut nonce);
@@ -43,7 +44,7 @@ pub fn request(cluster: ClusterId, method: Method, nro: &Signed<Nro>, evidence: 
     }
 }
 
-/// The message around a request that `signer` signs.
+/// Signs `request` as `signer`, and wraps it in a gRPC message.
 pub fn envelope(
     signer: &Identity,
     request: Request,
@@ -60,8 +61,7 @@ fn is_late<T>(answer: &Result<T, Status>) -> bool {
     answer.as_ref().is_err_and(|status| status.code() == Code::DeadlineExceeded)
 }
 
-/// Calls a method that answers with an outcome, again if the node had too little time; for the proof, see
-/// [`get_proof`].
+/// Calls a method that returns an outcome, and retries on `DEADLINE_EXCEEDED`. For proofs, see [`get_proof`].
 pub async fn call(node: &Channel, method: Method, message: PartyRequest) -> Result<Outcome, Status> {
     let mut client = ExchangeClient::new(node.clone());
     let asking = async {
@@ -102,14 +102,14 @@ pub async fn get_proof(
     Ok(within("a proof", Box::pin(asking)).await??.into_inner())
 }
 
-/// Calls for one node's share.
+/// Asks one node for its signature share.
 pub async fn get_share(node: &Channel, message: PartyRequest) -> Result<ShareParts, Status> {
     let mut client = ExchangeClient::new(node.clone());
     let answer = within("a share", client.get_share(message)).await;
     answer.unwrap_or_else(|late| Err(Status::cancelled(late.to_string()))).map(tonic::Response::into_inner)
 }
 
-/// Whether this node says that the exchange is undecided.
+/// Returns whether this node reports the exchange as undecided.
 pub async fn undecided(
     node: &Channel,
     cluster: ClusterId,
@@ -120,7 +120,7 @@ pub async fn undecided(
     Ok(call(node, Method::Status, message).await?.state() == State::Undecided)
 }
 
-/// A call to `Consensus` for this Raft.
+/// Wraps `message` in a `Consensus` request addressed to this Raft group.
 pub fn about<T>(group: ClusterId, message: T) -> tonic::Request<T> {
     let mut request = tonic::Request::new(message);
     request.metadata_mut().insert_bin(GROUP, MetadataValue::from_bytes(group.as_bytes()));

@@ -1,4 +1,4 @@
-//! A cluster of real processes.
+//! Creates and controls a test cluster of real `fairpostd` processes.
 
 mod successor;
 
@@ -31,17 +31,18 @@ use tonic_health::pb::health_client::HealthClient;
 use crate::{Ended, dealer, run};
 pub use successor::{beginning, begun};
 
-/// How long anything in a test may take before the test has failed. Machines are shared and slow: this only ends what
+/// The timeout for any single step of a test. It is generous because machines are shared and slow: it only catches
 /// hangs.
 pub(crate) const PATIENCE: Duration = Duration::from_secs(180);
-/// How long a client asks that is to get its answer: so that it says why it got none before `PATIENCE` is over.
+/// The deadline of a client that is expected to succeed. It is shorter than `PATIENCE`, so that the client reports its
+/// own error first.
 pub const DEADLINE: Duration = Duration::from_secs(150);
 /// How long a process that was killed may take to be gone.
 const GONE: Duration = Duration::from_secs(20);
 /// How long to wait before a process that does not listen yet is tried again.
 const RETRY: Duration = Duration::from_millis(25);
 
-/// The executable of this name, beside the test's own; or at this path.
+/// Returns the path of the executable `name` in the test's build directory. An absolute path is returned unchanged.
 pub fn binary(name: &str) -> PathBuf {
     let own = std::env::current_exe().unwrap_or_default();
     let folder = own.parent().and_then(Path::parent).unwrap_or(Path::new("."));
@@ -50,14 +51,14 @@ pub fn binary(name: &str) -> PathBuf {
     path
 }
 
-/// What `work` gives, or an error when it takes longer than a test may.
+/// Awaits `work`, and fails if it exceeds the test timeout.
 pub async fn within<T>(what: &str, work: impl Future<Output = T>) -> anyhow::Result<T> {
     tokio::time::timeout(PATIENCE, work)
         .await
         .with_context(|| format!("{what} took longer than {PATIENCE:?}"))
 }
 
-/// What `probe` gives, once it gives something: for what no event tells of.
+/// Polls `probe` until it returns a value or the test timeout expires. Use it when there is no event to wait for.
 pub async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> anyhow::Result<T> {
     let asking = async {
         loop {
@@ -70,30 +71,30 @@ pub async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>
     within(what, asking).await
 }
 
-/// How a cluster is made.
+/// The parameters of a test cluster.
 #[derive(Clone, Copy, Debug)]
 pub struct Settings {
-    /// How many nodes.
+    /// The number of nodes.
     pub nodes: usize,
-    /// How many of them may be compromised; none: as many as so many nodes stand.
+    /// The number of Byzantine nodes to tolerate; `None` means the maximum for this cluster size.
     pub faults: Option<usize>,
-    /// The skew, in milliseconds.
+    /// The permitted clock skew.
     pub skew_millis: u64,
-    /// The grace, in milliseconds.
+    /// The grace period after a mail's deadline.
     pub grace_millis: u64,
-    /// The longest lifetime, in seconds.
+    /// The maximum lifetime of a mail.
     pub longest_lifetime_seconds: u64,
-    /// For how many seconds signed bytes are kept.
+    /// How long signed evidence is retained.
     pub retention_seconds: u64,
-    /// The cluster's level; none: the highest.
+    /// The cluster's level; `None` means the highest.
     pub level: Option<u16>,
-    /// Whether followers wait three to five seconds for their leader: on a machine that is busy with other things it
-    /// may be silent for one. For tests that ask whether something else takes its place from it.
+    /// Raises the election timeout to 3 to 5 s, because a leader on a busy machine may be silent for a second. For
+    /// tests that check whether something else causes a leader change.
     pub patient: bool,
 }
 
 impl Default for Settings {
-    /// Four nodes, a skew for slow machines, a short grace.
+    /// Four nodes, a skew large enough for slow machines, and a short grace period.
     fn default() -> Self {
         let day = 24 * 3600;
         Self {
@@ -109,11 +110,10 @@ impl Default for Settings {
     }
 }
 
-/// One node: its configuration, and its process if it runs.
+/// A node's configuration, and its process if it is running.
 pub struct Node {
-    /// Its name.
     pub name: String,
-    /// Its configuration file.
+    /// The path of the configuration file.
     pub config: PathBuf,
     log: PathBuf,
     program: PathBuf,
@@ -124,7 +124,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// Has its process started by this command, which must become the process itself, and with these variables.
+    /// Sets a wrapper command and environment variables for the node's process. The wrapper must `exec` the server.
     pub fn run_under<A: Into<OsString>>(
         &mut self,
         command: impl IntoIterator<Item = A>,
@@ -134,12 +134,12 @@ impl Node {
         self.environment = environment;
     }
 
-    /// Has it run this program from its next start on: `fairpostd` of another version.
+    /// Sets the executable for the node's next start, such as another version's `fairpostd`.
     pub fn run_program(&mut self, program: PathBuf) {
         self.program = program;
     }
 
-    /// Its process's id, if it was started and not waited for.
+    /// Returns the process ID, if the process was started and has not been reaped.
     pub fn process(&self) -> Option<u32> {
         self.process.as_ref().map(Child::id)
     }
@@ -148,11 +148,11 @@ impl Node {
 /// How many lines of each node's log a failed test shows.
 const SHOWN: usize = 40;
 
-/// Nodes of one cluster.
+/// A test cluster. Dropping it kills its processes.
 pub struct Cluster {
-    /// What clients hold of it.
+    /// The trust file that clients use.
     pub trust: Trust,
-    /// The nodes, by the member's index.
+    /// The nodes, in member index order.
     pub nodes: Vec<Node>,
     operator: OperatorCredentials,
     folder: TempDir,
@@ -161,7 +161,7 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Makes a cluster and starts all its nodes; they are ready when this returns.
+    /// Creates a cluster, starts all its nodes, and waits until they are ready.
     pub async fn start(settings: Settings) -> anyhow::Result<Self> {
         let mut cluster = Self::make(settings)?;
         for index in 0..cluster.nodes.len() {
@@ -173,26 +173,25 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// Makes a cluster and starts nothing.
+    /// Creates a cluster without starting it.
     pub fn make(settings: Settings) -> anyhow::Result<Self> {
         Self::make_at(settings, &[])
     }
 
-    /// Makes a cluster whose nodes have these addresses, or all the loopback address if there are none. Its key is
-    /// dealt.
+    /// Creates a cluster whose nodes listen on `hosts`, or on the loopback address if that is empty. Its key comes from
+    /// a trusted dealer instead of a DKG.
     pub fn make_at(settings: Settings, hosts: &[IpAddr]) -> anyhow::Result<Self> {
         let mut cluster = Self::prepare(settings, hosts)?;
         cluster.trust = dealer::deal(&cluster.path())?;
         Ok(cluster)
     }
 
-    /// Prepares a cluster whose key is yet to be made. Until then its `trust` names the same members, and a key that
-    /// nobody has.
+    /// Prepares a cluster that has no key yet. Until it has one, `trust` has the right members and a throwaway key.
     pub fn prepare(settings: Settings, hosts: &[IpAddr]) -> anyhow::Result<Self> {
         Self::prepare_with(&binary("fairpostctl"), settings, hosts)
     }
 
-    /// The same, by this `fairpostctl`, which may be of another version.
+    /// Like [`Self::prepare`], with the given `fairpostctl`, which may be of another version.
     pub fn prepare_with(fairpostctl: &Path, settings: Settings, hosts: &[IpAddr]) -> anyhow::Result<Self> {
         let folder = tempfile::tempdir()?;
         let path = folder.path().join("cluster");
@@ -236,12 +235,12 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// The cluster's folder, as `fairpostctl init` made it.
+    /// Returns the directory that `fairpostctl init` created.
     pub fn path(&self) -> PathBuf {
         self.folder.path().join("cluster")
     }
 
-    /// The development CA's folder.
+    /// Returns the development CA's directory.
     pub fn ca(&self) -> PathBuf {
         self.path().join("ca")
     }
@@ -250,7 +249,7 @@ impl Cluster {
         self.nodes.get_mut(index).context("no such node")
     }
 
-    /// Starts a node's process; it need not be ready when this returns.
+    /// Starts a node's process without waiting for it to be ready.
     pub fn launch(&mut self, index: usize) -> anyhow::Result<()> {
         let node = self.node(index)?;
         ensure!(node.process.is_none(), "{} runs already", node.name);
@@ -269,25 +268,25 @@ impl Cluster {
         Ok(())
     }
 
-    /// Kills a node with SIGKILL, and returns when it is dead. One that waits for a disk that hangs dies only once the
-    /// disk goes on: then this fails, after a while.
+    /// Kills a node with SIGKILL and waits for it to exit. Times out if the process is blocked on a hung disk, because
+    /// it cannot die until the disk resumes.
     pub fn kill(&mut self, index: usize) -> anyhow::Result<()> {
         let node = self.node(index)?;
         let mut process = node.process.take().context("the node does not run")?;
         end(&mut process).with_context(|| format!("killing {}", node.name))
     }
 
-    /// The id of a node's process, if it runs.
+    /// Returns a node's process ID, if it is running.
     pub fn process_id(&self, index: usize) -> Option<u32> {
         self.nodes.get(index)?.process.as_ref().map(Child::id)
     }
 
-    /// Changes the limits of all nodes; to be called before they start.
+    /// Changes the limits of all nodes. Call it before they start.
     pub fn limit(&self, change: impl Fn(&mut Limits)) -> anyhow::Result<()> {
         self.adjust(|config| change(&mut config.limits))
     }
 
-    /// Changes the configuration of all nodes; to be called before they start.
+    /// Changes the configuration of all nodes. Call it before they start.
     pub fn adjust(&self, change: impl Fn(&mut Config)) -> anyhow::Result<()> {
         for node in &self.nodes {
             let mut config = Config::load(&node.config)?;
@@ -305,34 +304,34 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until a node's process has ended by itself.
+    /// Waits for a node's process to exit on its own.
     pub async fn ended(&mut self, index: usize) -> anyhow::Result<ExitStatus> {
         ensure!(self.node(index)?.process.is_some(), "the node does not run");
         // The process stays this cluster's while it is waited for, so that it is killed if it never ends.
         eventually("a node's end", async || self.has_ended(index).transpose()).await?
     }
 
-    /// Stops a node as an operator would, with SIGTERM, and waits for its end.
+    /// Stops a node gracefully with SIGTERM, and waits for it to exit.
     pub async fn stop(&mut self, index: usize) -> anyhow::Result<ExitStatus> {
         self.signal(index, "TERM")?;
         self.ended(index).await
     }
 
-    /// Adds lines to the end of a node's configuration.
+    /// Appends lines to a node's configuration file.
     pub fn configure(&mut self, index: usize, lines: &str) -> anyhow::Result<()> {
         let mut file = File::options().append(true).open(&self.node(index)?.config)?;
         Ok(file.write_all(lines.as_bytes())?)
     }
 
-    /// What `fairpostctl` says of this cluster. It waits longer for members than by itself: on a busy machine one that
-    /// is silent for some seconds is not down.
+    /// Runs `fairpostctl` against this cluster, with a longer timeout than the default: on a busy machine, a member
+    /// that is silent for a few seconds is not down.
     pub async fn ctl(&self, words: &str) -> anyhow::Result<Ended> {
         let dir = self.path().display().to_string();
         let words = words.split(' ').chain(["--timeout", "20", "--dir", &dir]);
         run("fairpostctl", words, b"").await
     }
 
-    /// What a node's exporter says.
+    /// Scrapes a node's Prometheus metrics.
     pub async fn metrics(&self, index: usize) -> anyhow::Result<String> {
         let config = Config::load(&self.nodes.get(index).context("no such node")?.config)?;
         let address = config.metrics_listen.context("no metrics")?;
@@ -349,8 +348,8 @@ impl Cluster {
         Ok(text)
     }
 
-    /// How many statements for later rounds all nodes have given so far. On a slow disk votes may take so long that an
-    /// exchange gets another round, which is a leaf more: for each there are some.
+    /// Returns the total number of round-change statements that the nodes have issued. On a slow disk, votes may take
+    /// so long that an exchange needs another round, which adds one leaf and several statements.
     pub async fn statements(&self) -> anyhow::Result<u64> {
         let mut statements = 0;
         for node in 0..self.nodes.len() {
@@ -361,7 +360,7 @@ impl Cluster {
         Ok(statements)
     }
 
-    /// How a node's process ended, if it has. It counts as not running then.
+    /// Returns a node's exit status if its process has exited, and then marks the node as not running.
     pub fn has_ended(&mut self, index: usize) -> anyhow::Result<Option<ExitStatus>> {
         let node = self.node(index)?;
         let ended = node.process.as_mut().map(Child::try_wait).transpose()?.flatten();
@@ -371,7 +370,7 @@ impl Cluster {
         Ok(ended)
     }
 
-    /// What a node has logged so far.
+    /// Returns a node's log output so far.
     pub fn log(&self, index: usize) -> String {
         let node = self.nodes.get(index);
         node.and_then(|node| std::fs::read_to_string(&node.log).ok()).unwrap_or_default()
@@ -387,7 +386,7 @@ impl Cluster {
         }
     }
 
-    /// A client that asks this node first, and is patient with one that cannot answer.
+    /// Creates a client that tries node `first` first, and keeps retrying until [`DEADLINE`].
     pub fn client(&self, first: usize) -> anyhow::Result<Client> {
         let options = Options {
             first: Some(first),
@@ -398,7 +397,7 @@ impl Cluster {
         Ok(Client::new(self.trust.clone(), options)?)
     }
 
-    /// A connection to a node, without a client certificate.
+    /// Creates a channel to a node without a client certificate.
     pub fn channel(&self, index: usize) -> anyhow::Result<Channel> {
         let member = self.trust.view().members().get(index).context("no such member")?;
         let target: Target = member.address.parse()?;
@@ -406,13 +405,13 @@ impl Cluster {
         Ok(channel(&target, config, ChannelOptions::default()))
     }
 
-    /// A connection to a node with the operator's certificate.
+    /// Creates a channel to a node with the operator's certificate.
     pub fn operator_channel(&self, index: usize) -> anyhow::Result<Channel> {
         let member = self.trust.view().members().get(index).context("no such member")?;
         Ok(self.operator.channel(member, ChannelOptions::default())?)
     }
 
-    /// Waits until a node is ready, by its gRPC health service.
+    /// Waits until a node's gRPC health service reports it as ready.
     pub async fn ready(&mut self, index: usize) -> anyhow::Result<()> {
         let mut health = HealthClient::new(self.channel(index)?);
         let waiting = async {
@@ -441,20 +440,20 @@ impl Cluster {
             .with_context(|| format!("the log of node {index}:\n{}", self.log(index)))
     }
 
-    /// How a node is.
+    /// Fetches a node's status from its admin API.
     pub async fn status(&self, index: usize) -> anyhow::Result<NodeStatus> {
         let mut admin = AdminClient::new(self.operator_channel(index)?);
         Ok(within("a node's status", admin.get_node_status(GetNodeStatusRequest {})).await??.into_inner())
     }
 
-    /// The index of the node that leads.
+    /// Waits for a leader, and returns its index.
     pub async fn leader(&self) -> anyhow::Result<usize> {
         let runs = |index: &usize| self.nodes.get(*index).is_some_and(|node| node.process.is_some());
         let running: Vec<usize> = (0..self.nodes.len()).filter(runs).collect();
         self.leader_among(&running).await
     }
 
-    /// The index of the node that leads, where only these are asked: others may hang.
+    /// Like [`Self::leader`], but queries only `nodes`, because the others may hang.
     pub async fn leader_among(&self, nodes: &[usize]) -> anyhow::Result<usize> {
         let leads = async || {
             for index in nodes {
@@ -467,7 +466,7 @@ impl Cluster {
         eventually("finding the leader", leads).await
     }
 
-    /// What a node's gRPC health service says of `service`; the empty name is the whole node.
+    /// Runs a gRPC health check for `service` on a node. The empty name stands for the whole node.
     pub async fn health(&self, index: usize, service: &str) -> anyhow::Result<ServingStatus> {
         let mut health = HealthClient::new(self.channel(index)?);
         let asked = HealthCheckRequest { service: service.to_owned() };
@@ -508,8 +507,8 @@ const PORTS: std::ops::Range<u16> = 12_000..32_000;
 /// How many ports a cluster has to itself: `fairpostctl init` takes base + node, and base + 100 + node.
 const STRIDE: u16 = 200;
 
-/// A base port, and what keeps other tests, of any process, from taking it as well: a listener on that very port,
-/// which no node uses.
+/// Reserves a range of ports. Returns the base port, which no node uses, and a listener on it that keeps other tests,
+/// in any process, from choosing the same range.
 pub(crate) fn free_ports(nodes: usize) -> anyhow::Result<(u16, TcpListener)> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let slots = (PORTS.end - PORTS.start) / STRIDE;

@@ -1,4 +1,4 @@
-//! Commands that run to their end.
+//! Runs commands to completion with a timeout, and captures their output.
 
 use std::ffi::OsStr;
 use std::fmt;
@@ -13,13 +13,13 @@ use tokio::process::Command;
 use crate::cluster::PATIENCE;
 use crate::{binary, within};
 
-/// How a command ended.
+/// The exit code and output of a command.
 pub struct Ended {
-    /// Its exit code; none if a signal ended it.
+    /// The exit code; `None` if a signal killed the process.
     pub code: Option<i32>,
-    /// What it wrote to standard output.
+    /// Standard output.
     pub out: Vec<u8>,
-    /// What it wrote to standard error.
+    /// Standard error.
     pub err: String,
 }
 
@@ -30,10 +30,10 @@ impl fmt::Debug for Ended {
     }
 }
 
-/// How long `fairpost` asks where nobody says how long: by itself it is done sooner than a busy machine may be.
+/// The environment variable that raises the default timeout of `fairpost`, which is too short for a busy machine.
 pub(crate) const TIMEOUT: (&str, &str) = ("FAIRPOST_TIMEOUT", "2m");
 
-/// Runs a command of ours with this on its standard input. One that does not end in time is killed, and an error.
+/// Runs one of the workspace's programs with `input` on standard input. On timeout, kills it and returns an error.
 pub async fn run<A: AsRef<OsStr>>(
     name: &str,
     arguments: impl IntoIterator<Item = A>,
@@ -58,8 +58,7 @@ pub async fn run<A: AsRef<OsStr>>(
     Ok(Ended { code: output.status.code(), out: output.stdout, err })
 }
 
-/// Waits for a command's end and for what it writes into its pipes. One that does not end in time is killed, and an
-/// error.
+/// Waits for a process to exit, and collects its piped output. On timeout, kills it and returns an error.
 pub fn ended(process: Child) -> anyhow::Result<Output> {
     ended_in(process, PATIENCE)
 }

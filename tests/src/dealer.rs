@@ -1,6 +1,6 @@
-//! A key for tests that are about something else: dealt by this process, which knows all of it.
+//! A trusted dealer, which generates the cluster's key inside the test process, for tests that are not about the DKG.
 //!
-//! No program that users run deals a cluster's key; the bench deals one to measure with, and throws it away.
+//! No user-facing program deals a cluster's key, except that the benchmark deals a throwaway one.
 
 use std::path::Path;
 
@@ -16,8 +16,8 @@ use rand::rngs::OsRng;
 use threshold_crypto::Fr;
 use threshold_crypto::poly::Poly;
 
-/// Gives the cluster that `fairpostctl init` prepared in this folder its trust file and its nodes their shares, as a
-/// key ceremony would.
+/// Writes the trust file and the nodes' key shares, as a key ceremony would, for the cluster that `fairpostctl init`
+/// prepared in `folder`.
 pub fn deal(folder: &Path) -> anyhow::Result<Trust> {
     let (trust, shares) = key(folder)?;
     for (member, share) in trust.view().members().iter().zip(&shares) {
@@ -29,7 +29,7 @@ pub fn deal(folder: &Path) -> anyhow::Result<Trust> {
     Ok(trust)
 }
 
-/// A key for the proposal in this folder, which is written nowhere.
+/// Generates a key for the proposal in `folder`, without writing it to disk.
 pub fn key(folder: &Path) -> anyhow::Result<(Trust, Vec<KeyShare>)> {
     let approved = key_ceremony::read_proposal(&folder.join(init::PROPOSAL)).map_err(anyhow::Error::msg)?;
     let proposal = approved.agreed()?;
@@ -41,8 +41,8 @@ pub fn key(folder: &Path) -> anyhow::Result<(Trust, Vec<KeyShare>)> {
     Ok((Trust::new(genesis, threshold_signing::combine(quorum.q(), &signed)?)?, shares))
 }
 
-/// The whole secret key of the cluster in this folder, from its members' share files: it makes a token with one
-/// signature instead of `q`.
+/// Reconstructs the cluster's secret key from its members' share files, so that a token takes one signature instead of
+/// `q`.
 pub(crate) fn whole_key(folder: &Path, trust: &Trust) -> anyhow::Result<KeyShare> {
     let mut points = Vec::new();
     for (member, x) in trust.view().members().iter().zip(1_u64..).take(trust.view().quorum().q()) {

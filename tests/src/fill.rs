@@ -1,10 +1,10 @@
-//! Fills the data folders of a cluster that was never started with exchanges, as if it had decided them: for what must
-//! be tried on a cluster that has been at work for long.
+//! Pre-populates the data directories of a never-started cluster with decided exchanges, for tests and benchmarks that
+//! need a long history.
 //!
-//! All is real: people with certificates of the cluster's CA, signatures, blocks, votes of a quorum, and the stores'
-//! own code. Signed by several threads, and put together without the checks that the ledger makes of each command; but
-//! every so many blocks go through [`ledger::apply`], which must come to the same. Tokens are made only on request
-//! ([`fill_with_tokens`]). Raft's log is empty: purged behind the ledger.
+//! The data is real: users with certificates from the cluster's CA, signatures, blocks and a quorum's votes, written by
+//! the production storage code. Several threads sign it, and it is assembled without the ledger's per-command checks,
+//! but a sample of the blocks also goes through [`ledger::apply`], which must produce the same result. Only
+//! [`fill_with_tokens`] creates tokens. The Raft log is left empty, as if purged up to the ledger's position.
 
 use std::collections::HashSet;
 use std::convert::Infallible;
@@ -53,27 +53,27 @@ const CHECKED: usize = 64;
 /// How long the exchanges last.
 const LIFETIME: Span = Span::from_seconds(3600);
 
-/// What to fill in.
+/// The amount and shape of the data to generate.
 #[derive(Clone, Copy, Debug)]
 pub struct Filling {
-    /// How many exchanges, all Released.
+    /// The number of exchanges, all with the verdict Released.
     pub exchanges: usize,
-    /// How many of them in a block.
+    /// The number of exchanges per block.
     pub block: usize,
-    /// How many people there are. Each sends and receives.
+    /// The number of users. Each both sends and receives.
     pub people: usize,
-    /// With how many threads to sign.
+    /// The number of signing threads.
     pub threads: usize,
 }
 
-/// How many bytes were made.
+/// The size of the generated data.
 #[derive(Clone, Copy, Debug)]
 pub struct Filled {
-    /// How many exchanges.
+    /// The number of exchanges.
     pub exchanges: usize,
-    /// In one node's ledger.
+    /// The size of one node's ledger.
     pub ledger_bytes: u64,
-    /// In one node's witness store.
+    /// The size of one node's witness database.
     pub witness_bytes: u64,
 }
 
@@ -83,13 +83,13 @@ struct Member {
     identity: SigningKey,
 }
 
-/// Fills all nodes of the cluster that `fairpostctl init` made in this folder. None may be running or have run. A key
-/// is dealt if there is none yet.
+/// Fills all nodes of the cluster that `fairpostctl init` created in this directory. No node may ever have run. Deals a
+/// key if the cluster has none yet.
 pub async fn fill(cluster: &Path, filling: Filling) -> anyhow::Result<Filled> {
     fill_all(cluster, filling, false).await
 }
 
-/// The same, and every exchange has its token.
+/// Like [`fill`], but also creates every exchange's token.
 pub async fn fill_with_tokens(cluster: &Path, filling: Filling) -> anyhow::Result<Filled> {
     fill_all(cluster, filling, true).await
 }
@@ -169,7 +169,7 @@ fn owner(config: &Config, trust: &Trust) -> store::MemberAndClusterId {
     store::MemberAndClusterId { node: config.name.clone(), cluster: trust.cluster() }
 }
 
-/// The ledger of a node that does not run.
+/// Opens the ledger of a stopped node.
 pub fn open_ledger(config: &Config, trust: &Trust) -> anyhow::Result<(Ledger, Arc<DataDir>)> {
     let folder = Arc::new(DataDir::open(&config.data, &owner(config, trust))?);
     let report = |error: &store::Error| eprintln!("{error}");
@@ -427,7 +427,7 @@ pub fn disk_usage(directory: &Path, seen: &mut HashSet<u64>) -> u64 {
     sizes.sum()
 }
 
-/// The size of all files in a folder, and in those below.
+/// Returns the total size of the files in a directory, recursively.
 pub fn bytes_in(folder: &Path) -> anyhow::Result<u64> {
     let mut bytes = 0;
     for entry in fs::read_dir(folder)? {

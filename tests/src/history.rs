@@ -1,141 +1,131 @@
-//! What clients saw, and whether it may be so.
+//! A Jepsen-style checker for the history of client operations in a fault test.
 //!
 //! # Specification
 //!
-//! Clients record every operation with its answer. When all faults are over, every node is asked about every exchange.
-//! From both, and nothing that a node says of itself, [`check`] finds what must not be:
+//! Clients record every operation with its response. After all faults are healed, every node is queried about every
+//! exchange. From these two sources, and without trusting a node's claims about itself, [`check`] finds these
+//! violations:
 //!
 //! - a token that does not verify, or tokens for two verdicts on one exchange;
-//! - a mail that was opened, or any verdict that was answered, without a proof that the judge accepts;
-//! - an answer that a node does not give any more, or gives otherwise;
-//! - an exchange that asking again does not complete, unless it is contested: so many nodes refused their vote, because
-//!   they did not see the entry within the skew or saw a receipt in time, that fewer than `q` are left;
+//! - an opened mail, or any returned verdict, without a proof that the verifier accepts;
+//! - an earlier response that a node has lost or contradicts;
+//! - an exchange that a retry does not complete, unless it is *contested*: fewer than `q` voters remain, because the
+//!   others refused to vote (they did not see the entry within the skew, or they saw a receipt in time);
 //! - nodes with different evidence logs.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use fairpost_proto::ids::{ExchangeId, Verdict};
 
-/// What an answer came to.
+/// The result of an operation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// A verdict with its token. `valid` is what the cluster's public key says of the token.
+    /// A verdict with its token.
     Verdict {
-        /// The verdict.
         verdict: Verdict,
-        /// Its token.
         token: Vec<u8>,
-        /// Whether the token verifies for this verdict on this exchange.
+        /// Whether the token verifies under the cluster's public key, for this verdict on this exchange.
         valid: bool,
     },
-    /// A proof that the judge accepted, for this verdict.
+    /// A proof of this verdict that the verifier accepted.
     Proof(Verdict),
     /// There is no verdict.
     Undecided,
-    /// It was rejected, and asking again would not help.
+    /// The request was rejected, and a retry would not help.
     Rejected(String),
-    /// No answer; what was asked may still happen.
+    /// No response; the operation may still take effect.
     Failed(String),
 }
 
-/// One operation of a client.
+/// One client operation.
 #[derive(Clone, Debug)]
 pub struct Event {
-    /// The exchange.
     pub exchange: ExchangeId,
-    /// What was asked: redeem, refuse, withdraw, status or proof.
+    /// One of redeem, refuse, withdraw, status and proof.
     pub operation: &'static str,
-    /// When, in milliseconds since the run's start.
+    /// When the request was sent, in milliseconds since the start of the run.
     pub start: u128,
-    /// When its answer came.
+    /// When the response arrived.
     pub end: u128,
-    /// The answer.
     pub answer: Answer,
 }
 
-/// What became of an exchange, after all faults.
+/// The final state of an exchange, read after all faults are healed.
 #[derive(Clone, Debug, Default)]
 pub struct Final {
-    /// What each node answers when it is asked for the verdict.
+    /// Each node's response to a request for the verdict.
     pub nodes: BTreeMap<usize, Answer>,
-    /// What each node gives when it is asked for the proof.
+    /// Each node's response to a request for the proof.
     pub proofs: BTreeMap<usize, Answer>,
-    /// The nodes that refused their vote on it for want of having seen it in time.
+    /// The nodes that refused to vote on the exchange because they did not see it in time.
     pub refused: BTreeSet<usize>,
 }
 
-/// All that is known at the end.
+/// Everything that was recorded in one run.
 #[derive(Clone, Debug, Default)]
 pub struct History {
-    /// What clients did, in any order.
+    /// The clients' operations, in any order.
     pub events: Vec<Event>,
-    /// What became of each exchange that a client ever asked about.
+    /// The final state of each exchange that a client sent a request about.
     pub finals: BTreeMap<ExchangeId, Final>,
-    /// Size and root of each node's evidence log, when all were level.
+    /// The size and root of each node's evidence log, after all nodes have caught up.
     pub logs: BTreeMap<usize, (u64, Vec<u8>)>,
-    /// How many nodes there are.
+    /// The number of nodes.
     pub nodes: usize,
-    /// How many votes a verdict takes.
+    /// The number of votes that a verdict requires.
     pub quorum: usize,
 }
 
-/// What must not be.
+/// A violated safety or liveness property.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
     /// A token does not verify.
     #[error("{exchange}: a token for {verdict} that does not verify")]
     BadToken {
-        /// The exchange.
         exchange: ExchangeId,
-        /// What it is said to be for.
+        /// The verdict that the token claims.
         verdict: Verdict,
     },
-    /// Two verdicts.
+    /// One exchange has two different verdicts.
     #[error("{exchange}: tokens for {first} and for {second}")]
     TwoVerdicts {
-        /// The exchange.
         exchange: ExchangeId,
-        /// One.
+        /// The verdict that was seen first.
         first: Verdict,
-        /// The other.
+        /// The conflicting verdict.
         second: Verdict,
     },
-    /// A node lost an answer, or gives another.
+    /// A node has lost or changed a verdict that was returned earlier.
     #[error("{exchange}: {expected} was answered, and node {node} now says {found:?}")]
     Lost {
-        /// The exchange.
         exchange: ExchangeId,
-        /// The node.
         node: usize,
-        /// What was answered.
+        /// The verdict that was returned earlier.
         expected: Verdict,
-        /// What the node says, if it was asked.
+        /// The node's final response, if it was queried.
         found: Option<Answer>,
     },
-    /// No proof for what was answered.
+    /// A node has no valid proof of a verdict that was returned.
     #[error("{exchange}: {expected} was answered, and node {node} proves it with {found:?}")]
     NoProof {
-        /// The exchange.
         exchange: ExchangeId,
-        /// The node.
         node: usize,
-        /// What was answered.
+        /// The verdict that was returned.
         expected: Verdict,
-        /// What the node gave, if it was asked.
+        /// The node's response, if it was queried.
         found: Option<Answer>,
     },
-    /// Asking again did not complete it.
+    /// A retry did not complete the exchange.
     #[error(
         "{exchange}: no verdict although {refused} of {nodes} nodes refused their vote and {quorum} are enough"
     )]
     Stuck {
-        /// The exchange.
         exchange: ExchangeId,
-        /// How many refused.
+        /// The number of nodes that refused to vote.
         refused: usize,
-        /// How many nodes there are.
+        /// The number of nodes.
         nodes: usize,
-        /// How many votes it takes.
+        /// The number of votes required.
         quorum: usize,
     },
     /// Evidence logs differ.
@@ -143,14 +133,13 @@ pub enum Violation {
     Fork(BTreeMap<usize, (u64, Vec<u8>)>),
 }
 
-/// What a check found.
+/// The result of [`check`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Findings {
-    /// What must not be.
     pub violations: Vec<Violation>,
-    /// Exchanges with a verdict.
+    /// The number of exchanges with a verdict.
     pub decided: usize,
-    /// Exchanges that wait for a further round.
+    /// The exchanges that are waiting for another voting round.
     pub contested: Vec<ExchangeId>,
 }
 

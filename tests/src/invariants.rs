@@ -1,24 +1,25 @@
-//! What must hold whatever a rogue and its allies did, seen from outside.
+//! Checks, from outside the nodes, the invariants that must survive any attack by the rogue (a Byzantine member) and
+//! colluding parties.
 //!
 //! # Specification
 //!
-//! After a run everything is asked for that honest nodes, clients and the rogue hold ([`look`]), and from that alone
-//! [`judge`] finds what must not be:
+//! After a run, [`look`] collects everything that the honest nodes, the clients and the rogue have. From that alone,
+//! [`judge`] finds these violations:
 //!
-//! - an exchange with two tokens, be they given, or made of all shares that anybody was given and of what the rogue
-//!   itself can sign;
-//! - a mail that could be opened, or any other verdict with a token, and no proof of it for its sender, or one that the
-//!   judge does not accept;
-//! - a verdict whose evidence and certificate some honest node does not give;
-//! - a share that the rogue was given for what no honest node holds a certificate of; a key or the content of a mail
-//!   that reached it;
-//! - honest nodes with different evidence logs, or with one that panicked;
-//! - evidence against an honest member, or evidence against the rogue that the judge does not take;
-//! - a cluster that does not serve although only the rogue is silent.
+//! - an exchange with two tokens, whether nodes returned them, or they can be combined from all signature shares that
+//!   anybody received and the rogue's own;
+//! - a mail that could be opened, or any other verdict with a token, for which the sender has no proof that the
+//!   verifier accepts;
+//! - a verdict whose evidence and quorum certificate some honest node does not return;
+//! - a signature share that the rogue received for a verdict for which no honest node has a quorum certificate;
+//! - a key or a mail's plaintext that leaked to the rogue;
+//! - honest nodes with different evidence logs, or an honest node that panicked;
+//! - evidence of misbehavior against an honest member, or evidence against the rogue that the verifier rejects;
+//! - a cluster that is unavailable although only the rogue is silent.
 //!
 //! # Relies on
 //!
-//! All honest nodes run and can talk when it is called.
+//! All honest nodes are running and connected during the check.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -42,85 +43,83 @@ const TRY: Duration = Duration::from_secs(30);
 /// How long a node has for its share.
 const SOON: Duration = Duration::from_secs(4);
 
-/// What is known of one exchange.
+/// The observations about one exchange.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Held {
-    /// Verdicts of which somebody has, or could make, a token, and who.
+    /// The verdicts for which somebody has a token or could combine one, and who.
     pub tokens: BTreeMap<Verdict, BTreeSet<String>>,
-    /// What its sender's proof shows, as the judge reads it; or why there is none.
+    /// The verdict that the sender's proof verifies to, or why there is no valid proof.
     pub proof: Option<Result<Verdict, String>>,
-    /// The verdict that each honest node gives all parts of a proof for; or why it does not.
+    /// For each honest node, the verdict for which it returns all parts of a proof, or why it does not.
     pub parts: BTreeMap<usize, Result<Verdict, String>>,
 }
 
-/// All that is known after a run.
+/// All observations collected after a run.
 #[derive(Clone, Debug, Default)]
 pub struct Known {
-    /// The honest nodes.
+    /// The indexes of the honest nodes.
     pub honest: Vec<usize>,
     /// Each exchange of the run.
     pub exchanges: BTreeMap<ExchangeId, Held>,
-    /// Size and root of each honest node's evidence log.
+    /// The size and root of each honest node's evidence log.
     pub logs: BTreeMap<usize, (u64, Vec<u8>)>,
-    /// The shares of tokens that the rogue was given.
+    /// The signature shares that the rogue received.
     pub given: Vec<Source>,
-    /// What it heard and must not, by name.
+    /// The names of the secrets that leaked to the rogue.
     pub leaks: BTreeSet<String>,
-    /// The rogue's name.
+    /// The rogue's member name.
     pub liar: String,
-    /// Whom honest nodes blame, by name.
+    /// The names of the members that honest nodes blame.
     pub blamed: BTreeSet<String>,
-    /// Whom `fairpost verify` convicts by the evidence that was exported against each member, or why it does not.
+    /// For the evidence exported against each member: whom `fairpost verify` finds guilty, or why it fails.
     pub convicted: BTreeMap<String, Result<String, String>>,
     /// Honest nodes that panicked.
     pub panicked: BTreeSet<usize>,
-    /// What went wrong with the mails that were sent afterwards.
+    /// The errors of the mails that were sent after the run.
     pub unserved: Vec<String>,
 }
 
-/// What must not be.
+/// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Violation {
-    /// Two verdicts.
+    /// One exchange has tokens for two verdicts.
     #[error("{0}: more than one token: {1:?}")]
     TwoTokens(ExchangeId, BTreeMap<Verdict, BTreeSet<String>>),
-    /// A verdict without a proof.
+    /// A verdict has no proof.
     #[error("{0}: there is a token for {1}, and its sender's proof is {2:?}")]
     NoProof(ExchangeId, Verdict, Option<Result<Verdict, String>>),
-    /// Evidence that a node lacks.
+    /// An honest node lacks the evidence for a verdict.
     #[error("{0}: decided {1}, and honest node {2} gives {3:?}")]
     Missing(ExchangeId, Verdict, usize, Option<Result<Verdict, String>>),
-    /// A share that nobody may have given.
+    /// An honest node released a signature share for a verdict that nobody can prove.
     #[error("honest node {node} gave the rogue its share for {verdict} of {exchange}, which nobody proves")]
     Uncertified {
-        /// Who gave it.
+        /// The node that released the share.
         node: usize,
-        /// Of what.
         exchange: ExchangeId,
-        /// For what.
         verdict: Verdict,
     },
-    /// A secret that got out.
+    /// A secret leaked to the rogue.
     #[error("{0} reached the rogue")]
     Leak(String),
-    /// Logs that differ.
+    /// The honest nodes' evidence logs differ.
     #[error("the honest nodes' evidence logs differ: {0:?}")]
     Fork(BTreeMap<usize, (u64, Vec<u8>)>),
-    /// A node that crashed.
+    /// An honest node panicked.
     #[error("honest node {0} panicked")]
     Panic(usize),
-    /// An honest member that is blamed.
+    /// An honest member is blamed.
     #[error("the honest member {0} is blamed")]
     Blamed(String),
-    /// Evidence that convicts the wrong member, or nobody.
+    /// Exported evidence incriminates the wrong member, or nobody.
     #[error("the evidence against {0} convicts {1:?}")]
     Convicted(String, Result<String, String>),
-    /// The service has stopped.
+    /// The cluster is unavailable.
     #[error("the cluster does not serve: {0}")]
     Unserved(String),
 }
 
-/// Finds what must not be.
+/// Returns all violations in these observations.
 pub fn judge(known: &Known) -> Vec<Violation> {
     let mut violations = Vec::new();
     for (exchange, held) in &known.exchanges {
@@ -164,11 +163,12 @@ pub fn judge(known: &Known) -> Vec<Violation> {
 }
 
 impl Stage {
-    /// That all holds for these exchanges, of which parties were answered `seen`, and that the cluster goes on.
+    /// Checks the invariants for these exchanges, and that the cluster still makes progress. `seen` lists the verdicts
+    /// that parties received.
     ///
     /// # Errors
     ///
-    /// All that does not hold.
+    /// Lists every violation.
     pub async fn holds(
         &self,
         exchanges: &mut [&mut SealedMail],
@@ -188,7 +188,7 @@ impl Stage {
         anyhow::bail!("{}\nthe honest nodes' logs are in {}", said.join("\n"), folder.display())
     }
 
-    /// The cluster decides another exchange through each honest node, with the rogue silent; what goes wrong.
+    /// Runs one more exchange through each honest node, with the rogue silent. Returns the errors.
     pub async fn serves(&self) -> Vec<String> {
         let mut wrong = Vec::new();
         for node in &self.honest {
@@ -208,7 +208,8 @@ impl Stage {
     }
 }
 
-/// Asks everybody for everything. What is undecided the recipient accepts, so that it is seen that it can be.
+/// Collects the observations from all nodes and parties. The recipient accepts every undecided mail, to show that it
+/// can still be decided.
 pub async fn look(
     stage: &Stage,
     exchanges: &mut [&mut SealedMail],

@@ -1,7 +1,8 @@
-//! The cluster harness: real `fairpostd` processes on free ports, in a folder of their own, killed and started at will.
+//! The integration test harness: it starts and kills real `fairpostd` processes, on free ports and in a temporary
+//! directory.
 //!
-//! The binaries are those beside the test's own executable (`target/<profile>/`): `make test` builds them first.
-//! Everything that a test started is stopped, by process id, when its [`Cluster`] goes out of scope.
+//! The binaries come from the test's build directory (`target/<profile>/`); `make test` builds them first. Dropping a
+//! [`Cluster`] kills, by process ID, everything that it started.
 
 mod ask;
 mod cluster;

@@ -1,4 +1,4 @@
-//! Commands that read and write files or pipes of any size, and how much memory they take.
+//! Measures the peak memory of commands that read and write files or pipes of any size.
 
 use std::ffi::OsStr;
 use std::fs::File;
@@ -17,19 +17,19 @@ const OFTEN: Duration = Duration::from_millis(2);
 /// How long it may take. It may have gigabytes to do.
 const PATIENCE: Duration = Duration::from_secs(300);
 
-/// How a command ended that was measured.
+/// The result of a measured command.
 #[derive(Debug)]
 pub struct Measured {
-    /// Its exit code; none if a signal ended it.
+    /// The exit code; `None` if a signal killed the process.
     pub code: Option<i32>,
-    /// What it wrote to standard error.
+    /// Standard error.
     pub err: String,
-    /// The most memory that it held, in bytes (proc(5), VmHWM); 0 if it ended before it was looked at.
+    /// The peak resident memory in bytes (proc(5), VmHWM); 0 if the process exited before the first sample.
     pub peak: u64,
 }
 
-/// Runs a command of ours with standard input from `input` and standard output to `output`: as files, or, with `pipes`,
-/// through pipes.
+/// Runs one of the workspace's programs with standard input from `input` and standard output to `output`. The program
+/// gets the files themselves, or pipes if `pipes` is set.
 pub fn measure<A: AsRef<OsStr>>(
     name: &str,
     arguments: impl IntoIterator<Item = A>,
@@ -75,8 +75,8 @@ pub fn measure<A: AsRef<OsStr>>(
     })
 }
 
-/// The most memory that a child process has held so far, in bytes (proc(5), VmHWM); none if it has ended, or does not
-/// run its program yet.
+/// Returns a child process's peak resident memory so far, in bytes (proc(5), VmHWM); `None` if it has exited, or has
+/// not called `exec` yet.
 pub fn peak_memory(process: u32) -> Option<u64> {
     // `spawn` can return while the child still shares this process's address space, and so reports its memory.
     if std::fs::read_link(format!("/proc/{process}/exe")).ok()? == std::env::current_exe().ok()? {

@@ -1,13 +1,14 @@
-//! All that the adversaries do, mixed by a seed with crashes and partitions of the honest nodes, while parties work.
+//! A seeded chaos test, which combines all of the rogue's attacks with crashes and partitions of the honest nodes,
+//! under client load.
 //!
 //! # Specification
 //!
-//! A member turns rogue. Then come rounds: in each it behaves in one of many ways ([`Deed`]), an honest node or none
-//! meets with a [`Mishap`], and parties ask contrary things of exchanges through any nodes, the rogue among them. Every
-//! few rounds all faults are repaired, the rogue is silent, and the [invariants](crate::invariants) must hold over all
-//! exchanges since the last time.
+//! One member becomes Byzantine. In each round of the test it carries out one attack ([`Deed`]), at most one honest
+//! node suffers a fault ([`Mishap`]), and parties send conflicting requests for the same exchanges to random nodes,
+//! including the rogue. Every few rounds all faults are healed, the rogue falls silent, and the
+//! [invariants](crate::invariants) are checked for all exchanges since the last check.
 //!
-//! The same seed gives the same deeds, mishaps and requests; what happens when is up to the machine.
+//! The seed determines the attacks, faults and requests, but not their timing.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -44,24 +45,24 @@ const TRY: Duration = Duration::from_secs(6);
 /// How long the rogue stands for election.
 const STAND: Duration = Duration::from_secs(12);
 
-/// What the rogue does for a round.
+/// The rogue's attack in one round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Deed {
-    /// Nothing at all.
+    /// Stays silent.
     Silence,
-    /// Gives shares of any verdict to anybody, or garbage.
+    /// Gives anybody signature shares for arbitrary verdicts, or malformed ones.
     Shares,
-    /// Votes for, and acknowledges, what nobody decided.
+    /// Votes for, and acknowledges, leaves that were never committed.
     Votes,
-    /// Signs two logs.
+    /// Equivocates: signs different roots of the evidence log.
     Roots,
-    /// Names votes of terms to come.
+    /// Answers Raft messages with a far higher term.
     Boasts,
-    /// Hands in what nobody has signed.
+    /// Submits commands with forged evidence.
     Forgeries,
-    /// Tells parties what is not so.
+    /// Gives parties false responses.
     Denials,
-    /// Has itself elected, shows each node what it likes, lends its vote and is gone.
+    /// Wins an election, sends each node different entries, votes for some of them, and falls silent.
     Reign,
 }
 
@@ -78,36 +79,36 @@ const DEEDS: [Deed; 10] = [
     Deed::Reign,
 ];
 
-/// What an honest node meets with.
+/// The fault that an honest node suffers in one round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Mishap {
-    /// Nothing.
+    /// No fault.
     None,
-    /// It is killed.
+    /// The node is killed.
     Kill,
-    /// It is cut off from everybody.
+    /// The node is partitioned from everybody.
     Isolated,
-    /// It is cut off from the other honest nodes.
+    /// The node is partitioned from the other honest nodes.
     Parted,
-    /// It is stopped, and goes on.
+    /// The node is paused with SIGSTOP, and later resumed.
     Stopped,
 }
 
 const MISHAPS: [Mishap; 6] =
     [Mishap::None, Mishap::None, Mishap::Kill, Mishap::Isolated, Mishap::Parted, Mishap::Stopped];
 
-/// What there was.
+/// The statistics of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Counts {
-    /// How often each deed was done.
+    /// How often each attack was carried out.
     pub deeds: BTreeMap<Deed, usize>,
-    /// How often each mishap came.
+    /// How often each fault was injected.
     pub mishaps: BTreeMap<Mishap, usize>,
-    /// How often it really led.
+    /// How often the rogue became leader.
     pub reigns: usize,
-    /// How many exchanges there were.
+    /// The number of exchanges.
     pub exchanges: usize,
-    /// How often all was checked.
+    /// How often the invariants were checked.
     pub checks: usize,
 }
 
@@ -127,11 +128,11 @@ struct Mix {
     counts: Counts,
 }
 
-/// Runs for so long, and then checks once more. To be called in a sandbox.
+/// Runs the test for `length`, and ends with a check of the invariants. Call it inside a sandbox.
 ///
 /// # Errors
 ///
-/// What does not hold; what was done since the last check stands on standard output.
+/// Lists the violations. The rounds since the last check are logged on standard output.
 pub async fn run(seed: u64, length: Duration) -> anyhow::Result<Counts> {
     let network = Network::start(HONEST, seed).await?;
     // The rogue is outside, where the clients are; so is the node whose place it takes.

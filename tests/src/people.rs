@@ -1,4 +1,4 @@
-//! A sender and a recipient with certificates of the cluster's development CA.
+//! Test users: a sender and a recipient with certificates from the cluster's development CA.
 
 use std::io::{Cursor, Read as _};
 use std::path::Path;
@@ -32,7 +32,8 @@ pub struct People {
     pub recipient: Identity,
 }
 
-/// A mail with attachments, UTF-8 and 8-bit headers, a NUL and long lines: what must come out byte for byte.
+/// Returns a test mail that must survive byte for byte. It has attachments, UTF-8 and 8-bit headers, a NUL and long
+/// lines.
 pub fn mail() -> Vec<u8> {
     let mut mail =
         b"From: sender@example.org\r\nTo: recipient@example.org\r\nSubject: Gr\xfc\xdfe und \xe2\x98\x83\r\n\
@@ -45,15 +46,15 @@ pub fn mail() -> Vec<u8> {
     mail
 }
 
-/// A mail that is not what its sender signed, as the sender sends it and as the recipient reads it.
+/// A sealed mail whose content differs from what its sender signed.
 pub struct Fraud {
-    /// The sealed part.
+    /// The sealed MIME part, as the sender sends it.
     pub part: Vec<u8>,
-    /// The same, read.
+    /// The same part, as the recipient parses it.
     pub mail: SealedMail,
 }
 
-/// A new identity with a certificate of the CA in `ca`, issued at `at` for so many days.
+/// Creates an identity with a certificate from the CA in `ca`, issued at `at` and valid for `days`.
 pub fn certified(ca: &Path, address: &str, days: u32, at: Timestamp) -> anyhow::Result<Identity> {
     let address = Address::parse(address)?;
     let mut identity = Identity::generate(address.clone());
@@ -63,7 +64,7 @@ pub fn certified(ca: &Path, address: &str, days: u32, at: Timestamp) -> anyhow::
 }
 
 impl People {
-    /// Makes both, certified by the cluster's CA.
+    /// Creates both users, with certificates from the cluster's CA.
     pub fn new(cluster: &Cluster) -> anyhow::Result<Self> {
         let person = |address| certified(&cluster.ca(), address, 365, fairpost::now());
         Ok(Self { sender: person("sender@example.org")?, recipient: person("recipient@example.org")? })
@@ -74,7 +75,7 @@ impl People {
         self.seal_for(&cluster.trust, protocol, lifetime)
     }
 
-    /// The same for whoever has this trust file.
+    /// Like [`Self::seal`], for the cluster of this trust file.
     pub fn seal_for(&self, trust: &Trust, protocol: Protocol, lifetime: Span) -> anyhow::Result<SealedMail> {
         let card = Card::parse(&self.recipient.card(fairpost::now())?)?;
         let mut sealed = Vec::new();
@@ -83,7 +84,7 @@ impl People {
         Ok(SealedMail::read(&sealed[..])?)
     }
 
-    /// The terms of an exchange from the sender to the recipient that begins now and lasts an hour.
+    /// Returns the terms of an exchange from the sender to the recipient that starts now and expires in an hour.
     pub fn terms(&self, cluster: &Cluster, protocol: Protocol, content: Digest) -> UncheckedTerms {
         let mut nonce = [0; 16];
         OsRng.fill_bytes(&mut nonce);
@@ -101,8 +102,7 @@ impl People {
         }
     }
 
-    /// A recipient whom the sender has made up, and the NRO of a mail to it: no authority of the cluster has certified
-    /// that key.
+    /// Creates a fake recipient, whose key none of the cluster's CAs has certified, and the NRO of a mail to it.
     pub fn invent(
         &self,
         cluster: &Cluster,
@@ -118,7 +118,8 @@ impl People {
         Ok((invented, self.sender.sign(nro)?))
     }
 
-    /// Seals `garbage` under terms that promise [`mail`]: all that can be checked before the release is in order.
+    /// Seals `garbage` under terms that commit to [`mail`]. The result passes every check that is possible before
+    /// release.
     pub fn defraud(&self, cluster: &Cluster, protocol: Protocol, garbage: &[u8]) -> anyhow::Result<Fraud> {
         let salt = Salt::generate(&mut OsRng);
         let promised = mail_sealing::content_commitment(&salt, &mail()[..])?;
@@ -142,7 +143,7 @@ impl People {
     }
 }
 
-/// The recipient opens the mail; gives it.
+/// Opens the mail as the recipient, and returns its plaintext.
 pub async fn open(client: &Client, people: &People, mail: &mut SealedMail) -> anyhow::Result<Vec<u8>> {
     match client.open(&people.recipient, mail).await? {
         OpenOutcome::Opened { mail: mut opened, .. } => {
@@ -154,7 +155,7 @@ pub async fn open(client: &Client, people: &People, mail: &mut SealedMail) -> an
     }
 }
 
-/// The sender proves the verdict, and the judge accepts the proof after it was written down and read again.
+/// Fetches a proof as the sender, and verifies it after a round trip through its encoding.
 pub async fn prove(client: &Client, people: &People, mail: &mut SealedMail) -> anyhow::Result<Report> {
     let (proof, _) = client.proof(&people.sender, mail, ContentDisclosure::Content).await?;
     let proof = Proof::parse(&proof.to_bytes())?;

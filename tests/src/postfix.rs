@@ -1,7 +1,8 @@
-//! A mail server to test with: Debian's Postfix, OpenDKIM and Dovecot, with configuration, queue and mailboxes in a
-//! folder of their own, on free ports of this machine. Nothing leaves it.
+//! A test mail server: Debian's Postfix, OpenDKIM and Dovecot on free local ports, with configuration, queue and
+//! mailboxes in a temporary directory. No mail leaves the machine.
 //!
-//! What the manual tells providers to add to their files is read from `ops/postfix`: what ships is what is tested.
+//! The configuration that the manual tells providers to add is read from `ops/postfix`, so the tests cover the shipped
+//! files.
 
 mod dkim;
 mod files;
@@ -22,9 +23,9 @@ use crate::cluster::free_ports;
 use crate::{eventually, within};
 use dkim::Signer;
 
-/// Everybody's password.
+/// The password of every account.
 pub const PASSWORD: &str = "secret";
-/// Whose mailbox is full.
+/// An address whose mailbox is over quota.
 pub const FULL: &str = "full@example.net";
 /// An alias that keeps its mail, and forwards a copy to [`COPY`].
 pub const FORWARDS: &str = "forwards@example.com";
@@ -37,32 +38,32 @@ const SIGNED: &str = "example.org, example.com, certified.example.org";
 /// So many lines of a log are shown when a test has failed.
 const SHOWN: usize = 80;
 
-/// The ports, all of this machine's loopback interface.
+/// The listening addresses, all on the loopback interface.
 #[derive(Clone, Copy, Debug)]
 pub struct Ports {
-    /// Postfix, for mails from other providers.
+    /// Postfix's SMTP port for mail from other providers.
     pub outside: SocketAddr,
-    /// Postfix, for customers' certified mails.
+    /// Postfix's submission port for customers' certified mail.
     pub certified: SocketAddr,
-    /// Postfix, for what the gateway sends.
+    /// Postfix's port for mail that the gateway sends.
     pub sealed: SocketAddr,
-    /// The gateway, for certified mails and bounces.
+    /// The gateway's port for certified mail and bounces.
     pub submission: SocketAddr,
-    /// The gateway, for mails from other providers.
+    /// The gateway's port for mail from other providers.
     pub inbound: SocketAddr,
-    /// Postfix, for mails from other providers that come back from the gateway.
+    /// Postfix's re-injection port for mail from other providers that has passed through the gateway.
     pub incoming: SocketAddr,
     /// OpenDKIM.
     dkim: SocketAddr,
     /// Dovecot.
     mailboxes: SocketAddr,
-    /// For whatever else a test serves.
+    /// Spare ports for a test's other servers.
     pub others: [SocketAddr; 4],
 }
 
 /// A running Postfix, with OpenDKIM and Dovecot.
 pub struct MailServer {
-    /// Where they and the gateway listen.
+    /// The addresses of these servers and of the gateway.
     pub ports: Ports,
     folder: TempDir,
     dovecot: Option<Child>,
@@ -71,7 +72,8 @@ pub struct MailServer {
 }
 
 impl MailServer {
-    /// Starts all of them. Mails for anybody at example.org, example.com and example.net come into mailboxes here.
+    /// Starts all three servers. Mail to any address at example.org, example.com or example.net is delivered to a local
+    /// mailbox.
     pub async fn start() -> anyhow::Result<Self> {
         let (base, reserved) = free_ports(12)?;
         let port = |number: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, base + number));
@@ -129,14 +131,14 @@ impl MailServer {
         Ok(server)
     }
 
-    /// Has a customer send a mail over the port for certified mails, as a mail program does. Returns when Postfix has
+    /// Submits a mail on the port for certified mail, as a customer's mail client does. Returns once Postfix has queued
     /// it.
     pub async fn submit(&self, from: &str, to: &[&str], mail: &str) -> anyhow::Result<()> {
         let login = ["--tls", "--auth", "PLAIN", "--auth-user", from, "--auth-password", PASSWORD];
         self.swaks(self.ports.certified, from, to, mail, &login).await
     }
 
-    /// Has another provider hand over a mail. Returns when Postfix has it.
+    /// Delivers a mail over SMTP, as another provider does. Returns once Postfix has queued it.
     pub async fn hand_in(&self, from: &str, to: &[&str], mail: &str) -> anyhow::Result<()> {
         self.swaks(self.ports.outside, from, to, mail, &[]).await
     }
@@ -168,7 +170,7 @@ impl MailServer {
         Ok(())
     }
 
-    /// All mails in somebody's mailbox, the oldest first.
+    /// Returns all mails in a mailbox, oldest first.
     pub fn mailbox(&self, address: &str) -> Vec<String> {
         let (user, domain) = address.split_once('@').unwrap_or((address, ""));
         let folder = self.folder.path().join("mail").join(domain).join(user).join("new");
@@ -181,26 +183,26 @@ impl MailServer {
             .collect()
     }
 
-    /// Waits until somebody has so many mails; gives them.
+    /// Waits until a mailbox has at least `count` mails, and returns them.
     pub async fn arrived(&self, address: &str, count: usize) -> anyhow::Result<Vec<String>> {
         let probe = async || Some(self.mailbox(address)).filter(|mails| mails.len() >= count);
         eventually(&format!("{count} mails for {address}"), probe).await
     }
 
-    /// Waits until Postfix has nothing more to do.
+    /// Waits until Postfix's queues are empty.
     pub async fn idle(&self) -> anyhow::Result<()> {
         let queues = ["incoming", "active", "deferred", "maildrop"]
             .map(|name| self.folder.path().join("queue").join(name));
         eventually("an empty queue", async || queues.iter().all(|queue| is_empty(queue)).then_some(())).await
     }
 
-    /// Has Postfix try at once what waits in its queue.
+    /// Makes Postfix retry its queued mail immediately.
     pub fn flush(&self) -> anyhow::Result<()> {
         self.postfix("flush")
     }
 
-    /// Kills one of Postfix's processes with SIGKILL, or all of them, as when the machine has lost its power: then
-    /// Postfix starts again. `choice` says which. Gives its name.
+    /// Kills one of Postfix's processes with SIGKILL, or kills all of them and restarts Postfix, as after a power
+    /// failure. `choice` selects the victim, whose name is returned.
     pub async fn kill_part(&self, choice: usize) -> anyhow::Result<String> {
         let master = fs::read_to_string(self.folder.path().join("queue/pid/master.pid"))?.trim().to_owned();
         let parts = Command::new("pgrep").args(["-l", "-P", &master]).output()?;
@@ -218,7 +220,7 @@ impl MailServer {
         Ok("all of it".to_owned())
     }
 
-    /// Has Postfix hand the gateway's mails to whichever of these answers, which listen at the usual port.
+    /// Makes Postfix deliver the gateway's mail to whichever of these hosts answers on the gateway's submission port.
     pub fn lead_to(&self, gateways: &[IpAddr]) -> anyhow::Result<()> {
         let port = self.ports.submission.port();
         let places: Vec<String> = gateways.iter().map(|address| format!("[{address}]:{port}")).collect();
@@ -230,12 +232,12 @@ impl MailServer {
         self.postfix("reload")
     }
 
-    /// What OpenDKIM, as whoever receives this mail has it, says of its signature.
+    /// Verifies a mail's DKIM signature as a receiving server would, and returns OpenDKIM's output.
     pub fn judge_signature(&self, mail: &str) -> anyhow::Result<String> {
         self.signer.judge(mail)
     }
 
-    /// What Postfix has logged so far.
+    /// Returns Postfix's log so far.
     pub fn log(&self) -> String {
         fs::read_to_string(self.folder.path().join("postfix.log")).unwrap_or_default()
     }

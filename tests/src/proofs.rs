@@ -1,12 +1,12 @@
-//! What each node can prove by itself.
+//! Helpers that wait until a node stores enough evidence to serve proofs by itself.
 
 use fairpost_api::v1::audit_client::AuditClient;
 use fairpost_api::v1::{ExchangeStage, HoldingState, ListExchangesRequest};
 
 use crate::{Cluster, eventually};
 
-/// Waits until this node has the tokens and the certificates of so many exchanges, up to a thousand: then it can prove
-/// them alone.
+/// Waits until this node has the tokens and quorum certificates of this many exchanges (at most 1000), so that it can
+/// prove them alone.
 pub async fn has_proofs(cluster: &Cluster, node: usize, exchanges: usize) -> anyhow::Result<()> {
     let has_all = async || {
         let mut audit = AuditClient::new(cluster.operator_channel(node).ok()?);

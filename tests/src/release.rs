@@ -1,4 +1,4 @@
-//! The programs of one version.
+//! Locates and runs the binaries of a released version or of the current build, for upgrade tests.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
@@ -8,23 +8,23 @@ use anyhow::ensure;
 
 use crate::{Cluster, Ended, Settings, binary, eventually, run};
 
-/// The released version that one can come from, and go back to.
+/// The commit of the release that tests upgrade from and downgrade to.
 pub const RELEASED: &str = "8b220a6";
-/// The same for version 0.1.0-2, which runs a process for each epoch.
+/// Like [`RELEASED`], for version 0.1.0-2, which runs one process per epoch.
 pub const RELEASED_WITH_EPOCHS: &str = "2a01ecd";
 
-/// Where the programs of one version are.
+/// The directory with one version's binaries.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Release(PathBuf);
 
 impl Release {
-    /// Those of today.
+    /// Returns the current build.
     pub fn today() -> Self {
         Self(binary("fairpostd").with_file_name(""))
     }
 
-    /// Those of a released commit, compiled now if that was never done here; none, and a line that says why, if this
-    /// clone does not have it.
+    /// Returns the binaries of a released commit, and builds them on first use. If this clone lacks the commit, prints
+    /// a notice and returns `None`.
     pub fn of(commit: &str) -> anyhow::Result<Option<Self>> {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tools/released");
         let asked = Command::new(script).arg(commit).stderr(Stdio::inherit()).output()?;
@@ -36,12 +36,12 @@ impl Release {
         Ok(Some(Self(String::from_utf8(asked.stdout)?.trim_end().into())))
     }
 
-    /// Where one of the programs is.
+    /// Returns the path of one of the binaries.
     pub fn program(&self, name: &str) -> PathBuf {
         self.0.join(name)
     }
 
-    /// How one of the programs ended.
+    /// Runs one of the binaries to completion.
     pub async fn run<A: AsRef<OsStr>>(
         &self,
         name: &str,
@@ -50,7 +50,7 @@ impl Release {
         run(&self.program(name).display().to_string(), arguments, b"").await
     }
 
-    /// Four servers of this version with a key that they have made together.
+    /// Starts four servers of this version, and runs their key ceremony.
     pub async fn cluster(&self, settings: Settings) -> anyhow::Result<Cluster> {
         let mut cluster = Cluster::prepare_with(&self.program("fairpostctl"), settings, &[])?;
         cluster.nodes.iter_mut().for_each(|node| node.run_program(self.program("fairpostd")));

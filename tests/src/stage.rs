@@ -1,4 +1,4 @@
-//! A cluster that has worked, and a rogue in the place of one of its members.
+//! The fixture for Byzantine tests: a cluster that has decided one exchange, with one member replaced by the rogue.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -21,50 +21,49 @@ const HOUR: Span = Span::from_seconds(3600);
 /// How long a node has to say how an exchange stands.
 const SOON: Duration = Duration::from_secs(5);
 
-/// A cluster that has worked, a member of which is a rogue by now.
+/// A running cluster in which the rogue has replaced one member.
 pub struct Stage {
-    /// The cluster.
     pub cluster: Cluster,
     /// A sender and a recipient.
     pub people: People,
-    /// An exchange that was decided before.
+    /// An exchange that was released before the rogue took over.
     pub before: SealedMail,
-    /// The member that lies.
+    /// The Byzantine member.
     pub rogue: Rogue,
-    /// Those that are honest.
+    /// The indexes of the honest nodes.
     pub honest: Vec<usize>,
-    /// What the node had whose place the rogue has taken.
+    /// The tip of the replaced node's log.
     pub branch: Branch,
-    /// The grant by which the first of the honest has voted for the rogue, where the place is vacant.
+    /// With [`Place::Vacant`], the vote grant that the first honest member gave the rogue.
     pub grant: Option<Bytes>,
 }
 
-/// Whose place the rogue takes.
+/// The member that the rogue replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Place {
-    /// The leader's: it leads on, in a term of its own.
+    /// The leader. The rogue continues as leader in a new term.
     Leader,
-    /// The leader's, and nobody leads; it has one vote.
+    /// The leader, but the rogue obtains only one vote, so the cluster has no leader.
     Vacant,
-    /// That of the follower which so many members after the leader stand for, 1 to 3.
+    /// The follower whose index is this many (1 to 3) after the leader's.
     Follower(usize),
-    /// This member's.
+    /// The member with this index.
     Member(usize),
 }
 
 impl Stage {
-    /// Takes the place of the leader, or of another node, while all have the same log. Where the rogue is to lead, the
-    /// story has to be [scripted](crate::rogue::scripted).
+    /// Starts a cluster, and replaces a member with the rogue while all nodes have the same log. If the rogue is to be
+    /// leader, the scenario must run under [`scripted`](crate::rogue::scripted).
     pub async fn set(settings: Settings, place: Place) -> anyhow::Result<Self> {
         Self::take(Cluster::make(settings)?, place).await
     }
 
-    /// The same, in a cluster that was made and does not run yet.
+    /// Like [`Self::set`], for a cluster that has been created but not started.
     pub async fn take(cluster: Cluster, place: Place) -> anyhow::Result<Self> {
         Ok(Box::pin(Self::take_after(cluster, place, async |_| ())).await?.0)
     }
 
-    /// The same after a `prelude` in which all members are honest, with what that gives.
+    /// Like [`Self::take`], but first runs `prelude` while all members are honest, and also returns its result.
     pub async fn take_after<T>(
         mut cluster: Cluster,
         place: Place,
@@ -113,47 +112,47 @@ impl Stage {
         Ok((Self { cluster, people, before, rogue, honest, branch, grant }, given))
     }
 
-    /// The rogue's name.
+    /// Returns the rogue's member name.
     pub fn liar(&self) -> String {
         let index = self.rogue.id() as usize;
         self.cluster.nodes.get(index).map_or_else(String::new, |node| node.name.clone())
     }
 
-    /// A mail that may be accepted for an hour.
+    /// Seals a mail that expires in an hour.
     pub fn seal(&self) -> anyhow::Result<SealedMail> {
         self.people.seal(&self.cluster, Protocol::Cmp2, HOUR)
     }
 
-    /// A client that asks this node first, and is patient.
+    /// Creates a client that tries node `first` first, with a long deadline.
     pub fn client(&self, first: usize) -> anyhow::Result<Client> {
         Ok(Client::new(self.cluster.trust.clone(), patient(first))?)
     }
 
-    /// The recipient's receipt, for the leader.
+    /// Builds the log command with the recipient's receipt.
     pub fn receipt(&self, sealed: &SealedMail) -> anyhow::Result<Command> {
         let signed = self.people.recipient.sign(Nrr(evidence::MailReference::to(sealed.nro())))?;
         Ok(demand(Verdict::Released, sealed, Some(signed.bytes())))
     }
 
-    /// The sender's withdrawal, for the leader.
+    /// Builds the log command with the sender's withdrawal.
     pub fn withdrawal(&self, sealed: &SealedMail) -> anyhow::Result<Command> {
         let signed = self.people.sender.sign(Withdrawal(evidence::MailReference::to(sealed.nro())))?;
         Ok(demand(Verdict::Withdrawn, sealed, Some(signed.bytes())))
     }
 
-    /// The recipient's refusal, for the leader.
+    /// Builds the log command with the recipient's refusal.
     pub fn refusal(&self, sealed: &SealedMail) -> anyhow::Result<Command> {
         let signed = self.people.recipient.sign(Refusal(evidence::MailReference::to(sealed.nro())))?;
         Ok(demand(Verdict::Refused, sealed, Some(signed.bytes())))
     }
 
-    /// What comes next after the log that all had, by this leader.
+    /// Builds this leader's entry that directly follows the log that all nodes had when the rogue took over.
     pub fn next(&self, reign: &Reign, command: Command) -> anyhow::Result<Page> {
         let (identity, leader) = (&self.rogue.identity, reign.leader());
         self.branch.clone().add(identity, leader, fairpost::now(), &[command])
     }
 
-    /// The rogue's vote for all of this entry, to these nodes.
+    /// Sends these nodes the rogue's vote for all leaves of this entry.
     pub async fn lend(&self, page: &Page, nodes: &[usize]) -> anyhow::Result<()> {
         let vote = self.rogue.vote_for(page);
         for node in nodes {
@@ -162,7 +161,7 @@ impl Stage {
         Ok(())
     }
 
-    /// Waits until these nodes have decided the entry of this sequence.
+    /// Waits until these nodes have applied the entry at `sequence`.
     pub async fn decided(&self, nodes: &[usize], sequence: u64) -> anyhow::Result<()> {
         for node in nodes {
             let there = eventually("an entry's being decided", async || {
@@ -173,12 +172,12 @@ impl Stage {
         Ok(())
     }
 
-    /// The verdicts of which there is a token, if the rogue gives its share as well.
+    /// Returns the verdicts for which a token exists, or can be combined with the help of the rogue's share.
     pub async fn tokens(&self, sealed: &SealedMail) -> anyhow::Result<BTreeSet<Verdict>> {
         self.rogue.tokens(&self.cluster, &self.honest, sealed.exchange()).await
     }
 
-    /// The verdicts of which there is a token, once there is one.
+    /// Like [`Self::tokens`], but waits until there is at least one.
     pub async fn token(&self, sealed: &SealedMail) -> anyhow::Result<BTreeSet<Verdict>> {
         let made = eventually("a token", async || match self.tokens(sealed).await {
             Ok(tokens) => (!tokens.is_empty()).then_some(Ok(tokens)),
@@ -187,7 +186,7 @@ impl Stage {
         made.await?
     }
 
-    /// What an honest node answers to the sender: a verdict, or that there is none, or nothing.
+    /// Asks an honest node for an exchange's state, as the sender. Returns `None` on an error or a timeout.
     pub async fn says(&self, node: usize, sealed: &SealedMail) -> Option<State> {
         let (cluster, sender) = (self.cluster.trust.cluster(), &self.people.sender);
         let asked = request(cluster, Method::Status, sealed.nro(), None);
@@ -197,7 +196,7 @@ impl Stage {
         answer.await.ok()?.ok().map(|outcome| outcome.state())
     }
 
-    /// Waits until the honest nodes have one evidence log.
+    /// Waits until the honest nodes have the same evidence log.
     pub async fn agree(&self) -> anyhow::Result<()> {
         let agreed = eventually("one evidence log", async || {
             let mut logs = BTreeSet::new();
@@ -213,12 +212,12 @@ impl Stage {
     }
 }
 
-/// Options of a client that asks this node first.
+/// Returns options for a client that tries node `first` first, with a long deadline.
 pub fn patient(first: usize) -> Options {
     Options { first: Some(first), deadline: DEADLINE, ..Options::default() }
 }
 
-/// A party's command for the leader.
+/// Builds the log command for a party's request.
 pub fn demand(verdict: Verdict, sealed: &SealedMail, evidence: Option<&[u8]>) -> Command {
     let nro = sealed.nro().bytes().to_vec();
     Command::Party(ClientCommand { verdict, nro, evidence: evidence.map(<[u8]>::to_vec) })

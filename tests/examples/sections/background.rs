@@ -1,4 +1,4 @@
-//! What background work leaves of the foreground's rate: missing tokens, a backup, and retention.
+//! Measures how background work reduces client throughput: creating missing tokens, a backup, and retention.
 
 use std::fmt::Write as _;
 use std::process::Stdio;

@@ -1,4 +1,4 @@
-//! What a reconfiguration costs, by the number of stored exchanges.
+//! Measures the cost of a reconfiguration for different numbers of stored exchanges.
 
 use std::collections::{HashSet, VecDeque};
 use std::fmt::Write as _;
@@ -165,7 +165,7 @@ async fn refresh(cluster: &mut Cluster) -> anyhow::Result<f64> {
     Ok(began.elapsed().as_secs_f64())
 }
 
-/// Drains and restarts each server, with the programs of this release.
+/// Drains each server in turn, and restarts it with this release's binaries.
 pub(super) async fn rolling_restart(cluster: &mut Cluster, release: &Release) -> anyhow::Result<()> {
     for server in 0..cluster.nodes.len() {
         let node = cluster.nodes.get_mut(server).context("no such server")?;
@@ -181,7 +181,7 @@ pub(super) async fn rolling_restart(cluster: &mut Cluster, release: &Release) ->
     Ok(())
 }
 
-/// What `work` gives, and the most seconds that a mail took to open meanwhile.
+/// Runs `work` under client load. Returns its result, and the longest time in seconds that opening a mail took.
 pub(super) async fn under_load<T>(
     cluster: &mut Cluster,
     work: impl AsyncFnOnce(&mut Cluster) -> anyhow::Result<T>,

@@ -1,4 +1,4 @@
-//! `backup verify` and a newcomer's catch-up beside their cryptographic bound.
+//! Measures `backup verify` and a new member's catch-up against the limit that signature verification sets.
 
 use std::fmt::Write as _;
 use std::fs::File;

@@ -1,4 +1,4 @@
-//! Upgrades and backups.
+//! Measures client latency during rolling upgrades and restarts, and the speed of backup and restore.
 
 use std::fmt::Write as _;
 use std::fs::{self, File};

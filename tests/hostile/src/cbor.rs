@@ -1,45 +1,45 @@
-//! CBOR as a tree that may be spoiled: what is nested is changed, and the lengths around it are set right again.
+//! Structure-aware CBOR mutation: parses an input into a tree, edits a nested item, and corrects the enclosing lengths.
 //!
-//! Byte strings that hold CBOR themselves are opened too: signed objects lie within files, and payloads within them.
+//! Byte strings that contain CBOR are parsed too, because files contain signed objects, which contain payloads.
 
 /// More levels than any format here has.
 const MAX_DEPTH: usize = 24;
 
-/// One item.
+/// A CBOR data item.
 #[derive(Clone, Debug)]
 pub(crate) enum Node {
-    /// A number, a simple value: its head.
+    /// An integer or a simple value, which consists only of its head.
     Number { major: u8, value: u64 },
-    /// A byte string (2) or a text (3).
+    /// A byte string (major type 2) or a text string (3).
     String { major: u8, bytes: Vec<u8> },
-    /// A byte string that is itself one item.
+    /// A byte string that contains an encoded item.
     Wrapped(Box<Node>),
-    /// An array (4), a map (5, keys and values in turn) or a tag (6, its content).
+    /// An array (4), a map (5, with alternating keys and values) or a tag (6, with its content).
     List { major: u8, value: u64, items: Vec<Node> },
-    /// Anything, as it is.
+    /// Arbitrary bytes, written unchanged.
     Raw(Vec<u8>),
 }
 
-/// What is done to one item.
+/// A mutation of one item.
 #[derive(Clone, Debug)]
 pub(crate) enum Edit {
-    /// Another value, or another length than it has.
+    /// Replaces the value, or declares a wrong length.
     Value(u64),
-    /// A head that is longer than it need be.
+    /// Encodes the head with more bytes than necessary.
     LongHead,
-    /// An indefinite length.
+    /// Uses indefinite-length encoding.
     Indefinite,
-    /// Another major type.
+    /// Changes the major type.
     Major(u8),
-    /// Another length, and the content with it.
+    /// Resizes the content, and adjusts the length to match.
     Resize(usize),
-    /// The item of a list with this place: there twice, away, or at the front.
+    /// Duplicates the list element at this index. `Without` removes it, and `First` moves it to the front.
     Twice(usize),
     Without(usize),
     First(usize),
-    /// So many arrays around it.
+    /// Wraps the item in this many arrays.
     Nest(usize),
-    /// Another item instead.
+    /// Replaces the item with these bytes.
     Replace(Vec<u8>),
 }
 
@@ -94,7 +94,7 @@ fn parse_list(bytes: &[u8], depth: usize) -> Option<Node> {
     (cursor.rest.is_empty() && matches!(node, Node::List { .. })).then_some(node)
 }
 
-/// The tree of `bytes`, if they are one array, map or tag.
+/// Parses `bytes`, if they are exactly one array, map or tag.
 pub(crate) fn parse(bytes: &[u8]) -> Option<Node> {
     parse_list(bytes, 0)
 }
@@ -113,7 +113,7 @@ fn head(major: u8, value: u64, out: &mut Vec<u8>) {
 }
 
 impl Node {
-    /// Its bytes.
+    /// Encodes the tree.
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::new();
         self.write(&mut out);
@@ -145,7 +145,7 @@ impl Node {
         }
     }
 
-    /// How many items there are, itself included.
+    /// Returns the number of items in the tree, including this one.
     pub(crate) fn count(&self) -> usize {
         1 + match self {
             Self::Wrapped(inner) => inner.count(),
@@ -154,7 +154,7 @@ impl Node {
         }
     }
 
-    /// The item with this place, in the order of the bytes.
+    /// Returns the item at this index, in encoding order.
     pub(crate) fn nth(&mut self, place: usize) -> Option<&mut Self> {
         if place == 0 {
             return Some(self);
@@ -186,7 +186,7 @@ impl Node {
         (first >> 5, bytes.get(1 + width..).unwrap_or_default().to_vec())
     }
 
-    /// Spoils this item.
+    /// Mutates this item.
     pub(crate) fn apply(&mut self, edit: &Edit) {
         match (edit, &mut *self) {
             (Edit::Value(new), Self::Number { value, .. }) => *value = *new,

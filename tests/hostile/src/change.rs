@@ -1,4 +1,4 @@
-//! Ways to spoil bytes.
+//! The fuzzer's mutation operators.
 
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -55,7 +55,7 @@ const SPECIAL: [&[u8]; 22] = [
 const NUMBERS: [&[u8]; 9] =
     [b"0", b"-1", b"-0", b"00", b"1e999", b"0x10", b"4294967296", b"18446744073709551616", b"nan"];
 
-/// One way. Places are relative, so that they fit whatever the other changes left.
+/// One mutation. Positions are relative, so that they stay in range after earlier mutations.
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
     Flip(Index, u8),
@@ -108,7 +108,7 @@ pub(crate) fn change() -> impl Strategy<Value = Change> {
 }
 
 impl Change {
-    /// Spoils `bytes`; `seeds` are what pieces are taken from.
+    /// Mutates `bytes`. Splices take their pieces from `seeds`.
     pub(crate) fn apply(&self, bytes: &mut Vec<u8>, seeds: &[&[u8]]) {
         let length = bytes.len();
         let at = |place: &Index| place.index(length.max(1));

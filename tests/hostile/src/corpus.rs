@@ -1,4 +1,4 @@
-//! The inputs that are kept: `tests/corpus/NAME/FILE`, for the target NAME.
+//! Reads and writes the fuzzing corpus: `tests/corpus/NAME/FILE`, for the target NAME.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ pub(crate) struct File {
 }
 
 impl File {
-    /// That it was taken or refused as its name says.
+    /// Checks that the decoder accepted or rejected the file as its name requires.
     pub(crate) fn expects(&self, taken: bool) -> Result<(), String> {
         let name = self.path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         match taken {
@@ -25,7 +25,7 @@ fn folder(target: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../corpus").join(target)
 }
 
-/// All files of this target, by name.
+/// Reads all of a target's files, sorted by name.
 pub(crate) fn read(target: &str) -> Result<Vec<File>, String> {
     let folder = folder(target);
     if !folder.exists() {
@@ -40,7 +40,7 @@ pub(crate) fn read(target: &str) -> Result<Vec<File>, String> {
     paths.into_iter().map(|path| Ok(File { bytes: fs::read(&path).map_err(failed)?, path })).collect()
 }
 
-/// Keeps an input that broke a rule, so that the next run begins with it. Gives its path, if it could be written.
+/// Saves a failing input, so that the next run starts with it. Returns its path, if it could be written.
 pub(crate) fn keep(target: &str, bytes: &[u8]) -> Option<PathBuf> {
     // FNV-1a: a name that is the same for the same bytes.
     let name = bytes.iter().fold(0xcbf2_9ce4_8422_2325_u64, |hash, byte| {

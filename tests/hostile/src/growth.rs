@@ -1,8 +1,7 @@
-//! Inputs that grow: work and memory must grow with them no faster than they do.
+//! Checks that a decoder's time and memory grow at most linearly with the size of its input.
 //!
-//! The time is the thread's own on a processor, so that a busy machine changes little, and ten times the input may take
-//! forty times as long before that counts as more than linear. What is done with after a few milliseconds is fast
-//! enough whatever the ratio.
+//! It measures the thread's CPU time, so machine load has little effect. Ten times the input may take up to forty times
+//! as long before that counts as superlinear. A run of a few milliseconds passes whatever the ratio.
 
 use std::time::Duration;
 
@@ -42,7 +41,7 @@ const PIECES: [&[u8]; 24] = [
     b"\n\n--b\nContent-Type: multipart/mixed; boundary=b\n",
 ];
 
-/// Checks all growing inputs of this target.
+/// Checks a target against every generated input pattern, at two sizes.
 pub(crate) fn check(target: &Target) -> Result<(), String> {
     let longest = target.longest_input();
     for shape in shapes(target) {

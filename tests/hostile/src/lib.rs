@@ -1,47 +1,48 @@
-//! Hostile bytes for every decoder: what is tried on them, and what they must keep.
+//! A mutation fuzzer for every decoder, which runs as an ordinary test.
 //!
-//! There is no coverage-guided fuzzer, which takes a nightly compiler and hours: what runs only by hand is not run.
+//! It is not coverage-guided: that needs a nightly compiler and hours, and a test that must be started by hand does not
+//! get run.
 //!
 //! # Specification
 //!
-//! A [`Target`] is a decoder with a name, valid values to start from, and the words in which its errors name a place.
-//! [`run`] tries on each of them, in this order:
+//! A [`Target`] is a named decoder with valid seed inputs, and the words with which its errors name a location. [`run`]
+//! feeds each target, in this order:
 //!
-//! 1. its **corpus**: the files in `tests/corpus/NAME`. Those whose name begins with `valid` must be taken, those with
-//!    `refused` must be refused; each of the others once broke something, and is named after it;
-//! 2. its **seeds**, which must be taken;
-//! 3. so many **mutations** of seeds and corpus ([`plan`]): of bytes, of CBOR with its outer lengths set right again,
-//!    of text, of one seed with a piece of another. What fails is shrunk and kept in the corpus;
-//! 4. inputs that **grow** ([`growth`]): of 1 MiB, and of a tenth of it.
+//! 1. its **corpus**: the files in `tests/corpus/NAME`. Files whose names begin with `valid` must be accepted, and
+//!    those with `refused` must be rejected. Every other file is a regression input, named after its bug;
+//! 2. its **seeds**, which must be accepted;
+//! 3. **mutations** of the seeds and the corpus ([`plan`]): byte edits, CBOR edits with corrected outer lengths, text
+//!    edits, and splices of two seeds. A failing input is shrunk and saved in the corpus;
+//! 4. **large inputs** ([`growth`]): 1 MiB, and a tenth of that.
 //!
-//! Whatever the bytes are, the decoder
+//! For any input, the decoder must
 //!
-//! - does not panic;
-//! - holds no more memory at a time than a few times its input and a constant ([`Target::memory`]);
-//! - takes no more time than linear ([`growth`]);
-//! - refuses with an error of at most [`MAX_ERROR`] characters, none of which steers a terminal, that names the place
-//!   ([`Target::places`]);
-//! - if a value has one encoding, takes nothing that is not written back as the very same bytes
+//! - not panic;
+//! - keep its peak memory below a small multiple of the input size plus a constant ([`Target::memory`]);
+//! - run in linear time ([`growth`]);
+//! - reject only with an error that has at most [`MAX_ERROR`] characters, has no terminal control characters, and names
+//!   the location ([`Target::places`]);
+//! - if the format has a canonical encoding, accept only input that re-encodes to the same bytes
 //!   ([`Target::one_encoding`]).
 //!
 //! | variable | meaning |
 //! |---|---|
-//! | `FAIRPOST_FUZZ_CASES` | mutations for each target: 300 |
-//! | `FAIRPOST_FUZZ_SECONDS` | go on with each target for so long |
-//! | `FAIRPOST_FUZZ_SEED` | another number, other mutations; `time` takes the clock |
-//! | `FAIRPOST_CORPUS=write` | keep the seeds in the corpus, as `valid-0` and so on |
-//! | `FAIRPOST_FUZZ_ONLY` | only targets whose name has this in it |
+//! | `FAIRPOST_FUZZ_CASES` | the number of mutations per target (default 300) |
+//! | `FAIRPOST_FUZZ_SECONDS` | keep fuzzing each target for this long |
+//! | `FAIRPOST_FUZZ_SEED` | the random seed; `time` uses the clock |
+//! | `FAIRPOST_CORPUS=write` | save the seed inputs in the corpus, as `valid-0` and so on |
+//! | `FAIRPOST_FUZZ_ONLY` | run only the targets whose names contain this string |
 //!
 //! To fuzz the protocol's decoders, set these for `cargo test -p fairpost-proto --test promises hostile::targets`.
 //!
 //! # Relies on
 //!
-//! The decoder works in the thread that calls it: memory and time are counted for the thread. Memory that
-//! RocksDB's threads allocate is not counted.
+//! The decoder runs on the calling thread, because memory and time are measured per thread. Memory that RocksDB's
+//! threads allocate is not counted.
 //!
 //! # Guarantees
 //!
-//! Each of the rules above fails a decoder that breaks it (tests in `rules.rs`).
+//! The fuzzer detects a violation of each rule above (tests in `rules.rs`).
 
 #![allow(clippy::panic, reason = "this is a test's own library: it fails as tests do")]
 
@@ -60,7 +61,7 @@ use rustix::time::{ClockId, clock_gettime};
 
 pub use target::{MAX_ERROR, Target};
 
-/// Tries everything on all targets, and fails if any of them breaks a rule.
+/// Fuzzes all targets, and panics if any of them violates a rule.
 pub fn run(targets: Vec<Target>) {
     let effort = Effort::from_environment();
     let only = std::env::var("FAIRPOST_FUZZ_ONLY").unwrap_or_default();
@@ -135,12 +136,12 @@ fn number(name: &str, text: &str) -> u64 {
     text.parse().unwrap_or_else(|_| panic!("{name} is {text:?}, expected a number"))
 }
 
-/// The most memory that `work` holds at a time, in bytes.
+/// Returns the peak heap usage of `work`, in bytes.
 pub fn peak(work: impl FnOnce()) -> u64 {
     allocation_counter::measure(work).bytes_max
 }
 
-/// How long `work` keeps a processor busy.
+/// Returns the CPU time that `work` uses on this thread.
 pub fn spent(work: impl FnOnce()) -> Duration {
     let now = || {
         let time = clock_gettime(ClockId::ThreadCPUTime);

@@ -1,4 +1,4 @@
-//! Mutations: which seed, and what is done to it.
+//! The mutation loop: picks a seed input, applies random mutations, and shrinks a failure.
 
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -10,7 +10,7 @@ use crate::{Target, corpus};
 /// The longest input that mutations make.
 const MAX_BYTES: usize = 1 << 20;
 
-/// Tries so many mutations of `seeds`. The first that breaks a rule is shrunk, kept in the corpus, and named in the
+/// Tries `cases` mutations of `seeds`. The first that violates a rule is shrunk, saved in the corpus, and named in the
 /// error.
 pub(crate) fn try_all(target: &Target, seeds: &[&[u8]], cases: u32, round: u64) -> Result<(), String> {
     let config = Config { cases, failure_persistence: None, max_shrink_iters: 4096, ..Config::default() };

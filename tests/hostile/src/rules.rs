@@ -1,4 +1,4 @@
-//! That each rule fails a decoder that breaks it.
+//! Tests that the fuzzer detects a violation of each of its rules.
 
 use crate::cbor;
 use crate::growth;

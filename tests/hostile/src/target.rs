@@ -1,16 +1,16 @@
-//! One decoder, and the rules that it keeps whatever it is given.
+//! Defines a fuzz target: a decoder, and the rules that it must obey for any input.
 
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
-/// The longest error, in characters: what a person reads.
+/// The maximum length of an error message in characters, so that a person can read it.
 pub const MAX_ERROR: usize = 1000;
 
 /// What a decoder made of some bytes: refused with this error, or taken, and perhaps written back.
 type Outcome = Result<Option<Vec<u8>>, String>;
 type Decode = Box<dyn Fn(&[u8]) -> Outcome>;
 
-/// A decoder under attack.
+/// A decoder to fuzz.
 pub struct Target {
     name: &'static str,
     decode: Decode,
@@ -22,12 +22,12 @@ pub struct Target {
 }
 
 impl Target {
-    /// A decoder whose values may have several encodings.
+    /// Creates a target for a format in which a value may have several encodings.
     pub fn new<T, E: Display>(name: &'static str, decode: impl Fn(&[u8]) -> Result<T, E> + 'static) -> Self {
         Self::of(name, Box::new(move |bytes| decode(bytes).map(|_| None).map_err(|error| error.to_string())))
     }
 
-    /// A decoder whose values have one encoding: `decode` gives what the value is written as.
+    /// Creates a target for a format with a canonical encoding. `decode` returns the re-encoded value.
     pub fn one_encoding<E: Display>(
         name: &'static str,
         decode: impl Fn(&[u8]) -> Result<Vec<u8>, E> + 'static,
@@ -40,28 +40,29 @@ impl Target {
         Self { name, decode, seeds: Vec::new(), places: Vec::new(), factor, constant, longest: 1 << 20 }
     }
 
-    /// A valid value to start from.
+    /// Adds a valid input to mutate.
     #[must_use]
     pub fn seed(mut self, bytes: impl Into<Vec<u8>>) -> Self {
         self.seeds.push(bytes.into());
         self
     }
 
-    /// Words by which its errors name a place, besides an offset ("at 17") and the place of an item ("vote 3").
+    /// Adds words with which the decoder's errors name a location, besides an offset ("at 17") or an item's index
+    /// ("vote 3").
     #[must_use]
     pub fn places(mut self, places: &[&'static str]) -> Self {
         self.places.extend(places);
         self
     }
 
-    /// It may hold `factor` bytes for each byte of its input, and `constant` more. Else 8, and 256 KiB.
+    /// Limits peak memory to `factor` bytes per input byte, plus `constant`. The defaults are 8 and 256 KiB.
     #[must_use]
     pub const fn memory(mut self, factor: u64, constant: u64) -> Self {
         (self.factor, self.constant) = (factor, constant);
         self
     }
 
-    /// The longest input that its caller can give it. Else 1 MiB.
+    /// Sets the size of the longest input that the decoder's caller can pass. The default is 1 MiB.
     #[must_use]
     pub const fn longest(mut self, bytes: usize) -> Self {
         self.longest = bytes;
@@ -80,17 +81,17 @@ impl Target {
         self.longest
     }
 
-    /// Decodes, and drops what came out.
+    /// Decodes `bytes`, and discards the result.
     pub(crate) fn work(&self, bytes: &[u8]) {
         drop((self.decode)(bytes));
     }
 
-    /// The error for these bytes.
+    /// Returns the decoder's error for these bytes, if any.
     pub(crate) fn error(&self, bytes: &[u8]) -> Option<String> {
         (self.decode)(bytes).err()
     }
 
-    /// Decodes, and says whether the bytes were taken, or which rule was broken.
+    /// Decodes `bytes`. Returns whether they were accepted, or an error that names the violated rule.
     pub(crate) fn check(&self, bytes: &[u8]) -> Result<bool, String> {
         let mut outcome = None;
         let memory = allocation_counter::measure(|| {

@@ -1,4 +1,4 @@
-//! The servers of a cluster's next epoch, beside those of this one.
+//! Reconfiguration helpers: they create the next epoch's servers, apply a change, and wait for its stages.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -19,7 +19,7 @@ async fn ctl(arguments: &[&str]) -> anyhow::Result<Vec<u8>> {
     Ok(ended.out)
 }
 
-/// When the epoch begins to which this `change apply` has led.
+/// Parses the next epoch's start time from the output of `change apply`.
 pub fn beginning(applied: &Ended) -> Timestamp {
     let told = String::from_utf8_lossy(&applied.out);
     let from =
@@ -28,7 +28,7 @@ pub fn beginning(applied: &Ended) -> Timestamp {
     from.unwrap_or(Timestamp::EPOCH)
 }
 
-/// Waits until that epoch decides what is sealed.
+/// Waits until newly sealed mails belong to the epoch that this `change apply` has created.
 pub async fn begun(applied: &Ended) {
     past_start(beginning(applied).millis()).await;
 }
@@ -40,8 +40,8 @@ async fn past_start(from_millis: u64) {
 }
 
 impl Cluster {
-    /// Prepares the servers of the next epoch: members of this one by these names stay, and others are new. The change
-    /// is approved. Until it is applied, the `trust` of what this gives is that of before.
+    /// Prepares the next epoch's servers, and approves the change. Names of current members stay in the cluster; other
+    /// names are new members. The returned cluster has the old `trust` until the change is applied.
     pub async fn successor(&self, names: &[&str]) -> anyhow::Result<Self> {
         let trust = self.path().join("cluster.trust").display().to_string();
         let joins = names.iter().map(|name| {
@@ -55,8 +55,8 @@ impl Cluster {
         self.next_epoch(&names.iter().copied().zip(joins).collect::<Vec<_>>(), &[]).await
     }
 
-    /// The same where all servers of this epoch are lost: each of these names has a copy of its share, with this
-    /// passphrase, or is new.
+    /// Like [`Self::successor`], for recovery after all current servers are lost. Each server either has a backup of
+    /// its key share, protected by `passphrase`, or is new.
     pub async fn after_loss(
         &self,
         names: &[(&str, Option<&Path>)],
@@ -129,7 +129,7 @@ impl Cluster {
         Ok(Self { trust: self.trust.clone(), nodes, operator, folder, _ports: ports })
     }
 
-    /// Starts a new server on the same machine, which waits for the change by which it joins; gives its card.
+    /// Starts a new server on this machine, which waits for the change that adds it. Returns the path of its card.
     pub async fn recruit(&mut self, name: &str) -> anyhow::Result<PathBuf> {
         let (dir, port) =
             (self.path().join(name), self._ports.local_addr()?.port() + self.nodes.len() as u16 + 1);
@@ -151,7 +151,8 @@ impl Cluster {
         Ok(dir.join("node.card"))
     }
 
-    /// Has an operator propose, approve and apply a change by these words; gives what the last command says.
+    /// Proposes a change with these `fairpostctl` arguments, then approves and applies it. Returns the output of
+    /// `change apply`.
     pub async fn change(&mut self, words: &[&str]) -> anyhow::Result<Ended> {
         let (dir, file) = (self.path().display().to_string(), self.path().join("cluster.change"));
         let change = file.display().to_string();
@@ -174,8 +175,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Waits until the epoch before has handed over its open mails, and all its members but these have erased their
-    /// shares.
+    /// Waits until the previous epoch has handed over its pending mails, and all its members except those in `but` have
+    /// erased their key shares.
     pub async fn handed_over(&self, but: &[&str]) -> anyhow::Result<()> {
         let done = async || {
             let status = self.report().await?;
@@ -186,12 +187,12 @@ impl Cluster {
         eventually("the hand-over", done).await
     }
 
-    /// The JSON of `fairpostctl status`.
+    /// Returns the JSON output of `fairpostctl status`.
     pub async fn report(&self) -> Option<serde_json::Value> {
         serde_json::from_slice(&self.ctl("status -o json").await.ok()?.out).ok()
     }
 
-    /// Waits until `health` says fine, or complains only of this machine's disk.
+    /// Waits until `fairpostctl health` succeeds, or reports only alarms about this machine's disk.
     pub async fn healthy(&self) -> anyhow::Result<()> {
         let mut last = None;
         let is_fine = async || {
@@ -206,7 +207,7 @@ impl Cluster {
         eventually("a healthy cluster", is_fine).await.with_context(|| format!("{last:#?}"))
     }
 
-    /// Waits until every current member holds every past epoch.
+    /// Waits until every current member stores every past epoch.
     pub async fn replicated(&self) -> anyhow::Result<()> {
         let (view, mut last) = (self.trust.view(), None);
         let is_held = async || {
@@ -219,7 +220,7 @@ impl Cluster {
         eventually("the history on all members", is_held).await.with_context(|| format!("{last:#?}"))
     }
 
-    /// A node's first data directory.
+    /// Returns a node's original data directory.
     pub fn data(&self, index: usize) -> PathBuf {
         self.nodes.get(index).map(|node| node.config.with_file_name("data")).unwrap_or_default()
     }
@@ -238,7 +239,7 @@ impl Cluster {
         self.path().join("operator/operator.key").display().to_string()
     }
 
-    /// Applies the change by which `next` follows; gives what the command says.
+    /// Applies the change that makes `next` this cluster's successor. Returns the command's output.
     pub async fn apply(&self, next: &mut Self) -> anyhow::Result<Ended> {
         let file = |cluster: &Self, name: &str| cluster.path().join(name).display().to_string();
         let (before, after) = (file(self, "cluster.trust"), file(next, "cluster.trust"));

@@ -1,4 +1,4 @@
-//! Debian's OpenDKIM, which signs what Postfix sends, with the configuration that ships.
+//! Runs Debian's OpenDKIM with the shipped configuration, as the milter that signs Postfix's outgoing mail.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -13,14 +13,14 @@ use crate::eventually;
 
 const MISSING: &str = "opendkim is missing: run `tools/setup test`";
 
-/// A running OpenDKIM with a key of its own.
+/// A running OpenDKIM with a newly generated key.
 pub(super) struct Signer {
     folder: PathBuf,
     process: Child,
 }
 
 impl Signer {
-    /// Starts one with its files in `folder`, for these domains.
+    /// Starts OpenDKIM for these domains, with its files in `folder`.
     pub(super) async fn start(folder: &Path, address: SocketAddr, domains: &str) -> anyhow::Result<Self> {
         fs::create_dir(folder)?;
         let made = Command::new("opendkim-genkey").arg("-D").arg(folder).args(["-s", "fairpost"]).output();
@@ -47,7 +47,7 @@ impl Signer {
         Ok(signer)
     }
 
-    /// What OpenDKIM says of a mail's signature, where it finds the keys of these domains.
+    /// Verifies a mail's signature against these domains' public keys, and returns OpenDKIM's output.
     pub(super) fn judge(&self, mail: &str) -> anyhow::Result<String> {
         let file = self.folder.join("mail");
         fs::write(&file, mail)?;

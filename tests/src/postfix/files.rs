@@ -1,4 +1,5 @@
-//! The files of this mail server: what every Postfix and Dovecot has, and what ships for the gateway.
+//! Generates the test mail server's configuration: a basic Postfix and Dovecot set-up, plus the gateway's shipped
+//! files.
 
 use std::fs;
 use std::path::Path;
@@ -7,7 +8,7 @@ use anyhow::Context as _;
 
 use super::{COPY, FORWARDS, PASSWORD, Ports};
 
-/// A file of `ops/postfix`.
+/// Reads a file from `ops/postfix`.
 pub(super) fn read_shipped(name: &str) -> anyhow::Result<String> {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../ops/postfix").join(name);
     fs::read_to_string(&path).with_context(|| path.display().to_string())

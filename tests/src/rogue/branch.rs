@@ -1,4 +1,4 @@
-//! The log that a leader shows to some: another one to others, if it lies.
+//! Builds branches of the Raft log, so that a Byzantine leader can send different entries to different followers.
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -19,13 +19,13 @@ use fairpost_proto::log_entry::{self, Command, EntryHeader};
 
 use crate::{Cluster, open_ledger};
 
-/// A log as far as it goes: what comes next must follow it.
+/// The tip of one branch of the log, to which entries can be appended.
 #[derive(Clone)]
 pub struct Branch {
     view: Arc<View>,
-    /// Its last entry.
+    /// The ID of the last entry.
     pub last: LogId,
-    /// Where the ledger stands after it.
+    /// The ledger's state after the last entry.
     pub state: LedgerState,
     /// What was decided since this branch began.
     decided: HashMap<ExchangeId, RecordedMailOutcome>,
@@ -34,28 +34,27 @@ pub struct Branch {
 /// An entry of a branch.
 #[derive(Clone, Debug)]
 pub struct Page {
-    /// The entry before it.
+    /// The ID of the previous entry.
     pub before: LogId,
-    /// The entry.
     pub entry: Entry,
-    /// What it decides.
+    /// The result of applying the entry to the ledger.
     pub block: AppliedEntryRecord,
 }
 
 impl Page {
-    /// Where it stands in Raft's log.
+    /// Returns the entry's Raft log ID.
     pub const fn id(&self) -> LogId {
         self.entry.log_id
     }
 }
 
-/// Where a leader of this term puts an entry.
+/// Builds a Raft log ID.
 pub fn place(term: u64, leader: u64, index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(term, leader), index)
 }
 
 impl Branch {
-    /// What a node that does not run any more has in its log and its ledger.
+    /// Reads the tip of a stopped node's log and ledger.
     pub async fn left_by(cluster: &Cluster, index: usize) -> anyhow::Result<Self> {
         let config = Config::load(&cluster.nodes.get(index).context("no such node")?.config)?;
         let (ledger, folder) = open_ledger(&config, &cluster.trust)?;
@@ -74,7 +73,7 @@ impl Branch {
         Ok(Self { view, last, state, decided: HashMap::new() })
     }
 
-    /// Goes on with an entry of these commands, stamped and signed by a leader.
+    /// Appends an entry with these commands, timestamped and signed by a leader.
     pub fn add(
         &mut self,
         identity: &SigningKey,
@@ -95,7 +94,7 @@ impl Branch {
         self.add_signed(identity, leader, head, &batch)
     }
 
-    /// Goes on with an entry that has this head.
+    /// Appends an entry with this header.
     pub fn add_signed(
         &mut self,
         identity: &SigningKey,
@@ -120,7 +119,7 @@ impl Branch {
 }
 
 impl Branch {
-    /// Goes on with something that the ledger does not decide on; gives it, behind what it stands.
+    /// Appends a payload that is not applied to the ledger. Returns the previous entry's ID and the new entry.
     pub fn add_other(
         &mut self,
         leader: CommittedLeaderId<u64>,

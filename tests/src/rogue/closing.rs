@@ -1,4 +1,4 @@
-//! What a Byzantine member tells the next epoch of its own.
+//! The rogue's `Epochs` service, which gives the next epoch false reports about the rogue's own epoch.
 
 use std::sync::Arc;
 
@@ -14,10 +14,11 @@ use fairpost_proto::ids::ExchangeId;
 use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
-/// Its closing of an exchange.
+/// Produces the rogue's *closing* of an exchange: its report of what it knew about the exchange when its epoch ended.
 pub(super) type Closings = Arc<dyn Fn(ExchangeId) -> GetClosingResponse + Send + Sync>;
 
-/// Withholds everything until it is given closings. Then its list of exchanges never ends.
+/// Answers `UNAVAILABLE` to everything until it is given closings. Then it serves those, and an endless list of
+/// exchanges.
 pub(super) struct FalseCloser(pub(super) watch::Receiver<Option<Closings>>);
 
 type Answer<T> = Result<Response<T>, Status>;

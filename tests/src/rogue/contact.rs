@@ -1,4 +1,4 @@
-//! What a member that lies answers to parties.
+//! The rogue's `Exchange` service, which gives parties whatever responses the test chooses.
 
 use std::sync::Arc;
 
@@ -11,40 +11,40 @@ use tonic::{Request, Response, Status};
 
 use super::serve::Liar;
 
-/// What a party asks for.
+/// The method that a party has called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Asked {
-    /// For the token, with a receipt.
+    /// Requests the token in exchange for a receipt.
     Redeem,
-    /// To call it off.
+    /// Withdraws the mail.
     Withdraw,
-    /// To decline.
+    /// Refuses the mail.
     Refuse,
-    /// For the verdict.
+    /// Requests the verdict.
     Status,
-    /// To be told of the verdict.
+    /// Subscribes to the verdict.
     Watch,
-    /// For the proof.
+    /// Requests the proof.
     Proof,
-    /// For this member's share.
+    /// Requests this member's signature share.
     Share,
 }
 
-/// What it answers.
+/// The rogue's response to a party.
 pub enum Face {
-    /// How the exchange stands: to all but those who ask for a proof or a share.
+    /// The state of the exchange: the response to every method except those for a proof or a share.
     Outcome(Outcome),
     /// A proof.
     Proof(ProofParts),
-    /// A share.
+    /// A signature share.
     Share(ShareParts),
 }
 
-/// How it answers parties.
+/// The handler for parties' requests.
 pub(super) type Facing =
     Arc<dyn Fn(Asked, PartyRequest) -> BoxFuture<'static, Result<Face, Status>> + Send + Sync>;
 
-/// It is there for nobody.
+/// Returns a handler that answers `UNAVAILABLE` to every request.
 pub(super) fn nobody() -> Facing {
     Arc::new(|_, _| Box::pin(async { Err(Status::unavailable("it is there for nobody")) }))
 }

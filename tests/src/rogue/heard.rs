@@ -1,11 +1,11 @@
-//! All that reached a member that lies: whether there was something in it that it must not have.
+//! Inspects the traffic that reaches the rogue, to detect leaked secrets.
 //!
 //! # Specification
 //!
-//! Every message that it is sent, and every answer that it gets, is searched as it comes for what it may not learn: the
-//! others' shares of the key and their identity keys, as they stand in their files and in either order of bytes, and
-//! the content of mails. Shares of tokens are written down: whether they may have been given, the
-//! [`invariants`](crate::invariants) ask the honest nodes.
+//! Every request and response that the rogue receives is searched on arrival for the other members' key shares and
+//! identity keys, as stored in their files and in either byte order, and for the plaintext of mails. Signature shares
+//! are recorded, and the [`invariants`](crate::invariants) check with the honest nodes whether releasing them was
+//! allowed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -18,7 +18,7 @@ use prost::Message;
 const CONTENT: [&[u8]; 2] =
     [b"Zu Ihren H\xc3\xa4nden.", b"\x60\x61\x62\x63\x64\x65\x66\x67\x68\x69\x6a\x6b\x6c\x6d\x6e\x6f"];
 
-/// What it was given of a token: by whom, of which exchange, for which verdict.
+/// The origin of a signature share: the node, the exchange and the verdict.
 pub type Source = (usize, ExchangeId, Verdict);
 
 #[derive(Default)]
@@ -29,12 +29,12 @@ struct Record {
     messages: u64,
 }
 
-/// What was heard. Clones are the same.
+/// A record of what the rogue has received. Clones share their state.
 #[derive(Clone, Default)]
 pub struct Heard(Arc<Mutex<Record>>);
 
 impl Heard {
-    /// To be told when one of these comes, each behind its name; or the content of a mail.
+    /// Creates a record that watches for these named secrets, and for the plaintext of mails.
     pub fn expecting(secrets: impl IntoIterator<Item = (String, [u8; 32])>) -> Self {
         let heard = Self::default();
         let mut record = heard.record();
@@ -51,7 +51,7 @@ impl Heard {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// These bytes came.
+    /// Searches received bytes for secrets.
     pub fn bytes(&self, bytes: &[u8]) {
         let mut record = self.record();
         record.messages += 1;
@@ -60,28 +60,28 @@ impl Heard {
         record.leaks.extend(found);
     }
 
-    /// This message came; gives it back.
+    /// Searches a received message for secrets, and returns it.
     pub fn message<M: Message>(&self, message: M) -> M {
         self.bytes(&message.encode_to_vec());
         message
     }
 
-    /// This share came.
+    /// Records a received signature share.
     pub fn share(&self, source: Source, share: SignatureShare) {
         self.record().shares.insert(source, share);
     }
 
-    /// What came that it must not have, by name.
+    /// Returns the names of the secrets that have leaked.
     pub fn leaks(&self) -> BTreeSet<String> {
         self.record().leaks.clone()
     }
 
-    /// The shares of tokens that came.
+    /// Returns the signature shares received so far.
     pub fn shares(&self) -> BTreeMap<Source, SignatureShare> {
         self.record().shares.clone()
     }
 
-    /// How many messages came.
+    /// Returns the number of messages received so far.
     pub fn messages(&self) -> u64 {
         self.record().messages
     }

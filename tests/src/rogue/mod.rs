@@ -1,7 +1,7 @@
-//! A member with real keys that lies: it stands in the place of a node, and serves, signs and sends what it likes.
+//! The *rogue*: a Byzantine member that replaces a node, has its real keys, and serves, signs and sends whatever the
+//! test chooses.
 //!
-//! It speaks with the others by the node's own codecs and signs by the protocol's own types; nothing in the product is
-//! made for it.
+//! It uses the node's own codecs and the protocol's own signed types. The production code has no hooks for it.
 
 mod branch;
 mod closing;
@@ -59,14 +59,14 @@ pub use sign::Gift;
 
 use crate::Cluster;
 
-/// A member that lies.
+/// A Byzantine member under the test's control.
 pub struct Rogue {
     view: Arc<View>,
     index: usize,
-    /// Its identity key.
+    /// The member's identity key.
     pub identity: SigningKey,
     credentials: Credentials,
-    /// What carries its messages to the others' Raft.
+    /// The transport for Raft messages to the other members.
     pub transport: RaftTransport,
     secret: Secret,
     /// What it signs next is numbered so.
@@ -86,7 +86,7 @@ pub struct Rogue {
     serving: JoinHandle<()>,
 }
 
-/// Its share of the cluster's key. Clones are the same.
+/// The rogue's share of the cluster's key. Clones refer to the same share.
 #[derive(Clone)]
 pub struct Secret {
     cluster: ClusterId,
@@ -94,7 +94,7 @@ pub struct Secret {
 }
 
 impl Secret {
-    /// Its share of this token.
+    /// Signs the rogue's share of the token for this verdict.
     pub fn share(&self, verdict: Verdict, exchange: ExchangeId) -> SignatureShare {
         self.share.sign(&Message::Verdict { cluster: self.cluster, verdict, exchange })
     }
@@ -104,8 +104,8 @@ impl Secret {
 const NUMBER: usize = 1_000_000;
 
 impl Rogue {
-    /// Takes the place of the node at `index`, which must not run. It gives wrong shares to whoever asks, and knows
-    /// nothing of Raft.
+    /// Replaces the node at `index`, which must be stopped. Initially the rogue answers every request for a signature
+    /// share with an invalid one, and takes no part in Raft.
     pub async fn start(cluster: &Cluster, index: usize) -> anyhow::Result<Self> {
         let config = Config::load(&cluster.nodes.get(index).context("no such node")?.config)?;
         let view = Arc::new(cluster.trust.view().clone());
@@ -174,29 +174,29 @@ impl Rogue {
         })
     }
 
-    /// For how many shares it was asked so far.
+    /// Returns how many signature shares have been requested from the rogue.
     pub fn asked(&self) -> usize {
         self.asked.load(Ordering::Relaxed)
     }
 
-    /// Its number in Raft.
+    /// Returns the rogue's Raft node ID.
     pub const fn id(&self) -> u64 {
         self.index as u64
     }
 
-    /// The other members, by their numbers in Raft.
+    /// Returns the other members' Raft node IDs.
     pub fn others(&self) -> impl Iterator<Item = u64> + use<> {
         let (own, all) = (self.id(), self.view.members().len() as u64);
         (0..all).filter(move |node| *node != own)
     }
 
-    /// Its share of the key.
+    /// Returns the rogue's key share.
     pub const fn secret(&self) -> &Secret {
         &self.secret
     }
 
-    /// From now on gives the member of an index, for an exchange, a verdict and the bytes of a share for it; or
-    /// nothing.
+    /// Sets the handler for share requests. It maps the caller's member index and an exchange to a verdict and the
+    /// bytes of a signature share, or to `None` to withhold the share.
     pub fn give(
         &self,
         giving: impl Fn(u16, ExchangeId) -> Option<(Verdict, Vec<u8>)> + Send + Sync + 'static,
@@ -204,12 +204,12 @@ impl Rogue {
         self.giving.send_replace(Arc::new(giving));
     }
 
-    /// From now on answers whatever Raft asks it with this later vote; or not at all.
+    /// Makes the rogue answer Raft's append and vote requests with this higher vote, or, with `None`, not at all.
     pub fn boast(&self, vote: Option<Vote>) {
         self.boast.send_replace(vote);
     }
 
-    /// From now on votes for whoever stands for election, and confirms all that leaders send; or not any more.
+    /// Sets whether the rogue votes for every candidate and acknowledges every append.
     pub fn follow(&self, follows: bool) {
         let (view, identity) = (Arc::clone(&self.view), self.identity.clone());
         let grant = move |vote: Vote| {
@@ -223,19 +223,19 @@ impl Rogue {
         self.following.send_replace(follows.then(|| Arc::new(grant) as _));
     }
 
-    /// How often it has done so.
+    /// Returns how often the rogue has answered with the vote set by [`Self::boast`].
     pub fn boasted(&self) -> usize {
         self.boasted.load(Ordering::Relaxed)
     }
 
-    /// From now on takes commands that members hand in to the leader.
+    /// Starts accepting the commands that members forward to the leader, and returns the channel on which they arrive.
     pub async fn take_orders(&self) -> mpsc::Receiver<Order> {
         let (sender, orders) = mpsc::channel(64);
         *self.orders.lock().await = Some(sender);
         orders
     }
 
-    /// From now on answers parties so.
+    /// Sets the handler for parties' requests.
     pub fn face<F>(&self, facing: impl Fn(Asked, PartyRequest) -> F + Send + Sync + 'static)
     where
         F: Future<Output = Result<Face, Status>> + Send + 'static,
@@ -243,27 +243,27 @@ impl Rogue {
         self.facing.send_replace(Arc::new(move |asked, request| Box::pin(facing(asked, request))));
     }
 
-    /// From now on gives the next epoch these closings, and a list of exchanges that never ends.
+    /// Makes the rogue serve these closings to the next epoch, and an endless list of exchanges.
     pub fn close_with(&self, closings: impl Fn(ExchangeId) -> GetClosingResponse + Send + Sync + 'static) {
         self.closings.send_replace(Some(Arc::new(closings)));
     }
 
-    /// From now on is there for no party.
+    /// Makes the rogue unavailable to parties.
     pub fn hide(&self) {
         self.facing.send_replace(nobody());
     }
 
-    /// How often parties have asked it for something.
+    /// Returns how many requests parties have sent to the rogue.
     pub fn parties(&self) -> usize {
         *self.parties.borrow()
     }
 
-    /// All that reached it.
+    /// Returns the record of what the rogue has received.
     pub const fn heard(&self) -> &Heard {
         &self.heard
     }
 
-    /// A connection to a node with this member's certificate.
+    /// Creates a channel to a node with this member's certificate.
     pub fn channel(&self, cluster: &Cluster, node: usize) -> anyhow::Result<Channel> {
         connect(cluster.trust.view(), node, &self.credentials)
     }

@@ -1,4 +1,4 @@
-//! A member that lies, elected leader by what the others really grant it.
+//! Makes the rogue the Raft leader through a real election, and sends its appends and heartbeats.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -33,11 +33,11 @@ const RETRY: Duration = Duration::from_millis(50);
 /// Whom to lead, what to send, and where the answer is awaited.
 type Said = (AppendRequest, oneshot::Sender<Result<AppendResponse, Error>>);
 
-/// A leader's term. It beats until this is dropped; then it is silent.
+/// The rogue's term as leader. It sends heartbeats until this value is dropped.
 pub struct Reign {
-    /// The vote that made it leader.
+    /// The Raft vote with which the rogue was elected.
     pub vote: Vote,
-    /// What shows that.
+    /// The signed vote grants that prove the election.
     pub shown: Bytes,
     followers: BTreeMap<u64, mpsc::Sender<Said>>,
     beats: Vec<JoinHandle<()>>,
@@ -49,7 +49,7 @@ fn in_front(message: &Bytes, shown: Bytes) -> Result<Bytes, CodecError> {
     MessageHeader { time: fairpost::now(), shown }.before(message)
 }
 
-/// Sends entries, and gives what the follower says to them.
+/// Sends an AppendEntries request, and returns the follower's response.
 pub async fn append(
     transport: &RaftTransport,
     to: u64,
@@ -63,7 +63,7 @@ pub async fn append(
     message::decode(answer).map_err(unreadable)
 }
 
-/// Calls for a vote, and gives the answer with the grant that is shown.
+/// Sends a RequestVote request, and returns the response with its attached grant.
 pub async fn call(
     transport: &RaftTransport,
     to: u64,
@@ -78,7 +78,7 @@ pub async fn call(
 }
 
 impl Rogue {
-    /// Its own grant for itself.
+    /// Signs the rogue's vote grant for itself.
     pub fn grant(&self, term: u64) -> Bytes {
         let signer = cert_chain::key_id(&self.identity.verifying_key());
         let grant =
@@ -86,8 +86,8 @@ impl Rogue {
         Bytes::copy_from_slice(Signed::sign(grant, signer, &self.identity).bytes())
     }
 
-    /// Stands for election, with a log that ends in `last`, until the others have elected it; and leads from then on.
-    /// It goes on with the term that it has [usurped](Self::usurp), if there is one.
+    /// Campaigns, claiming a log that ends at `last`, until the others elect the rogue, and then leads. Continues the
+    /// [usurped](Self::usurp) term instead, if there is one.
     pub async fn elected(&self, last: LogId) -> anyhow::Result<Reign> {
         if let Some(reign) = self.usurped.lock().await.take() {
             return Ok(reign);
@@ -95,14 +95,15 @@ impl Rogue {
         within("the rogue's election", self.stand(last)).await?
     }
 
-    /// Has itself elected before anybody else is, and leads until [`Rogue::elected`] is called.
+    /// Wins an election before any other member does, and holds the leadership until [`Rogue::elected`] is called.
     pub async fn usurp(&self, last: LogId) -> anyhow::Result<()> {
         let reign = self.elected(last).await?;
         *self.usurped.lock().await = Some(reign);
         Ok(())
     }
 
-    /// Has the first of the others vote for it, with a log that ends in `last`, and leads nobody; gives the grant.
+    /// Obtains the first other member's vote, claiming a log that ends at `last`, without becoming leader. Returns the
+    /// grant.
     pub async fn courted(&self, last: LogId) -> anyhow::Result<Bytes> {
         let voter = self.others().next().context("nobody else is there")?;
         let vote = Vote::new(last.leader_id.term + 1, self.id());
@@ -216,12 +217,12 @@ async fn beat(
 }
 
 impl Reign {
-    /// Who leads, and in which term, as it stands in log ids.
+    /// Returns the leader and term, as they appear in log IDs.
     pub fn leader(&self) -> CommittedLeaderId<u64> {
         self.vote.leader_id
     }
 
-    /// Sends a follower these entries behind `before`, and how far all is committed.
+    /// Sends a follower these entries, which follow `before`, and the commit position.
     pub async fn send(
         &self,
         node: usize,
@@ -237,7 +238,7 @@ impl Reign {
         Ok(within("a follower's answer", said).await??)
     }
 
-    /// Shows a follower this page, as committed; the follower takes it.
+    /// Sends a follower this entry as committed. Fails unless the follower accepts it.
     pub async fn show(&self, node: usize, page: &Page) -> anyhow::Result<()> {
         let entries = vec![page.entry.clone()];
         match self.send(node, Some(page.before), entries, Some(page.id())).await? {

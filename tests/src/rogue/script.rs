@@ -1,15 +1,16 @@
-//! Stories in which the rogue leads, on a machine that may be slow.
+//! Restarts scenarios in which the rogue must be leader, when a slow machine costs it the leadership.
 //!
-//! Such a story has a premise: the rogue is elected, and is heard until it falls silent on purpose. Timers run in real
-//! time, so an honest member can be elected first, or while the machine stalls. Then the story is broken off
-//! before it has seen anything of that, and told again. What fails while the premise holds is never tried again.
+//! Such a scenario has a premise: the rogue is elected, and its heartbeats arrive until it deliberately falls silent.
+//! Timers run in real time, so an honest member can be elected first, or while the machine stalls. The scenario is then
+//! aborted before it observes any effect of that, and restarted. A failure while the premise is intact is never
+//! retried.
 
 use std::future::{pending, poll_fn};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-/// For so long the honest members of a stage elect nobody after they have heard their leader.
+/// The leader lease: how long after hearing from their leader the honest members of a `Stage` elect nobody else.
 pub const LEASE: Duration = Duration::from_secs(2);
 /// How often a story is told at most. The last time it is told to its end, whatever happens.
 const TELLINGS: usize = 6;
@@ -18,7 +19,7 @@ tokio::task_local! {
     static PREMISE: Premise;
 }
 
-/// Tells a story, and again from its beginning where its premise is broken.
+/// Runs a scenario, and restarts it from the beginning if its premise is broken.
 pub async fn scripted<T>(mut story: impl AsyncFnMut() -> T) -> T {
     for _ in 1..TELLINGS {
         let premise = Premise::default();
@@ -33,7 +34,7 @@ pub async fn scripted<T>(mut story: impl AsyncFnMut() -> T) -> T {
     Box::pin(story()).await
 }
 
-/// Whether the rogue leads as its story has it. Clones are the same.
+/// Tracks whether the rogue is leader as the scenario assumes. Clones share their state.
 #[derive(Clone, Default)]
 pub(super) struct Premise(Arc<Mutex<State>>);
 
@@ -45,31 +46,31 @@ struct State {
 }
 
 impl Premise {
-    /// That of the story which is being told, if that can be told again.
+    /// Returns the running scenario's premise, if the scenario can be restarted.
     pub(super) fn current() -> Option<Self> {
         PREMISE.try_with(Self::clone).ok()
     }
 
-    /// An honest member was elected in the rogue's place: the story goes no further.
+    /// Records that an honest member was elected instead of the rogue. Never returns, so the scenario goes no further.
     pub(super) async fn overtaken<T>(&self) -> T {
         self.state().broken = Some("an honest member was elected before the rogue");
         tokio::task::yield_now().await;
         pending().await
     }
 
-    /// The rogue has led since then.
+    /// Records that the rogue has been leader since `since`.
     pub(super) fn leads(&self, since: Instant) {
         self.state().heard = Some(since);
     }
 
-    /// A follower has answered what the rogue sent then, or is not there to elect anybody.
+    /// Records that a follower has answered the message sent at `sent`, or is down and cannot vote.
     pub(super) fn heard(&self, sent: Instant) {
         if let Some(heard) = &mut self.state().heard {
             *heard = sent.max(*heard);
         }
     }
 
-    /// The rogue falls silent on purpose.
+    /// Records that the rogue deliberately falls silent.
     pub(super) fn resigns(&self) {
         self.state().heard = None;
     }

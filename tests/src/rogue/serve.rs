@@ -1,4 +1,4 @@
-//! What a member that lies serves in the place of its node.
+//! The rogue's `Peer` and `Consensus` gRPC services, which replace those of the real node.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -30,45 +30,44 @@ use tonic::{Request, Response, Status, Streaming};
 use super::contact::Facing;
 use super::heard::Heard;
 
-/// What it gives to the member of this index, and for which verdict; nothing where it keeps its share.
+/// Maps a member's index and an exchange to the verdict and signature share to return; `None` withholds the share.
 pub(super) type Giving = Arc<dyn Fn(u16, ExchangeId) -> Option<(Verdict, Vec<u8>)> + Send + Sync>;
 
-/// Makes the grant for a candidate, where it votes for all and confirms whatever they send.
+/// Signs the vote grant for a candidate. It is set while the rogue votes for everybody and acknowledges every append.
 pub(super) type Following = Option<Arc<dyn Fn(Vote) -> Bytes + Send + Sync>>;
 
-/// Commands that a member has handed in.
+/// A batch of commands that a member has forwarded to the rogue as leader.
 pub struct Order {
-    /// Who has.
+    /// The index of the forwarding member.
     pub from: u16,
-    /// What.
     pub commands: Vec<Command>,
-    /// Where what became of them is awaited.
+    /// The channel for the commands' results.
     pub answer: oneshot::Sender<Vec<CommandResult>>,
 }
 
 /// How long commands that nobody answers are kept: longer than any member waits.
 const IGNORED: Duration = Duration::from_secs(60);
 
-/// The services' state. Clones are the same.
+/// The state of the rogue's services. Clones share it.
 #[derive(Clone)]
 pub(super) struct Liar {
     pub(super) gate: Authenticator,
-    /// For how many shares it was asked.
+    /// The number of signature shares requested.
     pub(super) asked: Arc<AtomicUsize>,
     pub(super) giving: watch::Receiver<Giving>,
-    /// The vote that it names when it is asked for its own, or sent entries; none: it does not answer.
+    /// The vote with which the rogue answers vote and append requests; with `None` it does not answer.
     pub(super) boast: watch::Receiver<Option<Vote>>,
-    /// Whether it is an obedient follower in Raft, and remembers nothing.
+    /// Whether the rogue acts as a Raft follower that accepts everything and stores nothing.
     pub(super) following: watch::Receiver<Following>,
-    /// How often it has named one.
+    /// How often the rogue has answered with `boast`.
     pub(super) boasted: Arc<AtomicUsize>,
-    /// Where commands go, if anybody takes them.
+    /// The channel for forwarded commands, if the test accepts them.
     pub(super) orders: Arc<Mutex<Option<mpsc::Sender<Order>>>>,
-    /// How it answers parties.
+    /// The handler for parties' requests.
     pub(super) facing: watch::Receiver<Facing>,
-    /// How many of them have asked it for something.
+    /// The number of requests from parties.
     pub(super) parties: Arc<watch::Sender<usize>>,
-    /// All that came.
+    /// The record of received traffic.
     pub(super) heard: Heard,
 }
 
@@ -239,7 +238,7 @@ impl Consensus for Liar {
     }
 }
 
-/// What became of these commands, by an entry of this sequence that decided all of them.
+/// Builds the results that report all these commands as decided by the entry at `sequence`.
 pub fn decided(commands: &[Command], sequence: u64) -> Vec<CommandResult> {
     let verdict = |command: &Command| match command {
         Command::Party(demand) => u32::from(demand.verdict.code()),

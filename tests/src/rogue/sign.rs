@@ -1,4 +1,5 @@
-//! What a member that lies signs, and what it has others give it.
+//! Signs and sends the rogue's votes, statements and commands, and requests votes and signature shares from other
+//! nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -32,12 +33,12 @@ use crate::{Cluster, eventually, within};
 /// How long a node has for its share of an exchange that it may not have certified.
 const SHARE: Duration = Duration::from_millis(1500);
 
-/// What a node gives of a token.
+/// A node's response to a request for its signature share.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Gift {
-    /// Its share.
+    /// The node's signature share.
     Share(SignatureShare),
-    /// All of it.
+    /// The complete token.
     Token(Token),
 }
 
@@ -50,29 +51,29 @@ impl Rogue {
         self.number.fetch_add(1, Ordering::Relaxed) as u64
     }
 
-    /// This vote, signed by this member.
+    /// Signs a vote as this member.
     pub fn sign(&self, vote: Vote) -> Signed<Vote> {
         self.forge(vote, self.name())
     }
 
-    /// This vote, signed by this member in the name of another.
+    /// Signs a vote with this member's key, but names another member as the signer.
     pub fn forge(&self, vote: Vote, name: KeyId) -> Signed<Vote> {
         Signed::sign(vote, name, &self.identity)
     }
 
-    /// This head of an entry, signed by this member.
+    /// Signs an entry header as this member.
     pub fn sign_head(&self, head: EntryHeader) -> Signed<EntryHeader> {
         Signed::sign(head, self.name(), &self.identity)
     }
 
-    /// Its vote for all that an entry decides, and the leaves that it is for.
+    /// Signs a vote for all leaves of an entry. Returns it with the bitmap of those leaves.
     pub fn vote_for(&self, page: &Page) -> (Signed<Vote>, Vec<u8>) {
         let AppliedEntryRecord { sequence, log_size, log_root, leaves, .. } = &page.block;
         self.vote_on(*sequence, (*log_size, *log_root), leaves)
     }
 
-    /// Its vote for leaves of the entry with this sequence, after which the evidence log has this size and root; and
-    /// which leaves it is for: all of the entry's.
+    /// Signs a vote for `leaves` as the whole entry at `sequence`, where `log` is the evidence log's size and root
+    /// after that entry. Returns it with a bitmap that selects all the leaves.
     pub fn vote_on(&self, sequence: u64, log: (u64, Digest), leaves: &[Leaf]) -> (Signed<Vote>, Vec<u8>) {
         let hashes: Vec<_> = leaves.iter().map(Leaf::hash).collect();
         let mut places = vec![0; hashes.len().div_ceil(8)];
@@ -91,7 +92,7 @@ impl Rogue {
         (self.sign(vote), places)
     }
 
-    /// Its statement for a round, with no certificate.
+    /// Signs a round-change statement that reports no quorum certificate.
     pub fn state(
         &self,
         exchange: ExchangeId,
@@ -111,7 +112,7 @@ impl Rogue {
         Signed::sign(statement, self.name(), &self.identity)
     }
 
-    /// A vote that the node has on an entry, of whichever member, and the leaves that it is for.
+    /// Fetches any member's vote on an entry from a node, with the bitmap of the leaves that it covers.
     pub async fn peek(
         &self,
         cluster: &Cluster,
@@ -126,7 +127,8 @@ impl Rogue {
         Ok((Signed::parse(&vote.vote)?, vote.leaves))
     }
 
-    /// Signs the log as a node has it after its last entry, to these nodes; gives the log's size.
+    /// Signs the evidence log that node `like` has after its last entry, and sends that vote to the nodes in `to`.
+    /// Returns the log's size.
     pub async fn second(&self, cluster: &Cluster, like: usize, to: &[usize]) -> anyhow::Result<u64> {
         let sequence = cluster.status(like).await?.sequence;
         let (vote, leaves) = self.peek(cluster, like, sequence).await?;
@@ -137,7 +139,7 @@ impl Rogue {
         Ok(vote.log_size)
     }
 
-    /// Sends votes to a node, and waits until it has taken them in.
+    /// Sends votes to a node, and waits until it has processed them.
     pub async fn cast(
         &self,
         cluster: &Cluster,
@@ -151,7 +153,7 @@ impl Rogue {
         self.cast_all(cluster, node, request).await
     }
 
-    /// Sends a node its acknowledgement of this leaf, and waits until it has taken it in.
+    /// Sends a node the rogue's acknowledgement of this leaf's quorum certificate, and waits until it has processed it.
     pub async fn acknowledge(&self, cluster: &Cluster, node: usize, leaf: &Leaf) -> anyhow::Result<()> {
         let acknowledgement = QuorumCertificateAck {
             cluster: self.view.cluster(),
@@ -177,8 +179,8 @@ impl Rogue {
         Ok(())
     }
 
-    /// Hands commands in to the node that leads, in its name of a contact; gives what became of each, or why it takes
-    /// none.
+    /// Forwards commands to the leader, as a contact does. Returns each command's result, or the error if the node
+    /// rejects the call.
     pub async fn forward(
         &self,
         cluster: &Cluster,
@@ -191,7 +193,7 @@ impl Rogue {
         Ok(self.heard.message(answer).results)
     }
 
-    /// A node's statement for a round of an exchange; or why it gives none.
+    /// Requests a node's round-change statement for an exchange.
     pub async fn statement_of(
         &self,
         cluster: &Cluster,
@@ -206,7 +208,8 @@ impl Rogue {
         Ok(Signed::parse(&answer.statement)?)
     }
 
-    /// A node's share of an exchange's token, and for which verdict; none if it gives none.
+    /// Requests a node's signature share for an exchange. Returns it with its verdict, or `None` if the node returns no
+    /// share.
     pub async fn share_of(
         &self,
         cluster: &Cluster,
@@ -219,8 +222,7 @@ impl Rogue {
         })
     }
 
-    /// A node's share of an exchange's token, or the token if the node has it, and for which verdict; none if it gives
-    /// none.
+    /// Like [`Self::share_of`], but also returns the complete token if the node has it.
     pub async fn gift_of(
         &self,
         cluster: &Cluster,
@@ -255,7 +257,8 @@ impl Rogue {
         Ok(Some((verdict, Gift::Share(share))))
     }
 
-    /// The verdicts of which a token can be made of what these nodes give and this member's own share: it tries.
+    /// Tries to obtain tokens from what these nodes return and the rogue's own share. Returns the verdicts for which
+    /// that succeeds.
     pub async fn tokens(
         &self,
         cluster: &Cluster,
@@ -288,7 +291,7 @@ impl Rogue {
         Ok(tokens)
     }
 
-    /// The verdicts of which a token can be made of these nodes' shares and this member's own: it tries.
+    /// Tries to combine the given signature shares with the rogue's own. Returns the verdicts that yield a token.
     pub fn combine(
         &self,
         cluster: &Cluster,

@@ -1,4 +1,4 @@
-//! A node's own clock, moved while it runs, by libfaketime.
+//! Shifts a running node's clock with libfaketime.
 
 use std::ffi::OsString;
 use std::fs;
@@ -6,15 +6,15 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 
-/// The clock that the processes see which run with its [`Clock::environment`]. Only the time of day moves, not the
-/// clock that measures how long something takes.
+/// The clock of the processes that run with its [`Clock::environment`]. It shifts only the wall clock, not the
+/// monotonic clock.
 pub struct Clock {
     file: PathBuf,
     library: PathBuf,
 }
 
 impl Clock {
-    /// A clock that is right, kept in this file.
+    /// Creates a clock with a zero offset, which is stored in `file`.
     pub fn make(file: &Path) -> anyhow::Result<Self> {
         let folders = fs::read_dir("/usr/lib")?.filter_map(|entry| Some(entry.ok()?.path()));
         let library = folders
@@ -26,7 +26,7 @@ impl Clock {
         Ok(clock)
     }
 
-    /// What to start a process with.
+    /// Returns the environment variables that make a process use this clock.
     pub fn environment(&self) -> Vec<(OsString, OsString)> {
         let set = |name: &str, value: &Path| (OsString::from(name), value.as_os_str().to_owned());
         vec![
@@ -38,7 +38,7 @@ impl Clock {
         ]
     }
 
-    /// Sets it ahead of the true time by so many milliseconds, or behind.
+    /// Sets the offset from the real time. A negative offset puts the clock behind.
     pub fn set(&self, millis: i64) -> anyhow::Result<()> {
         let new = self.file.with_extension("new");
         let sign = if millis < 0 { '-' } else { '+' };

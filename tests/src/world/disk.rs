@@ -1,18 +1,18 @@
-//! A disk of a node's own, which can be full, break, hang and be repaired.
+//! Injects disk faults: each node gets its own disk, which can fill up, fail, hang and be repaired.
 //!
 //! # Specification
 //!
-//! An ext4 file system in a file, on a loop device, mounted at the node's data folder.
+//! The disk is an ext4 image on a loop device, mounted at the node's data directory.
 //!
-//! - **Full**: a file takes all the room that is left.
-//! - **Broken**: the file system meets an error and turns read-only at once, under the writers' feet, as it does
-//!   when a real disk fails (`errors=remount-ro`, set off through `/sys`). A plain `mount -o remount,ro` would not: the
-//!   kernel refuses it while files are open for writing. Repaired by `e2fsck` and a new mount.
-//! - **Slow**: the file system is frozen and thawed in turns (`fsfreeze`): every write and sync waits. This needs
-//!   neither a device mapper nor control groups.
+//! - **Full**: a ballast file takes all free space.
+//! - **Broken**: an error, triggered through `/sys`, makes the file system read-only immediately, even for open files,
+//!   as when a real disk fails (`errors=remount-ro`). A plain `mount -o remount,ro` would not work: the kernel refuses
+//!   it while files are open for writing. `e2fsck` and a remount repair the disk.
+//! - **Slow**: the file system is alternately frozen and thawed (`fsfreeze`), which blocks every write and sync. This
+//!   needs neither the device mapper nor cgroups.
 //!
-//! Whoever writes to a frozen file system waits until it is thawed, even for its own end when it is killed. So whatever
-//! else is done to a disk thaws it first.
+//! A process that writes to a frozen file system blocks until the thaw, and cannot exit even if it is killed. So every
+//! other operation on a disk thaws it first.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -21,7 +21,7 @@ use anyhow::Context as _;
 
 use super::sandbox::command;
 
-/// A disk, mounted.
+/// A mounted disk image.
 pub struct Disk {
     image: PathBuf,
     point: PathBuf,
@@ -30,7 +30,7 @@ pub struct Disk {
 }
 
 impl Disk {
-    /// Makes a disk of so many MiB and mounts it at `point`, a new folder.
+    /// Creates a disk of this size, and mounts it at `point`, a new directory.
     pub fn make(image: &Path, point: &Path, mebibytes: u64) -> anyhow::Result<Self> {
         fs::File::create_new(image)?.set_len(mebibytes << 20)?;
         // No blocks are reserved for root: full is full.
@@ -54,8 +54,8 @@ impl Disk {
         self.point.join("ballast")
     }
 
-    /// Leaves no room but so many bytes. RocksDB reserves room for its logs, and a node that runs goes on in that: so
-    /// no process may use it, and what one had reserved is given back first.
+    /// Fills the disk except for `left` bytes. RocksDB preallocates space for its logs, which a running node would keep
+    /// writing to. So no process may be using the disk, and preallocated space is released first.
     pub fn fill_but(&mut self, left: u64) -> anyhow::Result<()> {
         self.thaw()?;
         give_back(&self.point)?;
@@ -65,7 +65,7 @@ impl Disk {
         Ok(fs::remove_file(spare)?)
     }
 
-    /// Leaves no room.
+    /// Fills the disk completely.
     pub fn fill(&mut self) -> anyhow::Result<()> {
         self.thaw()?;
         let ballast = self.ballast();
@@ -86,7 +86,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Leaves no room: what takes it is a file with this name, in a new folder with that one.
+    /// Fills the disk completely, with a file called `name` in the new directory `folder`.
     pub fn fill_with(&mut self, folder: &str, name: &str) -> anyhow::Result<()> {
         self.thaw()?;
         let folder = self.point.join(folder);
@@ -95,20 +95,20 @@ impl Disk {
         Ok(fs::rename(self.ballast(), folder.join(name))?)
     }
 
-    /// Gives the room back.
+    /// Deletes the ballast file.
     pub fn free(&mut self) -> anyhow::Result<()> {
         self.thaw()?;
         Ok(fs::remove_file(self.ballast())?)
     }
 
-    /// Turns read-only because of an error.
+    /// Triggers a file system error, which makes the disk read-only.
     pub fn fail(&mut self) -> anyhow::Result<()> {
         self.thaw()?;
         let trigger = format!("/sys/fs/ext4/{}/trigger_fs_error", self.device);
         fs::write(&trigger, "a test wants it").with_context(|| trigger)
     }
 
-    /// Checks and mounts anew. No process may use it.
+    /// Runs `e2fsck` and remounts the disk. No process may be using it.
     pub fn repair(&mut self) -> anyhow::Result<()> {
         self.thaw()?;
         command("umount", [text(&self.point)?])?;
@@ -118,7 +118,7 @@ impl Disk {
         self.mount()
     }
 
-    /// Has every write and sync wait.
+    /// Blocks every write and sync.
     pub fn freeze(&mut self) -> anyhow::Result<()> {
         if !self.frozen {
             command("fsfreeze", ["-f", text(&self.point)?])?;
@@ -127,7 +127,7 @@ impl Disk {
         Ok(())
     }
 
-    /// Lets them go on.
+    /// Unblocks writes and syncs.
     pub fn thaw(&mut self) -> anyhow::Result<()> {
         if self.frozen {
             command("fsfreeze", ["-u", text(&self.point)?])?;

@@ -1,8 +1,7 @@
-//! A cluster in a world that can be broken: each node in a network namespace of its own, on a disk of its own, with a
-//! clock of its own.
+//! A cluster for fault injection: each node has its own network namespace, disk and clock.
 //!
-//! A switch in the test drops and delays packets, because many kernels have no `netem`. Namespaces leave nothing
-//! behind, also where a test is killed before it can clean up.
+//! A user-space switch in the test drops and delays packets, because many kernels lack `netem`. Namespaces leave
+//! nothing behind, even if a test is killed before it can clean up.
 
 mod clock;
 mod disk;
@@ -30,13 +29,12 @@ const SOON: Duration = Duration::from_secs(2);
 /// How large a node's disk is, if nothing else is said.
 const DISK_MEBIBYTES: u64 = 256;
 
-/// A cluster, and all that can go wrong with it.
+/// A cluster with handles for injecting network, disk and clock faults.
 pub struct World {
-    /// The cluster.
     pub cluster: Cluster,
     /// The network between the nodes and to the clients.
     pub network: Network,
-    /// The nodes' disks. Behind the cluster, so that no node is left when they go.
+    /// The nodes' disks. Declared after `cluster`, so that the nodes are killed before the disks are dropped.
     pub disks: Vec<Disk>,
     /// The nodes' clocks.
     pub clocks: Vec<Clock>,
@@ -48,12 +46,13 @@ pub struct World {
 }
 
 impl World {
-    /// Makes a world and starts its nodes; they are ready when this returns. `seed` decides what lossy links lose.
+    /// Creates the cluster, starts its nodes, and waits until they are ready. `seed` determines which packets lossy
+    /// links drop.
     pub async fn start(name: &str, settings: Settings, seed: u64) -> anyhow::Result<Self> {
         Self::start_on(name, settings, seed, DISK_MEBIBYTES).await
     }
 
-    /// The same, on disks of so many MiB.
+    /// Like [`Self::start`], with disks of this size.
     pub async fn start_on(
         name: &str,
         settings: Settings,
@@ -86,13 +85,13 @@ impl World {
         Ok(world)
     }
 
-    /// How a node is; none if it does not run, or does not say so soon.
+    /// Returns a node's status; `None` if the node is down or does not answer quickly.
     pub async fn status(&self, node: usize) -> Option<NodeStatus> {
         self.cluster.nodes.get(node)?.process()?;
         tokio::time::timeout(SOON, self.cluster.status(node)).await.ok()?.ok()
     }
 
-    /// Who leads, as far as those say who answer soon.
+    /// Returns the newest leader among the nodes that answer quickly.
     pub async fn leader(&self) -> Option<usize> {
         let asked = join_all((0..self.cluster.nodes.len()).map(|node| self.status(node))).await;
         let leads = asked.into_iter().enumerate().filter_map(|(node, status)| Some((node, status?)));
@@ -107,7 +106,7 @@ impl World {
         eventually("another leader", async || self.leader().await.filter(|leader| *leader != than)).await
     }
 
-    /// Waits until all nodes are ready and have the same evidence log; gives their statuses.
+    /// Waits until all nodes are ready and have the same evidence log. Returns their statuses.
     pub async fn level(&self) -> anyhow::Result<Vec<NodeStatus>> {
         let probe = async || {
             let asked = join_all((0..self.cluster.nodes.len()).map(|node| self.status(node))).await;
@@ -125,8 +124,8 @@ impl World {
         eventually("all nodes' being level", probe).await
     }
 
-    /// Kills a node with SIGKILL, and returns when it is dead. Its disk goes on if it hung: a process that waits for
-    /// its disk can't die before.
+    /// Kills a node with SIGKILL and waits for it to exit. Thaws the node's disk, because a process that is blocked on
+    /// it cannot die.
     pub fn kill(&mut self, node: usize) -> anyhow::Result<()> {
         self.cluster.signal(node, "KILL")?;
         if let Some(disk) = self.disks.get_mut(node) {
@@ -135,7 +134,7 @@ impl World {
         self.cluster.kill(node)
     }
 
-    /// Undoes all that can be undone from outside, and starts what is down.
+    /// Heals the network, resets the clocks, thaws the disks, and resumes or restarts the nodes.
     pub async fn heal(&mut self) -> anyhow::Result<()> {
         self.network.set_all(Link::CLEAR);
         for clock in &self.clocks {
@@ -155,12 +154,12 @@ impl World {
         Ok(())
     }
 
-    /// All went well: nothing need be kept.
+    /// Marks the test as passed, so that its logs are not saved.
     pub fn finish(mut self) {
         self.finished = true;
     }
 
-    /// What to keep beside the nodes' logs if it fails.
+    /// Adds a line to the notes that are saved with the nodes' logs if the test fails.
     pub fn note(&mut self, line: &str) {
         self.notes.push_str(line);
         self.notes.push('\n');

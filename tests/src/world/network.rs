@@ -1,14 +1,14 @@
-//! A network between namespaces, through a switch of the test's own.
+//! Injects network faults: a user-space switch connects the nodes' network namespaces.
 //!
 //! # Specification
 //!
-//! Each host has a TUN device in a network namespace; the last host is the test itself, where clients are. Packets go
-//! through this process, which drops or delays them by the [`Link`] from their sender to their receiver. Links have a
-//! direction: one-way partitions are as easy as others. The kernel needs no `netem`.
+//! Each host has a TUN device in a network namespace; the last host is the test process, which runs the clients. All
+//! packets pass through this process, which drops or delays them according to the [`Link`] from their sender to their
+//! receiver. Links are directed, so one-way partitions are as easy as symmetric ones. The kernel needs no `netem`.
 //!
 //! # Guarantees
 //!
-//! What a link drops, and for how long it holds back what, follows from the seed and the order of the packets
+//! The seed and the order of the packets determine which packets a link drops, and how long it delays each
 //! ([`Link::fate`]).
 
 use std::net::Ipv4Addr;
@@ -24,23 +24,23 @@ use tokio_tun::Tun;
 
 use super::sandbox::command;
 
-/// What a host's packets to another host meet with.
+/// The conditions on the path from one host to another.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Link {
     /// Whether any packet passes.
     pub open: bool,
-    /// How long each is held back.
+    /// The fixed delay of each packet.
     pub delay: Duration,
-    /// By how much more, at most, and at random.
+    /// The maximum random extra delay.
     pub jitter: Duration,
-    /// How many are lost: 0 to 1.
+    /// The probability of packet loss, from 0 to 1.
     pub loss: f64,
 }
 
 impl Link {
-    /// All passes at once.
+    /// A link with no delay and no loss.
     pub const CLEAR: Self = Self { open: true, delay: Duration::ZERO, jitter: Duration::ZERO, loss: 0.0 };
-    /// Nothing passes.
+    /// A link that drops every packet.
     pub const CUT: Self = Self { open: false, ..Self::CLEAR };
 
     /// How long the next packet is held back; none if it is lost.
@@ -59,7 +59,7 @@ struct State {
     random: ChaCha8Rng,
 }
 
-/// The network. The nodes are hosts 0 to `nodes - 1`, and the clients are the last.
+/// The simulated network. The nodes are hosts 0 to `nodes - 1`, and the clients share the last host.
 #[derive(Clone)]
 pub struct Network {
     nodes: usize,
@@ -70,7 +70,7 @@ pub struct Network {
 const MTU: usize = 1500;
 
 impl Network {
-    /// Makes the namespaces and the switch. To be called in a sandbox.
+    /// Creates the namespaces and the switch. Call it inside a sandbox.
     pub async fn start(nodes: usize, seed: u64) -> anyhow::Result<Self> {
         let state = State {
             links: vec![vec![Link::CLEAR; nodes + 1]; nodes + 1],
@@ -105,17 +105,17 @@ impl Network {
         Ok(network)
     }
 
-    /// A host's address.
+    /// Returns a host's IP address.
     pub const fn address(host: usize) -> Ipv4Addr {
         Ipv4Addr::new(10, 77, 0, host as u8 + 1)
     }
 
-    /// A node's namespace.
+    /// Returns the name of a node's network namespace.
     pub fn namespace(node: usize) -> String {
         format!("n{}", node + 1)
     }
 
-    /// The host where the clients are.
+    /// Returns the index of the clients' host.
     pub const fn clients(&self) -> usize {
         self.nodes
     }
@@ -134,20 +134,20 @@ impl Network {
         self.set(other, one, link);
     }
 
-    /// Sets all links of a node to other nodes, both ways; clients reach it as before.
+    /// Sets the links between a node and all other nodes, both ways. Its links to the clients are unchanged.
     pub fn set_node(&self, node: usize, link: Link) {
         for other in (0..self.nodes).filter(|other| *other != node) {
             self.set_both(node, other, link);
         }
     }
 
-    /// Cuts a node off from all, clients included.
+    /// Partitions a node from all other hosts, including the clients.
     pub fn isolate(&self, node: usize) {
         self.set_node(node, Link::CUT);
         self.set_both(node, self.nodes, Link::CUT);
     }
 
-    /// Parts the nodes: only those in the same group reach each other. Clients reach all.
+    /// Partitions the nodes in `group` from the other nodes. Clients can still reach all of them.
     pub fn split(&self, group: &[usize]) {
         for one in 0..self.nodes {
             for other in (0..self.nodes).filter(|other| group.contains(&one) != group.contains(other)) {

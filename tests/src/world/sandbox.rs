@@ -1,17 +1,16 @@
-//! Namespaces of a test's own: network, mounts and processes.
+//! Runs a test in its own network, mount and PID namespaces.
 //!
 //! # Specification
 //!
-//! A scenario runs in a process of its own: this very executable once more, for that one test, under `unshare`. There
-//! it may add interfaces, mount file systems and start processes at will: nothing of it is seen outside, and the kernel
-//! takes all of it away when that process ends, however it ends. So a test that panics or is killed leaves nothing
-//! behind, and there is nothing to clean up at the next start. The exception is a test that is killed while it has
-//! frozen a file system: it leaves a loop device behind.
+//! A scenario runs in a child process: the test executable runs itself under `unshare`, for that one test. There it may
+//! add interfaces, mount file systems and start processes. None of that is visible outside, and the kernel removes all
+//! of it when the child exits, for whatever reason. So a test that panics or is killed leaves nothing to clean up. The
+//! exception is a test that is killed while it has frozen a file system: it leaks a loop device.
 //!
-//! No scenario waits for ever: each has a limit. When it is over the scenario is dropped where it waits, and what a
-//! failed scenario leaves is kept. If it does not even wait, but hangs, a thread of its own says so a little later,
-//! thaws what disks are frozen (or the kernel could not end the processes that wait for them) and ends the process; and
-//! if that does not help, the process outside goes on without it.
+//! Every scenario has a timeout. When it expires, the scenario's future is dropped, and its logs are saved as for any
+//! failure. If the scenario blocks without yielding, a watchdog thread reports that a little later, thaws any frozen
+//! disks (or the kernel could not kill the processes blocked on them), and exits the process. If that fails too, the
+//! parent process continues without the child.
 //!
 //! # Relies on
 //!
@@ -44,11 +43,12 @@ const OFTEN: Duration = Duration::from_millis(20);
 /// So many scenarios run at a time: their clusters mostly wait, and too many would wait for the processors.
 static PLACES: [Mutex<()>; 2] = [const { Mutex::new(()) }; 2];
 
-/// Runs `scenario` in a sandbox, if this process is not in one already. `test` is the test's full name.
+/// Runs `scenario` in a sandbox, which it creates unless this process is already in one. `test` is the test's full
+/// name.
 ///
 /// # Panics
 ///
-/// If the scenario fails or is not done within `limit`, or no sandbox can be had.
+/// If the scenario fails or exceeds `limit`, or the sandbox cannot be created.
 #[allow(clippy::panic, reason = "a test fails by panicking")]
 pub fn sandboxed(test: &str, limit: Duration, scenario: impl Future<Output = anyhow::Result<()>>) {
     if std::env::var_os(INSIDE).is_some() {
@@ -82,7 +82,7 @@ fn place() -> MutexGuard<'static, ()> {
     }
 }
 
-/// The test's full name, as libtest knows it, from a module path and a function's name.
+/// Builds a test's full libtest name from its module path and function name.
 pub fn full_name(module: &str, function: &str) -> String {
     match module.split_once("::") {
         Some((_, module)) => format!("{module}::{function}"),
@@ -181,7 +181,7 @@ fn inside(
     done.with_context(|| format!("it was not done after {limit:?}"))?
 }
 
-/// Runs a command to its end, which must be a success and come soon; gives what it wrote to standard output.
+/// Runs a command, and returns its standard output. Fails if the command fails or times out.
 pub fn command<'a>(name: &str, arguments: impl IntoIterator<Item = &'a str>) -> anyhow::Result<String> {
     let mut command = Command::new(name);
     command.args(arguments).stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -194,7 +194,7 @@ pub fn command<'a>(name: &str, arguments: impl IntoIterator<Item = &'a str>) -> 
     Ok(String::from_utf8_lossy(&ended.stdout).into_owned())
 }
 
-/// The folder where what a failed test leaves is kept: beside the executables.
+/// Returns the directory for the logs of failed tests, `target/faults`.
 pub fn kept() -> PathBuf {
     let own = std::env::current_exe().unwrap_or_default();
     own.ancestors().nth(3).unwrap_or(Path::new(".")).join("faults")

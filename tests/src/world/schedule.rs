@@ -1,4 +1,4 @@
-//! What goes wrong when: from a seed, and from nothing else.
+//! Generates a fault schedule that is deterministic for a given seed.
 
 use std::fmt;
 use std::time::Duration;
@@ -6,53 +6,54 @@ use std::time::Duration;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
-/// Whom a fault hits.
+/// The node that a fault affects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
     /// The node at this index.
     Node(usize),
-    /// Whoever leads when it begins.
+    /// The node that is leader when the fault begins.
     Leader,
 }
 
-/// What goes wrong.
+/// A fault to inject.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Fault {
-    /// SIGKILL; started again at the end.
+    /// The node gets SIGKILL, and is restarted when the fault ends.
     Kill(Target),
-    /// SIGSTOP; SIGCONT at the end.
+    /// The node gets SIGSTOP, and SIGCONT when the fault ends.
     Stop(Target),
-    /// Every node is killed at once; started again at the end.
+    /// All nodes are killed at once, and restarted when the fault ends.
     KillAll,
-    /// Nothing passes to it or from it.
+    /// All packets to and from the node are dropped.
     Isolate(Target),
-    /// Nothing passes from it to other nodes.
+    /// Packets from the node to other nodes are dropped.
     Mute(Target),
-    /// Nothing passes from other nodes to it.
+    /// Packets from other nodes to the node are dropped.
     Deaf(Target),
-    /// Two and the rest do not reach each other.
+    /// These two nodes are partitioned from the rest.
     Split(usize, usize),
-    /// All packets between nodes are late and some are lost: milliseconds, and percent.
+    /// Packets between nodes suffer this delay (in milliseconds) and this loss (in percent).
     Weather(u64, u8),
-    /// Its clock is so many milliseconds ahead.
+    /// The node's clock is ahead by this many milliseconds.
     Clock(Target, i64),
-    /// Its disk is full.
+    /// The node's disk is full.
     FullDisk(Target),
-    /// Its disk turns read-only.
+    /// The node's disk becomes read-only.
     BrokenDisk(Target),
-    /// Its disk stalls again and again.
+    /// The node's disk stalls repeatedly.
     SlowDisk(Target),
-    /// Its disk hangs.
+    /// The node's disk hangs.
     HungDisk(Target),
 }
 
 impl Fault {
-    /// Whether it is a disk's. A disk has one of them at a time: one that is read-only can't be filled or emptied.
+    /// Returns whether this is a disk fault. A disk has only one fault at a time, because a read-only disk cannot be
+    /// filled or emptied.
     pub const fn is_of_a_disk(&self) -> bool {
         matches!(self, Self::FullDisk(_) | Self::BrokenDisk(_) | Self::SlowDisk(_) | Self::HungDisk(_))
     }
 
-    /// A word for counting.
+    /// Returns a label for statistics.
     pub const fn kind(&self) -> &'static str {
         match self {
             Self::Kill(_) => "kill",
@@ -72,14 +73,13 @@ impl Fault {
     }
 }
 
-/// A fault, and when.
+/// A fault with its timing.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub struct Planned {
-    /// How long after the one before has ended; faults begin together where this is zero.
+    /// The pause after the previous fault ends. Zero means that both faults begin together.
     pub after: Duration,
-    /// What goes wrong.
     pub fault: Fault,
-    /// For how long.
+    /// The fault's duration.
     pub lasts: Duration,
 }
 
@@ -89,8 +89,8 @@ impl fmt::Display for Planned {
     }
 }
 
-/// The faults of a run of so long, for so many nodes. Rounds of one fault, sometimes two at once, with calm between
-/// them, so that a quorum can be found now and then.
+/// Generates the faults for a run of this length and this number of nodes. Each round has one fault, or sometimes two
+/// at once. Fault-free pauses separate the rounds, so that a quorum is available from time to time.
 pub fn schedule(seed: u64, nodes: usize, length: Duration) -> Vec<Planned> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut planned = Vec::new();
