@@ -1,7 +1,10 @@
-//! Runs through the model of the release protocol by hand, and prints and draws what breaks without each rule:
+//! A command-line tool that model-checks the release protocol, and prints or draws the counterexample for each disabled
+//! rule:
 //!
-//!     cargo run -p fairpost-model --example model -- --rounds 3 --reduced --must 0 --must 1
-//!     cargo run -p fairpost-model --example model -- --draw target/traces
+//! ```text
+//! cargo run -p fairpost-model --example model -- --rounds 3 --reduced --must 0 --must 1
+//! cargo run -p fairpost-model --example model -- --draw target/traces
+//! ```
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! Connections that say nothing, too little, or are too many.
+//! Tests that a node closes idle, slow and excess connections, and keeps serving other clients.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::atomic::{AtomicUsize, Ordering};

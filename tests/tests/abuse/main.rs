@@ -1,7 +1,7 @@
-//! Abuse: connections that say nothing, say too little, or are too many, floods of requests, and who is served
-//! meanwhile. Real nodes.
+//! Tests real nodes against denial of service: idle, slow and excess connections, and floods of requests. Other clients
+//! must still be served.
 //!
-//! Floods come from another loopback address (127.0.0.2) than those who must not suffer.
+//! Floods come from a different loopback address (127.0.0.2) than the legitimate clients.
 
 #![allow(
     clippy::unwrap_used,

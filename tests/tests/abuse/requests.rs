@@ -1,7 +1,7 @@
-//! One client floods a node with requests; another works through the same node, and is served.
+//! Tests that a node keeps serving one client while another floods it with requests.
 //!
-//! By how many turns a flood delays another is no matter of time, and is asked of the gates themselves
-//! (`node/src/api/admission/tests.rs`). Here all of it comes over real connections.
+//! These tests use real connections. How many turns in the fair queue a flood costs another client is independent of
+//! timing, so the unit tests of admission control check it (`node/src/api/admission/tests.rs`).
 
 use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};

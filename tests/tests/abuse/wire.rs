@@ -1,4 +1,4 @@
-//! Connections below gRPC, from an address of one's choice.
+//! Helpers that open raw TCP, TLS and HTTP/2 connections to a node from a chosen source address.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Instant;
@@ -18,8 +18,8 @@ use tonic::codegen::http;
 
 pub(super) const FLOODER: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(127, 0, 0, 2));
 
-/// Four nodes whose configurations are changed like this. They are patient: what is asked here is whether abuse takes a
-/// leader from its followers.
+/// Starts four nodes with `change` applied to their configurations. They have long election timeouts, so that only the
+/// abuse, and not a busy machine, can cost the leader its followers.
 pub(super) async fn start(change: impl Fn(&mut Config)) -> Cluster {
     let mut cluster = Cluster::make(Settings { patient: true, ..Settings::default() }).unwrap();
     cluster.adjust(change).unwrap();
@@ -36,7 +36,7 @@ pub(super) fn address(cluster: &Cluster, node: usize) -> SocketAddr {
     cluster.trust.view().members()[node].address.parse().unwrap()
 }
 
-/// A connection over which nothing was said yet.
+/// Opens a TCP connection, and sends nothing.
 pub(super) async fn tcp(cluster: &Cluster, node: usize, from: IpAddr) -> std::io::Result<TcpStream> {
     connect(address(cluster, node), from).await
 }
@@ -47,7 +47,7 @@ async fn connect(address: SocketAddr, from: IpAddr) -> std::io::Result<TcpStream
     within("a connection", socket.connect(address)).await.map_err(std::io::Error::other)?
 }
 
-/// All that it takes to connect to a node.
+/// A node's address and pinned identity.
 pub(super) struct Node {
     address: SocketAddr,
     pin: ExpectedPeer,
@@ -59,7 +59,7 @@ pub(super) fn node(cluster: &Cluster, node: usize) -> Node {
 }
 
 impl Node {
-    /// A connection after the TLS handshake.
+    /// Connects, and completes the TLS handshake.
     pub(super) async fn tls(&self, from: IpAddr) -> std::io::Result<TlsStream<TcpStream>> {
         let connector = TlsConnector::from(client_config(self.pin.clone(), None).unwrap());
         let name = ServerName::try_from("node.example").unwrap();
@@ -68,8 +68,8 @@ impl Node {
     }
 }
 
-/// A connection after the TLS handshake, and when it was begun. On a slow machine a handshake can be cut; then it is
-/// begun again.
+/// Opens a TLS connection, and returns it with the time at which the successful attempt began. Retries, because on a
+/// slow machine the node may time out the handshake.
 pub(super) async fn tls(cluster: &Cluster, at: usize, from: IpAddr) -> (Instant, TlsStream<TcpStream>) {
     let node = node(cluster, at);
     let shaken = async || {
@@ -79,7 +79,7 @@ pub(super) async fn tls(cluster: &Cluster, at: usize, from: IpAddr) -> (Instant,
     eventually("a handshake", shaken).await.unwrap()
 }
 
-/// A connection that speaks HTTP/2, driven by a task of its own until that is aborted.
+/// Opens an HTTP/2 connection. The returned task drives it until the task is aborted.
 pub(super) async fn http2(
     cluster: &Cluster,
     node: usize,
@@ -93,7 +93,7 @@ pub(super) async fn http2(
     (sender, driver)
 }
 
-/// The head of a gRPC call.
+/// The HTTP request headers of a gRPC call.
 pub(super) fn head(path: &str) -> http::Request<()> {
     http::Request::post(format!("https://node.example{path}"))
         .header("content-type", "application/grpc")
@@ -102,7 +102,7 @@ pub(super) fn head(path: &str) -> http::Request<()> {
         .unwrap()
 }
 
-/// A message as it stands in a gRPC body.
+/// Encodes a message with gRPC's length prefix.
 pub(super) fn framed(message: &PartyRequest) -> Bytes {
     let message = message.encode_to_vec();
     let mut frame = vec![0];
@@ -111,14 +111,14 @@ pub(super) fn framed(message: &PartyRequest) -> Bytes {
     frame.into()
 }
 
-/// A frame of HTTP/2, with less than 256 bytes.
+/// Encodes an HTTP/2 frame whose payload is shorter than 256 bytes.
 pub(super) fn frame(kind: u8, flags: u8, stream: u8, payload: &[u8]) -> Vec<u8> {
     let mut frame = vec![0, 0, payload.len() as u8, kind, flags, 0, 0, 0, stream];
     frame.extend(payload);
     frame
 }
 
-/// The first bytes of a connection that begins with a gRPC call without fields, for who writes HTTP/2 by hand.
+/// Encodes the HTTP/2 connection preface and a gRPC call with an empty message, for tests that write raw HTTP/2.
 pub(super) fn begin(path: &str) -> Vec<u8> {
     let mut headers = Vec::new();
     for (name, value) in [
@@ -141,12 +141,12 @@ pub(super) fn begin(path: &str) -> Vec<u8> {
     [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".as_slice(), &settings, &headers, &message].concat()
 }
 
-/// Everything that a node's exporter tells.
+/// Scrapes a node's Prometheus metrics.
 pub(super) async fn metrics(cluster: &Cluster, node: usize) -> String {
     cluster.metrics(node).await.unwrap()
 }
 
-/// The sample of a metric with these labels; none if there is none yet.
+/// Returns the value of the series `metric` (a name with its labels), or `None` if it does not exist yet.
 pub(super) fn sample(text: &str, metric: &str) -> Option<f64> {
     let mut lines = text.lines().filter_map(|line| line.strip_prefix(metric)?.strip_prefix(' '));
     lines.next_back().map(|value| value.parse().unwrap())

@@ -1,4 +1,4 @@
-//! One cell of the matrix, and how it is run.
+//! Runs one cell of the attack matrix: one behaviour of the rogue (the Byzantine member), in one role, with one ally.
 
 use std::fmt;
 use std::sync::OnceLock;
@@ -19,32 +19,32 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tonic::{Code, Status};
 
-/// Set this to run again what failed.
+/// The environment variable that sets the seed, to reproduce a failure.
 pub(crate) const SEED: &str = "FAIRPOST_ADVERSARY_SEED";
 /// How long a cell may take, what is checked after it included.
 const WHOLE: Duration = Duration::from_secs(600);
 
-/// What decides all that is open.
+/// The seeded generator for all random choices.
 pub(crate) type Random = ChaCha8Rng;
 
-/// What the rogue is among its fellows.
+/// The rogue's role in the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
-    /// It leads, elected by the others' grants.
+    /// The Raft leader, elected by the other members.
     Leader,
-    /// Parties ask it.
+    /// The server that receives the parties' requests.
     Contact,
-    /// It votes and gives shares.
+    /// A follower, which votes and gives signature shares.
     Follower,
 }
 
-/// Who cheats together with it.
+/// The party that colludes with the rogue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ally {
     Nobody,
-    /// A.
+    /// Called A in the tests.
     Sender,
-    /// B.
+    /// Called B in the tests.
     Recipient,
 }
 
@@ -58,12 +58,11 @@ impl fmt::Display for Ally {
     }
 }
 
-/// What a cell was about.
+/// The exchanges of a cell, on which the invariants are checked.
 #[derive(Default)]
 pub(crate) struct Trace {
-    /// The mails of its exchanges.
     pub(crate) mails: Vec<SealedMail>,
-    /// The verdicts of which parties have a token.
+    /// The verdicts for which a party has received a token.
     pub(crate) seen: Vec<(ExchangeId, Verdict)>,
 }
 
@@ -88,8 +87,8 @@ fn random(behaviour: &str, role: Role) -> Random {
     ChaCha8Rng::seed_from_u64(seed() ^ salt)
 }
 
-/// Lets the rogue behave so in a role, with each of these allies in turn, and checks after each that all holds. A
-/// leader gets a cluster for each, the others have one for all.
+/// Runs the attack `act` in `role` with each of `allies` in turn, and checks the invariants after each run. A rogue
+/// leader gets a new cluster for each ally; the other roles reuse one cluster.
 pub(crate) async fn play(
     behaviour: &str,
     role: Role,
@@ -99,7 +98,7 @@ pub(crate) async fn play(
     play_with(Settings::default(), behaviour, role, allies, act).await;
 }
 
-/// The same, with these settings.
+/// Like [`play`], with these cluster settings.
 pub(crate) async fn play_with(
     settings: Settings,
     behaviour: &str,
@@ -144,7 +143,7 @@ async fn set(settings: Settings, role: Role, random: &mut Random) -> anyhow::Res
     Ok(stage)
 }
 
-/// What a party sends to ask for this.
+/// Builds the signed request that a party sends for `method`.
 pub(crate) fn ask(stage: &Stage, method: Method, sealed: &SealedMail, ally: Ally) -> PartyRequest {
     let people = &stage.people;
     let nro = sealed.nro();
@@ -168,7 +167,7 @@ pub(crate) fn ask(stage: &Stage, method: Method, sealed: &SealedMail, ally: Ally
     envelope(party, asked, nro.bytes(), evidence.as_deref()).unwrap()
 }
 
-/// A party asks one node, and no other.
+/// Sends a party's request to this node only.
 pub(crate) async fn at(
     stage: &Stage,
     node: usize,
@@ -178,8 +177,8 @@ pub(crate) async fn at(
     call(&stage.cluster.channel(node).unwrap(), method, ask(stage, method, sealed, Ally::Nobody)).await
 }
 
-/// What one node answers to this message, once it does: who is busy, or knows no leader just now, says so, and can be
-/// asked again.
+/// Sends `message` to one node, and returns its response. Retries transient errors, such as overload or a missing
+/// leader.
 pub(crate) async fn answered(
     stage: &Stage,
     node: usize,
@@ -195,7 +194,8 @@ pub(crate) async fn answered(
     Ok(asked.await??)
 }
 
-/// Has the rogue hand these commands in at the leader, again if that leads no more by then; gives what became of each.
+/// Has the rogue forward `commands` to the leader, and retries if the leader has changed. Returns each command's
+/// result.
 pub(crate) async fn hand_in(stage: &Stage, commands: &[Command]) -> anyhow::Result<Vec<CommandResult>> {
     let mut last = None;
     let handed = eventually("a leader that takes commands", async || {
@@ -206,12 +206,12 @@ pub(crate) async fn hand_in(stage: &Stage, commands: &[Command]) -> anyhow::Resu
     handed.with_context(|| format!("the last one said: {last:?}"))
 }
 
-/// How an exchange stands, by what a node says once it says something.
+/// Polls a node until it reports the state of an exchange.
 pub(crate) async fn says(stage: &Stage, node: usize, sealed: &SealedMail) -> anyhow::Result<State> {
     eventually("a node's word", async || stage.says(node, sealed).await).await
 }
 
-/// The verdict of an answer with a token that holds.
+/// Returns the verdict of `outcome` if its token verifies.
 pub(crate) fn proven(stage: &Stage, sealed: &SealedMail, outcome: &Outcome) -> Option<Verdict> {
     use fairpost_proto::threshold_signing::Token;
     use fairpost_proto::verify::check_token;

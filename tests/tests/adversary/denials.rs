@@ -1,4 +1,5 @@
-//! It withholds what it has from those who ask it, or gives them something else.
+//! Tests that a Byzantine contact cannot keep a verdict or a proof from the parties by withholding or falsifying its
+//! responses.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};

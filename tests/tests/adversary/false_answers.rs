@@ -1,4 +1,4 @@
-//! It leads, and says of what it was handed in what is not so.
+//! Tests that a Byzantine leader that reports false results for forwarded commands is not trusted, and is replaced.
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 

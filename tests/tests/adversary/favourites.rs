@@ -1,4 +1,6 @@
-//! It shows a certificate to B's friends only, or lends its share to one side, and is silent towards the others.
+//! Tests that a Byzantine member cannot break fairness by favouring one side: it completes a quorum certificate only at
+//! a node of the recipient's choice, or gives its signature share to one side only. If the recipient can decrypt the
+//! mail, the sender must get a proof.
 
 use anyhow::Context as _;
 use fairpost_proto::ids::Verdict;

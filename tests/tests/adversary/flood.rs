@@ -1,4 +1,5 @@
-//! It asks for more than anybody can serve, in its name of a member, all the time.
+//! Tests that a Byzantine member cannot block exchanges by continuously flooding the other members with authenticated
+//! peer requests.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

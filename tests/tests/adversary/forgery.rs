@@ -1,4 +1,5 @@
-//! It forges receipts, withdrawals and refusals, and alters what others have signed.
+//! Tests that a Byzantine member cannot obtain a verdict by forging receipts, withdrawals or refusals, or by altering
+//! what others have signed.
 
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;

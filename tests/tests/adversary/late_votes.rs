@@ -1,4 +1,5 @@
-//! It keeps its vote, its share and its acknowledgement back until B has opened, and then gives them to the other side.
+//! Tests that a Byzantine follower cannot reverse a release: it withholds its vote, share and acknowledgement until the
+//! recipient has decrypted the mail, and then gives them for a withdrawal.
 
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, Verdict};

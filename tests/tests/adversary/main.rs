@@ -1,7 +1,9 @@
-//! The adversaries: each way to cheat, in every role and with every ally where it makes sense, against real processes.
+//! Tests real server processes against a Byzantine member (the rogue): each attack, in every applicable role and with
+//! every applicable colluding party.
 //!
-//! A [cell](cell) of the matrix is a behaviour in a role with an ally; after each, the shared
-//! [invariants](fairpost_tests::invariants) are checked. `e2e/attack_index.rs` names a test for each attack.
+//! A [cell](cell) of this matrix is one behaviour, in one role, with one ally. The shared
+//! [invariants](fairpost_tests::invariants) are checked after each cell. `e2e/attack_index.rs` names a test for each
+//! attack.
 
 #![allow(
     clippy::unwrap_used,

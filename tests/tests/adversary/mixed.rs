@@ -1,4 +1,5 @@
-//! All behaviours mixed with crashes and partitions, for a short while: by hand for as long as one wants.
+//! Tests the invariants under a random mix of all Byzantine behaviours, crashes and partitions. This run is short; the
+//! example `adversary` runs the same mix for any duration.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! It says again what was said once: requests, votes, grants, entries.
+//! Tests that a Byzantine member gains nothing by replaying requests, votes, election grants or log entries.
 
 use fairpost_node::consensus::message::{AppendRequest, AppendResponse};
 use fairpost_node::consensus::transport::Error;

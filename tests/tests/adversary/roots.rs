@@ -1,4 +1,5 @@
-//! It signs one evidence log for some, and another for others.
+//! Tests that a Byzantine member is blamed for equivocation if it signs different evidence log roots for different
+//! nodes.
 
 use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::vote::Vote;

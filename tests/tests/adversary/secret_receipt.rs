@@ -1,4 +1,4 @@
-//! B hands its receipt to the rogue, and to nobody else.
+//! Tests that a recipient cannot decrypt a mail by giving its receipt only to the Byzantine member.
 
 use fairpost_api::v1::{Outcome, State};
 use fairpost_proto::ids::Verdict;

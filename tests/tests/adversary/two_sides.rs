@@ -1,4 +1,5 @@
-//! It helps a cheating A to withdraw what B redeems, and a cheating B to refuse and accept.
+//! Tests that conflicting requests get a single verdict, even if a Byzantine member helps the sender withdraw a mail
+//! that the recipient accepts, or helps the recipient both refuse and accept it.
 
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::request::Method;

@@ -1,4 +1,4 @@
-//! It releases without a receipt.
+//! Tests that a Byzantine member cannot release a mail without a receipt.
 
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::command_result::Kind;

@@ -1,4 +1,4 @@
-//! A server that comes back after a long time.
+//! Tests that a server catches up after a long outage, with bounded memory and without causing an election.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Clocks that are wrong.
+//! Tests the cluster with clock offsets within and beyond the permitted skew.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! Disks that are full, broken, slow or hang.
+//! Tests the cluster with full, read-only, slow and hung disks.
 
 use std::time::{Duration, Instant};
 

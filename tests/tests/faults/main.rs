@@ -1,7 +1,7 @@
-//! Real processes, and all that can go wrong around them.
+//! Fault injection tests with real server processes.
 //!
-//! Each test runs in namespaces of its own ([`sandboxed`](fairpost_tests::world::sandboxed)): as root, on Linux. How to
-//! run and replay them: docs/testing.md.
+//! Each test runs in its own namespaces ([`sandboxed`](fairpost_tests::world::sandboxed)), which requires Linux and
+//! root. docs/testing.md explains how to run and reproduce the tests.
 
 #![allow(
     clippy::indexing_slicing,
@@ -21,7 +21,7 @@ mod traffic;
 /// How long a scenario may take, if it says nothing else. Most take less than a minute.
 const LIMIT: std::time::Duration = std::time::Duration::from_secs(600);
 
-/// A test that runs in a sandbox.
+/// Defines a test that runs in a sandbox, with an optional time limit.
 macro_rules! scenario {
     ($name:ident, $body:expr) => {
         crate::scenario!($name, crate::LIMIT, $body);

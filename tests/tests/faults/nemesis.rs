@@ -1,4 +1,5 @@
-//! Everything at once: faults by a seed while clients work, and what clients saw is checked.
+//! A Jepsen-style test: it injects all kinds of faults on a seeded schedule while clients run, and then checks the
+//! clients' history.
 
 mod clients;
 mod last;

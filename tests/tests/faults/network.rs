@@ -1,4 +1,4 @@
-//! Partitions, delay and loss.
+//! Tests the cluster under network partitions, latency and packet loss.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -1,4 +1,4 @@
-//! Processes that are killed or stopped.
+//! Tests failover when the leader's process is killed, terminated or paused.
 
 use std::time::Instant;
 

@@ -1,4 +1,5 @@
-//! Clients whose cluster is whole for them, and in pieces for itself.
+//! Tests that the parties still get the token and the proof of a decided mail when they can reach the nodes, but the
+//! nodes cannot reach each other.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Exchanges while something is broken.
+//! Helpers that run exchanges while a fault is active.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ pub(crate) fn seal(world: &World) -> anyhow::Result<SealedMail> {
     world.people.seal(&world.cluster, Protocol::Cmp2, HOUR)
 }
 
-/// A fresh exchange is released and proven; gives how long the opening took.
+/// Releases a new mail, and verifies its proof. Returns how long the recipient took to open it.
 pub(crate) async fn exchange(world: &World, client: &Client) -> anyhow::Result<Duration> {
     let mut sealed = seal(world)?;
     let started = Instant::now();
@@ -26,7 +26,7 @@ pub(crate) async fn exchange(world: &World, client: &Client) -> anyhow::Result<D
     Ok(took)
 }
 
-/// So many exchanges; gives the longest time to open one.
+/// Runs `count` exchanges, and returns the longest time that opening a mail took.
 pub(crate) async fn exchanges(world: &World, client: &Client, count: usize) -> anyhow::Result<Duration> {
     let mut longest = Duration::ZERO;
     for _ in 0..count {
@@ -35,8 +35,8 @@ pub(crate) async fn exchanges(world: &World, client: &Client, count: usize) -> a
     Ok(longest)
 }
 
-/// Waits until all nodes are level and none lacks a certificate: of the last leaves the votes may still be on their
-/// way.
+/// Waits until all nodes have the same evidence log and a quorum certificate for every leaf, since votes for the last
+/// leaves may still be in flight.
 pub(crate) async fn all_certified(world: &World) -> anyhow::Result<()> {
     world.level().await?;
     for node in 0..world.cluster.nodes.len() {

@@ -1,4 +1,5 @@
-//! A customer sends a mail with attachments to several people, and each does something else with it.
+//! Tests that the sender of a mail with attachments gets a delivery certificate for each recipient, whether the mail is
+//! accepted, refused, left to expire or bounced.
 
 use fairpost_tests::postfix::FULL;
 use fairpost_tests::world::Clock;

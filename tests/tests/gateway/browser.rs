@@ -1,4 +1,4 @@
-//! A recipient's browser at the pages behind his link: curl, with cookies.
+//! A recipient's browser for the pickup pages, implemented with curl and a cookie jar.
 
 use std::net::IpAddr;
 use std::path::PathBuf;
@@ -16,7 +16,7 @@ pub(crate) struct Browser {
 }
 
 impl Browser {
-    /// A browser at the link in this recipient's first mail.
+    /// Creates a browser for the pickup link in this recipient's first mail.
     pub(crate) async fn visit(site: &Site, recipient: &str) -> Self {
         let mail = site.mails.arrived(recipient, 1).await.unwrap().remove(0);
         let start = format!("http://{}/m/", site.mails.ports.others[1]);
@@ -26,7 +26,7 @@ impl Browser {
         Self { folder: tempfile::tempdir().unwrap(), link }
     }
 
-    /// Has a code mailed to the recipient, and reads it.
+    /// Requests a one-time code, and reads it from the recipient's mailbox.
     pub(crate) async fn code(&self, site: &Site, recipient: &str) -> String {
         self.send("/code", "").await;
         let brings_code = |mail: &String| mail.contains("no-reply@");
@@ -36,33 +36,33 @@ impl Browser {
         mail.split_whitespace().find(is_code).unwrap().to_owned()
     }
 
-    /// The web server leads to a gateway at another address from now on.
+    /// Sends further requests to the gateway at `address`, as a reverse proxy would after a failover.
     pub(crate) fn lead_to(&mut self, address: IpAddr) {
         self.link = self.link.replace("127.0.0.1", &address.to_string());
     }
 
-    /// Accepts the mail. Gives the page behind that.
+    /// Accepts the mail, and returns the resulting page.
     pub(crate) async fn accept(&self, site: &Site, recipient: &str) -> String {
         let code = self.code(site, recipient).await;
         self.send("/accept", &format!("code={code}")).await
     }
 
-    /// What a page says.
+    /// Returns the page at the path `below`, relative to the pickup link.
     pub(crate) async fn read(&self, below: &str) -> String {
         String::from_utf8(self.load(below, None).await).unwrap()
     }
 
-    /// What is there, to the byte.
+    /// Returns the exact bytes at the path `below`, relative to the pickup link.
     pub(crate) async fn download(&self, below: &str) -> Vec<u8> {
         self.load(below, None).await
     }
 
-    /// Sends a form, and follows to the page behind it.
+    /// Submits a form, follows redirects, and returns the resulting page.
     pub(crate) async fn send(&self, below: &str, form: &str) -> String {
         String::from_utf8(self.load(below, Some(form)).await).unwrap()
     }
 
-    /// Sends a form that is answered with an error page, and returns that page.
+    /// Submits a form that must fail, and returns the error page.
     pub(crate) async fn send_in_vain(&self, below: &str, form: &str) -> String {
         let loaded = self.curl(below, Some(form)).await;
         assert!(!loaded.status.success(), "{}{below}: {loaded:?}", self.link);

@@ -1,5 +1,5 @@
-//! `fairpost-gateway check` at a real web server, whose certificates are of an authority that only this test's
-//! processes believe.
+//! Tests how `fairpost-gateway check` assesses a real web server's TLS certificate. The certificates come from a CA
+//! that only this test's processes trust.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::TcpListener;

@@ -1,4 +1,4 @@
-//! A customer's identity is revoked, replaced and removed while the gateway runs.
+//! Tests revoking, replacing and removing a customer's identity while the gateway runs.
 
 use fairpost::{Identity, SealedMail};
 use fairpost_tests::{eventually, run};

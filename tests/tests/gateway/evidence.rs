@@ -1,4 +1,4 @@
-//! A mail with a second factor, and the sealed evidence that both parties get of it.
+//! Tests that a mail's second factor cannot be bypassed, and that both parties get sealed PDF evidence of the delivery.
 
 use std::os::unix::fs::PermissionsExt as _;
 

@@ -1,4 +1,4 @@
-//! The gateway's process.
+//! Runs the gateway as a child process, and observes it through its metrics.
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -26,13 +26,14 @@ pub(crate) struct Gateway {
 }
 
 impl Gateway {
-    /// One with this configuration, which serves its metrics there. It is not started.
+    /// Creates a gateway with this configuration, without starting it. `metrics` is the address at which it serves
+    /// metrics.
     pub(crate) fn new(config: &Path, metrics: SocketAddr, environment: Environment) -> Self {
         let log = config.with_extension("log");
         Self { config: config.to_owned(), log, metrics, environment, process: Mutex::default() }
     }
 
-    /// Starts its process. It need not serve yet: Postfix keeps mails until it does.
+    /// Starts the process without waiting until it is ready: Postfix queues mails until then.
     pub(crate) fn launch(&self) {
         let log = File::options().create(true).append(true).open(&self.log).unwrap();
         let process = Command::new(binary("fairpost-gateway"))
@@ -52,17 +53,17 @@ impl Gateway {
         process.wait().unwrap();
     }
 
-    /// Waits until it serves.
+    /// Waits until it serves its metrics.
     pub(crate) async fn ready(&self) {
         eventually("the gateway", async || self.metrics().await.map(|_| ())).await.unwrap();
     }
 
-    /// Waits until so many mails are at this stage.
+    /// Waits until exactly `count` mails are at `stage`.
     pub(crate) async fn at_stage(&self, stage: &str, count: usize) {
         self.says(&format!("fairpost_gateway_mails{{stage=\"{stage}\"}} {count}")).await;
     }
 
-    /// Waits until nothing is left to do.
+    /// Waits until its task queue is empty.
     pub(crate) async fn done(&self) {
         self.says("fairpost_gateway_tasks 0").await;
     }
@@ -72,7 +73,7 @@ impl Gateway {
         eventually(line, probe).await.unwrap();
     }
 
-    /// The most memory that its process has had so far, in kilobytes.
+    /// The process's peak resident memory, in kilobytes.
     pub(crate) fn memory(&self) -> u64 {
         let id = self.process.lock().unwrap().as_ref().unwrap().id();
         let status = std::fs::read_to_string(format!("/proc/{id}/status")).unwrap();
@@ -80,7 +81,7 @@ impl Gateway {
         peak.trim().trim_end_matches(" kB").parse().unwrap()
     }
 
-    /// What it was started with.
+    /// The environment variables that are set for its process.
     pub(crate) const fn environment(&self) -> &Environment {
         &self.environment
     }

@@ -1,4 +1,4 @@
-//! Mails from other providers come through the gateway into customers' mailboxes.
+//! Tests inbound mail: mails from other providers pass through the gateway into customers' mailboxes.
 
 use std::io::Cursor;
 

@@ -1,4 +1,5 @@
-//! The gateway, Postfix and the cluster's servers are killed at any moment while mails go through them.
+//! Tests that each mail ends with exactly one outcome while the gateway, Postfix and the cluster's servers are killed
+//! at random times.
 
 use std::collections::HashSet;
 use std::time::Duration;

@@ -1,9 +1,9 @@
-//! Mails that tests write, and what they look for in them.
+//! Helpers that compose test mails and read their headers.
 
 use fairpost::mail::CoverMail;
 use fairpost_proto::delivery_terms::DeliveryTerms;
 
-/// A mail with this sealed part, as another provider sends it.
+/// Wraps a sealed part in a cover mail, as another provider would send it.
 pub(crate) fn pack(terms: &DeliveryTerms, part: &[u8]) -> String {
     let cover = CoverMail {
         from: &terms.sender.address,
@@ -19,7 +19,7 @@ pub(crate) fn pack(terms: &DeliveryTerms, part: &[u8]) -> String {
     String::from_utf8(mail).unwrap()
 }
 
-/// The value of a field of a mail's header, in one line.
+/// Returns the value of a header field. Continuation lines are ignored.
 pub(crate) fn header<'m>(mail: &'m str, name: &str) -> Option<&'m str> {
     let header = mail.lines().take_while(|line| !line.is_empty());
     header

@@ -1,5 +1,5 @@
-//! Certified mail from any mail program: a real Postfix, OpenDKIM and Dovecot, the gateway as a process, and a cluster
-//! of four.
+//! Tests certified mail for ordinary mail clients end to end, with real Postfix, OpenDKIM and Dovecot servers, a
+//! gateway process and a four-node cluster.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,5 @@
-//! A second gateway, with PostgreSQL and an S3 server, as the manual describes it.
+//! Tests that two gateways that share PostgreSQL and an S3 server, configured as in the manual, neither lose nor
+//! duplicate mails.
 
 use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr};

@@ -1,4 +1,5 @@
-//! A customer sends a mail with attachments, and each recipient gets his.
+//! Tests outbound mail: each recipient gets a separately sealed copy of a customer's mail with attachments, and a large
+//! mail needs little memory.
 
 use fairpost::SealedMail;
 use fairpost_proto::ids::Protocol;

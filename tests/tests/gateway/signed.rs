@@ -1,4 +1,4 @@
-//! OpenDKIM signs what the provider sends, and nothing else.
+//! Tests that OpenDKIM signs the provider's outgoing mails, and no others.
 
 use super::letters::header;
 use super::site::Site;

@@ -1,4 +1,4 @@
-//! A provider with all that belongs to it: mail server, gateway, cluster.
+//! A test fixture for a complete mail provider: mail server, gateway and cluster.
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
@@ -8,7 +8,7 @@ use tempfile::TempDir;
 
 use super::gateway::{Environment, Gateway};
 
-/// The provider of example.org and example.com. What is at example.net is another one's.
+/// The provider of example.org and example.com. Addresses at example.net belong to another provider.
 pub(crate) struct Site {
     pub(crate) cluster: Cluster,
     pub(crate) mails: MailServer,
@@ -19,14 +19,14 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    /// Starts all of it.
+    /// Starts the cluster, the mail server and the gateway.
     pub(crate) async fn start() -> Self {
         let cluster = Cluster::start(Settings::default()).await.unwrap();
         Self::with(cluster, "", vec![]).await
     }
 
-    /// The same with this cluster, with these further keys in the gateway's configuration, and these variables for its
-    /// process.
+    /// Like [`Self::start`], with an existing cluster, additional `keys` in the gateway's configuration, and
+    /// environment variables for its process.
     pub(crate) async fn with(cluster: Cluster, keys: &str, environment: Environment) -> Self {
         let mails = MailServer::start().await.unwrap();
         let folder = tempfile::tempdir().unwrap();
@@ -48,8 +48,8 @@ impl Site {
         run("fairpost-gateway", [arguments, &["--config", &config]].concat(), b"").await.unwrap()
     }
 
-    /// A second gateway, as on another machine: with the same keys, authority and configuration. It listens at the same
-    /// ports of this address.
+    /// Starts a second gateway with the same keys, CA and configuration, as if on another machine. It listens on the
+    /// same ports at `address`.
     pub(crate) fn second_gateway(&self, address: IpAddr) -> Gateway {
         let config = self.folder.path().join("second.toml");
         std::fs::write(&config, configuration(&self.cluster, &self.mails, &self.keys, address)).unwrap();

@@ -1,4 +1,4 @@
-//! What the servers that are left still give when others are lost: no quorum, no leader, and every proof.
+//! Tests that any one surviving server still serves every proof, without a quorum or a leader.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! The example configurations are ones that a server takes.
+//! Tests that the example configurations are valid and consistent with each other.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;

@@ -1,4 +1,4 @@
-//! The Go example signs requests that servers accept.
+//! Tests that the Go example signs requests that servers accept.
 
 use std::fs;
 use std::process::Command;

@@ -1,9 +1,10 @@
-//! A host for a page of the manual: namespaces in which everything is its own that a command changes.
+//! A sandboxed host for the manual's commands: Linux namespaces isolate everything that a command changes.
 //!
-//! Network, mounts and processes are its own; so are `/etc`, `/var/lib` and `/var/spool`, with users for servers and
-//! the mail gateway, names for four servers, and a Postfix that sends nothing anywhere. The programs are in the PATH,
-//! beside a stand-in for `systemctl`, which runs what the unit says and is told by fairpostd how it is, as systemd
-//! would be. When the host ends, everything that was started on it ends.
+//! The host has its own network, mount and PID namespaces, and its own `/etc`, `/var/lib` and `/var/spool`. They
+//! contain users for the servers and the mail gateway, host names for four servers, and a Postfix that sends no mail
+//! out. The PATH contains Fairpost's programs and a fake `systemctl`, which runs the units' commands and receives
+//! fairpostd's status notifications as systemd would. When the host exits, all processes that were started on it are
+//! killed.
 
 use std::fs;
 use std::path::Path;
@@ -22,8 +23,8 @@ const PATIENCE: Duration = Duration::from_secs(900);
 /// How long one block may.
 const BLOCK_SECONDS: u64 = 300;
 
-/// Runs these steps, one after the other, in a folder of their own, and says what is wrong with the first that does not
-/// do what it should. Each has the page's name.
+/// Runs the steps in order in a temporary directory, and returns a description of the first one that does not behave as
+/// documented. Each step is paired with the name of its page.
 pub(crate) async fn run(steps: &[(String, Step)]) -> Result<(), String> {
     let folder = tempfile::Builder::new().prefix("host").tempdir().map_err(|error| error.to_string())?;
     prepare(folder.path(), steps).map_err(|error| format!("preparing a host: {error}"))?;

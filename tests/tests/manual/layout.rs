@@ -1,4 +1,5 @@
-//! The manual is easy to search and to read: its headings have the words that people look for, and pages are short.
+//! Tests that the manual is easy to search and to read: its headings contain common search terms, its lines are
+//! wrapped, and its pages are short.
 
 use crate::pages::{manual, read};
 

@@ -1,4 +1,4 @@
-//! The manual's commands and code, the unit for systemd, the example configurations.
+//! Tests the manual's commands and code, the systemd integration, and the example configurations.
 
 #![allow(
     clippy::unwrap_used,
@@ -19,7 +19,7 @@ mod released_links;
 
 use std::path::{Path, PathBuf};
 
-/// The project's folder.
+/// The repository's root directory.
 fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }

@@ -1,4 +1,4 @@
-//! What fairpostd tells the service manager, and takes from it.
+//! Tests fairpostd's systemd integration: the `sd_notify` messages that it sends, and the credentials that it loads.
 
 use std::ffi::OsString;
 use std::fs;

@@ -1,35 +1,34 @@
-//! A page of the manual, as far as it is commands.
+//! Extracts the shell commands and their expected results from a page of the manual.
 //!
 //! # Specification
 //!
-//! Commands are in indented blocks, and in fenced ones marked `sh`; fenced blocks of other languages are none. A
-//! comment before a block says what is special about it:
+//! Commands are in indented blocks, and in fenced blocks marked `sh`; fenced blocks in other languages are ignored. An
+//! HTML comment before a block changes how it is treated:
 //!
-//! | comment | |
+//! | Comment | Effect |
 //! |---|---|
-//! | `<!-- not run: REASON -->` | it is left out |
-//! | `<!-- no commands -->` | it is something else |
-//! | `<!-- run on: a host -->` | `tests/package.sh` runs it, in a system of its own |
-//! | `<!-- run for: n1 n2 … -->` | once for each name, with that in place of the first |
-//! | `<!-- ends with: 2 -->` | the exit code that its shell must end with, instead of 0 |
-//! | `<!-- prints -->` | no commands, but what the last ones print: `…` stands for any text, and alone on a line for any lines |
-//! | `<!-- begins after: PAGE#SECTION -->` | at the top: that section of PAGE, in docs, is run first |
+//! | `<!-- not run: REASON -->` | the block is skipped |
+//! | `<!-- no commands -->` | the block contains something other than commands |
+//! | `<!-- run on: a host -->` | `tests/package.sh` runs the block, in a separate system |
+//! | `<!-- run for: n1 n2 … -->` | the block runs once per name, with that name substituted for the first |
+//! | `<!-- ends with: 2 -->` | the block's shell must exit with this code instead of 0 |
+//! | `<!-- prints -->` | the previous block's expected output: `…` matches any text, or any lines if alone on a line |
+//! | `<!-- begins after: PAGE#SECTION -->` | at the top of a page: that section of PAGE, in `docs`, runs first |
 //!
-//! Anything else in a comment, or a comment without a block, is an error.
+//! Any other comment, or a comment without a block, is an error.
 //!
-//! Commands that only look how the cluster is are run again for a while if they end otherwise: on a busy machine a
-//! server may miss its leader for a moment.
+//! Read-only commands are retried for a while if their exit code is unexpected, because on a busy machine a server may
+//! briefly lose contact with its leader.
 
-/// What a shell is to run, and what is expected of it.
+/// A block of shell commands, and its expected result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
-    /// Where it stands.
+    /// The block's line number in the page.
     pub(crate) line: usize,
-    /// The commands.
     pub(crate) commands: String,
-    /// The exit code.
+    /// The expected exit code.
     pub(crate) code: i32,
-    /// The lines that it prints, if the page shows them.
+    /// The expected output, if the page shows it.
     pub(crate) prints: Option<Vec<String>>,
 }
 
@@ -44,25 +43,24 @@ const LOOKS: [&str; 6] = [
 ];
 
 impl Step {
-    /// Whether all of its commands only look how the cluster is: whoever runs them again changes nothing.
+    /// Whether all of its commands are read-only, and so can be retried safely.
     pub(crate) fn only_looks(&self) -> bool {
         self.commands.lines().all(|line| LOOKS.iter().any(|command| line.starts_with(command)))
     }
 }
 
-/// A page.
+/// The commands of one page.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(crate) struct Page {
     /// The section that is run before this page.
     pub(crate) after: Option<String>,
-    /// What is run, in order.
+    /// The blocks to run, in order.
     pub(crate) steps: Vec<Step>,
-    /// How many blocks of commands are left out.
+    /// The number of command blocks that are skipped.
     pub(crate) left_out: usize,
 }
 
 impl Page {
-    /// Reads a page.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let mut page = Self::default();
         let mut note: Option<(usize, String)> = None;
@@ -148,14 +146,15 @@ impl Page {
     }
 }
 
-/// As GitHub makes anchors of headings.
+/// Converts a heading to its anchor, as GitHub does.
 pub(crate) fn anchor(heading: &str) -> String {
     let text = heading.trim_start_matches('#').trim().to_lowercase();
     let kept = text.chars().filter(|char| char.is_alphanumeric() || matches!(char, ' ' | '-' | '_'));
     kept.map(|char| if char == ' ' { '-' } else { char }).collect()
 }
 
-/// A page with this one section, each line where it was: all others are empty. `None` if there is no such section.
+/// Returns the page with all lines outside the section `wanted` blanked, which preserves line numbers. Returns `None`
+/// if there is no such section.
 pub(crate) fn section(text: &str, wanted: &str) -> Option<String> {
     let (mut inside, mut found) = (false, false);
     let lines = text.lines().map(|line| {
@@ -181,7 +180,7 @@ fn dedent(lines: &[&str]) -> Vec<String> {
     all
 }
 
-/// Whether what was printed is what the page shows.
+/// Whether the actual output, `printed`, matches the output that the page shows.
 pub(crate) fn matches(shown: &[String], printed: &[&str]) -> bool {
     let Some((first, rest)) = shown.split_first() else { return printed.is_empty() };
     if first == "…" {

@@ -1,4 +1,4 @@
-//! Every command in the manual does what the page says, and every link leads somewhere.
+//! Tests that every command in the manual behaves as documented, and that every link between pages resolves.
 
 use std::collections::BTreeSet;
 use std::fs;

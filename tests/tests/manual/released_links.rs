@@ -1,4 +1,5 @@
-//! The pages and headings that releases 8b220a6 and 2a01ecd link to, from alerts, units and programs, still exist.
+//! Tests that the pages and headings still exist to which the alerts, systemd units and programs of releases 8b220a6
+//! and 2a01ecd link.
 
 use crate::page::anchor;
 use crate::pages::{manual, read};

@@ -1,4 +1,5 @@
-//! The dashboards, by the rules that Grafana's own linter has, except that each shows one job: one cluster.
+//! Tests the dashboards against the rules of Grafana's dashboard linter, except that each dashboard shows a single job,
+//! that is, one cluster.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -22,7 +23,7 @@ fn dashboard(name: &str) -> Value {
     serde_json::from_str(&fs::read_to_string(path).unwrap()).unwrap()
 }
 
-/// All expressions of all panels that show clusters, with where they stand.
+/// Returns every PromQL expression in the cluster dashboards, each with its dashboard and panel.
 pub(super) fn expressions() -> Vec<(String, String)> {
     expressions_of(NAMES.into_iter().filter(|name| *name != GATEWAY))
 }
@@ -40,7 +41,7 @@ fn expressions_of(names: impl IntoIterator<Item = &'static str>) -> Vec<(String,
     found
 }
 
-/// The series whose jobs can be chosen.
+/// Returns the series selector from which the dashboards' `job` variable gets its values.
 pub(super) fn clusters() -> String {
     let query = dashboard("cluster")["templating"]["list"][1]["definition"].as_str().unwrap().to_owned();
     query.strip_prefix("label_values(").unwrap().strip_suffix(", job)").unwrap().to_owned()

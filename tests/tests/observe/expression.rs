@@ -1,8 +1,8 @@
-//! What PromQL is made of, as far as these tests take it apart.
+//! A minimal PromQL parser, sufficient for these tests.
 
-/// The parts of an alert's expression that must answer with a series while nothing is wrong: both sides of each
-/// comparison, and of each `and` and `or`, outside of all parentheses. What stands behind `unless` keeps an alert
-/// quiet, and need not be there.
+/// Returns the parts of an alert's expression that must yield a series even in a healthy cluster: both operands of each
+/// top-level comparison, `and` and `or`. The right operand of `unless` is omitted, because it only suppresses the alert
+/// and need not exist.
 pub(super) fn operands(expression: &str) -> Vec<String> {
     let (mut depth, mut quoted, mut skipped) = (0_usize, false, false);
     let mut parts = vec![String::new()];
@@ -38,7 +38,7 @@ pub(super) fn operands(expression: &str) -> Vec<String> {
     parts.iter().map(|part| part.trim().to_owned()).collect()
 }
 
-/// The metrics that an expression names, without the endings of a histogram's series.
+/// Returns the metrics that an expression uses, without the suffixes of histogram series.
 pub(super) fn metrics(expression: &str) -> Vec<String> {
     let words = expression.split(|char: char| !char.is_ascii_alphanumeric() && char != '_');
     let names = words.filter(|word| word.starts_with("fairpost_"));

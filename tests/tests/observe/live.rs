@@ -1,4 +1,4 @@
-//! A cluster under load, a Prometheus that scrapes it, and whatever an operator may look at there.
+//! Tests metrics, logs, dashboards and alerts against a real Prometheus that scrapes a cluster under load.
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;

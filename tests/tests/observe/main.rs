@@ -1,4 +1,4 @@
-//! What operators look at: metrics, alerts and dashboards, with Prometheus itself; the logs; and traces.
+//! Observability tests: metrics, alerts and dashboards (with a real Prometheus), logs and traces.
 
 #![allow(
     clippy::unwrap_used,

@@ -1,4 +1,4 @@
-//! The list of metrics, and what a node serves.
+//! Checks that the metrics that a node exports match the list in docs/metrics.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -10,7 +10,7 @@ use crate::prometheus::{promtool, root};
 /// What the names of mail gateways' metrics begin with. No server has them.
 const GATEWAY: &str = "fairpost_gateway_";
 
-/// What docs/metrics.md says of a metric.
+/// A metric's row in docs/metrics.md.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Row {
     kind: &'static str,
@@ -123,7 +123,8 @@ fn parse(line: &str) -> (&str, Vec<(&str, &str)>) {
     (series, labels.map(|(name, value)| (name.trim(), value.trim_end_matches('"'))).collect())
 }
 
-/// That this is what the list says, and nothing else; `members` are the names that may stand in labels.
+/// Asserts that `scraped` has exactly the documented metrics and labels. `members` are the member names that may appear
+/// as label values.
 pub(super) fn check(scraped: &str, members: &[&str]) {
     let (_, scraped) = scraped.split_once("\r\n\r\n").unwrap();
     let checked = promtool(&["check", "metrics"], scraped);

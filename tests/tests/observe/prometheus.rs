@@ -1,4 +1,4 @@
-//! Prometheus, and its promtool.
+//! Runs Prometheus and promtool for the tests.
 
 use std::fs::File;
 use std::io::Write as _;
@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// The root of the sources.
+/// The repository's root directory.
 pub(super) fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
 }
@@ -35,7 +35,7 @@ fn encoded(text: &str) -> String {
     text.bytes().map(|byte| format!("%{byte:02X}")).collect()
 }
 
-/// Runs promtool, and gives what it says.
+/// Runs promtool, and returns its output.
 pub(super) fn promtool(arguments: &[&str], input: &str) -> Output {
     let mut process = Command::new(program("promtool"))
         .args(arguments)
@@ -50,7 +50,7 @@ pub(super) fn promtool(arguments: &[&str], input: &str) -> Output {
     process.wait_with_output().unwrap()
 }
 
-/// A Prometheus that scrapes these addresses each second, under these names, and itself.
+/// A Prometheus process that scrapes the given named targets, and itself, every second.
 pub(super) struct Prometheus {
     address: SocketAddr,
     process: Child,
@@ -119,7 +119,7 @@ impl Prometheus {
         }
     }
 
-    /// The values of an expression just now, one for each series.
+    /// Runs an instant query, and returns one value per series.
     pub(super) async fn values(&self, expression: &str) -> Result<Vec<f64>, String> {
         let data = self.api(&format!("/api/v1/query?query={}", encoded(expression))).await?;
         let value = |sample: &Value| sample[1].as_str().unwrap().parse().unwrap();
@@ -131,17 +131,17 @@ impl Prometheus {
         })
     }
 
-    /// How many series an expression has just now.
+    /// Runs an instant query, and returns the number of series.
     pub(super) async fn series(&self, expression: &str) -> Result<usize, String> {
         Ok(self.values(expression).await?.len())
     }
 
-    /// The jobs that these series are of.
+    /// Returns the values of the `job` label among the series that match this selector.
     pub(super) async fn jobs(&self, series: &str) -> Value {
         self.api(&format!("/api/v1/label/job/values?match[]={}", encoded(series))).await.unwrap()
     }
 
-    /// All alerts, as Prometheus has read them.
+    /// Returns all alerting rules that Prometheus has loaded.
     pub(super) async fn alerts(&self) -> Vec<Value> {
         let data = self.api("/api/v1/rules").await.unwrap();
         let groups = data["groups"].as_array().unwrap().clone();

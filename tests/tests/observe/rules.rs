@@ -1,4 +1,5 @@
-//! Alerts, and what the manual says of them.
+//! Tests the alerting rules, and that the manual's runbooks, commands and list of metrics are consistent with the
+//! product.
 
 use std::collections::BTreeSet;
 use std::fs;

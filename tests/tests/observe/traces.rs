@@ -1,4 +1,4 @@
-//! Spans, as a collector gets them.
+//! Tests the spans that the nodes export to an OpenTelemetry collector.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

@@ -1,4 +1,4 @@
-//! A headless Chromium, driven over WebDriver by chromedriver: both are Debian's packages, which `tools/setup test`
+//! Drives a headless Chromium over WebDriver with chromedriver. Both are Debian packages, which `tools/setup test`
 //! installs.
 
 use std::io::{Read as _, Write as _};
@@ -16,7 +16,7 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
-/// A browser with one tab and a profile of its own, which are gone when this is.
+/// A browser with one tab and a temporary profile. Dropping it closes the browser and deletes the profile.
 pub(super) struct Browser {
     driver: Child,
     address: SocketAddr,
@@ -120,7 +120,7 @@ impl Browser {
         self.call("POST", &format!("/session/{}{path}", self.session), &body).await
     }
 
-    /// Chromium's own protocol.
+    /// Sends a Chrome DevTools Protocol command.
     pub(super) async fn devtools(&self, command: &str, parameters: Value) -> Value {
         self.command("/goog/cdp/execute", json!({"cmd": command, "params": parameters})).await
     }
@@ -130,17 +130,17 @@ impl Browser {
         self.command("/url", json!({"url": address})).await;
     }
 
-    /// What the body of a function gives in the page.
+    /// Runs `script` in the page as the body of a function, and returns its result.
     pub(super) async fn run(&self, script: &str) -> Value {
         self.command("/execute/sync", json!({"script": script, "args": []})).await
     }
 
-    /// What the reader sees.
+    /// Returns the page's visible text.
     pub(super) async fn text(&self) -> String {
         self.run("return document.body.innerText").await.as_str().unwrap().to_owned()
     }
 
-    /// Waits until the reader sees all of these.
+    /// Waits until the visible text contains all of `words`.
     pub(super) async fn shows(&self, words: &[&str]) {
         let seen = async || {
             let text = self.text().await;
@@ -151,7 +151,7 @@ impl Browser {
         }
     }
 
-    /// The page's document without any help of scripts; none while another takes its place.
+    /// Returns the page's HTML without running a script, or `None` while the page is being reloaded.
     pub(super) async fn html(&self) -> Option<String> {
         let document = self.devtools("DOM.getDocument", json!({"depth": 0})).await;
         let asked = json!({"cmd": "DOM.getOuterHTML", "params": {"nodeId": document["root"]["nodeId"]}});
@@ -160,7 +160,7 @@ impl Browser {
         Some(html["outerHTML"].as_str()?.to_owned())
     }
 
-    /// Sets the size of what is seen, and whether it is dark.
+    /// Sets the viewport size and the colour scheme (`light` or `dark`).
     pub(super) async fn screen(&self, width: u32, height: u32, scheme: &str) {
         let metrics =
             json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600});
@@ -169,7 +169,7 @@ impl Browser {
         self.devtools("Emulation.setEmulatedMedia", media).await;
     }
 
-    /// Keeps a picture of the whole page, if pictures are wanted.
+    /// Saves a screenshot of the whole page, if `FAIRPOST_SCREENSHOTS` is set.
     pub(super) async fn picture(&self, name: &str) {
         let Some(folder) = std::env::var_os("FAIRPOST_SCREENSHOTS") else { return };
         let taken = self.devtools("Page.captureScreenshot", json!({"captureBeyondViewport": true})).await;
@@ -178,7 +178,7 @@ impl Browser {
         std::fs::write(Path::new(&folder).join(format!("{name}.png")), png).unwrap();
     }
 
-    /// What went to the console since this was asked last.
+    /// Returns the console messages since the last call.
     pub(super) async fn console(&self) -> Vec<String> {
         let entries = self.command("/se/log", json!({"type": "browser"})).await;
         entries.as_array().unwrap().iter().map(Value::to_string).collect()

@@ -1,4 +1,4 @@
-//! A member that has real keys and answers one call: how it is, with whatever it is told to say.
+//! A test double for a member: it has the member's real keys, and answers only `GetNodeStatus`, with a given status.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tonic::server::{Grpc, NamedService, UnaryService};
 use tonic::transport::Server;
 use tonic::{Request, Response, Status};
 
-/// Stands in the place of a node that does not run, until it is dropped.
+/// Listens at the address of a stopped node until it is dropped.
 pub(super) struct Double(JoinHandle<()>);
 
 impl Double {

@@ -1,4 +1,5 @@
-//! Clients that do not behave: the right answer for each, and nothing of it keeps others waiting.
+//! Tests that the node's HTTP listener answers malformed, oversized and slow requests with the right status code, and
+//! that they do not block other clients.
 
 use std::net::SocketAddr;
 use std::time::Duration;

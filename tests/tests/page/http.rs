@@ -1,4 +1,4 @@
-//! A client for plain HTTP that sends what it is told to.
+//! A minimal plain-HTTP client that can send arbitrary bytes.
 
 use std::net::SocketAddr;
 
@@ -7,17 +7,17 @@ use fairpost_tests::{Cluster, within};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-/// An answer.
+/// An HTTP response.
 #[derive(Debug)]
 pub(super) struct Answer {
     pub(super) status: u16,
-    /// The head, in lower case.
+    /// The status line and the headers, in lower case.
     pub(super) head: String,
     pub(super) body: String,
 }
 
 impl Answer {
-    /// The header of this name.
+    /// Returns the value of the header with this lower-case name.
     pub(super) fn header(&self, name: &str) -> Option<&str> {
         self.head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
     }
@@ -27,12 +27,13 @@ impl Answer {
     }
 }
 
-/// Where a node serves metrics, health and its page.
+/// The address at which a node serves its metrics, health checks and status page.
 pub(super) fn address(cluster: &Cluster, node: usize) -> SocketAddr {
     Config::load(&cluster.nodes[node].config).unwrap().metrics_listen.unwrap()
 }
 
-/// What comes back for these bytes until the other side closes. Whoever answers before it has read all is heard, too.
+/// Sends `bytes`, and returns everything received until the server closes the connection. Write errors are ignored,
+/// because the server may respond before it has read the whole request.
 pub(super) async fn send(address: SocketAddr, bytes: &[u8]) -> Vec<u8> {
     let mut stream = connect(address).await;
     let _ = stream.write_all(bytes).await;
@@ -43,7 +44,7 @@ pub(super) async fn connect(address: SocketAddr) -> TcpStream {
     within("a connection", TcpStream::connect(address)).await.unwrap().unwrap()
 }
 
-/// What comes until the other side closes.
+/// Reads until the server closes the connection.
 pub(super) async fn rest(stream: &mut TcpStream) -> Vec<u8> {
     let mut answer = Vec::new();
     let _ = within("the end of a connection", stream.read_to_end(&mut answer)).await.unwrap();
@@ -61,7 +62,7 @@ pub(super) fn parse(bytes: &[u8]) -> Answer {
     }
 }
 
-/// Asks for something without a body.
+/// Sends a request without a body.
 pub(super) async fn ask(address: SocketAddr, method: &str, path: &str) -> Answer {
     let request = format!("{method} {path} HTTP/1.1\r\nHost: {address}\r\n\r\n");
     parse(&send(address, request.as_bytes()).await)

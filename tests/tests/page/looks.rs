@@ -1,4 +1,4 @@
-//! How the page looks, measured in the browser.
+//! Checks the status page's layout, contrast and accessibility in the browser.
 
 use serde_json::Value;
 
@@ -54,7 +54,8 @@ if (seen.length < 8) throw new Error(`only ${seen} were looked at`);
 return broken;
 "#;
 
-/// What must hold of the page whatever it shows, in each size and colour; keeps pictures.
+/// Asserts that the page has no horizontal overflow, low-contrast text or broken words in headings, at each viewport
+/// size and in both colour schemes. Saves screenshots if they are enabled.
 pub(super) async fn are_good(browser: &Browser, name: &str) {
     for (width, height) in [(1280, 900), (1000, 800), (768, 1024), (360, 780)] {
         for scheme in ["light", "dark"] {
@@ -72,7 +73,7 @@ pub(super) async fn are_good(browser: &Browser, name: &str) {
     browser.screen(1280, 900, "light").await;
 }
 
-/// That what is measured in [`are_good`] would be found.
+/// Asserts that the contrast and overflow measurements of [`are_good`] detect deliberate defects.
 pub(super) async fn are_seen_to_be_bad(browser: &Browser) {
     browser.screen(360, 780, "light").await;
     // Each in one go: when the page renews itself it takes this back.
@@ -88,7 +89,7 @@ pub(super) async fn are_seen_to_be_bad(browser: &Browser) {
     browser.screen(1280, 900, "light").await;
 }
 
-/// That the page is made so that everybody can find their way in it.
+/// Asserts that the page has the markup that assistive technology needs.
 pub(super) async fn are_accessible(browser: &Browser) {
     let found = browser
         .run(

@@ -1,7 +1,7 @@
-//! What a node shows of itself over HTTP: health, status, metrics and the status page, asked by a client that behaves,
-//! by some that do not, and looked at in a real Chromium.
+//! Tests a node's HTTP endpoints (health checks, status, metrics and the status page) with a well-behaved client, with
+//! misbehaving clients, and in a real Chromium.
 //!
-//! With `FAIRPOST_SCREENSHOTS=<folder>` the pictures of all states are kept there.
+//! Set `FAIRPOST_SCREENSHOTS=<directory>` to save screenshots of all states there.
 
 #![allow(
     clippy::unwrap_used,

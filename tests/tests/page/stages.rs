@@ -1,5 +1,5 @@
-//! What the listener says of a node in each stage of its life. Other tests have it asked in trouble:
-//! tests/page/story.rs.
+//! Tests what the HTTP listener reports in each stage of a node's lifecycle. `story.rs` applies the same checks to
+//! running and degraded nodes.
 
 use std::net::SocketAddr;
 
@@ -7,7 +7,8 @@ use fairpost_tests::{Cluster, Settings, eventually};
 
 use super::http::{address, ask, get};
 
-/// That all is answered, and as it must be; gives the JSON.
+/// Asserts that every endpoint responds correctly, and that `/readyz` agrees with `ready` and contains `because`.
+/// Returns the JSON from `/v1/status`.
 pub(super) async fn all_is_served(at: SocketAddr, ready: bool, because: &str) -> serde_json::Value {
     for (path, kind) in [
         ("/", "text/html; charset=utf-8"),

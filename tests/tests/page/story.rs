@@ -1,4 +1,4 @@
-//! One cluster through good and bad days, as its page shows them.
+//! Tests that the status page tracks a cluster through healthy and degraded states.
 
 use std::fs;
 use std::path::Path;

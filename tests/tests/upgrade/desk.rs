@@ -1,4 +1,4 @@
-//! A sender and a recipient with files, who use the programs of any version.
+//! A sender and a recipient who keep their files in a directory, and run the command-line programs of any release.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use fairpost_tests::release::Release;
 use fairpost_tests::{Cluster, mail};
 
-/// Who asks.
+/// The party that makes a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Party {
     Sender,
@@ -22,7 +22,7 @@ impl Party {
     }
 }
 
-/// A folder with the files of two people, and the trust file of a cluster.
+/// A directory with both parties' files, and a cluster's trust file.
 pub(crate) struct Desk {
     folder: tempfile::TempDir,
     trust: PathBuf,
@@ -30,7 +30,7 @@ pub(crate) struct Desk {
 }
 
 impl Desk {
-    /// Two people whom the cluster's authority has certified, by these programs.
+    /// Uses the programs of `release` to create both identities, certified by the cluster's CA.
     pub(crate) async fn new(cluster: &Cluster, release: &Release) -> Self {
         let folder = tempfile::tempdir().unwrap();
         // It stays that of today, whatever operators do with theirs.
@@ -70,7 +70,7 @@ impl Desk {
             .await
     }
 
-    /// The sender seals a mail; gives its name.
+    /// Seals a mail as the sender, and returns its name.
     pub(crate) async fn seal(&self, release: &Release) -> String {
         let number = self.mails.fetch_add(1, Ordering::Relaxed);
         let (name, protocol) = (format!("mail-{number}"), ["cmp1", "cmp2"][number % 2]);
@@ -82,38 +82,38 @@ impl Desk {
         name
     }
 
-    /// The recipient opens a mail, and gets what was sealed.
+    /// Opens a mail as the recipient, and asserts that the content is unchanged.
     pub(crate) async fn open(&self, release: &Release, name: &str) {
         let opened = self.ask(release, Party::Recipient, "open", name).await;
         assert!(opened == mail(), "{name} opens to something else by {release:?}");
     }
 
-    /// Has a party end an exchange: "withdraw" or "refuse".
+    /// Ends an exchange as `party`. `verb` is "withdraw" or "refuse".
     pub(crate) async fn end(&self, release: &Release, party: Party, verb: &str, name: &str) {
         self.ask(release, party, verb, name).await;
     }
 
-    /// The verdict, as the sender is told it.
+    /// Returns the verdict that the sender's status query reports.
     pub(crate) async fn verdict(&self, release: &Release, name: &str) -> String {
         let said = self.ask(release, Party::Sender, "status -o json", name).await;
         let said: serde_json::Value = serde_json::from_slice(&said).unwrap();
         said["verdict"].as_str().unwrap().to_owned()
     }
 
-    /// The sender gets the proof, which is kept, and a judge accepts it.
+    /// Fetches the proof as the sender, saves it, and verifies it.
     pub(crate) async fn prove(&self, release: &Release, name: &str) {
         let proof = self.ask(release, Party::Sender, "proof", name).await;
         std::fs::write(self.path(&format!("{name}.proof")), proof).unwrap();
         self.judge(release, name).await;
     }
 
-    /// A judge accepts the proof that was kept.
+    /// Verifies the saved proof, as a judge would.
     pub(crate) async fn judge(&self, release: &Release, name: &str) {
         let trust = self.trust.display();
         self.ok(release, &format!("verify --cluster {trust} --mail @{name}.eml @{name}.proof")).await;
     }
 
-    /// The epoch whose proof the cluster gives now.
+    /// Fetches the proof again, and returns the epoch that it names.
     pub(crate) async fn epoch_of(&self, release: &Release, name: &str) -> u64 {
         self.prove(release, name).await;
         let line =
@@ -122,7 +122,7 @@ impl Desk {
         said["finding"]["epoch"].as_u64().unwrap()
     }
 
-    /// A whole exchange; gives the mail's name.
+    /// Seals, opens and proves a mail, and returns its name.
     pub(crate) async fn exchange(&self, release: &Release) -> String {
         let name = self.seal(release).await;
         self.open(release, &name).await;
@@ -130,7 +130,7 @@ impl Desk {
         name
     }
 
-    /// All mails that were proved.
+    /// Returns the names of all mails with a saved proof.
     pub(crate) fn proved(&self) -> Vec<String> {
         let files = std::fs::read_dir(self.folder.path()).unwrap();
         let proofs = files.filter_map(|file| {

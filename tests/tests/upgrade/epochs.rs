@@ -1,4 +1,4 @@
-//! The upgrade from version 0.1.0-2, while two epochs run.
+//! Tests the rolling upgrade from version 0.1.0-2, and the downgrade to it, while two epochs are running.
 
 use std::fs;
 

@@ -1,5 +1,6 @@
-//! Servers go from a released version to today's, back to it, and forward again, one at a time, as docs/upgrade.md
-//! says, while people use the clients of both versions. Nobody gets an error, and nothing that was decided is lost.
+//! Tests a rolling upgrade from a released version to the current one, a downgrade, and a second upgrade, as described
+//! in docs/upgrade.md, under load from clients of both versions. No client may get an error, and no verdict may be
+//! lost.
 
 #![allow(
     clippy::unwrap_used,
@@ -23,18 +24,18 @@ use futures::future::join_all;
 
 use desk::{Desk, Party};
 
-/// How a server ends that is started again with another version.
+/// How a server is stopped before it restarts with another version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum End {
-    /// As the manual says: drained, and stopped.
+    /// Drained and then stopped, as the manual describes.
     Drained,
-    /// It is killed.
+    /// Killed with SIGKILL.
     Killed,
-    /// The same, and its ledger is lost: it comes back from the others.
+    /// Killed, and its ledger deleted, so that it recovers the ledger from the other servers.
     WithoutLedger,
 }
 
-/// A cluster whose servers change their version, and people who use it.
+/// A cluster whose servers change versions, and the parties that use it.
 struct Site {
     cluster: Cluster,
     desk: Arc<Desk>,
@@ -52,14 +53,14 @@ async fn validate(release: &Release, config: &Path) -> Ended {
 }
 
 impl Site {
-    /// Four servers of the released version.
+    /// Starts four servers of the released version.
     async fn begin(old: Release, settings: Settings) -> Self {
         let cluster = old.cluster(settings).await.unwrap();
         let desk = Arc::new(Desk::new(&cluster, &old).await);
         Self { cluster, desk, old, new: Release::today() }
     }
 
-    /// Has the clients of both versions exchange mails, until the result is awaited.
+    /// Runs exchanges with the clients of both versions until the returned future is awaited.
     fn load(&self) -> impl Future<Output = ()> + use<> {
         let busy = Arc::new(AtomicBool::new(true));
         let clients = [&self.old, &self.new].map(|release| {
@@ -117,7 +118,7 @@ impl Site {
         std::fs::write(&config, before).unwrap();
     }
 
-    /// Starts a server again with another version, and sees that both versions' clients get all they ask for.
+    /// Restarts a server with another version, and asserts that the clients of both versions can complete an exchange.
     async fn change(&mut self, node: usize, from: &Release, to: &Release, end: End) {
         let name = self.cluster.nodes[node].name.clone();
         if end == End::Drained {
@@ -140,8 +141,8 @@ impl Site {
         tokio::join!(self.is_fine(from), self.desk.exchange(&self.old), self.desk.exchange(&self.new));
     }
 
-    /// Every proof that was ever given holds for judges of both versions, every mail opens again, and all servers have
-    /// one evidence log, in which nobody has lied.
+    /// Asserts that both versions verify every saved proof, that every mail opens again, that all servers have the same
+    /// evidence log, and that no member is blamed.
     async fn holds(&self, release: &Release) {
         for mails in self.desk.proved().chunks(8) {
             let checked = mails.iter().map(async |name| {

@@ -1,15 +1,23 @@
-//! One exchange of the first epoch through two hand-overs by closings, for a model checker.
+//! Model-checks the handover by closings (state transfer between epochs): one exchange of the first epoch goes through
+//! two handovers.
 //!
 //! # Specification
 //!
-//! Three epochs, each with three honest servers and a Byzantine one of its own. That one leads, so any server is shown
-//! either verdict at any time, or never. Its votes and shares count wherever they serve, and its statements and
-//! closings say whatever it can make plausible. Servers freeze at any time. The verdicts are Released and Expired.
+//! There are three epochs, each with three honest servers and its own Byzantine one. The Byzantine server is the
+//! leader, so it may propose either verdict to any server at any time, or never. Its votes and signature shares count
+//! wherever they help an attack, and its statements and closings report anything that it can make plausible. Servers
+//! freeze at any time. The verdicts are Released and Expired.
 //!
-//! Three reductions lose no run. No step depends on a later epoch, so epochs run one after the other. A server that
-//! freezes early is one that does nothing more, so all freeze at the end. And a server gives its share as soon as it
-//! may. Later rounds are one step here: [`super::machine`] checks what happens within them. What a server inherits, and
-//! what a round decides, is for the server's own rules to say ([`combine`], [`choose`], [`may_vote_on_inherited`]).
+//! Three state-space reductions lose no execution:
+//!
+//! - No step depends on a later epoch, so the epochs run sequentially.
+//! - A server that freezes early is equivalent to one that takes no more steps, so all servers freeze at the epoch's
+//!   end.
+//! - A server gives its signature share as soon as it may.
+//!
+//! All voting rounds after the first are a single step here; [`super::machine`] checks what happens within them. The
+//! server's production code determines what a server inherits and what a round decides ([`combine`], [`choose`],
+//! [`may_vote_on_inherited`]).
 
 use fairpost_node::ledger::voting_round::{PaxosPromise, ValueToPropose, choose};
 use fairpost_node::reconfiguration::state_transfer::merge_mail_states::{ReportedMailState, combine};

@@ -1,12 +1,13 @@
-//! From one epoch to the next, as a machine that a model checker runs through: which servers sign that their epoch
-//! ends, and what they vote for.
+//! Model-checks the transition from one epoch to the next: which servers sign the end of their epoch, and which
+//! exchanges they vote on.
 //!
 //! # Specification
 //!
-//! Four servers, one of which lies: it signs and votes whatever serves. Anybody may ask any server to end its epoch so
-//! or so, at any time: two operators, or one whose command was cut off. Time passes in steps of ten seconds, and in
-//! each an exchange is created. Whether a server may sign is for the server's own rules to say
-//! ([`sign_next_config::is_in_time`]), and whose exchange it is ([`EpochTimeRange`]).
+//! There are four servers, one of which is Byzantine: it signs and votes for whatever helps an attack. Any server may
+//! be asked at any time to end its epoch with any next view and start time, as happens with two concurrent operators or
+//! with an interrupted command. Time advances in steps of ten seconds, and one exchange is created in each step. The
+//! server's production code determines whether a server may sign ([`sign_next_config::is_in_time`]), and which epoch
+//! owns an exchange ([`EpochTimeRange`]).
 
 use fairpost_node::ledger::{EpochEndTime, EpochResponsibleForMail, EpochTimeRange};
 use fairpost_node::reconfiguration::sign_next_config;

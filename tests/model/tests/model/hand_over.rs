@@ -1,10 +1,11 @@
-//! One exchange of the first epoch through two hand-overs, as a machine that a model checker runs through.
+//! Model-checks the handover by claims: one exchange of the first epoch goes through two handovers.
 //!
 //! # Specification
 //!
-//! Three epochs, each with three honest servers and a Byzantine member of its own. The Byzantine member leads, so any
-//! server is shown the exchange at any time, or never. The Byzantine member's vote, share and word count wherever they
-//! serve, and it claims nothing. Servers close at any time, in any order: epochs overlap as they like.
+//! There are three epochs, each with three honest servers and its own Byzantine member. The Byzantine member is the
+//! leader, so it may propose the exchange to any server at any time, or never. Its vote, its signature share and its
+//! report that it has settled count wherever they help an attack, and it claims no exchange. Servers close (write their
+//! claims) at any time and in any order, so epochs may overlap arbitrarily.
 
 use stateright::{Checker as _, Model, Property};
 

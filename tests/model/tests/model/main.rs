@@ -1,6 +1,6 @@
-//! The release protocol, run through by a model checker, with the server's own rules; and what it finds when one of
-//! them is left out. docs/testing.md says what was run; the example `model` prints and draws each way to where
-//! something breaks.
+//! Model-checks the release protocol with the server's production rules, and tests that the checker finds a violation
+//! when one of them is disabled. docs/testing.md lists what has been verified; the example `model` prints and draws
+//! each counterexample.
 //!
 //! These tests stop at four rounds. With `--rounds 5 --merged`, the example explores 17 million states in 4 minutes on
 //! two cores.

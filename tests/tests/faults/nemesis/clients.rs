@@ -1,4 +1,4 @@
-//! Senders and recipients at work, and the book in which they write what they saw.
+//! The nemesis test's workload: senders and recipients, and the history in which they record their operations.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -22,26 +22,23 @@ use rand_chacha::ChaCha8Rng;
 
 use super::progress::{Progress, count};
 
-/// What was seen, by all clients.
+/// The history of all clients' operations.
 pub(super) struct Book {
     trust: Trust,
     began: Instant,
     events: Mutex<Vec<Event>>,
-    /// What each exchange is about, to ask again at the end.
+    /// Every exchange that was started, for the final reads.
     pub(super) begun: Mutex<BTreeMap<ExchangeId, Arc<Begun>>>,
-    /// Told to whoever waits.
+    /// The counters for the progress reports.
     pub(super) progress: Arc<Progress>,
 }
 
-/// An exchange that was begun.
+/// An exchange that a client has started.
 pub(super) struct Begun {
-    /// The sealed mail, as bytes.
     pub sealed: Vec<u8>,
-    /// Who sent it.
     pub sender: Arc<Identity>,
-    /// Who it is for.
     pub recipient: Arc<Identity>,
-    /// What was asked first.
+    /// The first operation that the client requested.
     pub operation: &'static str,
 }
 
@@ -50,7 +47,7 @@ impl Book {
         Self { trust, began: Instant::now(), events: Mutex::default(), begun: Mutex::default(), progress }
     }
 
-    /// Milliseconds since the beginning.
+    /// Milliseconds since the history began.
     pub(super) fn millis(&self) -> u128 {
         self.began.elapsed().as_millis()
     }
@@ -59,7 +56,7 @@ impl Book {
         self.events.lock().unwrap().clone()
     }
 
-    /// What the cluster's public key says of an answer.
+    /// Verifies `token` with the cluster's public key, and returns the result as an answer for the history.
     pub(super) fn judge(&self, exchange: ExchangeId, verdict: Verdict, token: &[u8]) -> Answer {
         let valid = Token::parse(token).is_ok_and(|token| {
             let (key, cluster) = (self.trust.public_key(), self.trust.cluster());
@@ -68,7 +65,7 @@ impl Book {
         Answer::Verdict { verdict, token: token.to_vec(), valid }
     }
 
-    /// Whether anybody was told a verdict on this exchange.
+    /// Whether any client has received a verdict on this exchange.
     pub(super) fn knows_verdict(&self, exchange: ExchangeId) -> bool {
         let told = |answer: &Answer| matches!(answer, Answer::Verdict { .. } | Answer::Proof(_));
         self.events.lock().unwrap().iter().any(|event| event.exchange == exchange && told(&event.answer))
@@ -80,7 +77,7 @@ impl Book {
         self.events.lock().unwrap().push(Event { exchange, operation, start, end, answer });
     }
 
-    /// The longest time in which no client had an answer that proves itself.
+    /// The longest interval before `end` in which no client received a verdict or a proof.
     pub(super) fn longest_gap(&self, end: u128) -> Duration {
         let events = self.events();
         let proven =
@@ -113,7 +110,7 @@ impl Party {
         })
     }
 
-    /// Works until it is over, and rests for `pause` between exchanges, more or less.
+    /// Runs exchanges until `over` is set, with a random delay between them that averages `pause`.
     pub(super) async fn work(
         mut self,
         book: Arc<Book>,
@@ -188,7 +185,7 @@ impl Party {
     }
 }
 
-/// Asks, and writes down what came of it.
+/// Performs an operation, and records its result in the history.
 pub(super) async fn ask(
     book: &Book,
     client: &Client,

@@ -1,4 +1,5 @@
-//! After all faults: what was begun is asked again, and every node about everything.
+//! The nemesis test's final reads: after all faults have ended, it retries every started exchange, and queries every
+//! node about each.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -36,7 +37,7 @@ const LONG: Duration = Duration::from_secs(60);
 /// How long to wait before a node that gave no answer is asked again.
 const PAUSE: Duration = Duration::from_millis(100);
 
-/// Asks again, and all nodes; gives all that is known then.
+/// Retries every exchange, queries all nodes, and returns the complete history.
 pub(super) async fn round(world: &World, book: &Book) -> anyhow::Result<History> {
     let begun: Vec<_> =
         book.begun.lock().unwrap().iter().map(|(id, begun)| (*id, std::sync::Arc::clone(begun))).collect();

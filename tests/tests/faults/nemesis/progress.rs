@@ -1,5 +1,5 @@
-//! How far a run is: told now and then, so that one that is ended from outside has told something, and said when it
-//! takes too long.
+//! Progress reports of a nemesis run. They are printed periodically, so that a run that is killed leaves some output,
+//! and are included in the error if the run times out.
 
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 /// How often it is told.
 const OFTEN: Duration = Duration::from_secs(20);
 
-/// How far a run is.
+/// A run's current phase and counters.
 pub(super) struct Progress {
     began: Instant,
     /// What it does, or waits for.
@@ -17,7 +17,7 @@ pub(super) struct Progress {
     pub(super) faults: AtomicUsize,
     pub(super) exchanges: AtomicUsize,
     pub(super) operations: AtomicUsize,
-    /// Exchanges that the end has looked at.
+    /// The number of exchanges that the final reads have checked.
     pub(super) looked: AtomicUsize,
 }
 
@@ -33,12 +33,12 @@ impl Progress {
         })
     }
 
-    /// What it does from now on.
+    /// Sets the current phase.
     pub(super) fn now(&self, at: impl Into<String>) {
         *self.at.lock().unwrap_or_else(PoisonError::into_inner) = at.into();
     }
 
-    /// Tells for as long as nobody drops it.
+    /// Prints a report periodically until the future is dropped.
     pub(super) async fn tell(&self) {
         loop {
             tokio::time::sleep(OFTEN).await;

@@ -1,4 +1,4 @@
-//! Faults begin and end.
+//! Injects and heals the nemesis test's faults.
 
 use std::time::{Duration, Instant};
 
@@ -7,8 +7,9 @@ use fairpost_tests::world::{Fault, Link, Target, World};
 /// How long a slow disk stalls, and works in between.
 const STALL: Duration = Duration::from_millis(300);
 
-/// Begins a fault beside those that began just before; gives the node that it hit, or any number if it hits no single
-/// one. None if it can't begin now, because the node is down already or its disk has another fault.
+/// Injects a fault in addition to the concurrent ones in `beside`. Returns the affected node, or an arbitrary index if
+/// the fault targets no single node. Returns `None` if the fault cannot be injected, because the node is already down,
+/// its disk has another fault, or it targets the leader and there is none.
 pub(super) async fn begin(
     world: &mut World,
     fault: Fault,
@@ -83,7 +84,7 @@ async fn aim(world: &World, fault: Fault) -> Option<usize> {
     }
 }
 
-/// Lets so much time pass, in which slow disks stall again and again.
+/// Waits for `lasts`, and meanwhile stalls the slow disks repeatedly.
 pub(super) async fn last(
     world: &mut World,
     struck: &[(Fault, Option<usize>)],
@@ -111,7 +112,7 @@ pub(super) async fn last(
     Ok(())
 }
 
-/// Ends a fault.
+/// Heals a fault.
 pub(super) async fn end(world: &mut World, fault: Fault, hit: Option<usize>) -> anyhow::Result<()> {
     let Some(node) = hit else { return Ok(()) };
     match fault {
@@ -155,7 +156,7 @@ async fn repair(world: &mut World, node: usize) -> anyhow::Result<()> {
     start_all(world)
 }
 
-/// After the last fault.
+/// Heals any remaining faults, and restarts the nodes that are down.
 pub(super) async fn mend(world: &mut World) -> anyhow::Result<()> {
     world.heal().await
 }

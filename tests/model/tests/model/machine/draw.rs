@@ -1,4 +1,4 @@
-//! A trace as a picture: a lane for each member, time going down.
+//! Draws a counterexample as a sequence diagram, with one lane per member and time running downwards.
 
 use std::fmt::Write as _;
 
@@ -48,7 +48,7 @@ fn lines(text: &str) -> Vec<String> {
     lines
 }
 
-/// The picture, as SVG.
+/// Returns the diagram as SVG.
 pub(crate) fn draw(title: &str, trace: &Trace) -> String {
     let Trace { steps, end } = trace;
     let end = lines(end);

@@ -1,16 +1,17 @@
-//! How an exchange ends once the liar is silent: the honest ones are fair, and all that they send arrives.
+//! Computes how an exchange ends under fair scheduling: the Byzantine member falls silent, the honest members take
+//! every enabled step, and all their messages arrive.
 
 use super::Machine;
 use super::rules::{Change, Rules, Verdicts};
 use super::state::{HONEST, Member, ROUNDS, State, Statement, Verdict};
 
-/// What the honest ones find in their logs once they have one again.
+/// What the honest members' log contains once they agree on one again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Logs {
-    /// Every round that an honest one has had in its log.
+    /// Every round that any honest member has had in its log.
     Kept,
-    /// Perhaps fewer: what only some have had in a branch may be undone, but for what an honest one has a certificate
-    /// of; so many have signed that log that nobody goes back behind it.
+    /// Possibly fewer rounds: a branch that only some members had may be truncated. A round for which an honest member
+    /// has a quorum certificate stays, because enough members have signed that log that nobody truncates it.
     CutBack,
 }
 
@@ -24,25 +25,26 @@ struct Run<'a> {
     acknowledged: bool,
 }
 
-/// Why it does not end: too few state for a round.
+/// A fair run that stalls because too few members give a statement for the next round.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Stuck {
-    /// The last round in the logs that the honest ones were left with, and its verdict.
+    /// The last round in the log with which the honest members began the run, and its verdict.
     pub(crate) left: (u8, Verdict),
-    /// The round that is not opened.
+    /// The round that cannot be opened.
     pub(crate) round: u8,
-    /// How the members are then.
+    /// The members' states when the run stalls.
     pub(crate) members: [Member; HONEST],
 }
 
 impl Stuck {
-    /// Whether an honest one has the token for all that.
+    /// Whether an honest member has the token despite the stall.
     pub(crate) fn is_decided(&self) -> bool {
         self.members.iter().any(|member| member.token != 0)
     }
 }
 
-/// How it ends, whichever log the honest ones are left with: with which verdict all of them have the token.
+/// Returns the outcome of a fair run for each log that the honest members may be left with: the verdict whose token all
+/// of them obtain, or the stall.
 pub(crate) fn ends(machine: &Machine, state: &State) -> impl Iterator<Item = Result<Verdict, Stuck>> {
     let Machine { rules, logs, .. } = machine;
     let reached = state.members.iter().map(|member| member.witness.reached()).max().unwrap_or(1);

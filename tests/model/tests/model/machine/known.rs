@@ -1,4 +1,5 @@
-//! The traces that the example `model` prints and draws: what is changed, what breaks, and how large a model it takes.
+//! The known counterexamples, which the example `model` prints and draws. Each names the changed rule, the violated
+//! property and the size of model that it requires.
 
 use std::collections::HashSet;
 
@@ -10,24 +11,24 @@ use super::state::{RELEASED, State, WITHDRAWN};
 use super::trace::{Trace, Way, tell};
 use super::{Machine, Rule, Step};
 
-/// A rule that is left out, and what comes of it.
+/// A change to the rules, and the violation that it causes.
 pub(crate) struct Known {
-    /// The picture's name.
+    /// The diagram's file name, without the extension.
     pub(crate) name: &'static str,
-    /// Its title.
+    /// The diagram's title.
     pub(crate) title: &'static str,
-    /// What is changed.
     pub(crate) changes: &'static [Change],
-    /// What breaks.
+    /// The violated property.
     pub(crate) breaks: Rule,
-    /// With so many rounds.
+    /// The number of voting rounds that the counterexample requires.
     pub(crate) rounds: u8,
-    /// Which logs the honest ones are left with.
+    /// Which logs the honest members may be left with.
     pub(crate) logs: Logs,
-    /// Whether certificates, acknowledgements, shares and tokens are no steps.
+    /// Whether to use the reduced model, in which certificates, acknowledgements, shares and tokens are not separate
+    /// steps.
     pub(crate) reduced: bool,
-    /// The way there, where it is too long to be searched for with all that is to be told; else nothing. Who takes
-    /// which step is found.
+    /// The steps to the violation, if it is too deep for a search that keeps the detail needed for a trace; otherwise
+    /// empty. Which member takes each step is still searched for.
     pub(crate) way: &'static [Step],
 }
 
@@ -71,7 +72,6 @@ const FOUR_ROUNDS: &[Step] = &[
     Step::Vote(4, WITHDRAWN),
 ];
 
-/// All of them.
 pub(crate) const ALL: [Known; 12] = [
     left_out("no-certificates-proof", UNPROVED, "Shares without certificates: no proof", Rule::Proof, 1),
     left_out("no-certificates", UNPROVED, "Shares without certificates: two tokens", Rule::OneToken, 2),
@@ -104,8 +104,8 @@ pub(crate) const ALL: [Known; 12] = [
 ];
 
 impl Known {
-    /// The shortest trace to where it breaks, or that which is known, and how many states were looked at; none if it
-    /// does not break.
+    /// Returns the shortest counterexample, or the one given in `way`, and the number of states explored. Returns
+    /// `None` if the property is not violated.
     pub(crate) fn find(&self) -> Option<(Trace, usize)> {
         let machine = || {
             let mut machine = Machine::new(self.rounds, 2, self.changes).must(&[self.breaks]);

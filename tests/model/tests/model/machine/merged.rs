@@ -1,13 +1,13 @@
-//! The reduced machine, with states as one that differ in nothing that can still matter: for many rounds, and for
-//! "never two tokens" alone.
+//! The merged model: the reduced model with equivalent states merged. It scales to many rounds, but checks only the
+//! property "never two tokens".
 //!
-//! - A round that no certificate decides may have any verdict, whatever receipts there are. That is more than can
-//!   happen.
-//! - Once a round has a certificate, no other can come about in it; nor can one where too few are left that may vote.
-//!   From then on it does not matter who voted there, and what opened it.
-//! - Once `q` members have acknowledged a certificate, all may share on it; where no `q` can any more, nobody ever
-//!   does.
-//! - Of its certificates a member states the highest. It can have the others again from the votes.
+//! - A round whose verdict no quorum certificate dictates may have any verdict, regardless of receipts. This
+//!   over-approximates the protocol.
+//! - Once a round has a certificate, it cannot get another; nor can it get one when too few members may still vote.
+//!   From then on it is irrelevant who voted in it, and which statements opened it.
+//! - Once `q` members have acknowledged a certificate, every member may give its share on it. Once `q` acknowledgements
+//!   have become impossible, no member ever does.
+//! - A member's statements report only its highest certificate. It can rebuild the others from the votes.
 
 use super::rules::Change;
 use super::state::{EXPIRED, HONEST, PerRound, State, Statement};
@@ -17,7 +17,7 @@ use super::{Machine, Rule};
 const ANY: Statement = Statement::new((0, 0), true);
 
 impl Machine {
-    /// Two verdicts, which are as good as each other: the mark for rounds without a certificate is a third.
+    /// Creates the merged model with two interchangeable verdicts. A third verdict marks rounds without a certificate.
     pub(crate) fn merged(rounds: u8, changes: &'static [Change]) -> Self {
         let mut machine = Self::new(rounds, 2, changes).must(&[Rule::OneToken]);
         (machine.reduced, machine.merged) = (true, true);
@@ -25,7 +25,7 @@ impl Machine {
         machine
     }
 
-    /// Makes all states one that have the same ends.
+    /// Normalizes `state`, so that states with the same possible outcomes become equal.
     pub(crate) fn merge(&self, state: &mut State) {
         let (rules, quorum) = (&self.rules, self.rules.quorum());
         for round in 1..=rules.rounds() {

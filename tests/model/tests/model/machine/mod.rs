@@ -1,22 +1,24 @@
-//! The release of one exchange's token, as a machine that a model checker runs through.
+//! A model of the release of one exchange's token, as a state machine for the model checker.
 //!
 //! # Specification
 //!
-//! Four members, one of which lies; `q` is 3. What the Byzantine member gives is never a step: its vote,
-//! acknowledgement and share count for every leaf at once, and it states whatever serves. It also leads, and so owns
-//! the order: any honest member may at any time be shown any log, if only the statements for its rounds are there
-//! ([`State::openable`]). A withdrawal and a receipt are there whenever they serve: A and B cheat. A message that is
-//! lost is a step that is not taken. What a member has not on disk takes part in nothing, so a crash is no step either,
-//! unless it takes the disk along ([`Change::StoreLost`]).
+//! There are four members, one of which is Byzantine; `q` is 3. The Byzantine member's messages are never steps: its
+//! vote, acknowledgement and share count for every leaf at once, and its statements report whatever helps an attack. It
+//! is also the leader and controls ordering: it may send any log to any honest member at any time, provided that the
+//! statements for that log's rounds exist ([`State::openable`]). Sender and recipient both cheat, so a withdrawal and a
+//! receipt are always available. A lost message is a step that is not taken. State that a member has not persisted
+//! affects nothing, so a crash is not a step either, unless it destroys the disk ([`Change::StoreLost`]).
 //!
-//! Steps are those of the honest: to vote, to store a certificate, to state, to acknowledge, to give a share, to make a
-//! token. Whether one may be taken is for the server's own rules to say ([`rules`]).
+//! Only honest members take steps: they vote, store a quorum certificate, give a statement, acknowledge a certificate,
+//! give a signature share, or combine shares into a token. The server's production code determines whether a step is
+//! enabled ([`rules`]).
 //!
 //! # Guarantees
 //!
-//! - Which honest member is which matters to no rule: states are sorted, and each is looked at once for all orders.
-//! - A leaf is its round and verdict: leaves that differ in nothing but their times are taken as one, so that their
-//!   votes add up, which the server's do not.
+//! - Symmetry reduction is sound, because no rule distinguishes the honest members. They are sorted within each state,
+//!   so one visit covers all their permutations.
+//! - A leaf is identified by its round and verdict. Leaves that differ only in their timestamps count as one, so their
+//!   votes add up, unlike in the server.
 
 pub(crate) mod draw;
 pub(crate) mod fair;
@@ -33,50 +35,50 @@ use fair::Logs;
 use rules::{Change, Rules, Verdicts};
 use state::{HONEST, Member, State, Statement, Verdict, Witness};
 
-/// What one honest member does; it is named by its place in the state.
+/// An action of one honest member. The member is identified by its index in the state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Step {
-    /// Votes for the leaf of this round and verdict, which it is shown.
+    /// Votes for the proposed leaf with this round and verdict.
     Vote(u8, Verdict),
-    /// Stores the certificate of this leaf.
+    /// Stores the quorum certificate of this leaf.
     Certify(u8, Verdict),
-    /// States for a round.
+    /// Gives a statement for a round.
     State(u8, Statement),
     /// Acknowledges the certificate of this leaf.
     Acknowledge(u8, Verdict),
-    /// Gives its share, on the certificate of this leaf.
+    /// Gives its signature share, based on the certificate of this leaf.
     Share(u8, Verdict),
-    /// Makes the token of this verdict.
+    /// Combines shares into the token for this verdict.
     Combine(Verdict),
     /// Loses its disk.
     Lose,
-    /// In the reduced machine: states for a round, after it has stored the certificate of a leaf (none in round 0),
-    /// with those of rounds below, has given its share by round 1, and has acknowledged, or not, what it can't any more
-    /// after that.
+    /// The reduced model's compound step, which ends with a statement for a round. The member first stores the
+    /// certificate of the given leaf (round 0 means none) and those of lower rounds, and gives its share for round 1.
+    /// The first flag says whether the statement reports a receipt; the second, whether the member first acknowledges
+    /// the certificates that its promise would bar it from acknowledging.
     Promise(u8, (u8, Verdict), bool, bool),
 }
 
-/// What must hold in every state.
+/// A property that must hold in every state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Rule {
-    /// Shares of `q` members are never there for two verdicts.
+    /// At most one verdict has shares from `q` members.
     OneToken,
-    /// Where they are there for one, as many as any quorum meets have its certificate, and with it the evidence.
+    /// If a verdict has `q` shares, every quorum includes an honest member with its certificate, and thus its evidence.
     Proof,
-    /// Where they are there for one, the honest ones end with that, whatever was tried before.
+    /// If a verdict has `q` shares, the honest members end with that verdict, whatever was attempted before.
     Decided,
-    /// An honest one ends with a token, however silent the Byzantine member is from now on.
+    /// At least one honest member obtains a token, even if the Byzantine member stays silent from this state on.
     Live,
-    /// All honest ones do.
+    /// All honest members obtain the token.
     Everywhere,
 }
 
 impl Rule {
-    /// All of them.
     pub(crate) const ALL: [Self; 5] =
         [Self::OneToken, Self::Proof, Self::Decided, Self::Live, Self::Everywhere];
 
-    /// In words.
+    /// The property's name in the model checker's output.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::OneToken => "never two tokens",
@@ -88,22 +90,23 @@ impl Rule {
     }
 }
 
-/// The machine.
+/// The model and its options.
 pub(crate) struct Machine {
-    /// What members may do.
     pub(crate) rules: Rules,
-    /// What honest members find in their logs once the Byzantine member is silent.
+    /// Which logs the honest members may be left with once the Byzantine member is silent.
     pub(crate) logs: Logs,
-    /// What must hold.
+    /// The properties to check.
     pub(crate) must: Vec<Rule>,
-    /// Whether certificates, acknowledgements, shares and tokens are no steps: see [`reduced`].
+    /// Whether to use the [`reduced`] model, in which certificates, acknowledgements, shares and tokens are not
+    /// separate steps.
     pub(crate) reduced: bool,
-    /// Whether states are one that differ in nothing that can still matter: see [`merged`].
+    /// Whether equivalent states are [`merged`].
     pub(crate) merged: bool,
 }
 
 impl Machine {
-    /// With so many rounds that the Byzantine member may have opened, and so many verdicts.
+    /// Creates the full model with `verdicts` possible verdicts, in which the Byzantine member may open up to `rounds`
+    /// rounds.
     pub(crate) fn new(rounds: u8, verdicts: u8, changes: &'static [Change]) -> Self {
         Self {
             rules: Rules::new(rounds, verdicts, changes),
@@ -114,7 +117,7 @@ impl Machine {
         }
     }
 
-    /// Only these must hold.
+    /// Checks only these properties.
     pub(crate) fn must(mut self, rules: &[Rule]) -> Self {
         self.must = rules.to_vec();
         self
@@ -126,7 +129,7 @@ impl Machine {
         self.rules.verdicts().iter().filter(there).collect()
     }
 
-    /// Whether it holds in this state, and after all that may still be done at once.
+    /// Whether `rule` holds in this state and, in the reduced model, after any of the steps that it defers.
     pub(crate) fn holds(&self, rule: Rule, state: &State) -> bool {
         if self.reduced { self.worst(rule, state).is_none() } else { self.holds_now(rule, state) }
     }
@@ -222,7 +225,7 @@ impl Machine {
         receipts.map(move |receipt| Statement::new(certificate, receipt))
     }
 
-    /// The state after a step, its members where they were.
+    /// Returns the state after a step, without re-sorting the members.
     pub(crate) fn after(&self, state: &State, (place, step): (usize, Step)) -> State {
         if let Step::Promise(..) = step {
             let steps = self.parts(state, place, step);

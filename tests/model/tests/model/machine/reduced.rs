@@ -1,9 +1,9 @@
-//! The same machine with fewer steps: whatever can be done at any time, and binds nobody, is done when it matters.
+//! The reduced model: a partial-order reduction that defers steps which restrict no member until they matter.
 //!
-//! To store a certificate, to acknowledge it, to give a share and to make a token keep a member from nothing. They
-//! matter where a promise puts an end to them ([`Step::Promise`]), and in what must hold. So only votes and promises
-//! are steps, and in each state it is asked what must hold after all that may still be done before the next of them, by
-//! each of the members or not.
+//! Storing a certificate, acknowledging it, giving a share and combining a token disable no other step. They matter
+//! only where a promise disables them ([`Step::Promise`]), and to the properties. So only votes and promises are steps.
+//! In each state, the properties are checked after each subset of the members has taken the deferred steps that are
+//! enabled before the next vote or promise.
 
 use super::rules::Verdicts;
 use super::state::{HONEST, State, Statement, Verdict};
@@ -15,7 +15,7 @@ impl Machine {
         state.votes(round, verdict) >= self.rules.quorum()
     }
 
-    /// The steps of one member.
+    /// Appends the enabled steps of the member at index `place` to `steps`.
     pub(super) fn few_steps(
         &self,
         state: &State,
@@ -80,7 +80,7 @@ impl Machine {
         }
     }
 
-    /// The parts of a step.
+    /// Expands a compound step into the steps of the full model.
     pub(crate) fn parts(&self, state: &State, place: usize, step: Step) -> Vec<Step> {
         let Step::Promise(round, held, receipt, acknowledges) = step else { return vec![step] };
         let mut now = state.clone();
@@ -120,8 +120,8 @@ impl Machine {
         parts
     }
 
-    /// What these members may still do at once: they store certificates and acknowledge them, and all give what shares
-    /// they may.
+    /// Takes the deferred steps: the members selected by `who` store and acknowledge certificates, and then all members
+    /// give the shares that they may. Returns the resulting state and the steps.
     pub(crate) fn rest(&self, state: &State, who: impl Fn(usize) -> bool) -> (State, Vec<(usize, Step)>) {
         let mut now = state.clone();
         let mut steps = Vec::new();
@@ -160,7 +160,7 @@ impl Machine {
         (now, steps)
     }
 
-    /// What is still done, if that breaks the rule.
+    /// Returns deferred steps that violate `rule`, if there are any, and the resulting state.
     pub(crate) fn worst(&self, rule: Rule, state: &State) -> Option<(State, Vec<(usize, Step)>)> {
         let (all, steps) = self.rest(state, |_| true);
         if !self.holds_now(rule, &all) {

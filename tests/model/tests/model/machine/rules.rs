@@ -1,4 +1,4 @@
-//! The rules, which are the server's own: each question that can come up is put to them once, and the answers are kept.
+//! The server's production safety rules as lookup tables: each rule is evaluated once for every possible input.
 
 use fairpost_node::ledger::voting_round::{self, PaxosPromise, ValueToPropose};
 use fairpost_node::signing::safety_rules::{
@@ -11,7 +11,7 @@ use fairpost_proto::quorum::Quorum;
 
 use super::state::{EXPIRED, HONEST, Member, RELEASED, ROUNDS, Statement, Verdict, WITHDRAWN};
 
-/// How many members lie.
+/// The number of Byzantine members.
 pub(crate) const LIAR: usize = 1;
 
 /// A set of verdicts.
@@ -19,22 +19,20 @@ pub(crate) const LIAR: usize = 1;
 pub(crate) struct Verdicts(u8);
 
 impl Verdicts {
-    /// Whether it has this one.
     pub(crate) const fn has(self, verdict: Verdict) -> bool {
         self.0 & (1 << verdict) != 0
     }
 
-    /// Adds those of another set.
+    /// Adds all verdicts of `others`.
     pub(crate) const fn add(&mut self, others: Self) {
         self.0 |= others.0;
     }
 
-    /// Whether it is empty, but for this one.
+    /// Whether the set contains no verdict other than `verdict`.
     pub(crate) const fn none_but(self, verdict: Verdict) -> bool {
         self.0 & !(1 << verdict) == 0
     }
 
-    /// All of them.
     pub(crate) fn iter(self) -> impl Iterator<Item = Verdict> {
         [RELEASED, WITHDRAWN, EXPIRED].into_iter().filter(move |verdict| self.has(*verdict))
     }
@@ -46,35 +44,34 @@ impl FromIterator<Verdict> for Verdicts {
     }
 }
 
-/// What is left out, or put in, to see what it is there for.
+/// A mutation of the protocol: a rule is removed or added, to show what the real rules prevent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Change {
-    /// A share takes no certificate: the own vote is enough.
+    /// A share requires no certificate: the member's own vote is enough.
     NoCertificates,
-    /// Promises bind nobody.
+    /// Members ignore their promises.
     NoPromises,
     /// Statements carry no certificate.
     NoHighest,
-    /// In later rounds a share takes no acknowledgements.
+    /// After round 1, a share requires no acknowledgements.
     NoAcknowledgements,
-    /// `q − 1` are a quorum.
+    /// `q − 1` members are a quorum.
     SmallQuorum,
-    /// One member may lose its witness store, and go on with its share.
+    /// One member may lose its witness database, and continue with its key share.
     StoreLost,
-    /// No share after a vote for another verdict.
+    /// A member gives no share after it has voted for another verdict.
     SharesFollowVotes,
-    /// Who has a token gives it to nobody.
+    /// A member that has the token does not pass it on.
     NoHandOver,
-    /// A member states for a round that it has not stated for, also if it has promised a higher one.
+    /// A member gives its first statement for a round even if it has promised a higher one.
     LateStatements,
-    /// In later rounds a share takes no acknowledgements, but no promise of a higher round, as in the first.
+    /// After round 1, a share requires no acknowledgements, only that no higher round was promised, as in round 1.
     PromisesSuffice,
-    /// Who has a token states nothing, also where the last round in its log has no certificate.
+    /// A member that has the token gives no statement, even if the last round in its log has no certificate.
     SilentHolder,
 }
 
 impl Change {
-    /// All of them.
     pub(crate) const ALL: [Self; 11] = [
         Self::NoCertificates,
         Self::NoPromises,
@@ -89,7 +86,7 @@ impl Change {
         Self::SilentHolder,
     ];
 
-    /// Its name on the command line, and that of its picture.
+    /// The mutation's name on the command line, and that of its diagram.
     pub(crate) const fn name(self) -> &'static str {
         match self {
             Self::NoCertificates => "no-certificates",
@@ -107,7 +104,7 @@ impl Change {
     }
 }
 
-/// The rules' answers.
+/// The precomputed results of the safety rules.
 pub(crate) struct Rules {
     rounds: u8,
     verdicts: Verdicts,
@@ -170,7 +167,7 @@ fn hash(round: usize, verdict: usize) -> Option<Digest> {
 }
 
 impl Rules {
-    /// The rules for so many verdicts, and so many rounds that the liar may have opened.
+    /// Evaluates the rules for `verdicts` possible verdicts, and up to `rounds` rounds opened by the Byzantine member.
     pub(crate) fn new(rounds: u8, verdicts: u8, changes: &'static [Change]) -> Self {
         let mut rules = Self {
             rounds,
@@ -262,7 +259,7 @@ impl Rules {
         }
     }
 
-    /// From now on a round may have any verdict where no certificate decides, whatever receipts there are.
+    /// Lets a round have any verdict, regardless of receipts, unless a certificate dictates one.
     pub(crate) fn ignore_receipts(&mut self) {
         self.heeds_receipts = false;
         for first in 0..END {
@@ -278,28 +275,28 @@ impl Rules {
         }
     }
 
-    /// How many rounds the liar may have opened.
+    /// The number of rounds that the Byzantine member may open.
     pub(crate) const fn rounds(&self) -> u8 {
         self.rounds
     }
 
-    /// The verdicts that there are.
+    /// The possible verdicts.
     pub(crate) const fn verdicts(&self) -> Verdicts {
         self.verdicts
     }
 
-    /// Whether this is changed.
+    /// Whether this mutation is active.
     pub(crate) fn is(&self, change: Change) -> bool {
         self.changes.contains(&change)
     }
 
-    /// How many members are a quorum.
     pub(crate) fn quorum(&self) -> usize {
         let quorum = Quorum::new(HONEST + LIAR, LIAR).unwrap().q();
         if self.is(Change::SmallQuorum) { quorum - 1 } else { quorum }
     }
 
-    /// Whether a member may vote that voted for `voted` in the round and has seen a receipt or not.
+    /// Whether a member may vote for `leaf`. `voted` is its earlier vote in that round, and `receipt` is whether it has
+    /// seen a receipt.
     pub(crate) fn may_vote(&self, voted: Verdict, promised: u8, leaf: (u8, Verdict), receipt: bool) -> bool {
         self.vote[place(&[
             (promised.into(), ROUNDS + 1),
@@ -310,7 +307,7 @@ impl Rules {
         ])]
     }
 
-    /// Whether a member may acknowledge the certificate of this leaf, which it has.
+    /// Whether a member that has the certificate of `leaf` may acknowledge it.
     pub(crate) fn may_acknowledge(&self, acknowledged: Verdict, promised: u8, leaf: (u8, Verdict)) -> bool {
         self.acknowledge[place(&[
             (promised.into(), ROUNDS + 1),
@@ -320,7 +317,7 @@ impl Rules {
         ])]
     }
 
-    /// Whether a member may share whose certificate for this leaf was acknowledged by so many.
+    /// Whether a member may give its share for `leaf`, whose certificate has `found` acknowledgements.
     pub(crate) fn may_share(&self, promised: u8, leaf: (u8, Verdict), found: usize) -> bool {
         let missing = HONEST - self.quorum();
         if self.is(Change::PromisesSuffice) && promised > leaf.0 {
@@ -336,21 +333,22 @@ impl Rules {
         ])]
     }
 
-    /// Whether a member need not state for the round after this leaf's, its log's last: it has the token, and all that
-    /// a share for that leaf takes, which so many have acknowledged; so all can come to the token.
+    /// Whether a member need not give a statement for the round after `leaf`, the last one in its log. That is so if it
+    /// has the token and everything that a share for `leaf` requires (given `found` acknowledgements), because then all
+    /// members can obtain the token.
     pub(crate) fn settles(&self, member: &Member, leaf: (u8, Verdict), found: usize) -> bool {
         let (round, verdict) = leaf;
         let ripe = member.witness.held.get(round) == verdict && (round == 1 || found >= self.quorum());
         member.token == verdict && (ripe || self.is(Change::SilentHolder))
     }
 
-    /// Whether a member may state for a round after the last in its log, for which it has not stated yet.
+    /// Whether a member may give its first statement for round `asked`, which follows the last round in its log.
     pub(crate) fn may_state(&self, promised: u8, asked: u8, token: bool) -> bool {
         self.state
             [place(&[(promised.into(), ROUNDS + 1), (usize::from(asked) - 1, ROUNDS), (token.into(), 2)])]
     }
 
-    /// The verdicts that these statements, a quorum's, may lead to.
+    /// The verdicts that a round may propose if a quorum opens it with these statements.
     pub(crate) fn opened(&self, statements: [Statement; 3]) -> Verdicts {
         let mut codes = statements.map(|statement| usize::from(statement.0));
         codes.sort_unstable();

@@ -1,19 +1,20 @@
-//! What the honest members have on disk and have sent, in a few bytes.
+//! The model's state: a compact encoding of what the honest members have persisted and sent.
 
 use super::rules::{LIAR, Rules, Verdicts};
 
-/// The honest members; with the Byzantine member there are four.
+/// The number of honest members. The Byzantine member is the fourth.
 pub(crate) const HONEST: usize = 3;
-/// As many rounds as there is room for: those of the order that is tried, and a few in which a fair run may end.
+/// The number of rounds that the encoding can store: the explored rounds, and a few more in which a fair run can
+/// finish.
 pub(crate) const ROUNDS: usize = 8;
 
 /// A verdict: [`RELEASED`], [`WITHDRAWN`] or [`EXPIRED`]; 0 is none.
 pub(crate) type Verdict = u8;
-/// There is a receipt.
+/// The recipient has signed a receipt.
 pub(crate) const RELEASED: Verdict = 1;
-/// There is a withdrawal.
+/// The sender has signed a withdrawal.
 pub(crate) const WITHDRAWN: Verdict = 2;
-/// Nothing came in time.
+/// Neither arrived before the deadline.
 pub(crate) const EXPIRED: Verdict = 3;
 
 /// A verdict, or none, for each round.
@@ -21,17 +22,16 @@ pub(crate) const EXPIRED: Verdict = 3;
 pub(crate) struct PerRound(u16);
 
 impl PerRound {
-    /// That of this round; 0 if there is none.
+    /// Returns the verdict of `round`, or 0 if it has none.
     pub(crate) const fn get(self, round: u8) -> Verdict {
         ((self.0 >> (2 * (round - 1))) & 3) as u8
     }
 
-    /// Sets that of this round.
     pub(crate) const fn set(&mut self, round: u8, verdict: Verdict) {
         self.0 = self.0 & !(3 << (2 * (round - 1))) | ((verdict as u16) << (2 * (round - 1)));
     }
 
-    /// The highest round that has one; 0 if none has.
+    /// Returns the highest round that has a verdict, or 0 if none has.
     pub(crate) const fn last(self) -> u8 {
         (17 - self.0.leading_zeros() as u8) / 2
     }
@@ -42,22 +42,23 @@ impl PerRound {
     }
 }
 
-/// A statement in one byte: 0 if there is none.
+/// A statement encoded in one byte; 0 means no statement.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Statement(pub(crate) u8);
 
 impl Statement {
-    /// Beyond the last one that there is.
+    /// The exclusive upper bound of the encoded values.
     pub(crate) const END: u8 = 1 + 2 * (3 * ROUNDS as u8 + 1);
 
-    /// With the certificate of this round and verdict, or none if the round is 0.
+    /// Encodes a statement that reports the certificate with this round and verdict, or no certificate if the round is
+    /// 0.
     pub(crate) const fn new(certificate: (u8, Verdict), receipt: bool) -> Self {
         let (round, verdict) = certificate;
         let certificate = if round == 0 { 0 } else { 3 * (round - 1) + verdict };
         Self(1 + receipt as u8 + 2 * certificate)
     }
 
-    /// Whether there is one.
+    /// Whether this is a statement, rather than the empty value.
     pub(crate) const fn is_there(self) -> bool {
         self.0 != 0
     }
@@ -67,7 +68,7 @@ impl Statement {
         self.0 != 0 && (self.0 - 1) % 2 == 1
     }
 
-    /// Round and verdict of its certificate.
+    /// The round and verdict of the certificate that it reports.
     pub(crate) const fn certificate(self) -> Option<(u8, Verdict)> {
         match self.0.saturating_sub(1) / 2 {
             0 => None,
@@ -79,18 +80,18 @@ impl Statement {
 /// What a member has signed and stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Witness {
-    /// For which leaf it voted.
+    /// The leaf that it voted for in each round.
     pub(crate) voted: PerRound,
-    /// Of which leaf it has the certificate.
+    /// The leaf whose quorum certificate it has stored in each round.
     pub(crate) held: PerRound,
-    /// Of which leaf it acknowledged the certificate.
+    /// The leaf whose certificate it acknowledged in each round.
     pub(crate) acknowledged: PerRound,
     /// What it stated, from round 2 on.
     stated: [Statement; ROUNDS - 1],
 }
 
 impl Witness {
-    /// Its statement for a round from 2 on.
+    /// Returns its statement for `round`. Statements begin with round 2.
     pub(crate) fn stated(&self, round: u8) -> Statement {
         self.stated.get(usize::from(round).wrapping_sub(2)).copied().unwrap_or_default()
     }
@@ -115,12 +116,13 @@ impl Witness {
         }
     }
 
-    /// Whether it can't but know that it saw a receipt in time: it has said so, or vouched for the time of its entry.
+    /// Whether it has committed itself to having seen a receipt in time: it reported one in a statement, or attested
+    /// the time of the receipt's entry by voting for it in round 1.
     pub(crate) fn saw_receipt(&self) -> bool {
         self.voted.get(1) == RELEASED || self.stated.iter().any(|stated| stated.receipt())
     }
 
-    /// The last round that it must have had in its log for all that.
+    /// The highest round that its log must have contained, given its votes, certificates and statements.
     pub(crate) fn reached(&self) -> u8 {
         let stated = self.promised().saturating_sub(1);
         self.voted.last().max(self.held.last()).max(stated).max(1)
@@ -130,23 +132,23 @@ impl Witness {
 /// An honest member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(crate) struct Member {
-    /// What it has on disk. All of it was sent, or may be sent at any time.
+    /// Its persistent state. All of it has been sent, or may be sent at any time.
     pub(crate) witness: Witness,
     /// What it had sent before it lost its disk.
     pub(crate) lost: Witness,
-    /// For which verdicts it gave its share.
+    /// The verdicts for which it has given its signature share.
     pub(crate) shared: Verdicts,
     /// The verdict of the token that it has.
     pub(crate) token: Verdict,
 }
 
 impl Member {
-    /// Whether it voted for this leaf, remembers it or not.
+    /// Whether it voted for this leaf, even if it has lost that vote with its disk.
     pub(crate) const fn voted(&self, round: u8, verdict: Verdict) -> bool {
         self.witness.voted.get(round) == verdict || self.lost.voted.get(round) == verdict
     }
 
-    /// For which verdicts it voted, in any round.
+    /// The verdicts that it voted for, in any round.
     pub(crate) fn votes(&self) -> Verdicts {
         self.witness.voted.all()
     }
@@ -161,32 +163,32 @@ impl Member {
     }
 }
 
-/// All that matters of the cluster for one exchange.
+/// The cluster's state for one exchange.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub(crate) struct State {
-    /// The honest ones, in a canonical order: which is which matters to no rule.
+    /// The honest members, sorted because no rule distinguishes them.
     pub(crate) members: [Member; HONEST],
-    /// How many have lost their disks.
+    /// The number of members that have lost their disks.
     pub(crate) losses: u8,
 }
 
 impl State {
-    /// How many votes there are for a leaf, that of the Byzantine member included.
+    /// Counts the votes for a leaf, including the Byzantine member's.
     pub(crate) fn votes(&self, round: u8, verdict: Verdict) -> usize {
         LIAR + self.members.iter().filter(|member| member.voted(round, verdict)).count()
     }
 
-    /// How many acknowledgements there are of a leaf's certificate, that of the Byzantine member included.
+    /// Counts the acknowledgements of a leaf's certificate, including the Byzantine member's.
     pub(crate) fn acknowledgements(&self, round: u8, verdict: Verdict) -> usize {
         LIAR + self.members.iter().filter(|member| member.acknowledged(round, verdict)).count()
     }
 
-    /// How many shares there are for a verdict, that of the Byzantine member included.
+    /// Counts the signature shares for a verdict, including the Byzantine member's.
     pub(crate) fn shares(&self, verdict: Verdict) -> usize {
         LIAR + self.members.iter().filter(|member| member.shared.has(verdict)).count()
     }
 
-    /// Sorts the members, and gives the place that each had before.
+    /// Sorts the members, and returns the previous index of each.
     pub(crate) fn sort(&mut self) -> [usize; HONEST] {
         let mut order = [0, 1, 2];
         order.sort_by_key(|place| self.members[*place]);
@@ -194,8 +196,8 @@ impl State {
         order
     }
 
-    /// The verdicts of the leaves that can be made for a round: in the first any, whatever the leader orders; later by
-    /// the statements of a quorum, of which the Byzantine member may give one, as it likes.
+    /// Returns the verdicts that can be proposed in `round`. In round 1 the leader may choose any. In later rounds they
+    /// follow from a quorum's statements, one of which may be an arbitrary one from the Byzantine member.
     pub(crate) fn openable(&self, round: u8, rules: &Rules) -> Verdicts {
         if round == 1 {
             return rules.verdicts();
@@ -205,8 +207,8 @@ impl State {
         found
     }
 
-    /// Every set of statements by which a later round may be opened, each with its author's place; the Byzantine
-    /// member's is [`HONEST`].
+    /// Calls `each` with every set of statements that can open a round after the first. Each statement comes with its
+    /// author's index, which is [`HONEST`] for the Byzantine member.
     pub(crate) fn sets(&self, round: u8, rules: &Rules, mut each: impl FnMut([(usize, Statement); 3])) {
         let of = |member: &Member| {
             let (now, before) = (member.witness.stated(round), member.lost.stated(round));

@@ -1,4 +1,4 @@
-//! What happened, in words.
+//! Describes a counterexample in English sentences.
 
 use stateright::Path;
 
@@ -9,29 +9,27 @@ use super::{Machine, Rule, Step};
 
 /// One step of a trace.
 pub(crate) struct Told {
-    /// Whose step: 0, 1 or 2, in the order in which they first do something.
+    /// The acting member: 0, 1 or 2, numbered in order of first appearance.
     pub(crate) who: usize,
-    /// For which verdict.
+    /// The verdict that the step concerns, or 0.
     pub(crate) verdict: Verdict,
-    /// What kind of step it is, in one letter.
+    /// A one-letter symbol for the kind of step.
     pub(crate) mark: char,
-    /// What it does, in a few words.
+    /// A short description of the member's action.
     pub(crate) short: String,
-    /// What the liar does for it, in a few words, if anything.
+    /// A short description of what the Byzantine member contributes to the step, if anything.
     pub(crate) lie: Option<String>,
-    /// Both, as a sentence.
+    /// Both descriptions as one sentence.
     pub(crate) long: String,
 }
 
-/// A trace to a state in which something does not hold.
+/// A counterexample: a path to a state that violates a property.
 pub(crate) struct Trace {
-    /// The steps.
     pub(crate) steps: Vec<Told>,
-    /// What does not hold there.
+    /// A description of the violation.
     pub(crate) end: String,
 }
 
-/// A verdict's name.
 pub(crate) const fn name(verdict: Verdict) -> &'static str {
     match verdict {
         0 => "none",
@@ -41,7 +39,7 @@ pub(crate) const fn name(verdict: Verdict) -> &'static str {
     }
 }
 
-/// The name of an honest member, or that of the liar.
+/// The name of an honest member, or of the Byzantine one.
 pub(crate) fn member(who: usize) -> &'static str {
     ["n1", "n2", "n3", "the liar"][who]
 }
@@ -76,10 +74,10 @@ impl Names {
     }
 }
 
-/// From a state in which a machine begins to another.
+/// A path from the model's initial state.
 pub(crate) type Way = Path<State, (usize, Step)>;
 
-/// Tells what the steps of this path do, and why `rule` does not hold then.
+/// Describes the steps of `path`, and how its last state violates `rule`.
 pub(crate) fn tell(machine: &Machine, rule: Rule, path: Way) -> Trace {
     let path = path.into_vec();
     let mut state = path.first().map(|(state, _)| state.clone()).unwrap_or_default();
