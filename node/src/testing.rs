@@ -33,11 +33,11 @@ use crate::messages::ReceivedVote;
 use crate::signing::vote_tally::{self, VoteBitmap};
 use crate::store::{DataDir, Ledger, LedgerOpenOptions, MemberAndClusterId, MemoryBudget};
 
-/// How long a test waits for what must come.
+/// The timeout for events that a test expects.
 pub(crate) const WAIT: Duration = Duration::from_secs(120);
-/// When the world's exchanges are created, in seconds.
+/// The creation time of the test exchanges, in seconds since the Unix epoch.
 pub(crate) const CREATED: u64 = 1_800_000_000;
-/// How long they last, in seconds.
+/// The lifetime of the test exchanges, in seconds.
 pub(crate) const LIFETIME: u64 = 1000;
 
 pub(crate) struct Person {
@@ -60,7 +60,7 @@ pub(crate) struct World {
     pub(crate) recipient: Person,
 }
 
-/// Waits until something holds that no event tells of.
+/// Polls until `holds` returns `true`, for conditions that have no event to wait for.
 pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let waiting = async {
         while !holds() {
@@ -70,7 +70,7 @@ pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     tokio::time::timeout(WAIT, waiting).await.expect(what);
 }
 
-/// Seconds after the exchanges' creation.
+/// Returns the time `seconds` after the exchanges' creation.
 pub(crate) fn after(seconds: u64) -> Timestamp {
     Timestamp::from_seconds(CREATED + seconds).unwrap()
 }
@@ -83,7 +83,7 @@ fn key_pair(key: &SigningKey) -> KeyPair {
     KeyPair::try_from(key.to_pkcs8_der().unwrap().as_bytes()).unwrap()
 }
 
-/// An authority of this name that is believed until then.
+/// Returns a CA called `name` whose certificate expires at `until`.
 pub(crate) fn anchor(name: &str, until: Timestamp) -> Anchor {
     let (anchor, _) = authority(|params| {
         params.distinguished_name.push(DnType::CommonName, name);
@@ -125,13 +125,13 @@ impl World {
         Self::with_recipient(|_| {})
     }
 
-    /// The same, but for the recipient's certificate, which ends so many seconds after the exchanges' creation.
+    /// Like [`Self::new`], but the recipient's certificate expires `seconds` after the exchanges' creation.
     pub(crate) fn with_recipient_until(seconds: u64) -> Self {
         let epoch = rcgen::date_time_ymd(1970, 1, 1);
         Self::with_recipient(|params| params.not_after = epoch + Duration::from_secs(CREATED + seconds))
     }
 
-    /// The same, but for the recipient's certificate.
+    /// Like [`Self::new`], with the recipient's certificate modified by `change`.
     pub(crate) fn with_recipient(change: impl FnOnce(&mut CertificateParams)) -> Self {
         let (anchor, issuer) = authority(|_| {});
         let mut rng = ChaCha20Rng::seed_from_u64(7);
@@ -167,7 +167,7 @@ impl World {
         Trust::new(self.view.clone(), token).unwrap()
     }
 
-    /// The same after a change that has changed nothing.
+    /// Like [`Self::trust`], after a reconfiguration to an identical configuration.
     pub(crate) fn trust_after_a_change(&self) -> Trust {
         let root = fairpost_proto::merkle::empty_root();
         let view = self.view.successor(self.view.constitution().clone(), 0, root).unwrap();
@@ -185,12 +185,12 @@ impl World {
         cert_chain::key_id(&self.identities[member].verifying_key())
     }
 
-    /// What a member signs, whatever it has signed before.
+    /// Signs `payload` with `member`'s key, regardless of what the member has signed before.
     pub(crate) fn sign<P: Payload<Signer = KeyId>>(&self, member: usize, payload: P) -> Signed<P> {
         Signed::sign(payload, self.key(member), &self.identities[member])
     }
 
-    /// A vote of the member at `member` on entry `sequence`, in epoch 0.
+    /// Returns `member`'s vote on entry `sequence`, in epoch 0.
     pub(crate) fn vote(&self, member: usize, sequence: u64, change: impl FnOnce(&mut Vote)) -> Signed<Vote> {
         let mut vote = Vote {
             cluster: self.view.cluster(),
@@ -232,14 +232,14 @@ impl World {
         self.sign(member, said)
     }
 
-    /// The token for this verdict, as members with shares could make it.
+    /// Returns the token for `verdict`, combined from three members' signature shares.
     pub(crate) fn token(&self, exchange: &ExchangeId, verdict: Verdict) -> Token {
         let message = Message::Verdict { cluster: self.view.cluster(), verdict, exchange: *exchange };
         let share = |member: u16| (member, self.shares[usize::from(member)].sign(&message));
         threshold_signing::combine(3, &[0, 1, 2].map(share)).unwrap()
     }
 
-    /// The first member's ledger in this folder.
+    /// Opens the first member's ledger in `folder`.
     pub(crate) fn ledger(&self, folder: &Path) -> Ledger {
         let owner = MemberAndClusterId { node: "n1".into(), cluster: self.view.cluster() };
         let folder = Arc::new(DataDir::open(folder, &owner).unwrap());
@@ -272,7 +272,7 @@ impl World {
         self.nro(number).payload().terms.exchange()
     }
 
-    /// The leaf that exchange 1 has in a round.
+    /// Returns the leaf of exchange 1 in `round`.
     pub(crate) fn leaf(&self, round: u32, verdict: Verdict, time: Timestamp) -> Leaf {
         Leaf {
             exchange: self.exchange(1),
@@ -284,7 +284,7 @@ impl World {
         }
     }
 
-    /// The upgrade of the cluster to this level, approved by its first members.
+    /// Returns a command that upgrades the cluster to `level`, approved by the first `members` members.
     pub(crate) fn upgrade(&self, level: u16, members: usize) -> Command {
         let upgrade = Upgrade { cluster: self.view.cluster(), epoch: 0, level };
         let mut approved = ApprovedUpgrade::new(upgrade, &self.identities[0]);
@@ -294,7 +294,7 @@ impl World {
         Command::Upgrade(approved.to_bytes())
     }
 
-    /// The revocation of this person's certificate, approved by the first members.
+    /// Returns a command that revokes `person`'s certificate, approved by the first `members` members.
     pub(crate) fn revocation(&self, person: &Person, members: usize) -> Command {
         let certificate = person.chain.certificates()[0].clone();
         let mut revocation = ApprovedRevocation::new(self.view.cluster(), certificate).unwrap();
@@ -302,7 +302,7 @@ impl World {
         Command::Revoke(revocation.to_bytes())
     }
 
-    /// The command for this verdict on exchange number `number`.
+    /// Returns the command for `verdict` on exchange `number`.
     pub(crate) fn command(&self, number: u8, verdict: Verdict) -> ClientCommand {
         let nro = self.nro(number);
         let answer = MailReference::to(&nro);
@@ -315,7 +315,7 @@ impl World {
         ClientCommand { verdict, nro: nro.bytes().to_vec(), evidence }
     }
 
-    /// An entry by the member at `leader` that follows `state`, as it stands in the log.
+    /// Returns the encoded log entry that follows `state`, signed by member `leader`.
     pub(crate) fn entry(
         &self,
         leader: usize,
@@ -339,7 +339,7 @@ impl World {
 }
 
 impl World {
-    /// The certificate of a leaf that stands alone in its entry, by these members.
+    /// Returns a quorum certificate signed by `members`, for a leaf that is the only one in its entry.
     pub(crate) fn certificate(&self, leaf: Leaf, members: &[usize]) -> QuorumCertificate {
         let ballot = [leaf.hash()];
         let root = merkle::root(&ballot);
@@ -350,8 +350,8 @@ impl World {
         QuorumCertificate::new(leaf, members.iter().map(vote).collect())
     }
 
-    /// A member's statement for a round of exchange number `number`: no certificate, no receipt, and the clock at
-    /// `clock`, unless it is changed.
+    /// Returns `member`'s statement for a round of exchange `number`. Unless `change` modifies it, it reports no quorum
+    /// certificate, no receipt, and the time `clock`.
     pub(crate) fn statement(
         &self,
         member: usize,
@@ -373,8 +373,8 @@ impl World {
         self.sign(member, statement)
     }
 
-    /// A round of exchange number `number` with these statements, in the order that they must have, and the evidence
-    /// for these verdicts.
+    /// Returns the justification for a new round of exchange `number`: `statements`, sorted into the required order,
+    /// and the evidence for `verdicts`.
     pub(crate) fn opening(
         &self,
         number: u8,
@@ -397,7 +397,7 @@ impl World {
     }
 }
 
-/// The body of a message that never comes to its end.
+/// A message body that never ends.
 pub(crate) struct Endless;
 
 impl http_body::Body for Endless {

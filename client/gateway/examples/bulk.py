@@ -7,8 +7,8 @@
 The first row names the columns, in any letter case; one of them is `email`. In subject and letter, $name and
 ${first_name} stand for the columns "Name" and "First name", and $$ for a dollar sign.
 
-Run the same command again after any failure or kill. A row is known by the campaign and its cells, so the rows may be
-sorted or added to meanwhile. Equal rows are one letter, and an edited row is a new one.
+Run the same command again after any failure or kill. A row is identified by the campaign and its cells, so you may
+reorder or add rows between runs. Identical rows produce one letter, and an edited row produces a new one.
 """
 
 import argparse

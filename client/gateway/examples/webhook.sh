@@ -1,13 +1,13 @@
 #!/bin/sh
-# Tells whether a call comes from your provider: give the values of the call's headers, and its body on standard input.
+# Verifies that a webhook call comes from your provider. Pass its header values as arguments and its body on stdin.
 #
 #   sh webhook.sh "$(cat webhook.secret)" WEBHOOK-ID WEBHOOK-TIMESTAMP WEBHOOK-SIGNATURE < body
 #
-# It needs openssl. In your program, take a library of https://www.standardwebhooks.com rather than this.
+# Requires openssl. In production, use a library from https://www.standardwebhooks.com instead.
 set -eu
 secret=$1 id=$2 timestamp=$3 signatures=$4
 
-# Somebody could send an old call again.
+# Reject replays of old calls.
 age=$(($(date +%s) - timestamp))
 if [ "$age" -gt 300 ] || [ "$age" -lt -300 ]; then
     echo "the call is $age seconds old: refuse it" >&2

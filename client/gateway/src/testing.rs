@@ -1,4 +1,4 @@
-//! A provider for tests: its files, and a cluster that nobody runs, whose key is known.
+//! Test fixtures: a mail provider's files, and a cluster that has a known key but no running servers.
 #![allow(dead_code, reason = "each part's tests use what they need")]
 
 pub(crate) mod postgres;
@@ -32,7 +32,7 @@ pub(crate) fn write_seal(directory: &Path, timestamp_url: &str) -> String {
 }
 
 impl postgres::Server {
-    /// The address of a new, empty database.
+    /// Creates an empty database and returns its URL.
     pub(crate) async fn database(&self, name: &str) -> String {
         install_default_drivers();
         let mut connection = AnyConnection::connect(&self.address("postgres")).await.unwrap();
@@ -42,11 +42,11 @@ impl postgres::Server {
     }
 }
 
-/// The provider of `example.org` and `example.com`, in a folder of its own: `gateway.toml`, `gateway.key`, `ca`,
-/// `cluster.trust`.
+/// The provider of `example.org` and `example.com`. Its temporary directory contains `gateway.toml`, `gateway.key`,
+/// `ca` and `cluster.trust`.
 pub(crate) struct Provider {
     pub(crate) folder: tempfile::TempDir,
-    /// The cluster, which believes the provider's authority.
+    /// The trust file of the cluster, which trusts the provider's CA.
     pub(crate) trust: Trust,
     shares: Vec<KeyShare>,
 }
@@ -56,7 +56,7 @@ impl Provider {
         Self::bound_to(&[])
     }
 
-    /// One whose authority is bound to these domains.
+    /// Creates a provider whose CA is name-constrained to `domains`.
     pub(crate) fn bound_to(domains: &[&str]) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let domains: Vec<_> = domains.iter().map(ToString::to_string).collect();
@@ -75,7 +75,7 @@ impl Provider {
         self.folder.path().join("cluster.trust")
     }
 
-    /// The configuration, with these further lines, which may begin tables.
+    /// Writes and loads the configuration, with `more` appended. `more` may start new TOML tables.
     pub(crate) fn config(&self, more: &str) -> Config {
         let path = self.folder.path().join("gateway.toml");
         let text = format!(
@@ -86,12 +86,12 @@ impl Provider {
         Config::read(&path).unwrap()
     }
 
-    /// A gateway. Several of one provider share database and files.
+    /// Opens a gateway. All gateways of one provider share their database and files.
     pub(crate) async fn gateway(&self) -> Arc<Gateway> {
         Gateway::open(self.config("")).await.unwrap()
     }
 
-    /// Somebody at this address, certified by the provider's authority.
+    /// Creates an identity for `address`, with a certificate from the provider's CA.
     pub(crate) fn certified(&self, address: &str) -> Identity {
         let (mut identity, now) = (Identity::generate(Address::parse(address).unwrap()), fairpost::now());
         let (ca, key) = (self.folder.path().join("ca"), identity.verifying_key());
@@ -100,7 +100,7 @@ impl Provider {
         identity
     }
 
-    /// The cluster's token over this.
+    /// Returns the cluster's threshold signature on `message`.
     pub(crate) fn token(&self, message: &Message) -> Token {
         combine(&self.shares, message)
     }
@@ -133,21 +133,21 @@ fn combine(shares: &[KeyShare], message: &Message) -> Token {
     threshold_signing::combine(3, &signed).unwrap()
 }
 
-/// A vault with a new key.
+/// Returns a storage cipher with a new key.
 pub(crate) fn vault() -> StorageCipher {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(file.path(), age::x25519::Identity::generate().to_string().expose_secret()).unwrap();
     StorageCipher::open(file.path(), &[]).unwrap()
 }
 
-/// Certifies a mail with this subject, and a text that begins with `Text of`.
+/// Certifies a mail with this subject and a body that starts with `Text of`.
 pub(crate) async fn send(gateway: &Gateway, from: &str, to: &str, subject: &str) -> Mail {
     submit(gateway, from, to, &format!("From: {from}\r\nSubject: {subject}\r\n\r\nText of {subject}\r\n"))
         .await
         .unwrap()
 }
 
-/// Certifies a whole mail.
+/// Certifies a raw message, including its header.
 pub(crate) async fn submit(
     gateway: &Gateway,
     from: &str,
@@ -180,7 +180,7 @@ pub(crate) async fn stored_file(gateway: &Gateway, name: &str) -> Option<Vec<u8>
     Some(bytes)
 }
 
-/// The gateway's directory as commit 2a01ecd left it, in `gateway/` of a temporary one.
+/// Unpacks a gateway directory written by commit 2a01ecd into `gateway/` in a temporary directory.
 pub(crate) fn released_gateway() -> (tempfile::TempDir, Config) {
     let directory = tempfile::tempdir().unwrap();
     let archive = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/2a01ecd/gateway.tar.gz");

@@ -10,7 +10,7 @@ use rand::rngs::OsRng;
 use super::state_machine::State;
 use crate::testing::World;
 
-/// The ceremony of the world's members for a proposal of this name, before its first message.
+/// Returns the initial state of a ceremony among the world's members, for a proposal called `name`.
 pub(crate) fn state(world: &World, name: &str) -> State {
     let proposal = Proposal::new(name, world.view.constitution().draft()).unwrap();
     let ceremony = Ceremony::new(proposal.clone());
@@ -24,7 +24,7 @@ fn take(state: &mut State, message: &[u8]) {
     }
 }
 
-/// Another attempt of all four begins. Gives the message.
+/// Starts a new attempt with all four members. Returns the message that starts it.
 pub(crate) fn begin(state: &mut State, world: &World) -> Vec<u8> {
     let (begin, key) = (state.ceremony.begin(vec![0, 1, 2, 3]), &world.identities[0]);
     let message = Signed::sign(begin, key_id(&key.verifying_key()), key).bytes().to_vec();
@@ -32,7 +32,7 @@ pub(crate) fn begin(state: &mut State, world: &World) -> Vec<u8> {
     message
 }
 
-/// The attempt goes on to its end. Gives what each member kept.
+/// Runs the current attempt to completion. Returns each member's secrets.
 pub(super) fn finish(state: &mut State, world: &World) -> Vec<MemberSecrets> {
     let mut kept: Vec<Option<MemberSecrets>> = vec![None; world.identities.len()];
     while state.ceremony.outcome().is_none_or(|outcome| outcome.token.is_none()) {

@@ -20,7 +20,7 @@ pub(crate) struct Memory {
     pub(crate) state: LedgerState,
     pub(crate) blocks: Vec<AppliedEntryRecord>,
     pub(crate) exchanges: HashMap<ExchangeId, DecidedMailRecord>,
-    /// Exchanges as earlier rounds had them.
+    /// The records of earlier rounds that a later round has superseded.
     pub(crate) earlier: Vec<DecidedMailRecord>,
 }
 
@@ -48,7 +48,7 @@ impl Memory {
         Self { state: LedgerState::empty(), blocks: vec![], exchanges: HashMap::new(), earlier: vec![] }
     }
 
-    /// Applies an entry's bytes.
+    /// Applies an encoded entry.
     pub(crate) fn apply(&mut self, world: &World, entry: &[u8]) -> Result<Vec<CommandOutcome>, InvalidEntry> {
         let entry = Entry::parse(entry).unwrap();
         let Ok(applied) = apply(&world.view, &self.state, &entry, self.blocks.len() as u64 + 1, self);

@@ -1,4 +1,4 @@
-//! A mail's options, from its header and from the configuration.
+//! Tests of how a mail's options are derived from its header and from the configuration.
 
 use fairpost::SealedMail;
 

@@ -1,4 +1,4 @@
-//! Against a server that answers as each test wants it.
+//! Tests of the SMTP client against a scripted server.
 
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ use crate::model::Stage;
 use crate::queue;
 use crate::testing::Provider;
 
-/// What a server has heard.
+/// An event that the scripted server recorded.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Heard {
     Connection,
@@ -33,7 +33,7 @@ async fn server(
     (Relay::new(&Settings { address, ..Settings::default() }), hearing)
 }
 
-/// Serves one connection after the other.
+/// Starts an SMTP server that replies according to `script` and handles one connection at a time.
 pub(crate) async fn serve(
     script: impl Fn(&str) -> Option<&'static str> + Send + Sync + 'static,
 ) -> (SocketAddr, UnboundedReceiver<Heard>) {
@@ -73,7 +73,7 @@ pub(crate) async fn serve(
 
 const EHLO: &str = "250-mx.example.org\r\n250-PIPELINING\r\n250-SIZE 25000000\r\n250 8BITMIME\r\n";
 
-/// As a server that takes all.
+/// The script of a server that accepts everything.
 pub(crate) fn willing(command: &str) -> Option<&'static str> {
     Some(match command {
         "" => "220-mx.example.org ESMTP\r\n220 welcome\r\n",
@@ -182,7 +182,7 @@ async fn a_lost_last_answer_sends_nothing_twice() {
     assert_eq!(mails, 1);
 }
 
-/// A directory in which nobody has a card, as the configuration names it: so no other is asked.
+/// Starts an empty card directory and returns the `[cards]` table for it, so that no other directory is queried.
 pub(crate) async fn no_cards() -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();

@@ -1,4 +1,5 @@
-//! A PostgreSQL server for tests, on a socket in a temporary folder. Tests of whole processes include this file, too.
+//! Test fixture: a PostgreSQL server on a Unix socket in a temporary directory. The process-level tests also include
+//! this file.
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown};
@@ -45,7 +46,7 @@ impl Server {
         Self { folder, programs, process }
     }
 
-    /// The address of a database of this name. An empty one is there from the start: `postgres`.
+    /// Returns the URL of the database `name`. An empty database named `postgres` exists from the start.
     pub(crate) fn address(&self, name: &str) -> String {
         let socket = self.folder.path().join("data").display().to_string().replace('/', "%2F");
         format!("postgres://gateway@{socket}/{name}")

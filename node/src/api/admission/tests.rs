@@ -1,4 +1,4 @@
-//! The bounds of the gates behind the arrival.
+//! Tests of the limits in the stages of admission control that follow arrival.
 
 use std::collections::VecDeque;
 use std::sync::LazyLock;
@@ -20,13 +20,13 @@ fn client(host: u8) -> Client {
     Client { source, connection: Some(Connection::new()), arrival: None }
 }
 
-/// The gates at one moment, which lasts however slow the machine is.
+/// Creates admission control with a frozen clock, so that the machine's speed does not affect the test.
 pub(super) fn at_once(limits: &Limits) -> Arc<Admission> {
     static MOMENT: LazyLock<Instant> = LazyLock::new(Instant::now);
     Admission::by_clock(limits, || *MOMENT)
 }
 
-/// Has a source ask without waiting until it is told to wait for seconds: what it asks next comes too early.
+/// Makes `source` ignore its retry delay until the delay has grown to seconds, so that its next request is too early.
 pub(super) fn hurry(admission: &Admission, source: ClientIpPrefix) {
     for _ in 0..1000 {
         admission.refusals.lock().refuse(source, None, (admission.clock)());

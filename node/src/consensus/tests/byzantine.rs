@@ -1,4 +1,4 @@
-//! Byzantine members: a leader that does nothing, and a member that tries to cause endless elections.
+//! Tests of Raft with a Byzantine leader that does nothing, and with a member that tries to cause endless elections.
 
 use std::collections::BTreeSet;
 use std::time::Instant;

@@ -1,4 +1,4 @@
-//! The key ceremony's log under a leader that accepts messages but commits none.
+//! Tests of the key ceremony's log under a leader that accepts messages but commits none.
 
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};

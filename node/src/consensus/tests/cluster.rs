@@ -1,4 +1,4 @@
-//! Clusters of nodes in one process, each with its own data on disk.
+//! Tests of in-process Raft clusters, in which each node has its own data on disk.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -22,7 +22,7 @@ pub(super) struct Cluster {
 }
 
 impl Cluster {
-    /// A cluster of this size, of which these nodes are started.
+    /// Creates a cluster of `size` members and starts the nodes in `started`.
     pub(super) async fn start(size: u64, started: impl IntoIterator<Item = u64>) -> Self {
         let cluster = Self::made(size, Hub::of(size), started).await;
         for server in cluster.servers.values() {
@@ -31,12 +31,12 @@ impl Cluster {
         cluster
     }
 
-    /// The same, over a [patient](Hub::patient) hub.
+    /// Like [`Self::start`], over a hub with [long election timeouts](Hub::patient).
     pub(super) async fn patient(size: u64, started: impl IntoIterator<Item = u64>) -> Self {
         Self::over(Hub::patient(size), started).await
     }
 
-    /// The same, over this hub.
+    /// Like [`Self::start`], over the given hub.
     pub(super) async fn over(hub: Hub, started: impl IntoIterator<Item = u64>) -> Self {
         let cluster = Self::made(hub.size(), hub, started).await;
         // If all did, their calls could cross, and the next ones come late.
@@ -66,7 +66,7 @@ impl Cluster {
         self.servers.remove(&id).unwrap().stop(&self.hub).await;
     }
 
-    /// A node starts again with an empty disk.
+    /// Restarts a node with an empty disk.
     pub(super) async fn lose(&mut self, id: u64) {
         self.stop_node(id).await;
         super::mocks::lose_all(&self.path(id)).await;
@@ -77,21 +77,21 @@ impl Cluster {
         &self.servers[&id].handle
     }
 
-    /// Proposes to whoever leads, again and again until that is done.
+    /// Proposes `page` to the current leader, and retries until it is applied.
     pub(super) async fn propose(&self, page: &str) {
         let servers: Vec<&Server> = self.servers.values().collect();
         let outcome = propose(&servers, Bytes::copy_from_slice(page.as_bytes())).await;
         assert_eq!(outcome, format!("done: {page}"));
     }
 
-    /// The same, until all have it in the same book.
+    /// Proposes `page`, and waits until all nodes have applied it and have identical state machines.
     pub(super) async fn agree_on(&self, page: &str) -> Vec<Bytes> {
         self.propose(page).await;
         self.agree(page).await
     }
 
-    /// Waits until each node has the page, and all have the same book: a page that was proposed twice may come behind
-    /// it.
+    /// Waits until every node has applied `last` and all state machines are identical. A proposal that was submitted
+    /// twice may follow `last`.
     pub(super) async fn agree(&self, last: &str) -> Vec<Bytes> {
         for server in self.servers.values() {
             server.book.wait_for(last.as_bytes()).await;
@@ -109,8 +109,8 @@ impl Cluster {
         timeout(WAIT, same).await.unwrap_or_else(|_| panic!("the books differ: {:?}", books()))
     }
 
-    /// Has the leader stay, however long the machine stalls, until all are [free](Self::free) again. Gives the
-    /// leader, and its term.
+    /// Pins the current leader, however long the machine stalls, until [`free`](Self::free) is called. Returns the
+    /// leader and its term.
     pub(super) async fn settle(&self) -> (u64, u64) {
         let nodes: Vec<&RaftHandle> = self.servers.values().map(|server| &server.handle).collect();
         settle(&nodes).await
@@ -120,7 +120,7 @@ impl Cluster {
         self.servers.values().for_each(|server| may_call(&server.handle, true));
     }
 
-    /// Waits for a leader that this node believes in.
+    /// Waits until node `believer` knows a leader other than `not`.
     pub(super) async fn leader(&self, believer: u64, not: Option<u64>) -> Leader {
         let mut leader = self.servers[&believer].handle.watch_leader();
         let other = leader.wait_for(|leader| leader.as_ref().is_some_and(|leader| Some(leader.id) != not));

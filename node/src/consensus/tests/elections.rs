@@ -1,4 +1,4 @@
-//! When elections start, and when they do not.
+//! Tests of when elections start, and when they do not.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

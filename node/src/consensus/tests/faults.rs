@@ -1,4 +1,4 @@
-//! Forged messages, damaged snapshots, a broken disk.
+//! Tests of Raft with forged messages, damaged snapshots and a failing disk.
 
 use std::collections::BTreeMap;
 use std::convert::Infallible;

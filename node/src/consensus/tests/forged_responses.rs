@@ -1,4 +1,4 @@
-//! A Byzantine member's responses to a candidate, a leader, and the sender of a snapshot.
+//! Tests of a Byzantine member's forged responses to a candidate, a leader, and the sender of a snapshot.
 
 use std::sync::Arc;
 

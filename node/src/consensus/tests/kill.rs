@@ -1,4 +1,4 @@
-//! The log under a process that is killed again and again.
+//! Tests that acknowledged log writes survive when the process is killed repeatedly.
 
 use std::env;
 use std::io::{BufRead as _, BufReader, Write as _};

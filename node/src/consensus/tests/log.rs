@@ -1,4 +1,4 @@
-//! Properties of the log that openraft's suite does not cover.
+//! Tests of log properties that openraft's suite does not cover.
 
 use bytes::Bytes;
 use openraft::storage::{RaftLogStorage as _, RaftLogStorageExt as _};

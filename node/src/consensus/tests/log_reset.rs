@@ -1,4 +1,4 @@
-//! A log reset, across all three databases.
+//! Tests that a log reset completes across all three databases, at whichever step the node is killed.
 
 use std::collections::BTreeMap;
 

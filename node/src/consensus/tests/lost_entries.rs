@@ -1,4 +1,4 @@
-//! A follower that has lost entries which it had acknowledged.
+//! Tests of a follower that has lost entries which it had acknowledged.
 
 use bytes::Bytes;
 use futures::stream::BoxStream;

@@ -40,19 +40,19 @@ use crate::store::{
 const PAGES: ColumnFamilySpec = ColumnFamilySpec::new("pages");
 const META: ColumnFamilySpec = ColumnFamilySpec::new("meta");
 
-/// A machine that writes each proposal on a page of its own. The outcome is the proposal's number.
+/// A state machine that stores each proposal as a "page" under its log index. The outcome is `done: ` and the proposal.
 pub(in crate::consensus) struct Book {
     db: Database,
     writer: store::WriterHandle,
     applied: watch::Sender<u64>,
-    /// Whether what comes in snapshots is not there yet.
+    /// Whether the state machine still lacks the records that a snapshot contains.
     pub(in crate::consensus) lacks: Arc<AtomicBool>,
-    /// Whether what was applied meanwhile contradicts a snapshot.
+    /// Whether entries that were applied during a snapshot's transfer contradict the snapshot.
     pub(in crate::consensus) parted: Arc<AtomicBool>,
     /// What goes into snapshots, if it is not what there is.
     held: Mutex<Option<Snapshot>>,
     steps: Arc<Mutex<Option<Steps>>>,
-    /// Whether it applies nothing for now.
+    /// Whether applying entries is paused.
     pub(in crate::consensus) stands_still: watch::Sender<bool>,
 }
 
@@ -76,21 +76,21 @@ impl Book {
         Self { db, writer, applied, lacks, parted, held, steps, stands_still }
     }
 
-    /// From now on each check of a snapshot, and each installation, tells of itself here when it begins, and waits
-    /// until it may go on.
+    /// Makes every later verification or installation of a snapshot signal its start on the returned receiver, and then
+    /// block until the returned sender releases it.
     pub(in crate::consensus) fn hold_up(&self) -> (mpsc::UnboundedReceiver<()>, std::sync::mpsc::Sender<()>) {
         let ((begun, steps), (release, go_on)) = (mpsc::unbounded_channel(), std::sync::mpsc::channel());
         *self.steps.lock() = Some(Steps { begun, go_on });
         (steps, release)
     }
 
-    /// From now on snapshots go as far as the book does at this moment.
+    /// Makes every later snapshot contain only the current state.
     pub(in crate::consensus) fn hold(&self) {
         let held = self.snapshot().unwrap();
         *self.held.lock() = Some(held);
     }
 
-    /// All proposals, in their order.
+    /// Returns all applied proposals, in log order.
     pub(in crate::consensus) fn pages(&self) -> Vec<Bytes> {
         let pages = self.db.range(PAGES, &[], None, ScanOrder::Ascending).unwrap();
         pages.map(|page| Bytes::from(page.unwrap().1)).collect()
@@ -245,7 +245,7 @@ impl StagedSnapshot for Copied {
     }
 }
 
-/// A disk of which this hears before each write, and which may fail it.
+/// A database with a hook that runs before each write and can make it fail.
 pub(in crate::consensus) struct Disk<F>(pub(in crate::consensus) Database, pub(in crate::consensus) F);
 
 impl<F: FnMut(Durability) -> Result<(), store::Error> + Send + 'static> WriteBatchSink for Disk<F> {
@@ -263,10 +263,10 @@ impl<F: FnMut(Durability) -> Result<(), store::Error> + Send + 'static> WriteBat
     }
 }
 
-/// What a disk was asked to sync.
+/// The durability that was requested for each write to a [`Disk`].
 pub(in crate::consensus) type Noted = Arc<Mutex<Vec<Durability>>>;
 
-/// Has a disk note that.
+/// Returns a hook for [`Disk`] that records each write's durability in `noted`.
 pub(in crate::consensus) fn note(
     noted: &Noted,
 ) -> impl FnMut(Durability) -> Result<(), store::Error> + use<> {
@@ -277,25 +277,25 @@ pub(in crate::consensus) fn note(
     }
 }
 
-/// How long a test waits for what must come.
+/// The timeout for events that a test expects.
 pub(in crate::consensus) const WAIT: Duration = Duration::from_secs(60);
 
-/// Any time; the same always.
+/// Returns a clock that always reads `millis`.
 pub(in crate::consensus) fn fixed_clock(millis: u64) -> Clock {
     Arc::new(move || Timestamp::from_millis(millis).unwrap())
 }
 
-/// The message as it travels at the fixed time 1, with nothing shown.
+/// Prepends the wire header to `message`, with the fixed time 1 and no attachment.
 pub(in crate::consensus) fn in_front(message: &Bytes) -> Bytes {
     shown_in_front(Bytes::new(), message)
 }
 
-/// The same, with these grants shown.
+/// Like [`in_front`], with the grants in `shown` attached.
 pub(in crate::consensus) fn shown_in_front(shown: Bytes, message: &Bytes) -> Bytes {
     MessageHeader { time: fixed_clock(1)(), shown }.before(message).unwrap()
 }
 
-/// Who can reach whom in this process.
+/// An in-process network that connects the nodes and injects faults.
 pub(in crate::consensus) struct Hub {
     /// How many may vote.
     size: u64,
@@ -309,28 +309,27 @@ pub(in crate::consensus) struct Hub {
     asked: Mutex<BTreeMap<u64, u64>>,
 }
 
-/// What is the matter with nodes, and with the ways between them.
+/// The faults that are injected into nodes and into the links between them.
 #[derive(Default)]
 pub(in crate::consensus) struct Faults {
-    /// No message reaches these or comes from them.
+    /// Isolated nodes, which neither send nor receive messages.
     pub(in crate::consensus) cut: BTreeSet<u64>,
-    /// This node, and no other, sends heartbeats as leader, and no entry.
+    /// A node that, as leader, sends heartbeats but no entries.
     pub(in crate::consensus) mute: Option<u64>,
-    /// The first of each pair sends nothing to the second.
+    /// One-way partitions: the first node of each pair cannot reach the second.
     pub(in crate::consensus) silent: BTreeSet<(u64, u64)>,
-    /// These answer to each leader that there was a later term, and to each candidate, each later than the last, which
-    /// is here.
+    /// Nodes that answer every leader and candidate with an ever higher term. The value is the last term claimed.
     pub(in crate::consensus) boasts: BTreeMap<u64, u64>,
-    /// The way to these is so slow.
+    /// Nodes behind a slow link.
     pub(in crate::consensus) far: BTreeMap<u64, Far>,
-    /// These know nothing that came after the first release.
+    /// Nodes that support only the RPCs of the first release.
     pub(in crate::consensus) old: BTreeSet<u64>,
 }
 
-/// How slow the way to a node is.
+/// The speed of a slow link to a node.
 #[derive(Clone, Copy, Default)]
 pub(in crate::consensus) struct Far {
-    /// How many bytes of entries come in a millisecond.
+    /// The bandwidth for entries, in bytes per millisecond.
     pub(in crate::consensus) entries: Option<u64>,
     pub(in crate::consensus) snapshot: Duration,
 }
@@ -347,12 +346,13 @@ impl Hub {
         Self { size, patient: false, hasty: None, nodes, faults, asked }
     }
 
-    /// The same, whose leader stays for as long as it can be heard: for tests that wait for no election but the first.
+    /// Creates a hub with long election timeouts, so that a reachable leader stays in office. It is for tests that wait
+    /// only for the first election.
     pub(in crate::consensus) fn patient(size: u64) -> Self {
         Self { patient: true, ..Self::of(size) }
     }
 
-    /// The same, but for this node, which has heard no leader long before the others.
+    /// Like [`Self::patient`], except that `node` has short election timeouts and so times out long before the others.
     pub(in crate::consensus) fn hasty(size: u64, node: u64) -> Self {
         Self { hasty: Some(node), ..Self::patient(size) }
     }
@@ -387,7 +387,7 @@ impl Hub {
         node.ok_or_else(|| Error::Unreachable(format!("node {to} is not there")))
     }
 
-    /// How often this node has asked others whether they would vote for it.
+    /// Returns how many pre-vote requests `node` has sent.
     pub(in crate::consensus) fn asked(&self, node: u64) -> u64 {
         self.asked.lock().get(&node).copied().unwrap_or_default()
     }
@@ -405,7 +405,7 @@ impl Hub {
     }
 }
 
-/// One node's end of the hub.
+/// One node's connection to the hub.
 #[derive(Clone)]
 pub(in crate::consensus) struct Wire {
     pub(in crate::consensus) from: u64,
@@ -482,7 +482,7 @@ impl Transport for Wire {
     }
 }
 
-/// Options with which a leader is found soon, but not in a hurry: tests share their machine with others.
+/// Returns options whose timeouts elect a leader quickly, but tolerate a machine that is busy with other tests.
 pub(in crate::consensus) fn options(id: u64) -> Options {
     Options {
         heartbeat: Duration::from_millis(100),
@@ -494,7 +494,7 @@ pub(in crate::consensus) fn options(id: u64) -> Options {
     }
 }
 
-/// What node 1 of so many knows of the others before it has heard of them.
+/// Returns the initial peer state of node 1 in a cluster of `size`, before it has received any message.
 pub(in crate::consensus) fn known(log: LogStore, size: u64) -> PeerState {
     let (options, electorate) = (options(1), electorate(1, size));
     PeerState {
@@ -508,8 +508,8 @@ pub(in crate::consensus) fn known(log: LogStore, size: u64) -> PeerState {
     }
 }
 
-/// Whether this node may call elections. Where it may not, it does not depose a leader only because the machine stood
-/// still.
+/// Allows or forbids `node` to start elections. Forbidding them keeps it from deposing a leader just because the
+/// machine stalled.
 pub(in crate::consensus) fn may_call(node: &RaftHandle, may: bool) {
     if may {
         node.allow_leadership();
@@ -518,7 +518,7 @@ pub(in crate::consensus) fn may_call(node: &RaftHandle, may: bool) {
     }
 }
 
-/// Has the leader of these nodes stay: no other may call an election from now on. Gives the leader, and its term.
+/// Pins the current leader by forbidding all other nodes to start elections. Returns the leader and its term.
 pub(in crate::consensus) async fn settle(nodes: &[&RaftHandle]) -> (u64, u64) {
     let followed = async || {
         let mut votes = Vec::new();
@@ -544,8 +544,8 @@ pub(in crate::consensus) async fn settle(nodes: &[&RaftHandle]) -> (u64, u64) {
     tokio::time::timeout(WAIT, settled).await.expect("no leader whom all follow")
 }
 
-/// Whether Raft is at work on this node. One that has stopped stays so; one that gives no answer in time may only be
-/// slow.
+/// Returns whether Raft is running on `node`. It retries, because a health check that times out may only mean a slow
+/// node, whereas a stopped Raft never recovers.
 pub(in crate::consensus) async fn works(node: &RaftHandle) -> bool {
     let works = async {
         while !node.is_healthy().await {
@@ -563,7 +563,7 @@ pub(in crate::consensus) fn members(size: u64) -> BTreeMap<u64, Member> {
     (1..=size).map(|id| (id, member(id))).collect()
 }
 
-/// Opens a database, waiting while the last user lets go of it.
+/// Opens a database, waiting until its previous user has closed it.
 pub(in crate::consensus) async fn open(path: &Path, columns: &[ColumnFamilySpec]) -> Database {
     let open = async {
         loop {
@@ -588,7 +588,7 @@ pub(in crate::consensus) async fn book(folder: &Path) -> Arc<Book> {
     Arc::new(Book::new(db, writer))
 }
 
-/// Proposes to whichever of these leads, again and again until that is done. Gives what came of it.
+/// Proposes `page` to whichever of `servers` is the leader, and retries until it is applied. Returns the outcome.
 pub(in crate::consensus) async fn propose(servers: &[&Server], page: Bytes) -> Bytes {
     let proposed = async {
         loop {
@@ -616,7 +616,7 @@ impl Server {
         Self::keeping(folder, id, hub, clock, LogRetention::default()).await
     }
 
-    /// Starts the node that has its data here, and keeps so much of the log.
+    /// Starts a node with its data in `folder` and the log retention `keep`.
     pub(in crate::consensus) async fn keeping(
         folder: &Path,
         id: u64,
@@ -654,7 +654,7 @@ pub(in crate::consensus) async fn lose_ledger(folder: &Path) {
     std::fs::remove_dir_all(folder.join("ledger")).unwrap();
 }
 
-/// The same for all that it has on disk.
+/// Like [`lose_ledger`], but deletes all of the node's data.
 pub(in crate::consensus) async fn lose_all(folder: &Path) {
     lose_ledger(folder).await;
     drop(open(&folder.join("log"), LogStore::COLUMNS).await);

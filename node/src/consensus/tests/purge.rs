@@ -1,4 +1,4 @@
-//! Log compaction, and servers that return after their entries were purged.
+//! Tests of log compaction, and of servers that return after the entries that they need were purged.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Resuming a snapshot of which the receiver already has a part.
+//! Tests of resuming a snapshot transfer when the receiver already has a part of the snapshot.
 
 use std::future::ready;
 use std::sync::Arc;

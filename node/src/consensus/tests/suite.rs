@@ -1,4 +1,4 @@
-//! openraft's own suite for storage, against RocksDB.
+//! Runs openraft's storage test suite against the RocksDB stores.
 
 use openraft::testing::{StoreBuilder, Suite};
 use tempfile::TempDir;

@@ -1,4 +1,4 @@
-//! Leadership transfers.
+//! Tests of leadership transfers.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Truncating a fork, across all three databases.
+//! Tests of truncating a forked log, across all three databases.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -67,7 +67,7 @@ impl Node {
         Self { world, log, ledger, witness, machine, folder }
     }
 
-    /// The next entry of the log, applied: a command, or Raft's own.
+    /// Appends and applies the next log entry: a command, or an internal Raft entry if `command` is `None`.
     pub(super) async fn add(&mut self, index: u64, command: Option<Command>) {
         self.add_at(after(10 + index), index, command).await;
     }
@@ -86,7 +86,7 @@ impl Node {
         self.machine.apply(vec![committed]).await.unwrap();
     }
 
-    /// One with `entries` of these: exchanges that are decided, and one of them again, in further rounds.
+    /// Creates a node that has applied `entries` commands. They decide exchanges, one of them again in later rounds.
     pub(super) async fn with(entries: u64) -> Self {
         let mut node = Self::new().await;
         for sequence in 1..=entries {

@@ -25,7 +25,7 @@ use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSig
 use crate::signing::vote_tally::{self, CountedVote, VoteBitmap};
 use crate::testing::World;
 
-/// A rule that a run goes without, to see whether that is found.
+/// A safety rule that a mutation test disables, to check that the simulation detects the violation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum DisabledSafetyRule {
     /// A vote is forgotten.
@@ -53,7 +53,7 @@ pub(super) enum DisabledSafetyRule {
 /// How many entries of each log the liar lies about at a time.
 const NEWEST: usize = 8;
 
-/// The two logs that there may be. Each was applied once: members read as far as they have come.
+/// The two branches of a possibly forked log. Each is applied only once, and every member reads up to its own position.
 #[derive(Clone)]
 pub(super) struct ForkedLogs(Rc<RefCell<Inner>>);
 
@@ -87,7 +87,7 @@ impl ForkedLogs {
         }
     }
 
-    /// The last round of an exchange in this log.
+    /// Returns the latest round of `exchange` in branch `log`.
     pub(super) fn last(&self, log: usize, exchange: &ExchangeId) -> Option<VotingRound> {
         self.0.borrow().logs[log].rounds.get(exchange)?.last().map(|last| last.leaf.round)
     }
@@ -98,7 +98,7 @@ impl ForkedLogs {
         all
     }
 
-    /// The newest entries of both logs, with all of their leaves.
+    /// Returns the newest entries of both branches, each with a bitmap that selects all of its leaves.
     pub(super) fn everything(&self) -> Vec<(AppliedEntryRecord, VoteBitmap)> {
         let inner = self.0.borrow();
         let blocks = inner.logs.iter().flat_map(|log| log.ledger.blocks.iter().rev().take(NEWEST));
@@ -106,7 +106,7 @@ impl ForkedLogs {
         blocks.map(|block| (block.clone(), all(block))).collect()
     }
 
-    /// Whose vote this is, and the leaves that it is for.
+    /// Returns the vote's author and the leaves that it votes for.
     pub(super) fn read_vote(&self, received: &ReceivedVote) -> (usize, Vec<Leaf>) {
         let (inner, vote) = (self.0.borrow(), received.vote.payload());
         let (author, _) = inner.world.view.member_by_key(*received.vote.signer()).unwrap();
@@ -129,7 +129,7 @@ fn chosen<'b>(block: &'b AppliedEntryRecord, leaves: &VoteBitmap) -> impl Iterat
     (0..).zip(&block.leaves).filter(|(place, _)| leaves.contains(*place)).map(|(_, leaf)| leaf)
 }
 
-/// What a member has on disk: it survives a crash.
+/// A member's durable state, which survives a crash.
 #[derive(Clone, Default)]
 pub(super) struct Disk {
     number: u64,
@@ -154,7 +154,7 @@ pub(super) struct Disk {
 }
 
 impl Disk {
-    /// Writes as the witness store does.
+    /// Applies `write` in the same way as the witness store.
     pub(super) fn write(&mut self, write: &DurableWrite) {
         match write {
             DurableWrite::Ballots { choices, receipts, .. } => {
@@ -237,7 +237,7 @@ impl Disk {
         self.receipts.entry(*exchange).or_insert(receipt);
     }
 
-    /// Forgets what was stated for an exchange; gives what was promised.
+    /// Erases the statement for this exchange and round, and the exchange's promise. Returns the promised round.
     pub(super) fn forget_statement(
         &mut self,
         exchange: &ExchangeId,
@@ -247,7 +247,8 @@ impl Disk {
         self.promised.remove(exchange)
     }
 
-    /// That these choices keep to what this member has seen.
+    /// Asserts that `write` has no new first-round vote for an entry that this member saw outside the permitted skew,
+    /// or for the expiry of a mail whose receipt it has seen.
     pub(super) fn check_sight(&self, log: usize, write: &DurableWrite, skew: Span) {
         let DurableWrite::Ballots { choices, .. } = write else { return };
         for (block, leaves) in choices {
@@ -272,7 +273,7 @@ impl Disk {
     }
 }
 
-/// Where a member stands: its disk, and how far it has come in which log.
+/// A member's disk, the branch of the log that it follows, and its position in that branch.
 #[derive(Clone)]
 pub(super) struct MemberStorage(Rc<RefCell<Local>>);
 
@@ -295,7 +296,7 @@ impl MemberStorage {
         act(&mut self.0.borrow_mut().disk)
     }
 
-    /// Applies so many more entries, which it sees at this time.
+    /// Applies up to `most` further entries, and records `now` as the time at which they were first seen.
     pub(super) fn apply(&self, most: usize, now: Timestamp) {
         let local = &mut *self.0.borrow_mut();
         let count = local.logs.0.borrow().logs[local.log].ledger.blocks.len() as u64;
@@ -310,7 +311,7 @@ impl MemberStorage {
         self.0.borrow().log
     }
 
-    /// Loses the ledger, and follows the other log from now on.
+    /// Discards the ledger and switches to the other branch of the log.
     pub(super) fn change_log(&self) {
         let local = &mut *self.0.borrow_mut();
         (local.log, local.applied) = (1 - local.log, 0);
@@ -334,7 +335,7 @@ impl MemberStorage {
     }
 }
 
-/// Why something is not told.
+/// The reason why a member does not sign.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SigningError {
     #[error(transparent)]

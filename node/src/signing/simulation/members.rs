@@ -1,4 +1,4 @@
-//! A simulated member around its engine, and the messages in flight between members.
+//! A simulated member that wraps the production engine, and the messages in flight between members.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -20,10 +20,9 @@ use crate::signing::engine::{
 use crate::signing::persistent_state::{ReceiptArrivalRecord, SigningState};
 use crate::testing::{World, after};
 
-/// How many tallies may be incomplete.
+/// The maximum number of incomplete tallies.
 pub(super) const INCOMPLETE: usize = 16;
 
-/// Something on its way.
 #[derive(Clone)]
 pub(super) struct InFlightMessage {
     pub(super) to: usize,
@@ -47,7 +46,7 @@ impl InFlightMessage {
     }
 }
 
-/// What is on its way, and all votes that ever were.
+/// The messages in flight, and a record of every vote that was ever sent.
 pub(super) struct SimulatedNetwork {
     logs: ForkedLogs,
     parcels: Vec<InFlightMessage>,
@@ -103,21 +102,23 @@ impl SimulatedNetwork {
         self.statements.push((author, statement.clone()));
     }
 
-    /// What a member has signed after the newest that others know of is lost, also for this record.
+    /// Drops `member`'s messages in flight, and erases from the record what it signed after signature number `known`,
+    /// the newest that other members know.
     pub(super) fn forget(&mut self, member: usize, known: u64) {
         self.parcels.retain(|parcel| parcel.from != member);
         self.votes.retain(|(author, vote, _)| *author != member || vote.vote.payload().number <= known);
         self.statements.retain(|(author, said)| *author != member || said.payload().number <= known);
     }
 
-    /// Who voted for which leaf of an exchange.
+    /// Returns the votes on `exchange`, as pairs of voter and leaf.
     pub(super) fn votes_for(&self, exchange: &ExchangeId) -> impl Iterator<Item = (usize, Leaf)> {
         self.votes.iter().flat_map(|(author, _, leaves)| {
             leaves.iter().filter(|leaf| leaf.exchange == *exchange).map(|leaf| (*author, *leaf))
         })
     }
 
-    /// That no honest member has signed two logs of one size, or voted twice in a round, or stated two things for it.
+    /// Asserts that no honest member has signed two logs of the same size, voted twice in a round, or made two
+    /// different statements for a round.
     pub(super) fn check_signatures(&self, is_honest: impl Fn(usize) -> bool) {
         let (mut roots, mut leaves, mut numbers) = (HashMap::new(), HashMap::new(), HashMap::new());
         for (author, received, voted) in self.votes.iter().filter(|(author, ..)| is_honest(*author)) {
@@ -147,7 +148,7 @@ pub(super) struct HonestMember {
     past: SignedMessageRebuilder<MemberStorage>,
     engine: SigningEngine<MemberStorage>,
     start: Instant,
-    /// How far its clock is from the others', in milliseconds.
+    /// The member's clock offset, in milliseconds.
     pub(super) offset: i64,
     /// The next entry to vote on.
     next: u64,
@@ -190,7 +191,7 @@ impl HonestMember {
         ClockReading { instant, clock: Timestamp::from_millis(time).unwrap() }
     }
 
-    /// Applies so many entries, and votes on all that it has; `crash` says after how many steps it loses its memory.
+    /// Applies up to `few` entries and votes on all applied entries. `crash` is the number of steps until it crashes.
     pub(super) fn work(&mut self, clock: u64, few: usize, crash: Option<u32>, post: &mut SimulatedNetwork) {
         let now = self.now(clock);
         self.engine.at(now);
@@ -297,7 +298,8 @@ impl HonestMember {
         }
     }
 
-    /// Loses its memory, and perhaps what was written lately as well.
+    /// Restarts the member, which loses its volatile state. With `set_back`, its disk is also rolled back to the copy
+    /// from the previous restart.
     pub(super) fn restart(&mut self, clock: u64, set_back: bool, post: &mut SimulatedNetwork) {
         if set_back {
             self.place.disk(|disk| *disk = self.before.clone());
@@ -328,7 +330,7 @@ impl HonestMember {
         self.engine.is_waiting()
     }
 
-    /// Another member tells what it holds of this one.
+    /// Handles `other`'s reply to the rollback check: the newest message that it has from this member.
     pub(super) fn hear(
         &mut self,
         clock: u64,
@@ -350,23 +352,23 @@ impl HonestMember {
         self.place.disk(|disk| disk.newest(&key))
     }
 
-    /// The number of what it had signed last when its disk was copied.
+    /// Returns the member's last signature number at the time when its disk was copied.
     pub(super) const fn number_before(&self) -> u64 {
         self.before.number()
     }
 
-    /// Whether something of it has come to others that goes beyond this number.
+    /// Returns whether another member has received a vote of this one with a signature number above `number`.
     pub(super) fn is_ahead(&self, number: u64, post: &SimulatedNetwork) -> bool {
         post.arrived.get(&self.world.key(self.index)).is_some_and(|arrived| *arrived > number)
     }
 
-    /// The number of that; 0 if it holds nothing.
+    /// Returns the signature number of the newest message that this member has from `member`, or 0 if it has none.
     pub(super) fn newest_number(&self, member: usize) -> u64 {
         let key = self.world.key(member);
         self.place.disk(|disk| disk.newest_number(&key))
     }
 
-    /// Has collected this statement.
+    /// Records a statement that this member has collected from `member`.
     pub(super) fn note(&self, member: usize, statement: &Cose<RoundChangeStatement>) {
         let (key, number) = (self.world.key(member), statement.payload().number);
         self.place.disk(|disk| disk.note(key, number, statement.bytes().to_vec()));
@@ -392,7 +394,7 @@ impl HonestMember {
         self.sync(post);
     }
 
-    /// The verdict for which it gives its share, if it gives one.
+    /// Returns the verdict for which the member releases its signature share, if any.
     pub(super) fn share(
         &mut self,
         clock: u64,
@@ -405,7 +407,7 @@ impl HonestMember {
         released
     }
 
-    /// Why it gives no share and no statement, for who reads of a failure.
+    /// Describes why the member gives no share and no statement, for a failure message.
     pub(super) fn explain(&mut self, clock: u64, exchange: &ExchangeId, last: VotingRound) -> String {
         self.engine.at(self.now(clock));
         let (share, state) = (self.engine.release_any(exchange), self.engine.state().clone());
@@ -423,7 +425,7 @@ impl HonestMember {
         self.place.disk(|disk| disk.see_receipt(exchange, receipt));
     }
 
-    /// Its statement for this round, if it gives one and survives that.
+    /// Returns the member's statement for `round`, unless it refuses or crashes first.
     pub(super) fn state(
         &mut self,
         clock: u64,
@@ -450,7 +452,7 @@ impl HonestMember {
         self.past.evidence(exchange).unwrap()
     }
 
-    /// What it does now and then by itself; gives the entries whose votes it asks for.
+    /// Runs the member's periodic maintenance. Returns the entries for which it requests votes.
     pub(super) fn look_after(&mut self, clock: u64, post: &mut SimulatedNetwork) -> Vec<u64> {
         self.engine.at(self.now(clock));
         let lacking = self.engine.unacknowledged();
@@ -461,7 +463,7 @@ impl HonestMember {
         std::mem::take(&mut self.asked)
     }
 
-    /// Tells another member what it has on an entry.
+    /// Sends member `to` the votes and acknowledgements that this member has for entry `sequence`.
     pub(super) fn answer(&mut self, clock: u64, to: usize, sequence: u64, post: &mut SimulatedNetwork) {
         self.engine.at(self.now(clock));
         let Some(block) = self.past.facts.block(sequence).unwrap() else { return };

@@ -1,4 +1,4 @@
-//! Four members, and a network that can forge or drop messages.
+//! Test fixture: four members, and a network that can forge or drop messages.
 
 use std::ops::Range;
 use std::time::Instant;
@@ -32,7 +32,7 @@ use crate::state_machine::LedgerStateMachine;
 
 pub(super) const MEMBERS: usize = 4;
 
-/// What is wrong with a member, or with the network around it.
+/// A fault that is injected into a member or its network links.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
     /// Nothing comes to it, and nothing from it.
@@ -60,17 +60,17 @@ pub(super) struct Net {
     handles: Mutex<Vec<SigningHandle>>,
     copies: Mutex<Vec<Copies>>,
     faults: Mutex<Vec<(Fault, u16)>>,
-    /// Who asked whom for a share or a statement, and when.
+    /// The requests for signature shares, as requester, target and time.
     pub(super) asked: Mutex<Vec<(u16, u16, Instant)>>,
     pub(super) asked_to_state: Mutex<Vec<(u16, u16, Instant)>>,
-    /// The members' machines, and when each entry was first seen by those that are not late.
+    /// Each member's state machine and ledger.
     pub(super) machines: Mutex<Vec<(LedgerStateMachine, Ledger)>>,
     pub(super) seen: Mutex<Vec<Timestamp>>,
     pub(super) ordering: tokio::sync::Mutex<Option<LedgerState>>,
     /// What calls for statements hold that a hasty member has under way.
     calls: Arc<RwLock<()>>,
     pub(super) rounds: Mutex<usize>,
-    /// Whether a leader contradicts what is committed at the members.
+    /// Whether a leader contradicts the members' committed entries.
     pub(super) contradicted: watch::Sender<bool>,
 }
 
@@ -79,7 +79,7 @@ impl Net {
         self.faults.lock().contains(&(fault, member))
     }
 
-    /// Every member's log gets an entry with this command, which all see only so long after it was stamped.
+    /// Commits an entry with `command` on every member. They first see it `late` after its timestamp.
     pub(super) async fn order(
         &self,
         world: &World,
@@ -100,7 +100,7 @@ impl Net {
         ForwardResponse::decode(outcome).unwrap().results.remove(0)
     }
 
-    /// The members see the next entry at this time; gives its place in the log.
+    /// Records `time` as the moment at which the members first see the next entry. Returns that entry's log index.
     pub(super) fn see(&self, time: Timestamp) -> u64 {
         let mut seen = self.seen.lock();
         seen.push(time);
@@ -108,7 +108,7 @@ impl Net {
     }
 }
 
-/// A member's log has this entry.
+/// Applies a committed entry to one member's state machine.
 pub(super) async fn commit(machine: &LedgerStateMachine, index: u64, entry: Bytes) -> Bytes {
     let position = Bytes::copy_from_slice(&index.to_be_bytes());
     let committed = CommittedEntry { index, proposal: Some(entry), position, membership: None };
@@ -355,7 +355,7 @@ impl Cluster {
         Self::of(World::new(), |_| {}).await
     }
 
-    /// Members of this world, whose witnesses have other options.
+    /// Starts the members of `world`, with signing options modified by `change`.
     pub(super) async fn of(world: World, change: impl Fn(&mut Options)) -> Self {
         let (world, net) = (Arc::new(world), Arc::new(Net::default()));
         let (stop, stopped) = watch::channel(false);
@@ -368,15 +368,15 @@ impl Cluster {
         Self { world, net, members, stop }
     }
 
-    /// From now on these members, and no others, have this fault.
+    /// Injects `fault` into `members`, and removes it from all others.
     pub(super) fn set(&self, fault: Fault, members: &[u16]) {
         let mut faults = self.net.faults.lock();
         faults.retain(|(other, _)| *other != fault);
         faults.extend(members.iter().map(|member| (fault, *member)));
     }
 
-    /// From now on members open further rounds of exchanges that get no certificate, or no shares, for a while. Until
-    /// then an exchange stays in its first, however slow the machine is.
+    /// Lets members open later rounds for exchanges that get no quorum certificate, or no shares, for a while. Until
+    /// this is called, every exchange stays in its first round, however slow the machine is.
     pub(super) fn open_rounds(&self) {
         for member in &self.members {
             let rounds = member.rounds.lock().take().unwrap();
@@ -384,24 +384,24 @@ impl Cluster {
         }
     }
 
-    /// Every member's log gets an entry with the command for this verdict.
+    /// Commits the command for `verdict` on exchange `number` on every member.
     pub(super) async fn order(&self, number: u8, verdict: Verdict) -> ExchangeId {
         self.order_seen(number, verdict, Span::from_millis(0)).await
     }
 
-    /// The same, for an entry that all see only so long after it was stamped.
+    /// Like [`Self::order`], but the members first see the entry `late` after its timestamp.
     pub(super) async fn order_seen(&self, number: u8, verdict: Verdict, late: Span) -> ExchangeId {
         self.net.order(&self.world, self.world.command(number, verdict), late).await;
         self.world.exchange(number)
     }
 
-    /// Waits until this member has voted on all that was ordered.
+    /// Waits until `member` has voted on every committed entry.
     pub(super) async fn voted(&self, member: usize) {
         let last = self.members[0].ledger.state().sequence;
         until("votes", || self.members[member].witness.voted().unwrap() >= last).await;
     }
 
-    /// Waits until these members know that a quorum has signed the log up to this entry.
+    /// Waits until `members` have a checkpoint at entry `sequence`.
     pub(super) async fn checkpoint(&self, members: Range<usize>, sequence: u64) {
         let members = &self.members[members];
         until("a quorum that vouches", || members.iter().all(|held| held.witness.checkpoint() == sequence))
@@ -428,8 +428,8 @@ impl Cluster {
         Ok(verdict)
     }
 
-    /// The verdict that this member has a token for in the end. Like a contact, it tells of it where too few give their
-    /// shares.
+    /// Waits until `member` has a token, and returns its verdict. Like a contact, it reports the exchange as stuck when
+    /// too few members release their shares.
     pub(super) async fn settled(&self, member: usize, exchange: &ExchangeId) -> Verdict {
         let settled = async {
             loop {
@@ -445,7 +445,7 @@ impl Cluster {
         tokio::time::timeout(WAIT, settled).await.expect("a contested exchange is decided")
     }
 
-    /// Every member has the exchange decided, with this verdict and a certificate of a later round.
+    /// Asserts that every member decides the exchange with `verdict` and a quorum certificate from a later round.
     pub(super) async fn is_decided(&self, exchange: &ExchangeId, verdict: Verdict) {
         for member in 0..MEMBERS {
             assert_eq!(self.settled(member, exchange).await, verdict);

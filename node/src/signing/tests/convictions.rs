@@ -1,4 +1,4 @@
-//! Detecting equivocation and forged messages.
+//! Tests that equivocation and forged messages are detected.
 
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Digest, KeyId, Verdict};

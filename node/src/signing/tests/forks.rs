@@ -1,4 +1,4 @@
-//! A log that forks, and the member that is alone with its branch.
+//! Tests of a forked log, and of when a member that is alone on its branch truncates it.
 
 use bytes::Bytes;
 use fairpost_proto::ids::{Digest, Span, Verdict};

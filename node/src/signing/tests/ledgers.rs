@@ -1,4 +1,4 @@
-//! One member whose ledger is lost, or restored from a snapshot.
+//! Tests of a member whose ledger is lost, or restored from a snapshot.
 
 use std::collections::BTreeSet;
 

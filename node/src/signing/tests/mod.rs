@@ -1,4 +1,4 @@
-//! The witness on real stores: one member by itself, and four in one process.
+//! Tests of signing on real stores, with a single member and with four members in one process.
 
 mod cluster;
 mod convictions;
@@ -30,7 +30,7 @@ use crate::members::PeerRpcClient;
 use crate::store::{self, Database, Ledger, MemoryBudget, Writer};
 use crate::testing::{WAIT, World, after, until};
 
-/// A member's witness store, and the share that it is bound to.
+/// A member's witness store, and the key share that it is bound to.
 pub(crate) struct Opened {
     pub(crate) store: Store,
     pub(crate) share: KeyShareFile,
@@ -38,14 +38,14 @@ pub(crate) struct Opened {
     pub(crate) files: Files,
 }
 
-/// The files of a store that is open.
+/// The writer and writer thread of an open store.
 pub(crate) struct Files {
     writer: store::WriterHandle,
     thread: JoinHandle<Result<(), store::Error>>,
 }
 
 impl Files {
-    /// All is on disk then, and the store can be opened again. Everybody else has dropped it.
+    /// Flushes and closes the store, so that it can be reopened. All other handles must have been dropped.
     pub(crate) async fn close(self) {
         let Self { writer, thread } = self;
         drop(writer);
@@ -53,7 +53,7 @@ impl Files {
     }
 }
 
-/// Opens the store that a member has in this folder.
+/// Opens `member`'s store in `folder`.
 pub(crate) async fn open(folder: &Path, world: &World, member: usize) -> Opened {
     let database =
         Database::open(&folder.join("witness"), Store::COLUMNS, &MemoryBudget::new(8 << 20)).unwrap();

@@ -1,4 +1,4 @@
-//! Later voting rounds: when members give statements, and who opens a round.
+//! Tests of later voting rounds: when members give statements, and who opens a round.
 
 use fairpost_proto::ids::{Span, Verdict};
 use fairpost_proto::log_entry::ClientCommand;

@@ -1,4 +1,4 @@
-//! Collecting signature shares: who is asked, and how the responses are handled.
+//! Tests of collecting signature shares: who is asked, and how the responses are handled.
 
 use std::time::Instant;
 

@@ -1,4 +1,4 @@
-//! A single member: what it signs after the rollback check, and what it accepts as certified.
+//! Tests of a single member: what it signs after the rollback check, and what it accepts as certified.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -60,7 +60,7 @@ impl LocalRaftLog for AtOnce {
     }
 }
 
-/// Member 0, which keeps its folder.
+/// Member 0, whose witness store persists across restarts.
 pub(super) struct Node {
     pub(super) witness: SigningHandle,
     others: Arc<Others>,
@@ -81,14 +81,14 @@ impl Node {
         node
     }
 
-    /// The others have told that they hold nothing, so it signs.
+    /// Starts a member that may sign: in its rollback check, the others report that they have none of its signatures.
     pub(super) async fn signing(folder: &Path, world: &World) -> Self {
         let node = Self::start(folder, world).await;
         node.may_sign().await;
         node
     }
 
-    /// Its witness does nothing by itself.
+    /// Creates a member without running its signing task, which is returned for the test to drive.
     pub(super) async fn idle(folder: &Path, world: &World) -> (Self, SigningTask) {
         let ledgers = tempfile::tempdir().unwrap();
         let ledger = world.ledger(ledgers.path());
@@ -122,12 +122,12 @@ impl Node {
         self.log.set_back.load(Ordering::SeqCst)
     }
 
-    /// Its log gets an entry with a new exchange.
+    /// Commits an entry with a new exchange.
     pub(super) async fn order(&self, world: &World, number: u8) -> AppliedEntryRecord {
         self.decide(world, world.command(number, Verdict::Released)).await
     }
 
-    /// Its log gets an entry with this command.
+    /// Commits an entry with `command`.
     pub(super) async fn decide(
         &self,
         world: &World,
@@ -156,7 +156,7 @@ impl Node {
         self.others.cast.lock().iter().map(|cast| cast.vote.payload().sequence).collect()
     }
 
-    /// Stops it in good order: nobody has its store open.
+    /// Shuts the member down cleanly and closes its store.
     pub(super) async fn close(self) {
         self.stop.send_replace(true);
         for task in self.running {
@@ -166,14 +166,14 @@ impl Node {
         self.files.close().await;
     }
 
-    /// The same for one whose witness does nothing by itself.
+    /// Like [`Self::close`], for a member created by [`Self::idle`].
     pub(super) async fn end(self, actor: SigningTask) {
         drop(actor);
         self.close().await;
     }
 }
 
-/// A new member whose witness does nothing by itself.
+/// Calls [`Node::idle`] with a new world and a new directory.
 pub(super) async fn idle() -> (World, TempDir, Node, SigningTask) {
     let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
     let (node, actor) = Node::idle(folder.path(), &world).await;
@@ -185,12 +185,12 @@ fn shown(world: &World, number: u64) -> Vec<u8> {
     world.vote(0, 40, |vote| vote.number = number).bytes().to_vec()
 }
 
-/// The vote of a member on this entry, for all of its leaves.
+/// Returns `member`'s vote for all leaves of an entry.
 pub(super) fn counted(world: &World, block: &AppliedEntryRecord, member: usize, number: u64) -> ReceivedVote {
     counted_for(world, block, member, number, 0..block.leaves.len())
 }
 
-/// The same for the leaves at these places alone.
+/// Like [`counted`], but only for the leaves at the indexes `places`.
 pub(super) fn counted_for(
     world: &World,
     block: &AppliedEntryRecord,
@@ -201,7 +201,7 @@ pub(super) fn counted_for(
     world.ballot(member, block, &VoteBitmap::of(block.leaves.len(), places), number)
 }
 
-/// The votes of all others on this entry, each with who sent it.
+/// Returns the other three members' votes on an entry, each with its sender.
 pub(super) fn all(world: &World, block: &AppliedEntryRecord) -> Vec<(u16, ReceivedVote)> {
     [1, 2, 3].map(|member| (member, counted(world, block, member.into(), 1))).into()
 }

@@ -1,4 +1,4 @@
-//! What the witness store persists, and how it is interpreted.
+//! Tests of what the witness store persists, and how it is interpreted.
 
 use std::fs;
 

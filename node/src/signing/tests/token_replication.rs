@@ -1,4 +1,4 @@
-//! Token replication between members.
+//! Tests of token replication between members.
 
 use fairpost_proto::ids::Verdict;
 

@@ -18,7 +18,7 @@ fn view_with(anchors: Vec<Anchor>) -> View {
     View::genesis("test", ClusterConfig { anchors, ..constitution }).unwrap()
 }
 
-/// Four nodes that are well; n2 leads.
+/// Returns the status of four healthy nodes, with n2 as the leader.
 pub(super) fn well() -> Vec<StatusQuery> {
     (1..=4)
         .map(|number| StatusQuery {

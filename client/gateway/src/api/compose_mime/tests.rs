@@ -1,4 +1,4 @@
-//! Tests of mails made out of fields.
+//! Tests of composing a MIME message from a request's JSON fields.
 
 use std::io::Read as _;
 

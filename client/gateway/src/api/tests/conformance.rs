@@ -1,4 +1,4 @@
-//! The description says all that there is, and answers are as it says.
+//! Tests that the OpenAPI document describes the whole API, and that responses conform to it.
 
 use std::collections::BTreeSet;
 
@@ -23,7 +23,7 @@ fn operations(document: &Value) -> Vec<(String, String, &Value)> {
     operations.collect()
 }
 
-/// That a status, and a body with these fields, are described for this route.
+/// Asserts that the OpenAPI document describes the response's status and body for this route.
 pub(super) fn expect_described(document: &Value, method: &Method, path: &str, answer: &ApiResponse) {
     let is_at = |template: &str| {
         let words: Vec<&str> = path.split('?').next().unwrap().split('/').collect();
@@ -60,7 +60,7 @@ pub(super) fn expect_described(document: &Value, method: &Method, path: &str, an
     }
 }
 
-/// That a value has the fields and types that a schema names, and no others.
+/// Asserts that `value` has the fields and types that `schema` specifies, and no others.
 pub(super) fn expect_fits(document: &Value, schema: &Value, value: &Value, place: &str) {
     if let Some(name) = schema["$ref"].as_str() {
         let schema =

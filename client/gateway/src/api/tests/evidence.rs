@@ -1,4 +1,4 @@
-//! What proves a delivery, as programs fetch it.
+//! Tests of downloading delivery evidence through the API.
 
 use fairpost::spool::Spool;
 

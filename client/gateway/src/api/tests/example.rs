@@ -1,4 +1,4 @@
-//! The examples of the manual, with real curl.
+//! Runs the example scripts `api.sh` and `webhook.sh` against the API, with real curl.
 
 use std::path::Path;
 use std::process::{Output, Stdio};

@@ -1,4 +1,4 @@
-//! Batches, options, filters, events, reminders and usage.
+//! Tests of the API's batches, options, filters, events, reminders and usage reports.
 
 use axum::http::Method;
 use serde_json::{Value, json};

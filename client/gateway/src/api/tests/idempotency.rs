@@ -1,4 +1,4 @@
-//! Requests that come twice.
+//! Tests of requests that are retried with the same idempotency key.
 
 use axum::http::Method;
 use fairpost::Timestamp;
@@ -17,7 +17,7 @@ pub(super) async fn send(site: &Site, key: &str, mail: &Value) -> ApiResponse {
     site.ask(Method::POST, "/v1/mails", &headers, mail.to_string()).await
 }
 
-/// Has the database forget the answers, as if their gateway had died before it noted them, at this time.
+/// Erases the stored responses, as if the gateway had crashed before recording them. Their leases expire at `lease`.
 pub(super) async fn lose_answers(site: &Site, lease: Timestamp) {
     let query = "UPDATE api_requests SET answer = NULL, lease = $1";
     sqlx::query(query).bind(millis(lease)).execute(&*site.gateway.store.database().pool()).await.unwrap();

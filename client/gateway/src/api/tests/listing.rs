@@ -1,4 +1,4 @@
-//! Who sees which mails, and how often a key may ask.
+//! Tests of listing mails, and of each API key's access rights and rate limit.
 
 use axum::http::Method;
 use serde_json::Value;

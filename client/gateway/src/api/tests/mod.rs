@@ -1,4 +1,4 @@
-//! Tests of the API as a program uses it. Each answer is compared with the description.
+//! Tests of the HTTP API from a client's side. Every response is validated against the OpenAPI document.
 
 mod conformance;
 mod evidence;

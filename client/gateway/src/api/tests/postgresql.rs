@@ -1,4 +1,4 @@
-//! The same on PostgreSQL: each statement of the API is said once.
+//! Tests the API on PostgreSQL, by executing each of its SQL statements once.
 
 use axum::http::{Method, StatusCode};
 use fairpost::{Span, Timestamp};

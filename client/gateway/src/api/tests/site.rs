@@ -1,4 +1,4 @@
-//! A gateway with an API, and a program that asks it.
+//! Test fixture: a gateway with the API enabled, and a client for it.
 
 use std::sync::{Arc, LazyLock};
 
@@ -20,18 +20,17 @@ use crate::{Gateway, api};
 /// The description with which all answers are compared.
 static DOCUMENT: LazyLock<Value> = LazyLock::new(openapi::document);
 
-/// A gateway of `example.org` and `example.com`.
+/// A gateway that serves `example.org` and `example.com`.
 pub(super) struct Site {
     pub(super) gateway: Arc<Gateway>,
     pub(super) router: Router,
-    /// The secret of a key for `example.org`.
+    /// The secret of an API key for `example.org`.
     pub(super) key: String,
     provider: Arc<Provider>,
     /// What the configuration says besides the provider's own lines.
     settings: String,
 }
 
-/// What a program is answered.
 #[derive(Debug)]
 pub(super) struct ApiResponse {
     pub(super) status: u16,
@@ -44,12 +43,12 @@ impl Site {
         Self::with("").await
     }
 
-    /// The same, with further lines in the table `[api]`.
+    /// Creates a site with additional lines in the `[api]` table.
     pub(super) async fn with(settings: &str) -> Self {
         Self::on("", settings).await
     }
 
-    /// The same, with this line about the database.
+    /// Like [`Self::with`], with the configuration line `database` to select the database.
     pub(super) async fn on(database: &str, settings: &str) -> Self {
         let cards = "[cards]\nask_providers = false";
         let more = format!("{database}\n{cards}\n[api]\nlisten = '127.0.0.1:0'\n{settings}");
@@ -58,7 +57,7 @@ impl Site {
         site
     }
 
-    /// Another gateway with the same database and files.
+    /// Opens a second gateway that shares this one's database and files.
     pub(super) async fn second(&self) -> Self {
         Self { key: self.key.clone(), ..Self::open(Arc::clone(&self.provider), self.settings.clone()).await }
     }
@@ -69,7 +68,7 @@ impl Site {
         Self { gateway, router, key: String::new(), provider, settings }
     }
 
-    /// The secret of a new key.
+    /// Creates an API key for `owner` and returns its secret.
     pub(super) async fn key_for(&self, owner: &str) -> String {
         let database = self.gateway.store.database();
         keys::add(database, &self.gateway.config, owner, "Invoices").await.unwrap().1
@@ -83,7 +82,7 @@ impl Site {
         self.ask(Method::POST, path, &[("content-type", "application/json")], body.to_string()).await
     }
 
-    /// Asks with the site's own key, unless `headers` has another one.
+    /// Sends a request with the site's own API key, unless `headers` contains another one.
     pub(super) async fn ask(
         &self,
         method: Method,
@@ -106,7 +105,7 @@ impl Site {
         answer
     }
 
-    /// A mail that stands at this stage, sealed some seconds after another.
+    /// Stores a mail at `stage`, sealed `second` seconds after a fixed base time.
     pub(super) async fn add_mail(&self, sender: &str, stage: Stage, second: u64) -> Mail {
         let created = Timestamp::from_seconds(1_772_443_800 + second).unwrap();
         let id = hex::encode(rand::random::<[u8; 16]>());
@@ -144,7 +143,7 @@ impl ApiResponse {
         self.json()[field].as_str().unwrap_or_else(|| panic!("{field} in {}", self.json())).to_owned()
     }
 
-    /// The status, and the code of the problem.
+    /// Returns the HTTP status and the error code of a problem response.
     pub(super) fn problem(&self) -> (u16, String) {
         assert_eq!(self.headers["content-type"], error_response::MEDIA_TYPE, "{self:?}");
         let problem: Problem = serde_json::from_slice(&self.body).unwrap();

@@ -1,4 +1,4 @@
-//! Mails that programs hand in.
+//! Tests of submitting mails through the API.
 
 use axum::http::Method;
 use fairpost::SealedMail;

@@ -1,4 +1,4 @@
-//! Webhooks, with receivers on this machine that the configuration allows.
+//! Tests of webhooks, with local receivers that the configuration explicitly allows.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,7 +23,7 @@ use crate::api::openapi;
 use crate::model::TaskOutcome;
 use crate::model::{Mail, Stage};
 
-/// A program that is called.
+/// An HTTP server that receives webhook calls.
 pub(super) struct Receiver {
     pub(super) url: String,
     calls: Mutex<mpsc::UnboundedReceiver<(HeaderMap, Bytes)>>,
@@ -71,7 +71,7 @@ async fn site(receivers: &[&Receiver]) -> Site {
     Site::with(&format!("internal_webhooks = {allowed:?}")).await
 }
 
-/// Adds an endpoint, and gives its id and secret.
+/// Registers a webhook endpoint and returns its ID and secret.
 pub(super) async fn add(site: &Site, receiver: &Receiver, events: Value) -> (String, String) {
     let answer =
         site.post("/v1/webhooks", &json!({"url": format!("{}/hook", receiver.url), "events": events})).await;

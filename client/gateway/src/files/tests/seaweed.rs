@@ -1,4 +1,4 @@
-//! SeaweedFS, a real S3 server, on loopback. Tests of whole processes include this file, too.
+//! Test fixture: SeaweedFS, a real S3 server, on loopback. The process-level tests also include this file.
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::TcpListener;
@@ -16,9 +16,9 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts one with an empty bucket, for whoever has this key and its secret. It takes some 20 s for its first file,
-    /// since it waits for disks of an earlier start. None, which is said, if it is not installed: Debian does not have
-    /// it.
+    /// Starts a server with an empty bucket that `key` and `secret` can access. Storing the first file takes about 20
+    /// s, because the server waits for volumes from a previous run. Prints a notice and returns `None` if SeaweedFS is
+    /// not installed: Debian does not package it.
     pub(crate) fn start(bucket: &str, key: &str, secret: &str) -> Option<Self> {
         let Some(program) = find_program() else {
             eprintln!(

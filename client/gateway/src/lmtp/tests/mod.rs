@@ -1,4 +1,4 @@
-//! What Postfix hears, with a real store, a real authority, and a cluster whose key is known.
+//! Tests of the LMTP server's replies to Postfix, with a real store, a real CA, and a known cluster key.
 
 mod reports;
 

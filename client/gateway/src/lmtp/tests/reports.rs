@@ -1,4 +1,4 @@
-//! What comes back to the gateway's own domain, and what the sender hears of it.
+//! Tests of bounces and other mails to the gateway's own domain, and of how the sender is notified of them.
 
 use mail_parser::MessageParser;
 use tokio::sync::mpsc::UnboundedReceiver;

@@ -1,4 +1,4 @@
-//! Who may accept and decline, and what comes of it.
+//! Tests of who may accept or decline a mail, and of the effects of doing so.
 
 use std::collections::HashSet;
 use std::time::Duration;

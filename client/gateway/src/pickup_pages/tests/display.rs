@@ -1,4 +1,4 @@
-//! Every part of a mail is shown or listed, in the letters that were written.
+//! Tests that every part of a mail is displayed or listed, and that its character set is decoded correctly.
 
 use super::World;
 use super::shown::{GIF, PDF, binary, input, multipart, part, read};

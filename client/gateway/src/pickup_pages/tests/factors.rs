@@ -1,4 +1,4 @@
-//! Second factors, with an SMS service and an OpenID provider that the test plays on loopback.
+//! Tests of second factors, with a mock SMS service and a mock OpenID provider on loopback.
 
 use std::collections::HashMap;
 use std::os::unix::fs::PermissionsExt as _;

@@ -1,4 +1,4 @@
-//! Pages stay small however large a mail is, and say what they leave out.
+//! Tests that pages stay small however large a mail is, and that they report what they omit.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;

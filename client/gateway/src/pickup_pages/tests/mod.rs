@@ -1,5 +1,5 @@
-//! The pages as browsers get them, with a real store. The cluster is a key that a test holds, and Postfix a list of
-//! mails.
+//! Tests of the pickup pages from a browser's side, with a real store. The cluster is faked by a key that the test
+//! holds, and Postfix by a list of mails.
 
 mod accepting;
 mod chromium;
@@ -49,7 +49,7 @@ pub(super) const CUSTOMER: &str = "carla@example.org";
 pub(super) const MAIL: &str = "From: \"Anna <b>\" <anna@example.org>\r\nTo: ben@example.net\r\nSubject: Notice <script>alert(1)</script>\r\n\
                                Date: Thu, 24 Dec 2026 14:05:00 +0100\r\n\r\nThe flat <b>ends</b> in June. See https://a.example/?b=1&c=2.\r\n";
 
-/// A gateway with a pick-up service, and all that it talks to.
+/// A gateway with a pickup service, and everything that it depends on.
 pub(super) struct World {
     pub(super) folder: tempfile::TempDir,
     pub(super) gateway: Arc<Gateway>,
@@ -58,18 +58,17 @@ pub(super) struct World {
     pub(super) trust: Trust,
 }
 
-/// A cluster of one key, and a Postfix that keeps what it gets.
+/// A fake cluster that signs with a local key, and a fake Postfix that records submitted mails.
 pub(super) struct Fake {
     trust: Trust,
     shares: Vec<KeyShare>,
-    /// The verdict on each mail.
     pub(super) verdicts: Mutex<HashMap<ExchangeId, Verdict>>,
-    /// What was signed, by which key.
+    /// The signed requests, each with the key that signed it.
     pub(super) signed: Mutex<Vec<(RecipientRequest, KeyId)>>,
     pub(super) mails: Mutex<Vec<(Address, Vec<u8>)>>,
     pub(super) routes: Mutex<Vec<ReinjectionRoute>>,
     pub(super) state: Mutex<State>,
-    /// Told when a request has come, and waited for before it is answered, in [`State::Waiting`].
+    /// In [`State::Waiting`], notified when a request arrives. The response then waits for `goes_on`.
     pub(super) arrived: Notify,
     pub(super) goes_on: Notify,
 }
@@ -195,12 +194,12 @@ impl World {
         Self::at("https://pickup.example.org").await
     }
 
-    /// The same, whose pages are at this public address.
+    /// Creates a world whose pages have the public URL `url`.
     pub(super) async fn at(url: &str) -> Self {
         Self::with(url, None).await
     }
 
-    /// The same with this database; none: SQLite.
+    /// Like [`Self::at`], with the given database URL. `None` selects SQLite.
     pub(super) async fn with(url: &str, database: Option<&str>) -> Self {
         let (folder, now) = (tempfile::tempdir().unwrap(), fairpost::now());
         let authorities = ["ca", "pickup-ca"]
@@ -253,18 +252,18 @@ impl World {
         Self { folder, gateway, outside, sender, trust }
     }
 
-    /// A browser at one of any number of gateways with the same store.
+    /// Returns a browser connected to a new pickup service. All of these services share one store.
     pub(super) async fn browser(&self) -> Browser {
         let pickup = Pickup::new(self.gateway.clone(), Box::new(self.outside.clone())).await.unwrap();
         Browser { router: router(pickup), cookie: None, headers: vec![] }
     }
 
-    /// Has a mail for the recipient wait behind a link. Gives the link.
+    /// Seals a mail to the recipient, stores it for pickup, and returns its link.
     pub(super) async fn deliver(&self, mail: impl AsRef<[u8]>) -> MailForPickup {
         self.deliver_with(mail, Span::from_seconds(86_400), fairpost::now()).await
     }
 
-    /// The same for a mail that was sealed then and can be accepted for so long.
+    /// Like [`Self::deliver`], for a mail that is sealed at `now` and can be accepted for `lifetime`.
     pub(super) async fn deliver_with(
         &self,
         mail: impl AsRef<[u8]>,
@@ -278,7 +277,7 @@ impl World {
         self.keep(made.unwrap(), &sealed).await
     }
 
-    /// A mail for a customer, to whose keys it is sealed.
+    /// Like [`Self::deliver`], for a mail that is sealed to a customer's own keys.
     pub(super) async fn deliver_to_customer(&self, mail: &str) -> MailForPickup {
         let customer = self.gateway.customers.identity(&address(CUSTOMER)).await.unwrap();
         let card = fairpost::Card::parse(&customer.card(fairpost::now()).unwrap()).unwrap();
@@ -316,7 +315,7 @@ impl World {
         delivery
     }
 
-    /// The code in the newest mail, which is for the recipient.
+    /// Returns the recipient's one-time code from the most recent mail.
     pub(super) fn code(&self) -> String {
         let mails = self.outside.mails.lock().unwrap();
         let (_, mail) = mails.last().unwrap();
@@ -328,7 +327,7 @@ impl World {
             .to_owned()
     }
 
-    /// Accepts a mail with a code. Gives the browser that may read it.
+    /// Accepts a mail with a one-time code. Returns the browser whose session may read it.
     pub(super) async fn accept(&self, delivery: &MailForPickup) -> Browser {
         let mut browser = self.browser().await;
         let link = format!("/m/{}", delivery.link);
@@ -350,14 +349,14 @@ impl World {
     }
 }
 
-/// A browser that reads English, keeps a cookie and follows nothing by itself.
+/// A test client that requests English, stores one cookie and does not follow redirects.
 pub(super) struct Browser {
     pub(super) router: Router,
     pub(super) cookie: Option<String>,
     pub(super) headers: Vec<(&'static str, &'static str)>,
 }
 
-/// What it got.
+/// A response that a [`Browser`] received.
 pub(super) struct Page {
     pub(super) status: StatusCode,
     pub(super) headers: HeaderMap,

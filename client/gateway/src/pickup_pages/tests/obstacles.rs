@@ -1,4 +1,4 @@
-//! What the pages say when mail servers, cookies or keys are in the way.
+//! Tests of what the pages show when there are problems with mail servers, cookies or keys.
 
 use axum::http::StatusCode;
 use fairpost::Verdict;

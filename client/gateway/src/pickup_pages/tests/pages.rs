@@ -1,4 +1,4 @@
-//! What holds for all pages.
+//! Tests of properties that all pages share, such as security headers, language and accessibility.
 
 use axum::http::{Method, StatusCode};
 

@@ -1,4 +1,4 @@
-//! The same on PostgreSQL, whose types and locks are others than SQLite's.
+//! Tests the pickup pages on PostgreSQL, whose types and locking differ from SQLite's.
 
 use axum::http::StatusCode;
 use futures::future::join_all;

@@ -1,4 +1,4 @@
-//! What is shown of an opened mail, to whom, and how it leaves the page.
+//! Tests of how an opened mail is displayed, who may read it, and how it is downloaded.
 
 use axum::http::StatusCode;
 use fairpost::Timestamp;

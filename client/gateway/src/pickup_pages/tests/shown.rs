@@ -1,4 +1,4 @@
-//! Builds mails, and collects all that the recipient gets of one.
+//! Test helpers that build mails and collect everything that the recipient can see or download of one.
 
 use std::path::Path;
 
@@ -9,20 +9,20 @@ use base64::engine::general_purpose::STANDARD;
 use super::{Page, World};
 use crate::i18n::Catalog;
 
-/// An English text of the opened mail's page.
+/// Returns the English text `read-{id}` of the page that shows an opened mail.
 pub(super) fn read(id: &str) -> &'static str {
     Catalog::open(None, "en").unwrap().get("en").get(&format!("read-{id}")).leak()
 }
 
 pub(super) const PDF: &[u8] = b"%PDF-1.4\n% lease\n";
-/// One pixel.
+/// A one-pixel image.
 pub(super) const GIF: &[u8] =
     b"GIF89a\x01\0\x01\0\x80\0\0\0\0\0\xff\xff\xff,\0\0\0\0\x01\0\x01\0\0\x02\x02D\x01\0;";
 
 pub(super) struct Shown {
     pub(super) page: String,
     pub(super) frame: Page,
-    /// What the page links to, in its order.
+    /// The files that the page links to, in page order.
     pub(super) files: Vec<(String, Vec<u8>)>,
 }
 
@@ -45,7 +45,7 @@ impl World {
 }
 
 impl Shown {
-    /// The body of the frame, if the page has one, or else of the page.
+    /// Returns the body of the page's iframe, or of the page itself if it has none.
     pub(super) fn text(&self) -> &str {
         let document = if self.page.contains("<iframe") { self.frame.text() } else { &self.page };
         document.split_once("<body").unwrap().1
@@ -60,7 +60,7 @@ impl Shown {
         &file.unwrap_or_else(|| panic!("no {name} in {:?}", self.names())).1
     }
 
-    /// What the page says that it leaves out, beside the download.
+    /// Returns the omissions that the page lists next to the download link.
     pub(super) fn omissions(&self) -> Vec<&str> {
         let Some((_, note)) = self.page.split_once(read("incomplete")) else { return Vec::new() };
         let (note, _) = note.split_once("</div>").unwrap();
@@ -78,7 +78,7 @@ impl Shown {
     }
 }
 
-/// A mail from the directory `inputs`.
+/// Reads a sample mail from the `inputs` directory.
 pub(super) fn input(name: &str) -> Vec<u8> {
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/pickup_pages/tests/inputs");
     std::fs::read(directory.join(format!("{name}.eml"))).unwrap()

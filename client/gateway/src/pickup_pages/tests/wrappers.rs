@@ -1,4 +1,4 @@
-//! Content in wrappers is opened, or the page says that it was not.
+//! Tests that wrapped content (S/MIME, TNEF, uuencode, forwarded mails) is either unpacked or reported as unopened.
 
 use super::World;
 use super::shown::{GIF, PDF, binary, input, multipart, part, read};
@@ -34,7 +34,7 @@ fn utf16(text: &str) -> Vec<u8> {
     text.encode_utf16().chain([0]).flat_map(u16::to_le_bytes).collect()
 }
 
-/// CMS of this PKCS #7 type as streaming clients write it: with indefinite lengths, and the content in segments.
+/// Builds a CMS message of PKCS #7 type `kind` as streaming clients do: with indefinite lengths and segmented content.
 pub(super) fn cms(kind: u8, content: &[u8]) -> Vec<u8> {
     let oid = |kind| [&b"\x06\x09\x2a\x86\x48\x86\xf7\x0d\x01\x07"[..], &[kind]].concat();
     let mut ber =

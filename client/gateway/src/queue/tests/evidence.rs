@@ -1,4 +1,4 @@
-//! Proofs of posting, openings, seals, reminders and retention: with a cluster and a mail server in this process.
+//! Tests of proofs of posting, openings, seals, reminders and retention, with an in-process cluster and mail server.
 
 use std::io::Read as _;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Leases and backoff.
+//! Tests of the task runner's leases and backoff.
 
 use crate::queue::*;
 use crate::testing::Provider;

@@ -1,4 +1,4 @@
-//! What becomes of a mail, and what its sender gets: with a cluster and a mail server in this process.
+//! Tests of a mail's verdicts and of the notifications to its sender, with an in-process cluster and mail server.
 
 #[path = "../../../../tests/promises/support/mod.rs"]
 pub(super) mod support;
@@ -26,14 +26,14 @@ use crate::{Config, Gateway};
 use support::Behaviour::{Dead, Honest};
 use support::{Behaviour, MAIL, World};
 
-/// A mail as a mail server got it.
+/// A mail as the test's mail server received it.
 pub(super) struct Received {
     from: String,
     pub(super) to: String,
     pub(super) mail: Vec<u8>,
 }
 
-/// A provider with one mail under way.
+/// A provider with one pending mail.
 pub(super) struct Post {
     pub(super) world: Arc<World>,
     pub(super) gateway: Arc<Gateway>,
@@ -44,7 +44,7 @@ pub(super) struct Post {
 }
 
 impl Post {
-    /// `most` is how long a mail may be that the mail server takes.
+    /// `most` is the mail server's message size limit, in bytes.
     pub(super) async fn new(behaviours: [Behaviour; 4], lifetime: u64, most: usize) -> Self {
         let world = World::new();
         let mut servers = world.serve(behaviours);

@@ -1,4 +1,4 @@
-//! Nothing of a mail can be read without the gateway's key, whichever version stored it.
+//! Tests that no part of a mail is readable without the gateway's key, whichever version stored it.
 
 use std::io::{Read as _, Seek as _, SeekFrom};
 

@@ -1,4 +1,4 @@
-//! What is left of a customer who was removed.
+//! Tests of which data remains after a customer is erased.
 
 use fairpost::Address;
 

@@ -1,4 +1,4 @@
-//! The statements for evidence, options, logins, events and usage, on both databases.
+//! Tests of the SQL statements for evidence, options, logins, events and usage, on SQLite and PostgreSQL.
 
 use fairpost::Span;
 

@@ -1,4 +1,4 @@
-//! What the store promises, on SQLite and on PostgreSQL.
+//! Tests of the store's guarantees, on SQLite and PostgreSQL.
 
 use std::collections::HashSet;
 

@@ -1,4 +1,4 @@
-//! Schema versions, and how the database is waited for.
+//! Tests of schema versions, and of how the store handles a locked, unresponsive or standby database.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The window in front of a simulated server, in virtual time.
+//! Tests of the concurrency limit in front of a simulated server, in virtual time.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;

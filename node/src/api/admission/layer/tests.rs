@@ -1,4 +1,4 @@
-//! The first gate, before somebody who notes what gets there.
+//! Tests of the first stage of admission control, in front of a mock service that records which requests reach it.
 
 use std::future::{pending, poll_fn};
 use std::net::IpAddr;

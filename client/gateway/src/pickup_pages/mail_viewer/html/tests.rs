@@ -1,4 +1,4 @@
-//! What the sanitizer removes, reports and refuses to parse.
+//! Tests of what the HTML sanitizer removes, reports and refuses to parse.
 
 use super::*;
 

@@ -1,4 +1,4 @@
-//! HTML mails that combine the ways in which senders format text.
+//! Generates HTML mails that combine the ways in which senders format text.
 
 use rand::rngs::StdRng;
 use rand::seq::SliceRandom as _;
@@ -87,7 +87,7 @@ const DOCUMENTS: [(&str, &str); 6] = [
     ("body.x p{color:#004}", "<!DOCTYPE html><body class=x dir=rtl style='background:#ffe'>"),
 ];
 
-/// `count` documents, which between them have every sample.
+/// Generates `count` documents, which together contain every sample.
 pub(super) fn generate(count: usize) -> Vec<String> {
     let mut random = StdRng::seed_from_u64(1);
     let documents = (0..count).map(|number| {
