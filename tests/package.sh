@@ -37,7 +37,7 @@ make_packages() {
     # One at a time: cargo-deb deletes earlier packages.
     tools/deb debug "$old"
     cp target/debian/fairpost_"$old"_*.deb "$work/old.deb"
-    # Not with CARGO_TARGET_DIR set, though.
+    # It does not delete them if CARGO_TARGET_DIR is set.
     rm target/debian/fairpost_*.deb
     tools/deb debug
     cp target/debian/fairpost_*.deb "$work/new.deb"
@@ -70,7 +70,7 @@ check_units() {
     grep -qx 'RestartForceExitStatus=SIGHUP' "$work/fairpostd@.service" || fail "a reload can stop a node permanently"
     check_unit fairpost-gateway.service fairpost-gateway.service
 }
-# A unit's file, and the name under which it runs.
+# The arguments are a unit's file, and the name under which it runs.
 check_unit() {
     local files=$work/files file=$1 unit=$2
     # systemd-analyze looks for the program where the unit has it.
@@ -83,7 +83,7 @@ check_unit() {
     say "$(tail -1 "$work/exposure")"
 }
 
-# The manual's first code block with the mark $1 that contains $2, whichever page it is on.
+# Prints the manual's first code block with the mark $1 that contains $2, whichever page it is on.
 manual_commands() {
     python3 - "$1" "$2" <<'PYTHON'
 import pathlib, re, sys, textwrap
@@ -157,7 +157,7 @@ operated() {
     eventually "the node's health" health
 }
 health() { in_chroot fairpostctl health --cluster /root/desk/cluster.trust --operator /root/desk/ada.key; }
-# As the unit starts it.
+# Starts the node as its systemd unit does.
 start_node() {
     "${chroot[@]}" setpriv --reuid fairpost --regid fairpost --init-groups \
         fairpostd run --config /etc/fairpost/n1/fairpostd.toml >>"$work/node.log" 2>&1 &

@@ -1,10 +1,11 @@
-"""Measures the mail gateway beside Postfix alone, and prints that section of docs/performance.md for tools/bench.
+"""Benchmarks the mail gateway against Postfix alone, and prints that section of docs/performance.md for tools/bench.
 
     sudo python3 tools/bench_gateway.py
 
-The programs must be there, in the release profile: `cargo build --release --workspace --bins`. Postfix starts as root only;
-`tools/setup test` installs it. `fairpost-gateway demo` makes a site of a cluster, a Postfix and a gateway, which are then started one by
-one, with Postfix's own `smtp-source` and `smtp-sink` at both ends. All of it listens on loopback addresses, and ends with this program.
+Requires the release build (`cargo build --release --workspace --bins`), Postfix (`tools/setup test`), and root to start
+Postfix. `fairpost-gateway demo` sets up a cluster, a Postfix and a gateway, which are then started separately.
+Postfix's `smtp-source` generates the load and its `smtp-sink` receives it. Everything listens on loopback, and stops
+with this program.
 """
 
 import argparse
@@ -33,7 +34,7 @@ HEADING = "## Mail gateway\n"
 PATIENCE = 600
 SENDER, RECIPIENT = "anna@example.org", "ben@example.net"
 SIZE = 50_000
-# The longest is the most that the port for certified mail takes, with some room for the header.
+# The largest size is the submission port's limit, less some room for the header.
 SIZES = (10_000, 1_000_000, 17_900_000)
 
 
@@ -42,7 +43,7 @@ def say(text: str) -> None:
 
 
 def until(what: str, ready: Callable[[], bool], patience: float = PATIENCE) -> None:
-    """Asks until it is so; nothing tells."""
+    """Polls until `ready` returns true, and exits after `patience` seconds."""
     end = time.monotonic() + patience
     while not ready():
         if time.monotonic() > end:
@@ -56,7 +57,7 @@ def output(*command: object) -> str:
 
 
 class Site:
-    """A cluster, a Postfix and a gateway in a folder, as the demo makes them."""
+    """A cluster, a Postfix and a gateway in one directory, as the demo sets them up."""
 
     def __init__(self, binaries: pathlib.Path, folder: pathlib.Path) -> None:
         self.binaries, self.folder = binaries, folder
@@ -76,7 +77,7 @@ class Site:
 
     @contextlib.contextmanager
     def running(self, *command: object, folder: pathlib.Path | None = None) -> Iterator[subprocess.Popen[bytes]]:
-        """Runs a program, and ends it by its id."""
+        """Runs a program, and terminates it when the context exits."""
         with open(self.folder / "bench.log", "a") as log:
             words = [str(word) for word in command]
             process = subprocess.Popen(words, cwd=folder, stdin=subprocess.DEVNULL, stdout=log, stderr=log)
@@ -90,7 +91,7 @@ class Site:
 
     @contextlib.contextmanager
     def servers(self) -> Iterator[None]:
-        """The cluster and Postfix."""
+        """Runs the cluster and Postfix."""
         with contextlib.ExitStack() as stack:
             for name in ("n1", "n2", "n3", "n4"):
                 member = self.folder / "cluster" / name / "fairpostd.toml"
@@ -103,9 +104,9 @@ class Site:
 
     @contextlib.contextmanager
     def gateway(self, has_evidence: bool = True) -> Iterator[subprocess.Popen[bytes]]:
-        """The gateway, ready: with proofs of posting and the seal, or with neither."""
+        """Runs the gateway and waits until it is ready. `has_evidence` enables proofs of posting and the PDF seal."""
         text = (self.folder / "gateway/gateway.toml").read_text()
-        # The demo's time-stamp authority has ended with it. A real one runs on another machine.
+        # The demo's time-stamp authority has exited with the demo. A real one runs on another machine.
         text = re.sub(r"^timestamp_url = .*\n", "", text, flags=re.MULTILINE)
         if not has_evidence:
             text = text[: text.index("[seal]")] + "[evidence]\nposting = false\n"
@@ -117,11 +118,14 @@ class Site:
             yield process
 
     def sink(self, *options: str, folder: pathlib.Path | None = None) -> AbstractContextManager[object]:
-        """Takes all mails that go out."""
+        """Runs `smtp-sink`, which accepts all outgoing mail."""
         return self.running("smtp-sink", "-u", "nobody", *options, f"127.0.0.1:{self.mailboxes}", "1000", folder=folder)
 
     def send(self, port: str, count: int, size: int) -> tuple[float, float]:
-        """Hands in mails over ten connections. Gives the seconds until the last one is delivered, and those until its sender was told."""
+        """Submits mails over ten connections.
+
+        Returns the seconds until the last one is delivered, and until its sender is notified.
+        """
         counts, began = self.delivered.counts(), time.monotonic()
         mails = ["-s", "10", "-m", str(count), "-l", str(size), "-S", "Notice", "-f", SENDER, "-t", RECIPIENT]
         subprocess.run(["smtp-source", *mails, f"127.0.0.1:{port}"], check=True)
@@ -132,13 +136,13 @@ class Site:
         return delivered, time.monotonic() - began
 
     def used(self) -> Counter[str]:
-        """The processor time in milliseconds that Postfix, gateway and cluster have taken so far."""
+        """Returns the CPU time in milliseconds that Postfix, the gateway and the cluster have used so far."""
         used: Counter[str] = Counter()
         for stat in pathlib.Path("/proc").glob("[0-9]*/stat"):
             with contextlib.suppress(OSError):
                 fields = stat.read_text().rpartition(")")[2].split()
                 own, parent = int(stat.parent.name), int(fields[1])
-                # Those of its children that have ended are in a process's own account.
+                # A process's counters include those of its exited children.
                 ticks = sum(map(int, fields[11:15]))
                 name = self.started.get(own) or self.started.get(parent) or ""
                 used[name] += 1000 * ticks // os.sysconf("SC_CLK_TCK")
@@ -146,14 +150,14 @@ class Site:
 
 
 class Delivered:
-    """Counts what Postfix has delivered, as its log says."""
+    """Counts the deliveries in Postfix's log."""
 
     def __init__(self, log: pathlib.Path) -> None:
         self.log, self.place = log, 0
         self.found: Counter[str] = Counter()
 
     def counts(self) -> Counter[str]:
-        """How many mails each recipient has."""
+        """Returns the number of mails delivered to each recipient."""
         with open(self.log, "rb") as log:
             log.seek(self.place)
             text = log.read()
@@ -176,11 +180,11 @@ def is_up(address: str) -> bool:
 class Turn:
     """One measurement of Postfix alone, or with the gateway."""
 
-    # Mails a minute, until their recipients have them.
+    # Mails per minute, measured until delivery.
     delivered: float
-    # The same until their senders have been told as well.
+    # The same, measured until the senders are notified as well.
     told: float
-    # Milliseconds of processor time for a mail, of each program.
+    # Each program's CPU time per mail, in milliseconds.
     used: dict[str, float]
 
 
@@ -202,13 +206,13 @@ def turn(site: Site, port: str, count: int) -> Turn:
 
 
 def throughput(site: Site, rounds: int, count: int) -> Turns:
-    """Mails through Postfix alone, and through the gateway without and with posting and sealing, by turns."""
+    """Measures Postfix alone, and the gateway without and with proofs of posting and seals, in alternating runs."""
     turns = Turns([], [], [])
     with site.sink():
         for _ in range(rounds):
             for has_evidence, found in ((False, turns.plain), (True, turns.certified)):
                 with site.gateway(has_evidence):
-                    # Identities, connections and Postfix's processes are made with the first mails.
+                    # Warm-up: the first mails create identities, connections and Postfix's processes.
                     site.send(site.certified, 20, SIZE)
                     found.append(turn(site, site.certified, count))
             turns.alone.append(turn(site, site.alone, count))
@@ -218,7 +222,7 @@ def throughput(site: Site, rounds: int, count: int) -> Turns:
 
 
 def memory(site: Site, size: int) -> int:
-    """The most memory in bytes that a fresh gateway takes for mails of this size."""
+    """Returns the peak memory in bytes of a freshly started gateway, for mails of this size."""
     with site.sink(), site.gateway() as process:
         site.send(site.certified, 20, size)
         status = pathlib.Path(f"/proc/{process.pid}/status").read_text()
@@ -229,15 +233,15 @@ def memory(site: Site, size: int) -> int:
 
 @dataclass
 class Answers:
-    """How long people who accept at once wait for the readable page."""
+    """The latency from accepting a mail to reading it, for recipients who accept concurrently."""
 
     people: int
     milliseconds: list[float]
-    # Milliseconds of processor time that gateway and cluster take for each.
+    # CPU time of the gateway and the cluster per acceptance, in milliseconds.
     used: float
 
     def part(self, share: int) -> float:
-        """So many hundredths wait no longer."""
+        """Returns this percentile of the latency."""
         return sorted(self.milliseconds)[len(self.milliseconds) * share // 100]
 
 
@@ -270,14 +274,14 @@ def text_of(path: pathlib.Path) -> str:
 
 
 class Inbox:
-    """What `smtp-sink` has written down, each mail in a file."""
+    """The mails that `smtp-sink` has saved, one per file."""
 
     def __init__(self, folder: pathlib.Path) -> None:
         self.folder = folder
         self.seen: set[tuple[str, str]] = set()
 
     def find(self, pattern: str, count: int) -> list[tuple[str, str]]:
-        """What a pattern finds in new mails, once there are so many."""
+        """Waits until `count` new mails match the pattern, and returns the matched groups."""
         found: dict[tuple[str, str], tuple[str, str]] = {}
 
         def look() -> bool:
@@ -301,11 +305,11 @@ class Reader:
         self.connection = http.client.HTTPConnection(host)
 
     def ask(self) -> None:
-        """Has a code sent."""
+        """Requests a one-time code."""
         self.call("POST", "/code", "")
 
     def accept(self, code: str) -> float:
-        """Accepts the mail. Gives the milliseconds until it can be read."""
+        """Accepts the mail. Returns the milliseconds until it can be read."""
         began = time.monotonic()
         cookie = self.call("POST", "/accept", f"code={code}").split(";")[0]
         self.call("GET", "/mail", cookie=cookie)
@@ -322,7 +326,7 @@ class Reader:
 
 
 def section(turns: Turns, answers: Answers, peaks: dict[int, int]) -> str:
-    """What docs/performance.md says."""
+    """Renders the gateway's section of docs/performance.md."""
     alone, plain, certified = turns.alone, turns.plain, turns.certified
     median = statistics.median
 

@@ -1,18 +1,18 @@
-"""The first sections of docs/performance.md, and plots, from what tools/bench has measured."""
+"""Renders the first sections of docs/performance.md, and their plots, from the results of tools/bench."""
 
 import math
 from typing import Any
 
 Results = dict[str, Any]
 Row = list[Any]
-# A series: how it is called, its colour, its values, and whether its line is dashed.
+# A series: its name, its colour, its values, and whether its line is dashed.
 Series = tuple[str, str, list[float], bool]
 
 FAIRPOST, BOUND, ETCD = "#0b6e4f", "#8a8a8a", "#c8553d"
 
 
 def ms(seconds: float) -> str:
-    """Milliseconds with as many digits as mean something."""
+    """Formats seconds as milliseconds, with only the significant digits."""
     value = seconds * 1e3
     return f"{value:.0f}" if value >= 100 else f"{value:.1f}" if value >= 10 else f"{value:.2f}"
 
@@ -91,7 +91,7 @@ def document(left: str, right: str) -> str:
 """
 
 
-# The stages that a reader can do something about, or has an alert for, and what they are.
+# The stages that an operator can influence or has an alert for, with their descriptions.
 STAGES = {
     'release_seconds{stage="whole"}': "a receipt, at the contacted server",
     'release_seconds{stage="order"}': "of which: ordering by Raft",
@@ -115,7 +115,7 @@ def rates(results: Results) -> str:
 
 
 def resident(report: Results) -> float:
-    """The memory of the node that has most."""
+    """Returns the largest resident set size of any node."""
     return max(node["resident_bytes"] or 0 for node in report["nodes"])
 
 
@@ -132,7 +132,7 @@ def beside_etcd(results: Results) -> str:
 
 
 def costs(report: Results) -> str:
-    """What the bound counts, the dearest first."""
+    """Lists the five most expensive operations behind the throughput bound, in descending order."""
     operations = sorted(report["bound"]["operations"], key=lambda cost: -cost["seconds_per_exchange"])
     return ", ".join(f"{cost['operation'].split(',')[0]} {ms(cost['seconds_per_exchange'])}" for cost in operations[:5])
 
@@ -150,7 +150,7 @@ def middle(values: list[float]) -> float:
 
 
 def growth(results: Results) -> str:
-    """A row for each quantity: at the small cluster, at the large one, and their ratio, round by round."""
+    """Renders a row for each metric: its value on the small cluster, on the large one, and their ratio per round."""
     small, large = results["growth"]
     rows: list[Row] = []
     for count in small["rounds"][0]:

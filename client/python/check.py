@@ -1,7 +1,8 @@
-"""Holds the example against Fairpost itself: `check.py vectors FOLDER` runs the vectors in proto/vectors, and
-`check.py judge TRUST FOLDER` judges each proof in a folder, and prints a line of JSON for each.
+"""Tests the example implementation against Fairpost's own data.
 
-`check.py cddl FOLDER` holds the valid vectors against the CDDL.
+check.py vectors DIRECTORY       runs the test vectors in proto/vectors
+check.py judge TRUST DIRECTORY   verifies each proof in the directory, and prints a line of JSON for each
+check.py cddl DIRECTORY          validates the valid vectors against the CDDL
 """
 
 import json
@@ -29,14 +30,14 @@ class Vector:
         return None if value is None else bytes.fromhex(value)
 
     def says(self, **read) -> None:
-        """That what was read is what the vector says. Of what is to be refused it says nothing."""
+        """Asserts that the parsed values equal the vector's. An invalid vector has no expected values."""
         for name, value in read.items() if self["valid"] else ():
             shown = value.hex() if type(value) is bytes else str(value)
             assert shown == str(self[name]), name
 
 
 class Runs:
-    """How each file of vectors is tried. Those that raise `Refused` or `Garbage` are refused, the others accepted."""
+    """One method for each file of vectors. A vector is rejected if its method raises `Refused` or `Garbage`."""
 
     def __init__(self, folder: Path):
         self.folder = folder
@@ -52,7 +53,7 @@ class Runs:
         return self.views[name]
 
     def cbor(self, vector):
-        # Of a tag there is only the head.
+        # The vector for a tag contains only the tag's head.
         value = cbor.decode(vector.data("bytes") + (b"\0" if vector["read"] == "tag 18" else b""))
         match vector["read"]:
             case "uint":
@@ -97,12 +98,12 @@ class Runs:
             bls.g1(data[place : place + 48])
 
     def tokens(self, vector):
-        """A raw message under a key: drand's."""
+        """Verifies drand's signature on a raw message."""
         bls.verify(vector.data("public_key"), vector.data("message"), vector.data("token"))
 
     def locks(self, vector):
         key = bls.unlock(vector.data("locked"), vector.data("token"))
-        # A published one has no key, and the file that it opens.
+        # A published vector has the file that the lock decrypts instead of the key.
         if "file_key" in vector.fields:
             vector.says(file_key=key)
 
@@ -128,7 +129,7 @@ class Runs:
         vector.says(key_id=found.key_id)
 
     def counts_later(self, vector) -> bool:
-        """Whether a chain that the first rules refuse is taken by the newest, which are the example's."""
+        """Whether a chain that feature level 1 rejects is valid under the newest rules, which the example uses."""
         newer = [other for other in self.load("chain/chains_2.json") if other["valid"]]
         return any(all(other[name] == vector[name] for name in ("chain", "anchors", "address", "at")) for other in newer)
 
@@ -227,7 +228,7 @@ def vectors(folder: Path) -> int:
     return 1 if wrong else 0
 
 
-# Files of vectors, what to take out of them, and its rule in the CDDL.
+# For each file of vectors: the field to validate, and its CDDL rule.
 RULES = {
     "acknowledgement.json": ("acknowledgement", "acknowledgement"),
     "approved_proposal.json": ("approved_proposal", "approved-proposal"),
@@ -265,7 +266,7 @@ RULES = {
 
 
 def described(folder: Path):
-    """What the valid vectors hold: their names, rules and bytes."""
+    """Yields the name, CDDL rule and bytes of each valid vector."""
     runs = Runs(folder)
     valid = lambda name: [vector for vector in runs.load(name) if vector["valid"]]
     for name, (field, rule) in RULES.items():
@@ -275,7 +276,7 @@ def described(folder: Path):
         if vector["verdict"] in judge.KINDS:
             yield vector["name"], judge.KINDS[vector["verdict"]], vector.data("evidence")
     for vector in valid("evidence_log.json"):
-        # The rule is for a byte string that holds the file.
+        # The rule describes a byte string that contains the file.
         yield vector["name"], "evidence-log", cbor.encode(vector.data("log"))
     for vector in valid("verdict_file.json"):
         yield vector["name"], "verdict-file", cbor.encode(vector.data("file"))
@@ -297,7 +298,7 @@ def cddl(folder: Path) -> int:
 
 
 def judged(trust: Path, folder: Path) -> int:
-    """NAME.proof with NAME.mail, the sealed part, or without."""
+    """Verifies each NAME.proof, together with the sealed part in NAME.mail if that exists."""
     _, trusted = files.load_trust(str(trust))
     for path in sorted(folder.glob("*.proof")):
         mail = path.with_suffix(".mail")

@@ -1,12 +1,13 @@
-# Alerts for Prometheus. Jobs that scrape Fairpost have names that begin with fairpost, one for each cluster: see
-# ops/prometheus/prometheus.yml.
+# Prometheus alert rules for Fairpost clusters. Use one scrape job for each cluster, with a name that begins with
+# "fairpost": see ops/prometheus/prometheus.yml.
 #
-# severity: critical wakes somebody, warning waits for the morning. Each runbook_url leads to the alert's section in the manual, as the Debian
-# package installs it. If you serve that page elsewhere, name its address in Prometheus's configuration, as `fairpost_incidents` under
-# `external_labels`.
+# Severity "critical" should page somebody; "warning" can wait until the morning. Each runbook_url links to the alert's
+# section in the manual that the Debian package installs. If you serve that page elsewhere, set its URL as
+# `fairpost_incidents` under `external_labels` in Prometheus's configuration.
 #
-# A compromised member can serve any number, and any labels but job and instance. So each of them counts once, and each expression names the
-# labels that it keeps: two series of one member that differ in nothing but their severity would end the rule for all members.
+# A compromised member can expose any values, and any labels except job and instance. So each member counts once, and
+# each expression lists the labels that it keeps. Otherwise two series from one member that differ only in a `severity`
+# label would make the rule fail for all members.
 groups:
   - name: fairpost
     rules:
@@ -107,7 +108,7 @@ groups:
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostslowfsync"
 
       - alert: FairpostOverloaded
-        # Without a quorum requests are shed as well, which has alerts of its own.
+        # Requests are also shed without a quorum, but other alerts cover that.
         expr: >-
           sum by (job) (rate(fairpost_admission_requests_total{outcome="shed"}[5m]))
           / sum by (job) (rate(fairpost_admission_requests_total[5m])) > 0.05
@@ -330,8 +331,8 @@ groups:
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostdiskfull"
 
       - alert: FairpostRejectedSpike
-        # Asking too early, and while there is no quorum, are no one's misuse; the latter has alerts of its own.
-        # So has overload.
+        # Requests that come too early, or while there is no quorum, are not misuse. Quorum loss and overload have their
+        # own alerts.
         expr: >-
           sum by (job, instance, reason) (rate(fairpost_rejections_total{reason!~"undecided|unavailable|disk_full"}[5m])) > 5
           unless on (job, instance, reason) label_replace(

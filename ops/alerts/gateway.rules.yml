@@ -1,5 +1,6 @@
-# Alerts for the mail gateway. Jobs that scrape gateways have names that begin with mail-gateway, one for all that share a database: see
-# ops/prometheus/prometheus.yml. Severities and runbook_url are those of fairpost.rules.yml.
+# Prometheus alert rules for the mail gateway. Use one scrape job for all gateways that share a database, with a name
+# that begins with "mail-gateway": see ops/prometheus/prometheus.yml. fairpost.rules.yml explains the severities and
+# runbook_url.
 groups:
   - name: mail-gateway
     rules:
@@ -44,7 +45,7 @@ groups:
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaytasksoverdue"
 
       - alert: FairpostGatewayTasksFail
-        # A customer's program that does not answer is the customer's.
+        # Webhook calls are excluded: an unresponsive endpoint is the customer's problem.
         expr: >-
           sum by (job, task) (rate(fairpost_gateway_task_failures_total{task!="call"}[30m]))
           / sum by (job, task) (rate(fairpost_gateway_task_seconds_count{task!="call"}[30m])) > 0.5

@@ -1,5 +1,5 @@
-# A trial: four members, a gateway, a mailbox, Prometheus and Grafana. Whoever has this machine has all keys.
-# See docs/containers.md.
+# A trial setup: four members, a gateway, a mailbox, Prometheus and Grafana. Anybody who controls this machine has all
+# keys. See docs/containers.md.
 #
 #   docker compose -f ops/compose/compose.yaml up -d
 #

@@ -1,4 +1,4 @@
-{{/* What both charts share. Each links to this file, and to its rules in ops/alerts; `helm package` embeds them. */}}
+{{/* Templates for both charts. Each symlinks this file and its rules in ops/alerts; `helm package` embeds them. */}}
 
 {{- define "fairpost.name" -}}
 {{- $name := ternary .Release.Name (printf "%s-%s" .Release.Name .Chart.Name) (contains "fairpost" .Release.Name) -}}
@@ -24,7 +24,7 @@ labels:
   {{- include "fairpost.labels" . | nindent 2 }}
 {{- end }}
 
-{{/* Helm reads every number as a float, which the programs refuse. This converts whole numbers in a map, in place. */}}
+{{/* Helm reads every number as a float, which the programs reject. This converts whole numbers in a map, in place. */}}
 {{- define "fairpost.integers" -}}
 {{- range $key, $value := . -}}
   {{- if kindIs "map" $value -}}
@@ -92,7 +92,7 @@ template:
     {{- end }}
 {{- end }}
 
-{{/* What both containers have. It ends inside `env`, which the caller continues. */}}
+{{/* The fields that both containers share. It ends inside `env`, which the caller continues. */}}
 {{- define "fairpost.container" -}}
 {{- with .Values.image -}}
 image: "{{ .repository }}:{{ .tag | default $.Chart.AppVersion }}{{ with .digest }}@{{ . }}{{ end }}"
@@ -145,7 +145,7 @@ spec:
 
 {{/*
 The metrics Service, the ServiceMonitor and the alert rules. Arguments: `root`; the `port`; the label `instance`, or
-none for the pod's name; and the alert that says `down`.
+none for the pod's name; and `down`, the name of the alert that fires when the target is down.
 */}}
 {{- define "fairpost.monitoring" -}}
 {{- $root := .root -}}

@@ -1,4 +1,4 @@
-"""The charts without running them: lint, schemas, pod security, network policies, and values that must be refused."""
+"""Checks the Helm charts statically: lint, schemas, pod security, network policies, and rejection of invalid values."""
 
 import copy
 import json
@@ -66,7 +66,7 @@ FULL = {
         "extraVolumeMounts": [{"name": "texts", "mountPath": "/texts"}],
     },
 }
-# Each with what the message has to name.
+# Invalid values, each with the text that the error message must contain.
 REFUSED = [
     ("member", {"replicas": 4}, "replicas"),
     ("member", {"name": ""}, "name"),
@@ -108,7 +108,7 @@ def helm(*arguments, values, **options):
 
 
 def render(chart, values, *arguments):
-    """The objects by kind; the headless Service is "MetricsService"."""
+    """Returns the rendered objects by kind; the headless Service is "MetricsService"."""
     path = CHARTS / f"fairpost-{chart}" if chart in MINIMAL else chart
     objects = filter(None, yaml.safe_load_all(helm("template", "post", path, *arguments, values=values).stdout))
     return {"MetricsService" if it.get("spec", {}).get("clusterIP") == "None" else it["kind"]: it for it in objects}
@@ -155,7 +155,7 @@ def validate(objects):
 
 
 def check_pod(objects):
-    """The Pod Security Standard "restricted", and that selectors and port names lead to the pod."""
+    """Checks the Pod Security Standard "restricted", and that selectors and port names match the pod."""
     template = objects["StatefulSet"]["spec"]["template"]
     pod, [container] = template["spec"], template["spec"]["containers"]
     security = pod["securityContext"]
@@ -179,7 +179,7 @@ def check_pod(objects):
 
 
 def admitted(objects):
-    """The peers for each port; None stands for everybody."""
+    """Returns the admitted peers for each port; None stands for everybody."""
     rules = objects["NetworkPolicy"]["spec"]["ingress"]
     return {port["port"]: rule.get("from") for rule in rules for port in rule["ports"]}
 

@@ -1,4 +1,4 @@
-"""The trial of ops/compose, as docker-compose resolves the file.
+"""Tests the trial setup in ops/compose, as docker-compose resolves the file.
 
 Fairpost's services run from the image with the file's commands, mounts and environment. Mailpit and Prometheus run as
 this machine's programs with the file's settings. The test reaches all of them only through the published ports.

@@ -1,4 +1,4 @@
-"""The image: what it contains, and a ceremony and a mail in it."""
+"""Tests the image's contents, and runs a key ceremony and a certified mail in it."""
 
 import ssl
 import stat

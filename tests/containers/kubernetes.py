@@ -1,4 +1,4 @@
-"""The life of a cluster and a gateway whose pods are exactly what the charts render.
+"""Tests the life cycle of a cluster and a gateway whose pods are exactly what the charts render.
 
 `Pod` stands in for the kubelet. It mounts secrets and the ConfigMap behind ..data links, gives the volume lost+found
 and the fsGroup, sets service links although the charts turn them off, and sends the rendered probes to the pod's IPv4
@@ -236,14 +236,14 @@ def submit(cluster):
 
 
 def check_report(pod, command, about_the_test):
-    """The program finds no fault with its pod, other than with this machine's disk or the test's names and values."""
+    """Asserts that the program's self-check passes, except for checks of this machine's disk or the test's values."""
     checks = json.loads(pod.execute(f"{command} --output json", codes=[0, 2]))["checks"]
     wrong = [it for it in checks if it["level"] not in ("ok", "note") and it["check"] not in about_the_test]
     assert checks and not wrong, wrong
 
 
 def check_alerts(pod, source, down, excluded):
-    """The rules are those of ops/alerts. None is critical for this pod's real metrics, and one fires without them."""
+    """Checks that the rules match ops/alerts, that none is critical with the pod's metrics, and one fires without."""
     groups = pod.objects["PrometheusRule"]["spec"]["groups"]
 
     def rules(groups, left_out):

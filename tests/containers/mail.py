@@ -1,4 +1,4 @@
-"""What senders, recipients and judges do, with the image's commands and through a gateway."""
+"""Acts as sender, recipient and verifier, with the image's commands and through a gateway."""
 
 import email
 import email.policy
@@ -15,7 +15,7 @@ LETTER = f"From: {ANNA}\r\nTo: {BEN}\r\nSubject: Notice\r\n\r\n{SECRET}\r\n"
 
 
 class Desk:
-    """Somebody's machine: runs the image's commands in a directory."""
+    """A user's machine, which runs the image's commands in a directory."""
 
     def __init__(self, runtime, directory, host, mounts=()):
         self.runtime, self.directory = runtime, directory
@@ -42,7 +42,7 @@ class Desk:
 
 
 def exchange(desk):
-    """From sealing to a verified proof, with cluster.trust and ca/ on the desk."""
+    """Takes a mail from sealing to a verified proof. `desk` must have cluster.trust and ca/."""
     desk.run(f"fairpost identity new {ANNA} --out anna.id --ca ca")
     desk.run(f"fairpost identity new {BEN} --out ben.id --ca ca")
     desk.run("fairpost identity card ben.id", to="ben.card")
@@ -57,7 +57,7 @@ def exchange(desk):
 
 
 def find(mailpit, address, what, extract):
-    """The first thing that `extract` finds in a mail to this address."""
+    """Returns the first result of `extract` on a mail to this address."""
 
     def attempt():
         for entry in json.loads(request(f"{mailpit}/api/v1/search?query=to:{address}").body)["messages"]:
@@ -78,7 +78,7 @@ def invitation(mailpit):
 
 
 def accept(mailpit, link):
-    """Ben accepts and reads the mail behind this link. Returns the certificate that Anna gets."""
+    """Accepts and reads the mail behind this link as Ben. Returns the delivery certificate that Anna gets."""
     page = request(link)
     assert page.status == 200 and ANNA.encode() in page.body and SECRET.encode() not in page.body, page
     form = {"Content-Type": "application/x-www-form-urlencoded"}

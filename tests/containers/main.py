@@ -1,4 +1,4 @@
-"""Runs the parts side by side, inside the namespaces that `run` has made."""
+"""Runs the parts of the container test concurrently, inside the namespaces that `run` has created."""
 
 import shutil
 import sys

@@ -56,7 +56,7 @@ class Runtime:
         self.files = {f"/{path.relative_to(self.root)}": path.lstat() for path in self.root.rglob("*")}
 
     def try_podman(self):
-        """Why podman can't be used here, if so. An archive that it refuses is a failure, though."""
+        """Returns why podman can't be used here, if it can't. Fails the test if podman rejects the image archive."""
         started = run(*self.podman, "info", codes=range(256))
         if started.returncode == 0:
             run(*self.podman, "load", "--quiet", "--input", self.work / "image.tar")

@@ -1,4 +1,4 @@
-"""Commands, HTTP and waiting."""
+"""Helpers for running commands, making HTTP requests and polling."""
 
 import http.client
 import os
@@ -16,7 +16,7 @@ def say(text):
 
 
 def run(*command, codes=(0,), stdin=""):
-    """The output is text from which `os.fsencode` restores the exact bytes."""
+    """Runs a command. Its output is text from which `os.fsencode` restores the exact bytes."""
     done = subprocess.run([str(word) for word in command], input=stdin.encode(), capture_output=True, check=False)
     done.stdout, done.stderr = os.fsdecode(done.stdout), os.fsdecode(done.stderr)
     assert done.returncode in codes, f"{command} exited with {done.returncode}:\n{done.stdout}{done.stderr}"
@@ -37,7 +37,7 @@ def stop(*processes):
 
 
 def eventually(what, attempt):
-    """The first true result of `attempt`. A connection that fails counts as not yet."""
+    """Polls `attempt` and returns its first true result. Connection failures are retried."""
     deadline = time.monotonic() + 120
     while True:
         try:

@@ -1,4 +1,4 @@
-"""Bad hosts for running servers: one core for all, a starved core, a slow disk, and freezes."""
+"""Degrades the host of running servers: one core for all, CPU starvation, a slow disk, and process freezes."""
 
 import contextlib
 import os

@@ -1,4 +1,4 @@
-"""Goodput and latency beyond saturation, on good and bad hosts, beside etcd and beside an earlier version."""
+"""Measures goodput and latency beyond saturation on healthy and degraded hosts, against etcd and an earlier version."""
 
 import contextlib
 import pathlib
@@ -13,7 +13,7 @@ from .servers import Cluster, Command, Etcd, Report, output, say, start, stoppin
 # Offered loads in multiples of the peak rate, and numbers of clients in multiples of those that saturate.
 RATES = (0.5, 1, 3, 10, 30)
 CLIENTS = (1, 10, 30)
-# How long the clock runs, after how many seconds of load.
+# The duration of the measurement, and of the warm-up before it.
 SECONDS, WARM_UP = 8, 4
 # A verdict takes seconds on a starved host, so a short run would measure only the window's first adjustment.
 STARVED_FACTOR = 3
@@ -40,13 +40,13 @@ def on_one_core(binaries: pathlib.Path, directory: pathlib.Path) -> Iterator[Clu
 
 
 def sweep(binaries: pathlib.Path, directory: pathlib.Path, name: str) -> Report:
-    """Closed and open loops on one kind of host."""
+    """Measures closed-loop and open-loop load on one kind of host."""
     rounds = STARVED_ROUNDS if name == "starved" else 1
     return medians([sweep_once(binaries, directory, name) for _ in range(rounds)])
 
 
 def medians(rounds: list[Report]) -> Report:
-    """For each load the run with the median rate, and the disruptions of all rounds."""
+    """Returns the run with the median rate for each load, and the total elections and log resets of all rounds."""
 
     def median(runs: tuple[Report, ...]) -> Report:
         return sorted(runs, key=lambda run: run["exchanges_per_second"])[len(runs) // 2]
@@ -106,7 +106,7 @@ def sealed_mail(cluster: Cluster, binaries: pathlib.Path) -> Command:
 
 
 def sudden(cluster: Cluster, generator: pathlib.Path, clients: int, host: Host, seconds: int) -> Report:
-    """The host turns bad while so many clients run. Counts by the servers' metrics: the load may give up."""
+    """Degrades the host while `clients` clients run. Uses the servers' metrics, as the load generator may give up."""
     command = Cluster(generator, cluster.directory, cluster.base).ctl
     load = [*hosts.APART, *command("bench", "--clients", clients, *LOAD, "--exchanges", 3 * clients + 8000)]
 
@@ -125,7 +125,7 @@ def sudden(cluster: Cluster, generator: pathlib.Path, clients: int, host: Host, 
             while time.monotonic() < began + seconds:
                 time.sleep(5)
                 now = verdicts()
-                # An era restarts the counters.
+                # A log reset restarts the counters.
                 made += sum(after - before if after >= before else after for before, after in zip(last, now))
                 last = now
             rate = made / (time.monotonic() - began)
@@ -139,7 +139,7 @@ def sudden(cluster: Cluster, generator: pathlib.Path, clients: int, host: Host, 
 
 
 def recipes(versions: dict[str, pathlib.Path], directory: pathlib.Path, seconds: int) -> list[Report]:
-    """Each version by turns. The last one's `fairpostctl` makes the load."""
+    """Runs each scenario on each version in turn. The last version's `fairpostctl` generates the load."""
     cases: list[tuple[str, int, Host]] = [
         ("starved", 32, lambda _: hosts.starved()),
         ("starved", 1000, lambda _: hosts.starved()),

@@ -1,4 +1,4 @@
-"""The section on overload, and its plot."""
+"""Renders the overload section of docs/performance.md, and its plot."""
 
 from itertools import takewhile
 

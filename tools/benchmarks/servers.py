@@ -14,7 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 MEMBERS = 4
-# Below the ports that Linux gives to outgoing connections.
+# Below Linux's ephemeral port range.
 PORTS = range(20_000, 32_000, 500)
 TIMEOUT = 60
 TICKS = os.sysconf("SC_CLK_TCK")
@@ -29,7 +29,7 @@ def say(text: str) -> None:
 
 
 def free_ports() -> int:
-    """A base from which the ports of a cluster are free: base + 1 to + 4, and + 101 to + 104."""
+    """Returns a base port for a cluster: base + 1 to + 4, and base + 101 to + 104, are free."""
     for base in PORTS:
         with contextlib.ExitStack() as stack, contextlib.suppress(OSError):
             for offset in (first + member for first in (1, 101) for member in range(MEMBERS)):
@@ -62,7 +62,7 @@ def start(command: Command, log: pathlib.Path, environment: dict[str, str] | Non
 
 
 def until(what: str, ready: Callable[[], bool], needed: Sequence[Process], timeout: float = TIMEOUT) -> None:
-    """Polls until it is so, while these processes run."""
+    """Polls until `ready` returns true. Fails on a timeout, or if one of the `needed` processes exits."""
     end = time.monotonic() + timeout
     while not ready():
         if any(process.poll() is not None for process in needed):
@@ -110,7 +110,7 @@ class Cluster:
         return [self.directory / f"n{number}" for number in range(1, MEMBERS + 1)]
 
     def fill(self, exchanges: int) -> None:
-        """Stores so many exchanges before the first start."""
+        """Pre-populates the cluster with this many exchanges, before its first start."""
         say(f"filling a cluster with {exchanges} exchanges")
         output([self.binaries / "examples" / "fill", self.directory, str(exchanges)])
 
@@ -140,7 +140,7 @@ class Cluster:
         lines: list[str] = []
 
         def answers() -> bool:
-            # A member that begins an era restarts.
+            # A member restarts when the log is reset.
             with contextlib.suppress(OSError):
                 opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
                 with opener.open(f"http://127.0.0.1:{port}/metrics", timeout=TIMEOUT) as answer:

@@ -1,4 +1,4 @@
-"""The ordinary path: Fairpost and etcd by the number of clients, and Fairpost as it grows."""
+"""Measures normal operation: Fairpost and etcd by the number of clients, and Fairpost by the size of its ledger."""
 
 import contextlib
 import pathlib
@@ -20,14 +20,14 @@ def etcd(members: Etcd, clients: list[int], seconds: int) -> list[Report]:
 
 
 def disk_bytes(cluster: Cluster) -> int:
-    """What the largest member's data take on the disk, as `du` counts."""
+    """Returns the disk usage of the largest member's data, as `du` counts it."""
     return max(
         sum(path.lstat().st_blocks * 512 for path in (member / "data").rglob("*")) for member in cluster.members()
     )
 
 
 def wait_until_idle(clusters: list[Cluster], part: float, seconds: int) -> None:
-    """Waits until the servers together use less than this part of a core for so many seconds."""
+    """Waits until the servers' total CPU use stays below the fraction `part` of a core for `seconds`."""
     servers = [server for cluster in clusters for server in cluster.servers]
 
     def is_idle() -> bool:
@@ -49,7 +49,7 @@ def all_running(clusters: list[Cluster]) -> Iterator[None]:
 def growth(
     binaries: pathlib.Path, directory: pathlib.Path, sizes: list[int], rounds: int, seconds: int
 ) -> list[Report]:
-    """The same load on clusters with few and with many exchanges, by turns."""
+    """Runs the same load alternately on clusters with few and with many stored exchanges."""
     base, clusters, results = free_ports(), [], []
     for number, exchanges in enumerate(sizes):
         cluster = Cluster.create(binaries, directory / f"growth-{number}", base + 200 * number)

@@ -1,4 +1,4 @@
-"""Fairpost's protocol in Python, from docs/protocol.md and proto/fairpost.cddl alone.
+"""An independent implementation of Fairpost's protocol, written from docs/protocol.md and proto/fairpost.cddl alone.
 
-An example for implementers: read it beside those two. `python -m fairpost_example --help` shows the commands.
+It is an example for implementers, to be read with those two. `python -m fairpost_example --help` shows the commands.
 """

@@ -1,5 +1,7 @@
-"""The commands: seal, redeem, open, proof, verify. Exit codes: 0 yes, 1 error, 4 not proved, 5 proved, and no content shown, 6 the
-sender's fraud is proved."""
+"""An example client with the commands seal, redeem, open, proof and verify.
+
+Exit codes: 0 success, 1 error, 4 invalid proof, 5 valid proof but content not verified, 6 sender's fraud proved.
+"""
 
 import argparse
 import sys
@@ -34,7 +36,7 @@ def seal_(options: argparse.Namespace) -> int:
 
 
 class Mail:
-    """A sealed mail, of which all has been checked that can be before anything is signed."""
+    """A sealed mail that has passed every check that is possible before signing the receipt."""
 
     def __init__(self, options):
         self.data, self.trust = load_trust(options.cluster)
@@ -43,14 +45,14 @@ class Mail:
         header, _ = sealed.split_container(container)
         self.nro = sealed.parse_header(header)
         self.terms = self.nro.terms
-        # Before signing: else the receipt proves the delivery of a mail that never came.
+        # Check the digest before signing, or the receipt would prove the delivery of a mail that never arrived.
         self.body = sealed.find_body(container, self.nro.sealed)
         judge.check_nro(self.trust.views[-1], self.nro.signed.data, time.time_ns() // 10**6)
         stanza = sealed.inspect(self.body, self.terms.protocol, self.terms.exchange)
         self.lock = sealed.lock_for(stanza, self.terms.exchange, self.identity.sealing_key)
 
     def redeem(self) -> bytes:
-        from . import client  # The judge needs neither gRPC nor its stubs.
+        from . import client  # Verification needs neither gRPC nor its stubs.
 
         verdict, token = client.redeem(self.trust, self.identity, self.nro)
         require(verdict == RELEASED, f"the mail stays shut: {VERDICTS[verdict]}")

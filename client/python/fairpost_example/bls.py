@@ -1,4 +1,4 @@
-"""The cluster's signature (token), and the lock that a token opens. BLS12-381, by py-ecc."""
+"""The cluster's BLS12-381 signature (the token), and the encrypted key that it decrypts (the lock). Uses py-ecc."""
 
 import os
 from functools import lru_cache
@@ -21,7 +21,7 @@ LOCK = 80
 def _point(data: bytes, read):
     try:
         point = read(data)
-    except Exception as error:  # noqa: BLE001  Assertions of the library among them.
+    except Exception as error:  # noqa: BLE001  Includes the library's assertions.
         raise Refused(f"no point: {error}") from None
     require(not is_inf(point), "the identity point")
     require(subgroup_check(point), "a point outside the subgroup of prime order")
@@ -29,17 +29,17 @@ def _point(data: bytes, read):
 
 
 def g1(data: bytes):
-    """A key or a lock's U: canonical, on the curve, in the subgroup, not the identity."""
+    """Parses a public key or a lock's U: canonical, on the curve, in the subgroup, not the identity."""
     return _point(octets(data, 48), pubkey_to_G1)
 
 
 def g2(data: bytes):
-    """A token: likewise."""
+    """Parses a token, with the same checks as `g1`."""
     return _point(octets(data, 96), signature_to_G2)
 
 
 def share(data: bytes):
-    """What servers send each other for a token: uncompressed, on the curve, not the identity; its group is left open."""
+    """Parses a signature share: uncompressed, on the curve, not the identity. There is no subgroup check."""
     require(octets(data, 192)[0] < 32, "a flag of a compressed point, or the identity")
     numbers = [int.from_bytes(data[at : at + 48], "big") for at in range(0, 192, 48)]
     require(all(number < field_modulus for number in numbers), "a number beyond the field's")
@@ -55,7 +55,7 @@ def _verifies(key: bytes, message: bytes, token: bytes) -> bool:
 
 
 def verify(key: bytes, message: bytes, token: bytes) -> None:
-    """That `token` is the signature on `message` by the cluster with this key."""
+    """Verifies that `token` is the signature on `message` by the cluster with this key."""
     g1(key), g2(token)
     require(_verifies(key, message, token), "the token is not the cluster's for this")
 
@@ -82,11 +82,11 @@ def parse_lock(lock: bytes) -> bytes:
 
 
 def lock(public_key: bytes, message: bytes, key: bytes) -> bytes:
-    """Locks 16 bytes until the cluster with this public key signs the message."""
+    """Encrypts a 16-byte key so that the signature on `message` under `public_key` decrypts it."""
     point = g1(public_key)
     sigma = os.urandom(len(key))
     r = _h3(sigma, key)
-    # It takes a constructor of hashes, and its annotation says a hash.
+    # The function takes a hash constructor, although its annotation says a hash object.
     signed = hash_to_G2(message, G2Basic.DST, sha256)  # type: ignore[arg-type]
     v = _xor(sigma, _h2(pairing(signed, multiply(point, r))))
     return G1_to_pubkey(multiply(G1, r)) + v + _xor(key, _head(b"IBE-H4", sigma))
@@ -94,7 +94,7 @@ def lock(public_key: bytes, message: bytes, key: bytes) -> bytes:
 
 @lru_cache(maxsize=1024)
 def unlock(lock: bytes, token: bytes) -> bytes:
-    """The 16 bytes that were locked. The token must have been verified: then a failure is the sender's."""
+    """Decrypts a lock to its 16-byte key. The token must have been verified, so a failure is the sender's fault."""
     parse_lock(lock)
     u, v, w = lock[:48], lock[48:64], lock[64:]
     sigma = _xor(v, _h2(pairing(g2(token), g1(u))))
@@ -104,8 +104,9 @@ def unlock(lock: bytes, token: bytes) -> bytes:
 
 
 def _h2(paired) -> bytes:
-    # py-ecc's pairing takes the loop's length by its absolute value, and raises to (p^12 - 1) / r. The lock is made
-    # with the ate pairing at the curve's negative parameter, raised to three times that: so theirs to the power -3.
+    # py-ecc's pairing uses the absolute value of the loop parameter, and the final exponent (p^12 - 1) / r. The lock
+    # uses the ate pairing at the curve's negative parameter, with three times that exponent: py-ecc's result to the
+    # power -3.
     paired = (paired**3).inv()
     c = [int(coefficient) for coefficient in paired.coeffs]
     hashed = sha256(b"IBE-H2")

@@ -1,7 +1,7 @@
-"""Deterministic CBOR (RFC 8949, section 4.2.1), and the few shapes that the CDDL has.
+"""Deterministic CBOR (RFC 8949, section 4.2.1), and type checks for the few shapes that the CDDL uses.
 
-Each value has exactly one encoding. So what a lenient library has decoded is encoded again, and must give the same
-bytes: that refuses long heads, indefinite lengths, keys twice or out of order, and bytes behind the end.
+Each value has exactly one canonical encoding. The library is lenient, so each decoded value is re-encoded and must
+yield the same bytes. That rejects overlong heads, indefinite lengths, duplicate or unsorted keys, and trailing bytes.
 """
 
 from collections.abc import Mapping
@@ -10,11 +10,11 @@ import cbor2
 
 
 class Refused(Exception):
-    """It does not count, and why."""
+    """The input is invalid; the message says why."""
 
 
 def require(holds: bool, why: str) -> None:
-    """Refuses unless it holds. (Python's own `assert` goes away under -O.)"""
+    """Raises `Refused` unless the condition is true. (`assert` would be disabled by -O.)"""
     if not holds:
         raise Refused(why)
 
@@ -23,30 +23,30 @@ def _refuse(_decoder):
     raise Refused("a tag that nothing here has")
 
 
-# From a few bytes the library makes integers of any length (tags 2 and 3), and values that stand in many places at once,
-# and would be written out in each (the others).
+# These tags make the library expand a few bytes without bound: big integers (tags 2 and 3), and shared values, which
+# re-encoding would write out at every reference (the others).
 BOUNDLESS = dict.fromkeys((2, 3, 25, 28, 29, 256), _refuse)
 
 
 def encode(value) -> bytes:
-    """The one encoding. Maps here have small integer keys, for which every canonical order is the same."""
+    """Encodes canonically. All maps have small integer keys, for which every canonical key order is the same."""
     return cbor2.dumps(value, canonical=True)
 
 
 def decode(data: bytes, most: int = 16 * 1024 * 1024):
-    """The value in `data`, which has at most so many bytes. Types are for the functions below to check."""
+    """Decodes `data`, which may have at most `most` bytes. The functions below check the types."""
     require(len(data) <= most, f"{len(data)} bytes, and at most {most} are read")
     try:
         value = cbor2.loads(data, semantic_decoders=BOUNDLESS)
         again = encode(value)
-    except Exception as error:  # The library has many; all of them mean that these are no bytes of ours.
+    except Exception as error:  # The library raises many types; all of them mean invalid input.
         raise Refused(f"not CBOR: {error}") from None
     require(again == data, "not the one deterministic encoding")
     return value
 
 
-# `type(x) is t` and not `isinstance`: to Python, true is an int and equals 1, even as a map's key. Within a tag, cbor2
-# gives arrays and maps that can't be changed.
+# `type(x) is t` instead of `isinstance`: in Python, True is an int and equals 1, even as a map key. Within a tag, cbor2
+# returns immutable arrays and maps.
 
 
 def uint(value, least: int = 0, most: int = 2**64 - 1) -> int:
@@ -55,7 +55,7 @@ def uint(value, least: int = 0, most: int = 2**64 - 1) -> int:
 
 
 def octets(value, *lengths: int) -> bytes:
-    """A byte string; of one of these lengths, if any is given."""
+    """Requires a byte string, of one of these lengths if any are given."""
     require(type(value) is bytes and (not lengths or len(value) in lengths), f"bytes expected, {lengths}")
     return value
 
@@ -65,7 +65,7 @@ def octets_or_null(value, *lengths: int) -> bytes | None:
 
 
 def text(value, least: int, most: int) -> str:
-    """A text string of so many bytes of UTF-8."""
+    """Requires a text string of `least` to `most` UTF-8 bytes."""
     require(type(value) is str and least <= len(value.encode()) <= most, f"text of {least} to {most} bytes expected")
     return value
 
@@ -76,14 +76,14 @@ def array(value, least: int, most: int) -> list:
 
 
 def record(value, *keys: int) -> list:
-    """The values of a map that has just these keys."""
+    """Returns the values of a map that has exactly these keys."""
     require(isinstance(value, Mapping) and all(type(key) is int for key in value), "a map with integer keys expected")
     require(sorted(value) == sorted(keys), f"keys {sorted(keys)} expected, found {sorted(value)}")
     return [value[key] for key in keys]
 
 
 def tagged(value, tag: str, count: int) -> list:
-    """The values of keys 1 to `count` of a map that says in key 0 what it is."""
+    """Returns the values of keys 1 to `count` of a map whose key 0 is `tag`."""
     found, *values = record(value, *range(count + 1))
     require(found == tag, f"this is {found!r}, not {tag}")
     return values

@@ -1,7 +1,7 @@
-"""Certificates of persons: X.509 chains, and the newest rules of docs/protocol.md by which they count.
+"""Validates users' X.509 certificate chains by the newest rules of docs/protocol.md.
 
-What does not count is not read. A library reads a certificate whole, and refuses some that others take: by choosing one of
-those, a party could spoil the other's proof.
+Only the fields that the rules use are parsed. A library parses the whole certificate, and rejects some that other
+libraries accept, so a party could invalidate the other's proof by choosing such a certificate.
 """
 
 import re
@@ -20,21 +20,21 @@ from .cbor import Refused, octets, require
 MOST = 4
 MOST_BYTES = 4096
 EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
-# Extensions: what the OIDs 2.5.29.15 and so on hold, and that of the list of SCTs (RFC 6962).
+# Extensions, by the DER content of their OIDs: 2.5.29.15 and so on, and the SCT list (RFC 6962).
 KEY_USAGE, ALT_NAME, BASICS, LIMITS, CRLS, PURPOSES = (bytes([0x55, 29, last]) for last in (15, 17, 19, 30, 31, 37))
 SCTS = bytes.fromhex("2b06010401d679020402")
-# A critical extension of another kind can't be ignored, so its certificate is refused.
+# A certificate with any other critical extension is rejected.
 KNOWN = {KEY_USAGE, ALT_NAME, BASICS, LIMITS, CRLS, PURPOSES, SCTS}
 DIGITAL_SIGNATURE, NON_REPUDIATION, KEY_CERT_SIGN = 0, 1, 5
 # emailProtection, and anyExtendedKeyUsage.
 FOR_MAIL = {bytes.fromhex("2b06010505070304"), bytes.fromhex("551d2500")}
-# Signature algorithms, by what their identifiers hold.
+# Signature algorithms, by the DER content of their identifiers.
 ED25519 = bytes.fromhex("06032b6570")
 HASHES = {
     bytes.fromhex("06082a8648ce3d040302"): hashes.SHA256(),
     bytes.fromhex("06082a8648ce3d040303"): hashes.SHA384(),
 }
-# Those of RSA: PKCS #1 v1.5 with a NULL or without, and RSASSA-PSS with a salt as long as the digest.
+# RSA: PKCS #1 v1.5 with or without the NULL parameter, and RSASSA-PSS with a salt as long as the digest.
 RSA_KEY = bytes.fromhex("06092a864886f70d0101010500")
 PKCS1 = "06092a864886f70d0101{:02x}"
 PSS = "06092a864886f70d01010a3034a00f300d0609{0}0500a11c301a06092a864886f70d010108300d0609{0}0500a2030201{1:02x}"
@@ -47,7 +47,7 @@ for _place, _hash in enumerate((hashes.SHA256(), hashes.SHA384(), hashes.SHA512(
 
 
 class Certificate:
-    """One certificate, with what counts in it. Subject and issuer are compared as bytes."""
+    """The fields of a certificate that the rules use. Subject and issuer are compared as bytes."""
 
     def __init__(self, data: bytes):
         require(len(octets(data)) <= MOST_BYTES, "a certificate is too large")
@@ -83,7 +83,7 @@ class Certificate:
         self.limits = within(LIMITS) or b""
 
     def check_time(self, at: int) -> None:
-        """That it is valid at this time, in milliseconds. Its times are whole seconds, and the last one counts."""
+        """Checks that it is valid at this time, in milliseconds. The whole second of notAfter is included."""
         require(self.begin <= at, "a certificate is not valid yet")
         require(at // 1000 * 1000 <= self.end, "a certificate is no longer valid")
 
@@ -100,12 +100,12 @@ class Certificate:
     def authority_key(self):
         try:
             key = load_der_public_key(self.spki)
-        except Exception as error:  # The library has many.
+        except Exception as error:  # The library raises many types.
             raise Refused(f"a key that can't be read: {error}") from None
         if isinstance(key, rsa.RSAPublicKey):
             algorithm, _ = der.fields(*der.fields(self.spki, der.SEQUENCE), der.SEQUENCE, der.BITS)
             require(algorithm == RSA_KEY, "an RSA key for something else")
-            # In whole bytes.
+            # Rounded up to whole bytes.
             require(2048 <= (key.key_size + 7) // 8 * 8 <= 8192, "an RSA key that is too small or too large")
             return key
         curve = isinstance(key, ec.EllipticCurvePublicKey) and key.curve.name in ("secp256r1", "secp384r1")
@@ -116,7 +116,7 @@ class Certificate:
         return self.algorithm == ED25519 or self.algorithm in HASHES or self.algorithm in RSA
 
     def check_issued(self, below: "Certificate") -> None:
-        """That this one's key signed that one."""
+        """Checks that this certificate's key signed `below`."""
         key = self.authority_key()
         try:
             if isinstance(key, openssl.Ed25519PublicKey):
@@ -132,12 +132,12 @@ class Certificate:
             raise Refused("a certificate is not signed by its issuer") from None
 
     def check_constraints(self, path: list["Certificate"]) -> None:
-        """That no name in `path`, below this one, is outside its NameConstraints."""
+        """Checks that all names in `path`, the certificates below this one, satisfy its NameConstraints."""
         constraints.check(self.limits, [(certificate.subject, certificate.names) for certificate in path])
 
 
 def _times(validity: bytes) -> list[int]:
-    """From when to when, in milliseconds."""
+    """Returns the start and end of the validity period, in milliseconds."""
     times = []
     for kind, text in der.values(validity):
         if kind == der.UTC_TIME:
@@ -153,7 +153,7 @@ def _times(validity: bytes) -> list[int]:
 
 
 def _extensions(data: bytes) -> dict[bytes, bytes]:
-    """What each extension holds, by what its OID holds."""
+    """Returns each extension's value, keyed by the DER content of its OID."""
     found = {}
     for _, extension in der.values(*der.fields(data, der.SEQUENCE)):
         tags = der.OID, der.BOOLEAN, der.OCTETS
@@ -165,13 +165,13 @@ def _extensions(data: bytes) -> dict[bytes, bytes]:
 
 
 def _boolean(content: bytes | None) -> bool:
-    """One that may be missing. DER has no false then, but some authorities write it."""
+    """Parses an optional BOOLEAN. DER omits a default of FALSE, but some CAs encode it."""
     require(content in (None, b"\0", b"\xff"), "a BOOLEAN that is none")
     return content == b"\xff"
 
 
 def _flags(extension: bytes) -> set[int]:
-    """The places of the bits that are set in a BIT STRING."""
+    """Returns the positions of the bits that are set in a BIT STRING."""
     (content,) = der.fields(extension, der.BITS)
     require(content != b"" and content[0] < 8, "a BIT STRING that is none")
     bits = "".join(f"{byte:08b}" for byte in content[1:])
@@ -180,7 +180,7 @@ def _flags(extension: bytes) -> set[int]:
 
 @dataclass(frozen=True)
 class Chain:
-    """A signer's certificate and its issuers', each the next one's subject. `key` is the signer's, of 32 bytes."""
+    """A signer's certificate, followed by its issuers' in order. `key` is the signer's 32-byte public key."""
 
     certificates: tuple[Certificate, ...]
     key: bytes
@@ -194,9 +194,9 @@ class Chain:
         return min(certificate.end for certificate in self.certificates)
 
     def verify(self, anchors: list[Certificate], address: str, at: int) -> None:
-        """That an anchor vouches, at this time in milliseconds, for the signer's key being that of `address`."""
+        """Verifies that the chain leads to an anchor and binds the signer's key to `address`, at `at` (ms)."""
         signer = self.certificates[0]
-        # The case of ASCII letters does not count.
+        # The comparison ignores ASCII case.
         names = [(kind, name.lower()) for kind, name in signer.names]
         require((constraints.ADDRESS, address.encode().lower()) in names, f"the certificate is not for {address}")
         for place, certificate in enumerate(self.certificates):
@@ -204,7 +204,7 @@ class Chain:
             certificate.check_role(authority=place > 0)
         why = "no trust anchor issued the certificates"
         for anchor in anchors:
-            # The anchor may stand at the chain's end, too. All others must lead there, each in its place.
+            # The chain may end with the anchor itself. All other certificates must lead to it, in order.
             *below, last = self.certificates
             path = below if last.der == anchor.der else [*below, last]
             if path and path[-1].issuer == anchor.subject:
@@ -244,11 +244,11 @@ def _parse(certificates: tuple[bytes, ...]) -> Chain:
 
 @lru_cache(maxsize=1024)
 def parse_anchor(der: bytes) -> Certificate:
-    """A trust anchor: a CA's certificate. Whether its time has come is asked when it is used."""
+    """Parses a trust anchor, which is a CA's certificate. Its validity period is checked when it is used."""
     anchor = Certificate(der)
     anchor.check_role(authority=True)
     anchor.authority_key()
-    # Old roots signed themselves with SHA-1: that is not looked at.
+    # Old roots are self-signed with SHA-1; such a signature is not checked.
     if anchor.subject == anchor.issuer and anchor.is_signed_as_known():
         anchor.check_issued(anchor)
     return anchor

@@ -1,4 +1,4 @@
-"""The cluster, asked over gRPC. No answer is believed but by its token."""
+"""A gRPC client for the cluster. It trusts an answer only if its token verifies."""
 
 import os
 import time
@@ -6,7 +6,7 @@ from hashlib import sha256
 
 import grpc
 
-# Made from proto/api by protoc: see README.md.
+# Generated from proto/api by protoc: see README.md.
 from fairpost.v1 import exchange_pb2, exchange_pb2_grpc
 
 from . import bls, cose, tls
@@ -20,13 +20,13 @@ PATIENCE = 10
 def channel(address: str, identity: bytes) -> grpc.Channel:
     host, _, port = address.rpartition(":")
     pem, name = tls.pinned_certificate(host.strip("[]"), int(port), identity)
-    # Names in the certificate say nothing, and gRPC insists on one: so it is given one that is there.
+    # The certificate's names are meaningless, but gRPC requires a match, so it is given one of them.
     options = [("grpc.ssl_target_name_override", name)]
     return grpc.secure_channel(address, grpc.ssl_channel_credentials(root_certificates=pem), options)
 
 
 def request(identity: Identity, cluster: bytes, method: str, nro: Nro, evidence: bytes | None):
-    """The signed request. It is good for five minutes, so it is made anew for every call."""
+    """Signs a request. It is valid for five minutes, so each call signs a new one."""
     body = sha256(encode([nro.signed.data, evidence])).digest()
     values = [cluster, method, nro.terms.exchange, body, time.time_ns() // 10**6, os.urandom(16)]
     signed = cose.sign("request", values, identity)
@@ -34,7 +34,7 @@ def request(identity: Identity, cluster: bytes, method: str, nro: Nro, evidence:
 
 
 def ask(trust: Trust, identity: Identity, method: str, nro: Nro, evidence: bytes | None, call: str):
-    """Asks one server after the other, until one answers with a verdict whose token holds."""
+    """Tries the servers in turn, until one returns a verdict whose token verifies."""
     require(nro.terms.cluster == trust.cluster, "the mail is of another cluster")
     why = []
     for name, address, key in trust.views[-1].members.values():
@@ -56,12 +56,12 @@ def ask(trust: Trust, identity: Identity, method: str, nro: Nro, evidence: bytes
 
 
 def redeem(trust: Trust, identity: Identity, nro: Nro):
-    """Hands in the receipt, and gives verdict and token: not Released, if another verdict was there before."""
+    """Submits the receipt, and returns the verdict and its token. An earlier verdict takes precedence over Released."""
     receipt = cose.sign("nrr", [nro.terms.exchange, nro.signed.digest], identity)
     verdict, outcome = ask(trust, identity, "redeem", nro, receipt, "Redeem")
     return verdict, outcome.token
 
 
 def get_proof(trust: Trust, identity: Identity, nro: Nro):
-    """All that proves the verdict: see `formats.make_proof`."""
+    """Fetches the parts of the verdict's proof: see `formats.make_proof`."""
     return ask(trust, identity, "proof", nro, None, "GetProof")[1]

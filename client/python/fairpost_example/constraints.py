@@ -1,14 +1,14 @@
-"""NameConstraints (RFC 5280 §4.2.1.10): for which names an authority may issue certificates."""
+"""Checks NameConstraints (RFC 5280 §4.2.1.10), which limit the names for which a CA may issue certificates."""
 
 import re
 
 from . import der
 from .cbor import require
 
-# Kinds of names, by their tags.
+# GeneralName types, by their tags.
 ADDRESS, DNS, X400, DIRECTORY, URI, IP = 0x81, 0x82, 0xA3, 0xA4, 0x86, 0x87
 TEXTS = ADDRESS, DNS, URI
-# Kinds of texts in names, by their tags. Authorities write TeletexStrings in Latin-1.
+# String types in names, by their tags. CAs write TeletexStrings in Latin-1.
 ENCODINGS = dict.fromkeys((0x0C, 0x12, 0x13, 0x16, 0x1A), "utf-8") | {
     0x14: "latin-1",
     0x1C: "utf-32-be",
@@ -17,7 +17,7 @@ ENCODINGS = dict.fromkeys((0x0C, 0x12, 0x13, 0x16, 0x1A), "utf-8") | {
 
 
 def check(limits: bytes, owners: list[tuple[bytes, list[tuple[int, bytes]]]]) -> None:
-    """That no name of these owners of certificates, each a subject and other names, is outside these constraints."""
+    """Checks that all names in `owners`, each a subject and its alternative names, satisfy the constraints."""
     tags = 0xA0, 0xA1
     permitted, excluded = map(_trees, der.fields(limits, *tags, optional=tags))
     for subject, others in owners:
@@ -28,7 +28,7 @@ def check(limits: bytes, owners: list[tuple[bytes, list[tuple[int, bytes]]]]) ->
                 continue
             require(kind in WITHIN, "a name of a kind whose constraints are not evaluated")
             within = WITHIN[kind]
-            # All of them, since each constraint must be well-formed.
+            # No short-circuiting, since each constraint must be well-formed.
             allowed = [within(name, tree, False) for tree in allowing]
             forbidden = [within(name, tree, True) for tree in forbidding]
             require((not allowed or any(allowed)) and not any(forbidden), "a name is constrained")
@@ -45,13 +45,13 @@ def _trees(subtrees: bytes | None) -> list[tuple[int, bytes]]:
 
 
 LABEL = rb"(?!-)[a-z0-9_-]{1,63}(?<!-)"
-# The last label is no number.
+# The last label must not be a number.
 DOMAIN = rb"(?:" + LABEL + rb"\.)*(?![0-9]+\Z)" + LABEL
 NAME = DOMAIN + rb"|\*\." + LABEL + rb"\." + DOMAIN
 
 
 def _dns_within(name: bytes, tree: bytes, excluded: bool) -> bool:
-    """Whether a constraint that permits or excludes covers a name. With a dot in front it covers subdomains only."""
+    """Whether a permitted or excluded subtree matches a DNS name. With a leading dot it matches subdomains only."""
     name, tree = name.lower(), tree.lower()
     require(len(name) <= 253 and re.fullmatch(NAME, name) is not None, "no DNS name")
     is_tree = re.fullmatch(rb"(?:\.?(?:" + DOMAIN + rb"))?", tree) is not None
@@ -59,13 +59,13 @@ def _dns_within(name: bytes, tree: bytes, excluded: bool) -> bool:
     if len(name) > len(tree):
         return tree == b"" or name.endswith(tree if tree[:1] == b"." else b"." + tree)
     if excluded and name[:1] == b"*":
-        # It stands for any one label.
+        # The wildcard stands for any one label.
         return name[1:] == b"." + tree[1:].partition(b".")[2]
     return name == tree
 
 
 def _ip_within(name: bytes, tree: bytes, _excluded: bool) -> bool:
-    """Whether a constraint, which is an address and a mask, covers an address. It is read up to a difference."""
+    """Whether a constraint (an address and a netmask) matches an address. Stops at the first mismatch."""
     require(len(name) in (4, 16) and len(tree) in (8, 32), "no IP address, or no constraint on them")
     if len(tree) != 2 * len(name):
         return False
@@ -80,7 +80,10 @@ def _ip_within(name: bytes, tree: bytes, _excluded: bool) -> bool:
 
 
 def _address_within(name: bytes, tree: bytes, excluded: bool) -> bool:
-    """A constraint is an address, a host, or with a dot in front all hosts below a domain. Case does not count."""
+    """Whether a constraint matches a mail address, ignoring case.
+
+    A constraint is an address, a host or, with a leading dot, all hosts below a domain.
+    """
     name, tree = name.lower(), tree.lower()
     if b"@" not in name:
         return excluded
@@ -89,18 +92,18 @@ def _address_within(name: bytes, tree: bytes, excluded: bool) -> bool:
         return True
     if tree[:1] == b".":
         return len(host) > len(tree) and host.endswith(tree)
-    # Some authorities write a host with an @ in front.
+    # Some CAs write a host with a leading @.
     return (name if b"@" in tree[1:] else host) == tree.removeprefix(b"@")
 
 
 def _directory_within(name: bytes, tree: bytes, _excluded: bool) -> bool:
-    """Whether a name begins with another one."""
+    """Whether a distinguished name begins with the constraint."""
     beginning = _comparable(tree)
     return _comparable(name)[: len(beginning)] == beginning
 
 
 def _comparable(name: bytes) -> list[list[tuple]]:
-    """The attributes in each SET of a name. Of texts, encoding, case of ASCII letters and number of spaces don't count."""
+    """Returns the attributes in each SET of a name, with string type, ASCII case and spaces normalized."""
     sets = []
     (content,) = der.fields(name, der.SEQUENCE)
     for kind, attributes in der.values(content or b""):

@@ -1,4 +1,4 @@
-"""The signed envelope: COSE_Sign1 (RFC 9052) in the one shape that the CDDL has."""
+"""Signed envelopes: COSE_Sign1 (RFC 9052), as the CDDL restricts it."""
 
 from dataclasses import dataclass
 from hashlib import sha256
@@ -16,13 +16,13 @@ INCLUSION = -1
 
 @dataclass(frozen=True)
 class Signed:
-    """A well-formed envelope. That it is signed is for `verify` to say."""
+    """A well-formed envelope whose signature has yet to be checked with `verify`."""
 
     values: list  # the payload's, from key 1 on
     chain: chain.Chain | None  # of a person
     kid: bytes | None  # of a server
     inclusion: bytes | None  # the ballot proof of a vote
-    data: bytes  # the envelope with an empty unprotected header: as it came, but for a vote's ballot proof
+    data: bytes  # the envelope with an empty unprotected header: as received, except for a vote's ballot proof
     to_be_signed: bytes
     signature: bytes
 
@@ -42,7 +42,10 @@ def typ(kind: str) -> str:
 
 
 def parse(data: bytes, kind: str, count: int, server: bool = False, proved: bool = False) -> Signed:
-    """An envelope of this kind, whose payload has keys 0 to `count`: a server's or a person's, with a proof or not."""
+    """Parses an envelope of this kind, whose payload has keys 0 to `count`.
+
+    `server` selects a server's header instead of a person's, and `proved` requires a ballot proof.
+    """
     sign1 = decode(octets(data), MOST)
     require(type(sign1) is cbor2.CBORTag and sign1.tag == 18, "no COSE_Sign1")
     protected, unprotected, payload, signature = array(sign1.value, 4, 4)
@@ -61,7 +64,7 @@ def parse(data: bytes, kind: str, count: int, server: bool = False, proved: bool
         kid, certificates = octets(who, 32), None
     else:
         kid = None
-        # One certificate stands alone, more stand in an array.
+        # A single certificate is a byte string; several are an array.
         certificates = chain.parse([who] if type(who) is bytes else array(who, 2, chain.MOST))
     return Signed(
         values=tagged(decode(octets(payload)), f"fairpost/{kind}/v1", count),
@@ -75,12 +78,12 @@ def parse(data: bytes, kind: str, count: int, server: bool = False, proved: bool
 
 
 def structure(protected: bytes, payload: bytes) -> bytes:
-    """What is signed: RFC 9052's Sig_structure, without external data."""
+    """Returns the signed bytes: RFC 9052's Sig_structure, without external data."""
     return encode(["Signature1", protected, b"", payload])
 
 
 def sign(kind: str, values: list, identity) -> bytes:
-    """An envelope of this kind by a person: see `identity.Identity`."""
+    """Signs an envelope of this kind with a person's `files.Identity`."""
     certificates = identity.certificates
     x5chain = certificates[0] if len(certificates) == 1 else certificates
     protected = encode({ALG: ED25519, TYP: typ(kind), X5CHAIN: x5chain})

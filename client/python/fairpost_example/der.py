@@ -1,4 +1,4 @@
-"""DER (X.690), as far as certificates take it. What lies within a value is read only when somebody asks."""
+"""Parses the subset of DER (X.690) that certificates need. Nested values are parsed only on demand."""
 
 from .cbor import require
 
@@ -6,7 +6,7 @@ BOOLEAN, INTEGER, BITS, OCTETS, OID, UTC_TIME, TIME, SEQUENCE, SET = 0x01, 0x02,
 
 
 def values(data: bytes) -> list[tuple[int, bytes]]:
-    """The values in `data`, one after the other: each one's tag, a byte, and its content."""
+    """Returns the consecutive values in `data`, each as its tag byte and its content."""
     found = []
     while data:
         head, length = 2, int.from_bytes(data[1:2], "big")
@@ -22,7 +22,7 @@ def values(data: bytes) -> list[tuple[int, bytes]]:
 
 
 def fields(data: bytes, *tags: int, optional: tuple[int, ...] = ()) -> list[bytes | None]:
-    """What the values in `data` hold, which have these tags and no others. For an optional one that is missing: None."""
+    """Returns the contents of the values in `data`, which must have exactly these tags; None for a missing optional."""
     found, contents = values(data), []
     for tag in tags:
         here = bool(found) and found[0][0] == tag
@@ -33,7 +33,7 @@ def fields(data: bytes, *tags: int, optional: tuple[int, ...] = ()) -> list[byte
 
 
 def sequence(content: bytes) -> bytes:
-    """The SEQUENCE that holds this. It has one encoding, so these are the bytes that came."""
+    """Wraps `content` in a SEQUENCE. DER is canonical, so this reproduces the original bytes."""
     length = len(content)
     size = length.to_bytes(2, "big").lstrip(b"\0") if length >= 0x80 else b""
     return bytes([SEQUENCE, 0x80 + len(size) if size else length]) + size + content

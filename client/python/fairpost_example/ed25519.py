@@ -1,6 +1,6 @@
-"""Ed25519 (RFC 8032), strictly: one encoding of each key, and no key or signature point of small order.
+"""Strict Ed25519 (RFC 8032): keys must be canonically encoded, and no key or signature point may have small order.
 
-Libraries differ in which of these odd signatures they take; a judge and the servers must not.
+Libraries differ in which of these edge cases they accept, but verifiers and servers must agree.
 """
 
 from cryptography.exceptions import InvalidSignature
@@ -11,10 +11,10 @@ from .cbor import Refused, require
 
 P = 2**255 - 19
 D = -121665 * pow(121666, -1, P) % P
-# A point P has small order if 8 P is the neutral point: these are the y of all eight.
+# A point P has small order if 8 P is the identity. These are the y coordinates of all eight.
 _Y = 2707385501144840649318225287225658788936804267575313519463743609750303021585
 SMALL_ORDER = {0, 1, P - 1, _Y, P - _Y}
-# What stands before a key's 32 bytes in its DER SubjectPublicKeyInfo (RFC 8410).
+# The prefix of a key's 32 bytes in its DER SubjectPublicKeyInfo (RFC 8410).
 SPKI_PREFIX = bytes.fromhex("302a300506032b6570032100")
 
 
@@ -28,7 +28,7 @@ def _y(point: bytes) -> int:
 
 
 def check_key(key: bytes) -> bytes:
-    """A key of 32 bytes: a point in its one encoding, not of small order."""
+    """Checks that a 32-byte key is a canonically encoded point that does not have small order."""
     y = _y(key)
     require(y < P, "an Ed25519 key that is not canonical")
     require(y not in SMALL_ORDER, "an Ed25519 key of small order")
@@ -40,7 +40,7 @@ def check_key(key: bytes) -> bytes:
 
 def verify(key: bytes, message: bytes, signature: bytes) -> None:
     check_key(key)
-    # OpenSSL compares R byte by byte with the one that it computes, so a second encoding never passes.
+    # OpenSSL compares R byte by byte with the one that it computes, so a non-canonical encoding never passes.
     require(_y(signature[:32]) not in SMALL_ORDER, "a signature whose point is of small order")
     try:
         Ed25519PublicKey.from_public_bytes(key).verify(signature, message)

@@ -1,4 +1,4 @@
-"""Identities and trust files: PEM with labels of our own."""
+"""Reads identities and trust files, which are PEM with Fairpost's own labels."""
 
 import base64
 import os
@@ -49,7 +49,7 @@ def load_identity(path: str) -> Identity:
 
 
 def load_trust(path: str) -> tuple[bytes, Trust]:
-    """The trust file, as it came and as it was understood."""
+    """Returns the trust file, both as raw bytes and parsed."""
     with open(path, encoding="ascii") as file:
         data = block(file.read(), "FAIRPOST CLUSTER TRUST")
     return data, parse_trust(data)

@@ -1,4 +1,4 @@
-"""What is carried and signed: terms, views and trust, leaves and votes, proofs. See proto/fairpost.cddl."""
+"""The signed and transmitted formats: terms, views and trust, leaves and votes, proofs. See proto/fairpost.cddl."""
 
 import re
 import unicodedata
@@ -107,7 +107,7 @@ class View:
 
 
 def parse_view(data: bytes, cluster: bytes | None) -> View:
-    """The genesis, or a later view of `cluster`."""
+    """Parses the genesis, or a later view of `cluster`."""
     value = decode(octets(data), MOST_VIEW_BYTES)
     previous, epoch = None, 0
     if cluster is None:
@@ -138,7 +138,7 @@ def parse_view(data: bytes, cluster: bytes | None) -> View:
     for key in [*array(operators, 0, MOST_KEYS), *array(auditors, 0, MOST_KEYS)]:
         ed25519.check_key(octets(key, 32))
     require(len(set(operators)) == len(operators), "an operator is listed twice")
-    # At least one operator must agree, if there are any, and not more than there are.
+    # If there are operators, the threshold is between 1 and their number.
     uint(agreeing, min(1, len(operators)), len(operators))
 
     skew, grace, shortest, longest, level, retention = record(parameters, *range(6))
@@ -177,7 +177,7 @@ class Trust:
 
 
 def parse_trust(data: bytes, expected: bytes | None = None) -> Trust:
-    """The genesis and views of a cluster; of the expected one, if an id is given."""
+    """Parses a cluster's genesis and views. If `expected` is given, the cluster must have that id."""
     genesis, token, later = tagged(decode(octets(data), MOST_TRUST_BYTES), "fairpost/trust/v1", 3)
     views = [parse_view(genesis, None)]
     cluster, key = views[0].cluster, views[0].key
@@ -241,7 +241,7 @@ def parse_vote(data: bytes) -> Vote:
 
 
 def check_inclusion(leaf: bytes, root: bytes, size: int, index: int, path: list[bytes]) -> None:
-    """That the leaf with this hash is in the tree: RFC 9162, section 2.1.3.2."""
+    """Verifies that the leaf with this hash is in the tree: RFC 9162, section 2.1.3.2."""
     require(index < size <= 2**63, "a leaf outside its tree")
     fn, sn, node = index, size - 1, leaf
     for beside in path:
@@ -267,7 +267,7 @@ def parse_certificate(data: bytes) -> Certificate:
     leaf, votes = record(decode(octets(data)), 0, 1)
     certificate = Certificate(parse_leaf(leaf), [parse_vote(vote) for vote in array(votes, 1, MOST_SERVERS)])
     kids = [vote.signed.kid for vote in certificate.votes]
-    # Strictly: so these are distinct members.
+    # Strictly ascending, so the voters are distinct.
     require(kids == sorted(set(kids)), "votes are not in the order of their signers, or twice")
     return certificate
 
@@ -299,7 +299,7 @@ def parse_proof(data: bytes) -> Proof:
 
 
 def make_proof(trust: bytes, parts, lock: bytes | None) -> bytes:
-    """A proof of what the cluster answered to GetProof."""
+    """Builds a proof from the cluster's response to GetProof."""
     evidence = parts.evidence or None
     values = ["fairpost/proof/v1", trust, parts.nro, evidence, parts.certificate, parts.token, lock]
     return encode(dict(enumerate(values)))

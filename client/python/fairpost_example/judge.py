@@ -1,4 +1,4 @@
-"""The judge: from a proof, and the trust in a cluster, to an answer. No network. See docs/protocol.md."""
+"""Verifies a proof offline, against a cluster's trust file. See docs/protocol.md."""
 
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -28,7 +28,7 @@ def step(name: str):
 
 
 def check_nro(view: View, data: bytes, at: int) -> Nro:
-    """That the sender signed this NRO, if it is decided at this time in milliseconds."""
+    """Verifies the sender's NRO, for a verdict recorded at this time in milliseconds."""
     nro = parse_nro(data)
     terms, chain = nro.terms, nro.signed.chain
     require(terms.cluster == view.cluster, "the terms are for another cluster")
@@ -36,7 +36,8 @@ def check_nro(view: View, data: bytes, at: int) -> Nro:
     require(view.shortest <= lifetime <= view.longest, "the exchange is shorter or longer than the cluster allows")
     require(terms.created <= at + view.skew, "the terms are made later than they are decided")
     require(chain.key_id == terms.sender_key, "signed by another key than the terms name")
-    # At the deadline, so that an expiry can be proved years later, and at the recorded time if that is before it.
+    # The chain must be valid at the deadline, so that an expiry can be proved years later, and also at the recorded
+    # time if that is earlier.
     chain.verify(view.anchors, terms.sender, terms.expires)
     if at < terms.expires:
         chain.verify(view.anchors, terms.sender, at)
@@ -45,7 +46,7 @@ def check_nro(view: View, data: bytes, at: int) -> Nro:
 
 
 def check_evidence(view: View, verdict: int, nro: Nro, data: bytes | None, at: int) -> bytes | None:
-    """That the right party signed what this verdict needs, about this very NRO. Gives its digest."""
+    """Verifies that the right party signed the evidence for this verdict and this NRO. Returns its digest."""
     if verdict == EXPIRED:
         require(data is None, "an expiry with evidence")
         return None
@@ -65,7 +66,7 @@ def check_evidence(view: View, verdict: int, nro: Nro, data: bytes | None, at: i
 
 
 def check_votes(view: View, certificate) -> None:
-    """That a quorum of this view voted for the leaf. `parse_certificate` has seen that the voters are distinct."""
+    """Verifies that a quorum of this view voted for the leaf. `parse_certificate` has rejected duplicate voters."""
     for vote in certificate.votes:
         require(vote.cluster == view.cluster and vote.epoch == view.epoch, "a vote in another cluster or epoch")
         require(vote.signed.kid in view.members, "a vote by nobody in the view")
@@ -86,7 +87,7 @@ def check_certificate(view: View, proof: Proof, nro: Nro, evidence: bytes | None
 
 
 def judge(data: bytes, trusted: Trust, container: bytes | None) -> Finding:
-    """What a proof proves, with the sealed part of the mail or without."""
+    """Verifies a proof, with or without the mail's sealed part, and returns what it proves."""
     with step("proof"):
         proof = parse_proof(data)
     leaf = proof.certificate.leaf
@@ -102,7 +103,7 @@ def judge(data: bytes, trusted: Trust, container: bytes | None) -> Finding:
     with step("certificate"):
         check_certificate(view, proof, nro, evidence)
     with step("token"):
-        # Equal cluster ids are equal geneses, and so equal keys.
+        # Equal cluster ids imply the same genesis, and so the same key.
         bls.verify(trusted.key, bls.verdict_message(view.cluster, leaf.verdict, leaf.exchange), proof.token)
     with step("opening"):
         content = check_opening(proof, nro, leaf.verdict, container)
@@ -114,7 +115,7 @@ def check_opening(proof: Proof, nro: Nro, verdict: int, container: bytes | None)
         require(not proof.fraud, "fraud is claimed, and it takes the sealed mail to see it")
         return "not shown" if verdict == RELEASED else "none"
     require(verdict == RELEASED or not proof.fraud, "only a released mail can be opened")
-    # Also where it can't be opened it must be the right one.
+    # The sealed mail must match the NRO even if it can't be decrypted.
     body = sealed.find_body(container, nro.sealed)
     if verdict != RELEASED:
         return "none"

@@ -1,4 +1,4 @@
-"""The sender's part: from a mail and the recipient's card to a sealed part. Nobody is asked for that."""
+"""The sender's side: seals a mail for the owner of a card. This needs no network."""
 
 import hmac
 import os
@@ -16,13 +16,13 @@ from .files import Identity, block
 from .formats import CMP2, RELEASED, SECONDS, Trust, address, parse_terms
 from .sealed import CHUNK, COLUMNS, MAGIC, SALT, SUITE, VERSION, hkdf, nonce
 
-# What a chunk of the payload holds beside its tag.
+# The plaintext size of a payload chunk, excluding its tag.
 PIECE = CHUNK - 16
 
 
 @dataclass(frozen=True)
 class Card:
-    """What a sender must have of a recipient. An anchor of the cluster vouches for it."""
+    """A recipient's address and public keys, certified under one of the cluster's trust anchors."""
 
     address: str
     key_id: bytes
@@ -30,7 +30,7 @@ class Card:
 
 
 def load_card(path: str, trust: Trust) -> Card:
-    """The card in a text file, if it is its owner's."""
+    """Reads a card from a text file, and verifies that its owner signed it."""
     with open(path, encoding="ascii", errors="replace") as file:
         signed = cose.parse(block(file.read(), "FAIRPOST CARD"), "card", 3)
     if signed.chain is None:
@@ -43,11 +43,11 @@ def load_card(path: str, trust: Trust) -> Card:
 
 
 def seal(mail: bytes, identity: Identity, card: Card, trust: Trust, protocol: int, lifetime: int) -> bytes:
-    """The sealed part. The recipient has so many seconds to accept the mail."""
+    """Returns the sealed part. The recipient has `lifetime` seconds to accept the mail."""
     salt, file_key, created = os.urandom(SALT), os.urandom(16), int(time.time())
     own = chain.parse(identity.certificates)
     sender, *_ = [name.decode() for kind, name in own.certificates[0].names if kind == constraints.ADDRESS]
-    # Terms write a domain in small letters.
+    # In the terms, domains are lower-case.
     mailbox, _, domain = sender.rpartition("@")
     terms = encode(
         {
@@ -67,14 +67,14 @@ def seal(mail: bytes, identity: Identity, card: Card, trust: Trust, protocol: in
     parties = [X25519PublicKey.from_public_bytes(card.sealing_key), identity.sealing_key.public_key()]
     body = age_header(protocol, exchange, lock, parties, file_key) + payload(salt + mail, file_key)
     nro = cose.sign("nro", [terms, sha256(body).digest()], identity)
-    # What the cluster would refuse is refused here.
+    # Reject here what the cluster would reject.
     judge.check_nro(trust.views[-1], nro, created * 1000)
     header = encode({0: "fairpost/sealed/v1", 1: nro})
     return MAGIC + len(header).to_bytes(4, "big") + header + body
 
 
 def age_header(protocol: int, exchange: bytes, lock: bytes, parties: list[X25519PublicKey], file_key: bytes) -> bytes:
-    """The one stanza and its MAC. In CMP1 the lock lies open; in CMP2 each party has a copy that it alone can open."""
+    """Builds the age header: one stanza and its MAC. CMP1 has the plain lock; CMP2 encrypts a copy to each party."""
     arguments, content = [exchange], lock
     if protocol == CMP2:
         arguments.append(sha256(lock).digest())
@@ -85,7 +85,7 @@ def age_header(protocol: int, exchange: bytes, lock: bytes, parties: list[X25519
         content = b"".join(copies)
     words = [f"fairpost-cmp{protocol}".encode(), *(urlsafe_b64encode(argument).rstrip(b"=") for argument in arguments)]
     text = b64encode(content).rstrip(b"=")
-    # The last line is shorter than the others, if need be by all of it.
+    # The last line must be shorter than the others, so it may be empty.
     lines = [text[start : start + COLUMNS] for start in range(0, len(text) + 1, COLUMNS)]
     header = b"\n".join([VERSION, b"-> " + b" ".join(words), *lines, b"---"])
     mac = hmac.digest(hkdf(file_key, b"", b"header"), header, "sha256")

@@ -1,6 +1,6 @@
-"""The sealed mail: the container, the age file in it with our one stanza, and the copies of the lock in CMP2.
+"""Parses and decrypts a sealed mail: the container, its age file with one stanza, and the copies of the lock in CMP2.
 
-Mails are held in memory here, as an example may; Fairpost itself never does.
+For simplicity, this example keeps whole mails in memory. Fairpost itself never does.
 """
 
 import base64
@@ -32,11 +32,11 @@ SUITE = hpke.Suite(hpke.KEM.X25519, hpke.KDF.HKDF_SHA256, hpke.AEAD.CHACHA20_POL
 
 
 class Garbage(Exception):
-    """The sender sealed something else than it signed. With the right token, that accuses the sender."""
+    """The mail does not decrypt to what the sender signed. With the right token, this proves the sender's fraud."""
 
 
 def find_container(mail: bytes) -> bytes:
-    """The sealed part of a mail, or the mail itself if it is the bare part."""
+    """Returns the sealed part of a mail, or the input itself if it is the bare part."""
     if mail.startswith(MAGIC):
         return mail
     parts = [part.get_payload(decode=True) for part in email.message_from_bytes(mail).walk()]
@@ -46,7 +46,7 @@ def find_container(mail: bytes) -> bytes:
 
 
 def split_container(container: bytes) -> tuple[bytes, bytes]:
-    """Header and body."""
+    """Splits a container into its header and body."""
     require(container[:8] == MAGIC, "no sealed mail")
     require(len(container) >= 12, "the container is cut")
     length = int.from_bytes(container[8:12], "big")
@@ -62,7 +62,7 @@ def parse_header(header: bytes) -> Nro:
 
 
 def _base64(data: bytes, url: bool = False) -> bytes:
-    """Unpadded, and no other encoding of the same bytes."""
+    """Decodes base64, which must be unpadded and canonical."""
     alphabet = b"-_" if url else b"+/"
     try:
         found = base64.b64decode(data + b"=" * (-len(data) % 4), altchars=alphabet, validate=True)
@@ -75,7 +75,7 @@ def _base64(data: bytes, url: bool = False) -> bytes:
 @dataclass(frozen=True)
 class Stanza:
     protocol: int
-    lock: bytes | None  # in the open: CMP1
+    lock: bytes | None  # not encrypted to the parties: CMP1
     lock_digest: bytes
     copies: tuple[bytes, ...]  # for the recipient and the sender: CMP2
     header: bytes  # up to and including the dashes of the MAC
@@ -84,7 +84,7 @@ class Stanza:
 
 
 def inspect(body: bytes, protocol: int, exchange: bytes) -> Stanza:
-    """The age header with its one stanza, as this protocol and exchange want it. To be done before signing."""
+    """Parses the age header, and checks its one stanza against the protocol and exchange. Call this before signing."""
     lines: list[bytes] = []
     place = 0
     while not lines or not lines[-1].startswith(b"---"):
@@ -117,7 +117,7 @@ def inspect(body: bytes, protocol: int, exchange: bytes) -> Stanza:
 
 
 def lock_for(stanza: Stanza, exchange: bytes, key: X25519PrivateKey) -> bytes:
-    """The lock, out of the party's own copy in CMP2. To be done before signing."""
+    """Returns the lock; in CMP2, decrypted from the party's own copy. Call this before signing."""
     if stanza.lock is not None:
         return stanza.lock
     for copy in stanza.copies:
@@ -135,12 +135,12 @@ def hkdf(key: bytes, salt: bytes, info: bytes) -> bytes:
 
 
 def nonce(number: int, last: bool) -> bytes:
-    """That of a payload's chunk."""
+    """Returns the nonce of a payload chunk."""
     return number.to_bytes(11, "big") + bytes([last])
 
 
 def _stream(payload: bytes, key: bytes) -> bytes:
-    """The plaintext of an age payload: its nonce, then chunks of 64 KiB, each with a tag, the last one marked."""
+    """Decrypts an age payload: a nonce, then chunks of 64 KiB, each with a tag, the last one marked."""
     if len(payload) < 16:
         raise Garbage("the payload is cut")
     cipher = ChaCha20Poly1305(hkdf(key, payload[:16], b"payload"))
@@ -151,7 +151,7 @@ def _stream(payload: bytes, key: bytes) -> bytes:
         except InvalidTag:
             return None
 
-    # A view: a slice of bytes would copy all that is left, for every chunk.
+    # A memoryview, because slicing bytes would copy the whole remainder for every chunk.
     rest, plaintext = memoryview(payload)[16:], []
     for number, start in enumerate(range(0, max(len(rest), 1), CHUNK)):
         chunk = rest[start : start + CHUNK]
@@ -159,10 +159,10 @@ def _stream(payload: bytes, key: bytes) -> bytes:
         piece = decrypt(number, chunk, last)
         if piece is None:
             raise Garbage("the payload does not decrypt")
-        # The sender, who knows the key, can make one that is both.
+        # The sender knows the key, and can craft a chunk that decrypts both as final and as non-final.
         if last and len(chunk) == CHUNK and decrypt(number, chunk, False) is not None:
             raise Garbage("the last chunk decrypts also as one that is not the last")
-        # Only a plaintext of no bytes ends with an empty chunk.
+        # Only an empty plaintext ends with an empty chunk.
         if not piece and number > 0:
             raise Garbage("the payload ends with an empty chunk")
         plaintext.append(piece)
@@ -170,7 +170,7 @@ def _stream(payload: bytes, key: bytes) -> bytes:
 
 
 def unseal(stanza: Stanza, lock: bytes, token: bytes, content: bytes) -> bytes:
-    """The mail. Token and lock must be the right ones, which callers have seen: then `Garbage` accuses the sender."""
+    """Decrypts the mail. The caller must have verified the token and the lock, so that `Garbage` proves fraud."""
     try:
         key = bls.unlock(lock, token)
     except Refused as refused:
@@ -187,14 +187,14 @@ def unseal(stanza: Stanza, lock: bytes, token: bytes, content: bytes) -> bytes:
 
 
 def find_body(container: bytes, digest: bytes) -> bytes:
-    """The body, which must be the one that the NRO is about: it has this digest."""
+    """Returns the container's body, which must have this digest from the NRO."""
     _, body = split_container(container)
     require(sha256(body).digest() == digest, "the sealed mail is another than the NRO is about")
     return body
 
 
 def open_body(body: bytes, terms: Terms, lock: bytes | None, token: bytes) -> bytes:
-    """The mail; in CMP2 with the lock that a party disclosed."""
+    """Decrypts the body; in CMP2, with the lock that a party disclosed."""
     stanza = inspect(body, terms.protocol, terms.exchange)
     lock = stanza.lock if terms.protocol == CMP1 else lock
     if lock is None or sha256(lock).digest() != stanza.lock_digest:

@@ -1,4 +1,4 @@
-"""Whom one talks to: a server's TLS certificate carries a binding, by which its identity key vouches for the TLS key."""
+"""Authenticates a server by the binding in its TLS certificate: its identity key's signature on the TLS key."""
 
 import socket
 import ssl
@@ -11,13 +11,13 @@ from . import cose, der
 from .cbor import Refused, octets, require, uint
 from .formats import SECONDS
 
-# The extension that holds the binding.
+# The extension that contains the binding.
 OID = x509.ObjectIdentifier("1.2.840.113556.1.8000.2554.20676.5703.19452.33135.52164.5941775.12277652")
 PATIENCE = 10
 
 
 def check_binding(binding: bytes, identity: bytes, tls_key: bytes) -> None:
-    """That this identity key vouches for the TLS key with this digest."""
+    """Verifies that this identity key has signed the TLS key with this digest."""
     signed = cose.parse(binding, "tls-binding", 2, server=True)
     found, created = signed.values
     uint(created, 0, SECONDS)
@@ -26,7 +26,7 @@ def check_binding(binding: bytes, identity: bytes, tls_key: bytes) -> None:
 
 
 def check_certificate(data: bytes, identity: bytes) -> x509.Certificate:
-    """That the holder of this certificate's key speaks for this identity. Its names and dates say nothing."""
+    """Verifies that the certificate's key is bound to this identity. Its names and dates are ignored."""
     try:
         certificate = x509.load_der_x509_certificate(data)
         found = [extension.value.value for extension in certificate.extensions if extension.oid == OID]
@@ -34,17 +34,17 @@ def check_certificate(data: bytes, identity: bytes) -> x509.Certificate:
     except Exception as error:
         raise Refused(f"no certificate: {error}") from None
     require(len(found) == 1, f"{len(found)} bindings in the certificate, expected 1")
-    # X.509 wraps every extension in an OCTET STRING. In it lies another one, since what is in there must be DER.
+    # X.509 wraps every extension in an OCTET STRING. Its content must be DER, so a second one is nested in it.
     (binding,) = der.fields(found[0], der.OCTETS)
     check_binding(binding, identity, sha256(spki).digest())
     return certificate
 
 
 def pinned_certificate(host: str, port: int, identity: bytes) -> tuple[bytes, str]:
-    """The certificate (PEM) that a server shows, if the identity key vouches for it, and a name in it.
+    """Fetches a server's certificate and verifies its binding. Returns the certificate (PEM) and a name in it.
 
-    Whoever answers could show somebody else's. That does not matter: on the connection that counts, gRPC accepts this
-    certificate alone, and the handshake proves that the other end holds its key.
+    An attacker could present another server's certificate here. That is harmless: on the actual connection, gRPC
+    accepts only this certificate, and the handshake proves that the peer has its private key.
     """
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     context.check_hostname, context.verify_mode = False, ssl.CERT_NONE

@@ -3,7 +3,7 @@ rule_files:
   - ../fairpost.rules.yml
 evaluation_interval: 15s
 tests:
-  # n4 is lost, and three members were told that operators know. After ten minutes n3 is lost as well.
+  # n4 is down, and three members have the operators' acknowledgement. After ten minutes n3 goes down as well.
   - interval: 15s
     input_series:
       - {series: 'up{job="fairpost", instance="n3"}', values: '1x40 0x40'}
@@ -38,7 +38,7 @@ tests:
               description: "fairpost has -1 signing members more than its quorum. At 0 the next failure stops the cluster; below 0 it has lost quorum."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostquorummarginzero"
               summary: "fairpost can't tolerate another failure"
-  # One member alone says that operators know: it may be compromised.
+  # Only one member reports the acknowledgement, and it may be compromised.
   - interval: 15s
     input_series:
       - {series: 'fairpost_ready{job="fairpost", instance="n4"}', values: '0x40'}

@@ -3,7 +3,7 @@ rule_files:
   - ../fairpost.rules.yml
 evaluation_interval: 15s
 tests:
-  # Two of four don't sign. The compromised one says that it does, a thousand times.
+  # Two of four members don't sign. The compromised one reports that it does, with the value 1000.
   - interval: 15s
     input_series:
       - {series: 'fairpost_signing{job="fairpost", instance="n1"}', values: '1x40'}
@@ -24,7 +24,7 @@ tests:
               description: "fairpost has -1 signing members more than its quorum. At 0 the next failure stops the cluster; below 0 it has lost quorum."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostquorummarginzero"
               summary: "fairpost can't tolerate another failure"
-  # The others are down. The compromised one does not say whether it signs, and serves what is no number.
+  # The others are down. The compromised member does not report whether it signs, and exposes NaN.
   - interval: 15s
     input_series:
       - {series: 'up{job="fairpost", instance="n1"}', values: '1x4 0x36'}
@@ -41,7 +41,8 @@ tests:
               description: "fairpost has -3 signing members more than its quorum. At 0 the next failure stops the cluster; below 0 it has lost quorum."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostquorummarginzero"
               summary: "fairpost can't tolerate another failure"
-  # The compromised one has each metric twice, with a severity of its own: without it the two are the same alert, which would end the rule.
+  # The compromised member exposes each metric twice, with different `severity` labels. Once the rule overwrites that
+  # label, the two alerts are duplicates, which would make the rule fail.
   - interval: 15s
     input_series:
       - {series: 'fairpost_has_leader{job="fairpost", instance="n1"}', values: '0x40'}
@@ -83,7 +84,7 @@ tests:
               description: "n4 has had no Raft leader for 30 seconds. If all members report this, the cluster makes no progress."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostnoleader"
               summary: "n4 of fairpost has no leader"
-  # The compromised one gives bad shares, and says that it had from itself what is no number.
+  # The compromised member sends invalid shares, and reports NaN as its own count of them.
   - interval: 15s
     input_series:
       - {series: 'fairpost_invalid_shares_total{job="fairpost", instance="n1", member="n4"}', values: '0x10 2x30'}
@@ -97,7 +98,7 @@ tests:
               description: "2 signature shares from n4 failed verification within 15 minutes."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostbadshares"
               summary: "n4 of fairpost sends invalid signature shares"
-  # Verdicts of the others take seconds. The compromised one says that it gave very many at once.
+  # The others' verdicts take seconds. The compromised member reports a huge number of instant ones.
   - interval: 15s
     input_series:
       - {series: 'fairpost_release_seconds_bucket{job="fairpost", instance="n1", stage="whole", le="0.5"}', values: '0x80'}

@@ -3,7 +3,7 @@ rule_files:
   - ../fairpost.rules.yml
 evaluation_interval: 15s
 tests:
-  # Where the manual is served elsewhere, alerts lead there.
+  # If the manual is served elsewhere, alerts link there.
   - interval: 15s
     external_labels: {fairpost_incidents: "https://wiki.example.org/fairpost/incidents"}
     input_series:
@@ -17,7 +17,7 @@ tests:
               description: "Prometheus has not been able to scrape n1 for two minutes: the process, the machine or the network path is down."
               runbook_url: "https://wiki.example.org/fairpost/incidents#fairpostmemberdown"
               summary: "n1 of fairpost is down"
-  # A member is away for longer than a restart takes.
+  # A member is down for longer than a restart takes.
   - interval: 15s
     input_series:
       - {series: 'up{job="fairpost", instance="n1"}', values: '1x40'}
@@ -72,7 +72,7 @@ tests:
       - eval_time: 5m
         alertname: FairpostNotReady
         exp_alerts: []
-  # Three of four are ready: one more failure would be too many.
+  # Three of four are ready: one more failure would cost the quorum.
   - interval: 15s
     input_series:
       - {series: 'fairpost_signing{job="fairpost", instance="n1"}', values: '1x40'}
@@ -96,7 +96,7 @@ tests:
               description: "fairpost has 0 signing members more than its quorum. At 0 the next failure stops the cluster; below 0 it has lost quorum."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostquorummarginzero"
               summary: "fairpost can't tolerate another failure"
-  # Two of four answer at all: there are no verdicts.
+  # Only two of four respond, so there are no verdicts.
   - interval: 15s
     input_series:
       - {series: 'fairpost_signing{job="fairpost", instance="n1"}', values: '1x40'}
@@ -133,7 +133,7 @@ tests:
       - eval_time: 5m
         alertname: FairpostQuorumMarginZero
         exp_alerts: []
-  # One node alone never has a margin.
+  # A single-node cluster never has a margin.
   - interval: 15s
     input_series:
       - {series: 'fairpost_signing{job="fairpost", instance="n1"}', values: '1x40'}
@@ -143,7 +143,7 @@ tests:
       - eval_time: 5m
         alertname: FairpostQuorumMarginZero
         exp_alerts: []
-  # All four are down: nobody is left to say what a quorum is.
+  # All four are down, so no member reports the quorum size.
   - interval: 15s
     input_series:
       - {series: 'up{job="fairpost", instance="n1"}', values: '1x8 0x32'}
@@ -171,7 +171,7 @@ tests:
               description: "fairpost has -3 signing members more than its quorum. At 0 the next failure stops the cluster; below 0 it has lost quorum."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostquorummarginzero"
               summary: "fairpost can't tolerate another failure"
-  # All four are back, and wait: they don't sign, and don't say yet what a quorum is.
+  # All four are back, but still waiting: they don't sign, and don't report the quorum size yet.
   - interval: 15s
     input_series:
       - {series: 'up{job="fairpost", instance="n1"}', values: '1x40'}
@@ -214,7 +214,7 @@ tests:
       - eval_time: 5m
         alertname: FairpostQuorumMarginZero
         exp_alerts: []
-  # Something ends a member every two minutes, and it is ready again before anybody looks.
+  # A member is killed every two minutes, and is ready again before the next scrape.
   - interval: 15s
     input_series:
       - {series: 'up{job="fairpost", instance="n1"}', values: '1x80'}

@@ -24,7 +24,7 @@ tests:
       - eval_time: 5m
         alertname: FairpostNoLeader
         exp_alerts: []
-  # A change each two minutes.
+  # A leader change every two minutes.
   - interval: 15s
     input_series:
       - {series: 'fairpost_leader_changes_total{job="fairpost", instance="n1"}', values: '0x7 1x7 2x7 3x7 4x7 5x7 6x7 7x7 8x7 9x7 10x7'}
@@ -37,7 +37,7 @@ tests:
               description: "8 leader changes within 15 minutes. Each one delays all requests by about a second."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostleaderchanges"
               summary: "fairpost has frequent leader changes"
-  # Two changes within an hour.
+  # Two leader changes within an hour.
   - interval: 15s
     input_series:
       - {series: 'fairpost_leader_changes_total{job="fairpost", instance="n1"}', values: '0x40 1x20 2x40'}
@@ -45,7 +45,7 @@ tests:
       - eval_time: 20m
         alertname: FairpostLeaderChanges
         exp_alerts: []
-  # A clock is 4 s ahead, and 10 are allowed.
+  # A clock is 4 s ahead, and 10 s are allowed.
   - interval: 15s
     input_series:
       - {series: 'fairpost_clock_offset_seconds{job="fairpost", instance="n1", member="n2"}', values: '4x40'}
@@ -59,7 +59,7 @@ tests:
               description: "The clocks of n2 and n1 differ by 40% of the allowed skew. At 100 % one of them stops voting."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostclockskew"
               summary: "Clocks of fairpost differ"
-  # Behind counts as ahead.
+  # A slow clock is treated like a fast one.
   - interval: 15s
     input_series:
       - {series: 'fairpost_clock_offset_seconds{job="fairpost", instance="n1", member="n2"}', values: '-4x40'}
@@ -73,7 +73,7 @@ tests:
               description: "The clocks of n2 and n1 differ by 40% of the allowed skew. At 100 % one of them stops voting."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostclockskew"
               summary: "Clocks of fairpost differ"
-  # Half a second is no trouble.
+  # Half a second is harmless.
   - interval: 15s
     input_series:
       - {series: 'fairpost_clock_offset_seconds{job="fairpost", instance="n1", member="n2"}', values: '-0.5x40'}

@@ -3,7 +3,7 @@ rule_files:
   - ../fairpost.rules.yml
 evaluation_interval: 15s
 tests:
-  # A share does not work.
+  # A key share does not work.
   - interval: 15s
     input_series:
       - {series: 'fairpost_share_usable{job="fairpost", instance="n1"}', values: '1x40'}
@@ -17,7 +17,7 @@ tests:
               description: "The key share of n2 has been unusable for two minutes: it is locked or invalid, or the server is waiting for other members."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostshareclosed"
               summary: "n2 of fairpost is not signing"
-  # After a start it waits for the others.
+  # After a start, a member waits for the others.
   - interval: 15s
     input_series:
       - {series: 'fairpost_share_usable{job="fairpost", instance="n1"}', values: '1x40'}
@@ -48,7 +48,7 @@ tests:
       - eval_time: 1m
         alertname: FairpostShareUsedUp
         exp_alerts: []
-  # A proof is there since before the node started.
+  # A proof of misconduct predates the node's start.
   - interval: 15s
     input_series:
       - {series: 'fairpost_convicted{job="fairpost", instance="n1", member="n3"}', values: '1x40'}
@@ -62,7 +62,7 @@ tests:
               description: "Two signatures of n3 contradict each other: its identity key is compromised, or it runs modified software."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostequivocation"
               summary: "n3 of fairpost has signed conflicting statements"
-  # Two ballots contradict each other, which is no proof for others.
+  # Two ballots conflict, which is not a transferable proof.
   - interval: 15s
     input_series:
       - {series: 'fairpost_convicted{job="fairpost", instance="n1", member="n3"}', values: '0x40'}
@@ -76,7 +76,7 @@ tests:
               description: "Two signatures of n3 contradict each other: its identity key is compromised, or it runs modified software."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostequivocation"
               summary: "n3 of fairpost has signed conflicting statements"
-  # Nothing contradicts anything.
+  # There are no conflicts.
   - interval: 15s
     input_series:
       - {series: 'fairpost_convicted{job="fairpost", instance="n1", member="n3"}', values: '0x40'}
@@ -121,7 +121,7 @@ tests:
               description: "2 signature shares from n3 failed verification within 15 minutes."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostbadshares"
               summary: "n3 of fairpost sends invalid signature shares"
-  # One did an hour ago.
+  # A share failed verification an hour ago.
   - interval: 15s
     input_series:
       - {series: 'fairpost_invalid_shares_total{job="fairpost", instance="n1", member="n3"}', values: '0x10 2x240'}
@@ -129,7 +129,7 @@ tests:
       - eval_time: 60m
         alertname: FairpostBadShares
         exp_alerts: []
-  # A vote is on another log.
+  # A vote comes from a forked log.
   - interval: 15s
     input_series:
       - {series: 'fairpost_forks_total{job="fairpost", instance="n1"}', values: '0x10 1x30'}
@@ -142,7 +142,7 @@ tests:
               description: "n1 received votes for an evidence log that differs from its own. A member is sending conflicting data to different peers."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostforks"
               summary: "The evidence logs of fairpost differ"
-  # One was on another log long ago.
+  # A vote came from a forked log long ago.
   - interval: 15s
     input_series:
       - {series: 'fairpost_forks_total{job="fairpost", instance="n1"}', values: '0x10 1x240'}
@@ -150,7 +150,7 @@ tests:
       - eval_time: 60m
         alertname: FairpostForks
         exp_alerts: []
-  # The log was begun anew; a server that starts again says 0 for a moment.
+  # The log was reset; a restarting server briefly reports era 0.
   - interval: 1m
     input_series:
       - {series: 'fairpost_era{job="fairpost", instance="n1"}', values: '1x70 0 1x19 2x120'}
@@ -183,7 +183,7 @@ tests:
               description: "n1 rejected a snapshot that contradicts its ledger."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostsnapshotfork"
               summary: "A snapshot of fairpost contradicts the entries that a server has applied"
-  # None ever did.
+  # No snapshot ever contradicted the ledger.
   - interval: 15s
     input_series:
       - {series: 'fairpost_snapshot_forks_total{job="fairpost", instance="n1"}', values: '0x40'}
@@ -191,7 +191,7 @@ tests:
       - eval_time: 5m
         alertname: FairpostSnapshotFork
         exp_alerts: []
-  # A TLS certificate ends in ten days.
+  # A TLS certificate expires in ten days.
   - interval: 15s
     input_series:
       - {series: 'fairpost_certificate_not_after_timestamp_seconds{job="fairpost", instance="n1", kind="tls"}', values: '864000x60'}
@@ -204,7 +204,7 @@ tests:
               description: "A certificate of kind tls on n1 expires in 9d 23h 50m 0s."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostcertificateexpiry"
               summary: "A certificate of fairpost expires soon"
-  # It ends in a year.
+  # It expires in a year.
   - interval: 15s
     input_series:
       - {series: 'fairpost_certificate_not_after_timestamp_seconds{job="fairpost", instance="n1", kind="tls"}', values: '31536000x60'}
@@ -212,7 +212,7 @@ tests:
       - eval_time: 10m
         alertname: FairpostCertificateExpiry
         exp_alerts: []
-  # An authority ends in 200 days, which is soon for a new cluster, and not for a new TLS certificate.
+  # A CA expires in 200 days. That is soon for a CA, but would not be for a TLS certificate.
   - interval: 15s
     input_series:
       - {series: 'fairpost_certificate_not_after_timestamp_seconds{job="fairpost", instance="n1", kind="anchor"}', values: '17280000x60'}
@@ -226,7 +226,7 @@ tests:
               description: "A certificate of kind anchor on n1 expires in 199d 23h 50m 0s."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostcertificateexpiry"
               summary: "A certificate of fairpost expires soon"
-  # A change that two servers have signed, and nobody else.
+  # Only two servers have signed a reconfiguration.
   - interval: 15s
     input_series:
       - {series: 'fairpost_epoch_half_ended{job="fairpost", instance="n1"}', values: '0x10 1x40'}
@@ -243,7 +243,7 @@ tests:
               description: "Some servers have signed the end of their epoch, but fewer than a quorum. Mails sealed after that time get no verdict until the reconfiguration completes."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostepochhalfended"
               summary: "A reconfiguration of fairpost is stuck"
-  # Two members hold an epoch for forty minutes, and then three, while the fourth still fetches it.
+  # Two members store a past epoch for forty minutes, and then three, while the fourth is still fetching it.
   - interval: 1m
     input_series:
       - {series: 'fairpost_history_fewest_holders{job="fairpost", instance="n1"}', values: '2x40 3x60'}
@@ -263,7 +263,7 @@ tests:
       - eval_time: 90m
         alertname: FairpostHistoryAtRisk
         exp_alerts: []
-  # The last deadline of the epoch before passes, and only n2 holds it.
+  # The previous epoch's last deadline passes, and only n2 has a copy of its history.
   - interval: 15s
     input_series:
       - {series: 'fairpost_epoch_before_until_timestamp_seconds{job="fairpost", instance="n1"}', values: '240x40'}
@@ -280,7 +280,7 @@ tests:
               description: "The last deadline of the previous epoch has passed, and this member still has no copy of its history."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostepochnotretired"
               summary: "n1 of fairpost is missing the previous epoch's history"
-  # An epoch other than the current one fails again and again.
+  # The server of an epoch other than the current one fails repeatedly.
   - interval: 15s
     input_series:
       - {series: 'fairpost_next_server_ends_total{job="fairpost", instance="n1"}', values: '0+1x20 20x100'}
@@ -294,7 +294,7 @@ tests:
               description: "The current epoch is being served, but the server for the previous or the next one fails repeatedly."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostnextserverfails"
               summary: "n1 of fairpost can't run the previous or next epoch"
-  # It was started again once.
+  # It was restarted once.
   - interval: 15s
     input_series:
       - {series: 'fairpost_next_server_ends_total{job="fairpost", instance="n1"}', values: '0x10 1x109'}
@@ -302,7 +302,7 @@ tests:
       - eval_time: 10m
         alertname: FairpostNextServerFails
         exp_alerts: []
-  # After a change n2 erases its share within a minute, and n1 never.
+  # After a reconfiguration, n2 erases its key share within a minute, and n1 never does.
   - interval: 15s
     input_series:
       - {series: 'fairpost_share_to_erase{job="fairpost", instance="n1"}', values: '0x4 1x80'}

@@ -19,7 +19,7 @@ tests:
               description: "The 99th percentile of verdict latency on one member is 4.955s."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostslowrelease"
               summary: "Verdicts of fairpost are slow"
-  # They are fast; only a stage of retries is slow.
+  # Verdicts are fast; only a retry stage is slow.
   - interval: 15s
     input_series:
       - {series: 'fairpost_release_seconds_bucket{job="fairpost", instance="n1", stage="whole", le="0.05"}', values: '0+15x80'}
@@ -79,7 +79,7 @@ tests:
               description: "An exchange in the log of n1 has been waiting for a quorum of votes for 5m 0s."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostexchangesstuck"
               summary: "Exchanges of fairpost stay undecided"
-  # There is always one under way, and none for long.
+  # Some exchange is always in progress, but none for long.
   - interval: 15s
     input_series:
       - {series: 'fairpost_oldest_undecided_seconds{job="fairpost", instance="n1"}', values: '1 0 2 1 0 3 1 2 0 1 1 0 2 1 0 3 1 2 0 1 2'}
@@ -100,7 +100,7 @@ tests:
               description: "10 requests per second are rejected with reason malformed."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostrejectedspike"
               summary: "n1 of fairpost rejects many requests"
-  # Many ask too early, and one in ten seconds is malformed.
+  # Many requests come too early, and one in ten seconds is malformed.
   - interval: 15s
     input_series:
       - {series: 'fairpost_rejections_total{job="fairpost", instance="n1", reason="undecided"}', values: '0+150x60'}

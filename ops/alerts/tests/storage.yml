@@ -58,7 +58,7 @@ tests:
       - eval_time: 20m
         alertname: FairpostSlowFsync
         exp_alerts: []
-  # A twentieth is left.
+  # 5% of the disk is free.
   - interval: 15s
     input_series:
       - {series: 'fairpost_disk_free_bytes{job="fairpost", instance="n1"}', values: '5000000000x80'}
@@ -72,7 +72,7 @@ tests:
               description: "The data directory's file system will be full within a day at the current rate, or has less than a third free: a snapshot may not fit."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostdiskfilling"
               summary: "The disk of n1 of fairpost is filling up"
-  # Half is left, for a few hours.
+  # Half is free, but will last only a few hours.
   - interval: 15s
     input_series:
       - {series: 'fairpost_disk_free_bytes{job="fairpost", instance="n1"}', values: '50000000000-50000000x80'}
@@ -86,7 +86,7 @@ tests:
               description: "The data directory's file system will be full within a day at the current rate, or has less than a third free: a snapshot may not fit."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostdiskfilling"
               summary: "The disk of n1 of fairpost is filling up"
-  # Half is left, and nearly nothing comes.
+  # Half is free, and usage barely grows.
   - interval: 15s
     input_series:
       - {series: 'fairpost_disk_free_bytes{job="fairpost", instance="n1"}', values: '50000000000-1000x80'}
@@ -95,7 +95,7 @@ tests:
       - eval_time: 20m
         alertname: FairpostDiskFilling
         exp_alerts: []
-  # A quarter is left, and nothing comes: there is no room for a second ledger.
+  # A quarter is free, and usage is constant: there is no room for a second copy of the ledger.
   - interval: 15s
     input_series:
       - {series: 'fairpost_disk_free_bytes{job="fairpost", instance="n1"}', values: '25000000000x80'}

@@ -1,13 +1,13 @@
-# For the machine that watches. It comes through each server's nginx (nginx-metrics.conf).
+# Prometheus on the monitoring host. It scrapes each server through that server's nginx (nginx-metrics.conf).
 
 global:
   scrape_interval: 15s
   evaluation_interval: 15s
-  # Where this site serves the manual's page on incidents: alerts lead there.
+  # The URL of your copy of docs/incidents.md, to which alerts link.
   # external_labels:
   #   fairpost_incidents: https://wiki.example.org/fairpost/incidents
 
-# The package has alerts; where others are in use, take those away.
+# The package's alert rules. Remove this if you use your own.
 rule_files:
   - /usr/share/fairpost/alerts/*.yml
 
@@ -25,7 +25,7 @@ scrape_configs:
           - cork.post.example.org:9443
           - dresden.post.example.org:9443
     relabel_configs:
-      # athens, not athens.post.example.org:9443: as the cluster calls it.
+      # Use the member's name as the instance: athens, not athens.post.example.org:9443.
       - source_labels: [__address__]
         regex: '([^.]+)\..*'
         target_label: instance

@@ -1,1 +1,1 @@
-"""The dashboards, one in each file, and what they have in common."""
+"""The dashboard definitions, one per module, and their shared helpers."""

@@ -1,9 +1,9 @@
-"""What all panels and dashboards have in common: data source, job and instance, units, legends."""
+"""Helpers shared by all panels and dashboards: data source, job and instance, units, legends."""
 
 SOURCE = {"type": "prometheus", "uid": "${datasource}"}
-# In every selector, so that one Grafana serves several clusters.
+# Part of every selector, so that one Grafana can serve several clusters.
 ALL = 'job="$job", instance=~"$instance"'
-# Where only 0 is good.
+# Thresholds for values that should be 0.
 NONE = [("green", None), ("red", 1)]
 
 
@@ -77,7 +77,7 @@ def stat(title, description, unit, targets, **more):
     return panel(title, description, unit, targets, kind="stat", size=(4, 4), **more)
 
 
-# Grafana takes the first that it finds.
+# Grafana preselects the first value.
 ONE = {"current": {}, "includeAll": False, "multi": False}
 ANY = {"allValue": ".+", "current": {"text": "All", "value": "$__all"}, "includeAll": True, "multi": True}
 
@@ -138,7 +138,7 @@ def dashboard(name, title, description, panels, jobs=CLUSTERS):
                     "refresh": 1,
                     "type": "datasource",
                 },
-                # Sums over several clusters mean nothing. One that is down has no series but up.
+                # Sums over several clusters are meaningless. A cluster that is down has only the series `up`.
                 variable("job", "Job", f'label_values(up{{job=~"{jobs}"}}, job)', ONE),
                 variable("instance", "Instance", 'label_values(up{job="$job"}, instance)', ANY),
             ]

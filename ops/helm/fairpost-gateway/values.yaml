@@ -1,4 +1,4 @@
-# The mail gateway. Postfix and the ingress with TLS are yours. See docs/kubernetes.md.
+# Deploys the mail gateway. You provide Postfix and an ingress with TLS. See docs/kubernetes.md.
 
 image:
   # Required: the registry to which you pushed the image.
@@ -55,7 +55,7 @@ service:
 # Lists of peers (NetworkPolicyPeer). The first two are required; an empty metricsFrom admits nobody.
 networkPolicy:
   enabled: true
-  # LMTP has no authentication: whoever reaches it sends certified mail as any customer. Name Postfix alone.
+  # LMTP has no authentication: anybody who reaches it can send certified mail as any customer. List only Postfix.
   postfixFrom: []
   # Your ingress, for the pages, the directory and the API.
   webFrom: []

@@ -1,4 +1,4 @@
-# One member. Four members in one Kubernetes are one point of compromise. See docs/kubernetes.md.
+# Deploys one member. Four members in one Kubernetes cluster are a single point of compromise. See docs/kubernetes.md.
 
 image:
   # Required: the registry to which you pushed the image.
@@ -9,7 +9,7 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# Required: the name that `fairpostctl node init` got.
+# Required: the name that you passed to `fairpostctl node init`.
 name: ""
 # Required: a Secret with identity.key and tls.pem. It is mounted at /etc/fairpost/keys.
 secretName: ""
@@ -28,7 +28,7 @@ storage:
   className: ""
   accessMode: ReadWriteOnce
 
-# What the address on the member's card leads to. TLS ends in the pod.
+# The Service behind the address on the member's node card. TLS terminates in the pod.
 service:
   type: LoadBalancer
   port: 7400
@@ -37,7 +37,7 @@ service:
   annotations: {}
   # If the load balancer is dual-stack, give the member's DNS name both A and AAAA records.
   ipFamilyPolicy: PreferDualStack
-  # Local keeps clients' addresses, by which the member limits connections and requests.
+  # "Local" preserves clients' source addresses, by which the member limits connections and requests.
   externalTrafficPolicy: Local
 
 networkPolicy:

@@ -1,4 +1,4 @@
-"""The package's tests run against the trial cluster that ../run has started."""
+"""Fixtures for the Python package's tests, which run against the trial cluster that ../run has started."""
 
 import asyncio
 import os
@@ -14,12 +14,12 @@ TRIAL = Path(os.environ["TRIAL_DIRECTORY"])
 TRUST = TRIAL / "cluster/cluster.trust"
 CA = TRIAL / "cluster/ca"
 LETTER = "From: anna@example.org\r\nTo: ben@example.net\r\nSubject: Notice\r\n\r\nGrüße\r\n".encode()
-# Only a hang takes so long.
+# Long enough that only a hang reaches it.
 HANG = 300
 
 
 class Awaited:
-    """Lets one test serve both clients."""
+    """Wraps the asyncio client in blocking calls, so that one test covers both clients."""
 
     def __init__(self, *args, **kwargs):
         self.client = fairpost.AsyncClient(*args, **kwargs)

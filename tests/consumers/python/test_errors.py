@@ -1,4 +1,4 @@
-"""Which exception says what."""
+"""Tests which exception each failure raises."""
 
 import io
 import os

@@ -1,4 +1,4 @@
-"""Identities, cards and trust files."""
+"""Tests identities, cards and trust files."""
 
 import codecs
 import io

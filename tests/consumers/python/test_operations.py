@@ -1,4 +1,4 @@
-"""Every operation, with both clients."""
+"""Tests every operation, with the blocking and the asyncio client."""
 
 import email
 import io

@@ -1,4 +1,4 @@
-"""Concurrency, cancellation, signals, exit and fork."""
+"""Tests concurrency, cancellation, signals, interpreter exit and fork."""
 
 import asyncio
 import io

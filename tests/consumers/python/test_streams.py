@@ -1,4 +1,4 @@
-"""File objects, pipes and large mails."""
+"""Tests file objects, pipes and large mails."""
 
 import filecmp
 import io
@@ -13,7 +13,7 @@ MIB = 1 << 20
 
 
 class Trickle(io.RawIOBase):
-    """Moves a few bytes at a time and can't seek, like a socket."""
+    """A stream that transfers a few bytes at a time and can't seek, like a socket."""
 
     def __init__(self, data=b""):
         self.data = data
@@ -63,7 +63,7 @@ def test_exceptions_of_file_objects_pass_through(client, anna, ben):
 
 
 def peak_memory(size):
-    """Seals blocking, opens under asyncio, and verifies. Returns the peak resident size in bytes."""
+    """Seals with the blocking client, opens under asyncio, and verifies. Returns the peak resident size in bytes."""
     with open("large.eml", "wb") as file:
         file.write(LETTER)
         file.writelines((b"x" * 62 + b"\r\n") * (MIB // 64) for _ in range(size // MIB))

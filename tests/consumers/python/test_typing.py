@@ -1,4 +1,4 @@
-"""The type hints of the installed package."""
+"""Tests the type hints of the installed package."""
 
 import inspect
 import subprocess

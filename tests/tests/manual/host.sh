@@ -1,4 +1,4 @@
-# Makes a host of the namespaces that this runs in, and runs the steps in $HOST/steps on it: see host.rs.
+# Sets up a simulated host in the current namespaces, and runs the steps in $HOST/steps on it: see host.rs.
 set -euo pipefail
 ip link set lo up
 cp -a /etc "$HOST/etc"
@@ -14,13 +14,13 @@ user() {
 }
 user fairpost 990
 user fairpost-gateway 991
-# What the package has in /usr/share, beside what is there.
+# Adds the package's files to the existing contents of /usr/share.
 mkdir "$HOST/there" "$HOST/share"
 mount --bind /usr/share "$HOST/there"
 ln -s "$HOST"/there/* "$HOST/share"
 ln -sfn "$OPS" "$HOST/share/fairpost"
 mount --bind "$HOST/share" /usr/share
-# A Postfix as a new machine has it.
+# A minimal Postfix configuration, as on a new machine.
 [ -e /etc/postfix/main.cf ] || cat > /etc/postfix/main.cf <<END
 compatibility_level = 3.6
 inet_interfaces = loopback-only
@@ -47,7 +47,7 @@ run() {
 for step in "$HOST"/steps/*.sh; do
     step=${step%.sh}
     end=$((SECONDS + 20))
-    # A busy machine may keep a server from its leader for a moment: who only looks, looks again.
+    # On a busy machine a server may briefly lose its leader, so read-only steps are retried.
     until run "$step"; do
         [ -e "$step.looks" ] && [ $SECONDS -lt $end ] || exit 0
         sleep 0.5

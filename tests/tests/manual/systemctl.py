@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
-"""What systemctl does with our units, where no systemd runs: for the tests of the manual.
+"""A stand-in for systemctl, which runs Fairpost's units without systemd for the manual's tests.
 
-It runs the unit's ExecStart as the unit's user, is told by it how it is (sd_notify(3)), and `start` returns at READY=1.
-What the unit forbids is not forbidden here; the unit itself is checked elsewhere.
+It runs the unit's ExecStart as the unit's user and receives its sd_notify(3) messages; `start` returns at READY=1. The
+unit's sandboxing is not enforced; other tests check the unit itself.
 """
 
 import os
@@ -23,12 +23,12 @@ GATEWAY = "fairpost-gateway"
 
 
 def full(name):
-    """The unit's whole name. All but the mail gateway are instances of the servers' unit."""
+    """Returns the unit's full name. All but the mail gateway are instances of the servers' template unit."""
     return f"{name}.service" if name == GATEWAY else f"fairpostd@{name}.service"
 
 
 def unit(name):
-    """The settings of the [Service] of this unit, and its description."""
+    """Returns the unit's [Service] settings and its description."""
     text = (UNITS / full(name).replace(f"@{name}", "@")).read_text().replace("%i", name)
     lines = [line.partition("=") for line in text.splitlines() if "=" in line and not line.startswith("#")]
     return {key: value for key, _, value in lines}
@@ -39,14 +39,14 @@ def file(name, kind):
 
 
 def tell(name, kind, text):
-    """Writes a file of the instance, which nobody sees half written."""
+    """Atomically writes one of the instance's state files."""
     new = UNITS / f"{name}.{kind}.new"
     new.write_text(text)
     new.replace(file(name, kind))
 
 
 def told(name, kind):
-    """What such a file says; None if there is none."""
+    """Reads one of the instance's state files; None if it does not exist."""
     try:
         return file(name, kind).read_text()
     except FileNotFoundError:
@@ -54,7 +54,7 @@ def told(name, kind):
 
 
 def process(name):
-    """The id of the instance's process, if it runs."""
+    """Returns the instance's PID, if it is running."""
     try:
         number = int(file(name, "pid").read_text())
         os.kill(number, 0)
@@ -74,7 +74,7 @@ def wait(what, seconds, probe):
 
 
 def supervise(name, settings):
-    """In a process of its own: the instance, until it ends."""
+    """Runs the instance until it exits. Called in a separate process."""
     user = pwd.getpwnam(settings["User"])
     state = pathlib.Path("/var/lib", settings["StateDirectory"])
     state.mkdir(parents=True, exist_ok=True)
@@ -92,7 +92,7 @@ def supervise(name, settings):
         "WATCHDOG_USEC": str(int(settings["WatchdogSec"].removesuffix("s")) * 1_000_000),
     }
     if name != GATEWAY:
-        # All are on one machine here.
+        # All servers share one machine here, so each listens on its own address.
         address = socket.gethostbyname(f"{name}.example.org")
         environment |= {"FAIRPOSTD_LISTEN": f"{address}:7400", "FAIRPOSTD_METRICS_LISTEN": f"{address}:7500"}
     with open(file(name, "log"), "a", encoding="utf8") as log:
@@ -163,7 +163,7 @@ def status(name):
     print(f"     Active: {'active (running)' if number else 'inactive (dead)'}")
     if not number:
         sys.exit(3)
-    # Health is looked at a moment after READY=1.
+    # The first health status arrives shortly after READY=1.
     words = wait("a status", START_SECONDS, lambda: told(name, "status"))
     print(f'     Status: "{words}"')
 

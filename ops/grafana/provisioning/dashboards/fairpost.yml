@@ -1,5 +1,5 @@
-# Has Grafana show the dashboards of ops/dashboards. Copy to /etc/grafana/provisioning/dashboards/, and the *.json files of
-# ops/dashboards to the folder below.
+# Provisions the dashboards in ops/dashboards. Copy this file to /etc/grafana/provisioning/dashboards/, and the *.json
+# files in ops/dashboards to the directory below.
 apiVersion: 1
 providers:
   - name: fairpost

@@ -1,4 +1,4 @@
-# Where Grafana finds the Prometheus that scrapes the cluster. Copy to /etc/grafana/provisioning/datasources/.
+# The Grafana data source for the cluster's Prometheus. Copy this file to /etc/grafana/provisioning/datasources/.
 apiVersion: 1
 datasources:
   - name: Prometheus
@@ -8,5 +8,5 @@ datasources:
     url: http://127.0.0.1:9090
     isDefault: true
     jsonData:
-      # As scrape_interval in prometheus.yml: $__rate_interval is made from it.
+      # Must equal scrape_interval in prometheus.yml: $__rate_interval is derived from it.
       timeInterval: 15s

@@ -14,7 +14,7 @@
 {{- fail "give exactly one of --set-file proposal=cluster.proposal and --set-file joins=cluster.trust" }}
 {{- end }}
 {{- if .Values.joins }}
-{{- /* cluster.change is not here: `fairpostctl change apply` brings it, and the member stores it. */}}
+{{- /* cluster.change is not here: `fairpostctl change apply` sends it, and the member stores it. */}}
 {{- $_ := set $own "joins" (dict "change" "cluster.change" "trust" "before.trust") }}
 {{- end -}}
 apiVersion: v1

@@ -3,7 +3,7 @@ kind: StatefulSet
 metadata:
   {{- include "fairpost.metadata" . | nindent 2 }}
 spec:
-  # Not a value: a second pod would be a second server with the same identity.
+  # Not configurable: a second pod would be a second server with the same identity.
   replicas: 1
   {{- include "fairpost.statefulSet" . | nindent 2 }}
       containers:
