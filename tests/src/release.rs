@@ -54,13 +54,13 @@ impl Release {
     pub async fn cluster(&self, settings: Settings) -> anyhow::Result<Cluster> {
         let mut cluster = Cluster::prepare_with(&self.program("fairpostctl"), settings, &[])?;
         cluster.nodes.iter_mut().for_each(|node| node.run_program(self.program("fairpostd")));
-        (0..4).try_for_each(|node| cluster.launch(node))?;
+        (0..cluster.nodes.len()).try_for_each(|node| cluster.launch(node))?;
         let dir = cluster.path().display().to_string();
         let ceremony = ["key", "ceremony", "--timeout", "20", "--dir", &dir];
         let made = async || (self.run("fairpostctl", ceremony).await.ok()?.code == Some(0)).then_some(());
         eventually("the key ceremony", made).await?;
         cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust"))?;
-        for node in 0..4 {
+        for node in 0..cluster.nodes.len() {
             cluster.ready(node).await?;
         }
         Ok(cluster)

@@ -129,12 +129,15 @@ fn shapes(target: &Target) -> Vec<Shape> {
 
 /// The tree with one item grown to about this length: a string longer, a list with its last item many times.
 fn grown(mut tree: Node, item: usize, length: usize) -> Vec<u8> {
-    if let Some(node) = tree.nth(item) {
-        let each = match node {
-            Node::List { items, .. } => items.last().map_or(1, |last| last.to_bytes().len()),
-            _ => 1,
-        };
-        node.apply(&Edit::Resize(length / each.max(1)));
+    match tree.nth(item) {
+        // `Edit::Resize` caps a list's length, which would make both sizes of the input the same.
+        Some(Node::List { items, .. }) => {
+            if let Some(last) = items.last().cloned() {
+                items.resize(length / last.to_bytes().len().max(1), last);
+            }
+        }
+        Some(node) => node.apply(&Edit::Resize(length)),
+        None => {}
     }
     tree.to_bytes()
 }

@@ -61,6 +61,18 @@ fn quadratic_work_is_found() {
 }
 
 #[test]
+fn quadratic_work_on_long_lists_is_found() {
+    let target = Target::new("rules-list", |bytes| {
+        let Some(cbor::Node::List { items, .. }) = cbor::parse(bytes) else { return Err("at 0") };
+        let steps = items.len() / 8;
+        (0..steps * steps).for_each(|step| _ = std::hint::black_box(step));
+        Ok(())
+    });
+    let fault = growth::check(&target.seed([0x81, 0]).longest(200_000).memory(1000, 1 << 20)).unwrap_err();
+    assert!(fault.contains("item 0 of seed 0") && fault.contains("more than linear"), "{fault}");
+}
+
+#[test]
 fn errors_that_help_nobody_are_found() {
     for (error, complaint) in [
         (String::new(), "of 0 characters"),

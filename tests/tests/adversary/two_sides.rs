@@ -100,7 +100,7 @@ async fn whoever_says_two_things_at_two_nodes_at_once_gets_one_verdict() {
     .await;
 }
 
-/// Shows every order to all, but to one that it likes best the contrary of what there was, in the other order.
+/// Replicates every forwarded batch to all honest nodes, but sends its own vote to only one of them.
 async fn lead(
     stage: &Stage,
     reign: &Reign,
