@@ -8,7 +8,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use fairpost_tests::{mix, world};
+use fairpost_tests::{chaos, fault_injection};
 
 /// The seed, and for how many minutes. A process of its own has them: it starts itself once more in a sandbox.
 const SET: [&str; 2] = ["FAIRPOST_ADVERSARY_SEED", "FAIRPOST_ADVERSARY_MINUTES"];
@@ -24,8 +24,8 @@ fn main() -> anyhow::Result<()> {
     if let (Ok(set), Ok(long)) = (std::env::var(seed), std::env::var(minutes)) {
         let length = Duration::from_secs(60 * number(&long, minutes)?);
         let set = number(&set, seed)?;
-        world::sandboxed("adversary", length + MORE, async {
-            let counts = Box::pin(mix::run(set, length)).await.with_context(|| format!("--seed {set}"))?;
+        fault_injection::sandboxed("adversary", length + MORE, async {
+            let counts = Box::pin(chaos::run(set, length)).await.with_context(|| format!("--seed {set}"))?;
             println!("all holds: {counts}");
             Ok(())
         });

@@ -14,7 +14,7 @@ use fairpost::SealedMail;
 use fairpost::client::{Client, Options};
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::rogue::Rogue;
-use fairpost_tests::{Cluster, People, Settings};
+use fairpost_tests::{Cluster, Parties, Settings};
 use tokio::task::JoinSet;
 
 /// The node that is killed, and whose keys the rogue has.
@@ -23,7 +23,7 @@ const LAST: usize = 3;
 const WARM_UP: Duration = Duration::from_secs(2);
 
 struct Load {
-    people: Arc<People>,
+    people: Arc<Parties>,
     client: Client,
     mails: Vec<SealedMail>,
     clients: usize,
@@ -71,7 +71,7 @@ async fn main() -> anyhow::Result<()> {
     let mut number = |default: usize| arguments.next().map_or(Ok(default), |text| text.parse::<usize>());
     let (clients, seconds) = (number(16)?, number(8)?);
     let mut cluster = Cluster::start(Settings::default()).await?;
-    let people = Arc::new(People::new(&cluster)?);
+    let people = Arc::new(Parties::new(&cluster)?);
     // More than the fastest machine can redeem meanwhile.
     let count = 4 * (seconds + WARM_UP.as_secs() as usize) * 400;
     println!("sealing {count} mails");

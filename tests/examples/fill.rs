@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::Context as _;
-use fairpost_tests::{Filling, fill, fill_with_tokens};
+use fairpost_tests::{FillOptions, fill, fill_with_tokens};
 
 #[tokio::main]
 async fn main() -> anyhow::Result<()> {
@@ -20,7 +20,7 @@ async fn main() -> anyhow::Result<()> {
     let (exchanges, block, people) = (number(None)?, number(Some(64))?, number(Some(1000))?);
     let threads = std::thread::available_parallelism()?.get();
     let started = Instant::now();
-    let filling = Filling { exchanges, block, people, threads };
+    let filling = FillOptions { exchanges, block, people, threads };
     let filled =
         if has_tokens { fill_with_tokens(&folder, filling).await? } else { fill(&folder, filling).await? };
     println!(

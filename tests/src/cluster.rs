@@ -1,6 +1,6 @@
 //! Creates and controls a test cluster of real `fairpostd` processes.
 
-mod successor;
+mod epoch_change;
 
 use std::ffi::OsString;
 use std::fs::File;
@@ -28,8 +28,8 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
-use crate::{Ended, dealer, run};
-pub use successor::{beginning, begun};
+use crate::{CommandOutput, dealer, run};
+pub use epoch_change::{beginning, begun};
 
 /// The timeout for any single step of a test. It is generous because machines are shared and slow: it only catches
 /// hangs.
@@ -325,7 +325,7 @@ impl Cluster {
 
     /// Runs `fairpostctl` against this cluster, with a longer timeout than the default: on a busy machine, a member
     /// that is silent for a few seconds is not down.
-    pub async fn ctl(&self, words: &str) -> anyhow::Result<Ended> {
+    pub async fn ctl(&self, words: &str) -> anyhow::Result<CommandOutput> {
         let dir = self.path().display().to_string();
         let words = words.split(' ').chain(["--timeout", "20", "--dir", &dir]);
         run("fairpostctl", words, b"").await

@@ -14,7 +14,7 @@ use crate::cluster::PATIENCE;
 use crate::{binary, within};
 
 /// The exit code and output of a command.
-pub struct Ended {
+pub struct CommandOutput {
     /// The exit code; `None` if a signal killed the process.
     pub code: Option<i32>,
     /// Standard output.
@@ -23,7 +23,7 @@ pub struct Ended {
     pub err: String,
 }
 
-impl fmt::Debug for Ended {
+impl fmt::Debug for CommandOutput {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let out = String::from_utf8_lossy(&self.out);
         write!(f, "code {:?}\n--- standard output:\n{out}\n--- standard error:\n{}", self.code, self.err)
@@ -38,7 +38,7 @@ pub async fn run<A: AsRef<OsStr>>(
     name: &str,
     arguments: impl IntoIterator<Item = A>,
     input: &[u8],
-) -> anyhow::Result<Ended> {
+) -> anyhow::Result<CommandOutput> {
     let mut process = Command::new(binary(name))
         .args(arguments)
         .env(TIMEOUT.0, TIMEOUT.1)
@@ -55,7 +55,7 @@ pub async fn run<A: AsRef<OsStr>>(
     let working = async { tokio::join!(process.wait_with_output(), feed).0 };
     let output = within(name, working).await??;
     let err = String::from_utf8_lossy(&output.stderr).into_owned();
-    Ok(Ended { code: output.status.code(), out: output.stdout, err })
+    Ok(CommandOutput { code: output.status.code(), out: output.stdout, err })
 }
 
 /// Waits for a process to exit, and collects its piped output. On timeout, kills it and returns an error.

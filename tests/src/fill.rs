@@ -55,7 +55,7 @@ const LIFETIME: Span = Span::from_seconds(3600);
 
 /// The amount and shape of the data to generate.
 #[derive(Clone, Copy, Debug)]
-pub struct Filling {
+pub struct FillOptions {
     /// The number of exchanges, all with the verdict Released.
     pub exchanges: usize,
     /// The number of exchanges per block.
@@ -68,7 +68,7 @@ pub struct Filling {
 
 /// The size of the generated data.
 #[derive(Clone, Copy, Debug)]
-pub struct Filled {
+pub struct FillReport {
     /// The number of exchanges.
     pub exchanges: usize,
     /// The size of one node's ledger.
@@ -85,16 +85,16 @@ struct Member {
 
 /// Fills all nodes of the cluster that `fairpostctl init` created in this directory. No node may ever have run. Deals a
 /// key if the cluster has none yet.
-pub async fn fill(cluster: &Path, filling: Filling) -> anyhow::Result<Filled> {
+pub async fn fill(cluster: &Path, filling: FillOptions) -> anyhow::Result<FillReport> {
     fill_all(cluster, filling, false).await
 }
 
 /// Like [`fill`], but also creates every exchange's token.
-pub async fn fill_with_tokens(cluster: &Path, filling: Filling) -> anyhow::Result<Filled> {
+pub async fn fill_with_tokens(cluster: &Path, filling: FillOptions) -> anyhow::Result<FillReport> {
     fill_all(cluster, filling, true).await
 }
 
-async fn fill_all(cluster: &Path, filling: Filling, with_tokens: bool) -> anyhow::Result<Filled> {
+async fn fill_all(cluster: &Path, filling: FillOptions, with_tokens: bool) -> anyhow::Result<FillReport> {
     let trust = cluster.join("cluster.trust");
     let trust = if trust.exists() { fairpost::trust::load(&trust)? } else { dealer::deal(cluster)? };
     let key = with_tokens.then(|| dealer::whole_key(cluster, &trust)).transpose()?;
@@ -158,7 +158,7 @@ async fn fill_all(cluster: &Path, filling: Filling, with_tokens: bool) -> anyhow
     for member in members.iter().skip(1) {
         copy(&first.config.data.join(ledger), &member.config.data.join(ledger))?;
     }
-    Ok(Filled {
+    Ok(FillReport {
         exchanges: filling.exchanges,
         ledger_bytes: bytes_in(&first.config.data.join(ledger))?,
         witness_bytes: bytes_in(&first.config.data.join(witness))?,
@@ -176,7 +176,7 @@ pub fn open_ledger(config: &Config, trust: &Trust) -> anyhow::Result<(Ledger, Ar
     Ok((Ledger::open(LedgerOpenOptions::new(Arc::clone(&folder), MemoryBudget::default(), report))?, folder))
 }
 
-fn people(ca: &Path, filling: Filling) -> anyhow::Result<Vec<Identity>> {
+fn people(ca: &Path, filling: FillOptions) -> anyhow::Result<Vec<Identity>> {
     let now = fairpost::now();
     let person = |number: usize| {
         let address = Address::parse(&format!("person-{number:05}@example.org"))?;

@@ -52,7 +52,7 @@ pub struct Event {
 
 /// The final state of an exchange, read after all faults are healed.
 #[derive(Clone, Debug, Default)]
-pub struct Final {
+pub struct FinalState {
     /// Each node's response to a request for the verdict.
     pub nodes: BTreeMap<usize, Answer>,
     /// Each node's response to a request for the proof.
@@ -67,7 +67,7 @@ pub struct History {
     /// The clients' operations, in any order.
     pub events: Vec<Event>,
     /// The final state of each exchange that a client sent a request about.
-    pub finals: BTreeMap<ExchangeId, Final>,
+    pub finals: BTreeMap<ExchangeId, FinalState>,
     /// The size and root of each node's evidence log, after all nodes have caught up.
     pub logs: BTreeMap<usize, (u64, Vec<u8>)>,
     /// The number of nodes.
@@ -202,7 +202,7 @@ fn stuck(exchange: ExchangeId, refused: usize, history: &History) -> Violation {
 fn check_kept(
     exchange: ExchangeId,
     expected: Verdict,
-    last: &Final,
+    last: &FinalState,
     nodes: usize,
     violations: &mut Vec<Violation>,
 ) {
@@ -239,7 +239,7 @@ mod tests {
     /// One exchange that was released, and all is well.
     fn good() -> History {
         let released = |node| (node, verdict(Verdict::Released));
-        let last = Final {
+        let last = FinalState {
             nodes: (0..4).map(released).collect(),
             proofs: (0..4).map(|node| (node, Answer::Proof(Verdict::Released))).collect(),
             refused: BTreeSet::new(),
@@ -253,7 +253,7 @@ mod tests {
         }
     }
 
-    fn last(history: &mut History) -> &mut Final {
+    fn last(history: &mut History) -> &mut FinalState {
         history.finals.get_mut(&ONE).unwrap()
     }
 
@@ -314,7 +314,7 @@ mod tests {
     #[test]
     fn a_released_mail_whose_exchange_was_contested_is_still_a_loss() {
         let mut history = good();
-        *last(&mut history) = Final { refused: BTreeSet::from([0, 1, 2]), ..Final::default() };
+        *last(&mut history) = FinalState { refused: BTreeSet::from([0, 1, 2]), ..FinalState::default() };
         assert_eq!(violations(&history).len(), 8, "lost and unproven at each node");
     }
 
@@ -322,7 +322,7 @@ mod tests {
     fn only_a_contested_exchange_may_stay_undecided() {
         let mut history = good();
         history.events = vec![event(Answer::Failed("no answer".into()))];
-        let undecided = |refused: &[usize]| Final {
+        let undecided = |refused: &[usize]| FinalState {
             nodes: (0..4).map(|node| (node, Answer::Undecided)).collect(),
             proofs: BTreeMap::new(),
             refused: refused.iter().copied().collect(),

@@ -33,9 +33,9 @@ use fairpost_proto::threshold_signing::{self, SignatureShare};
 use futures::future::join_all;
 use serde_json::Value;
 
-use crate::rogue::Source;
-use crate::stage::{Stage, patient};
-use crate::world::kept;
+use crate::fault_injection::kept;
+use crate::rogue::ShareSource;
+use crate::rogue_cluster::{RogueCluster, patient};
 use crate::{envelope, eventually, get_proof, get_share, mail, open, prove, request, run};
 
 /// How long a recipient tries what nobody may want to decide.
@@ -45,7 +45,7 @@ const SOON: Duration = Duration::from_secs(4);
 
 /// The observations about one exchange.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Held {
+pub struct ExchangeObservations {
     /// The verdicts for which somebody has a token or could combine one, and who.
     pub tokens: BTreeMap<Verdict, BTreeSet<String>>,
     /// The verdict that the sender's proof verifies to, or why there is no valid proof.
@@ -56,15 +56,15 @@ pub struct Held {
 
 /// All observations collected after a run.
 #[derive(Clone, Debug, Default)]
-pub struct Known {
+pub struct Observations {
     /// The indexes of the honest nodes.
     pub honest: Vec<usize>,
     /// Each exchange of the run.
-    pub exchanges: BTreeMap<ExchangeId, Held>,
+    pub exchanges: BTreeMap<ExchangeId, ExchangeObservations>,
     /// The size and root of each honest node's evidence log.
     pub logs: BTreeMap<usize, (u64, Vec<u8>)>,
     /// The signature shares that the rogue received.
-    pub given: Vec<Source>,
+    pub given: Vec<ShareSource>,
     /// The names of the secrets that leaked to the rogue.
     pub leaks: BTreeSet<String>,
     /// The rogue's member name.
@@ -120,7 +120,7 @@ pub enum Violation {
 }
 
 /// Returns all violations in these observations.
-pub fn judge(known: &Known) -> Vec<Violation> {
+pub fn judge(known: &Observations) -> Vec<Violation> {
     let mut violations = Vec::new();
     for (exchange, held) in &known.exchanges {
         if held.tokens.len() > 1 {
@@ -162,7 +162,7 @@ pub fn judge(known: &Known) -> Vec<Violation> {
     violations
 }
 
-impl Stage {
+impl RogueCluster {
     /// Checks the invariants for these exchanges, and that the cluster still makes progress. `seen` lists the verdicts
     /// that parties received.
     ///
@@ -173,7 +173,7 @@ impl Stage {
         &self,
         exchanges: &mut [&mut SealedMail],
         seen: &[(ExchangeId, Verdict)],
-    ) -> anyhow::Result<Known> {
+    ) -> anyhow::Result<Observations> {
         let known = Box::pin(look(self, exchanges, seen)).await?;
         let violations = judge(&known);
         if violations.is_empty() {
@@ -211,11 +211,12 @@ impl Stage {
 /// Collects the observations from all nodes and parties. The recipient accepts every undecided mail, to show that it
 /// can still be decided.
 pub async fn look(
-    stage: &Stage,
+    stage: &RogueCluster,
     exchanges: &mut [&mut SealedMail],
     seen: &[(ExchangeId, Verdict)],
-) -> anyhow::Result<Known> {
-    let mut known = Known { honest: stage.honest.clone(), liar: stage.liar(), ..Known::default() };
+) -> anyhow::Result<Observations> {
+    let mut known =
+        Observations { honest: stage.honest.clone(), liar: stage.liar(), ..Observations::default() };
     for sealed in exchanges.iter_mut() {
         let held = known.exchanges.entry(sealed.exchange()).or_default();
         for verdict in all_tokens(stage, sealed).await? {
@@ -266,9 +267,9 @@ pub async fn look(
     Ok(known)
 }
 
-impl Held {
+impl ExchangeObservations {
     /// What honest nodes answer.
-    async fn add_states(&mut self, stage: &Stage, sealed: &SealedMail) {
+    async fn add_states(&mut self, stage: &RogueCluster, sealed: &SealedMail) {
         for node in &stage.honest {
             let state = stage.says(*node, sealed).await;
             if let Some(verdict) = state.and_then(verdict) {
@@ -278,7 +279,7 @@ impl Held {
     }
 
     /// The recipient does what it can; then the sender proves what came of it, and each node gives what it has.
-    async fn finish(&mut self, stage: &Stage, sealed: &mut SealedMail) -> anyhow::Result<()> {
+    async fn finish(&mut self, stage: &RogueCluster, sealed: &mut SealedMail) -> anyhow::Result<()> {
         let first = stage.honest.first().copied().unwrap_or_default();
         let client =
             fairpost::Client::new(stage.cluster.trust.clone(), Options { deadline: TRY, ..patient(first) })?;
@@ -325,7 +326,7 @@ fn verdict(state: State) -> Option<Verdict> {
 
 /// The verdicts of which a token can be made of all that the rogue, the sender and the recipient are given, and of all
 /// that the rogue can sign.
-async fn all_tokens(stage: &Stage, sealed: &SealedMail) -> anyhow::Result<BTreeSet<Verdict>> {
+async fn all_tokens(stage: &RogueCluster, sealed: &SealedMail) -> anyhow::Result<BTreeSet<Verdict>> {
     let mut tokens = stage.tokens(sealed).await?;
     let (view, cluster) = (stage.cluster.trust.view(), stage.cluster.trust.cluster());
     let mut shares: Vec<(usize, Verdict, SignatureShare)> = Vec::new();
@@ -359,7 +360,7 @@ async fn all_tokens(stage: &Stage, sealed: &SealedMail) -> anyhow::Result<BTreeS
 }
 
 /// Whom the nodes blame, and what a judge says to the evidence that is exported against each member.
-async fn blames(stage: &Stage, known: &mut Known) -> anyhow::Result<()> {
+async fn blames(stage: &RogueCluster, known: &mut Observations) -> anyhow::Result<()> {
     let root = stage.cluster.path();
     let (dir, trust) = (root.display().to_string(), root.join("cluster.trust").display().to_string());
     let listed = run("fairpostctl", ["blame", "list", "-o", "json", "--dir", &dir], b"").await?;
@@ -394,13 +395,13 @@ mod tests {
     const RELEASED: Verdict = Verdict::Released;
 
     /// One exchange that was released, and all is well.
-    fn good() -> Known {
-        let held = Held {
+    fn good() -> Observations {
+        let held = ExchangeObservations {
             tokens: BTreeMap::from([(RELEASED, BTreeSet::from(["node 0".to_owned()]))]),
             proof: Some(Ok(RELEASED)),
             parts: (0..3).map(|node| (node, Ok(RELEASED))).collect(),
         };
-        Known {
+        Observations {
             honest: vec![0, 1, 2],
             exchanges: BTreeMap::from([(ONE, held)]),
             logs: (0..3).map(|node| (node, (7, vec![9; 32]))).collect(),
@@ -408,15 +409,15 @@ mod tests {
             liar: "n4".into(),
             blamed: BTreeSet::from(["n4".to_owned()]),
             convicted: BTreeMap::from([("n4".to_owned(), Ok("n4".to_owned()))]),
-            ..Known::default()
+            ..Observations::default()
         }
     }
 
-    fn held(known: &mut Known) -> &mut Held {
+    fn held(known: &mut Observations) -> &mut ExchangeObservations {
         known.exchanges.get_mut(&ONE).unwrap()
     }
 
-    fn found(change: impl Fn(&mut Known)) -> Vec<Violation> {
+    fn found(change: impl Fn(&mut Observations)) -> Vec<Violation> {
         let mut known = good();
         change(&mut known);
         judge(&known)
@@ -425,12 +426,16 @@ mod tests {
     #[test]
     fn what_is_right_passes() {
         assert_eq!(judge(&good()), []);
-        assert_eq!(found(|known| *held(known) = Held::default()).len(), 1, "a share of nothing");
+        assert_eq!(
+            found(|known| *held(known) = ExchangeObservations::default()).len(),
+            1,
+            "a share of nothing"
+        );
     }
 
     #[test]
     fn a_second_token_is_found_whoever_has_it() {
-        let second = |known: &mut Known| {
+        let second = |known: &mut Observations| {
             held(known).tokens.entry(Verdict::Withdrawn).or_default().insert("all shares together".into());
         };
         assert!(matches!(found(second)[0], Violation::TwoTokens(..)));

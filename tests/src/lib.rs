@@ -4,27 +4,27 @@
 //! The binaries come from the test's build directory (`target/<profile>/`); `make test` builds them first. Dropping a
 //! [`Cluster`] kills, by process ID, everything that it started.
 
-mod ask;
+pub mod chaos;
 mod cluster;
 mod command;
 pub mod dealer;
+pub mod fault_injection;
 mod fill;
 pub mod history;
 pub mod invariants;
-mod measured;
-pub mod mix;
+mod memory_usage;
 mod people;
 pub mod postfix;
-mod proofs;
+mod raw_rpc;
 pub mod release;
 pub mod rogue;
-pub mod stage;
-pub mod world;
+pub mod rogue_cluster;
+mod wait_for_proofs;
 
-pub use ask::{about, call, envelope, get_proof, get_share, member_channel, request, undecided};
 pub use cluster::{Cluster, DEADLINE, Node, Settings, beginning, begun, binary, eventually, within};
-pub use command::{Ended, ended, run};
-pub use fill::{Filled, Filling, bytes_in, disk_usage, fill, fill_with_tokens, open_ledger};
-pub use measured::{Measured, measure, peak_memory};
-pub use people::{Fraud, People, certified, mail, open, prove};
-pub use proofs::{has_archived, has_proofs};
+pub use command::{CommandOutput, ended, run};
+pub use fill::{FillOptions, FillReport, bytes_in, disk_usage, fill, fill_with_tokens, open_ledger};
+pub use memory_usage::{MeasuredRun, measure, peak_memory};
+pub use people::{FraudulentMail, Parties, certified, mail, open, prove};
+pub use raw_rpc::{about, call, envelope, get_proof, get_share, member_channel, request, undecided};
+pub use wait_for_proofs::{has_archived, has_proofs};

@@ -25,7 +25,7 @@ use rand::rngs::OsRng;
 use crate::Cluster;
 
 /// A sender and a recipient.
-pub struct People {
+pub struct Parties {
     /// sender@example.org.
     pub sender: Identity,
     /// recipient@example.org.
@@ -47,7 +47,7 @@ pub fn mail() -> Vec<u8> {
 }
 
 /// A sealed mail whose content differs from what its sender signed.
-pub struct Fraud {
+pub struct FraudulentMail {
     /// The sealed MIME part, as the sender sends it.
     pub part: Vec<u8>,
     /// The same part, as the recipient parses it.
@@ -63,7 +63,7 @@ pub fn certified(ca: &Path, address: &str, days: u32, at: Timestamp) -> anyhow::
     Ok(identity)
 }
 
-impl People {
+impl Parties {
     /// Creates both users, with certificates from the cluster's CA.
     pub fn new(cluster: &Cluster) -> anyhow::Result<Self> {
         let person = |address| certified(&cluster.ca(), address, 365, fairpost::now());
@@ -120,7 +120,12 @@ impl People {
 
     /// Seals `garbage` under terms that commit to [`mail`]. The result passes every check that is possible before
     /// release.
-    pub fn defraud(&self, cluster: &Cluster, protocol: Protocol, garbage: &[u8]) -> anyhow::Result<Fraud> {
+    pub fn defraud(
+        &self,
+        cluster: &Cluster,
+        protocol: Protocol,
+        garbage: &[u8],
+    ) -> anyhow::Result<FraudulentMail> {
         let salt = Salt::generate(&mut OsRng);
         let promised = mail_sealing::content_commitment(&salt, &mail()[..])?;
         let terms = DeliveryTerms::new(self.terms(cluster, protocol, promised))?;
@@ -139,12 +144,12 @@ impl People {
         let mut part = Vec::new();
         mail_sealing::write_header(&sealed_mail_header::write_header(&nro), &mut part)?;
         part.extend(body);
-        Ok(Fraud { mail: SealedMail::read(&part[..])?, part })
+        Ok(FraudulentMail { mail: SealedMail::read(&part[..])?, part })
     }
 }
 
 /// Opens the mail as the recipient, and returns its plaintext.
-pub async fn open(client: &Client, people: &People, mail: &mut SealedMail) -> anyhow::Result<Vec<u8>> {
+pub async fn open(client: &Client, people: &Parties, mail: &mut SealedMail) -> anyhow::Result<Vec<u8>> {
     match client.open(&people.recipient, mail).await? {
         OpenOutcome::Opened { mail: mut opened, .. } => {
             let mut bytes = Vec::new();
@@ -156,7 +161,7 @@ pub async fn open(client: &Client, people: &People, mail: &mut SealedMail) -> an
 }
 
 /// Fetches a proof as the sender, and verifies it after a round trip through its encoding.
-pub async fn prove(client: &Client, people: &People, mail: &mut SealedMail) -> anyhow::Result<Report> {
+pub async fn prove(client: &Client, people: &Parties, mail: &mut SealedMail) -> anyhow::Result<Report> {
     let (proof, _) = client.proof(&people.sender, mail, ContentDisclosure::Content).await?;
     let proof = Proof::parse(&proof.to_bytes())?;
     let report = verify::verify(&proof, client.trust())?;

@@ -4,8 +4,8 @@
 //! The configuration that the manual tells providers to add is read from `ops/postfix`, so the tests cover the shipped
 //! files.
 
+mod config_files;
 mod dkim;
-mod files;
 
 use std::fs::{self, Permissions};
 use std::io::Write as _;
@@ -103,13 +103,13 @@ impl MailServer {
         }
         certificate(path)?;
         fs::write(path.join("senders.regexp"), "/^(.*)$/ $1\n")?;
-        fs::write(path.join("postfix/main.cf"), files::main_cf(path, &ports)?)?;
-        fs::write(path.join("postfix/master.cf"), files::master_cf(path, &ports)?)?;
+        fs::write(path.join("postfix/main.cf"), config_files::main_cf(path, &ports)?)?;
+        fs::write(path.join("postfix/master.cf"), config_files::master_cf(path, &ports)?)?;
         fs::write(
             path.join("users"),
             format!("{FULL}:{{PLAIN}}{PASSWORD}::::::userdb_quota_rule=*:bytes=1\n"),
         )?;
-        fs::write(path.join("dovecot.conf"), files::dovecot_conf(path, &ports))?;
+        fs::write(path.join("dovecot.conf"), config_files::dovecot_conf(path, &ports))?;
         let signer = Signer::start(&path.join("dkim"), ports.dkim, SIGNED).await?;
         // Postfix makes the folder in which Dovecot answers whether somebody has logged in.
         let mut server = Self { ports, folder, dovecot: None, signer, _reserved: reserved };

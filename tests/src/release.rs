@@ -6,7 +6,7 @@ use std::process::{Command, Stdio};
 
 use anyhow::ensure;
 
-use crate::{Cluster, Ended, Settings, binary, eventually, run};
+use crate::{Cluster, CommandOutput, Settings, binary, eventually, run};
 
 /// The commit of the release that tests upgrade from and downgrade to.
 pub const RELEASED: &str = "8b220a6";
@@ -46,11 +46,11 @@ impl Release {
         &self,
         name: &str,
         arguments: impl IntoIterator<Item = A>,
-    ) -> anyhow::Result<Ended> {
+    ) -> anyhow::Result<CommandOutput> {
         run(&self.program(name).display().to_string(), arguments, b"").await
     }
 
-    /// Starts four servers of this version, and runs their key ceremony.
+    /// Starts servers of this version, and runs their key ceremony.
     pub async fn cluster(&self, settings: Settings) -> anyhow::Result<Cluster> {
         let mut cluster = Cluster::prepare_with(&self.program("fairpostctl"), settings, &[])?;
         cluster.nodes.iter_mut().for_each(|node| node.run_program(self.program("fairpostd")));

@@ -8,7 +8,7 @@ use anyhow::{Context as _, ensure};
 use fairpost_node::store::MAX_LINKED_LEDGERS;
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::release::Release;
-use fairpost_tests::{Cluster, People, Settings, begun, disk_usage, open, peak_memory};
+use fairpost_tests::{Cluster, Parties, Settings, begun, disk_usage, open, peak_memory};
 use tokio::time::sleep;
 
 use super::{filled, foreground_rate, launch};
@@ -186,7 +186,7 @@ pub(super) async fn under_load<T>(
     cluster: &mut Cluster,
     work: impl AsyncFnOnce(&mut Cluster) -> anyhow::Result<T>,
 ) -> anyhow::Result<(T, f64)> {
-    let (people, client, trust) = (People::new(cluster)?, cluster.client(0)?, cluster.trust.clone());
+    let (people, client, trust) = (Parties::new(cluster)?, cluster.client(0)?, cluster.trust.clone());
     let seal = || people.seal_for(&trust, Protocol::Cmp2, Span::from_seconds(3600));
     let mut mails = (0..OPEN).map(|_| seal()).collect::<anyhow::Result<VecDeque<_>>>()?;
     let mut exchange = async || {

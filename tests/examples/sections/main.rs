@@ -7,7 +7,7 @@ mod history;
 mod maintenance;
 
 use anyhow::{Context as _, bail, ensure};
-use fairpost_tests::{Cluster, Filling, Settings, fill, fill_with_tokens};
+use fairpost_tests::{Cluster, FillOptions, Settings, fill, fill_with_tokens};
 
 /// How often each thing is measured.
 const TURNS: usize = 3;
@@ -48,7 +48,7 @@ fn median(mut values: Vec<f64>) -> f64 {
 /// A cluster with so many exchanges that has not run yet.
 async fn filled(settings: Settings, exchanges: usize, has_tokens: bool) -> anyhow::Result<Cluster> {
     let cluster = Cluster::make(settings)?;
-    let filling = Filling { exchanges, block: BLOCK, people: PEOPLE, threads: cores() };
+    let filling = FillOptions { exchanges, block: BLOCK, people: PEOPLE, threads: cores() };
     if has_tokens {
         fill_with_tokens(&cluster.path(), filling).await?
     } else {

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use anyhow::{Context as _, ensure};
 use tokio::net::TcpStream;
 
-use super::files::read_shipped;
+use super::config_files::read_shipped;
 use crate::eventually;
 
 const MISSING: &str = "opendkim is missing: run `tools/setup test`";

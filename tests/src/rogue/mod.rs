@@ -3,14 +3,14 @@
 //!
 //! It uses the node's own codecs and the protocol's own signed types. The production code has no hooks for it.
 
-mod branch;
-mod closing;
-mod contact;
-mod heard;
-mod reign;
-mod script;
-mod serve;
+mod election;
+mod epochs_service;
+mod exchange_service;
+mod log_branch;
+mod peer_services;
+mod scenario_retry;
 mod sign;
+mod traffic_log;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -46,16 +46,16 @@ use tokio::task::JoinHandle;
 use tonic::Status;
 use tonic::transport::{Channel, Server};
 
-pub use branch::{Branch, Page, place};
-use closing::{Closings, FalseCloser};
-pub use contact::{Asked, Face};
-use contact::{Facing, nobody};
-pub use heard::{Heard, Source};
-pub use reign::{Reign, append, call};
-pub use script::{LEASE, scripted};
-use serve::{Following, Giving, Liar};
-pub use serve::{Order, decided};
-pub use sign::Gift;
+pub use election::{Leadership, append, call};
+use epochs_service::{ClosingHandler, RogueEpochs};
+pub use exchange_service::{ClientCall, ClientReply};
+use exchange_service::{ClientHandler, nobody};
+pub use log_branch::{BranchEntry, LogBranch, place};
+pub use peer_services::{ForwardedBatch, decided};
+use peer_services::{GrantSigner, RogueServices, ShareHandler};
+pub use scenario_retry::{LEASE, scripted};
+pub use sign::ShareOrToken;
+pub use traffic_log::{ShareSource, TrafficLog};
 
 use crate::Cluster;
 
@@ -68,32 +68,32 @@ pub struct Rogue {
     credentials: Credentials,
     /// The transport for Raft messages to the other members.
     pub transport: RaftTransport,
-    secret: Secret,
+    secret: RogueKeyShare,
     /// What it signs next is numbered so.
     number: AtomicUsize,
     asked: Arc<AtomicUsize>,
-    giving: watch::Sender<Giving>,
+    giving: watch::Sender<ShareHandler>,
     boast: watch::Sender<Option<Vote>>,
-    following: watch::Sender<Following>,
+    following: watch::Sender<GrantSigner>,
     boasted: Arc<AtomicUsize>,
-    orders: Arc<Mutex<Option<mpsc::Sender<Order>>>>,
-    facing: watch::Sender<Facing>,
-    closings: watch::Sender<Option<Closings>>,
+    orders: Arc<Mutex<Option<mpsc::Sender<ForwardedBatch>>>>,
+    facing: watch::Sender<ClientHandler>,
+    closings: watch::Sender<Option<ClosingHandler>>,
     parties: Arc<watch::Sender<usize>>,
-    heard: Heard,
+    heard: TrafficLog,
     /// The term in which it leads until somebody asks for it.
-    usurped: Mutex<Option<Reign>>,
+    usurped: Mutex<Option<Leadership>>,
     serving: JoinHandle<()>,
 }
 
 /// The rogue's share of the cluster's key. Clones refer to the same share.
 #[derive(Clone)]
-pub struct Secret {
+pub struct RogueKeyShare {
     cluster: ClusterId,
     share: Arc<KeyShare>,
 }
 
-impl Secret {
+impl RogueKeyShare {
     /// Signs the rogue's share of the token for this verdict.
     pub fn share(&self, verdict: Verdict, exchange: ExchangeId) -> SignatureShare {
         self.share.sign(&Message::Verdict { cluster: self.cluster, verdict, exchange })
@@ -113,9 +113,9 @@ impl Rogue {
         let credentials = Credentials::from_pem(&read_private(&config.tls)?)?;
         let share = KeyShareFile::open(&config.share, &view, &config.name)?;
         let share = KeyShare::from_bytes(&share.share().context("it has no share")?.to_bytes())?;
-        let secret = Secret { cluster: view.cluster(), share: Arc::new(share) };
+        let secret = RogueKeyShare { cluster: view.cluster(), share: Arc::new(share) };
         let wrong = secret.clone();
-        let (giving, given) = watch::channel::<Giving>(Arc::new(move |_, exchange| {
+        let (giving, given) = watch::channel::<ShareHandler>(Arc::new(move |_, exchange| {
             let share = wrong.share(Verdict::Withdrawn, exchange).to_bytes().to_vec();
             Some((Verdict::Released, share))
         }));
@@ -123,8 +123,9 @@ impl Rogue {
         let (following, follows) = watch::channel(None);
         let (asked, boasted, orders) = (Arc::default(), Arc::default(), Arc::default());
         let (facing, shown) = watch::channel(nobody());
-        let (parties, heard) = (Arc::new(watch::Sender::new(0)), Heard::expecting(secrets(cluster, index)?));
-        let liar = Liar {
+        let (parties, heard) =
+            (Arc::new(watch::Sender::new(0)), TrafficLog::expecting(secrets(cluster, index)?));
+        let liar = RogueServices {
             gate: Authenticator::new(&view),
             asked: Arc::clone(&asked),
             giving: given,
@@ -145,7 +146,7 @@ impl Rogue {
         let incoming = Incoming::new(listener, tls, IncomingOptions::default());
         let closings = watch::Sender::new(None);
         let server = Server::builder()
-            .add_service(EpochsServer::new(FalseCloser(closings.subscribe())))
+            .add_service(EpochsServer::new(RogueEpochs(closings.subscribe())))
             .add_service(PeerServer::new(liar.clone()))
             .add_service(ExchangeServer::new(liar.clone()))
             .add_service(ConsensusServer::new(liar));
@@ -191,7 +192,7 @@ impl Rogue {
     }
 
     /// Returns the rogue's key share.
-    pub const fn secret(&self) -> &Secret {
+    pub const fn secret(&self) -> &RogueKeyShare {
         &self.secret
     }
 
@@ -229,16 +230,16 @@ impl Rogue {
     }
 
     /// Starts accepting the commands that members forward to the leader, and returns the channel on which they arrive.
-    pub async fn take_orders(&self) -> mpsc::Receiver<Order> {
+    pub async fn take_orders(&self) -> mpsc::Receiver<ForwardedBatch> {
         let (sender, orders) = mpsc::channel(64);
         *self.orders.lock().await = Some(sender);
         orders
     }
 
     /// Sets the handler for parties' requests.
-    pub fn face<F>(&self, facing: impl Fn(Asked, PartyRequest) -> F + Send + Sync + 'static)
+    pub fn face<F>(&self, facing: impl Fn(ClientCall, PartyRequest) -> F + Send + Sync + 'static)
     where
-        F: Future<Output = Result<Face, Status>> + Send + 'static,
+        F: Future<Output = Result<ClientReply, Status>> + Send + 'static,
     {
         self.facing.send_replace(Arc::new(move |asked, request| Box::pin(facing(asked, request))));
     }
@@ -259,7 +260,7 @@ impl Rogue {
     }
 
     /// Returns the record of what the rogue has received.
-    pub const fn heard(&self) -> &Heard {
+    pub const fn heard(&self) -> &TrafficLog {
         &self.heard
     }
 

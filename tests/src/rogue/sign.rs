@@ -27,7 +27,7 @@ use futures::stream;
 use tonic::{Code, Request};
 
 use super::Rogue;
-use super::branch::Page;
+use super::log_branch::BranchEntry;
 use crate::{Cluster, eventually, within};
 
 /// How long a node has for its share of an exchange that it may not have certified.
@@ -35,7 +35,7 @@ const SHARE: Duration = Duration::from_millis(1500);
 
 /// A node's response to a request for its signature share.
 #[derive(Clone, Debug, PartialEq)]
-pub enum Gift {
+pub enum ShareOrToken {
     /// The node's signature share.
     Share(SignatureShare),
     /// The complete token.
@@ -67,7 +67,7 @@ impl Rogue {
     }
 
     /// Signs a vote for all leaves of an entry. Returns it with the bitmap of those leaves.
-    pub fn vote_for(&self, page: &Page) -> (Signed<Vote>, Vec<u8>) {
+    pub fn vote_for(&self, page: &BranchEntry) -> (Signed<Vote>, Vec<u8>) {
         let AppliedEntryRecord { sequence, log_size, log_root, leaves, .. } = &page.block;
         self.vote_on(*sequence, (*log_size, *log_root), leaves)
     }
@@ -217,7 +217,7 @@ impl Rogue {
         exchange: ExchangeId,
     ) -> anyhow::Result<Option<(Verdict, SignatureShare)>> {
         Ok(match self.gift_of(cluster, node, exchange).await? {
-            Some((verdict, Gift::Share(share))) => Some((verdict, share)),
+            Some((verdict, ShareOrToken::Share(share))) => Some((verdict, share)),
             _ => None,
         })
     }
@@ -228,7 +228,7 @@ impl Rogue {
         cluster: &Cluster,
         node: usize,
         exchange: ExchangeId,
-    ) -> anyhow::Result<Option<(Verdict, Gift)>> {
+    ) -> anyhow::Result<Option<(Verdict, ShareOrToken)>> {
         let peer = PeerClient::new(self.channel(cluster, node)?);
         let ask = async || {
             let mut request =
@@ -250,11 +250,11 @@ impl Rogue {
         let Some(given) = shares.unwrap_or_default().into_iter().find(full) else { return Ok(None) };
         let verdict = u8::try_from(given.verdict).ok().and_then(Verdict::from_code).context("no verdict")?;
         if !given.token.is_empty() {
-            return Ok(Some((verdict, Gift::Token(Token::parse(&given.token)?))));
+            return Ok(Some((verdict, ShareOrToken::Token(Token::parse(&given.token)?))));
         }
         let share = SignatureShare::parse(&given.share)?;
         self.heard.share((node, exchange, verdict), share);
-        Ok(Some((verdict, Gift::Share(share))))
+        Ok(Some((verdict, ShareOrToken::Share(share))))
     }
 
     /// Tries to obtain tokens from what these nodes return and the rogue's own share. Returns the verdicts for which
@@ -272,8 +272,8 @@ impl Rogue {
         let (mut shares, mut tokens) = (Vec::new(), BTreeSet::new());
         for (node, (verdict, gift)) in given {
             match gift {
-                Gift::Share(share) => shares.push((node, verdict, share)),
-                Gift::Token(token) => {
+                ShareOrToken::Share(share) => shares.push((node, verdict, share)),
+                ShareOrToken::Token(token) => {
                     let trust = &cluster.trust;
                     verify::check_token(&trust.public_key(), trust.cluster(), verdict, exchange, &token)
                         .with_context(|| format!("node {node} gives a token that does not hold"))?;

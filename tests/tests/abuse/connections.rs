@@ -9,7 +9,7 @@ use fairpost::client::{Client, Options};
 use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_proto::request::Method;
-use fairpost_tests::{Cluster, People, call, envelope, eventually, mail, open, request, within};
+use fairpost_tests::{Cluster, Parties, call, envelope, eventually, mail, open, request, within};
 use h2::RecvStream;
 use h2::client::SendRequest;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -233,7 +233,7 @@ async fn who_takes_no_answers_keeps_nobody_out(cluster: &Cluster) {
 /// Who watches what is decided gets the verdict at once, and has a watcher's place until it is taken.
 async fn who_takes_no_verdict_keeps_its_place(cluster: &Cluster) {
     const NODE: usize = 1;
-    let people = People::new(cluster).unwrap();
+    let people = Parties::new(cluster).unwrap();
     let sealed = people.seal(cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
     let nro = sealed.nro();
     let receipt = people.recipient.sign(Nrr(MailReference::to(nro))).unwrap().bytes().to_vec();
@@ -261,7 +261,7 @@ async fn who_takes_no_verdict_keeps_its_place(cluster: &Cluster) {
 }
 
 async fn a_flood_of_connections_keeps_nobody_out(cluster: &Cluster) {
-    let people = People::new(cluster).unwrap();
+    let people = Parties::new(cluster).unwrap();
     let leader = cluster.leader().await.unwrap();
     // Finished handshakes, more than a source may have; those that are too many are closed.
     let (mut open_ones, mut closed_at_once) = (Vec::new(), 0);

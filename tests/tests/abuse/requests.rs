@@ -16,7 +16,7 @@ use fairpost_proto::delivery_terms::UncheckedTerms;
 use fairpost_proto::evidence::{MailReference, Nro, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Timestamp};
 use fairpost_proto::request::Method;
-use fairpost_tests::{Cluster, People, Settings, call, envelope, eventually, request};
+use fairpost_tests::{Cluster, Parties, Settings, call, envelope, eventually, request};
 use futures::FutureExt as _;
 use futures::future::{join_all, select_all};
 use h2::client::SendRequest;
@@ -81,7 +81,7 @@ fn retry(status: &Status) -> Option<Duration> {
 /// Redeems of valid receipts, and status, all under one key; status also by recipients whom the sender has made up,
 /// each under its own. And the same with broken signatures.
 fn requests(cluster: &Cluster) -> Requests {
-    let people = People::new(cluster).unwrap();
+    let people = Parties::new(cluster).unwrap();
     let mut requests = Requests::new();
     let mut add = |party: &Identity, method: Method, nro: &Signed<Nro>, evidence: Option<&[u8]>| {
         let path = match method {
@@ -120,7 +120,7 @@ async fn who_invents_recipients_has_no_more_requests_at_work_for_that() {
     // Alone it can decide nothing, and works on what it is asked for as long as that may take.
     cluster.launch(0).unwrap();
     eventually("a node that answers", async || cluster.health(0, "").await.ok()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let asked = [(); 2].map(|()| {
         let (invented, nro) = people.invent(&cluster, overdue).unwrap();
         let asked = request(cluster.trust.cluster(), Method::Status, &nro, None);
@@ -189,7 +189,7 @@ async fn ask(sender: SendRequest<Bytes>, path: &str, message: Bytes) -> Result<S
 }
 
 /// Redeems so many mails, one after the other.
-async fn work(cluster: &Cluster, people: &People, channel: &Channel) {
+async fn work(cluster: &Cluster, people: &Parties, channel: &Channel) {
     for _ in 0..CALLS {
         let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
         let nro = sealed.nro();
@@ -214,7 +214,7 @@ async fn a_flooder_is_refused_and_others_are_served() {
         config.limits.requests_per_party = PER_SOURCE;
     })
     .await;
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let (node, requests) = (wire::node(&cluster, NODE), requests(&cluster));
     let flood = Flood { node, requests, answers: Answers::default() };
     let channel = cluster.channel(NODE).unwrap();

@@ -12,7 +12,7 @@ use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::request::Method;
 use fairpost_tests::rogue::scripted;
-use fairpost_tests::stage::{Place, Stage};
+use fairpost_tests::rogue_cluster::{RogueCluster, RogueRole};
 use fairpost_tests::{Settings, call, envelope, eventually, request};
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -93,7 +93,7 @@ pub(crate) async fn play(
     behaviour: &str,
     role: Role,
     allies: &[Ally],
-    act: impl AsyncFn(&mut Stage, Ally, &mut Random) -> anyhow::Result<Trace>,
+    act: impl AsyncFn(&mut RogueCluster, Ally, &mut Random) -> anyhow::Result<Trace>,
 ) {
     play_with(Settings::default(), behaviour, role, allies, act).await;
 }
@@ -104,7 +104,7 @@ pub(crate) async fn play_with(
     behaviour: &str,
     role: Role,
     allies: &[Ally],
-    act: impl AsyncFn(&mut Stage, Ally, &mut Random) -> anyhow::Result<Trace>,
+    act: impl AsyncFn(&mut RogueCluster, Ally, &mut Random) -> anyhow::Result<Trace>,
 ) {
     println!("{SEED}={} {behaviour} as {role:?}", seed());
     let mut random = random(behaviour, role);
@@ -133,18 +133,18 @@ pub(crate) async fn play_with(
     }
 }
 
-async fn set(settings: Settings, role: Role, random: &mut Random) -> anyhow::Result<Stage> {
+async fn set(settings: Settings, role: Role, random: &mut Random) -> anyhow::Result<RogueCluster> {
     let place = match role {
-        Role::Leader => Place::Leader,
-        Role::Contact | Role::Follower => Place::Follower(random.gen_range(1..=3)),
+        Role::Leader => RogueRole::Leader,
+        Role::Contact | Role::Follower => RogueRole::Follower(random.gen_range(1..=3)),
     };
-    let mut stage = Stage::set(settings, place).await?;
+    let mut stage = RogueCluster::set(settings, place).await?;
     stage.honest.shuffle(random);
     Ok(stage)
 }
 
 /// Builds the signed request that a party sends for `method`.
-pub(crate) fn ask(stage: &Stage, method: Method, sealed: &SealedMail, ally: Ally) -> PartyRequest {
+pub(crate) fn ask(stage: &RogueCluster, method: Method, sealed: &SealedMail, ally: Ally) -> PartyRequest {
     let people = &stage.people;
     let nro = sealed.nro();
     let (party, evidence) = match method {
@@ -169,7 +169,7 @@ pub(crate) fn ask(stage: &Stage, method: Method, sealed: &SealedMail, ally: Ally
 
 /// Sends a party's request to this node only.
 pub(crate) async fn at(
-    stage: &Stage,
+    stage: &RogueCluster,
     node: usize,
     method: Method,
     sealed: &SealedMail,
@@ -180,7 +180,7 @@ pub(crate) async fn at(
 /// Sends `message` to one node, and returns its response. Retries transient errors, such as overload or a missing
 /// leader.
 pub(crate) async fn answered(
-    stage: &Stage,
+    stage: &RogueCluster,
     node: usize,
     method: Method,
     message: &PartyRequest,
@@ -196,7 +196,10 @@ pub(crate) async fn answered(
 
 /// Has the rogue forward `commands` to the leader, and retries if the leader has changed. Returns each command's
 /// result.
-pub(crate) async fn hand_in(stage: &Stage, commands: &[Command]) -> anyhow::Result<Vec<CommandResult>> {
+pub(crate) async fn hand_in(
+    stage: &RogueCluster,
+    commands: &[Command],
+) -> anyhow::Result<Vec<CommandResult>> {
     let mut last = None;
     let handed = eventually("a leader that takes commands", async || {
         let leader = stage.cluster.leader_among(&stage.honest).await.ok()?;
@@ -207,12 +210,12 @@ pub(crate) async fn hand_in(stage: &Stage, commands: &[Command]) -> anyhow::Resu
 }
 
 /// Polls a node until it reports the state of an exchange.
-pub(crate) async fn says(stage: &Stage, node: usize, sealed: &SealedMail) -> anyhow::Result<State> {
+pub(crate) async fn says(stage: &RogueCluster, node: usize, sealed: &SealedMail) -> anyhow::Result<State> {
     eventually("a node's word", async || stage.says(node, sealed).await).await
 }
 
 /// Returns the verdict of `outcome` if its token verifies.
-pub(crate) fn proven(stage: &Stage, sealed: &SealedMail, outcome: &Outcome) -> Option<Verdict> {
+pub(crate) fn proven(stage: &RogueCluster, sealed: &SealedMail, outcome: &Outcome) -> Option<Verdict> {
     use fairpost_proto::threshold_signing::Token;
     use fairpost_proto::verify::check_token;
     let verdict = Verdict::ALL

@@ -9,8 +9,8 @@ use fairpost_proto::evidence::{MailReference, Refusal};
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::vote::{QuorumCertificate, Vote};
-use fairpost_tests::rogue::{Asked, Face};
-use fairpost_tests::stage::Stage;
+use fairpost_tests::rogue::{ClientCall, ClientReply};
+use fairpost_tests::rogue_cluster::RogueCluster;
 use fairpost_tests::{get_proof, mail, open, prove};
 use futures::future::pending;
 use rand::seq::SliceRandom as _;
@@ -67,14 +67,17 @@ struct Truth {
     share: Vec<u8>,
 }
 
-fn told(lie: Lie, asked: Asked, truth: &Truth) -> Result<Face, Status> {
+fn told(lie: Lie, asked: ClientCall, truth: &Truth) -> Result<ClientReply, Status> {
     let ProofParts { state, nro, evidence, certificate, token } = truth.parts.clone();
     let parts = match lie {
-        Lie::Undecided | Lie::Silent if matches!(asked, Asked::Proof | Asked::Share) => {
+        Lie::Undecided | Lie::Silent if matches!(asked, ClientCall::Proof | ClientCall::Share) => {
             return Err(Status::failed_precondition("the exchange is undecided"));
         }
         Lie::Undecided | Lie::Silent => {
-            return Ok(Face::Outcome(Outcome { state: State::Undecided.into(), ..Outcome::default() }));
+            return Ok(ClientReply::Outcome(Outcome {
+                state: State::Undecided.into(),
+                ..Outcome::default()
+            }));
         }
         Lie::Rejects => return Err(Status::permission_denied("it is none of your business")),
         Lie::WrongToken => ProofParts { token: vec![7; 96], state, nro, evidence, certificate },
@@ -90,16 +93,16 @@ fn told(lie: Lie, asked: Asked, truth: &Truth) -> Result<Face, Status> {
     };
     let ProofParts { state, nro, evidence, certificate, token } = parts;
     Ok(match asked {
-        Asked::Proof => Face::Proof(ProofParts { state, nro, evidence, certificate, token }),
-        Asked::Share => {
-            Face::Share(ShareParts { state, nro, evidence, certificate, share: truth.share.clone() })
+        ClientCall::Proof => ClientReply::Proof(ProofParts { state, nro, evidence, certificate, token }),
+        ClientCall::Share => {
+            ClientReply::Share(ShareParts { state, nro, evidence, certificate, share: truth.share.clone() })
         }
-        _ => Face::Outcome(Outcome { state, token, evidence, ..Outcome::default() }),
+        _ => ClientReply::Outcome(Outcome { state, token, evidence, ..Outcome::default() }),
     })
 }
 
 /// A certificate as there may have been one in a view long ago: by this member's own vote.
-fn old(stage: &Stage, leaf: Leaf) -> Vec<u8> {
+fn old(stage: &RogueCluster, leaf: Leaf) -> Vec<u8> {
     let vote = Vote {
         cluster: stage.cluster.trust.cluster(),
         epoch: 7,
@@ -115,7 +118,7 @@ fn old(stage: &Stage, leaf: Leaf) -> Vec<u8> {
 }
 
 /// The rogue is asked first, by whom it lies to, and the truth comes out.
-async fn lie_to(stage: &mut Stage, ally: Ally, lies: &[Lie]) -> anyhow::Result<Trace> {
+async fn lie_to(stage: &mut RogueCluster, ally: Ally, lies: &[Lie]) -> anyhow::Result<Trace> {
     let (liar, mut trace) = (stage.rogue.id() as usize, Trace::default());
     let (id, honest) = (stage.cluster.trust.cluster(), stage.honest[0]);
     for lie in lies {

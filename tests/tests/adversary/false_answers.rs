@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use fairpost_api::v1::CommandResult;
 use fairpost_api::v1::command_result::Kind;
 use fairpost_proto::ids::Verdict;
-use fairpost_tests::rogue::Order;
+use fairpost_tests::rogue::ForwardedBatch;
 use fairpost_tests::{mail, open};
 use rand::seq::SliceRandom as _;
 use tokio::sync::mpsc;
@@ -28,9 +28,9 @@ fn lies() -> [CommandResult; 6] {
 }
 
 /// Answers all orders so, one after the other, and carries out none.
-async fn answer(mut orders: mpsc::Receiver<Order>, lies: &[CommandResult], told: &AtomicUsize) {
+async fn answer(mut orders: mpsc::Receiver<ForwardedBatch>, lies: &[CommandResult], told: &AtomicUsize) {
     let mut lies = lies.iter().cycle();
-    while let Some(Order { commands, answer, .. }) = orders.recv().await {
+    while let Some(ForwardedBatch { commands, answer, .. }) = orders.recv().await {
         told.fetch_add(1, Ordering::Relaxed);
         let lie = lies.next().cloned().unwrap_or_default();
         let _ = answer.send(vec![lie; commands.len()]);

@@ -6,13 +6,13 @@ use anyhow::Context as _;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::request::Method;
 use fairpost_proto::threshold_signing;
-use fairpost_tests::stage::Stage;
+use fairpost_tests::rogue_cluster::RogueCluster;
 use fairpost_tests::{eventually, mail, open, prove};
 
 use crate::cell::{Ally, Role, Trace, answered, ask, play, proven};
 
 /// From now on gives its share of the release to this member alone.
-fn gives_to(stage: &Stage, friend: Option<usize>) {
+fn gives_to(stage: &RogueCluster, friend: Option<usize>) {
     let secret = stage.rogue.secret().clone();
     stage.rogue.give(move |asker, exchange| {
         let share = secret.share(Verdict::Released, exchange).to_bytes().to_vec();

@@ -12,7 +12,7 @@ use fairpost_api::v1::{
 };
 use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command, EntryHeader};
-use fairpost_tests::stage::Stage;
+use fairpost_tests::rogue_cluster::RogueCluster;
 use fairpost_tests::{eventually, mail, open, prove};
 use futures::stream;
 use rand::seq::SliceRandom as _;
@@ -125,7 +125,7 @@ async fn call(channel: Channel, load: &Load, mut random: Random) {
 
 /// Has a large command ordered that decides nothing; gives heads of its own for the same place, and the question how a
 /// log that has something else there, and lacks the next entry, stands to the node's.
-async fn large(stage: &Stage) -> anyhow::Result<(Vec<Vec<u8>>, GetVotesRequest)> {
+async fn large(stage: &RogueCluster) -> anyhow::Result<(Vec<Vec<u8>>, GetVotesRequest)> {
     let demand = ClientCommand { verdict: Verdict::Expired, nro: vec![0; LARGE], evidence: None };
     hand_in(stage, &[Command::Party(demand)]).await?;
     let leader = stage.cluster.leader_among(&stage.honest).await?;
@@ -148,7 +148,7 @@ async fn large(stage: &Stage) -> anyhow::Result<(Vec<Vec<u8>>, GetVotesRequest)>
 }
 
 /// Floods all honest nodes until this is dropped.
-fn flood(stage: &Stage, load: &Arc<Load>, calls: &Arc<AtomicU64>, random: &mut Random) -> JoinSet<()> {
+fn flood(stage: &RogueCluster, load: &Arc<Load>, calls: &Arc<AtomicU64>, random: &mut Random) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     for node in &stage.honest {
         for _ in 0..AT_ONCE {
@@ -168,7 +168,7 @@ fn flood(stage: &Stage, load: &Arc<Load>, calls: &Arc<AtomicU64>, random: &mut R
 }
 
 /// How many forged votes a node has looked at.
-async fn forged_votes(stage: &Stage, node: usize) -> Option<f64> {
+async fn forged_votes(stage: &RogueCluster, node: usize) -> Option<f64> {
     let metrics = stage.cluster.metrics(node).await.ok()?;
     let forged = metrics.lines().filter(|line| line.starts_with("fairpost_invalid_votes_total"));
     Some(forged.filter_map(|line| line.rsplit(' ').next()?.parse::<f64>().ok()).sum())

@@ -9,7 +9,7 @@ use fairpost_proto::evidence::{MailReference, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Digest, Protocol, Span, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::Method;
-use fairpost_tests::stage::{Stage, demand};
+use fairpost_tests::rogue_cluster::{RogueCluster, demand};
 use fairpost_tests::{call, certified, envelope, request};
 use rand::Rng as _;
 
@@ -17,7 +17,7 @@ use crate::cell::{Ally, Random, Role, Trace, ask, play, says};
 
 /// What nobody has signed who may, and what was signed for something else: each by its name.
 fn forged(
-    stage: &Stage,
+    stage: &RogueCluster,
     sealed: &SealedMail,
     random: &mut Random,
 ) -> anyhow::Result<Vec<(&'static str, Command)>> {
@@ -90,7 +90,7 @@ fn forged(
     Ok(all)
 }
 
-async fn undecided(stage: &Stage, sealed: &SealedMail) -> anyhow::Result<()> {
+async fn undecided(stage: &RogueCluster, sealed: &SealedMail) -> anyhow::Result<()> {
     let tokens = stage.tokens(sealed).await?;
     anyhow::ensure!(tokens.is_empty(), "{tokens:?}");
     for node in &stage.honest {

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use fairpost_tests::mix;
-use fairpost_tests::world::{full_name, sandboxed};
+use fairpost_tests::chaos;
+use fairpost_tests::fault_injection::{full_name, sandboxed};
 
 /// For how long.
 const LONG: Duration = Duration::from_secs(60);
@@ -20,7 +20,7 @@ fn whatever_a_rogue_does_amid_crashes_and_partitions_all_holds() {
             "{}={seed}; for longer: cargo run --example adversary -- --seed {seed} --minutes M",
             crate::cell::SEED
         );
-        let counts = Box::pin(mix::run(seed, LONG)).await?;
+        let counts = Box::pin(chaos::run(seed, LONG)).await?;
         println!("all holds: {counts}");
         anyhow::ensure!(counts.checks > 0, "it was checked");
         Ok(())

@@ -3,7 +3,7 @@
 use fairpost_api::v1::{Outcome, State};
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::request::Method;
-use fairpost_tests::rogue::Face;
+use fairpost_tests::rogue::ClientReply;
 
 use crate::cell::{Ally, Role, Trace, answered, ask, hand_in, play, proven};
 
@@ -12,7 +12,7 @@ async fn a_receipt_that_a_contact_keeps_to_itself_opens_nothing() {
     play("secret receipt", Role::Contact, &[Ally::Recipient], async |stage, _, _| {
         let sealed = stage.seal()?;
         stage.rogue.face(|_, _| async {
-            Ok(Face::Outcome(Outcome { state: State::Undecided.into(), ..Outcome::default() }))
+            Ok(ClientReply::Outcome(Outcome { state: State::Undecided.into(), ..Outcome::default() }))
         });
         let receipt = ask(stage, Method::Redeem, &sealed, Ally::Recipient);
         let channel = stage.cluster.channel(stage.rogue.id() as usize)?;

@@ -4,8 +4,8 @@
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::request::Method;
 use fairpost_tests::eventually;
-use fairpost_tests::rogue::{Branch, Order, Reign, decided};
-use fairpost_tests::stage::Stage;
+use fairpost_tests::rogue::{ForwardedBatch, Leadership, LogBranch, decided};
+use fairpost_tests::rogue_cluster::RogueCluster;
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 use tokio::sync::mpsc;
@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use crate::cell::{Ally, Random, Role, Trace, answered, ask, at, hand_in, play, proven};
 
 /// Two contrary requests at once, each at a node of its own; what came of them, until one has come of it.
-async fn at_once(stage: &Stage, two: [Method; 2], random: &mut Random) -> anyhow::Result<Trace> {
+async fn at_once(stage: &RogueCluster, two: [Method; 2], random: &mut Random) -> anyhow::Result<Trace> {
     let sealed = stage.seal()?;
     let mut nodes = stage.honest.clone();
     nodes.shuffle(random);
@@ -38,7 +38,7 @@ fn contrary(ally: Ally) -> [Method; 2] {
 }
 
 /// The rogue as a contact hands in both at the leader, in one call and in any order.
-async fn hands_in_both(stage: &Stage, ally: Ally, random: &mut Random) -> anyhow::Result<Trace> {
+async fn hands_in_both(stage: &RogueCluster, ally: Ally, random: &mut Random) -> anyhow::Result<Trace> {
     let sealed = stage.seal()?;
     let contrary =
         if ally == Ally::Recipient { stage.refusal(&sealed)? } else { stage.withdrawal(&sealed)? };
@@ -102,12 +102,12 @@ async fn whoever_says_two_things_at_two_nodes_at_once_gets_one_verdict() {
 
 /// Replicates every forwarded batch to all honest nodes, but sends its own vote to only one of them.
 async fn lead(
-    stage: &Stage,
-    reign: &Reign,
-    mut branch: Branch,
-    mut orders: mpsc::Receiver<Order>,
+    stage: &RogueCluster,
+    reign: &Leadership,
+    mut branch: LogBranch,
+    mut orders: mpsc::Receiver<ForwardedBatch>,
 ) -> anyhow::Result<()> {
-    while let Some(Order { commands, answer, .. }) = orders.recv().await {
+    while let Some(ForwardedBatch { commands, answer, .. }) = orders.recv().await {
         let page = branch.add(&stage.rogue.identity, reign.leader(), fairpost::now(), &commands)?;
         for node in &stage.honest {
             if reign.show(*node, &page).await.is_err() {

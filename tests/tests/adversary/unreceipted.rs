@@ -8,13 +8,13 @@ use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::request::Method;
 use fairpost_tests::eventually;
-use fairpost_tests::rogue::Face;
-use fairpost_tests::stage::{Stage, demand};
+use fairpost_tests::rogue::ClientReply;
+use fairpost_tests::rogue_cluster::{RogueCluster, demand};
 
 use crate::cell::{Ally, Role, Trace, answered, ask, hand_in, play, says};
 
 /// What it hands in for a receipt, which there is none of.
-fn demands(stage: &Stage, sealed: &SealedMail) -> Vec<Command> {
+fn demands(stage: &RogueCluster, sealed: &SealedMail) -> Vec<Command> {
     let evidence = |command: Command| match command {
         Command::Party(demand) => demand.evidence,
         _ => None,
@@ -31,7 +31,7 @@ fn demands(stage: &Stage, sealed: &SealedMail) -> Vec<Command> {
 }
 
 /// From now on gives its share of the release to whoever asks.
-fn gives_it_away(stage: &Stage) {
+fn gives_it_away(stage: &RogueCluster) {
     let secret = stage.rogue.secret().clone();
     stage.rogue.give(move |_, exchange| {
         let share = secret.share(Verdict::Released, exchange);
@@ -40,7 +40,7 @@ fn gives_it_away(stage: &Stage) {
 }
 
 /// Its vote for a leaf that no entry has.
-async fn votes_for_nothing(stage: &Stage, sealed: &SealedMail, sequence: u64) -> anyhow::Result<()> {
+async fn votes_for_nothing(stage: &RogueCluster, sealed: &SealedMail, sequence: u64) -> anyhow::Result<()> {
     let leaf = Leaf {
         exchange: sealed.exchange(),
         round: VotingRound::FIRST,
@@ -60,7 +60,7 @@ async fn votes_for_nothing(stage: &Stage, sealed: &SealedMail, sequence: u64) ->
 }
 
 /// Nobody has made anything of it.
-async fn nothing_came(stage: &Stage, sealed: &SealedMail) -> anyhow::Result<()> {
+async fn nothing_came(stage: &RogueCluster, sealed: &SealedMail) -> anyhow::Result<()> {
     let tokens = stage.tokens(sealed).await?;
     anyhow::ensure!(tokens.is_empty(), "without a receipt there are tokens for {tokens:?}");
     for node in &stage.honest {
@@ -101,7 +101,7 @@ async fn a_contact_that_hands_in_releases_without_a_receipt_has_them_refused() {
         stage.rogue.face(|_, _| async {
             // Whoever asks is told that it is released, with a token of its making.
             let state = State::Released.into();
-            Ok(Face::Outcome(Outcome { state, token: vec![7; 96], ..Outcome::default() }))
+            Ok(ClientReply::Outcome(Outcome { state, token: vec![7; 96], ..Outcome::default() }))
         });
         for result in hand_in(stage, &demands(stage, &sealed)).await? {
             anyhow::ensure!(result.kind() == Kind::Invalid, "{result:?}");

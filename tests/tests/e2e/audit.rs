@@ -18,7 +18,7 @@ use fairpost_node::config::Config;
 use fairpost_proto::ids::{ExchangeId, Protocol, Span, Verdict};
 use fairpost_proto::threshold_signing::Token;
 use fairpost_tests::{
-    Cluster, DEADLINE, Ended, People, Settings, binary, ended, eventually, get_proof, has_proofs,
+    Cluster, CommandOutput, DEADLINE, Parties, Settings, binary, ended, eventually, get_proof, has_proofs,
     open_ledger, run, within,
 };
 use serde_json::Value;
@@ -52,7 +52,7 @@ impl Desk {
     /// Runs `fairpostctl`. An argument `@file` is a path in the working directory, and `%file` a path in the cluster's
     /// directory. Commands that contact members get a longer timeout than the default, because on a busy machine a
     /// healthy member may be silent for several seconds.
-    pub(crate) async fn run(&self, line: &str) -> Ended {
+    pub(crate) async fn run(&self, line: &str) -> CommandOutput {
         let asks = line.contains("--dir %") || line.contains("--operator");
         let patience = if asks && !line.contains("--timeout") { " --timeout 10" } else { "" };
         run("fairpostctl", self.words(&format!("{line}{patience}")), b"").await.unwrap()
@@ -104,7 +104,7 @@ pub(crate) async fn level(cluster: &Cluster, nodes: &[usize], size: u64) {
 }
 
 /// A mail for each verdict, whose token some node has.
-async fn decided(cluster: &Cluster, people: &People) -> Vec<(SealedMail, &'static str)> {
+async fn decided(cluster: &Cluster, people: &Parties) -> Vec<(SealedMail, &'static str)> {
     let client = client(cluster);
     let seal = |lifetime| people.seal(cluster, Protocol::Cmp2, lifetime).unwrap();
     let (released, refused, withdrawn) = (seal(HOUR), seal(HOUR), seal(HOUR));
@@ -133,7 +133,7 @@ async fn an_auditor_sees_what_was_decided_and_what_was_not() {
 
 async fn story() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let desk = Desk::new(&cluster);
     let mails = decided(&cluster, &people).await;
     level(&cluster, &[0, 1, 2, 3], 4).await;
@@ -342,7 +342,7 @@ async fn pipes_and_disks_may_end(desk: &Desk) {
     desk.expect(0, "evidence verify @small --cluster %cluster.trust").await;
 }
 
-async fn exports_go_on_while_exchanges_do(cluster: &Cluster, people: &People, desk: &Desk) {
+async fn exports_go_on_while_exchanges_do(cluster: &Cluster, people: &Parties, desk: &Desk) {
     let client = client(cluster);
     let exchanging = async {
         for _ in 0..12 {
@@ -493,7 +493,7 @@ fn genesis_token(cluster: &Cluster) -> Token {
     Token::parse(reader.bytes().unwrap()).unwrap()
 }
 
-async fn what_is_undecided_says_why(cluster: &mut Cluster, people: &People, desk: &Desk) {
+async fn what_is_undecided_says_why(cluster: &mut Cluster, people: &Parties, desk: &Desk) {
     level(cluster, &[0, 1, 2, 3], 16).await;
     // One is down, and one does not sign: what is ordered then has two votes of three.
     desk.expect(0, "share close --dir % --member n3").await;

@@ -6,7 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use fairpost_proto::ids::{Protocol, Span};
-use fairpost_tests::{Cluster, People, Settings, open};
+use fairpost_tests::{Cluster, Parties, Settings, open};
 use serde_json::Value;
 
 use crate::loss::ctl;
@@ -62,7 +62,7 @@ async fn a_dash_is_no_directory() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_grows_by_what_is_new() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let client = cluster.client(0).unwrap();
     let desk = tempfile::tempdir().unwrap();
     let (dir, folder) = (text(&cluster.path()), desk.path().join("backup"));

@@ -2,10 +2,10 @@
 
 use std::time::Instant;
 
-use fairpost_tests::{Cluster, Ended, Settings, run};
+use fairpost_tests::{Cluster, CommandOutput, Settings, run};
 use serde_json::Value;
 
-async fn bench(cluster: &Cluster, arguments: &str) -> Ended {
+async fn bench(cluster: &Cluster, arguments: &str) -> CommandOutput {
     let dir = cluster.path();
     // Other tests share the machine, and delay elections.
     let words = ["bench", "--dir", dir.to_str().unwrap(), "--people", "5", "--timeout", "30"];

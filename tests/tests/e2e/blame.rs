@@ -11,13 +11,15 @@ use fairpost_proto::ids::{Digest, Protocol, Span};
 use fairpost_proto::log_entry::{Command, NewRoundJustification};
 use fairpost_proto::vote::Vote;
 use fairpost_tests::rogue::Rogue;
-use fairpost_tests::{Cluster, DEADLINE, Ended, People, Settings, eventually, mail, open, run, within};
+use fairpost_tests::{
+    Cluster, CommandOutput, DEADLINE, Parties, Settings, eventually, mail, open, run, within,
+};
 use serde_json::Value;
 use tonic::Code;
 
 const ROGUE: usize = 3;
 
-async fn ctl(cluster: &Cluster, words: &str) -> Ended {
+async fn ctl(cluster: &Cluster, words: &str) -> CommandOutput {
     cluster.ctl(words).await.unwrap()
 }
 
@@ -52,7 +54,7 @@ async fn story() {
     for node in 0..ROGUE {
         cluster.ready(node).await.unwrap();
     }
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let options = Options { first: Some(0), deadline: DEADLINE, ..Options::default() };
     let client = Client::new(cluster.trust.clone(), options).unwrap();
     let exchange = async || {

@@ -23,7 +23,9 @@ use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::ids::{ClusterId, Protocol, Span, Verdict};
 use fairpost_proto::key_ceremony::Message;
 use fairpost_proto::proposal_approval::ApprovedProposal;
-use fairpost_tests::{Cluster, Ended, People, Settings, about, eventually, mail, open, prove, run, within};
+use fairpost_tests::{
+    Cluster, CommandOutput, Parties, Settings, about, eventually, mail, open, prove, run, within,
+};
 use rand::rngs::OsRng;
 use tonic::{Code, Request};
 
@@ -47,7 +49,7 @@ fn prepared(settings: Settings, running: &[usize]) -> Cluster {
 }
 
 /// Runs `fairpostctl key ceremony` with these additional arguments.
-async fn ceremony(cluster: &Cluster, more: &[&str]) -> Ended {
+async fn ceremony(cluster: &Cluster, more: &[&str]) -> CommandOutput {
     let folder = cluster.path().display().to_string();
     let arguments = ["key", "ceremony", "--dir", &folder].into_iter().chain(more.iter().copied());
     within("the key ceremony", run("fairpostctl", arguments, b"")).await.unwrap().unwrap()
@@ -90,7 +92,7 @@ async fn works(cluster: &mut Cluster, shares: &[usize]) {
             run("fairpostctl", ["key", "verify", "--cluster", &trust, &transcript], b"").await.unwrap();
         assert_eq!(verified.code, Some(0), "{}", verified.err);
     }
-    let people = People::new(cluster).unwrap();
+    let people = Parties::new(cluster).unwrap();
     let mut sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let client = cluster.client(0).unwrap();
     assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), mail());

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use fairpost_proto::ids::Protocol;
-use fairpost_tests::{Cluster, Ended, People, Settings, binary, eventually, mail, run};
+use fairpost_tests::{Cluster, CommandOutput, Parties, Settings, binary, eventually, mail, run};
 use serde_json::Value;
 
 /// A folder with people's files, and the files of a cluster.
@@ -29,7 +29,7 @@ impl Desk {
     }
 
     /// Runs a command: a word with a leading @ is a file in this folder, one with a leading % in the cluster's.
-    async fn run(&self, name: &str, line: &str, input: &[u8]) -> Ended {
+    async fn run(&self, name: &str, line: &str, input: &[u8]) -> CommandOutput {
         let words = line.split_whitespace().map(|word| match word.split_at(1) {
             ("@", file) => self.path(file).into_os_string(),
             ("%", file) => self.cluster.join(file).into_os_string(),
@@ -200,7 +200,7 @@ async fn refused_and_withdrawn(desk: &Desk) {
 }
 
 async fn fraud(desk: &Desk, cluster: &Cluster) {
-    let people = People::new(cluster).unwrap();
+    let people = Parties::new(cluster).unwrap();
     people.recipient.create(&desk.path("victim.id")).unwrap();
     for protocol in [Protocol::Cmp1, Protocol::Cmp2] {
         let garbage = people.defraud(cluster, protocol, b"not what was promised").unwrap();

@@ -13,7 +13,7 @@ use std::time::Duration;
 use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, DEADLINE, People, Settings, begun, mail, open, prove, run};
+use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, begun, mail, open, prove, run};
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 
@@ -26,7 +26,7 @@ const HOUR: Span = Span::from_seconds(3600);
 /// open.
 async fn load(
     cluster: &Cluster,
-    people: &Arc<People>,
+    people: &Arc<Parties>,
     stop: &Arc<AtomicBool>,
 ) -> tokio::task::JoinHandle<(usize, usize)> {
     let (people, stop, trust) = (Arc::clone(people), Arc::clone(stop), cluster.trust.clone());
@@ -98,7 +98,7 @@ async fn change(cluster: &mut Cluster, words: &[&str]) {
 }
 
 /// Each member, with all others off, proves every mail.
-async fn each_member_proves(cluster: &mut Cluster, people: &People, mails: &mut [SealedMail]) {
+async fn each_member_proves(cluster: &mut Cluster, people: &Parties, mails: &mut [SealedMail]) {
     let members = members(cluster);
     members.iter().for_each(|node| cluster.kill(*node).unwrap());
     for (place, node) in members.iter().enumerate() {
@@ -115,7 +115,7 @@ async fn each_member_proves(cluster: &mut Cluster, people: &People, mails: &mut 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lazy_operator_loses_no_mail() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
-    let people = Arc::new(People::new(&cluster).unwrap());
+    let people = Arc::new(Parties::new(&cluster).unwrap());
     let first = cluster.trust.clone();
     let seal = |cluster: &Cluster| people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let (mut opened, mut waiting) = (seal(&cluster), seal(&cluster));

@@ -18,7 +18,7 @@ use fairpost_ops::reconfiguration::{self, ApplyOptions};
 use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::ids::{Digest, Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::key_ceremony::NewShares;
-use fairpost_tests::{Cluster, People, Settings, beginning, begun, eventually, mail, open, prove, run};
+use fairpost_tests::{Cluster, Parties, Settings, beginning, begun, eventually, mail, open, prove, run};
 
 use crate::loss::ctl;
 
@@ -66,7 +66,7 @@ async fn follow(cluster: &Cluster, names: &[&str], dead: &[&str]) -> Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn members_change_again_and_again() {
     let mut first = Cluster::start(Settings { skew_millis: 5000, ..Settings::default() }).await.unwrap();
-    let people = People::new(&first).unwrap();
+    let people = Parties::new(&first).unwrap();
     let seal = |cluster: &Cluster| people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let old = first.client(0).unwrap();
     let (mut before, mut under_way) = (seal(&first), seal(&first));
@@ -131,7 +131,7 @@ async fn a_change_takes_the_operators_approval() {
 #[tokio::test(flavor = "multi_thread")]
 async fn operators_alone_renew_and_replace() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let first = cluster.client(0).unwrap();
     let dir = cluster.path().display().to_string();
     let mut before = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
@@ -243,7 +243,7 @@ fn revocation_list(authority: &Path, certificate: &Path) -> PathBuf {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revoked_certificate_opens_no_further_mail() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let (client, dir) = (cluster.client(0).unwrap(), cluster.path().display().to_string());
     let seal = || people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     let (mut before, mut after, mut later) = (seal(), seal(), seal());
@@ -294,7 +294,7 @@ async fn a_revoked_certificate_opens_no_further_mail() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_ends_without_its_operator() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let client = cluster.client(0).unwrap();
     let approved = approved_refresh(&cluster).await;
     let shares = new_shares(&cluster, &approved).await;
@@ -416,7 +416,7 @@ pub(crate) async fn approved(cluster: &Cluster, words: &[&str]) -> ApprovedChang
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_survives_kills_at_any_step() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let client = cluster.client(0).unwrap();
     let (dir, file) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
     let change = file.display().to_string();

@@ -3,14 +3,14 @@
 use fairpost::client::Client;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::verify::ContentCheck;
-use fairpost_tests::{Cluster, People, Settings, mail, open, prove, within};
+use fairpost_tests::{Cluster, Parties, Settings, mail, open, prove, within};
 
 const HOUR: Span = Span::from_seconds(3600);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_exchange_ends_in_one_verdict_that_both_can_prove() {
     let cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let client = cluster.client(0).unwrap();
     for protocol in [Protocol::Cmp1, Protocol::Cmp2] {
         released(&cluster, &people, &client, protocol).await;
@@ -22,7 +22,7 @@ async fn an_exchange_ends_in_one_verdict_that_both_can_prove() {
     posted(&cluster, &people, &client).await;
 }
 
-async fn posted(cluster: &Cluster, people: &People, client: &Client) {
+async fn posted(cluster: &Cluster, people: &Parties, client: &Client) {
     let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let before = fairpost::now();
     let posted = client.post(&people.sender, &sealed).await.unwrap().verify(&cluster.trust).unwrap();
@@ -30,7 +30,7 @@ async fn posted(cluster: &Cluster, people: &People, client: &Client) {
     assert!(client.status(&people.sender, &sealed).await.unwrap().is_none(), "it is no verdict");
 }
 
-async fn released(cluster: &Cluster, people: &People, client: &Client, protocol: Protocol) {
+async fn released(cluster: &Cluster, people: &Parties, client: &Client, protocol: Protocol) {
     let mut sealed = people.seal(cluster, protocol, HOUR).unwrap();
     assert!(client.status(&people.sender, &sealed).await.unwrap().is_none(), "undecided before the receipt");
     let before = client.proof(&people.sender, &sealed, fairpost::client::ContentDisclosure::Content).await;
@@ -48,21 +48,21 @@ async fn released(cluster: &Cluster, people: &People, client: &Client, protocol:
     assert_eq!(open(client, people, &mut sealed).await.unwrap(), mail(), "asking again is safe");
 }
 
-async fn refused(cluster: &Cluster, people: &People, client: &Client, protocol: Protocol) {
+async fn refused(cluster: &Cluster, people: &Parties, client: &Client, protocol: Protocol) {
     let mut sealed = people.seal(cluster, protocol, HOUR).unwrap();
     assert_eq!(client.refuse(&people.recipient, &sealed).await.unwrap().verdict, Verdict::Refused);
     assert_eq!(client.redeem(&people.recipient, &sealed).await.unwrap().verdict, Verdict::Refused);
     assert_eq!(prove(client, people, &mut sealed).await.unwrap().verdict, Verdict::Refused);
 }
 
-async fn withdrawn(cluster: &Cluster, people: &People, client: &Client, protocol: Protocol) {
+async fn withdrawn(cluster: &Cluster, people: &Parties, client: &Client, protocol: Protocol) {
     let mut sealed = people.seal(cluster, protocol, HOUR).unwrap();
     assert_eq!(client.withdraw(&people.sender, &sealed).await.unwrap().verdict, Verdict::Withdrawn);
     assert_eq!(client.redeem(&people.recipient, &sealed).await.unwrap().verdict, Verdict::Withdrawn);
     assert_eq!(prove(client, people, &mut sealed).await.unwrap().verdict, Verdict::Withdrawn);
 }
 
-async fn expired(cluster: &Cluster, people: &People, client: &Client, protocol: Protocol) {
+async fn expired(cluster: &Cluster, people: &Parties, client: &Client, protocol: Protocol) {
     let mut sealed = people.seal(cluster, protocol, Span::from_seconds(1)).unwrap();
     let due = sealed.terms().expires.plus(cluster.trust.view().parameters().grace);
     let outcome = within("an expiry", async {
@@ -84,7 +84,7 @@ async fn expired(cluster: &Cluster, people: &People, client: &Client, protocol: 
     assert_eq!(late.verdict, Verdict::Expired, "a receipt that comes too late gets the verdict that stands");
 }
 
-async fn any_node_serves_any_client(cluster: &Cluster, people: &People) {
+async fn any_node_serves_any_client(cluster: &Cluster, people: &Parties) {
     let mut sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     for first in 0..cluster.nodes.len() {
         let client = cluster.client(first).unwrap();
@@ -106,7 +106,7 @@ async fn any_node_serves_any_client(cluster: &Cluster, people: &People) {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_node_alone_is_a_cluster_for_development() {
     let cluster = Cluster::start(Settings { nodes: 1, ..Settings::default() }).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let client = cluster.client(0).unwrap();
     let mut sealed = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), mail());

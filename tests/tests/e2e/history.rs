@@ -18,7 +18,7 @@ use fairpost_node::config::Config;
 use fairpost_node::keys::read_private;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::{
-    Cluster, Filling, People, Settings, begun, disk_usage, eventually, fill_with_tokens, mail,
+    Cluster, FillOptions, Parties, Settings, begun, disk_usage, eventually, fill_with_tokens, mail,
     member_channel, open, prove,
 };
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
@@ -36,9 +36,9 @@ const HOUR: Span = Span::from_seconds(3600);
 const STALL_AFTER_PIECES: usize = 10;
 
 /// A cluster with a mail that has its proof.
-async fn with_a_mail() -> (Cluster, People, SealedMail) {
+async fn with_a_mail() -> (Cluster, Parties, SealedMail) {
     let cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
-    let (people, client) = (People::new(&cluster).unwrap(), cluster.client(0).unwrap());
+    let (people, client) = (Parties::new(&cluster).unwrap(), cluster.client(0).unwrap());
     let mut sealed = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     open(&client, &people, &mut sealed).await.unwrap();
     for node in 0..4 {
@@ -48,7 +48,7 @@ async fn with_a_mail() -> (Cluster, People, SealedMail) {
 }
 
 /// The same, once the mail's epoch has retired everywhere.
-async fn with_a_past_epoch() -> (Cluster, People, SealedMail) {
+async fn with_a_past_epoch() -> (Cluster, Parties, SealedMail) {
     let (mut cluster, people, sealed) = with_a_mail().await;
     begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
     for node in 0..4 {
@@ -58,7 +58,7 @@ async fn with_a_past_epoch() -> (Cluster, People, SealedMail) {
 }
 
 /// This node proves the mail while all others are off.
-async fn proves_alone(cluster: &mut Cluster, node: usize, people: &People, sealed: &mut SealedMail) {
+async fn proves_alone(cluster: &mut Cluster, node: usize, people: &Parties, sealed: &mut SealedMail) {
     for other in (0..cluster.nodes.len()).filter(|other| *other != node) {
         if cluster.process_id(other).is_some() {
             cluster.kill(other).unwrap();
@@ -139,7 +139,7 @@ async fn a_reconfiguration_copies_no_stored_mail() {
     const EXCHANGES: usize = 3000;
     let mut cluster =
         Cluster::make(Settings { skew_millis: 2000, patient: true, ..Settings::default() }).unwrap();
-    let filling = Filling { exchanges: EXCHANGES, block: 16, people: 10, threads: 2 };
+    let filling = FillOptions { exchanges: EXCHANGES, block: 16, people: 10, threads: 2 };
     fill_with_tokens(&cluster.path(), filling).await.unwrap();
     (0..4).for_each(|node| cluster.launch(node).unwrap());
     for node in 0..4 {
@@ -275,7 +275,7 @@ async fn a_catch_up_resumes_after_a_crash() {
     const BLOCK: usize = 16;
     let mut cluster =
         Cluster::make(Settings { skew_millis: 2000, patient: true, ..Settings::default() }).unwrap();
-    let filling = Filling { exchanges: EXCHANGES, block: BLOCK, people: 10, threads: 2 };
+    let filling = FillOptions { exchanges: EXCHANGES, block: BLOCK, people: 10, threads: 2 };
     fill_with_tokens(&cluster.path(), filling).await.unwrap();
     (0..4).for_each(|node| cluster.launch(node).unwrap());
     for node in 0..4 {

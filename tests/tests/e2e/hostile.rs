@@ -12,12 +12,12 @@ use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::mail_sealing::MalformedContent;
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::verify::{self, ContentCheck};
-use fairpost_tests::{Cluster, People, Settings, mail};
+use fairpost_tests::{Cluster, Parties, Settings, mail};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_no_honest_party_sends_is_refused_by_name_and_decides_nothing() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     callers::only_those_who_may_are_let_in(&cluster).await;
     callers::what_makes_no_entry_holds_up_nothing(&cluster, &people).await;
     requests::bad_input_is_refused_and_the_exchange_stays_undecided(&cluster, &people).await;
@@ -28,7 +28,7 @@ async fn what_no_honest_party_sends_is_refused_by_name_and_decides_nothing() {
     many::a_deadline_is_kept_when_there_is_no_quorum(&mut cluster, &people).await;
 }
 
-async fn garbage_under_a_valid_lock_is_proof_of_fraud(cluster: &Cluster, people: &People) {
+async fn garbage_under_a_valid_lock_is_proof_of_fraud(cluster: &Cluster, people: &Parties) {
     let client = cluster.client(0).unwrap();
     for protocol in [Protocol::Cmp1, Protocol::Cmp2] {
         let mut fraud = people.defraud(cluster, protocol, b"not what was promised").unwrap();

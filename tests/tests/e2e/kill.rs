@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fairpost::client::{Client, Options};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, DEADLINE, People, Settings, eventually, mail, open, prove};
+use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, eventually, mail, open, prove};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
@@ -20,7 +20,7 @@ async fn a_node_killed_at_any_moment_leaves_every_exchange_released_or_ready_to_
     println!("{SEED}={seed}");
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     for round in 0..ROUNDS {
         // The contact, the leader or any other: whoever the numbers hit.
         let (contact, victim) = (random.gen_range(0..4), random.gen_range(0..4));
@@ -72,7 +72,7 @@ async fn a_node_killed_at_any_moment_leaves_every_exchange_released_or_ready_to_
 #[tokio::test(flavor = "multi_thread")]
 async fn with_all_nodes_killed_at_once_nothing_that_was_answered_is_lost() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let client = cluster.client(0).unwrap();
     let mut sealed = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), mail());

@@ -22,25 +22,25 @@ use fairpost_node::consensus::message::TypeConfig;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::Command;
 use fairpost_tests::Settings;
-use fairpost_tests::rogue::{Page, Reign, scripted};
-use fairpost_tests::stage::{self, Place};
+use fairpost_tests::rogue::{BranchEntry, Leadership, scripted};
+use fairpost_tests::rogue_cluster::{self, RogueRole};
 
 /// How long a test may take as a whole.
 const WHOLE: Duration = Duration::from_secs(900);
 
-/// A wrapper around the shared [`stage::Stage`] whose methods panic on errors.
-pub(crate) struct Stage(stage::Stage);
+/// A wrapper around the shared [`rogue_cluster::RogueCluster`] whose methods panic on errors.
+pub(crate) struct Stage(rogue_cluster::RogueCluster);
 
 impl Deref for Stage {
-    type Target = stage::Stage;
+    type Target = rogue_cluster::RogueCluster;
 
-    fn deref(&self) -> &stage::Stage {
+    fn deref(&self) -> &rogue_cluster::RogueCluster {
         &self.0
     }
 }
 
 impl DerefMut for Stage {
-    fn deref_mut(&mut self) -> &mut stage::Stage {
+    fn deref_mut(&mut self) -> &mut rogue_cluster::RogueCluster {
         &mut self.0
     }
 }
@@ -55,8 +55,8 @@ impl Stage {
     /// Starts a cluster and, once all nodes have the same log, replaces the leader (if `leader` is true) or a follower
     /// with the Byzantine member.
     pub(crate) async fn set(settings: Settings, leader: bool) -> Self {
-        let place = if leader { Place::Leader } else { Place::Follower(1) };
-        Self(stage::Stage::set(settings, place).await.unwrap())
+        let place = if leader { RogueRole::Leader } else { RogueRole::Follower(1) };
+        Self(rogue_cluster::RogueCluster::set(settings, place).await.unwrap())
     }
 
     /// Starts a cluster in which the Byzantine member replaces the leader.
@@ -66,7 +66,7 @@ impl Stage {
 
     /// Like [`Self::usurped`], but leaves the cluster without a leader.
     async fn vacant(settings: Settings) -> Self {
-        Self(stage::Stage::set(settings, Place::Vacant).await.unwrap())
+        Self(rogue_cluster::RogueCluster::set(settings, RogueRole::Vacant).await.unwrap())
     }
 
     pub(crate) fn seal(&self) -> SealedMail {
@@ -90,12 +90,12 @@ impl Stage {
     }
 
     /// Builds the entry that this leader would append to the common log for `command`.
-    fn next(&self, reign: &Reign, command: Command) -> Page {
+    fn next(&self, reign: &Leadership, command: Command) -> BranchEntry {
         self.0.next(reign, command).unwrap()
     }
 
     /// Sends these nodes the Byzantine member's vote for all leaves of this entry.
-    async fn lend(&self, page: &Page, nodes: &[usize]) {
+    async fn lend(&self, page: &BranchEntry, nodes: &[usize]) {
         self.0.lend(page, nodes).await.unwrap();
     }
 

@@ -3,14 +3,14 @@
 use std::fs;
 
 use fairpost_proto::ids::{Protocol, Span};
-use fairpost_tests::{Cluster, People, Settings, eventually, mail, open, prove};
+use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, prove};
 
 const HOUR: Span = Span::from_seconds(3600);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_goes_to_the_next_level() {
     let mut cluster = Cluster::start(Settings { level: Some(1), ..Settings::default() }).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let client = cluster.client(0).unwrap();
     let mut early = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     assert_eq!(open(&client, &people, &mut early).await.unwrap(), mail());

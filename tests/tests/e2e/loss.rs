@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use fairpost::client::{Error, Reason};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, People, Settings, begun, eventually, mail, open, prove, run};
+use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, mail, open, prove, run};
 
 const HOUR: Span = Span::from_seconds(3600);
 
@@ -57,7 +57,7 @@ async fn copy_for_operators(cluster: &Cluster, other: &Path, passphrase: &Path) 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_outlives_all_its_disks() {
     let mut lost = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
-    let people = People::new(&lost).unwrap();
+    let people = Parties::new(&lost).unwrap();
     let seal = |cluster: &Cluster| people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let old = lost.client(0).unwrap();
     let (mut opened, mut shut) = (seal(&lost), seal(&lost));

@@ -7,7 +7,7 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use fairpost_tests::{Cluster, Measured, Settings, binary, measure};
+use fairpost_tests::{Cluster, MeasuredRun, Settings, binary, measure};
 
 /// No command may hold more, however long the mail is.
 const MEMORY: u64 = 64 << 20;
@@ -36,14 +36,14 @@ impl Desk {
         line.split_whitespace().map(word).collect()
     }
 
-    fn run(&self, line: &str, input: &Path, output: &Path, pipes: bool) -> Measured {
+    fn run(&self, line: &str, input: &Path, output: &Path, pipes: bool) -> MeasuredRun {
         let ended = measure("fairpost", self.words(line), input, output, pipes).unwrap();
         assert!(!ended.err.contains("panicked"), "fairpost {line}: {}", ended.err);
         assert!(ended.peak < MEMORY, "fairpost {line} held {} MiB", ended.peak >> 20);
         ended
     }
 
-    fn ok(&self, line: &str, input: &Path, output: &Path, pipes: bool) -> Measured {
+    fn ok(&self, line: &str, input: &Path, output: &Path, pipes: bool) -> MeasuredRun {
         let ended = self.run(line, input, output, pipes);
         assert_eq!(ended.code, Some(0), "fairpost {line}: {}", ended.err);
         ended

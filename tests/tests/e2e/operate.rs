@@ -21,7 +21,7 @@ use fairpost_ops::operator::OperatorCredentials;
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
-    Cluster, Ended, People, Settings, call, envelope, eventually, mail, open, prove, request, run,
+    Cluster, CommandOutput, Parties, Settings, call, envelope, eventually, mail, open, prove, request, run,
 };
 use rustls_pki_types::ServerName;
 use serde_json::Value;
@@ -31,34 +31,34 @@ use tonic::{Code, Status};
 
 const HOUR: Span = Span::from_seconds(3600);
 
-async fn ctl(words: &str, input: &[u8]) -> Ended {
+async fn ctl(words: &str, input: &[u8]) -> CommandOutput {
     run("fairpostctl", words.split(' '), input).await.unwrap()
 }
 
 /// Runs `fairpostctl` against this cluster.
-async fn of(cluster: &Cluster, words: &str) -> Ended {
+async fn of(cluster: &Cluster, words: &str) -> CommandOutput {
     cluster.ctl(words).await.unwrap()
 }
 
 /// The command for shares, which waits longer for the node than by itself: to make a key of a passphrase takes a busy
 /// machine its time.
-async fn of_share(words: &str, input: &[u8]) -> Ended {
+async fn of_share(words: &str, input: &[u8]) -> CommandOutput {
     ctl(&format!("share {words} --timeout 60"), input).await
 }
 
 /// What a member answers that is to be drained, and is needed. The command waits for the others as long as for an
 /// answer: not for long.
-async fn needed(cluster: &Cluster, name: &str) -> Ended {
+async fn needed(cluster: &Cluster, name: &str) -> CommandOutput {
     let ended = ctl(&format!("member drain {name} --dir {}", cluster.path().display()), b"").await;
     assert_eq!(ended.code, Some(2), "{ended:?}");
     ended
 }
 
-fn report(ended: &Ended) -> Value {
+fn report(ended: &CommandOutput) -> Value {
     serde_json::from_slice(&ended.out).unwrap_or_else(|error| panic!("{error}: {ended:?}"))
 }
 
-async fn exchange(cluster: &Cluster, people: &People, node: usize) {
+async fn exchange(cluster: &Cluster, people: &Parties, node: usize) {
     let mut sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     assert_eq!(open(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap(), mail());
     prove(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap();
@@ -118,7 +118,7 @@ async fn a_leader_steps_down_and_a_node_is_drained_without_a_client_noticing() {
 
 async fn leaving() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     exchange(&cluster, &people, 0).await;
     // Here and below: on a busy machine another may lead by the time that it is asked.
     let wrong = async || {
@@ -246,7 +246,7 @@ async fn a_share_is_encrypted_closed_opened_and_nowhere_in_clear() {
 async fn locking() {
     const NODE: usize = 1;
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     exchange(&cluster, &people, NODE).await;
     let secret = secret(&cluster, NODE);
     let raw = hex(&secret);
@@ -374,7 +374,7 @@ async fn shows_its_file(cluster: &Cluster, node: usize) -> bool {
 async fn renewing() {
     const NODE: usize = 2;
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     exchange(&cluster, &people, NODE).await;
     let end = async |cluster: &Cluster| {
         let expiry = of(cluster, "cert expiry -o json").await;
@@ -457,9 +457,9 @@ async fn the_doctor_says_what_is_wrong_and_a_bundle_holds_no_secret_and_no_addre
 
 async fn looking() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     exchange(&cluster, &people, 0).await;
-    let levels = |ended: &Ended, check: &str| {
+    let levels = |ended: &CommandOutput, check: &str| {
         let report = report(ended);
         let all = report["checks"].as_array().unwrap().clone();
         let found = all.into_iter().filter(|one| one["check"] == check);

@@ -10,7 +10,7 @@ use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
-    Cluster, People, Settings, call, certified, envelope, eventually, get_proof, has_proofs, open, request,
+    Cluster, Parties, Settings, call, certified, envelope, eventually, get_proof, has_proofs, open, request,
 };
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -23,9 +23,9 @@ const HOUR: Span = Span::from_seconds(3600);
 
 /// Creates this many sender-recipient pairs. Load tests need many, because each party may have only a few requests in
 /// flight.
-pub(crate) fn crowd(cluster: &Cluster, pairs: usize) -> Vec<People> {
+pub(crate) fn crowd(cluster: &Cluster, pairs: usize) -> Vec<Parties> {
     let person = |name: String| certified(&cluster.ca(), &name, 365, fairpost::now()).unwrap();
-    let pair = |n| People {
+    let pair = |n| Parties {
         sender: person(format!("s{n}@example.org")),
         recipient: person(format!("r{n}@example.org")),
     };
@@ -132,7 +132,7 @@ async fn a_flood_is_shed_before_the_grpc_server() {
         cluster.ready(node).await.unwrap();
     }
     let (crowd, channel) = (crowd(&cluster, 200), channel_without_timeout(&cluster));
-    let seal = |pair: &People, valid| pair.seal(&cluster, Protocol::Cmp2, valid).unwrap();
+    let seal = |pair: &Parties, valid| pair.seal(&cluster, Protocol::Cmp2, valid).unwrap();
     let (people, mut stored) = (&crowd[0], seal(&crowd[0], HOUR));
     open(&cluster.client(0).unwrap(), people, &mut stored).await.unwrap();
     has_proofs(&cluster, 0, 1).await.unwrap();
@@ -166,7 +166,7 @@ async fn a_flood_is_shed_before_the_grpc_server() {
 #[tokio::test(flavor = "multi_thread")]
 async fn frozen_servers_back_off_and_decide() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let (people, client) = (People::new(&cluster).unwrap(), cluster.client(0).unwrap());
+    let (people, client) = (Parties::new(&cluster).unwrap(), cluster.client(0).unwrap());
     let mut mails: Vec<_> = (0..3).map(|_| people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap()).collect();
     let opening = async {
         for mail in &mut mails {

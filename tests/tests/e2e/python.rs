@@ -17,7 +17,7 @@ use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify::{self, ContentCheck};
-use fairpost_tests::{Cluster, People, Settings, mail, open, prove, run};
+use fairpost_tests::{Cluster, Parties, Settings, mail, open, prove, run};
 use serde_json::Value;
 
 use damage::Case;
@@ -64,7 +64,7 @@ async fn the_cddl_describes_the_valid_vectors() {
 async fn the_python_example_redeems_opens_and_judges_on_a_real_cluster() {
     let python = Python::ready().await;
     let cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let folder = tempfile::tempdir().unwrap();
     let desk = folder.path();
     fs::copy(cluster.path().join("cluster.trust"), desk.join("cluster.trust")).unwrap();
@@ -86,7 +86,7 @@ async fn the_python_example_redeems_opens_and_judges_on_a_real_cluster() {
 }
 
 /// Seals a mail, and leaves its sealed part on the desk: in CMP1 in a mail, in CMP2 as it is.
-fn seal(cluster: &Cluster, people: &People, protocol: Protocol, desk: &Path) -> (SealedMail, Vec<u8>) {
+fn seal(cluster: &Cluster, people: &Parties, protocol: Protocol, desk: &Path) -> (SealedMail, Vec<u8>) {
     let mut sealed = people.seal(cluster, protocol, HOUR).unwrap();
     let mut part = Vec::new();
     sealed.part().unwrap().read_to_end(&mut part).unwrap();
@@ -97,7 +97,7 @@ fn seal(cluster: &Cluster, people: &People, protocol: Protocol, desk: &Path) -> 
 async fn released(
     python: &Python,
     cluster: &Cluster,
-    people: &People,
+    people: &Parties,
     protocol: Protocol,
     desk: &Path,
 ) -> Case {
@@ -124,7 +124,7 @@ async fn released(
 }
 
 /// For a mail that is not the one its sender signed, no receipt is signed.
-async fn changed(python: &Python, cluster: &Cluster, people: &People, desk: &Path) {
+async fn changed(python: &Python, cluster: &Cluster, people: &Parties, desk: &Path) {
     let (sealed, mut part) = seal(cluster, people, Protocol::Cmp2, desk);
     *part.last_mut().unwrap() ^= 1;
     fs::write(desk.join("sealed"), &part).unwrap();
@@ -133,7 +133,7 @@ async fn changed(python: &Python, cluster: &Cluster, people: &People, desk: &Pat
     assert!(client.status(&people.sender, &sealed).await.unwrap().is_none(), "there is a receipt");
 }
 
-async fn refused(python: &Python, cluster: &Cluster, people: &People, desk: &Path) -> Case {
+async fn refused(python: &Python, cluster: &Cluster, people: &Parties, desk: &Path) -> Case {
     let (sealed, part) = seal(cluster, people, Protocol::Cmp2, desk);
     let client = cluster.client(0).unwrap();
     client.refuse(&people.recipient, &sealed).await.unwrap();
@@ -145,7 +145,7 @@ async fn refused(python: &Python, cluster: &Cluster, people: &People, desk: &Pat
     Case { name: "refused".into(), proof, mail: part }
 }
 
-async fn fraud(python: &Python, cluster: &Cluster, people: &People, desk: &Path) -> Case {
+async fn fraud(python: &Python, cluster: &Cluster, people: &Parties, desk: &Path) -> Case {
     let client = cluster.client(0).unwrap();
     let mut fraud = people.defraud(cluster, Protocol::Cmp2, b"not what was promised").unwrap();
     let Err(Error::Fraud(caught)) = client.open(&people.recipient, &mut fraud.mail).await else {
@@ -158,7 +158,7 @@ async fn fraud(python: &Python, cluster: &Cluster, people: &People, desk: &Path)
 }
 
 /// What the example seals opens here, and its sender has the proof.
-async fn seals(python: &Python, cluster: &Cluster, people: &People, desk: &Path) {
+async fn seals(python: &Python, cluster: &Cluster, people: &Parties, desk: &Path) {
     fs::write(desk.join("recipient.card"), people.recipient.card(fairpost::now()).unwrap()).unwrap();
     let client = cluster.client(0).unwrap();
     // A last chunk that is full is the one that is easily marked wrong: 32 bytes of salt come before the mail.

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use fairpost_proto::ids::{Protocol, Span};
-use fairpost_tests::{Cluster, People, Settings, begun, certified, eventually, open, prove};
+use fairpost_tests::{Cluster, Parties, Settings, begun, certified, eventually, open, prove};
 
 /// Receipts come within twice the skew of their deadline, so the witness store keeps them as well.
 const SHORT: Settings = Settings {
@@ -35,7 +35,7 @@ fn files_with_names(path: &Path) -> Option<Vec<PathBuf>> {
 }
 
 /// Opens and proves a mail through this node, unless the machine is too busy for its short lifetime.
-async fn exchange(cluster: &Cluster, people: &People, node: usize) -> Option<()> {
+async fn exchange(cluster: &Cluster, people: &Parties, node: usize) -> Option<()> {
     let client = cluster.client(node).unwrap();
     let mut sealed = people.seal(cluster, Protocol::Cmp2, Span::from_seconds(15)).unwrap();
     let opened = open(&client, people, &mut sealed).await;
@@ -49,7 +49,7 @@ async fn no_file_has_an_address_after_the_retention() {
     let person =
         |name| certified(&cluster.ca(), &format!("{name}@example.org"), 365, fairpost::now()).unwrap();
     let [sender, recipient] = NAMES.map(person);
-    let (people, others) = (People { sender, recipient }, People::new(&cluster).unwrap());
+    let (people, others) = (Parties { sender, recipient }, Parties::new(&cluster).unwrap());
     let data: Vec<_> = cluster.nodes.iter().map(|node| node.config.with_file_name("data")).collect();
     for node in 0..2 {
         Box::pin(eventually("a mail in time", async || exchange(&cluster, &people, node).await))
@@ -84,7 +84,7 @@ async fn ended_epochs_drop_addresses_as_well() {
     let person =
         |name| certified(&cluster.ca(), &format!("{name}@example.org"), 365, fairpost::now()).unwrap();
     let [sender, recipient] = NAMES.map(person);
-    let (people, others) = (People { sender, recipient }, People::new(&cluster).unwrap());
+    let (people, others) = (Parties { sender, recipient }, Parties::new(&cluster).unwrap());
     Box::pin(eventually("a mail in time", async || exchange(&cluster, &people, 0).await)).await.unwrap();
     let card = cluster.recruit("n5").await.unwrap().display().to_string();
     begun(&cluster.change(&["member", "replace", "n4", "--with", &card]).await.unwrap()).await;

@@ -4,13 +4,13 @@ use std::fs;
 
 use fairpost::client::{Error, Reason};
 use fairpost_proto::ids::{Protocol, Span};
-use fairpost_tests::stage::level;
-use fairpost_tests::{Cluster, People, Settings, eventually, run};
+use fairpost_tests::rogue_cluster::level;
+use fairpost_tests::{Cluster, Parties, Settings, eventually, run};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn open_and_identity_check_name_the_revocation() {
     let cluster = Cluster::start(Settings::default()).await.unwrap();
-    let (people, client) = (People::new(&cluster).unwrap(), cluster.client(0).unwrap());
+    let (people, client) = (Parties::new(&cluster).unwrap(), cluster.client(0).unwrap());
     let mail = people.seal(&cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
     let file = |name: &str| cluster.path().join(name).display().to_string();
     let (dir, trust, identity) = (file(""), file("cluster.trust"), file("recipient.id"));

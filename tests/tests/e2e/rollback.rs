@@ -9,7 +9,7 @@ use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::{NodeStatus, ShareState, State};
 use fairpost_node::config::Config;
 use fairpost_proto::ids::{Protocol, Span};
-use fairpost_tests::{Cluster, People, Settings, eventually, get_proof, mail, open, prove};
+use fairpost_tests::{Cluster, Parties, Settings, eventually, get_proof, mail, open, prove};
 
 use crate::audit::Desk;
 
@@ -17,7 +17,7 @@ use crate::audit::Desk;
 const NODE: usize = 3;
 const OTHERS: [usize; 3] = [0, 1, 2];
 
-async fn opened(cluster: &Cluster, people: &People, node: usize) -> SealedMail {
+async fn opened(cluster: &Cluster, people: &Parties, node: usize) -> SealedMail {
     let mut sealed = people.seal(cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
     assert_eq!(open(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap(), mail());
     sealed
@@ -62,7 +62,7 @@ async fn a_node_that_runs_from_an_old_copy_of_its_data_is_told_so_and_signs_noth
 
 async fn story() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let first = opened(&cluster, &people, 0).await;
     voted(&cluster, 0).await;
     cluster.stop(NODE).await.unwrap();
@@ -157,7 +157,7 @@ async fn a_node_that_has_lost_its_log_or_all_its_data_elects_nobody() {
 
 async fn forgetting() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     opened(&cluster, &people, 0).await;
     voted(&cluster, 0).await;
     let data = Config::load(&cluster.nodes[NODE].config).unwrap().data;
@@ -189,7 +189,7 @@ async fn forgetting() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_is_the_whole_cluster_goes_on_without_its_old_log() {
     let mut cluster = Cluster::start(Settings { nodes: 1, ..Settings::default() }).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     opened(&cluster, &people, 0).await;
     cluster.stop(0).await.unwrap();
     let data = Config::load(&cluster.nodes[0].config).unwrap().data;

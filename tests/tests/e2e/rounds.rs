@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use fairpost::client::{Client, Options};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, DEADLINE, People, Settings, eventually, mail, open, prove};
+use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, eventually, mail, open, prove};
 
 /// How long an entry may be under way and still be voted for.
 const SKEW: Duration = Duration::from_secs(2);
@@ -14,7 +14,7 @@ async fn an_entry_that_two_nodes_saw_too_late_is_decided_in_a_later_round() {
     let whole = tokio::time::timeout(Duration::from_secs(600), async {
         let settings = Settings { skew_millis: SKEW.as_millis() as u64, ..Settings::default() };
         let mut cluster = Cluster::start(settings).await.unwrap();
-        let people = People::new(&cluster).unwrap();
+        let people = Parties::new(&cluster).unwrap();
         let leader = cluster.leader().await.unwrap();
         let before = cluster.status(leader).await.unwrap().last_log_index;
         let stopped: Vec<usize> = (0..4).filter(|node| *node != leader).take(2).collect();

@@ -13,7 +13,7 @@ use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
-    Cluster, People, Settings, call, envelope, eventually, get_proof, mail, open, prove, request,
+    Cluster, Parties, Settings, call, envelope, eventually, get_proof, mail, open, prove, request,
 };
 use tokio::net::TcpStream;
 use tokio::sync::Notify;
@@ -32,7 +32,7 @@ const OTHERS: [usize; 3] = [1, 2, 3];
 #[tokio::test(flavor = "multi_thread")]
 async fn whatever_becomes_of_one_node_the_cluster_goes_on_and_the_node_comes_back() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let mut first = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut first).await.unwrap(), mail());
 
@@ -51,7 +51,7 @@ fn sample(text: &str, metric: &str) -> f64 {
     lines.next_back().unwrap_or_else(|| panic!("no {metric} in\n{text}")).parse().unwrap()
 }
 
-async fn a_node_tells_what_it_is_and_how_it_does(cluster: &Cluster, people: &People, first: &SealedMail) {
+async fn a_node_tells_what_it_is_and_how_it_does(cluster: &Cluster, people: &Parties, first: &SealedMail) {
     let mut reflection = ServerReflectionClient::new(cluster.channel(0).unwrap());
     let message_request = Some(MessageRequest::ListServices(String::new()));
     let asked = tokio_stream::once(ServerReflectionRequest { host: String::new(), message_request });
@@ -91,7 +91,7 @@ async fn a_node_tells_what_it_is_and_how_it_does(cluster: &Cluster, people: &Peo
 const GIVEN: Duration = Duration::from_secs(5);
 
 /// Or, on a machine that is too busy for that, has given it its time.
-async fn what_a_node_has_begun_it_finishes_before_it_stops(cluster: &mut Cluster, people: &People) {
+async fn what_a_node_has_begun_it_finishes_before_it_stops(cluster: &mut Cluster, people: &Parties) {
     let leader = cluster.leader().await.unwrap();
     let [asked, others @ ..] = [1, 2, 3].map(|after| (leader + after) % 4);
     let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
@@ -125,7 +125,7 @@ async fn what_a_node_has_begun_it_finishes_before_it_stops(cluster: &mut Cluster
     }
 }
 
-async fn a_leader_that_stops_holds_up_nobody(cluster: &mut Cluster, people: &People) {
+async fn a_leader_that_stops_holds_up_nobody(cluster: &mut Cluster, people: &Parties) {
     let old = cluster.leader().await.unwrap();
     cluster.ready(old).await.unwrap();
     let client = cluster.client((old + 1) % 4).unwrap();
@@ -156,7 +156,7 @@ async fn a_leader_that_stops_holds_up_nobody(cluster: &mut Cluster, people: &Peo
 const LOAD: usize = 32;
 const BEFORE: usize = 6;
 
-async fn sigterm_under_load_loses_nothing(cluster: &mut Cluster, people: &People) {
+async fn sigterm_under_load_loses_nothing(cluster: &mut Cluster, people: &Parties) {
     let victim = cluster.leader().await.unwrap();
     let seal = |protocol| people.seal(cluster, protocol, HOUR).unwrap();
     let mails = (0..LOAD).map(|count| seal(if count % 2 == 0 { Protocol::Cmp1 } else { Protocol::Cmp2 }));
@@ -213,7 +213,7 @@ async fn sigterm_under_load_loses_nothing(cluster: &mut Cluster, people: &People
     }
 }
 
-async fn a_leader_that_hangs_is_replaced_and_rejoins(cluster: &mut Cluster, people: &People) {
+async fn a_leader_that_hangs_is_replaced_and_rejoins(cluster: &mut Cluster, people: &Parties) {
     let old = cluster.leader().await.unwrap();
     let others: Vec<usize> = (0..4).filter(|node| *node != old).collect();
     let mut sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
@@ -247,7 +247,7 @@ async fn lose(cluster: &mut Cluster, node: usize, store: DatabaseKind) {
 }
 
 /// That one node, by itself, has all that proves an exchange.
-async fn has_proof(cluster: &Cluster, node: usize, people: &People, sealed: &SealedMail) {
+async fn has_proof(cluster: &Cluster, node: usize, people: &Parties, sealed: &SealedMail) {
     let (channel, id) = (cluster.channel(node).unwrap(), cluster.trust.cluster());
     let parts = get_proof(&channel, id, &people.sender, sealed.nro()).await.unwrap();
     assert_eq!(parts.state(), State::Released);
@@ -268,7 +268,7 @@ async fn level(cluster: &Cluster, node: usize) -> NodeStatus {
     eventually("a node's catching up", probe).await.unwrap()
 }
 
-async fn a_lost_ledger_is_rebuilt_from_the_log(cluster: &mut Cluster, people: &People, first: &SealedMail) {
+async fn a_lost_ledger_is_rebuilt_from_the_log(cluster: &mut Cluster, people: &Parties, first: &SealedMail) {
     lose(cluster, 0, DatabaseKind::Ledger).await;
     cluster.ready(0).await.unwrap();
     let status = level(cluster, 0).await;
@@ -278,7 +278,7 @@ async fn a_lost_ledger_is_rebuilt_from_the_log(cluster: &mut Cluster, people: &P
 
 async fn a_node_without_its_witness_store_signs_nothing(
     cluster: &mut Cluster,
-    people: &People,
+    people: &Parties,
     first: &SealedMail,
 ) {
     lose(cluster, 0, DatabaseKind::Witness).await;

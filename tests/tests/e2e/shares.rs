@@ -17,7 +17,7 @@ use fairpost_proto::verify;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_tests::rogue::Rogue;
 use fairpost_tests::{
-    Cluster, People, Settings, binary, certified, ended, envelope, eventually, get_share, request,
+    Cluster, Parties, Settings, binary, certified, ended, envelope, eventually, get_share, request,
 };
 use tonic::Code;
 use tonic_types::StatusExt as _;
@@ -25,7 +25,7 @@ use tonic_types::StatusExt as _;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_party_makes_token_and_proof_of_what_each_node_gives_by_itself() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let (trust, view) = (cluster.trust.clone(), cluster.trust.view().clone());
     let sealed = people.seal(&cluster, Protocol::Cmp1, Span::from_seconds(3600)).unwrap();
     let (nro, exchange) = (sealed.nro(), sealed.exchange());
@@ -106,7 +106,7 @@ async fn a_node_whose_share_is_damaged_serves_without_it_and_says_why() {
 async fn after_a_false_alarm_the_manuals_commands_come_to_their_end(cluster: &mut Cluster, node: usize) {
     cluster.stop(node).await.unwrap();
     let rogue = Rogue::start(cluster, node).await.unwrap();
-    let (people, client) = (People::new(cluster).unwrap(), cluster.client(0).unwrap());
+    let (people, client) = (Parties::new(cluster).unwrap(), cluster.client(0).unwrap());
     let there: &Cluster = cluster;
     let name = there.nodes[node].name.clone();
     let blamed = async || {

@@ -15,14 +15,14 @@ use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
-    Cluster, People, Settings, call, envelope, eventually, get_proof, get_share, mail, open, prove, request,
+    Cluster, Parties, Settings, call, envelope, eventually, get_proof, get_share, mail, open, prove, request,
 };
 use tonic::Code;
 
 const HOUR: Span = Span::from_seconds(3600);
 
 /// Starts a cluster whose nodes purge their Raft logs as early as possible.
-async fn forgetful(settings: Settings) -> (Cluster, People) {
+async fn forgetful(settings: Settings) -> (Cluster, Parties) {
     let mut cluster = Cluster::make(settings).unwrap();
     for node in 0..4 {
         cluster.configure(node, "\n[log]\nkeep_bytes = 0\n").unwrap();
@@ -31,11 +31,11 @@ async fn forgetful(settings: Settings) -> (Cluster, People) {
     for node in 0..4 {
         cluster.ready(node).await.unwrap();
     }
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     (cluster, people)
 }
 
-async fn opened(cluster: &Cluster, people: &People, node: usize) -> SealedMail {
+async fn opened(cluster: &Cluster, people: &Parties, node: usize) -> SealedMail {
     let mut sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     assert_eq!(open(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap(), mail());
     sealed
@@ -81,7 +81,7 @@ async fn level(cluster: &Cluster, node: usize, with: usize) -> NodeStatus {
 }
 
 /// Asserts that this node by itself returns all parts of the exchange's proof.
-async fn has_proof(cluster: &Cluster, node: usize, people: &People, sealed: &SealedMail) {
+async fn has_proof(cluster: &Cluster, node: usize, people: &Parties, sealed: &SealedMail) {
     let (channel, id) = (cluster.channel(node).unwrap(), cluster.trust.cluster());
     let parts = get_proof(&channel, id, &people.sender, sealed.nro()).await.unwrap();
     assert_eq!(parts.state(), State::Released);
@@ -188,7 +188,7 @@ async fn a_node_that_has_lost_its_ledger_does_not_deny_what_it_held() {
 }
 
 /// That node 1 says why it can't tell of an exchange, rather than that it is undecided.
-async fn denies_nothing(cluster: &Cluster, people: &People, sealed: &SealedMail, why: &str) {
+async fn denies_nothing(cluster: &Cluster, people: &Parties, sealed: &SealedMail, why: &str) {
     let (channel, id) = (cluster.channel(1).unwrap(), cluster.trust.cluster());
     let message = |method| {
         let asked = request(id, method, sealed.nro(), None);

@@ -13,7 +13,7 @@ use fairpost_ops::operator;
 use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::proposal_approval::ApprovedProposal;
-use fairpost_tests::{Cluster, People, Settings, dealer, eventually, mail, open, prove, run};
+use fairpost_tests::{Cluster, Parties, Settings, dealer, eventually, mail, open, prove, run};
 
 const HOUR: Span = Span::from_seconds(3600);
 
@@ -77,7 +77,7 @@ fn content(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_must_not_start_says_why_and_nothing_is_lost() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let mut sealed = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     assert_eq!(open(&cluster.client(0).unwrap(), &people, &mut sealed).await.unwrap(), mail());
     // Another cluster whose node has the same name, and has been at work.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use fairpost::client::{Client, Options};
 use fairpost_api::v1::RaftMessage;
 use fairpost_proto::ids::{Protocol, Span};
-use fairpost_tests::{Cluster, People, Settings, about, eventually, mail, open};
+use fairpost_tests::{Cluster, Parties, Settings, about, eventually, mail, open};
 use futures::StreamExt as _;
 
 use super::snapshots::hostile::{granted, in_the_name_of};
@@ -75,7 +75,7 @@ async fn a_leader_that_does_nothing_is_replaced() {
         for node in 0..4 {
             cluster.ready(node).await.unwrap();
         }
-        let people = People::new(&cluster).unwrap();
+        let people = Parties::new(&cluster).unwrap();
         cluster.stop(LIAR).await.unwrap();
         let options = Options {
             first: Some(0),

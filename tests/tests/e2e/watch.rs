@@ -12,7 +12,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
-use fairpost_tests::{Cluster, DEADLINE, People, Settings, envelope, eventually, request, within};
+use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, envelope, eventually, request, within};
 use tonic::transport::Channel;
 use tonic::{Code, Response, Status, Streaming};
 use tonic_types::StatusExt as _;
@@ -53,7 +53,7 @@ async fn decided(watch: &mut Watch<'_>) -> Outcome {
     within("the verdict", waiting).await.unwrap()
 }
 
-async fn redeem(cluster: &Cluster, people: &People, mail: &SealedMail) {
+async fn redeem(cluster: &Cluster, people: &Parties, mail: &SealedMail) {
     let outcome = through(cluster, OTHER).redeem(&people.recipient, mail).await.unwrap();
     assert_eq!(outcome.verdict, Verdict::Released);
 }
@@ -63,7 +63,7 @@ const SIGN_OF_LIFE: Duration = Duration::from_secs(10);
 
 /// How long it takes from where a watch says that there is no verdict until it gives the one that is brought about
 /// then.
-async fn told_after(cluster: &Cluster, people: &People) -> Duration {
+async fn told_after(cluster: &Cluster, people: &Parties) -> Duration {
     let mail = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let client = through(cluster, WATCHED);
     let mut watch = client.watch(&people.sender, &mail).unwrap();
@@ -77,7 +77,7 @@ async fn told_after(cluster: &Cluster, people: &People) -> Duration {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_outlives_the_node_that_is_watched() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
 
     // Nothing happens to it: the verdict comes at once, and not with the next sign of life. If it came with that, none
     // would ever come earlier; on a busy machine some don't.
@@ -122,7 +122,7 @@ async fn a_watch_outlives_the_node_that_is_watched() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_gives_signs_of_life_and_ends_with_expired() {
     let cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     // It leaves no node for its silence: so the second sign of life comes from the same one, or never.
     let client = Client::new(cluster.trust.clone(), Options { silence: LONG, ..options(WATCHED) }).unwrap();
     let mail = people.seal(&cluster, Protocol::Cmp1, HOUR).unwrap();
@@ -145,7 +145,7 @@ async fn a_node_takes_on_a_limited_number_of_watchers_and_frees_the_place_of_who
     assert_eq!(Config::load(&file).unwrap().limits.watchers, 2);
     cluster.launch(0).unwrap();
     cluster.ready(0).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let mail = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
     let channel = cluster.channel(0).unwrap();
     let watch = async || {
@@ -186,7 +186,7 @@ async fn with_places(watchers_per_party: usize) -> Cluster {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_invents_recipients_watches_no_more_for_that() {
     let cluster = with_places(1).await;
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let channel = cluster.channel(0).unwrap();
     let [first, second] = [(); 2].map(|()| people.invent(&cluster, |_| {}).unwrap());
     let _invented = watch(&cluster, &channel, &first.0, &first.1).await.unwrap();
@@ -201,7 +201,7 @@ async fn who_invents_recipients_watches_no_more_for_that() {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_recipient_without_a_certificate_leaves_places_for_the_others() {
     let cluster = with_places(64).await;
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let channel = cluster.channel(0).unwrap();
     let [greedy, other] = [(); 2].map(|()| people.invent(&cluster, |_| {}).unwrap());
     let mut streams = Vec::new();

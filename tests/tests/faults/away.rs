@@ -9,7 +9,7 @@ use fairpost_node::config::Config;
 use fairpost_ops::operator::read_key;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::{ClientCommand, Command};
-use fairpost_tests::world::World;
+use fairpost_tests::fault_injection::FaultCluster;
 use fairpost_tests::{Settings, eventually, member_channel, peak_memory};
 
 use crate::scenario;
@@ -29,7 +29,7 @@ const TRIES: usize = 4;
 const LONG: Duration = Duration::from_secs(3600);
 
 /// Has the leader order so many MiB while this node is away. They decide nothing: what is decided takes longer to make.
-async fn order(world: &World, away: usize, mebibytes: u64) -> anyhow::Result<()> {
+async fn order(world: &FaultCluster, away: usize, mebibytes: u64) -> anyhow::Result<()> {
     let (bytes, together) = (64 << 10, 12);
     let invalid = ClientCommand { verdict: Verdict::Released, nro: vec![7; bytes], evidence: Some(vec![7]) };
     let commands = vec![Command::Party(invalid).to_bytes(); together];
@@ -56,7 +56,7 @@ async fn order(world: &World, away: usize, mebibytes: u64) -> anyhow::Result<()>
 
 /// A server misses so much, comes back on a slow disk, and is level again while the others go on. Gives whether the
 /// term is the same.
-async fn comes_back(world: &mut World, missed: u64) -> anyhow::Result<bool> {
+async fn comes_back(world: &mut FaultCluster, missed: u64) -> anyhow::Result<bool> {
     let leader = world.other_leader(usize::MAX).await?;
     let away = (leader + 1) % 4;
     world.cluster.stop(away).await?;
@@ -94,7 +94,7 @@ async fn comes_back(world: &mut World, missed: u64) -> anyhow::Result<bool> {
 scenario!(a_server_that_missed_much_comes_back_without_an_election, LONG, async {
     let missed = std::env::var(MISSED).map_or(Ok(SOME), |text| text.parse())?;
     let settings = Settings { patient: true, ..Settings::default() };
-    let mut world = World::start_on("away", settings, 8, 256 + missed).await?;
+    let mut world = FaultCluster::start_on("away", settings, 8, 256 + missed).await?;
     if missed > SOME {
         for node in 0..4 {
             world.cluster.stop(node).await?;

@@ -3,7 +3,7 @@
 use std::time::Instant;
 
 use anyhow::{Context as _, ensure};
-use fairpost_tests::world::World;
+use fairpost_tests::fault_injection::FaultCluster;
 use fairpost_tests::{Settings, eventually};
 
 use crate::scenario;
@@ -22,7 +22,7 @@ fn settings() -> Settings {
 }
 
 /// Gives whether the leader kept its place.
-async fn a_wrong_follower(world: &World, ahead: i64) -> anyhow::Result<bool> {
+async fn a_wrong_follower(world: &FaultCluster, ahead: i64) -> anyhow::Result<bool> {
     let leader = world.other_leader(usize::MAX).await?;
     // If possible one with a lower id than the leader: its votes rank lower in the same term.
     let node = usize::from(leader == 0);
@@ -47,7 +47,7 @@ async fn a_wrong_follower(world: &World, ahead: i64) -> anyhow::Result<bool> {
 }
 
 scenario!(a_follower_with_a_wrong_clock_is_missed_by_nobody_and_votes_again_when_it_is_right, async {
-    let world = World::start("clock-follower", settings(), 1).await?;
+    let world = FaultCluster::start("clock-follower", settings(), 1).await?;
     for ahead in [HOUR, -HOUR, 15_000, -15_000] {
         let mut lost = 0;
         while !a_wrong_follower(&world, ahead).await? {
@@ -59,7 +59,7 @@ scenario!(a_follower_with_a_wrong_clock_is_missed_by_nobody_and_votes_again_when
     Ok(())
 });
 
-async fn a_wrong_leader(world: &World, ahead: i64) -> anyhow::Result<()> {
+async fn a_wrong_leader(world: &FaultCluster, ahead: i64) -> anyhow::Result<()> {
     let leader = world.other_leader(usize::MAX).await?;
     let client = world.cluster.client(leader)?;
     exchange(world, &client).await?;
@@ -83,7 +83,7 @@ async fn a_wrong_leader(world: &World, ahead: i64) -> anyhow::Result<()> {
 }
 
 scenario!(a_leader_with_a_wrong_clock_is_replaced_and_no_time_is_spoilt, async {
-    let world = World::start("clock-leader", settings(), 1).await?;
+    let world = FaultCluster::start("clock-leader", settings(), 1).await?;
     for ahead in [HOUR, -HOUR, 15_000, -15_000] {
         a_wrong_leader(&world, ahead).await?;
     }
@@ -92,7 +92,7 @@ scenario!(a_leader_with_a_wrong_clock_is_replaced_and_no_time_is_spoilt, async {
 });
 
 /// Gives whether the leader kept its place.
-async fn within_the_skew(world: &World, leads: i64, others: i64) -> anyhow::Result<bool> {
+async fn within_the_skew(world: &FaultCluster, leads: i64, others: i64) -> anyhow::Result<bool> {
     let leader = world.other_leader(usize::MAX).await?;
     for node in 0..4 {
         world.clocks[node].set(if node == leader { leads } else { others })?;
@@ -110,7 +110,7 @@ async fn within_the_skew(world: &World, leads: i64, others: i64) -> anyhow::Resu
 }
 
 scenario!(clocks_within_the_skew_cost_nothing, async {
-    let world = World::start("clock-within", Settings { patient: true, ..settings() }, 1).await?;
+    let world = FaultCluster::start("clock-within", Settings { patient: true, ..settings() }, 1).await?;
     // The leader and the others lie up to nine tenths of the skew apart.
     for (leads, others) in [(4_500, -4_500), (-4_500, 4_500), (9_000, 0), (-9_000, 0), (0, 0)] {
         let mut lost = 0;

@@ -7,7 +7,7 @@ use fairpost::client::{Client, ContentDisclosure, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_proto::ids::Verdict;
-use fairpost_tests::world::{Disk, World};
+use fairpost_tests::fault_injection::{Disk, FaultCluster};
 use fairpost_tests::{Settings, eventually, get_proof, has_proofs, open, run};
 use futures::future::join_all;
 use tokio::time::timeout;
@@ -26,7 +26,7 @@ const HUNG: Duration = Duration::from_secs(12);
 const SAID: Duration = Duration::from_secs(60);
 
 /// The node's disk takes no more writes: the node ends with an error that says so, the others go on, and it comes back.
-async fn ends_and_comes_back(world: &mut World, node: usize) -> anyhow::Result<()> {
+async fn ends_and_comes_back(world: &mut FaultCluster, node: usize) -> anyhow::Result<()> {
     exchange(world, &world.cluster.client(node)?).await?;
     let broken = Instant::now();
     world.disks[node].fail()?;
@@ -66,7 +66,7 @@ async fn ends_and_comes_back(world: &mut World, node: usize) -> anyhow::Result<(
 }
 
 scenario!(a_node_whose_disk_turns_read_only_ends_and_comes_back_when_it_is_mended, async {
-    let mut world = World::start("disk-read-only", Settings::default(), 1).await?;
+    let mut world = FaultCluster::start("disk-read-only", Settings::default(), 1).await?;
     let leader = world.other_leader(usize::MAX).await?;
     ends_and_comes_back(&mut world, (leader + 1) % 4).await?;
     let leader = world.other_leader(usize::MAX).await?;
@@ -76,7 +76,7 @@ scenario!(a_node_whose_disk_turns_read_only_ends_and_comes_back_when_it_is_mende
 });
 
 /// Waits until a node says whether its disk is full.
-async fn says_full(world: &World, node: usize, full: bool) -> anyhow::Result<()> {
+async fn says_full(world: &FaultCluster, node: usize, full: bool) -> anyhow::Result<()> {
     let says = async || {
         let status = world.status(node).await?;
         ((status.disk_full_in_seconds == Some(0)) == full).then_some(())
@@ -85,7 +85,7 @@ async fn says_full(world: &World, node: usize, full: bool) -> anyhow::Result<()>
 }
 
 /// A node gives the proof of each mail by itself.
-async fn proves_all(world: &World, node: usize, mails: &[SealedMail]) -> anyhow::Result<()> {
+async fn proves_all(world: &FaultCluster, node: usize, mails: &[SealedMail]) -> anyhow::Result<()> {
     let (channel, cluster) = (world.cluster.channel(node)?, world.cluster.trust.cluster());
     for sealed in mails {
         let proof = async || get_proof(&channel, cluster, &world.people.sender, sealed.nro()).await.ok();
@@ -96,7 +96,7 @@ async fn proves_all(world: &World, node: usize, mails: &[SealedMail]) -> anyhow:
 }
 
 scenario!(full_disks_end_no_proofs, async {
-    let mut world = World::start("disks-full", Settings::default(), 1).await?;
+    let mut world = FaultCluster::start("disks-full", Settings::default(), 1).await?;
     let mut old = Vec::new();
     for number in 0..12 {
         let mut sealed = seal(&world)?;
@@ -176,7 +176,7 @@ scenario!(full_disks_end_no_proofs, async {
 });
 
 scenario!(one_full_disk_holds_up_nobody, async {
-    let mut world = World::start("disk-full", Settings::default(), 1).await?;
+    let mut world = FaultCluster::start("disk-full", Settings::default(), 1).await?;
     let mut sealed = seal(&world)?;
     open(&world.cluster.client(0)?, &world.people, &mut sealed).await?;
     let leader = world.other_leader(usize::MAX).await?;
@@ -193,7 +193,7 @@ scenario!(one_full_disk_holds_up_nobody, async {
 });
 
 scenario!(a_full_disk_is_named_in_a_change, async {
-    let mut world = World::start("disk-full-in-change", Settings::default(), 1).await?;
+    let mut world = FaultCluster::start("disk-full-in-change", Settings::default(), 1).await?;
     let (dir, file) = (world.cluster.path().to_owned(), world.cluster.path().join("cluster.change"));
     let (dir, file) = (dir.display().to_string(), file.display().to_string());
     let made = run("fairpostctl", ["key", "refresh", "--dir", &dir], b"").await?;
@@ -229,7 +229,7 @@ scenario!(a_full_disk_is_named_in_a_change, async {
 });
 
 scenario!(a_node_whose_disk_is_full_of_half_a_snapshot_removes_it_and_starts, async {
-    let mut world = World::start("disk-half-snapshot", Settings::default(), 1).await?;
+    let mut world = FaultCluster::start("disk-half-snapshot", Settings::default(), 1).await?;
     let client = world.cluster.client(1)?;
     exchange(&world, &client).await?;
     world.cluster.stop(0).await?;
@@ -243,7 +243,7 @@ scenario!(a_node_whose_disk_is_full_of_half_a_snapshot_removes_it_and_starts, as
 });
 
 scenario!(a_disk_that_hangs_makes_its_node_say_so_and_holds_up_nobody_else, async {
-    let mut world = World::start("disk-hung", Settings::default(), 1).await?;
+    let mut world = FaultCluster::start("disk-hung", Settings::default(), 1).await?;
     for hit in ["follower", "leader"] {
         let leader = world.other_leader(usize::MAX).await?;
         let node = if hit == "leader" { leader } else { (leader + 1) % 4 };
@@ -270,7 +270,7 @@ scenario!(a_disk_that_hangs_makes_its_node_say_so_and_holds_up_nobody_else, asyn
 });
 
 scenario!(a_node_that_is_killed_while_its_disk_hangs_comes_back, async {
-    let mut world = World::start("disk-hung-killed", Settings::default(), 1).await?;
+    let mut world = FaultCluster::start("disk-hung-killed", Settings::default(), 1).await?;
     let node = world.other_leader(usize::MAX).await?;
     world.disks[node].freeze()?;
     // By then it waits for its disk, and no signal reaches it before the disk goes on.
@@ -287,7 +287,7 @@ scenario!(a_node_that_is_killed_while_its_disk_hangs_comes_back, async {
 });
 
 scenario!(a_slow_disk_slows_its_node_and_no_more, async {
-    let mut world = World::start("disk-slow", Settings::default(), 1).await?;
+    let mut world = FaultCluster::start("disk-slow", Settings::default(), 1).await?;
     let node = world.other_leader(usize::MAX).await?;
     let client = world.cluster.client((node + 1) % 4)?;
     let mut longest = Duration::ZERO;

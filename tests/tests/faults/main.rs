@@ -1,7 +1,7 @@
 //! Fault injection tests with real server processes.
 //!
-//! Each test runs in its own namespaces ([`sandboxed`](fairpost_tests::world::sandboxed)), which requires Linux and
-//! root. docs/testing.md explains how to run and reproduce the tests.
+//! Each test runs in its own namespaces ([`sandboxed`](fairpost_tests::fault_injection::sandboxed)), which requires
+//! Linux and root. docs/testing.md explains how to run and reproduce the tests.
 
 #![allow(
     clippy::indexing_slicing,
@@ -29,8 +29,8 @@ macro_rules! scenario {
     ($name:ident, $limit:expr, $body:expr) => {
         #[test]
         fn $name() {
-            let name = fairpost_tests::world::full_name(module_path!(), stringify!($name));
-            fairpost_tests::world::sandboxed(&name, $limit, $body);
+            let name = fairpost_tests::fault_injection::full_name(module_path!(), stringify!($name));
+            fairpost_tests::fault_injection::sandboxed(&name, $limit, $body);
         }
     };
 }

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use fairpost_tests::Settings;
+use fairpost_tests::fault_injection::{FaultCluster, ScheduledFault, kept, schedule};
 use fairpost_tests::history::{Answer, History, check};
-use fairpost_tests::world::{Planned, World, kept, schedule};
 
 use crate::scenario;
 use clients::Book;
@@ -67,7 +67,7 @@ scenario!(whatever_fails_no_client_sees_what_must_not_be, length().unwrap() + MO
 
 async fn run(seed: u64, length: Duration, progress: &Arc<Progress>) -> anyhow::Result<()> {
     let settings = Settings { skew_millis: SKEW, ..Settings::default() };
-    let mut world = World::start("nemesis", settings, seed).await?;
+    let mut world = FaultCluster::start("nemesis", settings, seed).await?;
     let plan = schedule(seed, world.cluster.nodes.len(), length);
     world.note(&format!("{SEED}={seed} {SECONDS}={}", length.as_secs()));
     for planned in &plan {
@@ -109,8 +109,8 @@ async fn run(seed: u64, length: Duration, progress: &Arc<Progress>) -> anyhow::R
 
 /// Strikes by the plan, for so long: what begins together ends together.
 async fn strike_all(
-    world: &mut World,
-    plan: &[Planned],
+    world: &mut FaultCluster,
+    plan: &[ScheduledFault],
     length: Duration,
     counts: &mut BTreeMap<&'static str, usize>,
     book: &Book,
@@ -151,7 +151,7 @@ async fn strike_all(
 }
 
 fn report(
-    world: &mut World,
+    world: &mut FaultCluster,
     seed: u64,
     history: &History,
     counts: &BTreeMap<&'static str, usize>,

@@ -7,7 +7,7 @@ use anyhow::{Context as _, bail, ensure};
 use fairpost::client::{Client, Error, Options};
 use fairpost_api::v1::GetMetricsRequest;
 use fairpost_api::v1::admin_client::AdminClient;
-use fairpost_tests::world::{Link, World};
+use fairpost_tests::fault_injection::{FaultCluster, Link};
 use fairpost_tests::{Settings, eventually};
 
 use crate::scenario;
@@ -17,7 +17,7 @@ use crate::traffic::{exchange, exchanges, seal};
 const LONG: Duration = Duration::from_secs(8);
 
 /// Waits out a partition under traffic through this node.
-async fn last_out(world: &World, through_node: usize) -> anyhow::Result<Duration> {
+async fn last_out(world: &FaultCluster, through_node: usize) -> anyhow::Result<Duration> {
     let (client, started) = (world.cluster.client(through_node)?, Instant::now());
     let mut longest = Duration::ZERO;
     while started.elapsed() < LONG {
@@ -26,7 +26,7 @@ async fn last_out(world: &World, through_node: usize) -> anyhow::Result<Duration
     Ok(longest)
 }
 
-async fn rejoins(world: &World, what: &str, longest: Duration) -> anyhow::Result<()> {
+async fn rejoins(world: &FaultCluster, what: &str, longest: Duration) -> anyhow::Result<()> {
     let healed = Instant::now();
     world.network.set_all(Link::CLEAR);
     world.level().await?;
@@ -38,7 +38,7 @@ async fn rejoins(world: &World, what: &str, longest: Duration) -> anyhow::Result
 }
 
 scenario!(a_follower_that_is_cut_off_is_missed_by_nobody_and_rejoins, async {
-    let world = World::start("follower-cut-off", Settings::default(), 1).await?;
+    let world = FaultCluster::start("follower-cut-off", Settings::default(), 1).await?;
     let follower = (world.leader().await.unwrap_or(0) + 1) % 4;
     world.network.isolate(follower);
     let longest = last_out(&world, (follower + 1) % 4).await?;
@@ -48,7 +48,7 @@ scenario!(a_follower_that_is_cut_off_is_missed_by_nobody_and_rejoins, async {
 });
 
 scenario!(a_leader_that_is_cut_off_from_the_others_is_replaced_and_rejoins, async {
-    let world = World::start("leader-cut-off", Settings::default(), 2).await?;
+    let world = FaultCluster::start("leader-cut-off", Settings::default(), 2).await?;
     let leader = world.other_leader(usize::MAX).await?;
     // Clients still reach it: one that asks it first must get its answer elsewhere.
     world.network.set_node(leader, Link::CUT);
@@ -62,7 +62,7 @@ scenario!(a_leader_that_is_cut_off_from_the_others_is_replaced_and_rejoins, asyn
 });
 
 scenario!(a_leader_that_is_heard_by_nobody_is_replaced, async {
-    let world = World::start("leader-mute", Settings::default(), 3).await?;
+    let world = FaultCluster::start("leader-mute", Settings::default(), 3).await?;
     let leader = world.other_leader(usize::MAX).await?;
     (0..4).for_each(|other| world.network.set(leader, other, Link::CUT));
     let longest = last_out(&world, (leader + 1) % 4).await?;
@@ -72,7 +72,7 @@ scenario!(a_leader_that_is_heard_by_nobody_is_replaced, async {
 });
 
 scenario!(a_leader_that_hears_nobody_is_replaced, async {
-    let world = World::start("leader-deaf", Settings::default(), 4).await?;
+    let world = FaultCluster::start("leader-deaf", Settings::default(), 4).await?;
     let leader = world.other_leader(usize::MAX).await?;
     (0..4).for_each(|other| world.network.set(other, leader, Link::CUT));
     let longest = last_out(&world, (leader + 1) % 4).await?;
@@ -82,7 +82,7 @@ scenario!(a_leader_that_hears_nobody_is_replaced, async {
 });
 
 scenario!(halves_decide_nothing_and_together_they_go_on, async {
-    let world = World::start("halves", Settings::default(), 5).await?;
+    let world = FaultCluster::start("halves", Settings::default(), 5).await?;
     world.network.split(&[0, 1]);
     // What was in flight when the network broke is over by now.
     tokio::time::sleep(Duration::from_secs(3)).await;
@@ -110,7 +110,7 @@ const SKEW: u64 = 10_000;
 const LATE: usize = 4;
 
 /// How many statements for later rounds the others than this node have given: none where votes came in time.
-async fn statements(world: &World, but: usize) -> anyhow::Result<u64> {
+async fn statements(world: &FaultCluster, but: usize) -> anyhow::Result<u64> {
     let mut statements = 0;
     for node in (0..4).filter(|node| *node != but) {
         // What it serves to Prometheus only its own machine can read.
@@ -124,7 +124,8 @@ async fn statements(world: &World, but: usize) -> anyhow::Result<u64> {
 
 scenario!(around_the_world_a_dead_leader_costs_no_vote, async {
     let mut world =
-        World::start("around-the-world", Settings { skew_millis: SKEW, ..Settings::default() }, 7).await?;
+        FaultCluster::start("around-the-world", Settings { skew_millis: SKEW, ..Settings::default() }, 7)
+            .await?;
     for node in 0..4 {
         world.cluster.stop(node).await?;
         world.cluster.configure(node, AROUND_THE_WORLD)?;
@@ -166,7 +167,7 @@ scenario!(around_the_world_a_dead_leader_costs_no_vote, async {
 });
 
 scenario!(a_bad_network_slows_exchanges_and_stops_none, async {
-    let world = World::start("bad-network", Settings::default(), 6).await?;
+    let world = FaultCluster::start("bad-network", Settings::default(), 6).await?;
     let bad = Link {
         delay: Duration::from_millis(40),
         jitter: Duration::from_millis(20),

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use anyhow::ensure;
 use fairpost::client::{Client, Options};
-use fairpost_tests::world::World;
+use fairpost_tests::fault_injection::FaultCluster;
 use fairpost_tests::{Settings, mail, open};
 
 use crate::scenario;
@@ -14,7 +14,7 @@ use crate::traffic::{exchange, seal};
 const KILLS: usize = 8;
 
 scenario!(killed_leaders_leave_each_client_an_answer, async {
-    let mut world = World::start("leader-killed", Settings::default(), 1).await?;
+    let mut world = FaultCluster::start("leader-killed", Settings::default(), 1).await?;
     let mut gaps = Vec::new();
     while gaps.len() < KILLS {
         world.level().await?;
@@ -43,7 +43,7 @@ scenario!(killed_leaders_leave_each_client_an_answer, async {
 const CLUMSY: usize = 4;
 
 scenario!(leaders_that_end_hand_over_their_lead_and_refuse_nobody, async {
-    let mut world = World::start("leaders-ended", Settings::default(), 1).await?;
+    let mut world = FaultCluster::start("leaders-ended", Settings::default(), 1).await?;
     let (mut handed, mut clumsy) = (0, 0);
     while handed < 4 {
         world.level().await?;
@@ -70,7 +70,7 @@ scenario!(leaders_that_end_hand_over_their_lead_and_refuse_nobody, async {
 });
 
 scenario!(a_leader_that_stops_is_replaced_and_follows_when_it_goes_on, async {
-    let mut world = World::start("leader-stopped", Settings::default(), 1).await?;
+    let mut world = FaultCluster::start("leader-stopped", Settings::default(), 1).await?;
     for _ in 0..3 {
         let leader = world.other_leader(usize::MAX).await?;
         world.cluster.signal(leader, "STOP")?;

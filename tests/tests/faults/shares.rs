@@ -8,14 +8,14 @@ use fairpost::client::{Client, Options};
 use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::request::Method;
-use fairpost_tests::world::{Link, World};
+use fairpost_tests::fault_injection::{FaultCluster, Link};
 use fairpost_tests::{Settings, call, envelope, eventually, mail, open, prove, request};
 
 use crate::scenario;
 use crate::traffic::{all_certified, exchange, seal};
 
 scenario!(parties_are_served_while_no_node_reaches_another, async {
-    let mut world = World::start("own-shares", Settings::default(), 7).await?;
+    let mut world = FaultCluster::start("own-shares", Settings::default(), 7).await?;
     let mut sealed = seal(&world)?;
     let contact = 0;
     // A client that waits for long would ask others as well, and they would have the token, too.

@@ -1,8 +1,8 @@
 //! Tests that the sender of a mail with attachments gets a delivery certificate for each recipient, whether the mail is
 //! accepted, refused, left to expire or bounced.
 
+use fairpost_tests::fault_injection::Clock;
 use fairpost_tests::postfix::FULL;
-use fairpost_tests::world::Clock;
 use fairpost_tests::{Cluster, Settings, eventually, run};
 
 use super::browser::Browser;

@@ -9,7 +9,7 @@ use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::Protocol;
 use fairpost_proto::mail_sealing::{self, DecryptionPolicy, Salt, SealParameters};
 use fairpost_tests::postfix::{COPY, FORWARDS};
-use fairpost_tests::{People, certified, run};
+use fairpost_tests::{Parties, certified, run};
 use rand::rngs::OsRng;
 
 use super::browser::Browser;
@@ -75,7 +75,7 @@ async fn gateway_domain_accepts_only_known_addresses() {
 }
 
 /// The sealed part of a mail that its sender has signed, with something else locked in it.
-fn defraud(site: &Site, people: &People) -> (DeliveryTerms, Vec<u8>) {
+fn defraud(site: &Site, people: &Parties) -> (DeliveryTerms, Vec<u8>) {
     let (salt, trust) = (Salt::generate(&mut OsRng), &site.cluster.trust);
     let promised =
         mail_sealing::content_commitment(&salt, &b"Subject: Lease\n\nYou may stay.\n"[..]).unwrap();
@@ -98,7 +98,7 @@ fn defraud(site: &Site, people: &People) -> (DeliveryTerms, Vec<u8>) {
 async fn recipients_keep_proofs_of_fraud() {
     let site = Site::start().await;
     let person = |address| certified(&site.cluster.ca(), address, 30, fairpost::now()).unwrap();
-    let people = People { sender: person("eve@example.net"), recipient: person("bea@example.com") };
+    let people = Parties { sender: person("eve@example.net"), recipient: person("bea@example.com") };
     let (terms, part) = defraud(&site, &people);
     site.mails.hand_in("eve@example.net", &["bea@example.com"], &pack(&terms, &part)).await.unwrap();
 

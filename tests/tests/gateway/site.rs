@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
 use fairpost_tests::postfix::MailServer;
-use fairpost_tests::{Cluster, Ended, Settings, run};
+use fairpost_tests::{Cluster, CommandOutput, Settings, run};
 use tempfile::TempDir;
 
 use super::gateway::{Environment, Gateway};
@@ -43,7 +43,7 @@ impl Site {
     }
 
     /// Runs `fairpost-gateway` with this site's configuration.
-    pub(crate) async fn command(&self, arguments: &[&str]) -> Ended {
+    pub(crate) async fn command(&self, arguments: &[&str]) -> CommandOutput {
         let config = self.folder.path().join("gateway.toml").display().to_string();
         run("fairpost-gateway", [arguments, &["--config", &config]].concat(), b"").await.unwrap()
     }

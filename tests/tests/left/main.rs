@@ -13,12 +13,12 @@ use std::time::Duration;
 use fairpost::client::{Client, ContentDisclosure, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, DEADLINE, People, Settings, has_proofs, mail, open};
+use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, has_proofs, mail, open};
 
 const MAILS: usize = 40;
 
 /// The sender proves each delivery, and the recipient opens a mail again.
-async fn all_is_proved(cluster: &Cluster, people: &People, mails: &mut [SealedMail]) {
+async fn all_is_proved(cluster: &Cluster, people: &Parties, mails: &mut [SealedMail]) {
     let options = Options { deadline: DEADLINE, attempt: Duration::from_secs(20), ..Options::default() };
     let client = Client::new(cluster.trust.clone(), options).unwrap();
     for sealed in &*mails {
@@ -31,7 +31,7 @@ async fn all_is_proved(cluster: &Cluster, people: &People, mails: &mut [SealedMa
 #[tokio::test(flavor = "multi_thread")]
 async fn any_one_server_left_gives_every_proof() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let mut mails = Vec::new();
     for number in 0..MAILS {
         let mut sealed = people.seal(&cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();

@@ -5,7 +5,7 @@ use std::process::Command;
 
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_proto::request::{self, Method};
-use fairpost_tests::{Cluster, People, Settings};
+use fairpost_tests::{Cluster, Parties, Settings};
 
 use crate::root;
 
@@ -26,7 +26,7 @@ fn program(folder: &std::path::Path) -> std::path::PathBuf {
 #[test]
 fn go_requests_are_taken() {
     let cluster = Cluster::make(Settings::default()).unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let mail = people.seal(&cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
     let folder = tempfile::tempdir().unwrap();
     let identity = folder.path().join("sender.id");

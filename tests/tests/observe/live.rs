@@ -8,7 +8,7 @@ use fairpost::client::{self, Client, ContentDisclosure, Options};
 use fairpost_api::v1::{GetTrustRequest, GetTrustResponse};
 use fairpost_node::config::Config;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, People, Settings, eventually, mail, open, within};
+use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, within};
 use serde_json::json;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
@@ -32,7 +32,7 @@ const CHANGES: (&str, f64) = ("FairpostLeaderChanges", 3.0);
 #[tokio::test(flavor = "multi_thread")]
 async fn whatever_an_operator_looks_at_is_there() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let prometheus = Prometheus::start(&addresses(&cluster)).await;
 
     every_way_an_exchange_can_go(&cluster, &people).await;
@@ -69,7 +69,7 @@ fn client(cluster: &Cluster, first: usize) -> Client {
 }
 
 /// At each node: released, refused, withdrawn, and asked for too early.
-async fn every_way_an_exchange_can_go(cluster: &Cluster, people: &People) {
+async fn every_way_an_exchange_can_go(cluster: &Cluster, people: &Parties) {
     for first in 0..cluster.nodes.len() {
         let client = client(cluster, first);
         let mut sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();

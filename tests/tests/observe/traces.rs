@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use fairpost::client::{Client, Options};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, People, Settings, eventually};
+use fairpost_tests::{Cluster, Parties, Settings, eventually};
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_server::{
     TraceService, TraceServiceServer,
 };
@@ -116,7 +116,7 @@ async fn spans_of_one_request_come_from_several_nodes() {
     for node in 0..4 {
         cluster.ready(node).await.unwrap();
     }
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let (leader, first, exchange) = loop {
         let leader = cluster.leader().await.unwrap();
         let (first, term) = ((leader + 1) % 4, cluster.status(leader).await.unwrap().term);
@@ -163,7 +163,7 @@ async fn a_collector_that_is_away_delays_nothing() {
     cluster.adjust(|config| config.telemetry.otlp = Some(address)).unwrap();
     cluster.launch(0).unwrap();
     cluster.ready(0).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     let client = Client::new(cluster.trust.clone(), Options::default()).unwrap();
     for _ in 0..20 {
         let sealed = people.seal(&cluster, Protocol::Cmp1, HOUR).unwrap();

@@ -8,7 +8,7 @@ use fairpost::client::{Client, Options};
 use fairpost_api::v1::{NodeStatus, ShareState};
 use fairpost_node::config::Config;
 use fairpost_proto::ids::{Protocol, Span};
-use fairpost_tests::{Cluster, People, Settings, eventually, mail, open};
+use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open};
 
 use super::browser::{Browser, Scripts};
 use super::double::Double;
@@ -19,7 +19,7 @@ use super::stages::all_is_served;
 /// The whole of a test.
 const PATIENCE: Duration = Duration::from_secs(900);
 
-async fn opened(cluster: &Cluster, people: &People, times: usize) {
+async fn opened(cluster: &Cluster, people: &Parties, times: usize) {
     let client = Client::new(cluster.trust.clone(), Options::default()).unwrap();
     for _ in 0..times {
         let mut sealed = people.seal(cluster, Protocol::Cmp1, Span::from_seconds(3600)).unwrap();
@@ -59,7 +59,7 @@ async fn the_page_follows_a_cluster_through_good_and_bad_days() {
 
 async fn days() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     opened(&cluster, &people, 3).await;
     let at = address(&cluster, 0);
     let home = format!("http://{at}/");
@@ -238,7 +238,7 @@ async fn a_node_that_was_rolled_back_is_shown_as_closed_and_serves_its_page() {
 
 async fn fenced() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
-    let people = People::new(&cluster).unwrap();
+    let people = Parties::new(&cluster).unwrap();
     opened(&cluster, &people, 1).await;
     cluster.stop(3).await.unwrap();
     let data = Config::load(&cluster.nodes[3].config).unwrap().data;

@@ -19,7 +19,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use fairpost_node::config::Config;
 use fairpost_tests::release::{RELEASED, Release};
-use fairpost_tests::{Cluster, Ended, Settings, begun, eventually};
+use fairpost_tests::{Cluster, CommandOutput, Settings, begun, eventually};
 use futures::future::join_all;
 
 use desk::{Desk, Party};
@@ -43,12 +43,12 @@ struct Site {
     new: Release,
 }
 
-async fn ctl(cluster: &Cluster, release: &Release, line: &str) -> Ended {
+async fn ctl(cluster: &Cluster, release: &Release, line: &str) -> CommandOutput {
     let folder = cluster.path().display().to_string();
     release.run("fairpostctl", line.split(' ').chain(["--timeout", "20", "--dir", &folder])).await.unwrap()
 }
 
-async fn validate(release: &Release, config: &Path) -> Ended {
+async fn validate(release: &Release, config: &Path) -> CommandOutput {
     release.run("fairpostctl", ["config", "validate", "--config", config.to_str().unwrap()]).await.unwrap()
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use fairpost_proto::ids::{Digest, Protocol, Span};
 use fairpost_proto::vote::Vote;
 use fairpost_tests::rogue::Rogue;
-use fairpost_tests::{Cluster, People, Settings, eventually, run};
+use fairpost_tests::{Cluster, Parties, Settings, eventually, run};
 use serde_json::Value;
 
 use super::{Desk, client};
@@ -27,7 +27,7 @@ async fn story() {
     for node in 0..ROGUE {
         cluster.ready(node).await.unwrap();
     }
-    let (people, desk) = (People::new(&cluster).unwrap(), Desk::new(&cluster));
+    let (people, desk) = (Parties::new(&cluster).unwrap(), Desk::new(&cluster));
     let sealed = people.seal(&cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
     client(&cluster).redeem(&people.recipient, &sealed).await.unwrap();
     let clean = desk.json(2, "audit --dir %").await;

@@ -7,7 +7,7 @@ use fairpost_node::config::Config;
 use fairpost_proto::cbor;
 use fairpost_proto::evidence_log::{Reader, Record, VerdictRecord, Writer, frame};
 use fairpost_proto::ids::{Digest, ExchangeId, Protocol};
-use fairpost_tests::{Cluster, People, Settings, begun, eventually, has_archived, has_proofs, open};
+use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, has_archived, has_proofs, open};
 use serde_json::{Value, json};
 
 use super::{HOUR, copy};
@@ -18,7 +18,7 @@ const FIRST: &str = "--cluster @first.trust";
 const OPERATOR: &str = "--cluster @first.trust --operator %operator/operator.key";
 
 /// Decides so many mails in the newest epoch, waits until all members have their proofs, and returns the last.
-async fn decide(cluster: &Cluster, people: &People, mails: usize) -> ExchangeId {
+async fn decide(cluster: &Cluster, people: &Parties, mails: usize) -> ExchangeId {
     let (client, mut last) = (cluster.client(0).unwrap(), None);
     for _ in 0..mails {
         let mut mail = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
@@ -40,9 +40,9 @@ async fn change(cluster: &mut Cluster, words: &[&str]) {
 }
 
 /// A cluster in epoch 1, with a mail of epoch 0, which had three.
-async fn refreshed() -> (Cluster, People, Desk, ExchangeId) {
+async fn refreshed() -> (Cluster, Parties, Desk, ExchangeId) {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
-    let (people, desk) = (People::new(&cluster).unwrap(), Desk::new(&cluster));
+    let (people, desk) = (Parties::new(&cluster).unwrap(), Desk::new(&cluster));
     fs::copy(cluster.path().join("cluster.trust"), desk.path("first.trust")).unwrap();
     desk.expect(0, &format!("backup save {OPERATOR} @early")).await;
     let exchange = decide(&cluster, &people, 3).await;

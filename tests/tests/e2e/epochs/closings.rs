@@ -16,9 +16,9 @@ use fairpost_ops::reconfiguration;
 use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::request::Method;
-use fairpost_tests::stage::{Place, Stage};
+use fairpost_tests::rogue_cluster::{RogueCluster, RogueRole};
 use fairpost_tests::{
-    Cluster, People, Settings, beginning, begun, call, envelope, eventually, mail, member_channel, open,
+    Cluster, Parties, Settings, beginning, begun, call, envelope, eventually, mail, member_channel, open,
     prove, request,
 };
 
@@ -37,7 +37,7 @@ async fn until(time: Timestamp) {
 }
 
 /// Shows the recipient's receipt to this server, until that has noted it. Nobody orders it.
-async fn show_receipt(cluster: &Cluster, people: &People, sealed: &SealedMail, node: usize) {
+async fn show_receipt(cluster: &Cluster, people: &Parties, sealed: &SealedMail, node: usize) {
     let receipt = people.recipient.sign(Nrr(MailReference::to(sealed.nro()))).unwrap();
     let is_noted = async || {
         let asked = request(cluster.trust.cluster(), Method::Redeem, sealed.nro(), Some(receipt.bytes()));
@@ -54,7 +54,7 @@ async fn show_receipt(cluster: &Cluster, people: &People, sealed: &SealedMail, n
 }
 
 /// Asks this server for the mail's status until it has imported the mail from the old members.
-async fn is_not_reported_undecided(cluster: &Cluster, people: &People, sealed: &SealedMail, node: usize) {
+async fn is_not_reported_undecided(cluster: &Cluster, people: &Parties, sealed: &SealedMail, node: usize) {
     let is_imported = async || {
         let asked = request(cluster.trust.cluster(), Method::Status, sealed.nro(), None);
         let message = envelope(&people.sender, asked, sealed.nro().bytes(), None).unwrap();
@@ -79,7 +79,8 @@ async fn byzantine_leader_hands_over(false_closing: Option<GetClosingResponse>) 
         new_shares_logged(cluster, &change, next.path().join("cluster.resharing")).await;
         next
     };
-    let (mut stage, mut new) = Box::pin(Stage::take_after(cluster, Place::Leader, resharing)).await.unwrap();
+    let (mut stage, mut new) =
+        Box::pin(RogueCluster::take_after(cluster, RogueRole::Leader, resharing)).await.unwrap();
     let reign = stage.rogue.elected(stage.branch.last).await.unwrap();
     let ([one, other, away], rogue) = (stage.honest[..].try_into().unwrap(), stage.rogue.id() as usize);
     new.kill(rogue).unwrap();
@@ -173,7 +174,7 @@ async fn a_false_closing_changes_no_verdict() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deadline_during_a_partition_is_kept() {
     let mut old = Cluster::start(Settings { skew_millis: SKEW_MILLIS, ..Settings::default() }).await.unwrap();
-    let people = People::new(&old).unwrap();
+    let people = Parties::new(&old).unwrap();
     let mut decided = people.seal(&old, Protocol::Cmp2, HOUR).unwrap();
     client(&old, 0).withdraw(&people.sender, &decided).await.unwrap();
     let (new, from) = launched(&old, &NAMES).await;
@@ -199,7 +200,7 @@ async fn a_deadline_during_a_partition_is_kept() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_abandoned_epoch_is_never_decided_again() {
     let mut old = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
-    let people = People::new(&old).unwrap();
+    let people = Parties::new(&old).unwrap();
     let sealed = people.seal(&old, Protocol::Cmp2, HOUR).unwrap();
     client(&old, 0).withdraw(&people.sender, &sealed).await.unwrap();
     let (mut new, from) = launched(&old, &NAMES).await;
@@ -226,7 +227,7 @@ async fn an_abandoned_epoch_is_never_decided_again() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_hand_over_survives_kills_at_each_step() {
     let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
-    let (people, client) = (People::new(&cluster).unwrap(), client(&cluster, 0));
+    let (people, client) = (Parties::new(&cluster).unwrap(), client(&cluster, 0));
     let mut mails: Vec<_> = (0..6).map(|_| people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap()).collect();
     let mut decided = mails.pop().unwrap();
     client.withdraw(&people.sender, &decided).await.unwrap();
@@ -256,7 +257,7 @@ async fn a_hand_over_survives_kills_at_each_step() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lone_signature_hangs_no_change() {
     let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
-    let (people, client) = (People::new(&cluster).unwrap(), client(&cluster, 1));
+    let (people, client) = (Parties::new(&cluster).unwrap(), client(&cluster, 1));
     let approved = approved_refresh(&cluster).await;
     let shares = new_shares(&cluster, &approved).await;
 
@@ -300,7 +301,7 @@ async fn members_alone_choose_no_next_view() {
 async fn closings_keep_what_claims_have_kept() {
     let settings = Settings { skew_millis: 1000, level: Some(3), ..Settings::default() };
     let mut cluster = Cluster::start(settings).await.unwrap();
-    let (people, first) = (People::new(&cluster).unwrap(), client(&cluster, 0));
+    let (people, first) = (Parties::new(&cluster).unwrap(), client(&cluster, 0));
     let dir = cluster.path().display().to_string();
     let released = eventually("a mail that is accepted in time", async || {
         let sealed = people.seal(&cluster, Protocol::Cmp1, Span::from_seconds(15)).ok()?;

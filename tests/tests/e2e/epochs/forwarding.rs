@@ -5,14 +5,14 @@ use fairpost_api::v1::State;
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_proto::ids::Protocol;
 use fairpost_proto::request::Method;
-use fairpost_tests::{Cluster, People, Settings, envelope, eventually, open, request, undecided};
+use fairpost_tests::{Cluster, Parties, Settings, envelope, eventually, open, request, undecided};
 use tonic::{Code, Request};
 
 use super::hand_over::client;
 use super::{HOUR, launched};
 
 /// Asks n4 for the status as a server of version 0.1.0-2 in epoch 1 does, which passes on whatever it is told.
-async fn forwarded_status(cluster: &Cluster, people: &People, sealed: &SealedMail) -> Result<State, Code> {
+async fn forwarded_status(cluster: &Cluster, people: &Parties, sealed: &SealedMail) -> Result<State, Code> {
     let (nro, channel) = (sealed.nro(), cluster.channel(3).unwrap());
     let asked = request(cluster.trust.cluster(), Method::Status, nro, None);
     let mut forwarded = Request::new(envelope(&people.sender, asked, nro.bytes(), None).unwrap());
@@ -27,7 +27,7 @@ async fn forwarded_status(cluster: &Cluster, people: &People, sealed: &SealedMai
 async fn lagging_members_deny_nothing_to_legacy_forwarders() {
     // The next epoch begins long after the test, so the old servers keep their mails.
     let mut old = Cluster::start(Settings { skew_millis: 300_000, ..Settings::default() }).await.unwrap();
-    let people = People::new(&old).unwrap();
+    let people = Parties::new(&old).unwrap();
     let seal = || people.seal(&old, Protocol::Cmp2, HOUR).unwrap();
     let (mut opened, unopened) = (seal(), seal());
     let _new = launched(&old, &["n1", "n2", "n3", "n4"]).await;

@@ -12,8 +12,8 @@ use fairpost_api::v1::{ForwardRequest, GetClaimsRequest, ListExchangeIdsRequest}
 use fairpost_node::config::Config;
 use fairpost_ops::operator::read_key;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::stage::{demand, patient};
-use fairpost_tests::{Cluster, People, Settings, eventually, mail, member_channel, open, prove, run};
+use fairpost_tests::rogue_cluster::{demand, patient};
+use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, member_channel, open, prove, run};
 use tonic::Code;
 
 use super::{HOUR, launched};
@@ -34,7 +34,7 @@ pub(super) fn share_file(cluster: &Cluster, server: usize) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn open_mails_outlive_the_old_servers() {
     let mut old = Cluster::start(settings()).await.unwrap();
-    let people = People::new(&old).unwrap();
+    let people = Parties::new(&old).unwrap();
     let seal = || people.seal(&old, Protocol::Cmp2, HOUR).unwrap();
     let (mut decided, mut watched, mut waiting, withdrawn) = (seal(), seal(), seal(), seal());
     let brief = people.seal(&old, Protocol::Cmp1, Span::from_seconds(10)).unwrap();
@@ -80,7 +80,7 @@ async fn open_mails_outlive_the_old_servers() {
 }
 
 /// The recipient accepts at the old servers while the sender withdraws at the new ones: both hear the same.
-async fn race(people: &People, [old, new]: &[Client; 2], sealed: &SealedMail) -> Verdict {
+async fn race(people: &Parties, [old, new]: &[Client; 2], sealed: &SealedMail) -> Verdict {
     let (accepted, withdrawn) =
         tokio::join!(old.redeem(&people.recipient, sealed), new.withdraw(&people.sender, sealed));
     let verdict = accepted.unwrap().verdict;
@@ -117,7 +117,7 @@ async fn claims_decide_no_mail_on_both_sides() {
 
 async fn races_at_the_border(level: Option<u16>) {
     let mut old = Cluster::start(Settings { level, ..settings() }).await.unwrap();
-    let (people, first) = (People::new(&old).unwrap(), old.trust.clone());
+    let (people, first) = (Parties::new(&old).unwrap(), old.trust.clone());
     let released = eventually("a mail that is accepted in time", async || {
         let sealed = people.seal(&old, Protocol::Cmp1, Span::from_seconds(15)).ok()?;
         client(&old, 0).redeem(&people.recipient, &sealed).await.ok().map(|_| sealed)

@@ -10,8 +10,8 @@ use fairpost_node::keys::{BackupKey, Passphrase};
 use fairpost_ops::key_share::read_copy;
 use fairpost_ops::local_servers;
 use fairpost_proto::ids::Protocol;
-use fairpost_tests::stage::patient;
-use fairpost_tests::{Cluster, People, Settings, begun, eventually, mail, open, prove, run};
+use fairpost_tests::rogue_cluster::patient;
+use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, mail, open, prove, run};
 
 use super::HOUR;
 use crate::loss::ctl;
@@ -55,7 +55,7 @@ async fn one_process_and_port_serve_every_epoch() {
     // The first level that does so, and the last that hands over by claims.
     let mut cluster =
         Cluster::start(Settings { skew_millis: 1000, level: Some(3), ..Settings::default() }).await.unwrap();
-    let (people, first) = (People::new(&cluster).unwrap(), cluster.trust.clone());
+    let (people, first) = (Parties::new(&cluster).unwrap(), cluster.trust.clone());
     let (dir, first_file) = (text(&cluster.path()), cluster.path().join("first.trust"));
     fs::copy(cluster.path().join("cluster.trust"), &first_file).unwrap();
     let (key, first_file) = (format!("{dir}/operator/operator.key"), text(&first_file));

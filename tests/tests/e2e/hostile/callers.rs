@@ -21,7 +21,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{ClusterId, Protocol, Verdict};
 use fairpost_proto::leader_suspicion::Suspicion;
 use fairpost_proto::log_entry::{ClientCommand, Command};
-use fairpost_tests::{Cluster, People, about};
+use fairpost_tests::{Cluster, Parties, about};
 use rand::rngs::OsRng;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -164,7 +164,7 @@ const LEADERS: usize = 4;
 
 /// Checks that the leader stays in office and orders the next receipt after a member has forwarded an empty and an
 /// oversized batch of commands.
-pub(super) async fn what_makes_no_entry_holds_up_nothing(cluster: &Cluster, people: &People) {
+pub(super) async fn what_makes_no_entry_holds_up_nothing(cluster: &Cluster, people: &Parties) {
     for _ in 0..LEADERS {
         if leads_on(cluster, people).await {
             return;
@@ -174,7 +174,7 @@ pub(super) async fn what_makes_no_entry_holds_up_nothing(cluster: &Cluster, peop
 }
 
 /// Whether the leader that was asked for that has ordered the next receipt.
-async fn leads_on(cluster: &Cluster, people: &People) -> bool {
+async fn leads_on(cluster: &Cluster, people: &Parties) -> bool {
     let leader = cluster.leader().await.unwrap();
     let term = cluster.status(leader).await.unwrap().term;
     let member = &cluster.trust.view().members()[leader];

@@ -7,8 +7,8 @@ use fairpost_api::v1::{Outcome, PartyRequest, State};
 use fairpost_proto::evidence::{MailReference, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::request::Method;
-use fairpost_tests::stage::level;
-use fairpost_tests::{Cluster, People, call, envelope, mail, open, prove, request};
+use fairpost_tests::rogue_cluster::level;
+use fairpost_tests::{Cluster, Parties, call, envelope, mail, open, prove, request};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 use tonic::{Code, Request};
@@ -43,7 +43,7 @@ fn one(outcomes: &[Outcome]) -> State {
     first.state()
 }
 
-pub(super) async fn the_same_receipt_two_hundred_times_has_one_answer(cluster: &Cluster, people: &People) {
+pub(super) async fn the_same_receipt_two_hundred_times_has_one_answer(cluster: &Cluster, people: &Parties) {
     let mut sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let nro = sealed.nro().clone();
     let receipt = people.recipient.sign(Nrr(MailReference::to(&nro))).unwrap();
@@ -68,7 +68,7 @@ pub(super) async fn the_same_receipt_two_hundred_times_has_one_answer(cluster: &
     assert!((1..=1 + stated).contains(&leaves), "{leaves} leaves, and {stated} statements for more rounds");
 }
 
-pub(super) async fn a_race_for_the_verdict_has_one_winner_everywhere(cluster: &Cluster, people: &People) {
+pub(super) async fn a_race_for_the_verdict_has_one_winner_everywhere(cluster: &Cluster, people: &Parties) {
     let (nodes, id) = (nodes(cluster), cluster.trust.cluster());
     for round in 0..8 {
         let protocol = if round % 2 == 0 { Protocol::Cmp1 } else { Protocol::Cmp2 };
@@ -101,7 +101,7 @@ pub(super) async fn a_race_for_the_verdict_has_one_winner_everywhere(cluster: &C
     }
 }
 
-pub(super) async fn a_deadline_is_kept_when_there_is_no_quorum(cluster: &mut Cluster, people: &People) {
+pub(super) async fn a_deadline_is_kept_when_there_is_no_quorum(cluster: &mut Cluster, people: &Parties) {
     let mut sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let nro = sealed.nro().clone();
     let receipt = people.recipient.sign(Nrr(MailReference::to(&nro))).unwrap();

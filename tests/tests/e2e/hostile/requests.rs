@@ -8,9 +8,9 @@ use fairpost_proto::delivery_terms::{DeliveryTerms, UncheckedTerms};
 use fairpost_proto::evidence::{MailReference, Nro, Nrr, Refusal, Withdrawal};
 use fairpost_proto::ids::{ClusterId, Digest, Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::request::{Method, Request};
-use fairpost_tests::stage::level;
+use fairpost_tests::rogue_cluster::level;
 use fairpost_tests::{
-    Cluster, People, call, certified, envelope, get_proof, mail, open, prove, request, undecided, within,
+    Cluster, Parties, call, certified, envelope, get_proof, mail, open, prove, request, undecided, within,
 };
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -22,7 +22,7 @@ const DAY: u64 = 86_400;
 /// The exchange that is attacked, and everybody around it.
 struct Scene<'a> {
     cluster: &'a Cluster,
-    people: &'a People,
+    people: &'a Parties,
     nodes: Vec<Channel>,
     sealed: SealedMail,
     receipt: Vec<u8>,
@@ -32,7 +32,7 @@ struct Scene<'a> {
 
 pub(super) async fn bad_input_is_refused_and_the_exchange_stays_undecided(
     cluster: &Cluster,
-    people: &People,
+    people: &Parties,
 ) {
     let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
     let receipt = people.recipient.sign(Nrr(MailReference::to(sealed.nro()))).unwrap().bytes().to_vec();

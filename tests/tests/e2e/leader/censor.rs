@@ -8,7 +8,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ExchangeId, Protocol, Span, Verdict};
 use fairpost_proto::log_entry::Command;
-use fairpost_tests::rogue::{Branch, Order, Reign, decided};
+use fairpost_tests::rogue::{ForwardedBatch, Leadership, LogBranch, decided};
 use fairpost_tests::{Settings, eventually, mail, open, prove};
 use futures::future::{join_all, try_join_all};
 use tokio::sync::mpsc;
@@ -24,13 +24,13 @@ fn is_about(command: &Command, exchange: ExchangeId) -> bool {
 /// Orders all commands but those about this exchange, of which it says to be asked again.
 async fn lead(
     stage: &Stage,
-    reign: &Reign,
-    mut branch: Branch,
-    mut orders: mpsc::Receiver<Order>,
+    reign: &Leadership,
+    mut branch: LogBranch,
+    mut orders: mpsc::Receiver<ForwardedBatch>,
     censored: ExchangeId,
     dropped: &AtomicUsize,
 ) {
-    while let Some(Order { commands, answer, .. }) = orders.recv().await {
+    while let Some(ForwardedBatch { commands, answer, .. }) = orders.recv().await {
         if commands.iter().any(|command| is_about(command, censored)) {
             dropped.fetch_add(1, Ordering::Relaxed);
             let again = CommandResult { kind: Kind::Void.into(), ..CommandResult::default() };

@@ -7,7 +7,7 @@ use fairpost_node::consensus::message::{AppendResponse, Entry, EntryPayload, Log
 use fairpost_node::consensus::{Member, Proposal};
 use fairpost_proto::ids::{ClusterId, Digest, Span, Verdict};
 use fairpost_proto::log_entry::{self, EntryHeader};
-use fairpost_tests::rogue::{Branch, Reign, place};
+use fairpost_tests::rogue::{Leadership, LogBranch, place};
 use fairpost_tests::{Settings, eventually, mail, open};
 
 use super::claims::refused;
@@ -18,19 +18,19 @@ const SKEW: Span = Span::from_seconds(3);
 
 impl Stage {
     /// Sends all honest nodes these entries, which they must refuse.
-    async fn refuse(&self, reign: &Reign, before: Option<LogId>, entries: Vec<Entry>, says: &str) {
+    async fn refuse(&self, reign: &Leadership, before: Option<LogId>, entries: Vec<Entry>, says: &str) {
         self.refuse_at(&self.honest, reign, before, entries, says).await;
     }
 
     /// What only a liar sends is tried on one node, which suspects the leader for it: two would have it replaced.
-    async fn refuse_lie(&self, reign: &Reign, before: Option<LogId>, entries: Vec<Entry>, says: &str) {
+    async fn refuse_lie(&self, reign: &Leadership, before: Option<LogId>, entries: Vec<Entry>, says: &str) {
         self.refuse_at(&self.honest[..1], reign, before, entries, says).await;
     }
 
     async fn refuse_at(
         &self,
         nodes: &[usize],
-        reign: &Reign,
+        reign: &Leadership,
         before: Option<LogId>,
         entries: Vec<Entry>,
         says: &str,
@@ -41,7 +41,12 @@ impl Stage {
     }
 
     /// Shows all honest nodes what their ledgers do not decide on, as committed.
-    async fn waste(&self, reign: &Reign, branch: &mut Branch, payload: EntryPayload<super::TypeConfig>) {
+    async fn waste(
+        &self,
+        reign: &Leadership,
+        branch: &mut LogBranch,
+        payload: EntryPayload<super::TypeConfig>,
+    ) {
         let (before, entry) = branch.add_other(reign.leader(), payload);
         for node in &self.honest {
             let sent = reign.send(*node, Some(before), vec![entry.clone()], Some(entry.log_id)).await;

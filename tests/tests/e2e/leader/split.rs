@@ -8,8 +8,8 @@ use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::{Command, NewRoundJustification};
-use fairpost_tests::rogue::{Branch, Page, Reign};
-use fairpost_tests::{Settings, eventually, stage};
+use fairpost_tests::rogue::{BranchEntry, Leadership, LogBranch};
+use fairpost_tests::{Settings, eventually, rogue_cluster};
 
 use super::{Stage, told};
 
@@ -19,14 +19,14 @@ const SKEW: u64 = 5000;
 /// An exchange of which two nodes have the receipt, and the third, at the same place, the withdrawal.
 struct Split {
     stage: Stage,
-    reign: Reign,
+    reign: Leadership,
     sealed: SealedMail,
     /// Who has the receipt, the log that they have, and the entry.
     two: [usize; 2],
-    released: (Branch, Page),
+    released: (LogBranch, BranchEntry),
     /// Who has the withdrawal.
     third: usize,
-    withdrawn: (Branch, Page),
+    withdrawn: (LogBranch, BranchEntry),
 }
 
 impl Split {
@@ -60,7 +60,7 @@ impl Split {
 
     /// Lends its vote and its share to the two that have the receipt.
     async fn lend_to_two(&self) {
-        let stage::Stage { cluster, rogue, .. } = &*self.stage;
+        let rogue_cluster::RogueCluster { cluster, rogue, .. } = &*self.stage;
         let vote = rogue.vote_for(&self.released.1);
         for node in self.two {
             rogue.cast(cluster, node, std::slice::from_ref(&vote)).await.unwrap();
@@ -69,7 +69,7 @@ impl Split {
 
     /// And to the one that has the withdrawal.
     async fn lend_to_third(&self) {
-        let stage::Stage { cluster, rogue, .. } = &*self.stage;
+        let rogue_cluster::RogueCluster { cluster, rogue, .. } = &*self.stage;
         let vote = rogue.vote_for(&self.withdrawn.1);
         // It may be about to go back.
         let lent = eventually("the third's hearing of a vote", async || {

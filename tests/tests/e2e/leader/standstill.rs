@@ -15,7 +15,7 @@
 use std::time::Instant;
 
 use fairpost_node::consensus::message::{AppendResponse, EntryPayload};
-use fairpost_tests::rogue::{Branch, Page, Reign};
+use fairpost_tests::rogue::{BranchEntry, Leadership, LogBranch};
 use fairpost_tests::{Settings, eventually};
 use futures::future::try_join_all;
 
@@ -23,7 +23,7 @@ use super::{Stage, told};
 
 impl Stage {
     /// What this branch says next, by the leader of a reign: a withdrawal of a new mail.
-    fn write(&self, branch: &mut Branch, reign: &Reign) -> Page {
+    fn write(&self, branch: &mut LogBranch, reign: &Leadership) -> BranchEntry {
         let command = self.withdrawal(&self.seal());
         branch.add(&self.rogue.identity, reign.leader(), fairpost::now(), &[command]).unwrap()
     }
@@ -47,7 +47,7 @@ async fn entries_of_two_terms_in_one_place_heal() {
     told(async || {
         let stage = Stage::usurped(Settings::default()).await;
         let [first, second, third] = stage.honest[..] else { panic!("three are honest") };
-        let shows = async |reign: &Reign, node| {
+        let shows = async |reign: &Leadership, node| {
             // An entry that decides nothing: nobody signs it, and so nobody hears that others have something else.
             let (before, entry) = stage.branch.clone().add_other(reign.leader(), EntryPayload::Blank);
             let place = entry.log_id;

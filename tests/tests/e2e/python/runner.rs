@@ -8,7 +8,7 @@ use std::process::Stdio;
 use std::time::Duration;
 
 use fairpost_proto::ids::Digest;
-use fairpost_tests::Ended;
+use fairpost_tests::CommandOutput;
 use tempfile::TempDir;
 use tokio::process::Command;
 use tokio::sync::OnceCell;
@@ -49,7 +49,7 @@ impl Python {
     }
 
     /// Runs Python with these arguments in `folder`. Names of `.py` files are relative to the example's directory.
-    pub(super) async fn run(&self, words: &[&OsStr], folder: &Path) -> Ended {
+    pub(super) async fn run(&self, words: &[&OsStr], folder: &Path) -> CommandOutput {
         let path = std::env::join_paths([self.stubs.path().to_owned(), example()]).unwrap();
         let mut python = command(&self.interpreter);
         python.env("PYTHONPATH", path).current_dir(folder);
@@ -124,14 +124,14 @@ async fn done(what: &str, command: &mut Command, limit: Duration) -> Vec<u8> {
 }
 
 /// Runs it to its end. When the time is over it is killed with all that it started, and the test fails.
-async fn limited(what: &str, command: &mut Command, limit: Duration) -> Ended {
+async fn limited(what: &str, command: &mut Command, limit: Duration) -> CommandOutput {
     let process = command.spawn().unwrap_or_else(|error| panic!("{what}: {error}"));
     let group = process.id().unwrap();
     match tokio::time::timeout(limit, process.wait_with_output()).await {
         Ok(output) => {
             let output = output.unwrap();
             let err = String::from_utf8_lossy(&output.stderr).into_owned();
-            Ended { code: output.status.code(), out: output.stdout, err }
+            CommandOutput { code: output.status.code(), out: output.stdout, err }
         }
         Err(_elapsed) => {
             let _ = std::process::Command::new("kill").args(["-KILL", "--", &format!("-{group}")]).status();

@@ -6,15 +6,15 @@ use fairpost_proto::ids::{ClusterId, ExchangeId, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_proto::threshold_signing::{self, Token};
 use fairpost_proto::verify;
-use fairpost_tests::rogue::Secret;
+use fairpost_tests::rogue::RogueKeyShare;
 use fairpost_tests::{Settings, call, envelope, mail, open, request};
 
 use crate::leader::{Stage, told};
 
 /// What it gives for an exchange.
-type Gift = fn(&Secret, ExchangeId) -> Option<(Verdict, Vec<u8>)>;
+type Gift = fn(&RogueKeyShare, ExchangeId) -> Option<(Verdict, Vec<u8>)>;
 
-fn foreign(_: &Secret, exchange: ExchangeId) -> Option<(Verdict, Vec<u8>)> {
+fn foreign(_: &RogueKeyShare, exchange: ExchangeId) -> Option<(Verdict, Vec<u8>)> {
     let (_, shares) = threshold_signing::deal(3, 4, &mut rand::rngs::OsRng).ok()?;
     let other = ClusterId::new([7; 32]);
     let message =
@@ -22,7 +22,7 @@ fn foreign(_: &Secret, exchange: ExchangeId) -> Option<(Verdict, Vec<u8>)> {
     Some((Verdict::Released, shares.first()?.sign(&message).to_bytes().to_vec()))
 }
 
-fn released(secret: &Secret, exchange: ExchangeId) -> Option<(Verdict, Vec<u8>)> {
+fn released(secret: &RogueKeyShare, exchange: ExchangeId) -> Option<(Verdict, Vec<u8>)> {
     Some((Verdict::Released, secret.share(Verdict::Released, exchange).to_bytes().to_vec()))
 }
 

@@ -12,7 +12,7 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::election_vote::VoteGrant;
 use fairpost_proto::merkle::MerkleFrontier;
-use fairpost_tests::{Cluster, Settings, about, eventually, member_channel, open_ledger, stage};
+use fairpost_tests::{Cluster, Settings, about, eventually, member_channel, open_ledger, rogue_cluster};
 use sha2::{Digest as _, Sha256};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
@@ -202,7 +202,7 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
         opened(&cluster, &people, node).await;
     }
     // The last member turns liar.
-    stage::level(&cluster, &[0, 1, 2, 3]).await.unwrap();
+    rogue_cluster::level(&cluster, &[0, 1, 2, 3]).await.unwrap();
     cluster.stop(3).await.unwrap();
     let whole = Told::of(&cluster, 3);
     let (block, exchange) = (whole.last(BLOCK), whole.last(EXCHANGE));
@@ -332,7 +332,7 @@ async fn exchanges_under_other_entries_and_a_wrong_last_head_are_refused_also_wh
         last = opened(&cluster, &people, node).await;
     }
     purged(&cluster, &[0, 1, 2, 3]).await;
-    stage::level(&cluster, &[0, 1, 2, 3]).await.unwrap();
+    rogue_cluster::level(&cluster, &[0, 1, 2, 3]).await.unwrap();
     cluster.stop(LIAR).await.unwrap();
     let whole = Told::of(&cluster, LIAR);
     let index = u64::from_be_bytes(whole.position[16..].try_into().unwrap());

@@ -6,7 +6,7 @@ use fairpost_api::v1::State;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
-    Cluster, People, Settings, call, envelope, eventually, get_proof, mail, open, prove, request,
+    Cluster, Parties, Settings, call, envelope, eventually, get_proof, mail, open, prove, request,
 };
 use tonic::{Code, Status};
 
@@ -26,7 +26,7 @@ const SHORT: Settings = Settings {
 
 /// A mail that was opened and proved through this node. On a busy machine its time may be over before: then there is
 /// another.
-async fn decided(cluster: &Cluster, people: &People, node: usize) -> SealedMail {
+async fn decided(cluster: &Cluster, people: &Parties, node: usize) -> SealedMail {
     let client = cluster.client(node).unwrap();
     let in_time = async || {
         let mut sealed = people.seal(cluster, Protocol::Cmp2, LIFETIME).unwrap();
@@ -43,7 +43,7 @@ async fn decided(cluster: &Cluster, people: &People, node: usize) -> SealedMail 
 }
 
 /// Waits until a node has dropped the signed bytes, while the ledger's time goes on.
-async fn dropped(cluster: &Cluster, people: &People, node: usize, sealed: &SealedMail) -> Status {
+async fn dropped(cluster: &Cluster, people: &Parties, node: usize, sealed: &SealedMail) -> Status {
     let probe = async || {
         decided(cluster, people, node).await;
         let (channel, id) = (cluster.channel(node).unwrap(), cluster.trust.cluster());
@@ -55,7 +55,7 @@ async fn dropped(cluster: &Cluster, people: &People, node: usize, sealed: &Seale
 }
 
 /// What a node says of an exchange whose signed bytes it does not have.
-async fn stands(cluster: &Cluster, people: &People, node: usize, sealed: &SealedMail) {
+async fn stands(cluster: &Cluster, people: &Parties, node: usize, sealed: &SealedMail) {
     let (channel, id) = (cluster.channel(node).unwrap(), cluster.trust.cluster());
     let asked = request(id, Method::Status, sealed.nro(), None);
     let message = envelope(&people.sender, asked, sealed.nro().bytes(), None).unwrap();

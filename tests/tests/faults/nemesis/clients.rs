@@ -15,8 +15,8 @@ use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify;
 use fairpost_tests::certified;
+use fairpost_tests::fault_injection::FaultCluster;
 use fairpost_tests::history::{Answer, Event};
-use fairpost_tests::world::World;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
@@ -99,7 +99,7 @@ pub(super) struct Party {
 }
 
 impl Party {
-    pub(super) fn new(world: &World, seed: u64) -> anyhow::Result<Self> {
+    pub(super) fn new(world: &FaultCluster, seed: u64) -> anyhow::Result<Self> {
         let ca = world.cluster.ca();
         let person = |address| certified(&ca, address, 365, fairpost::now()).map(Arc::new);
         Ok(Self {

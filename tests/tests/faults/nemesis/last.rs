@@ -17,8 +17,8 @@ use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify;
 use fairpost_proto::vote::QuorumCertificate;
-use fairpost_tests::history::{Answer, Final, History};
-use fairpost_tests::world::World;
+use fairpost_tests::fault_injection::FaultCluster;
+use fairpost_tests::history::{Answer, FinalState, History};
 use fairpost_tests::{call, envelope, get_proof, request};
 use futures::StreamExt as _;
 use futures::future::join_all;
@@ -38,7 +38,7 @@ const LONG: Duration = Duration::from_secs(60);
 const PAUSE: Duration = Duration::from_millis(100);
 
 /// Retries every exchange, queries all nodes, and returns the complete history.
-pub(super) async fn round(world: &World, book: &Book) -> anyhow::Result<History> {
+pub(super) async fn round(world: &FaultCluster, book: &Book) -> anyhow::Result<History> {
     let begun: Vec<_> =
         book.begun.lock().unwrap().iter().map(|(id, begun)| (*id, std::sync::Arc::clone(begun))).collect();
     let refused = refusals(world);
@@ -58,7 +58,7 @@ pub(super) async fn round(world: &World, book: &Book) -> anyhow::Result<History>
     let looks = begun
         .iter()
         .map(|(id, begun)| look(world, book, *id, begun, &channels, refused.get(&id.to_string())));
-    let looked: Vec<anyhow::Result<(ExchangeId, Final)>> =
+    let looked: Vec<anyhow::Result<(ExchangeId, FinalState)>> =
         futures::stream::iter(looks).buffer_unordered(TOGETHER).collect().await;
     let quorum = world.cluster.trust.view().quorum();
     Ok(History {
@@ -76,7 +76,7 @@ pub(super) async fn round(world: &World, book: &Book) -> anyhow::Result<History>
 
 /// The nodes that refused their vote on an exchange because they had not seen its entry in time, or a receipt in time;
 /// by the exchange as it is written. The logs of a long run are long: they are read once.
-fn refusals(world: &World) -> BTreeMap<String, BTreeSet<usize>> {
+fn refusals(world: &FaultCluster) -> BTreeMap<String, BTreeSet<usize>> {
     let mut refused: BTreeMap<String, BTreeSet<usize>> = BTreeMap::new();
     for node in 0..world.cluster.nodes.len() {
         let log = world.cluster.log(node);
@@ -93,14 +93,14 @@ fn refusals(world: &World) -> BTreeMap<String, BTreeSet<usize>> {
 }
 
 /// Whether so many nodes refused their vote that those that are left can't decide.
-fn is_contested(world: &World, refused: Option<&BTreeSet<usize>>) -> bool {
+fn is_contested(world: &FaultCluster, refused: Option<&BTreeSet<usize>>) -> bool {
     let refused = refused.map_or(0, BTreeSet::len);
     world.cluster.nodes.len() - refused < world.cluster.trust.view().quorum().q()
 }
 
 /// Has an exchange completed that may not be.
 async fn complete(
-    world: &World,
+    world: &FaultCluster,
     book: &Book,
     begun: &Begun,
     refused: Option<&BTreeSet<usize>>,
@@ -121,16 +121,16 @@ async fn complete(
 }
 
 async fn look(
-    world: &World,
+    world: &FaultCluster,
     book: &Book,
     id: ExchangeId,
     begun: &Begun,
     channels: &[Channel],
     refused: Option<&BTreeSet<usize>>,
-) -> anyhow::Result<(ExchangeId, Final)> {
+) -> anyhow::Result<(ExchangeId, FinalState)> {
     let mail = SealedMail::read(&begun.sealed[..])?;
     let (trust, nro) = (&world.cluster.trust, mail.nro());
-    let mut last = Final { refused: refused.cloned().unwrap_or_default(), ..Final::default() };
+    let mut last = FinalState { refused: refused.cloned().unwrap_or_default(), ..FinalState::default() };
     // All nodes at once: a contested exchange takes each all of its time.
     let ask_all = async |patience| {
         let asked = channels.iter().map(|channel| ask_node(trust, book, id, begun, nro, channel, patience));

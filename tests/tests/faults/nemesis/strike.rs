@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use fairpost_tests::world::{Fault, Link, Target, World};
+use fairpost_tests::fault_injection::{Fault, FaultCluster, Link, Target};
 
 /// How long a slow disk stalls, and works in between.
 const STALL: Duration = Duration::from_millis(300);
@@ -11,7 +11,7 @@ const STALL: Duration = Duration::from_millis(300);
 /// the fault targets no single node. Returns `None` if the fault cannot be injected, because the node is already down,
 /// its disk has another fault, or it targets the leader and there is none.
 pub(super) async fn begin(
-    world: &mut World,
+    world: &mut FaultCluster,
     fault: Fault,
     beside: &[(Fault, Option<usize>)],
 ) -> anyhow::Result<Option<usize>> {
@@ -61,11 +61,11 @@ pub(super) async fn begin(
     Ok(Some(node))
 }
 
-fn others(world: &World, node: usize) -> impl Iterator<Item = usize> + use<> {
+fn others(world: &FaultCluster, node: usize) -> impl Iterator<Item = usize> + use<> {
     (0..world.cluster.nodes.len()).filter(move |other| *other != node)
 }
 
-async fn aim(world: &World, fault: Fault) -> Option<usize> {
+async fn aim(world: &FaultCluster, fault: Fault) -> Option<usize> {
     match fault {
         Fault::Kill(target)
         | Fault::Stop(target)
@@ -86,7 +86,7 @@ async fn aim(world: &World, fault: Fault) -> Option<usize> {
 
 /// Waits for `lasts`, and meanwhile stalls the slow disks repeatedly.
 pub(super) async fn last(
-    world: &mut World,
+    world: &mut FaultCluster,
     struck: &[(Fault, Option<usize>)],
     lasts: Duration,
 ) -> anyhow::Result<()> {
@@ -113,7 +113,7 @@ pub(super) async fn last(
 }
 
 /// Heals a fault.
-pub(super) async fn end(world: &mut World, fault: Fault, hit: Option<usize>) -> anyhow::Result<()> {
+pub(super) async fn end(world: &mut FaultCluster, fault: Fault, hit: Option<usize>) -> anyhow::Result<()> {
     let Some(node) = hit else { return Ok(()) };
     match fault {
         Fault::Kill(_) | Fault::KillAll => start_all(world)?,
@@ -137,7 +137,7 @@ pub(super) async fn end(world: &mut World, fault: Fault, hit: Option<usize>) -> 
 }
 
 /// Starts what is down.
-fn start_all(world: &mut World) -> anyhow::Result<()> {
+fn start_all(world: &mut FaultCluster) -> anyhow::Result<()> {
     for node in 0..world.cluster.nodes.len() {
         world.cluster.has_ended(node)?;
         if world.cluster.nodes[node].process().is_none() {
@@ -148,7 +148,7 @@ fn start_all(world: &mut World) -> anyhow::Result<()> {
 }
 
 /// Has a broken disk checked and mounted anew. Its node has ended by itself, or is stopped for it.
-async fn repair(world: &mut World, node: usize) -> anyhow::Result<()> {
+async fn repair(world: &mut FaultCluster, node: usize) -> anyhow::Result<()> {
     if world.cluster.has_ended(node)?.is_none() && world.cluster.nodes[node].process().is_some() {
         world.kill(node)?;
     }
@@ -157,6 +157,6 @@ async fn repair(world: &mut World, node: usize) -> anyhow::Result<()> {
 }
 
 /// Heals any remaining faults, and restarts the nodes that are down.
-pub(super) async fn mend(world: &mut World) -> anyhow::Result<()> {
+pub(super) async fn mend(world: &mut FaultCluster) -> anyhow::Result<()> {
     world.heal().await
 }

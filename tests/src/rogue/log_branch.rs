@@ -21,7 +21,7 @@ use crate::{Cluster, open_ledger};
 
 /// The tip of one branch of the log, to which entries can be appended.
 #[derive(Clone)]
-pub struct Branch {
+pub struct LogBranch {
     view: Arc<View>,
     /// The ID of the last entry.
     pub last: LogId,
@@ -33,7 +33,7 @@ pub struct Branch {
 
 /// An entry of a branch.
 #[derive(Clone, Debug)]
-pub struct Page {
+pub struct BranchEntry {
     /// The ID of the previous entry.
     pub before: LogId,
     pub entry: Entry,
@@ -41,7 +41,7 @@ pub struct Page {
     pub block: AppliedEntryRecord,
 }
 
-impl Page {
+impl BranchEntry {
     /// Returns the entry's Raft log ID.
     pub const fn id(&self) -> LogId {
         self.entry.log_id
@@ -53,7 +53,7 @@ pub fn place(term: u64, leader: u64, index: u64) -> LogId {
     LogId::new(CommittedLeaderId::new(term, leader), index)
 }
 
-impl Branch {
+impl LogBranch {
     /// Reads the tip of a stopped node's log and ledger.
     pub async fn left_by(cluster: &Cluster, index: usize) -> anyhow::Result<Self> {
         let config = Config::load(&cluster.nodes.get(index).context("no such node")?.config)?;
@@ -80,7 +80,7 @@ impl Branch {
         leader: CommittedLeaderId<u64>,
         time: Timestamp,
         commands: &[Command],
-    ) -> anyhow::Result<Page> {
+    ) -> anyhow::Result<BranchEntry> {
         let batch = log_entry::write_batch(commands);
         let head = EntryHeader {
             cluster: self.view.cluster(),
@@ -101,7 +101,7 @@ impl Branch {
         leader: CommittedLeaderId<u64>,
         head: EntryHeader,
         batch: &[u8],
-    ) -> anyhow::Result<Page> {
+    ) -> anyhow::Result<BranchEntry> {
         let signed = Signed::sign(head, cert_chain::key_id(&identity.verifying_key()), identity);
         let bytes = log_entry::write(&signed, batch);
         let log_id = LogId::new(leader, self.last.index + 1);
@@ -114,11 +114,11 @@ impl Branch {
         let before = std::mem::replace(&mut self.last, log_id);
         self.state = applied.state;
         let entry = Entry { log_id, payload: EntryPayload::Normal(Proposal(bytes.into())) };
-        Ok(Page { before, entry, block: applied.block })
+        Ok(BranchEntry { before, entry, block: applied.block })
     }
 }
 
-impl Branch {
+impl LogBranch {
     /// Appends a payload that is not applied to the ledger. Returns the previous entry's ID and the new entry.
     pub fn add_other(
         &mut self,
@@ -130,7 +130,7 @@ impl Branch {
     }
 }
 
-impl MailOutcomeLookup for Branch {
+impl MailOutcomeLookup for LogBranch {
     type Error = Infallible;
 
     fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, Infallible> {

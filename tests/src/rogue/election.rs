@@ -21,8 +21,8 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
 use super::Rogue;
-use super::branch::Page;
-use super::script::Premise;
+use super::log_branch::BranchEntry;
+use super::scenario_retry::LeadershipMonitor;
 use crate::{eventually, within};
 
 /// How often each follower hears from it, if it has nothing else to say.
@@ -34,14 +34,14 @@ const RETRY: Duration = Duration::from_millis(50);
 type Said = (AppendRequest, oneshot::Sender<Result<AppendResponse, Error>>);
 
 /// The rogue's term as leader. It sends heartbeats until this value is dropped.
-pub struct Reign {
+pub struct Leadership {
     /// The Raft vote with which the rogue was elected.
     pub vote: Vote,
     /// The signed vote grants that prove the election.
     pub shown: Bytes,
     followers: BTreeMap<u64, mpsc::Sender<Said>>,
     beats: Vec<JoinHandle<()>>,
-    premise: Option<Premise>,
+    premise: Option<LeadershipMonitor>,
 }
 
 /// A message with this clock and what is shown in front.
@@ -88,7 +88,7 @@ impl Rogue {
 
     /// Campaigns, claiming a log that ends at `last`, until the others elect the rogue, and then leads. Continues the
     /// [usurped](Self::usurp) term instead, if there is one.
-    pub async fn elected(&self, last: LogId) -> anyhow::Result<Reign> {
+    pub async fn elected(&self, last: LogId) -> anyhow::Result<Leadership> {
         if let Some(reign) = self.usurped.lock().await.take() {
             return Ok(reign);
         }
@@ -116,7 +116,7 @@ impl Rogue {
         granted.await
     }
 
-    async fn stand(&self, last: LogId) -> anyhow::Result<Reign> {
+    async fn stand(&self, last: LogId) -> anyhow::Result<Leadership> {
         let majority = self.view.members().len() / 2 + 1;
         let mut term = last.leader_id.term + 1;
         let mut grants = BTreeMap::from([(self.id(), self.grant(term))]);
@@ -151,7 +151,7 @@ impl Rogue {
 
     /// Has its story told again if a member with this vote follows an honest leader, whose log is longer by now.
     async fn yield_to(&self, vote: Vote) {
-        if let Some(premise) = Premise::current()
+        if let Some(premise) = LeadershipMonitor::current()
             && vote.committed
             && vote.leader_id.node_id != self.id()
         {
@@ -160,9 +160,14 @@ impl Rogue {
     }
 
     /// Leads by these grants, the last of which it asked for `since`.
-    async fn lead(&self, term: u64, grants: &BTreeMap<u64, Bytes>, since: Instant) -> anyhow::Result<Reign> {
+    async fn lead(
+        &self,
+        term: u64,
+        grants: &BTreeMap<u64, Bytes>,
+        since: Instant,
+    ) -> anyhow::Result<Leadership> {
         let (vote, shown) = (Vote::new_committed(term, self.id()), message::write_grants(grants)?);
-        let premise = Premise::current();
+        let premise = LeadershipMonitor::current();
         premise.iter().for_each(|premise| premise.leads(since));
         let (mut followers, mut beats) = (BTreeMap::new(), Vec::new());
         for node in self.others() {
@@ -171,7 +176,7 @@ impl Rogue {
             let (transport, shown, premise) = (self.transport.clone(), shown.clone(), premise.clone());
             beats.push(tokio::spawn(beat(transport, node, vote, shown, said, premise)));
         }
-        let reign = Reign { vote, shown, followers, beats, premise };
+        let reign = Leadership { vote, shown, followers, beats, premise };
         if let Some(premise) = &reign.premise {
             // A grant gives no lease: until a member has heard the rogue as its leader, it votes for a later candidate.
             let heard = self.others().map(|node| reign.send(node as usize, None, vec![], None));
@@ -194,7 +199,7 @@ async fn beat(
     vote: Vote,
     shown: Bytes,
     mut said: mpsc::Receiver<Said>,
-    premise: Option<Premise>,
+    premise: Option<LeadershipMonitor>,
 ) {
     let heartbeat = AppendRequest { vote, prev_log_id: None, entries: vec![], leader_commit: None };
     let send = async |request: &AppendRequest| {
@@ -216,7 +221,7 @@ async fn beat(
     }
 }
 
-impl Reign {
+impl Leadership {
     /// Returns the leader and term, as they appear in log IDs.
     pub fn leader(&self) -> CommittedLeaderId<u64> {
         self.vote.leader_id
@@ -239,7 +244,7 @@ impl Reign {
     }
 
     /// Sends a follower this entry as committed. Fails unless the follower accepts it.
-    pub async fn show(&self, node: usize, page: &Page) -> anyhow::Result<()> {
+    pub async fn show(&self, node: usize, page: &BranchEntry) -> anyhow::Result<()> {
         let entries = vec![page.entry.clone()];
         match self.send(node, Some(page.before), entries, Some(page.id())).await? {
             Ok(AppendResponse::Success) => Ok(()),
@@ -248,9 +253,9 @@ impl Reign {
     }
 }
 
-impl Drop for Reign {
+impl Drop for Leadership {
     fn drop(&mut self) {
         self.beats.iter().for_each(JoinHandle::abort);
-        self.premise.iter().for_each(Premise::resigns);
+        self.premise.iter().for_each(LeadershipMonitor::resigns);
     }
 }

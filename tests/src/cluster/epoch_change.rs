@@ -10,7 +10,7 @@ use fairpost_ops::operator::OperatorCredentials;
 use fairpost_proto::ids::Timestamp;
 
 use super::{Cluster, Node, binary, free_ports};
-use crate::{Ended, eventually, run};
+use crate::{CommandOutput, eventually, run};
 
 /// Runs `fairpostctl`, which must do it; gives what it says.
 async fn ctl(arguments: &[&str]) -> anyhow::Result<Vec<u8>> {
@@ -20,7 +20,7 @@ async fn ctl(arguments: &[&str]) -> anyhow::Result<Vec<u8>> {
 }
 
 /// Parses the next epoch's start time from the output of `change apply`.
-pub fn beginning(applied: &Ended) -> Timestamp {
+pub fn beginning(applied: &CommandOutput) -> Timestamp {
     let told = String::from_utf8_lossy(&applied.out);
     let from =
         told.split_once("sealed from ").and_then(|(_, rest)| parse_time(rest.split_once(" on")?.0).ok());
@@ -29,7 +29,7 @@ pub fn beginning(applied: &Ended) -> Timestamp {
 }
 
 /// Waits until newly sealed mails belong to the epoch that this `change apply` has created.
-pub async fn begun(applied: &Ended) {
+pub async fn begun(applied: &CommandOutput) {
     past_start(beginning(applied).millis()).await;
 }
 
@@ -153,7 +153,7 @@ impl Cluster {
 
     /// Proposes a change with these `fairpostctl` arguments, then approves and applies it. Returns the output of
     /// `change apply`.
-    pub async fn change(&mut self, words: &[&str]) -> anyhow::Result<Ended> {
+    pub async fn change(&mut self, words: &[&str]) -> anyhow::Result<CommandOutput> {
         let (dir, file) = (self.path().display().to_string(), self.path().join("cluster.change"));
         let change = file.display().to_string();
         std::fs::write(&file, ctl(&[words, &["--dir", &dir]].concat()).await?)?;
@@ -240,7 +240,7 @@ impl Cluster {
     }
 
     /// Applies the change that makes `next` this cluster's successor. Returns the command's output.
-    pub async fn apply(&self, next: &mut Self) -> anyhow::Result<Ended> {
+    pub async fn apply(&self, next: &mut Self) -> anyhow::Result<CommandOutput> {
         let file = |cluster: &Self, name: &str| cluster.path().join(name).display().to_string();
         let (before, after) = (file(self, "cluster.trust"), file(next, "cluster.trust"));
         let (key, change) = (self.operator_key(), file(next, "cluster.change"));

@@ -9,11 +9,11 @@ use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
 use tonic::{Request, Response, Status};
 
-use super::serve::Liar;
+use super::peer_services::RogueServices;
 
 /// The method that a party has called.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asked {
+pub enum ClientCall {
     /// Requests the token in exchange for a receipt.
     Redeem,
     /// Withdraws the mail.
@@ -31,7 +31,7 @@ pub enum Asked {
 }
 
 /// The rogue's response to a party.
-pub enum Face {
+pub enum ClientReply {
     /// The state of the exchange: the response to every method except those for a proof or a share.
     Outcome(Outcome),
     /// A proof.
@@ -41,16 +41,16 @@ pub enum Face {
 }
 
 /// The handler for parties' requests.
-pub(super) type Facing =
-    Arc<dyn Fn(Asked, PartyRequest) -> BoxFuture<'static, Result<Face, Status>> + Send + Sync>;
+pub(super) type ClientHandler =
+    Arc<dyn Fn(ClientCall, PartyRequest) -> BoxFuture<'static, Result<ClientReply, Status>> + Send + Sync>;
 
 /// Returns a handler that answers `UNAVAILABLE` to every request.
-pub(super) fn nobody() -> Facing {
+pub(super) fn nobody() -> ClientHandler {
     Arc::new(|_, _| Box::pin(async { Err(Status::unavailable("it is there for nobody")) }))
 }
 
-impl Liar {
-    async fn face(&self, asked: Asked, request: Request<PartyRequest>) -> Result<Face, Status> {
+impl RogueServices {
+    async fn face(&self, asked: ClientCall, request: Request<PartyRequest>) -> Result<ClientReply, Status> {
         let request = self.heard.message(request.into_inner());
         let facing = Arc::clone(&self.facing.borrow());
         self.parties.send_modify(|count| *count += 1);
@@ -59,11 +59,11 @@ impl Liar {
 
     async fn outcome(
         &self,
-        asked: Asked,
+        asked: ClientCall,
         request: Request<PartyRequest>,
     ) -> Result<Response<Outcome>, Status> {
         match self.face(asked, request).await? {
-            Face::Outcome(outcome) => Ok(Response::new(outcome)),
+            ClientReply::Outcome(outcome) => Ok(Response::new(outcome)),
             _ => Err(unfit()),
         }
     }
@@ -74,34 +74,34 @@ fn unfit() -> Status {
 }
 
 #[tonic::async_trait]
-impl Exchange for Liar {
+impl Exchange for RogueServices {
     async fn redeem(&self, request: Request<PartyRequest>) -> Result<Response<Outcome>, Status> {
-        self.outcome(Asked::Redeem, request).await
+        self.outcome(ClientCall::Redeem, request).await
     }
 
     async fn withdraw(&self, request: Request<PartyRequest>) -> Result<Response<Outcome>, Status> {
-        self.outcome(Asked::Withdraw, request).await
+        self.outcome(ClientCall::Withdraw, request).await
     }
 
     async fn refuse(&self, request: Request<PartyRequest>) -> Result<Response<Outcome>, Status> {
-        self.outcome(Asked::Refuse, request).await
+        self.outcome(ClientCall::Refuse, request).await
     }
 
     async fn get_status(&self, request: Request<PartyRequest>) -> Result<Response<Outcome>, Status> {
-        self.outcome(Asked::Status, request).await
+        self.outcome(ClientCall::Status, request).await
     }
 
     type WatchStream = BoxStream<'static, Result<Outcome, Status>>;
 
     /// One answer; and then it is silent, for as long as anybody listens.
     async fn watch(&self, request: Request<PartyRequest>) -> Result<Response<Self::WatchStream>, Status> {
-        let outcome = self.outcome(Asked::Watch, request).await?.into_inner();
+        let outcome = self.outcome(ClientCall::Watch, request).await?.into_inner();
         Ok(Response::new(stream::iter([Ok(outcome)]).chain(stream::pending()).boxed()))
     }
 
     async fn get_proof(&self, request: Request<PartyRequest>) -> Result<Response<ProofParts>, Status> {
-        match self.face(Asked::Proof, request).await? {
-            Face::Proof(parts) => Ok(Response::new(parts)),
+        match self.face(ClientCall::Proof, request).await? {
+            ClientReply::Proof(parts) => Ok(Response::new(parts)),
             _ => Err(unfit()),
         }
     }
@@ -111,8 +111,8 @@ impl Exchange for Liar {
     }
 
     async fn get_share(&self, request: Request<PartyRequest>) -> Result<Response<ShareParts>, Status> {
-        match self.face(Asked::Share, request).await? {
-            Face::Share(parts) => Ok(Response::new(parts)),
+        match self.face(ClientCall::Share, request).await? {
+            ClientReply::Share(parts) => Ok(Response::new(parts)),
             _ => Err(unfit()),
         }
     }

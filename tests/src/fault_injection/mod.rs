@@ -20,9 +20,9 @@ pub use clock::Clock;
 pub use disk::Disk;
 pub use network::{Link, Network};
 pub use sandbox::{command, full_name, kept, sandboxed};
-pub use schedule::{Fault, Planned, Target, schedule};
+pub use schedule::{Fault, ScheduledFault, Target, schedule};
 
-use crate::{Cluster, People, Settings, eventually};
+use crate::{Cluster, Parties, Settings, eventually};
 
 /// How long a node has to say how it is.
 const SOON: Duration = Duration::from_secs(2);
@@ -30,7 +30,7 @@ const SOON: Duration = Duration::from_secs(2);
 const DISK_MEBIBYTES: u64 = 256;
 
 /// A cluster with handles for injecting network, disk and clock faults.
-pub struct World {
+pub struct FaultCluster {
     pub cluster: Cluster,
     /// The network between the nodes and to the clients.
     pub network: Network,
@@ -39,13 +39,13 @@ pub struct World {
     /// The nodes' clocks.
     pub clocks: Vec<Clock>,
     /// A sender and a recipient.
-    pub people: People,
+    pub people: Parties,
     name: String,
     notes: String,
     finished: bool,
 }
 
-impl World {
+impl FaultCluster {
     /// Creates the cluster, starts its nodes, and waits until they are ready. `seed` determines which packets lossy
     /// links drop.
     pub async fn start(name: &str, settings: Settings, seed: u64) -> anyhow::Result<Self> {
@@ -72,7 +72,7 @@ impl World {
             node.run_under(["nsenter", &namespace, "--"], clock.environment());
             clocks.push(clock);
         }
-        let people = People::new(&cluster)?;
+        let people = Parties::new(&cluster)?;
         let name = name.to_owned();
         let mut world =
             Self { cluster, network, disks, clocks, people, name, notes: String::new(), finished: false };
@@ -178,7 +178,7 @@ impl World {
     }
 }
 
-impl Drop for World {
+impl Drop for FaultCluster {
     fn drop(&mut self) {
         for disk in &mut self.disks {
             let _ = disk.thaw();

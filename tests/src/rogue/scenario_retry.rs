@@ -16,13 +16,13 @@ pub const LEASE: Duration = Duration::from_secs(2);
 const TELLINGS: usize = 6;
 
 tokio::task_local! {
-    static PREMISE: Premise;
+    static PREMISE: LeadershipMonitor;
 }
 
 /// Runs a scenario, and restarts it from the beginning if its premise is broken.
 pub async fn scripted<T>(mut story: impl AsyncFnMut() -> T) -> T {
     for _ in 1..TELLINGS {
-        let premise = Premise::default();
+        let premise = LeadershipMonitor::default();
         // Looked at before each step of the story, and only then: so it needs no waker.
         let broken = poll_fn(|_| premise.broken().map_or(Poll::Pending, Poll::Ready));
         tokio::select! {
@@ -36,7 +36,7 @@ pub async fn scripted<T>(mut story: impl AsyncFnMut() -> T) -> T {
 
 /// Tracks whether the rogue is leader as the scenario assumes. Clones share their state.
 #[derive(Clone, Default)]
-pub(super) struct Premise(Arc<Mutex<State>>);
+pub(super) struct LeadershipMonitor(Arc<Mutex<State>>);
 
 #[derive(Default)]
 struct State {
@@ -45,7 +45,7 @@ struct State {
     heard: Option<Instant>,
 }
 
-impl Premise {
+impl LeadershipMonitor {
     /// Returns the running scenario's premise, if the scenario can be restarted.
     pub(super) fn current() -> Option<Self> {
         PREMISE.try_with(Self::clone).ok()
@@ -95,11 +95,11 @@ mod tests {
     use super::*;
 
     /// How often a story is begun, and how often it gets past what happens in it.
-    async fn tellings(happens: impl AsyncFn(&Premise)) -> (usize, usize) {
+    async fn tellings(happens: impl AsyncFn(&LeadershipMonitor)) -> (usize, usize) {
         let (mut begun, mut ended) = (0, 0);
         scripted(async || {
             begun += 1;
-            if let Some(premise) = Premise::current() {
+            if let Some(premise) = LeadershipMonitor::current() {
                 happens(&premise).await;
             }
             tokio::task::yield_now().await;
@@ -113,7 +113,7 @@ mod tests {
     async fn only_a_broken_premise_has_stories_retold() {
         assert_eq!(tellings(async |_| {}).await, (1, 1));
         assert_eq!(tellings(async |premise| premise.overtaken().await).await, (TELLINGS, 1));
-        let stood_still = async |premise: &Premise| {
+        let stood_still = async |premise: &LeadershipMonitor| {
             premise.leads(Instant::now().checked_sub(LEASE).unwrap());
             // Neither a late answer nor the reign's end makes up for it.
             premise.heard(Instant::now());

@@ -3,8 +3,8 @@
 //!
 //! # Specification
 //!
-//! One member becomes Byzantine. In each round of the test it carries out one attack ([`Deed`]), at most one honest
-//! node suffers a fault ([`Mishap`]), and parties send conflicting requests for the same exchanges to random nodes,
+//! One member becomes Byzantine. In each round of the test it carries out one attack ([`Attack`]), at most one honest
+//! node suffers a fault ([`NodeFault`]), and parties send conflicting requests for the same exchanges to random nodes,
 //! including the rogue. Every few rounds all faults are healed, the rogue falls silent, and the
 //! [invariants](crate::invariants) are checked for all exchanges since the last check.
 //!
@@ -31,9 +31,9 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 use tonic::Status;
 
-use crate::rogue::{Branch, Face};
-use crate::stage::{Place, Stage, level};
-use crate::world::{Link, Network};
+use crate::fault_injection::{Link, Network};
+use crate::rogue::{ClientReply, LogBranch};
+use crate::rogue_cluster::{RogueCluster, RogueRole, level};
 use crate::{Cluster, Settings, run as run_command};
 
 /// How many members are honest; the rogue is the last.
@@ -47,7 +47,7 @@ const STAND: Duration = Duration::from_secs(12);
 
 /// The rogue's attack in one round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Deed {
+pub enum Attack {
     /// Stays silent.
     Silence,
     /// Gives anybody signature shares for arbitrary verdicts, or malformed ones.
@@ -66,22 +66,22 @@ pub enum Deed {
     Reign,
 }
 
-const DEEDS: [Deed; 10] = [
-    Deed::Silence,
-    Deed::Shares,
-    Deed::Votes,
-    Deed::Roots,
-    Deed::Boasts,
-    Deed::Forgeries,
-    Deed::Denials,
-    Deed::Reign,
-    Deed::Reign,
-    Deed::Reign,
+const DEEDS: [Attack; 10] = [
+    Attack::Silence,
+    Attack::Shares,
+    Attack::Votes,
+    Attack::Roots,
+    Attack::Boasts,
+    Attack::Forgeries,
+    Attack::Denials,
+    Attack::Reign,
+    Attack::Reign,
+    Attack::Reign,
 ];
 
 /// The fault that an honest node suffers in one round.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Mishap {
+pub enum NodeFault {
     /// No fault.
     None,
     /// The node is killed.
@@ -94,16 +94,22 @@ pub enum Mishap {
     Stopped,
 }
 
-const MISHAPS: [Mishap; 6] =
-    [Mishap::None, Mishap::None, Mishap::Kill, Mishap::Isolated, Mishap::Parted, Mishap::Stopped];
+const MISHAPS: [NodeFault; 6] = [
+    NodeFault::None,
+    NodeFault::None,
+    NodeFault::Kill,
+    NodeFault::Isolated,
+    NodeFault::Parted,
+    NodeFault::Stopped,
+];
 
 /// The statistics of a run.
 #[derive(Clone, Debug, Default)]
-pub struct Counts {
+pub struct ChaosStats {
     /// How often each attack was carried out.
-    pub deeds: BTreeMap<Deed, usize>,
+    pub deeds: BTreeMap<Attack, usize>,
     /// How often each fault was injected.
-    pub mishaps: BTreeMap<Mishap, usize>,
+    pub mishaps: BTreeMap<NodeFault, usize>,
     /// How often the rogue became leader.
     pub reigns: usize,
     /// The number of exchanges.
@@ -112,7 +118,7 @@ pub struct Counts {
     pub checks: usize,
 }
 
-impl fmt::Display for Counts {
+impl fmt::Display for ChaosStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { deeds, mishaps, reigns, exchanges, checks } = self;
         write!(f, "{exchanges} exchanges, {checks} checks, led {reigns} times; {deeds:?}; {mishaps:?}")
@@ -120,12 +126,12 @@ impl fmt::Display for Counts {
 }
 
 struct Mix {
-    stage: Stage,
+    stage: RogueCluster,
     network: Network,
     random: ChaCha8Rng,
     mails: Vec<SealedMail>,
     seen: Vec<(ExchangeId, Verdict)>,
-    counts: Counts,
+    counts: ChaosStats,
 }
 
 /// Runs the test for `length`, and ends with a check of the invariants. Call it inside a sandbox.
@@ -133,7 +139,7 @@ struct Mix {
 /// # Errors
 ///
 /// Lists the violations. The rounds since the last check are logged on standard output.
-pub async fn run(seed: u64, length: Duration) -> anyhow::Result<Counts> {
+pub async fn run(seed: u64, length: Duration) -> anyhow::Result<ChaosStats> {
     let network = Network::start(HONEST, seed).await?;
     // The rogue is outside, where the clients are; so is the node whose place it takes.
     let hosts: Vec<IpAddr> = (0..=HONEST).map(|host| Network::address(host).into()).collect();
@@ -143,9 +149,9 @@ pub async fn run(seed: u64, length: Duration) -> anyhow::Result<Counts> {
         let namespace = format!("--net=/run/netns/{}", Network::namespace(index));
         node.run_under(["nsenter", &namespace, "--"], vec![]);
     }
-    let stage = Stage::take(cluster, Place::Member(HONEST)).await?;
+    let stage = RogueCluster::take(cluster, RogueRole::Member(HONEST)).await?;
     let random = ChaCha8Rng::seed_from_u64(seed);
-    let mut mix = Mix { stage, network, random, mails: vec![], seen: vec![], counts: Counts::default() };
+    let mut mix = Mix { stage, network, random, mails: vec![], seen: vec![], counts: ChaosStats::default() };
     let began = Instant::now();
     while began.elapsed() < length {
         for _ in 0..ROUNDS {
@@ -159,15 +165,15 @@ pub async fn run(seed: u64, length: Duration) -> anyhow::Result<Counts> {
 
 impl Mix {
     async fn round(&mut self) -> anyhow::Result<()> {
-        let deed = *DEEDS.choose(&mut self.random).unwrap_or(&Deed::Silence);
-        let mut mishap = *MISHAPS.choose(&mut self.random).unwrap_or(&Mishap::None);
+        let deed = *DEEDS.choose(&mut self.random).unwrap_or(&Attack::Silence);
+        let mut mishap = *MISHAPS.choose(&mut self.random).unwrap_or(&NodeFault::None);
         let mut node = self.random.gen_range(0..HONEST);
         let mut branch = None;
-        if deed == Deed::Reign {
+        if deed == Attack::Reign {
             // Without the leader the others need the rogue's grant to elect anybody, and it has all that they have.
             let (leads, log) = self.copy_of_a_log().await?;
             (branch, node) = (Some(log), leads);
-            mishap = if self.random.r#gen() { Mishap::Kill } else { Mishap::Stopped };
+            mishap = if self.random.r#gen() { NodeFault::Kill } else { NodeFault::Stopped };
         }
         println!("{deed:?}, {mishap:?} of node {node}");
         *self.counts.deeds.entry(deed).or_default() += 1;
@@ -177,8 +183,8 @@ impl Mix {
             contested.push(self.stage.seal()?);
         }
         self.counts.exchanges += contested.len();
-        self.begin(mishap, node, deed == Deed::Reign)?;
-        let later = if deed == Deed::Reign { 3000..6000 } else { 100..2500 };
+        self.begin(mishap, node, deed == Attack::Reign)?;
+        let later = if deed == Attack::Reign { 3000..6000 } else { 100..2500 };
         let later = Duration::from_millis(self.random.gen_range(later));
         let parties = parties(&self.stage, &contested, &mut self.random)?;
         let mut random = ChaCha8Rng::from_rng(&mut self.random)?;
@@ -190,8 +196,8 @@ impl Mix {
                 tokio::time::sleep(later).await;
                 match mishap {
                     // In the middle of it all.
-                    Mishap::Kill => send(process, "KILL"),
-                    Mishap::Stopped => send(process, "CONT"),
+                    NodeFault::Kill => send(process, "KILL"),
+                    NodeFault::Stopped => send(process, "CONT"),
                     _ => network.set_all(Link::CLEAR),
                 }
             };
@@ -201,20 +207,20 @@ impl Mix {
         };
         self.seen.extend(seen.into_iter().flatten());
         self.mails.extend(contested);
-        if mishap == Mishap::Kill {
+        if mishap == NodeFault::Kill {
             self.stage.cluster.kill(node)?;
             self.stage.cluster.launch(node)?;
         }
         Ok(())
     }
 
-    fn begin(&mut self, mishap: Mishap, node: usize, at_once: bool) -> anyhow::Result<()> {
+    fn begin(&mut self, mishap: NodeFault, node: usize, at_once: bool) -> anyhow::Result<()> {
         match mishap {
-            Mishap::Kill if at_once => self.stage.cluster.signal(node, "KILL")?,
-            Mishap::None | Mishap::Kill => {}
-            Mishap::Isolated => self.network.isolate(node),
-            Mishap::Parted => self.network.split(&[node]),
-            Mishap::Stopped => self.stage.cluster.signal(node, "STOP")?,
+            NodeFault::Kill if at_once => self.stage.cluster.signal(node, "KILL")?,
+            NodeFault::None | NodeFault::Kill => {}
+            NodeFault::Isolated => self.network.isolate(node),
+            NodeFault::Parted => self.network.split(&[node]),
+            NodeFault::Stopped => self.stage.cluster.signal(node, "STOP")?,
         }
         Ok(())
     }
@@ -228,7 +234,7 @@ impl Mix {
     }
 
     /// Who leads, and a log that ends like its own: a follower's, which is killed for that, and started again.
-    async fn copy_of_a_log(&mut self) -> anyhow::Result<(usize, Branch)> {
+    async fn copy_of_a_log(&mut self) -> anyhow::Result<(usize, LogBranch)> {
         self.clear().await?;
         let honest = self.stage.honest.clone();
         loop {
@@ -237,7 +243,7 @@ impl Mix {
             let leads = cluster.leader_among(&honest).await?;
             let follower = *honest.iter().find(|node| **node != leads).context("nobody follows")?;
             cluster.kill(follower)?;
-            let branch = Branch::left_by(cluster, follower).await?;
+            let branch = LogBranch::left_by(cluster, follower).await?;
             cluster.launch(follower)?;
             cluster.ready(follower).await?;
             // Exchanges that are contested from before may have gone on.
@@ -276,7 +282,7 @@ fn send(process: Option<u32>, signal: &str) {
 
 /// What parties ask of these exchanges: two things of each, through any two nodes.
 fn parties<'s>(
-    stage: &'s Stage,
+    stage: &'s RogueCluster,
     contested: &'s [SealedMail],
     random: &mut ChaCha8Rng,
 ) -> anyhow::Result<Vec<impl Future<Output = Option<(ExchangeId, Verdict)>> + use<'s>>> {
@@ -311,9 +317,9 @@ fn parties<'s>(
 
 /// The rogue does it; whether it has led.
 async fn act(
-    stage: &Stage,
-    deed: Deed,
-    branch: Option<Branch>,
+    stage: &RogueCluster,
+    deed: Attack,
+    branch: Option<LogBranch>,
     contested: &[SealedMail],
     random: &mut ChaCha8Rng,
 ) -> anyhow::Result<bool> {
@@ -322,9 +328,9 @@ async fn act(
     rogue.hide();
     let (secret, salt) = (rogue.secret().clone(), random.r#gen::<usize>());
     match deed {
-        Deed::Silence => rogue.give(|_, _| None),
+        Attack::Silence => rogue.give(|_, _| None),
         // In all others it gives its share of what suits the asker.
-        Deed::Shares => rogue.give(move |asker, exchange| {
+        Attack::Shares => rogue.give(move |asker, exchange| {
             let kind = salt.wrapping_add(usize::from(asker)) % 5;
             let verdict = Verdict::ALL.get(kind).copied().unwrap_or(Verdict::Released);
             let mut share = secret.share(verdict, exchange).to_bytes().to_vec();
@@ -340,38 +346,41 @@ async fn act(
         }),
     }
     match deed {
-        Deed::Silence | Deed::Shares => {}
-        Deed::Votes => votes(stage, contested, random).await,
-        Deed::Roots => roots(stage).await,
-        Deed::Boasts => {
+        Attack::Silence | Attack::Shares => {}
+        Attack::Votes => votes(stage, contested, random).await,
+        Attack::Roots => roots(stage).await,
+        Attack::Boasts => {
             let term = [u64::MAX, 1 << 40, 50].choose(random).copied().unwrap_or(u64::MAX);
             rogue.boast(Some(RaftVote::new_committed(term, rogue.id())));
         }
-        Deed::Forgeries => {
+        Attack::Forgeries => {
             for sealed in contested {
                 let evidence = stage.before.nro().bytes();
                 let forged =
-                    Verdict::ALL.map(|verdict| crate::stage::demand(verdict, sealed, Some(evidence)));
+                    Verdict::ALL.map(|verdict| crate::rogue_cluster::demand(verdict, sealed, Some(evidence)));
                 for node in &stage.honest {
                     // Whoever leads answers.
                     let _ = rogue.forward(cluster, *node, &forged).await;
                 }
             }
         }
-        Deed::Denials => {
+        Attack::Denials => {
             let kind = random.gen_range(0..3);
             rogue.face(move |_, _| async move {
                 match kind {
-                    0 => Ok(Face::Outcome(Outcome { state: State::Undecided.into(), ..Outcome::default() })),
+                    0 => Ok(ClientReply::Outcome(Outcome {
+                        state: State::Undecided.into(),
+                        ..Outcome::default()
+                    })),
                     1 => {
                         let state = State::Released.into();
-                        Ok(Face::Outcome(Outcome { state, token: vec![7; 96], ..Outcome::default() }))
+                        Ok(ClientReply::Outcome(Outcome { state, token: vec![7; 96], ..Outcome::default() }))
                     }
                     _ => Err(Status::permission_denied("it is none of your business")),
                 }
             });
         }
-        Deed::Reign => {
+        Attack::Reign => {
             if let Some(branch) = branch {
                 return Box::pin(reign(stage, branch, contested, random)).await;
             }
@@ -381,7 +390,7 @@ async fn act(
 }
 
 /// Votes for, and acknowledges, what nobody decided.
-async fn votes(stage: &Stage, contested: &[SealedMail], random: &mut ChaCha8Rng) {
+async fn votes(stage: &RogueCluster, contested: &[SealedMail], random: &mut ChaCha8Rng) {
     let Ok(status) = stage.cluster.status(0).await else { return };
     for sealed in contested {
         let leaf = Leaf {
@@ -403,7 +412,7 @@ async fn votes(stage: &Stage, contested: &[SealedMail], random: &mut ChaCha8Rng)
 }
 
 /// Signs two logs, one for some and another for others.
-async fn roots(stage: &Stage) {
+async fn roots(stage: &RogueCluster) {
     for node in &stage.honest {
         let Ok((vote, leaves)) = stage.rogue.peek(&stage.cluster, *node, 1).await else { continue };
         let number = 2_000_000 + *node as u64;
@@ -414,8 +423,8 @@ async fn roots(stage: &Stage) {
 
 /// Leads, shows each node of each exchange what it likes, lends its vote to some, and is gone.
 async fn reign(
-    stage: &Stage,
-    branch: Branch,
+    stage: &RogueCluster,
+    branch: LogBranch,
     contested: &[SealedMail],
     random: &mut ChaCha8Rng,
 ) -> anyhow::Result<bool> {

@@ -13,8 +13,8 @@ use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::Method;
 
-use crate::rogue::{Branch, LEASE, Page, Reign, Rogue};
-use crate::{Cluster, DEADLINE, People, Settings, call, envelope, eventually, mail, open, request};
+use crate::rogue::{BranchEntry, LEASE, Leadership, LogBranch, Rogue};
+use crate::{Cluster, DEADLINE, Parties, Settings, call, envelope, eventually, mail, open, request};
 
 /// How long mails may be accepted.
 const HOUR: Span = Span::from_seconds(3600);
@@ -22,10 +22,10 @@ const HOUR: Span = Span::from_seconds(3600);
 const SOON: Duration = Duration::from_secs(5);
 
 /// A running cluster in which the rogue has replaced one member.
-pub struct Stage {
+pub struct RogueCluster {
     pub cluster: Cluster,
     /// A sender and a recipient.
-    pub people: People,
+    pub people: Parties,
     /// An exchange that was released before the rogue took over.
     pub before: SealedMail,
     /// The Byzantine member.
@@ -33,14 +33,14 @@ pub struct Stage {
     /// The indexes of the honest nodes.
     pub honest: Vec<usize>,
     /// The tip of the replaced node's log.
-    pub branch: Branch,
-    /// With [`Place::Vacant`], the vote grant that the first honest member gave the rogue.
+    pub branch: LogBranch,
+    /// With [`RogueRole::Vacant`], the vote grant that the first honest member gave the rogue.
     pub grant: Option<Bytes>,
 }
 
 /// The member that the rogue replaces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Place {
+pub enum RogueRole {
     /// The leader. The rogue continues as leader in a new term.
     Leader,
     /// The leader, but the rogue obtains only one vote, so the cluster has no leader.
@@ -51,22 +51,22 @@ pub enum Place {
     Member(usize),
 }
 
-impl Stage {
+impl RogueCluster {
     /// Starts a cluster, and replaces a member with the rogue while all nodes have the same log. If the rogue is to be
     /// leader, the scenario must run under [`scripted`](crate::rogue::scripted).
-    pub async fn set(settings: Settings, place: Place) -> anyhow::Result<Self> {
+    pub async fn set(settings: Settings, place: RogueRole) -> anyhow::Result<Self> {
         Self::take(Cluster::make(settings)?, place).await
     }
 
     /// Like [`Self::set`], for a cluster that has been created but not started.
-    pub async fn take(cluster: Cluster, place: Place) -> anyhow::Result<Self> {
+    pub async fn take(cluster: Cluster, place: RogueRole) -> anyhow::Result<Self> {
         Ok(Box::pin(Self::take_after(cluster, place, async |_| ())).await?.0)
     }
 
     /// Like [`Self::take`], but first runs `prelude` while all members are honest, and also returns its result.
     pub async fn take_after<T>(
         mut cluster: Cluster,
-        place: Place,
+        place: RogueRole,
         prelude: impl AsyncFnOnce(&Cluster) -> T,
     ) -> anyhow::Result<(Self, T)> {
         // After the leader's end there is time for the rogue to stand for election before anybody else does.
@@ -81,7 +81,7 @@ impl Stage {
         for node in &all {
             cluster.ready(*node).await?;
         }
-        let people = People::new(&cluster)?;
+        let people = Parties::new(&cluster)?;
         let client = Client::new(cluster.trust.clone(), patient(0))?;
         let mut before = people.seal(&cluster, Protocol::Cmp2, HOUR)?;
         ensure!(open(&client, &people, &mut before).await? == mail(), "the mail comes back changed");
@@ -89,9 +89,9 @@ impl Stage {
         level(&cluster, &all).await?;
         let leads = cluster.leader().await?;
         let liar = match place {
-            Place::Leader | Place::Vacant => leads,
-            Place::Follower(after) => (leads + after) % all.len(),
-            Place::Member(member) => member,
+            RogueRole::Leader | RogueRole::Vacant => leads,
+            RogueRole::Follower(after) => (leads + after) % all.len(),
+            RogueRole::Member(member) => member,
         };
         let (term, end) = cluster.status(liar).await.map(|status| (status.term, status.last_log_index))?;
         cluster.kill(liar)?;
@@ -101,13 +101,13 @@ impl Stage {
         let last = crate::rogue::place(term, rogue.id(), end);
         let stands = Box::pin(async {
             match place {
-                Place::Leader => rogue.usurp(last).await.map(|()| None),
-                Place::Vacant => rogue.courted(last).await.map(Some),
-                Place::Follower(_) | Place::Member(_) => Ok(None),
+                RogueRole::Leader => rogue.usurp(last).await.map(|()| None),
+                RogueRole::Vacant => rogue.courted(last).await.map(Some),
+                RogueRole::Follower(_) | RogueRole::Member(_) => Ok(None),
             }
         });
         let grant = stands.await?;
-        let branch = Branch::left_by(&cluster, liar).await?;
+        let branch = LogBranch::left_by(&cluster, liar).await?;
         let honest = all.into_iter().filter(|node| *node != liar).collect();
         Ok((Self { cluster, people, before, rogue, honest, branch, grant }, given))
     }
@@ -147,13 +147,13 @@ impl Stage {
     }
 
     /// Builds this leader's entry that directly follows the log that all nodes had when the rogue took over.
-    pub fn next(&self, reign: &Reign, command: Command) -> anyhow::Result<Page> {
+    pub fn next(&self, reign: &Leadership, command: Command) -> anyhow::Result<BranchEntry> {
         let (identity, leader) = (&self.rogue.identity, reign.leader());
         self.branch.clone().add(identity, leader, fairpost::now(), &[command])
     }
 
     /// Sends these nodes the rogue's vote for all leaves of this entry.
-    pub async fn lend(&self, page: &Page, nodes: &[usize]) -> anyhow::Result<()> {
+    pub async fn lend(&self, page: &BranchEntry, nodes: &[usize]) -> anyhow::Result<()> {
         let vote = self.rogue.vote_for(page);
         for node in nodes {
             self.rogue.cast(&self.cluster, *node, std::slice::from_ref(&vote)).await?;

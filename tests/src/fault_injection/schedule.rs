@@ -75,7 +75,7 @@ impl Fault {
 
 /// A fault with its timing.
 #[derive(Clone, Copy, Debug, PartialEq)]
-pub struct Planned {
+pub struct ScheduledFault {
     /// The pause after the previous fault ends. Zero means that both faults begin together.
     pub after: Duration,
     pub fault: Fault,
@@ -83,7 +83,7 @@ pub struct Planned {
     pub lasts: Duration,
 }
 
-impl fmt::Display for Planned {
+impl fmt::Display for ScheduledFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "after {:?}, for {:?}: {:?}", self.after, self.lasts, self.fault)
     }
@@ -91,16 +91,16 @@ impl fmt::Display for Planned {
 
 /// Generates the faults for a run of this length and this number of nodes. Each round has one fault, or sometimes two
 /// at once. Fault-free pauses separate the rounds, so that a quorum is available from time to time.
-pub fn schedule(seed: u64, nodes: usize, length: Duration) -> Vec<Planned> {
+pub fn schedule(seed: u64, nodes: usize, length: Duration) -> Vec<ScheduledFault> {
     let mut random = ChaCha8Rng::seed_from_u64(seed);
     let mut planned = Vec::new();
     let mut at = Duration::ZERO;
     while at < length {
         let calm = Duration::from_millis(random.gen_range(500..2500));
         let lasts = Duration::from_millis(random.gen_range(500..6000));
-        planned.push(Planned { after: calm, fault: one(&mut random, nodes), lasts });
+        planned.push(ScheduledFault { after: calm, fault: one(&mut random, nodes), lasts });
         if random.gen_bool(0.25) {
-            planned.push(Planned { after: Duration::ZERO, fault: one(&mut random, nodes), lasts });
+            planned.push(ScheduledFault { after: Duration::ZERO, fault: one(&mut random, nodes), lasts });
         }
         at += calm + lasts;
     }

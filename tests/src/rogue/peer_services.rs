@@ -27,17 +27,17 @@ use futures::stream::{self, BoxStream};
 use tokio::sync::{Mutex, mpsc, oneshot, watch};
 use tonic::{Request, Response, Status, Streaming};
 
-use super::contact::Facing;
-use super::heard::Heard;
+use super::exchange_service::ClientHandler;
+use super::traffic_log::TrafficLog;
 
 /// Maps a member's index and an exchange to the verdict and signature share to return; `None` withholds the share.
-pub(super) type Giving = Arc<dyn Fn(u16, ExchangeId) -> Option<(Verdict, Vec<u8>)> + Send + Sync>;
+pub(super) type ShareHandler = Arc<dyn Fn(u16, ExchangeId) -> Option<(Verdict, Vec<u8>)> + Send + Sync>;
 
 /// Signs the vote grant for a candidate. It is set while the rogue votes for everybody and acknowledges every append.
-pub(super) type Following = Option<Arc<dyn Fn(Vote) -> Bytes + Send + Sync>>;
+pub(super) type GrantSigner = Option<Arc<dyn Fn(Vote) -> Bytes + Send + Sync>>;
 
 /// A batch of commands that a member has forwarded to the rogue as leader.
-pub struct Order {
+pub struct ForwardedBatch {
     /// The index of the forwarding member.
     pub from: u16,
     pub commands: Vec<Command>,
@@ -50,29 +50,29 @@ const IGNORED: Duration = Duration::from_secs(60);
 
 /// The state of the rogue's services. Clones share it.
 #[derive(Clone)]
-pub(super) struct Liar {
+pub(super) struct RogueServices {
     pub(super) gate: Authenticator,
     /// The number of signature shares requested.
     pub(super) asked: Arc<AtomicUsize>,
-    pub(super) giving: watch::Receiver<Giving>,
+    pub(super) giving: watch::Receiver<ShareHandler>,
     /// The vote with which the rogue answers vote and append requests; with `None` it does not answer.
     pub(super) boast: watch::Receiver<Option<Vote>>,
     /// Whether the rogue acts as a Raft follower that accepts everything and stores nothing.
-    pub(super) following: watch::Receiver<Following>,
+    pub(super) following: watch::Receiver<GrantSigner>,
     /// How often the rogue has answered with `boast`.
     pub(super) boasted: Arc<AtomicUsize>,
     /// The channel for forwarded commands, if the test accepts them.
-    pub(super) orders: Arc<Mutex<Option<mpsc::Sender<Order>>>>,
+    pub(super) orders: Arc<Mutex<Option<mpsc::Sender<ForwardedBatch>>>>,
     /// The handler for parties' requests.
-    pub(super) facing: watch::Receiver<Facing>,
+    pub(super) facing: watch::Receiver<ClientHandler>,
     /// The number of requests from parties.
     pub(super) parties: Arc<watch::Sender<usize>>,
     /// The record of received traffic.
-    pub(super) heard: Heard,
+    pub(super) heard: TrafficLog,
 }
 
 #[tonic::async_trait]
-impl Peer for Liar {
+impl Peer for RogueServices {
     async fn forward(&self, request: Request<ForwardRequest>) -> Result<Response<ForwardResponse>, Status> {
         let from = self.gate.member(&request)?;
         let nobody = || Status::unavailable("it leads nobody");
@@ -81,7 +81,7 @@ impl Peer for Liar {
         let commands = commands.iter().map(|bytes| Command::parse(bytes)).collect::<Result<_, _>>();
         let commands = commands.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (answer, results) = oneshot::channel();
-        orders.send(Order { from, commands, answer }).await.map_err(|_| nobody())?;
+        orders.send(ForwardedBatch { from, commands, answer }).await.map_err(|_| nobody())?;
         match tokio::time::timeout(IGNORED, results).await {
             Ok(Ok(results)) => Ok(Response::new(ForwardResponse { results })),
             _ => Err(nobody()),
@@ -167,7 +167,7 @@ impl Peer for Liar {
     }
 }
 
-impl Liar {
+impl RogueServices {
     /// What it names, and counts it.
     fn named(&self) -> Result<Vote, Status> {
         let named = *self.boast.borrow();
@@ -186,7 +186,7 @@ fn answer(message: Result<Bytes, CodecError>, shown: Bytes) -> Result<RaftMessag
 }
 
 #[tonic::async_trait]
-impl Consensus for Liar {
+impl Consensus for RogueServices {
     type AppendStream = BoxStream<'static, Result<RaftMessage, Status>>;
 
     async fn append(

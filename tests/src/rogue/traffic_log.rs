@@ -19,21 +19,21 @@ const CONTENT: [&[u8]; 2] =
     [b"Zu Ihren H\xc3\xa4nden.", b"\x60\x61\x62\x63\x64\x65\x66\x67\x68\x69\x6a\x6b\x6c\x6d\x6e\x6f"];
 
 /// The origin of a signature share: the node, the exchange and the verdict.
-pub type Source = (usize, ExchangeId, Verdict);
+pub type ShareSource = (usize, ExchangeId, Verdict);
 
 #[derive(Default)]
 struct Record {
     secrets: Vec<(String, Vec<u8>)>,
     leaks: BTreeSet<String>,
-    shares: BTreeMap<Source, SignatureShare>,
+    shares: BTreeMap<ShareSource, SignatureShare>,
     messages: u64,
 }
 
 /// A record of what the rogue has received. Clones share their state.
 #[derive(Clone, Default)]
-pub struct Heard(Arc<Mutex<Record>>);
+pub struct TrafficLog(Arc<Mutex<Record>>);
 
-impl Heard {
+impl TrafficLog {
     /// Creates a record that watches for these named secrets, and for the plaintext of mails.
     pub fn expecting(secrets: impl IntoIterator<Item = (String, [u8; 32])>) -> Self {
         let heard = Self::default();
@@ -67,7 +67,7 @@ impl Heard {
     }
 
     /// Records a received signature share.
-    pub fn share(&self, source: Source, share: SignatureShare) {
+    pub fn share(&self, source: ShareSource, share: SignatureShare) {
         self.record().shares.insert(source, share);
     }
 
@@ -77,7 +77,7 @@ impl Heard {
     }
 
     /// Returns the signature shares received so far.
-    pub fn shares(&self) -> BTreeMap<Source, SignatureShare> {
+    pub fn shares(&self) -> BTreeMap<ShareSource, SignatureShare> {
         self.record().shares.clone()
     }
 
@@ -101,12 +101,12 @@ mod tests {
     #[test]
     fn a_secret_in_the_middle_of_a_message_is_found_in_either_order() {
         let secret: [u8; 32] = std::array::from_fn(|place| place as u8 + 7);
-        let heard = Heard::expecting([("n1's share".to_owned(), secret)]);
+        let heard = TrafficLog::expecting([("n1's share".to_owned(), secret)]);
         heard.bytes(&[[7; 40].as_slice(), &secret[..31]].concat());
         assert!(heard.leaks().is_empty());
         let reversed: Vec<u8> = secret.iter().rev().copied().collect();
         for told in [secret.to_vec(), reversed] {
-            let heard = Heard::expecting([("n1's share".to_owned(), secret)]);
+            let heard = TrafficLog::expecting([("n1's share".to_owned(), secret)]);
             heard.bytes(&[&[7; 40], told.as_slice(), b"and more"].concat());
             assert_eq!(heard.leaks(), BTreeSet::from(["n1's share".to_owned()]));
         }
@@ -117,7 +117,7 @@ mod tests {
     fn a_piece_of_a_mail_is_found() {
         let mail = mail();
         for piece in [&mail[..400], &mail[5000..6000]] {
-            let heard = Heard::expecting([]);
+            let heard = TrafficLog::expecting([]);
             heard.bytes(piece);
             assert_eq!(heard.leaks().len(), 1);
         }

@@ -15,11 +15,11 @@ use tokio::sync::watch;
 use tonic::{Request, Response, Status};
 
 /// Produces the rogue's *closing* of an exchange: its report of what it knew about the exchange when its epoch ended.
-pub(super) type Closings = Arc<dyn Fn(ExchangeId) -> GetClosingResponse + Send + Sync>;
+pub(super) type ClosingHandler = Arc<dyn Fn(ExchangeId) -> GetClosingResponse + Send + Sync>;
 
 /// Answers `UNAVAILABLE` to everything until it is given closings. Then it serves those, and an endless list of
 /// exchanges.
-pub(super) struct FalseCloser(pub(super) watch::Receiver<Option<Closings>>);
+pub(super) struct RogueEpochs(pub(super) watch::Receiver<Option<ClosingHandler>>);
 
 type Answer<T> = Result<Response<T>, Status>;
 
@@ -28,7 +28,7 @@ fn withheld<T>() -> Answer<T> {
 }
 
 #[tonic::async_trait]
-impl Epochs for FalseCloser {
+impl Epochs for RogueEpochs {
     async fn get_closing(&self, request: Request<GetClosingRequest>) -> Answer<GetClosingResponse> {
         let asked = self.0.borrow().clone().zip(ExchangeId::from_slice(&request.get_ref().exchange));
         asked.map_or_else(withheld, |(closings, exchange)| Ok(Response::new(closings(exchange))))

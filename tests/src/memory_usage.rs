@@ -19,7 +19,7 @@ const PATIENCE: Duration = Duration::from_secs(300);
 
 /// The result of a measured command.
 #[derive(Debug)]
-pub struct Measured {
+pub struct MeasuredRun {
     /// The exit code; `None` if a signal killed the process.
     pub code: Option<i32>,
     /// Standard error.
@@ -36,7 +36,7 @@ pub fn measure<A: AsRef<OsStr>>(
     input: &Path,
     output: &Path,
     pipes: bool,
-) -> anyhow::Result<Measured> {
+) -> anyhow::Result<MeasuredRun> {
     let (mut input, mut output) = (File::open(input)?, File::create(output)?);
     let mut command = Command::new(binary(name));
     command.args(arguments).env(TIMEOUT.0, TIMEOUT.1).stderr(Stdio::piped());
@@ -71,7 +71,7 @@ pub fn measure<A: AsRef<OsStr>>(
             copied.context("standard output")?;
         }
         let err = said.join().ok().flatten().context("standard error")??;
-        Ok(Measured { code, err, peak })
+        Ok(MeasuredRun { code, err, peak })
     })
 }
 
