@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-/// The leader lease: how long after hearing from their leader the honest members of a `Stage` elect nobody else.
+/// The leader lease: how long after hearing from their leader the honest members of a test cluster elect nobody.
 pub const LEASE: Duration = Duration::from_secs(2);
 /// How often a story is told at most. The last time it is told to its end, whatever happens.
 const TELLINGS: usize = 6;
