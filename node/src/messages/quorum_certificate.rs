@@ -62,7 +62,7 @@ pub enum Error {
          names a different mail, round or outcome"
     )]
     Acknowledgement(KeyId),
-    #[error("a member's signed acknowledgement that it stored the quorum's votes on a mail is invalid: {0}")]
+    #[error("invalid acknowledgement of a quorum's votes: {0}")]
     Signer(#[from] SignerError),
     #[error("{found} members have acknowledged the quorum certificate, but {needed} are required")]
     NotAcknowledged { needed: usize, found: usize },

@@ -49,11 +49,12 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
     ensure!(std::process::Command::new("sync").status()?.success(), "sync failed");
     eprintln!("the clusters are filled");
     let mut text = format!(
-        "## Reconfiguration\n\nOne client accepts a mail every {} ms, while {OPEN} other mails are pending. Each \
-         cluster is restarted one server at a time, and {} s later rotates its key shares twice. A rotation \
-         ends when the servers have retired the old epoch, which deletes its databases. One cluster starts with \
-         {MAX_LINKED_LEDGERS} [archived databases](reconfiguration.md#epochs), the most that a server keeps open. \
-         The extra disk space is mostly what the new Raft group reserves for when the disk fills up.\n\n\
+        "## Reconfiguration\n\nOne client accepts a mail every {} ms, while {OPEN} other mails are pending. The \
+         benchmark restarts the servers one at a time, waits {} s, and then rotates the key shares twice. It times \
+         each rotation until the servers have deleted the old Raft group's databases. One test cluster already has \
+         the [archives of {MAX_LINKED_LEDGERS} earlier reconfigurations](reconfiguration.md#epochs), the most that a \
+         server keeps open. A reconfiguration needs extra disk space mostly because the new Raft group has its own \
+         emergency reserve.\n\n\
          | servers | stored | archived databases | longest wait in the restart (s) | in the two changes (s) | \
          until retired (s) | peak memory before, with the changes (MB) | peak extra disk (MB) | \
          a server stops, starts (s) |\n| --- | --: | --: | --: | --: | --: | --: | --: | --: |\n",

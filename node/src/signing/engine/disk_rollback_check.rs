@@ -92,8 +92,8 @@ impl<F: Storage> SigningEngine<F> {
         match checked.and_then(|object| object.check(view, own)) {
             Ok(number) => number,
             Err(problem) => {
-                warn!(member, %problem, "disk rollback check: ignoring a member's reply, which should return \
-                    a message that this server signed earlier, but contains an invalid one");
+                warn!(member, %problem, "disk rollback check: asked a member for the last message that this \
+                    server signed, and got an invalid one; ignoring it");
                 0
             }
         }
