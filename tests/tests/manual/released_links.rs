@@ -26,7 +26,8 @@ fn released_anchors_lead_to_runbooks() {
     for wanted in ANCHORS.split_whitespace() {
         // Alerts that share a runbook have consecutive headings.
         let mut lines = index.lines().skip_while(|line| !line.starts_with("### ") || anchor(line) != wanted);
-        let text = lines.find(|line| !line.is_empty() && !line.starts_with("### "));
+        let text =
+            lines.find(|line| !line.is_empty() && !line.starts_with("### ") && *line != "**Critical.**");
         let text = text.unwrap_or_else(|| panic!("docs/incidents.md has no entry for #{wanted}"));
         assert!(text.contains("](runbooks-"), "#{wanted} links to no runbook");
     }

@@ -81,7 +81,7 @@ fn each_alert_leads_to_its_section() {
     assert_eq!(lines("runbook_url:").len(), alerts.len());
 
     let page = fs::read_to_string(root().join("docs/incidents.md")).unwrap();
-    for (alert, url) in alerts.iter().zip(lines("runbook_url:")) {
+    for ((alert, severity), url) in alerts.iter().zip(&severities).zip(lines("runbook_url:")) {
         let section = format!("/usr/share/doc/fairpost/incidents.md{{{{ end }}}}#{}\"", alert.to_lowercase());
         assert!(url.ends_with(&section), "{alert} leads to {url}");
         let (_, text) = page.split_once(&format!("\n### {alert}\n")).unwrap_or_else(|| panic!("no {alert}"));
@@ -90,6 +90,7 @@ fn each_alert_leads_to_its_section() {
             runbook.contains(&format!("`{alert}`")),
             "{alert} leads to another alert's runbook: {runbook}"
         );
+        assert_eq!(text.starts_with("\n**Critical.**"), severity == "critical", "{alert}");
     }
     let sections = page.lines().filter_map(|line| line.strip_prefix("### Fairpost"));
     assert_eq!(sections.count(), alerts.len(), "a section of an alert that is not there");
