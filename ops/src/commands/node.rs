@@ -24,7 +24,8 @@ pub(crate) enum Node {
         No private key leaves the directory. Send the card to whoever writes the proposal, and put the approved \
         proposal into the directory as cluster.proposal.\n\n\
         To join an existing cluster, pass its trust file with --joins, or an existing member's current configuration \
-        with --after. Then put the approved change into the directory as cluster.change: see `fairpostctl change`.")]
+        with --after. `fairpostctl change apply` then sends the approved change to the running server. In a \
+        disaster recovery, put it into the directory yourself, as cluster.change.")]
     Init {
         /// The output directory; it must be empty or not exist.
         #[arg(long, value_name = "DIR")]
