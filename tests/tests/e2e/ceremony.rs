@@ -1,7 +1,7 @@
 //! Tests the key ceremony (distributed key generation) with real processes, when members are killed, absent, excluded
 //! or Byzantine.
 
-mod liar;
+mod false_completion;
 mod rogue;
 
 use std::collections::BTreeSet;
@@ -207,7 +207,7 @@ async fn where_a_member_can_be_spared_the_others_go_on_and_it_serves_without_a_s
     let mut cluster = prepared(Settings { nodes: 6, ..Settings::default() }, &[0, 1, 2, 3, 4]);
     eventually("a node", async || progress(&cluster, 0).await).await.unwrap();
     // The sixth claims that there is a key already.
-    let liar = liar::Liar::start(&cluster, 5).await;
+    let liar = false_completion::FalseCompleter::start(&cluster, 5).await;
     waits(&cluster, &["--timeout", "3"], "transcript from n6 is invalid").await;
     let made = ceremony(&cluster, &["--again", "--without", "n6"]).await;
     assert_eq!(made.code, Some(0), "{}", made.err);

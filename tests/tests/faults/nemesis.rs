@@ -94,7 +94,7 @@ async fn run(seed: u64, length: Duration, progress: &Arc<Progress>) -> anyhow::R
 
     let healed = Instant::now();
     progress.now("waiting until all nodes are ready");
-    strike::mend(&mut world).await?;
+    strike::heal_all(&mut world).await?;
     for node in 0..world.cluster.nodes.len() {
         world.cluster.ready(node).await?;
     }

@@ -157,6 +157,6 @@ async fn repair(world: &mut FaultCluster, node: usize) -> anyhow::Result<()> {
 }
 
 /// Heals any remaining faults, and restarts the nodes that are down.
-pub(super) async fn mend(world: &mut FaultCluster) -> anyhow::Result<()> {
+pub(super) async fn heal_all(world: &mut FaultCluster) -> anyhow::Result<()> {
     world.heal().await
 }

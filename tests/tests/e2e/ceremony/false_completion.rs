@@ -52,12 +52,12 @@ impl Ceremony for Claims {
 }
 
 /// A running mock server that impersonates a node.
-pub(super) struct Liar {
+pub(super) struct FalseCompleter {
     stop: oneshot::Sender<()>,
     serving: JoinHandle<()>,
 }
 
-impl Liar {
+impl FalseCompleter {
     /// Listens in place of the node at `index`, which must not be running.
     pub(super) async fn start(cluster: &Cluster, index: usize) -> Self {
         let config = Config::load(&cluster.nodes[index].config).unwrap();
