@@ -11,6 +11,7 @@
 //! | `Epochs` | operators and members | [`reconfiguration`] |
 //! | `Audit` | operators only | [`audit`] |
 //! | `Admin` | operators; members for reading; this server's own identity for its key share and TLS key | [`admin`] |
+//! | `Conditions` | operators and members | [`conditions`] |
 //! | `Ceremony` | operators and members of the proposal | [`service`](crate::key_ceremony::service) |
 //!
 //! [`epoch_routing`] routes a call to its epoch. [`admission`] decides whether a request is served, queued or shed.
@@ -23,6 +24,7 @@ mod alarms;
 pub mod audit;
 pub mod call_metrics;
 pub mod cluster;
+pub mod conditions;
 pub mod epoch_routing;
 mod feature_level;
 pub mod history;

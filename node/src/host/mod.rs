@@ -2,6 +2,7 @@
 
 pub(crate) mod background_work;
 pub mod clock;
+pub mod conditions;
 pub(crate) mod drain;
 pub(crate) mod fair_queue;
 pub(crate) mod fair_semaphore;

@@ -10,6 +10,7 @@ use fairpost_api::v1::admin_server::AdminServer;
 use fairpost_api::v1::audit_server::AuditServer;
 use fairpost_api::v1::ceremony_server::CeremonyServer;
 use fairpost_api::v1::cluster_server::ClusterServer;
+use fairpost_api::v1::conditions_server::ConditionsServer;
 use fairpost_api::v1::consensus_server::ConsensusServer;
 use fairpost_api::v1::epochs_server::EpochsServer;
 use fairpost_api::v1::exchange_server::ExchangeServer;
@@ -45,6 +46,7 @@ use crate::api::reconfiguration::ReconfigurationService;
 use crate::api::revocation_status::RevocationsService;
 use crate::config::Config;
 use crate::history_replication;
+use crate::host::conditions::Conditions;
 use crate::host::drain::DrainState;
 use crate::host::systemd_notify::SystemdNotifier;
 use crate::keys::{TlsFile, load_credentials};
@@ -62,6 +64,7 @@ pub(super) struct SharedServerResources {
     pub(super) memory: MemoryBudget,
     pub(super) admission: Arc<Admission>,
     pub(super) drain: DrainState,
+    pub(super) conditions: Conditions,
     /// Admits the members of all engines here, and the operators of the newest view.
     pub(super) gate: Authenticator,
     pub(super) engines: EpochRoutingTable,
@@ -99,6 +102,7 @@ impl SharedServerResources {
         let listener = bind(config.listen)?;
         let (gate, memory) = (Authenticator::new(trust.view()), MemoryBudget::default());
         let (learns, newest) = watch::channel(Arc::new(trust));
+        let conditions = Conditions::default();
         let history = history_replication::HistoryReplicator::open(history_replication::Options {
             data: config.data.clone(),
             memory: memory.clone(),
@@ -118,6 +122,7 @@ impl SharedServerResources {
             memory,
             admission: Admission::new(&config.limits),
             drain: DrainState::default(),
+            conditions,
             gate,
             engines: EpochRoutingTable::default(),
             history,
@@ -218,6 +223,7 @@ impl SharedServerResources {
             )
             .add_service(engines.service::<AdminServer<()>>())
             .add_service(engines.service::<CeremonyServer<()>>())
+            .add_service(engines.service::<ConditionsServer<()>>())
             .add_service(engines.service::<ConsensusServer<()>>())
             .add_service(engines.service::<PeerServer<()>>())
             .add_service(engines.service::<TokensServer<()>>())

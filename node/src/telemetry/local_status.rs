@@ -3,12 +3,13 @@
 use std::path::PathBuf;
 use std::time::Instant;
 
-use fairpost_api::v1::{NodeStatus, ShareState};
+use fairpost_api::v1::{Condition, NodeConditions, NodeStatus, ShareState};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Timestamp;
 
 use super::Acknowledgements;
 use crate::coordinator::RequestCoordinator;
+use crate::host::conditions::Conditions;
 use crate::host::{clock, resource_usage};
 use crate::keys::TlsFile;
 use crate::reconfiguration::handover::EpochHandover;
@@ -28,6 +29,7 @@ pub struct LocalStatus {
     pub succession: std::sync::Arc<crate::reconfiguration::next_epoch::StateKeptAcrossEpochs>,
     pub hand_over: EpochHandover,
     pub acknowledgements: Acknowledgements,
+    pub conditions: Conditions,
 }
 
 impl LocalStatus {
@@ -37,6 +39,12 @@ impl LocalStatus {
         self.hand_over
             .last_deadline_before()
             .filter(|_| before.completeness != crate::store::EpochImportStatus::Complete)
+    }
+
+    pub fn node_conditions(&self) -> NodeConditions {
+        let all = self.conditions.all().into_iter();
+        let conditions = all.map(|(kind, text)| Condition { kind: kind.word().into(), text }).collect();
+        NodeConditions { conditions, unreachable: Vec::new() }
     }
 
     pub fn status(&self) -> Result<NodeStatus, signing::Error> {

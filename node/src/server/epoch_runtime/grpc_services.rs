@@ -7,6 +7,7 @@ use std::time::Duration;
 use fairpost_api::limits;
 use fairpost_api::v1::admin_server::AdminServer;
 use fairpost_api::v1::ceremony_server::CeremonyServer;
+use fairpost_api::v1::conditions_server::ConditionsServer;
 use fairpost_api::v1::consensus_server::ConsensusServer;
 use fairpost_api::v1::peer_server::PeerServer;
 use fairpost_api::v1::tokens_server::TokensServer;
@@ -19,6 +20,7 @@ use super::{Setting, Tasks};
 use crate::api::admin::AdminService;
 use crate::api::audit;
 use crate::api::auth::Authenticator;
+use crate::api::conditions::ConditionsService;
 use crate::api::epoch_routing::GrpcServicesOfEpoch;
 use crate::api::mail_requests::MailRequestService;
 use crate::api::peer::PeerService;
@@ -62,6 +64,7 @@ pub(super) fn start(
         history: host.history.clone(),
         succession: Arc::clone(&host.succession),
         acknowledgements: Acknowledgements::open(&config.data, &contact.view),
+        conditions: host.conditions.clone(),
     };
     let (reporter, manager, is_current) =
         (host.reporter.clone(), host.manager.clone(), Arc::clone(is_current));
@@ -180,8 +183,10 @@ fn routes(
     let peer =
         PeerService { gate: gate.clone(), admission: admission(), contact, heads, healing, calls, halted };
     let (metrics, opening) = (host.shown.metrics(), Arc::default());
+    let conditions = ConditionsService { gate: gate.clone(), own: own.clone() };
     let admin = AdminService { gate: gate.clone(), own, metrics, index, admission: admission(), opening };
     Routes::new(AdminServer::new(admin))
+        .add_service(ConditionsServer::new(conditions).max_decoding_message_size(limits::QUESTION))
         .add_service(CeremonyServer::new(CeremonyService::new(gate.clone(), config.name.clone(), finished)))
         .add_service(InterceptedService::new(raft, move |request| space.check_any().map(|()| request)))
         .add_service(

@@ -1,0 +1,22 @@
+//! The gRPC service that reports this server's [conditions](crate::host::conditions) and broken links.
+
+use fairpost_api::v1::conditions_server::Conditions;
+use fairpost_api::v1::{GetConditionsRequest, NodeConditions};
+use tonic::{Request, Response};
+
+use super::auth::Authenticator;
+use super::error::GrpcResult;
+use crate::telemetry::LocalStatus;
+
+pub struct ConditionsService {
+    pub gate: Authenticator,
+    pub own: LocalStatus,
+}
+
+#[tonic::async_trait]
+impl Conditions for ConditionsService {
+    async fn get_conditions(&self, request: Request<GetConditionsRequest>) -> GrpcResult<NodeConditions> {
+        self.gate.operator(&request)?;
+        Ok(Response::new(self.own.node_conditions()))
+    }
+}

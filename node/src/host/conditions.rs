@@ -1,0 +1,73 @@
+//! Lasting problems that only this server can see, and that it reports to its operators.
+//!
+//! They are kept in memory: whoever sets one sets it again after a restart.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use tracing::{info, warn};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum ConditionKind {
+    /// Stored data is damaged, or was set aside.
+    Damage,
+    /// Something is wrong with one of this server's epochs.
+    Epoch,
+    /// A key share of an earlier epoch could not be erased.
+    OldShare,
+    /// The last backup of the key share is from an earlier epoch.
+    StaleShareBackup,
+    /// No backup of the key share is on record.
+    NoShareBackup,
+}
+
+impl ConditionKind {
+    pub const ALL: &[Self] =
+        &[Self::Damage, Self::Epoch, Self::OldShare, Self::StaleShareBackup, Self::NoShareBackup];
+
+    /// Its name in the API and in metrics.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Damage => "damage",
+            Self::Epoch => "epoch",
+            Self::OldShare => "old-share",
+            Self::StaleShareBackup => "stale-share-backup",
+            Self::NoShareBackup => "no-share-backup",
+        }
+    }
+
+    pub fn parse(word: &str) -> Option<Self> {
+        Self::ALL.iter().copied().find(|kind| kind.word() == word)
+    }
+}
+
+/// Clones share the same state.
+#[derive(Clone, Debug, Default)]
+pub struct Conditions(Arc<Mutex<BTreeMap<(ConditionKind, String), String>>>);
+
+impl Conditions {
+    /// Reports a problem, and logs it if it is new. `subject` tells problems of one kind apart. Operators see up to 400
+    /// characters of `text`, after the member's name and a colon.
+    pub fn set(&self, kind: ConditionKind, subject: &str, text: String) {
+        if self.0.lock().insert((kind, subject.to_owned()), text.clone()).is_some() {
+            return;
+        }
+        match kind {
+            // Every server starts with this one.
+            ConditionKind::NoShareBackup => info!(kind = kind.word(), "{text}"),
+            _ => warn!(kind = kind.word(), "{text}"),
+        }
+    }
+
+    pub fn clear(&self, kind: ConditionKind, subject: &str) {
+        if self.0.lock().remove(&(kind, subject.to_owned())).is_some() {
+            info!(kind = kind.word(), subject, "a problem that was reported earlier is resolved");
+        }
+    }
+
+    pub fn all(&self) -> Vec<(ConditionKind, String)> {
+        self.0.lock().iter().map(|((kind, _), text)| (*kind, text.clone())).collect()
+    }
+}
