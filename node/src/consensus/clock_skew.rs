@@ -92,6 +92,8 @@ pub enum CannotLeadReason {
          take over as leader"
     )]
     SetBack,
+    #[error("this server can't reach a majority; a member that can will take over as leader")]
+    CutOff,
 }
 
 fn listed(away: &[(u64, i64)]) -> String {

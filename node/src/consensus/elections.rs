@@ -36,7 +36,7 @@ use fairpost_proto::ids::Timestamp;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use rand::Rng as _;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, sleep_until, timeout, timeout_at};
 use tracing::{debug, info};
 
 use super::backoff::MAX_FACTOR;
@@ -47,7 +47,7 @@ use super::network::Network;
 use super::step_down::UnappliedLogEntries;
 use super::transport::Transport;
 use super::types::{LogId, Vote};
-use super::{clock_skew, leader_transfer, metrics};
+use super::{check_quorum, clock_skew, leader_transfer, metrics};
 use crate::host::ticker;
 
 /// The most terms that this node skips to catch up before an election. A Byzantine member could report any term.
@@ -215,7 +215,8 @@ pub(super) async fn run<T: Transport>(handle: RaftHandle, network: Network<T>) {
     // Who waits for an election keeps the databases open, and the next start may need them at once.
     tokio::select! {
         () = stopped => {}
-        () = call_when_due(handle, network) => {}
+        () = check_quorum::watch(&handle, &network) => {}
+        () = call_when_due(handle.clone(), network.clone()) => {}
     }
 }
 
@@ -301,7 +302,7 @@ async fn silence<T: Transport>(
         // The backoff ends early if the leader comes to be opposed.
         let mut next = due.min(now + drawn);
         if handle.inner().clocks.doubts(followed.vote.leader_id.node_id) {
-            ask_clocks(handle, network, followed.vote).await;
+            probe(handle, network, followed.vote, usize::MAX, options.lease()).await;
             next = next.min(Instant::now() + clock_skew::FRESH / 2);
         }
         wake = Some(next.max(Instant::now()));
@@ -342,9 +343,15 @@ async fn would_elect<T: Transport>(
     .flatten()
 }
 
-/// Collects the other members' clocks with a pre-vote request for the current term, which does not count as a
-/// candidacy.
-async fn ask_clocks<T: Transport>(handle: &RaftHandle, network: &Network<T>, now: Vote) {
+/// Sends a pre-vote request for the current term, which does not count as a candidacy, and so collects the other
+/// members' clocks. Returns how many have answered, once there are `enough` or `patience` is over.
+pub(super) async fn probe<T: Transport>(
+    handle: &RaftHandle,
+    network: &Network<T>,
+    now: Vote,
+    enough: usize,
+    patience: Duration,
+) -> usize {
     let vote = Vote::new(now.leader_id.term, handle.id());
     // With the last entry it would be refused if the leader has a higher id: that entry is later than this vote.
     let request = ElectionRequest { vote, last_log_id: None };
@@ -353,9 +360,14 @@ async fn ask_clocks<T: Transport>(handle: &RaftHandle, network: &Network<T>, now
         let request = &request;
         async move { connection.would_vote(request).await }
     });
-    let answered = asked.collect::<FuturesUnordered<_>>().count();
-    // What does not come is not known.
-    let _ = timeout(handle.options().lease(), answered).await;
+    let (mut asked, mut answered) = (asked.collect::<FuturesUnordered<_>>(), 0);
+    let until = Instant::now() + patience;
+    while answered < enough
+        && let Ok(Some((would, term))) = timeout_at(until, asked.next()).await
+    {
+        answered += usize::from(would || term > 0);
+    }
+    answered
 }
 
 /// Waits for one heartbeat interval, then probes Raft. If Raft is slow to answer, sends heartbeats on its behalf for up

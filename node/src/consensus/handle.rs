@@ -1,7 +1,7 @@
 //! The interface through which the rest of the server uses Raft.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant};
 
@@ -127,6 +127,8 @@ pub(super) struct SharedRaftState {
     pub(super) unheard: watch::Sender<Option<(u64, u64)>>,
     /// Whether this node withholds its heartbeats as leader.
     pub(super) silent: Arc<AtomicBool>,
+    /// The term in which this node, as leader, can't reach a majority; 0 if there is none.
+    pub(super) cut_off: AtomicU64,
     /// Set while this node declines leadership: `Some(Some(t))` until `t`, `Some(None)` until further notice.
     pub(super) resting: watch::Sender<Option<Option<Instant>>>,
     /// Held during a leadership transfer.
@@ -202,7 +204,7 @@ impl RaftHandle {
     }
 
     /// Why this node must not sign entries now, if so: its clock is wrong, it declines leadership, too many members
-    /// suspect it, or it was rolled back. Call this immediately before signing.
+    /// suspect it, it was rolled back, or it reaches no majority. Call this immediately before signing.
     pub fn unfit(&self) -> Option<CannotLeadReason> {
         self.unfit_with(None)
     }
@@ -216,6 +218,7 @@ impl RaftHandle {
             .or_else(resting)
             .or_else(suspected)
             .or_else(|| self.0.log.is_rolled_back().then_some(CannotLeadReason::SetBack))
+            .or_else(|| self.is_cut_off().then_some(CannotLeadReason::CutOff))
     }
 
     /// Declines leadership for this duration, or until further notice if `None`. If this node leads, it transfers

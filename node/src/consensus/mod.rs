@@ -27,6 +27,7 @@
 mod append_entries;
 mod apply_backlog;
 mod backoff;
+mod check_quorum;
 pub mod clock_skew;
 mod codec;
 mod election_limits;

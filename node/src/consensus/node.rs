@@ -164,6 +164,7 @@ pub async fn start<M: ReplicatedStateMachine, T: Transport>(
         backoff,
         unheard,
         silent,
+        cut_off: 0.into(),
         resting: watch::Sender::default(),
         handing: tokio::sync::Mutex::default(),
         transfers,

@@ -1,5 +1,5 @@
-//! Makes a leader step down if its clock is wrong, too many members suspect it, it was rolled back, or an operator
-//! asks.
+//! Makes a leader step down if its clock is wrong, too many members suspect it, it was rolled back, it reaches no
+//! majority, or an operator asks.
 //!
 //! On an operator's request it transfers leadership ([`leader_transfer`](super::leader_transfer)). If that fails, and
 //! in all other cases, it stops sending heartbeats. It is then replaced as if it had crashed, and follows the new

@@ -67,6 +67,19 @@ async fn earlier_versions_elect_leaders_with_new_ones() {
     cluster.stop().await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_without_a_majority_gives_way() {
+    let cluster = Cluster::start(4, 1..=4).await;
+    cluster.agree_on("before").await;
+    let leader = cluster.leader(1, None).await.id;
+    let [down, apart, between] = [0, 1, 2].map(|step| (leader + step) % 4 + 1);
+    cluster.hub.faults.lock().cut.insert(down);
+    cluster.hub.faults.lock().silent.extend([(leader, apart), (apart, leader)]);
+    until("a leader that reaches both", || cluster.handle(between).is_leader()).await;
+    cluster.handle(between).propose("after".into()).await.unwrap();
+    cluster.stop().await;
+}
+
 /// A clock that can be set, and how.
 fn clock(millis: u64) -> (Arc<AtomicU64>, Clock) {
     let time = Arc::new(AtomicU64::new(millis));
