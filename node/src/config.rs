@@ -115,6 +115,10 @@ pub struct Config {
     /// share stays locked until an operator unlocks it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub passphrase: Option<PathBuf>,
+    /// A backup from `share copy --for-operators`, which the server replaces after each reconfiguration that leaves the
+    /// operators and their threshold unchanged.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub share_escrow: Option<PathBuf>,
     #[serde(default)]
     pub raft: Raft,
     #[serde(default)]
@@ -375,6 +379,7 @@ impl Config {
         let folder = path.parent().unwrap_or(Path::new("."));
         for file in [&mut config.data, &mut config.trust, &mut config.proposal]
             .into_iter()
+            .chain(&mut config.share_escrow)
             .chain(config.joins.iter_mut().flat_map(|joins| [&mut joins.change, &mut joins.trust]))
         {
             *file = folder.join(&*file);

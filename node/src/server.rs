@@ -7,6 +7,7 @@
 //! | `epoch_runtime` | one epoch: its databases, Raft, witness and services |
 //! | `supervisor` | which engines run, and in which order everything stops |
 //! | `epoch_retirement` | when an engine stops permanently, and what is deleted then |
+//! | `share_upkeep` | the erasure of a restored key share, and the renewal of the escrow file |
 
 mod databases;
 mod epoch_retirement;
@@ -17,6 +18,7 @@ mod key_ceremony;
 mod listeners;
 mod options;
 mod raft_log_access;
+mod share_upkeep;
 mod shared_resources;
 mod supervisor;
 

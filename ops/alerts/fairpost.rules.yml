@@ -245,6 +245,39 @@ groups:
           description: "The last deadline of the previous epoch has passed, and this member still has no copy of its history."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostepochnotretired"
 
+      - alert: FairpostDataDamaged
+        expr: max by (job, instance) (fairpost_conditions{kind="damage"}) > 0 unless on (job, instance) fairpost:acknowledged{alarm="damage"}
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has damaged data"
+          description: "`fairpostctl status` says which database is damaged, and whether the server can repair it."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostdatadamaged"
+
+      - alert: FairpostLinkDown
+        expr: >-
+          max by (job, instance, member) (fairpost_peer_unreachable) > 0
+          unless on (job, member) label_replace(up == 0, "member", "$1", "instance", "(.*)")
+          unless on (job, instance) fairpost:acknowledged{alarm="link"}
+        for: 2m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} can't reach {{ $labels.member }}"
+          description: "The network between two members is broken. One more failure may stop the cluster."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostlinkdown"
+
+      - alert: FairpostShareBackupStale
+        expr: max by (job, instance) (fairpost_share_backup_stale) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has no backup of its current key share"
+          description: "Every reconfiguration replaces the key shares. A disaster recovery can't use an older backup."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostsharebackupstale"
+
       - alert: FairpostShareNotErased
         expr: max by (job, instance) (fairpost_share_to_erase) > 0
         for: 15m

@@ -105,7 +105,7 @@ impl Cluster {
         Ok(HistoryClient::new(self.untimed(member)?).max_decoding_message_size(RECORDS))
     }
 
-    fn untimed(&self, member: &Member) -> Result<Channel, String> {
+    pub(crate) fn untimed(&self, member: &Member) -> Result<Channel, String> {
         let options = ChannelOptions {
             connect_timeout: self.patience,
             request_timeout: None,

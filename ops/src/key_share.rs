@@ -205,6 +205,16 @@ impl LocalServerKeyShare {
             .is_ok_and(|share| share.is_erased())
     }
 
+    /// The view of the share's epoch.
+    pub fn view(&self) -> &View {
+        self.trust.view()
+    }
+
+    /// The member's name.
+    pub fn name(&self) -> &str {
+        &self.config.name
+    }
+
     /// The path of the share file.
     pub fn file(&self) -> &PathBuf {
         &self.config.share
@@ -282,6 +292,15 @@ impl LocalServerKeyShare {
 /// If the backup is from another cluster or epoch, or the key is wrong.
 pub fn read_copy(path: &Path, view: &View, key: BackupKey<'_>) -> Result<(SigningKey, KeyShare), Error> {
     with_copy(path, |copy| copy.open(view, key))
+}
+
+/// The member that a backup for the operators names, or `None` if the backup is encrypted with a passphrase.
+///
+/// # Errors
+///
+/// If the file is not a backup of this cluster and epoch.
+pub fn escrowed_member<'v>(path: &Path, view: &'v View) -> Result<Option<&'v Member>, Error> {
+    with_copy(path, |copy| copy.escrowed_member(view))
 }
 
 /// Writes an operator's part of a backup's decryption key to a file of mode 0600. Returns the member that the backup

@@ -103,8 +103,9 @@ pub enum Error {
     },
     /// The cluster would lose quorum without this member, given those that are already out of service.
     #[error(
-        "draining {name} would leave only {left} members that are ready to sign, but the quorum is {needed}: nothing \
-         was done; bring the others back first (`fairpostctl status`), or use --force"
+        "draining {name} would leave only {left} members that are ready to sign and reach each other, but the quorum \
+         is {needed}: nothing was done; bring the others or their links back first (`fairpostctl status`), or use \
+         --force"
     )]
     Needed {
         name: String,
@@ -265,7 +266,7 @@ async fn can_spare(cluster: &Cluster, name: &str) -> Result<(), Error> {
 
 /// How many others a verdict can count on. One that is drained still signs, and may be stopped at any time.
 fn left_without(name: &str, nodes: &[MemberStatus]) -> usize {
-    nodes.iter().filter(|node| node.name != name && node.ready && node.can_sign()).count()
+    MemberStatus::count_connected(nodes.iter().filter(|node| node.name != name))
 }
 
 /// Waits, for at most [`REST`], until all responding members follow the same leader.

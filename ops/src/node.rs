@@ -14,21 +14,24 @@
 //! The operator adds the approved proposal as `cluster.proposal`. The key ceremony adds `share.toml` and
 //! `cluster.trust`, there or in the state directory. A server that joins an existing cluster gets the approved change
 //! as `cluster.change` instead, and `before.trust` identifies the cluster. For a member restored from a share backup,
-//! `before.share.toml` contains the share that it contributes to the resharing.
+//! `before.share.toml` contains the share that it contributes to the resharing. It is in the state directory, where the
+//! server can erase it.
 //!
 //! # Guarantees
 //!
 //! Existing files are never touched, and a failure leaves nothing behind (as in [`crate::init`]).
 
-use std::fs::File;
+use std::fs::{DirBuilder, File};
 use std::io;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
 use ed25519_dalek::SigningKey;
 use fairpost::file_import;
 use fairpost_api::tls::{Credentials, Target};
 use fairpost_node::config::{self, Config};
+use fairpost_node::keys::key_share_backup::RESTORED_SHARE;
 use fairpost_node::keys::{BackupKey, KeyShareFile, read_passphrase, write_private};
 use fairpost_proto::armor;
 use fairpost_proto::cert_chain::key_id;
@@ -52,8 +55,6 @@ pub const CARD: &str = "node.card";
 pub const CHANGE: &str = "cluster.change";
 /// The name of the trust file from before that change.
 const BEFORE: &str = "before.trust";
-/// The name of the previous epoch's share file, when it is restored from a share backup.
-const BEFORE_SHARE: &str = "before.share.toml";
 
 /// The settings of a new server.
 #[derive(Clone, Debug)]
@@ -183,10 +184,12 @@ impl FilesForJoiningCluster {
             JoinMode::New(trust) => Ok(Self { trust: fairpost::trust::load(trust)?, member: None }),
             JoinMode::Stays(config) => {
                 let newest = crate::local_servers::newest(config).unwrap_or_else(|_| config.clone());
+                // Not the newest epoch's path, which is wrong if the directory was moved.
+                let identity = operator::read_key(&Config::load_from_outside(config)?.identity)?;
                 let config = Config::load_from_outside(&newest)?;
                 let share = std::path::absolute(&config.share)
                     .map_err(|source| Error::Io { path: config.share.clone(), source })?;
-                let member = Some((operator::read_key(&config.identity)?, Share::File(share)));
+                let member = Some((identity, Share::File(share)));
                 Ok(Self { trust: fairpost::trust::load(&config.trust)?, member })
             }
             JoinMode::Restored { trust, copy, passphrase, key_parts } => {
@@ -202,9 +205,14 @@ impl FilesForJoiningCluster {
         }
     }
 
-    /// Writes the previous trust file, and any restored share, into the joining server's directory. Returns the paths
-    /// for its configuration.
-    fn write(&self, files: &mut CreatedFiles, folder: &Path) -> Result<config::ClusterJoinFiles, Error> {
+    /// Writes the previous trust file into the joining server's directory, and any restored share into its `state`
+    /// directory. Returns the paths for its configuration.
+    fn write(
+        &self,
+        files: &mut CreatedFiles,
+        folder: &Path,
+        state: Option<&Path>,
+    ) -> Result<config::ClusterJoinFiles, Error> {
         let text = armor::encode(armor::TRUST, &self.trust.to_bytes());
         CreatedFiles::public(&files.file(folder, BEFORE), &text)?;
         let share = match &self.member {
@@ -214,8 +222,18 @@ impl FilesForJoiningCluster {
                 let view = self.trust.view();
                 let member = view.member_by_key(key_id(&identity.verifying_key()));
                 let name = member.map_or("", |(_, member)| member.name.as_str());
-                KeyShareFile::create_to_deal(&files.file(folder, BEFORE_SHARE), view, name, share)?;
-                Some(BEFORE_SHARE.into())
+                // The state directory may be one that only systemd can create. Then the server reports the share
+                // if it can't erase it.
+                let state =
+                    state.filter(|state| DirBuilder::new().recursive(true).mode(0o700).create(state).is_ok());
+                let directory = state.unwrap_or(folder);
+                let path = directory.join(RESTORED_SHARE);
+                if !path.exists() {
+                    KeyShareFile::create_to_deal(&files.file(directory, RESTORED_SHARE), view, name, share)?;
+                }
+                // An earlier attempt may have left the same share, but no other.
+                KeyShareFile::open(&path, view, name)?;
+                Some(if state.is_some() { path } else { RESTORED_SHARE.into() })
             }
         };
         Ok(config::ClusterJoinFiles { change: CHANGE.into(), trust: BEFORE.into(), share })
@@ -251,7 +269,8 @@ pub(crate) fn write(
     // As others will read it: a name or an address that no card can have fails here.
     server_identity_file::check(card.bytes())?;
     CreatedFiles::public(&files.file(folder, CARD), &armor::encode(armor::NODE_CARD, card.bytes()))?;
-    let joins = new.joins.as_ref().map(|joins| joins.write(files, folder)).transpose()?;
+    let state = new.own.as_ref().and_then(|own| own.share.as_deref()?.parent());
+    let joins = new.joins.as_ref().map(|joins| joins.write(files, folder, state)).transpose()?;
     CreatedFiles::public(&files.file(folder, CONFIG), &configuration(new, joins)?)?;
     Ok(member)
 }

@@ -175,6 +175,7 @@ impl Settings {
         let unset = [
             ("metrics_listen", config.metrics_listen.is_none()),
             ("passphrase", config.passphrase.is_none()),
+            ("share_escrow", config.share_escrow.is_none()),
             ("telemetry.otlp", config.telemetry.otlp.is_none()),
         ];
         for (key, _) in unset.into_iter().filter(|(_, unset)| *unset) {

@@ -17,15 +17,12 @@ pub enum ConditionKind {
     Epoch,
     /// A key share of an earlier epoch could not be erased.
     OldShare,
-    /// The last backup of the key share is from an earlier epoch.
-    StaleShareBackup,
-    /// No backup of the key share is on record.
-    NoShareBackup,
+    /// The escrow file of the key share could not be renewed.
+    Escrow,
 }
 
 impl ConditionKind {
-    pub const ALL: &[Self] =
-        &[Self::Damage, Self::Epoch, Self::OldShare, Self::StaleShareBackup, Self::NoShareBackup];
+    pub const ALL: &[Self] = &[Self::Damage, Self::Epoch, Self::OldShare, Self::Escrow];
 
     /// Its name in the API and in metrics.
     pub const fn word(self) -> &'static str {
@@ -33,8 +30,7 @@ impl ConditionKind {
             Self::Damage => "damage",
             Self::Epoch => "epoch",
             Self::OldShare => "old-share",
-            Self::StaleShareBackup => "stale-share-backup",
-            Self::NoShareBackup => "no-share-backup",
+            Self::Escrow => "escrow",
         }
     }
 
@@ -51,13 +47,8 @@ impl Conditions {
     /// Reports a problem, and logs it if it is new. `subject` tells problems of one kind apart. Operators see up to 400
     /// characters of `text`, after the member's name and a colon.
     pub fn set(&self, kind: ConditionKind, subject: &str, text: String) {
-        if self.0.lock().insert((kind, subject.to_owned()), text.clone()).is_some() {
-            return;
-        }
-        match kind {
-            // Every server starts with this one.
-            ConditionKind::NoShareBackup => info!(kind = kind.word(), "{text}"),
-            _ => warn!(kind = kind.word(), "{text}"),
+        if self.0.lock().insert((kind, subject.to_owned()), text.clone()).is_none() {
+            warn!(kind = kind.word(), "{text}");
         }
     }
 

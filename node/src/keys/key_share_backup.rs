@@ -29,6 +29,8 @@ const TAG: &str = "fairpost/share-copy/v1";
 pub const LABEL: &str = "FAIRPOST SHARE COPY";
 /// The label of an operator's part of a backup's key.
 pub const PART_LABEL: &str = "FAIRPOST KEY PART";
+/// The name of the file into which a share is restored. The server erases it once the next epoch has begun.
+pub const RESTORED_SHARE: &str = "before.share.toml";
 
 /// Why a backup cannot be created or opened.
 #[derive(Debug, thiserror::Error)]
@@ -42,6 +44,11 @@ pub enum Error {
          replaced all key shares"
     )]
     Epoch { expected: u32, found: u32 },
+    #[error(
+        "the key share backup is from epoch {found}, but the cluster is in epoch {expected} according to your trust \
+         file: use a newer one, such as cluster.trust in the latest evidence backup"
+    )]
+    OldTrust { expected: u32, found: u32 },
     #[error(transparent)]
     Passphrase(#[from] passphrase::Error),
     #[error(transparent)]
@@ -126,12 +133,29 @@ impl EncryptedKeyShareBackup {
         if self.cluster != view.cluster() {
             return Err(Error::Cluster { expected: view.cluster(), found: self.cluster });
         }
-        if self.epoch != view.epoch() {
+        if self.epoch > view.epoch() {
+            return Err(Error::OldTrust { expected: view.epoch(), found: self.epoch });
+        }
+        if self.epoch < view.epoch() {
             return Err(Error::Epoch { expected: view.epoch(), found: self.epoch });
         }
         Ok((!Passphrase::is_encrypted(&self.encrypted))
             .then(|| Escrow::parse(&self.encrypted))
             .transpose()?)
+    }
+
+    pub const fn epoch(&self) -> u32 {
+        self.epoch
+    }
+
+    /// The member that the backup names, unauthenticated, or `None` if it is encrypted with a passphrase.
+    ///
+    /// # Errors
+    ///
+    /// If the backup is malformed, or belongs to another cluster or epoch.
+    pub fn escrowed_member<'v>(&self, view: &'v View) -> Result<Option<&'v Member>, Error> {
+        let member = |escrow: Escrow| view.members().get(usize::from(escrow.member())).ok_or(Error::Content);
+        self.escrow(view)?.map(member).transpose()
     }
 
     /// This operator's part of the backup's key, and the member whose backup it is.

@@ -4,6 +4,7 @@
 //! only a [`KeyShareProvider`].
 
 pub mod atomic_file;
+pub mod backup_record;
 pub mod key_share_backup;
 mod key_share_file;
 mod missing_database_check;

@@ -2,6 +2,7 @@
 //! ([`within`]; test `endless_answers_of_a_member_delay_nobody`).
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
@@ -9,6 +10,7 @@ use fairpost_api::tls::{
     ChannelOptions, Credentials, ExpectedPeer, Target, TargetError, channel, client_config,
 };
 use fairpost_api::v1::admin_client::AdminClient;
+use fairpost_api::v1::conditions_client::ConditionsClient;
 use fairpost_api::v1::consensus_client::ConsensusClient;
 use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_api::v1::tokens_client::TokensClient;
@@ -33,7 +35,7 @@ use tonic::{Request, Response, Status};
 use tracing::debug;
 
 use super::send_queues::{self, ForwardedCommand, OutgoingVote, SignatureShareRequest};
-use super::{CallFuture, LogResetStatus, PeerRpcClient, VoteReceiver, wire_format};
+use super::{CallFuture, LogResetStatus, PeerRpcClient, VoteReceiver, links, wire_format};
 use crate::host::trace_spans::RemoteSpanContext;
 use crate::ledger::UnverifiedSnapshotMetadata;
 use crate::messages::{
@@ -60,7 +62,8 @@ pub enum Error {
 struct Member {
     peer: PeerClient<EpochChannel>,
     tokens: TokensClient<EpochChannel>,
-    admin: AdminClient<EpochChannel>,
+    channel: EpochChannel,
+    is_unreachable: Arc<AtomicBool>,
     consensus: ConsensusClient<Channel>,
     commands: mpsc::Sender<ForwardedCommand>,
     votes: mpsc::Sender<OutgoingVote>,
@@ -78,14 +81,18 @@ impl MemberClients {
     /// Prepares a connection to each member (the one to this server is never used), and starts the sender tasks.
     pub fn start(view: &View, index: u16, credentials: &Credentials) -> Result<Arc<Self>, Error> {
         let hears = Arc::new(ArcSwapOption::empty());
-        let mut members = Vec::new();
+        let (own, mut members) = (index, Vec::new());
         for (member, index) in view.members().iter().zip(0_u16..) {
             // Raft has a connection of its own, so that a flood of votes can't delay a heartbeat.
             let consensus = consensus_client(connect(member, credentials)?);
             let channel = for_epoch(connect(member, credentials)?, view.epoch());
-            let admin = AdminClient::new(channel.clone()).max_decoding_message_size(limits::STATUS);
+            let is_unreachable = Arc::<AtomicBool>::default();
+            if index != own {
+                let client = ConditionsClient::new(channel.clone()).max_decoding_message_size(limits::STATUS);
+                tokio::spawn(links::probe(client, Arc::downgrade(&is_unreachable)));
+            }
             let tokens = TokensClient::new(channel.clone());
-            let peer = PeerClient::new(channel)
+            let peer = PeerClient::new(channel.clone())
                 .max_decoding_message_size(limits::PEER)
                 .max_encoding_message_size(limits::PEER);
             let (votes, queued_votes) = mpsc::channel(QUEUE);
@@ -96,7 +103,17 @@ impl MemberClients {
             tokio::spawn(send_queues::ask(peer.clone(), index, queued_sequences, Arc::clone(&hears)));
             tokio::spawn(send_queues::collect(peer.clone(), queued_shares));
             tokio::spawn(send_queues::forward(peer.clone(), queued_commands));
-            members.push(Member { peer, tokens, admin, consensus, commands, votes, sequences, shares });
+            members.push(Member {
+                peer,
+                tokens,
+                channel,
+                is_unreachable,
+                consensus,
+                commands,
+                votes,
+                sequences,
+                shares,
+            });
         }
         Ok(Arc::new(Self { index, members, hears }))
     }
@@ -127,7 +144,18 @@ impl MemberClients {
 
     /// The client for a member's admin service, which reports its status.
     pub(crate) fn admin(&self, member: u16) -> Option<AdminClient<EpochChannel>> {
-        self.members.get(usize::from(member)).map(|member| member.admin.clone())
+        Some(AdminClient::new(self.channel(member)?).max_decoding_message_size(limits::STATUS))
+    }
+
+    pub(crate) fn channel(&self, member: u16) -> Option<EpochChannel> {
+        self.members.get(usize::from(member)).map(|member| member.channel.clone())
+    }
+
+    /// Whether this member has answered no probe for some seconds.
+    pub(crate) fn is_unreachable(&self, member: u16) -> bool {
+        self.members
+            .get(usize::from(member))
+            .is_some_and(|member| member.is_unreachable.load(Ordering::Relaxed))
     }
 
     /// Sends suspicions of the leader, or a pending command, to all other members. Failed calls are not retried.

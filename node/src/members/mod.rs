@@ -7,6 +7,7 @@
 pub mod auth;
 pub mod error;
 pub(crate) mod grpc_clients;
+mod links;
 mod send_queues;
 pub(crate) mod wire_format;
 

@@ -30,7 +30,6 @@ use super::key_resharing_state_files;
 use crate::config::{ClusterJoinFiles, Config};
 use crate::host::clock;
 use crate::key_ceremony::{self, state_file};
-use crate::keys::secret_file::destroy;
 use crate::keys::{
     self, KeyShareAvailability, KeyShareFile, KeyShareProvider as _, Passphrase, atomic_file, read_passphrase,
 };
@@ -432,22 +431,9 @@ impl JoiningServer {
             .map_err(|source| Error::Io { path: config.trust.clone(), source })?;
         key_resharing_state_files::erase(&config.data)?;
         *kept = None;
-        self.destroy_copied_share()?;
         info!(epoch = view.epoch(), from = %begun.from, "reconfiguration complete: starting this server with the new \
             cluster configuration");
         Ok(())
-    }
-
-    /// Destroys the previous key share if it is a copy, which is the case if it is in the same directory as the
-    /// previous trust file. Otherwise it belongs to the engine that is still running.
-    fn destroy_copied_share(&self) -> Result<(), Error> {
-        let Some(ClusterJoinFiles { trust, share: Some(share), .. }) = &self.0.config.joins else {
-            return Ok(());
-        };
-        if trust.parent() != share.parent() {
-            return Ok(());
-        }
-        destroy(share).map_err(|source| Error::Io { path: share.clone(), source })
     }
 }
 

@@ -92,6 +92,15 @@ impl SigningHandle {
         erased
     }
 
+    /// Encrypts the key share to this epoch's operators. `None` if it is locked or missing.
+    pub fn escrow_share(
+        &self,
+        identity: &ed25519_dalek::SigningKey,
+    ) -> Option<Result<keys::EncryptedKeyShareBackup, keys::key_share_backup::Error>> {
+        let share = self.0.share.share()?;
+        Some(keys::EncryptedKeyShareBackup::new(&self.0.past.member.view, identity, &share, None))
+    }
+
     pub fn is_share_erased(&self) -> bool {
         self.0.share.is_erased()
     }

@@ -29,6 +29,9 @@ const DISK: Duration = Duration::from_secs(5);
 /// How often the disk is tried.
 const DISK_EVERY: Duration = Duration::from_secs(2);
 
+/// How long a node must be unable to vote before it no longer counts towards the quorum.
+const UNABLE: Duration = Duration::from_secs(5);
+
 /// One condition that a node must meet to be ready.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct ReadinessCheck {
@@ -53,13 +56,15 @@ pub struct Health(Arc<Mutex<Looked>>);
 struct Looked {
     not_ready: Option<String>,
     checks: Vec<ReadinessCheck>,
+    /// Since when a check has kept this node from voting on verdicts.
+    unable: Option<Instant>,
 }
 
 impl Default for Health {
     fn default() -> Self {
         let not_ready = Some("the server has just started".to_owned());
         let checks = vec![ReadinessCheck::new("start", not_ready.clone())];
-        Self(Arc::new(Mutex::new(Looked { not_ready, checks })))
+        Self(Arc::new(Mutex::new(Looked { not_ready, checks, unable: None })))
     }
 }
 
@@ -72,6 +77,11 @@ impl Health {
         self.0.lock().checks.clone()
     }
 
+    /// Whether this node has been unable to vote on verdicts for longer than an election takes.
+    pub fn cannot_vote(&self) -> bool {
+        self.0.lock().unable.is_some_and(|since| since.elapsed() >= UNABLE)
+    }
+
     fn set(&self, not_ready: Option<String>, checks: Vec<ReadinessCheck>) {
         let mut held = self.0.lock();
         if held.not_ready != not_ready {
@@ -80,7 +90,9 @@ impl Health {
                 Some(reason) => warn!(reason, "not ready"),
             }
         }
-        *held = Looked { not_ready, checks };
+        let votes = checks.iter().all(|check| check.ready || ["drain", "elections"].contains(&check.name));
+        let unable = (!votes).then(|| held.unable.unwrap_or_else(Instant::now));
+        *held = Looked { not_ready, checks, unable };
     }
 }
 

@@ -77,6 +77,7 @@ impl RunningState {
         let status = self.own.status().map_err(|error| error.to_string())?;
         Ok(StatusResponse {
             clock_offset_millis: 0,
+            conditions: Some(self.own.node_conditions()),
             ..StatusResponse::new(status, clock::now(), Duration::ZERO)
         })
     }
@@ -96,7 +97,7 @@ impl RunningState {
             async move {
                 match own {
                     Some(own) => own,
-                    None => member_status_polling::ask(peers.admin(member), patience).await,
+                    None => member_status_polling::ask(peers.channel(member), patience).await,
                 }
             }
         };

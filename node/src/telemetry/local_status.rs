@@ -11,7 +11,7 @@ use super::Acknowledgements;
 use crate::coordinator::RequestCoordinator;
 use crate::host::conditions::Conditions;
 use crate::host::{clock, resource_usage};
-use crate::keys::TlsFile;
+use crate::keys::{TlsFile, backup_record};
 use crate::reconfiguration::handover::EpochHandover;
 use crate::signing;
 use crate::telemetry::health::Health;
@@ -44,7 +44,15 @@ impl LocalStatus {
     pub fn node_conditions(&self) -> NodeConditions {
         let all = self.conditions.all().into_iter();
         let conditions = all.map(|(kind, text)| Condition { kind: kind.word().into(), text }).collect();
-        NodeConditions { conditions, unreachable: Vec::new() }
+        let members = (0..).zip(self.contact.view.members());
+        let silent = members.filter(|(index, _)| self.contact.peers.is_unreachable(*index));
+        NodeConditions {
+            conditions,
+            unreachable: silent.map(|(_, member)| member.name.clone()).collect(),
+            cannot_vote: self.health.cannot_vote(),
+            share_backup_epoch: backup_record::latest(&self.succession.config.data)
+                .max(backup_record::latest(&self.data)),
+        }
     }
 
     pub fn status(&self) -> Result<NodeStatus, signing::Error> {

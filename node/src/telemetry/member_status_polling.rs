@@ -9,8 +9,10 @@
 use std::future::Future;
 use std::time::{Duration, Instant};
 
-use fairpost_api::v1::GetNodeStatusRequest;
+use fairpost_api::limits;
 use fairpost_api::v1::admin_client::AdminClient;
+use fairpost_api::v1::conditions_client::ConditionsClient;
+use fairpost_api::v1::{GetConditionsRequest, GetNodeStatusRequest};
 use fairpost_proto::cluster_config::View;
 use futures::future::join_all;
 use tokio::time::timeout;
@@ -60,14 +62,20 @@ impl MemberStatusCache {
 
 /// Queries a member's status, with `patience` as the timeout.
 pub(super) async fn ask(
-    client: Option<AdminClient<crate::members::grpc_clients::EpochChannel>>,
+    channel: Option<crate::members::EpochChannel>,
     patience: Duration,
 ) -> Result<StatusResponse, String> {
-    let mut client = client.ok_or("there is no such member")?;
+    let channel = channel.ok_or("there is no such member")?;
+    let mut admin = AdminClient::new(channel.clone()).max_decoding_message_size(limits::STATUS);
+    let mut conditions = ConditionsClient::new(channel).max_decoding_message_size(limits::STATUS);
     let (asked, sent) = (clock::now(), Instant::now());
-    match timeout(patience, client.get_node_status(GetNodeStatusRequest {})).await {
-        Ok(Ok(answer)) => Ok(StatusResponse::new(answer.into_inner(), asked, sent.elapsed())),
-        Ok(Err(status)) => Err(explain(&status)),
+    let asking = async {
+        let status = admin.get_node_status(GetNodeStatusRequest {}).await?.into_inner();
+        let response = StatusResponse::new(status, asked, sent.elapsed());
+        response.with_conditions(conditions.get_conditions(GetConditionsRequest {}).await)
+    };
+    match timeout(patience, asking).await {
+        Ok(answer) => answer.map_err(|status| explain(&status)),
         Err(_elapsed) => Err(format!("no answer within {patience:?}")),
     }
 }

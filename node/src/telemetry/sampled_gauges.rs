@@ -16,6 +16,7 @@ use tracing::{info, warn};
 
 use super::LocalStatus;
 use crate::coordinator::RequestCoordinator;
+use crate::host::conditions::ConditionKind;
 use crate::host::shutdown::halted;
 use crate::host::{clock, resource_usage, ticker};
 use crate::ledger;
@@ -61,8 +62,7 @@ impl GaugeSamplingTask {
             let next = self.own.hand_over.next_epoch();
             let is_half = next.is_some_and(|next| !next.is_agreed);
             gauge!("fairpost_epoch_half_ended").set(f64::from(u8::from(is_half)));
-            let is_left = self.own.history.has_share_to_erase();
-            gauge!("fairpost_share_to_erase").set(f64::from(u8::from(is_left)));
+            self.sample_conditions();
             tokio::select! {
                 () = halted(&mut stop) => break,
                 () = sleep_until(ticker::next(EVERY)) => {}
@@ -108,6 +108,23 @@ impl GaugeSamplingTask {
                 }
                 None => {}
             }
+        }
+    }
+
+    fn sample_conditions(&self) {
+        let (view, reported) = (&self.own.contact.view, self.own.node_conditions());
+        let count =
+            |kind: ConditionKind| reported.conditions.iter().filter(|set| set.kind == kind.word()).count();
+        for kind in ConditionKind::ALL {
+            gauge!("fairpost_conditions", "kind" => kind.word()).set(count(*kind) as f64);
+        }
+        let is_left = self.own.history.has_share_to_erase() || count(ConditionKind::OldShare) > 0;
+        gauge!("fairpost_share_to_erase").set(f64::from(is_left));
+        gauge!("fairpost_share_backup_stale")
+            .set(f64::from(reported.share_backup_epoch < Some(view.epoch())));
+        for (index, name) in names(view).filter(|(index, _)| *index != self.index) {
+            let is_silent = self.own.contact.peers.is_unreachable(index);
+            gauge!("fairpost_peer_unreachable", "member" => name.to_owned()).set(f64::from(is_silent));
         }
     }
 
@@ -189,6 +206,15 @@ pub fn describe() {
         "fairpost_share_to_erase",
         "1 if this server has not yet erased its key share of a superseded epoch."
     );
+    describe_gauge!(
+        "fairpost_conditions",
+        "Lasting problems that this server reports to `fairpostctl status`, by kind."
+    );
+    describe_gauge!(
+        "fairpost_share_backup_stale",
+        "1 if no backup of this server's current key share is on record."
+    );
+    describe_gauge!("fairpost_peer_unreachable", "1 if the member does not answer this server's probes.");
     describe_gauge!("fairpost_members", "Members in the current cluster configuration.");
     describe_gauge!(
         "fairpost_quorum",

@@ -239,6 +239,13 @@ fn trust_for(files: &ClusterFileArgs, change: &ApprovedChange) -> anyhow::Result
         return Ok(trust);
     }
     let newest = files.newest_trust()?;
+    let known = newest.view().epoch();
+    if known < ends && newest.cluster() == change.change().cluster() {
+        return Err(anyhow!(
+            "your trust file is old: it ends with epoch {known}, the change follows epoch {ends}, and no server has \
+             sent a newer one. Use cluster.trust from the latest backup, or from the operator who proposed the change"
+        ));
+    }
     Ok(newest.at(ends).unwrap_or(newest))
 }
 
@@ -326,17 +333,23 @@ fn apply(
     write_trust(&out, &applied.trust)?;
     let (view, from) = (applied.trust.view(), applied.from);
     let (next, before) = (view.epoch(), trust.view().epoch());
+    let names: Vec<&str> = view.members().iter().map(|member| member.name.as_str()).collect();
+    let backups = format!(
+        "All backups of key shares are now stale. The owners of {} must make new ones with `fairpostctl share copy`, \
+         unless their server renews its escrow file: `fairpostctl status` lists who has none.",
+        names.join(", ")
+    );
     if change.change().loss().is_some() {
         return Ok(format!(
             "Mails sealed from {from} on are handled by the servers of epoch {next}. No server of epoch {before} may \
              run again: `fairpostctl backup restore` on one member restores the earlier verdicts.\nThe new trust \
-             file is {}; the old one remains valid.\n",
+             file is {}; the old one remains valid.\n{backups}\n",
             out.display()
         ));
     }
     Ok(format!(
         "Mails sealed from {from} on are handled by the servers of epoch {next}. Members that have left can be shut \
-         down once `fairpostctl health` says fine.\nThe new trust file is {}; the old one remains valid.\n",
+         down once `fairpostctl health` says fine.\nThe new trust file is {}; the old one remains valid.\n{backups}\n",
         out.display()
     ))
 }

@@ -7,10 +7,11 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use anyhow::bail;
+use anyhow::{Context as _, bail};
 use clap::{Args, Parser};
 use fairpost::interrupt;
-use fairpost_node::keys::{Passphrase, read_passphrase};
+use fairpost_node::config::Config;
+use fairpost_node::keys::{BackupKey, Passphrase, backup_record, read_passphrase};
 use fairpost_ops::key_share::{self, LocalServerKeyShare, ServerAdminAccess};
 use fairpost_ops::{local_servers, operator};
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
@@ -80,6 +81,14 @@ pub(crate) enum KeyShareCommand {
         #[arg(long)]
         for_operators: bool,
     },
+    /// Check that a backup from `share copy` would restore a current key share. It is decrypted in memory only.
+    #[command(after_help = "Examples:\n  \
+        fairpostctl share check --cluster cluster.trust --passphrase-file n1.pass n1.copy\n  \
+        fairpostctl share check --cluster cluster.trust --key-part ada.part --key-part ben.part n2.copy\n\n\
+        The current epoch comes from the servers or, if none answers, from the trust file. With --config, the server \
+        records that its share has a backup.\n\n\
+        Exit codes: 0 the backup is usable, 1 it is stale, damaged or can't be decrypted, 64 wrong usage.")]
+    Check(CheckArgs),
     /// Write this operator's part of the decryption key for a backup made with --for-operators.
     #[command(
         after_help = "Example:\n  fairpostctl share key-part --cluster cluster.trust --operator ada.key --out \
@@ -96,6 +105,23 @@ pub(crate) enum KeyShareCommand {
         /// The backup, from `fairpostctl share copy`.
         copy: PathBuf,
     },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct CheckArgs {
+    #[command(flatten)]
+    files: ClusterFileArgs,
+    /// The configuration of the server whose backup it is, instead of a trust file.
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    /// A file of mode 0600 with the passphrase; - for standard input [default: ask on the terminal].
+    #[arg(long, value_name = "FILE")]
+    passphrase_file: Option<PathBuf>,
+    /// An operator's part of the key of a backup made with --for-operators; repeat for each required operator.
+    #[arg(long, value_name = "FILE", conflicts_with = "passphrase_file")]
+    key_part: Vec<PathBuf>,
+    /// The backup.
+    copy: PathBuf,
 }
 
 /// Options that select the server and the passphrase.
@@ -121,7 +147,9 @@ impl RunCommand for KeyShareCommand {
                 let given =
                     (!is_new || !for_operators).then(|| passphrase(passphrase_file.as_deref(), is_new));
                 print(&here.copy(given.transpose()?.as_ref(), for_operators)?)?;
+                record_backup(&config, &here);
             }
+            Self::Check(arguments) => check(&arguments)?,
             Self::KeyPart { files, out, copy } => {
                 if out.exists() {
                     bail!("{} already exists, and was not changed", out.display());
@@ -138,6 +166,51 @@ impl RunCommand for KeyShareCommand {
         }
         Ok(ExitCode::SUCCESS)
     }
+}
+
+/// The backup exists even if this fails, so that is only a warning.
+fn record_backup(config: &Path, here: &LocalServerKeyShare) {
+    let record =
+        || anyhow::Ok(backup_record::add(&Config::load_from_outside(config)?.data, here.view().epoch())?);
+    if let Err(error) = record() {
+        let _ = writeln!(
+            io::stderr(),
+            "warning: `fairpostctl status` will not know of this backup, because it can't be recorded in the server's \
+             data directory: {error}"
+        );
+    }
+}
+
+fn check(CheckArgs { files, config, passphrase_file, key_part, copy }: &CheckArgs) -> anyhow::Result<()> {
+    let open =
+        |config| anyhow::Ok(LocalServerKeyShare::open(&local_servers::newest(config)?, Duration::ZERO)?);
+    let here = config.as_deref().map(open).transpose()?;
+    let view = match &here {
+        Some(here) => here.view().clone(),
+        None => files.or_exported().newest_trust()?.view().clone(),
+    };
+    let (shown, epoch) = (copy.display(), view.epoch());
+    let parts = key_part.iter().map(|part| key_share::read_key_part(part)).collect::<Result<Vec<_>, _>>()?;
+    let given = match key_share::escrowed_member(copy, &view)? {
+        _ if !parts.is_empty() => None,
+        None => Some(passphrase(passphrase_file.as_deref(), false)?),
+        Some(member) => bail!(
+            "{shown} is labelled as the backup of {} for the current epoch {epoch}, but checking its content takes \
+             the operators' parts of its key: see `fairpostctl share key-part`, and pass them with --key-part",
+            member.name
+        ),
+    };
+    let key = given.as_ref().map_or(BackupKey::Parts(&parts), BackupKey::Passphrase);
+    let identity = key_share::read_copy(copy, &view, key)?.0.verifying_key();
+    let member = view.members().iter().find(|member| member.identity == identity);
+    let name = &member.context("the backup belongs to no member")?.name;
+    if let Some((config, here)) = config.as_ref().zip(here) {
+        if here.name() != name {
+            bail!("{shown} is the backup of {name}, but this server is {}", here.name());
+        }
+        record_backup(config, &here);
+    }
+    Ok(print(&format!("{shown} contains the identity key and the key share of {name} for epoch {epoch}\n"))?)
 }
 
 fn open(which: &KeyShareArgs, decrypt_file: bool) -> anyhow::Result<()> {

@@ -7,13 +7,16 @@ use fairpost_proto::trust::Trust;
 
 use super::files::certificate;
 use super::{Finding, Severity};
-use crate::status::{ClusterHealth, KeyShareStatus, MemberStatus, Report, authority, node_problem};
+use crate::status::{
+    ClusterHealth, KeyShareStatus, MemberStatus, Report, ShareBackup, authority, node_problem,
+};
 
 /// Checks the members' status reports.
 pub(super) fn look(trust: &Trust, status: &Report, now: Timestamp) -> Vec<Finding> {
     let mut checks: Vec<Finding> = status.nodes.iter().map(|node| told(member(node), node, status)).collect();
     checks.push(versions(&status.nodes));
     checks.push(quorum(status));
+    checks.extend(share_backups(status));
     let anchors = trust.view().anchors();
     // What has a check of its own: members, authorities.
     let said = status.nodes.iter().filter_map(node_problem);
@@ -88,6 +91,20 @@ fn member(node: &MemberStatus) -> Finding {
             Finding::ok(what, name, format!("{role}, ready, {lag} entries behind"))
         }
     }
+}
+
+fn share_backups(status: &Report) -> Vec<Finding> {
+    let what = "share backup";
+    let advice = "each of these servers' owners runs `fairpostctl share copy`; see \
+        docs/backup.md#back-up-the-key-shares";
+    let stale = status.share_backups(ShareBackup::Stale).into_iter().chain(status.escrow_problems());
+    // Not a warning: the backup may be older than its record, or a copy of the share file.
+    let missing = status.share_backups(ShareBackup::Missing);
+    stale
+        .map(|found| Finding::new(Severity::Warning, what, "", found, advice))
+        .chain(missing.map(|found| Finding::new(Severity::Note, what, "", found, advice)))
+        .chain(status.share_backups(ShareBackup::Current).map(|found| Finding::ok(what, "", found)))
+        .collect()
 }
 
 fn versions(nodes: &[MemberStatus]) -> Finding {

@@ -38,7 +38,7 @@ fn an_alarm_about_a_member_is_shown_unless_it_stands_above() {
     let answer = |role: &str, epoch, blamed| {
         let status =
             NodeStatus { role: role.into(), term: 3, epoch, blamed, ready: true, ..NodeStatus::default() };
-        Ok(StatusResponse { status, clock_offset_millis: 0, round_trip: Duration::ZERO })
+        Ok(StatusResponse { status, clock_offset_millis: 0, round_trip: Duration::ZERO, conditions: None })
     };
     let outcomes = [
         answer("leader", 0, vec!["n3".into()]),
@@ -75,7 +75,12 @@ fn a_half_upgraded_cluster_is_a_warning() {
     let look = |versions: [&str; 4]| {
         let probe = |(number, version): (u8, &str)| {
             let status = NodeStatus { version: version.into(), ready: true, ..NodeStatus::default() };
-            let outcome = Ok(StatusResponse { status, clock_offset_millis: 0, round_trip: Duration::ZERO });
+            let outcome = Ok(StatusResponse {
+                status,
+                clock_offset_millis: 0,
+                round_trip: Duration::ZERO,
+                conditions: None,
+            });
             StatusQuery { name: format!("n{number}"), address: "there".into(), outcome }
         };
         let probes: Vec<StatusQuery> = (1..).zip(versions).map(probe).collect();

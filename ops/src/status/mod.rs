@@ -8,7 +8,8 @@ mod probe;
 mod render;
 
 pub use fairpost_node::telemetry::cluster_health::{
-    ClusterHealth, KeyShareStatus, MemberStatus, QuorumStatus, Report, StatusQuery, StatusResponse,
+    ClusterHealth, KeyShareStatus, MemberStatus, QuorumStatus, Report, ShareBackup, StatusQuery,
+    StatusResponse,
 };
 pub(crate) use fairpost_node::telemetry::cluster_health::{authority, explain, node_problem};
 pub use probe::{probe, report, survey};

@@ -3,10 +3,10 @@
 use std::time::Instant;
 
 use fairpost_api::limits;
-use fairpost_api::v1::GetNodeStatusRequest;
 use fairpost_api::v1::admin_client::AdminClient;
+use fairpost_api::v1::conditions_client::ConditionsClient;
+use fairpost_api::v1::{GetConditionsRequest, GetNodeStatusRequest};
 use fairpost_node::telemetry::cluster_health::{Report, StatusQuery, StatusResponse};
-use fairpost_proto::cluster_config::Member;
 use tonic::transport::Channel;
 
 use crate::cluster::{Cluster, OperatorKeyRejected};
@@ -52,20 +52,19 @@ pub async fn survey(cluster: &Cluster) -> Result<Report, OperatorKeyRejected> {
 ///
 /// If the members reject the operator's key, which says nothing about the cluster's health.
 pub async fn probe(cluster: &Cluster) -> Result<Vec<StatusQuery>, OperatorKeyRejected> {
-    let connect = |member: &Member| {
-        cluster.admin(member).map(|client| client.max_decoding_message_size(limits::STATUS))
-    };
-    let said = cluster.each_with(connect, ask).await?;
+    let said = cluster.each_with(|member| cluster.untimed(member), ask).await?;
     let asked = said.into_iter().zip(cluster.view().members());
     Ok(asked
         .map(|((name, outcome), member)| StatusQuery { name, address: member.address.clone(), outcome })
         .collect())
 }
 
-async fn ask(mut client: AdminClient<Channel>) -> Result<StatusResponse, tonic::Status> {
+async fn ask(channel: Channel) -> Result<StatusResponse, tonic::Status> {
+    let mut client = AdminClient::new(channel.clone()).max_decoding_message_size(limits::STATUS);
+    let mut conditions = ConditionsClient::new(channel).max_decoding_message_size(limits::STATUS);
     // The first call also connects; the second alone is timed.
-    client.get_node_status(GetNodeStatusRequest {}).await?;
+    let conditions = conditions.get_conditions(GetConditionsRequest {}).await;
     let (asked, sent) = (operator::now(), Instant::now());
     let answer = client.get_node_status(GetNodeStatusRequest {}).await?;
-    Ok(StatusResponse::new(answer.into_inner(), asked, sent.elapsed()))
+    StatusResponse::new(answer.into_inner(), asked, sent.elapsed()).with_conditions(conditions)
 }

@@ -2,7 +2,7 @@
 
 use fairpost_node::telemetry::cluster_health::{
     Alarm, EpochHandoverStatus, FetchProgress, MemberStatus, PendingReconfiguration, ReplicationStatus,
-    Report,
+    Report, ShareBackup,
 };
 
 use crate::table;
@@ -58,6 +58,10 @@ pub fn table(report: &Report) -> String {
     }
     report.earlier_epochs.iter().for_each(|earlier| text.push_str(&hand_over(earlier)));
     report.history.iter().for_each(|past| text.push_str(&history(past, quorum.members)));
+    let backups = [ShareBackup::Stale, ShareBackup::Missing].map(|state| report.share_backups(state));
+    for problem in backups.into_iter().flatten().chain(report.escrow_problems()) {
+        text.push_str(&format!("backup   {problem}\n"));
+    }
     for Alarm { text: alarm, acknowledged_until, .. } in &report.alarm_details {
         let known = acknowledged_until.as_deref().map(|until| format!(" (acknowledged until {until})"));
         text.push_str(&format!("alarm    {alarm}{}\n", known.unwrap_or_default()));

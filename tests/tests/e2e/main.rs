@@ -34,6 +34,7 @@ mod revoked;
 mod rollback;
 mod rounds;
 mod running;
+mod share_backups;
 mod shares;
 mod snapshots;
 mod start;

@@ -174,7 +174,9 @@ async fn leaving() {
     let third = (0..4).find(|node| *node != leader && *node != gone).unwrap();
     let refused = needed(&cluster, &cluster.nodes[third].name).await;
     assert!(
-        refused.err.contains("only 1 members that are ready to sign, but the quorum is 3"),
+        refused
+            .err
+            .contains("only 1 members that are ready to sign and reach each other, but the quorum is 3"),
         "{}",
         refused.err
     );

@@ -12,6 +12,7 @@
 mod away;
 mod clocks;
 mod disks;
+mod links;
 mod nemesis;
 mod network;
 mod processes;

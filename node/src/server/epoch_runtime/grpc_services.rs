@@ -72,6 +72,7 @@ pub(super) fn start(
         health::ReadinessMonitor { own: own.clone(), reporter, manager, is_current }.run(tasks.halted()),
     );
     tasks.spawn(sampled_gauges::GaugeSamplingTask { index, own: own.clone() }.run(tasks.halted()));
+    tasks.spawn(crate::server::share_upkeep::run(own.clone()));
     let (counting, verdicts) = CountVerdicts::new(contact.ledger.clone());
     tasks.spawn(counting.run());
     let spacing = disk_space::DiskSpaceMonitor {

@@ -43,6 +43,8 @@ pub(super) fn all(
     let disks = nodes.iter().filter_map(|node| Some((node.name.as_str(), disk(node)?)));
     let mut alarms = Vec::new();
     alarms.extend(ailing.map(|(node, text)| of(kind::of_node_problem(node))((&node.name, text))));
+    alarms.extend(answers.iter().flat_map(|(name, answer)| super::conditions::alarms(name, answer)));
+    alarms.extend(super::links::alarms(nodes));
     alarms.extend(epochs(view, answers).map(of(AlarmKind::Epoch)));
     alarms.extend(half_ended(answers).map(of(AlarmKind::Epoch)));
     alarms.extend(unerased(answers, now).map(of(AlarmKind::Epoch)));

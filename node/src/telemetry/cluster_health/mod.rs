@@ -3,7 +3,7 @@
 //! # Specification
 //!
 //! A member that did not answer counts as down. A server can contribute to a verdict if it answers, its Raft runs and
-//! its key share works. A verdict requires `q` such servers, and a leader or a majority that can elect one. The
+//! its key share works. A verdict requires `q` such servers that the leader reaches and that are able to vote. The
 //! **margin** is how many more servers may fail before quorum is lost.
 //!
 //! | state | when |
@@ -21,7 +21,9 @@
 
 mod alarm_acknowledgement;
 mod alarms;
+mod conditions;
 mod history;
+mod links;
 mod reconfiguration;
 mod response;
 
@@ -34,6 +36,7 @@ use serde::Serialize;
 
 pub use alarm_acknowledgement::{Acknowledgement, Alarm, MOST as MOST_ACKNOWLEDGED};
 pub use alarms::{AlarmKind, authority, node_problem};
+pub use conditions::ShareBackup;
 pub use history::{EpochHandoverStatus, FetchProgress, ReplicationStatus};
 pub use reconfiguration::PendingReconfiguration;
 pub(super) use response::clean;
@@ -199,6 +202,12 @@ pub struct MemberStatus {
     pub disk_bytes: Option<u64>,
     /// The time until its disk has no room for new exchanges: 0 if it is full now, `None` if it is not filling up.
     pub disk_full_in_seconds: Option<u64>,
+    /// The members that do not answer its calls.
+    pub unreachable: Option<Vec<String>>,
+    /// Whether it has been unable to vote on verdicts for some seconds.
+    pub cannot_vote: Option<bool>,
+    pub share_backup: Option<ShareBackup>,
+    pub escrow_problem: Option<String>,
 }
 
 impl Report {
@@ -211,7 +220,7 @@ impl Report {
         let furthest = answers.iter().map(|(_, answer)| end(&answer.status)).max().unwrap_or_default();
         let nodes: Vec<MemberStatus> = probes.iter().map(|probe| node(probe, furthest)).collect();
         let leader = leader(view, &answers);
-        let quorum = members(view, &nodes, leader.is_some());
+        let quorum = members(view, &nodes, leader.as_deref());
 
         let (mut found, change) =
             (alarms::all(view, &nodes, &answers, now), reconfiguration::under_way(&answers, now));
@@ -327,6 +336,10 @@ pub fn node(probe: &StatusQuery, furthest: (u32, u64)) -> MemberStatus {
         disk_free_bytes: status.disk_free_bytes,
         disk_bytes: status.disk_bytes,
         disk_full_in_seconds: status.disk_full_in_seconds,
+        unreachable: answer.conditions.as_ref().map(|reported| reported.unreachable.clone()),
+        cannot_vote: answer.conditions.as_ref().map(|reported| reported.cannot_vote),
+        share_backup: conditions::share_backup(answer),
+        escrow_problem: conditions::escrow_problem(answer),
         ..known
     }
 }
@@ -362,12 +375,20 @@ impl MemberStatus {
     }
 }
 
-fn members(view: &View, nodes: &[MemberStatus], led: bool) -> QuorumStatus {
+fn members(view: &View, nodes: &[MemberStatus], leader: Option<&str>) -> QuorumStatus {
     let quorum = view.quorum();
     let running = nodes.iter().filter(|node| node.runs()).count();
     let usable = nodes.iter().filter(|node| node.can_sign()).count();
     let spare = |have: usize, need: usize| have as i64 - need as i64;
     let elects = spare(running, quorum.majority());
+    let signers: Vec<_> = nodes.iter().filter(|node| node.can_sign()).collect();
+    let voters: Vec<_> = signers.iter().copied().filter(|node| node.cannot_vote != Some(true)).collect();
+    let leads = nodes.iter().find(|node| Some(node.name.as_str()) == leader);
+    // One member that reaches a quorum suffices for verdicts, but leaves no margin.
+    let linked = spare(links::connected(signers), quorum.q()).max(0);
+    // Without enough signers, or without a leader, the others can't vote either, and are not missing.
+    let voting =
+        leads.filter(|_| usable >= quorum.q()).map_or(usable, |leader| links::reached(leader, &voters));
     QuorumStatus {
         members: quorum.n(),
         faults: quorum.f(),
@@ -376,7 +397,11 @@ fn members(view: &View, nodes: &[MemberStatus], led: bool) -> QuorumStatus {
         usable,
         running,
         // Who has a leader needs no election before it is lost.
-        margin: spare(usable, quorum.q()).min(if led { elects.max(0) } else { elects }),
+        margin: spare(voting, quorum.q()).min(linked).min(if leader.is_some() {
+            elects.max(0)
+        } else {
+            elects
+        }),
     }
 }
 

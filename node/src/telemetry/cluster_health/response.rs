@@ -4,7 +4,7 @@ use std::error::Error as _;
 use std::time::Duration;
 
 use fairpost_api::tls::connect_error;
-use fairpost_api::v1::NodeStatus;
+use fairpost_api::v1::{NodeConditions, NodeStatus};
 use fairpost_proto::ids::Timestamp;
 
 /// The longest reason that is shown, in characters.
@@ -13,6 +13,8 @@ const REASON: usize = 400;
 const WORD: usize = 64;
 /// More members than this no view has.
 const MEMBERS: usize = 64;
+/// The most conditions that are shown of one member.
+const CONDITIONS: usize = 32;
 /// All that a node's role can be.
 const ROLES: [&str; 5] = ["leader", "follower", "candidate", "learner", "shutdown"];
 
@@ -30,6 +32,8 @@ pub struct StatusResponse {
     /// How far its clock is ahead of this machine's, in milliseconds, half the round trip assumed each way.
     pub clock_offset_millis: i64,
     pub round_trip: Duration,
+    /// `None` if its version reports none.
+    pub conditions: Option<NodeConditions>,
 }
 
 impl StatusResponse {
@@ -49,7 +53,27 @@ impl StatusResponse {
         for name in &mut status.blamed {
             *name = clean(name, WORD);
         }
-        Self { status, clock_offset_millis, round_trip }
+        Self { status, clock_offset_millis, round_trip, conditions: None }
+    }
+
+    /// Adds the member's answer to `GetConditions`, truncated and sanitized.
+    ///
+    /// # Errors
+    ///
+    /// If that call has failed, although the member's version supports it.
+    pub fn with_conditions(
+        self,
+        answer: Result<tonic::Response<NodeConditions>, tonic::Status>,
+    ) -> Result<Self, tonic::Status> {
+        let mut reported = match answer {
+            Err(status) if status.code() == tonic::Code::Unimplemented => return Ok(self),
+            answer => answer?.into_inner(),
+        };
+        reported.conditions.truncate(CONDITIONS);
+        reported.conditions.iter_mut().for_each(|condition| condition.text = clean(&condition.text, REASON));
+        reported.unreachable.truncate(MEMBERS);
+        reported.unreachable.iter_mut().for_each(|name| *name = clean(name, WORD));
+        Ok(Self { conditions: Some(reported), ..self })
     }
 }
 

@@ -33,10 +33,11 @@ use crate::api::error;
 use crate::api::http_body_observer::{BodyFramePoll, seen};
 
 /// The services for members and operators alone.
-const APART: [&str; 6] = [
+const APART: &[&str] = &[
     admin_server::SERVICE_NAME,
     audit_server::SERVICE_NAME,
     ceremony_server::SERVICE_NAME,
+    fairpost_api::v1::conditions_server::SERVICE_NAME,
     consensus_server::SERVICE_NAME,
     fairpost_api::v1::history_server::SERVICE_NAME,
     peer_server::SERVICE_NAME,

@@ -21,6 +21,10 @@ pub enum AlarmKind {
     Blamed,
     /// A member's view differs from the trust file's, or there is a problem with its previous or next epoch.
     Epoch,
+    /// A member's stored data is damaged.
+    Damage,
+    /// A member can't reach another one that is running.
+    Link,
     /// Clocks differ by more than the skew.
     Clock,
     /// Several members claim to be the leader in the same term.
@@ -39,7 +43,7 @@ pub enum AlarmKind {
 
 impl AlarmKind {
     /// All kinds, starting with those that are about one member (see [`AlarmKind::is_members`]).
-    pub const ALL: [Self; 16] = [
+    pub const ALL: [Self; 18] = [
         Self::NoAnswer,
         Self::NotReady,
         Self::ShareClosed,
@@ -49,6 +53,8 @@ impl AlarmKind {
         Self::Certificate,
         Self::Blamed,
         Self::Epoch,
+        Self::Damage,
+        Self::Link,
         Self::Clock,
         Self::Leaders,
         Self::Authority,
@@ -70,6 +76,8 @@ impl AlarmKind {
             Self::Certificate => ("certificate", "docs/incidents.md#ended-certificates"),
             Self::Blamed => ("blamed", "docs/incidents.md#fairpostmemberblamed"),
             Self::Epoch => ("epoch", "docs/incidents.md#another-view"),
+            Self::Damage => ("damage", "docs/incidents.md#fairpostdatadamaged"),
+            Self::Link => ("link", "docs/incidents.md#fairpostlinkdown"),
             Self::Clock => ("clock", "docs/incidents.md#a-wrong-clock"),
             Self::Leaders => ("leaders", "docs/incidents.md#a-compromised-server"),
             Self::Authority => ("authority", "docs/incidents.md#ended-certificates"),

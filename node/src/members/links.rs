@@ -1,0 +1,34 @@
+//! Probes the link to another member. Only the leader talks to everybody, so an idle cluster would not notice a broken
+//! link between two followers until it depends on it.
+
+use std::error::Error as _;
+use std::sync::Weak;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use fairpost_api::v1::GetConditionsRequest;
+use fairpost_api::v1::conditions_client::ConditionsClient;
+use tokio::time::{Instant, sleep_until, timeout};
+
+use super::grpc_clients::{EpochChannel, TIMEOUT};
+use crate::host::ticker;
+
+const EVERY: Duration = Duration::from_secs(2);
+/// The interval while the member does not answer, so that an alarm ends promptly.
+const AGAIN: Duration = Duration::from_millis(500);
+/// How long probes must fail, from the first failure on.
+const BROKEN: Duration = Duration::from_secs(4);
+
+/// Keeps `is_broken` up to date, until its owner is dropped.
+pub(super) async fn probe(mut client: ConditionsClient<EpochChannel>, is_broken: Weak<AtomicBool>) {
+    let mut failing: Option<Instant> = None;
+    loop {
+        sleep_until(ticker::next(if failing.is_some() { AGAIN } else { EVERY })).await;
+        let Some(is_broken) = is_broken.upgrade() else { return };
+        // An error that the member has sent, as older versions do, has no source, and shows that the link works.
+        let answer = timeout(TIMEOUT, client.get_conditions(GetConditionsRequest {})).await;
+        let works = answer.is_ok_and(|answer| answer.err().is_none_or(|status| status.source().is_none()));
+        failing = if works { None } else { failing.or_else(|| Some(Instant::now())) };
+        is_broken.store(failing.is_some_and(|since| since.elapsed() >= BROKEN), Ordering::Relaxed);
+    }
+}
