@@ -21,7 +21,7 @@ fn named(name: &str, steps: Vec<Step>) -> impl Iterator<Item = (String, Step)> {
 }
 
 /// The steps of these pages in order, after those of the sections that they begin after. No section runs twice.
-fn steps(names: &[&str]) -> Vec<(String, Step)> {
+pub(crate) fn steps(names: &[&str]) -> Vec<(String, Step)> {
     let mut all = Vec::new();
     for name in names {
         let before = all.len();
@@ -111,7 +111,7 @@ fn every_page_with_commands_is_run() {
     let mut left_out = 0;
     for name in &manual() {
         let page = parse(name, &read(name));
-        let tested = TESTED.contains(&name.as_str());
+        let tested = TESTED.contains(&name.as_str()) || name == crate::recovery::PAGE;
         assert!(tested || page.steps.is_empty(), "{name} has commands that nobody runs");
         left_out += page.left_out;
     }

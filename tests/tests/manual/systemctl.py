@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """A stand-in for systemctl, which runs Fairpost's units without systemd for the manual's tests.
 
-It runs the unit's ExecStart as the unit's user and receives its sd_notify(3) messages; `start` returns at READY=1. The
-unit's sandboxing is not enforced; other tests check the unit itself.
+It runs the unit's ExecStart as the unit's user and receives its sd_notify(3) messages; `start` returns at READY=1. Of the
+unit's sandboxing, only the read-only /etc and /var/lib of ProtectSystem=strict are enforced.
 """
 
 import os
@@ -20,6 +20,7 @@ UNITS = pathlib.Path(os.environ["FAIRPOST_UNITS"])
 START_SECONDS = 200
 STOP_SECONDS = 200
 GATEWAY = "fairpost-gateway"
+PROTECT = 'mount --bind "$0" "$0"; mount -o remount,bind,ro /etc; mount -o remount,bind,ro /var/lib; exec "$@"'
 
 
 def full(name):
@@ -97,9 +98,10 @@ def supervise(name, settings):
         environment |= {"FAIRPOSTD_LISTEN": f"{address}:7400", "FAIRPOSTD_METRICS_LISTEN": f"{address}:7500"}
     with open(file(name, "log"), "a", encoding="utf8") as log:
         running = subprocess.Popen(
-            [shutil.which(pathlib.Path(program).name), *arguments],
+            ["unshare", "--mount", "sh", "-ec", PROTECT, state, "setpriv", f"--reuid={user.pw_uid}",
+             f"--regid={user.pw_gid}", "--clear-groups", shutil.which(pathlib.Path(program).name), *arguments],
             cwd="/", env=environment, stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-            user=user.pw_uid, group=user.pw_gid, extra_groups=[], umask=int(settings["UMask"], 8),
+            umask=int(settings["UMask"], 8),
         )  # fmt: skip
     tell(name, "pid", str(running.pid))
     while running.poll() is None:
