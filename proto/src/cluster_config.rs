@@ -31,6 +31,14 @@ use crate::verify_cache::VerifyCache;
 #[doc(hidden)]
 pub use self::PreviousConfigLink as PreviousView;
 
+// The names of version 0.1.0.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `ClusterConfig`")]
+pub type Constitution = ClusterConfig;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `PreviousConfigLink`")]
+pub type Previous = PreviousConfigLink;
+
 const GENESIS: &str = "fairpost/genesis/v1";
 const VIEW: &str = "fairpost/view/v1";
 const MAX_ANCHORS: u64 = 64;

@@ -24,6 +24,11 @@ pub use self::{
     NewRoundJustification as RoundOpening,
 };
 
+// The names of version 0.1.0.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `ClientCommand`")]
+pub type Demand = ClientCommand;
+
 /// The largest entry that is accepted.
 pub const MAX_BYTES: usize = 8 * 1024 * 1024;
 /// The most commands in one entry.

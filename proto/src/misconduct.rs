@@ -34,6 +34,18 @@ use crate::vote::{self, Vote};
 #[doc(hidden)]
 pub use self::{VerdictSignature as Signature, VerdictVote as LeafVote};
 
+// The names of version 0.1.0.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `VerifiedMisconduct`")]
+pub type Conviction = VerifiedMisconduct;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `VerdictVote`")]
+pub type Voted = VerdictVote;
+// Not a type alias, through which programs could not import the variants.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `Equivocation`")]
+pub use self::Equivocation as Act;
+
 /// Key 0 of the file.
 pub const TAG: &str = "fairpost/misconduct/v1";
 

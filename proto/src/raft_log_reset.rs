@@ -31,6 +31,14 @@ pub use self::{
     ResetVote as Call,
 };
 
+// The names of version 0.1.0.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `ResetStartingPoint`")]
+pub type Beginning = ResetStartingPoint;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `LedgerEntryId`")]
+pub type Landmark = LedgerEntryId;
+
 /// The highest possible era number.
 pub const LAST: u32 = (1 << 14) - 1;
 /// The maximum number of landmarks in a call: enough for any ledger if each is twice as far back as the one before.

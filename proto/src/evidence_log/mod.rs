@@ -52,6 +52,23 @@ pub use self::{
     VerificationResult as Verified, VoteRecord as Ballot,
 };
 
+// The names of version 0.1.0.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `VerdictEvidence`")]
+pub type Kept = VerdictEvidence;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `RawVerdictEvidence`")]
+pub type Unparsed<'b> = RawVerdictEvidence<'b>;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `PositionInLog`")]
+pub type Mark = PositionInLog;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `InvalidThresholdSignature`")]
+pub type Refused = InvalidThresholdSignature;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `SignedRoot`")]
+pub type Vouched = SignedRoot;
+
 /// Key 0 of the header.
 pub const TAG: &str = "fairpost/evidence-log/v1";
 

@@ -107,6 +107,25 @@ pub use self::{
     MessageRejection as Refusal, MisbehaviorKind as Offence, ShareCheckReport as Report,
 };
 
+// The names of version 0.1.0.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `AwaitedMessage`")]
+pub type Awaited = AwaitedMessage;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `MemberSecrets`")]
+pub type Kept = MemberSecrets;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `Misbehavior`")]
+pub type Misdeed = Misbehavior;
+// Not a type alias, through which programs could not import the variants.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `AttemptFailure`")]
+pub use self::AttemptFailure as Dead;
+// Not a type alias, through which programs could not import the variants.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `MemberError`")]
+pub use self::MemberError as Lost;
+
 /// By how much an attempt's number may be above the last: a member may have missed begins, and none may use up the
 /// numbers.
 const LEAP: u32 = 100;

@@ -21,6 +21,7 @@ pub(super) const BATCHED_TICKS: u8 = 5;
 pub struct Connection {
     number: u64,
     port: u16,
+    is_former: bool,
     usage: Mutex<Usage>,
     proven: Mutex<VecDeque<KeyId>>,
     cut: AtomicBool,
@@ -43,15 +44,16 @@ struct Usage {
 impl Connection {
     /// Creates the state of a new connection.
     pub fn new() -> Arc<Self> {
-        Self::at(0)
+        Self::at(0, false)
     }
 
-    pub(super) fn at(port: u16) -> Arc<Self> {
+    pub(super) fn at(port: u16, is_former: bool) -> Arc<Self> {
         static NEXT: AtomicU64 = AtomicU64::new(0);
         let usage = Usage { open: 0, begun: false, since: Instant::now() };
         Arc::new(Self {
             number: NEXT.fetch_add(1, Ordering::Relaxed),
             port,
+            is_former,
             usage: Mutex::new(usage),
             proven: Mutex::new(VecDeque::new()),
             cut: AtomicBool::new(false),
@@ -69,6 +71,12 @@ impl Connection {
     /// The server port that accepted it.
     pub const fn port(&self) -> u16 {
         self.port
+    }
+
+    /// Whether one of the `former` listeners of `Incoming::with_former` accepted it.
+    #[deprecated(since = "0.3.0", note = "use `port`")]
+    pub const fn is_at_former_address(&self) -> bool {
+        self.is_former
     }
 
     /// Records the start of a request, which is in progress until the returned guard is dropped. A connection that

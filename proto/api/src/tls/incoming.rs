@@ -127,14 +127,38 @@ impl Incoming {
         options: IncomingOptions,
         known: IsKnownPeer,
     ) -> Self {
+        Self::accepting(listeners.map(|listener| (listener, false)), config, options, known)
+    }
+
+    /// As `knowing`, and also accepts connections from `former`, where it ignores the clients' certificates.
+    #[deprecated(since = "0.3.0", note = "use `of_listeners` and `Connection::port`")]
+    pub fn with_former(
+        listener: TcpListener,
+        former: Vec<TcpListener>,
+        config: Arc<ArcSwap<ServerConfig>>,
+        options: IncomingOptions,
+        known: IsKnownPeer,
+    ) -> Self {
+        let listeners = former.into_iter().map(|former| (former, true)).chain([(listener, false)]);
+        Self::accepting(stream::iter(listeners), config, options, known)
+    }
+
+    fn accepting(
+        listeners: impl Stream<Item = (TcpListener, bool)> + Send + 'static,
+        config: Arc<ArcSwap<ServerConfig>>,
+        options: IncomingOptions,
+        known: IsKnownPeer,
+    ) -> Self {
         let connections = ConnectionCounts {
             strangers: ConcurrencyLimit::new(options.max_connections_per_source, options.max_connections),
             known: ConcurrencyLimit::new(options.max_connections_per_known, usize::MAX),
             handshakes: Arc::default(),
             refused: Arc::default(),
         };
-        let sockets = listeners.flat_map_unordered(None, |listener| {
-            stream::poll_fn(move |context| listener.poll_accept(context).map(Some))
+        let sockets = listeners.flat_map_unordered(None, |(listener, is_former)| {
+            stream::poll_fn(move |context| {
+                listener.poll_accept(context).map(|socket| Some((socket, is_former)))
+            })
         });
         let acceptor = Acceptor {
             sockets: sockets.boxed(),
@@ -175,8 +199,11 @@ impl Stream for Incoming {
     }
 }
 
+/// A new connection, and whether its listener has a former address.
+type Accepted = (io::Result<(TcpStream, SocketAddr)>, bool);
+
 struct Acceptor {
-    sockets: BoxStream<'static, io::Result<(TcpStream, SocketAddr)>>,
+    sockets: BoxStream<'static, Accepted>,
     config: Arc<ArcSwap<ServerConfig>>,
     seating: Seating,
     /// Each in a task of its own, so that none waits for another.
@@ -216,8 +243,8 @@ impl Acceptor {
                         return stream;
                     }
                 }
-                Some(accepted) = self.sockets.next() => match accepted {
-                    Ok((socket, remote_addr)) => self.begin(socket, remote_addr),
+                Some((accepted, is_former)) = self.sockets.next() => match accepted {
+                    Ok((socket, remote_addr)) => self.begin(socket, remote_addr, is_former),
                     Err(error) if of_one_connection(&error) => {}
                     Err(error) => {
                         tracing::warn!(%error, "can't accept connections");
@@ -228,14 +255,14 @@ impl Acceptor {
         }
     }
 
-    fn begin(&mut self, socket: TcpStream, remote_addr: SocketAddr) {
+    fn begin(&mut self, socket: TcpStream, remote_addr: SocketAddr, is_former: bool) {
         let source = ClientIpPrefix::from(remote_addr.ip());
         self.make_room(source);
         let (config, limit) = (self.config.load_full(), self.seating.options.handshake_timeout);
         let (seating, under_way) = (self.seating.clone(), Handshake::new(&self.seating.connections));
         let handshake = self.handshakes.spawn(async move {
             let _under_way = under_way;
-            match timeout(limit, shake_hands(socket, remote_addr, config, seating)).await {
+            match timeout(limit, shake_hands(socket, remote_addr, is_former, config, seating)).await {
                 Ok(Ok(stream)) => Some(stream),
                 Ok(Err(error)) => {
                     tracing::debug!(%remote_addr, %error, "TLS handshake failed");
@@ -299,6 +326,7 @@ impl Drop for Handshake {
 async fn shake_hands(
     socket: TcpStream,
     remote_addr: SocketAddr,
+    is_former: bool,
     config: Arc<ServerConfig>,
     seating: Seating,
 ) -> io::Result<TlsStream> {
@@ -309,6 +337,7 @@ async fn shake_hands(
     let stream = TlsAcceptor::from(config).accept(socket).await?;
     let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let peer = presented
+        .filter(|_| !is_former)
         .map(|certificate| PeerCertificate::from_der(certificate).map(Arc::new))
         .transpose()
         .map_err(|error: Error| io::Error::new(io::ErrorKind::InvalidData, error))?;
@@ -320,7 +349,7 @@ async fn shake_hands(
         next: options.idle,
         look: Box::pin(sleep(options.first_request)),
     });
-    let info = ConnectInfo { remote_addr, peer, connection: Connection::at(port) };
+    let info = ConnectInfo { remote_addr, peer, connection: Connection::at(port, is_former) };
     let stream = SheddingStream::new(BatchingStream::new(stream, Arc::clone(&info.connection)));
     let stream = TaskYieldingReader::new(stream, if cut.is_some() { PORTION } else { usize::MAX });
     Ok(TlsStream { stream, info, cut, _seat: seat })

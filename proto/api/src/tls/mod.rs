@@ -50,3 +50,27 @@ pub use credentials::{Credentials, CredentialsError};
 pub use incoming::{ConnectInfo, Incoming, IncomingOptions, IsKnownPeer, TlsStream};
 pub use load_shedding::{EncodedGrpcError, LoadShedder};
 pub use peer::{Error, PeerCertificate};
+
+// The names of version 0.1.0.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `IsKnownPeer`")]
+pub type Known = IsKnownPeer;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `ConnectionCounts`")]
+pub type Connections = ConnectionCounts;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `ConcurrencyPermit`")]
+pub type Place<K> = ConcurrencyPermit<K>;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `ConcurrencyLimit`")]
+pub type Places<K> = ConcurrencyLimit<K>;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `ClientIpPrefix`")]
+pub type Source = ClientIpPrefix;
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `InFlightRequestGuard`")]
+pub type UnderWay = InFlightRequestGuard;
+// Not a type alias, through which programs could not import the variants.
+#[doc(hidden)]
+#[deprecated(since = "0.3.0", note = "renamed to `ExpectedPeer`")]
+pub use self::ExpectedPeer as Pin;
