@@ -44,7 +44,7 @@ pub enum Error {
 pub fn read(typed: &str) -> Result<Address, Error> {
     let typed = typed.trim();
     let named = typed.strip_suffix('>').and_then(|typed| typed.rsplit_once('<'));
-    if named.is_some_and(|(name, address)| hides_address(name, address)) {
+    if named.is_some_and(|(name, address)| is_list(name, address)) {
         return Err(Error::Several { found: typed.chars().take(SHOWN).collect() });
     }
     let text = named.map_or(typed, |(_, address)| address.trim());
@@ -62,23 +62,38 @@ pub fn read(typed: &str) -> Result<Address, Error> {
     Ok(Address::parse(&format!("{local}@{domain}"))?)
 }
 
-/// Whether the display name contains another address outside of quotes (RFC 5322 §3.4).
-fn hides_address(name: &str, address: &str) -> bool {
-    if name.trim().eq_ignore_ascii_case(address.trim()) {
-        return false;
-    }
-    let (mut is_quoted, mut is_escaped, mut has_at) = (false, false, false);
-    for char in name.chars() {
+/// Whether what precedes `<address>` has another mailbox, rather than being a display name. People rarely quote a
+/// name, so an `@` does not suffice: another address must be followed by a separator or a closing bracket.
+fn is_list(name: &str, address: &str) -> bool {
+    const ENDS: [char; 7] = [',', ';', '>', '\n', '，', '；', '、'];
+    let plain = without_quotes_and_comments(name);
+    let Some((items, _)) = plain.as_deref().unwrap_or(name).rsplit_once(ENDS) else { return false };
+    let mut words = items.split(|char: char| char.is_whitespace() || char == '<' || ENDS.contains(&char));
+    words.any(|word| {
+        word.split_once('@').is_some_and(|(local, domain)| !local.is_empty() && domain.contains('.'))
+            && !word.trim_matches('\'').eq_ignore_ascii_case(address.trim())
+    })
+}
+
+/// Empties quoted strings, and removes comments (RFC 5322 §3.2). `None` if one of them is not closed.
+fn without_quotes_and_comments(text: &str) -> Option<String> {
+    let (mut plain, mut is_quoted, mut depth) = (String::new(), false, 0_usize);
+    let mut chars = text.chars();
+    while let Some(char) = chars.next() {
         match char {
-            _ if is_escaped => is_escaped = false,
-            '\\' => is_escaped = true,
-            '"' => is_quoted = !is_quoted,
-            '@' if !is_quoted => return true,
-            '@' => has_at = true,
+            '\\' => _ = chars.next(),
+            '"' if depth == 0 => {
+                is_quoted = !is_quoted;
+                plain.push(char);
+            }
+            _ if is_quoted => {}
+            '(' => depth += 1,
+            ')' if depth > 0 => depth -= 1,
+            _ if depth == 0 => plain.push(char),
             _ => {}
         }
     }
-    is_quoted && has_at
+    (!is_quoted && depth == 0).then_some(plain)
 }
 
 #[cfg(test)]
@@ -109,11 +124,34 @@ mod tests {
             "a@example.net; B <b@example.net>",
             "\"A\" <a@example.net>, \"B\" <b@example.net>",
             "\"A <a@example.net>, B <b@example.net>",
+            "A :-( <a@example.net>, B <b@example.net>",
+            "A <a@example.net> B <b@example.net>",
+            "a@example.net (A), <b@example.net>",
+            "'a@example.net'; 'B' <b@example.net>",
+            "a@example.net\r\nB <b@example.net>",
         ] {
             assert!(matches!(read(list), Err(Error::Several { .. })), "{list}");
         }
         assert!(read("a@example.net,b@example.net").is_err());
-        for name in ["Muster, Ben", "\"Ben \\\" @ home\"", "B@example.net"] {
+    }
+
+    #[test]
+    fn a_display_name_needs_no_quotes() {
+        for name in [
+            "Ben @ Home",
+            "Muster@Home, Ben",
+            "Claims @ example.net, Inc.",
+            "Ben (b@example.net)",
+            "Ben (a@example.net, at work)",
+            "'b@example.net'",
+            "b@example.net, Ben",
+            "a@example.net via Support",
+            "\"a@example.net, A\"",
+            "27\" @ Home",
+            "Muster, Ben",
+            "\"Ben \\\" @ home\"",
+            "B@example.net",
+        ] {
             assert_eq!(read(&format!("{name} <b@example.net>")).unwrap().as_str(), "b@example.net");
         }
     }

@@ -101,5 +101,5 @@ async fn original(
             Some("to") => Problem { field: Some(format!("to[{index}]")), ..problem },
             _ => problem,
         })?;
-    Ok(SubmittedMail { max_bytes: Some(api.settings.max_bytes), ..original })
+    Ok(SubmittedMail { max_bytes: Some(api.composed_limit()), ..original })
 }

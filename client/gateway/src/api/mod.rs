@@ -56,10 +56,10 @@ use tokio::sync::Semaphore;
 use tracing::Instrument as _;
 
 use crate::Gateway;
-use crate::config::Api as Settings;
+use crate::config::{Api as Settings, MAX_BYTES};
 use error_response::{Code, Problem};
 use rate_limit::RateLimiter;
-use strict_input::AllowedRequestParts;
+use strict_input::{query_pairs, refuse_query, refuse_query_and_body};
 
 /// How many mails are composed in memory concurrently.
 const COMPOSING: usize = 4;
@@ -83,6 +83,15 @@ struct Api {
     composing: Semaphore,
 }
 
+impl Api {
+    /// The size limit for the mail made from a request. Encoding may take it past the limit that the request has met.
+    fn composed_limit(&self) -> u64 {
+        let by_smtp =
+            self.gateway.config.submission.as_ref().map_or(MAX_BYTES, |settings| settings.max_bytes);
+        by_smtp.max(self.settings.max_bytes)
+    }
+}
+
 type Shared = Arc<Api>;
 
 fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
@@ -93,13 +102,7 @@ fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
     let (mut open, mut closed) = (Router::new(), Router::new());
     for route in routes() {
         let router = if route.is_open { &mut open } else { &mut closed };
-        let mut handler = route.handler;
-        if !route.is_open {
-            let input = route.input;
-            handler =
-                handler.route_layer(middleware::from_fn(move |request, next| input.check(request, next)));
-        }
-        *router = std::mem::take(router).route(route.path, handler);
+        *router = std::mem::take(router).route(route.path, route.handler);
     }
     let closed = closed.route_layer(middleware::from_fn_with_state(Arc::clone(&api), authenticate));
     let router = open.merge(closed).fallback(unknown_path).method_not_allowed_fallback(unknown_method);
@@ -115,7 +118,6 @@ struct Route {
     problems: &'static [Code],
     /// Whether it is for those who have no key.
     is_open: bool,
-    input: AllowedRequestParts,
 }
 
 /// What can go wrong with each request that needs a key.
@@ -129,15 +131,7 @@ impl Route {
         handler: MethodRouter<Shared>,
         problems: &'static [Code],
     ) -> Self {
-        Self { method, path, handler, problems, is_open: false, input: AllowedRequestParts::default() }
-    }
-
-    fn with_query(self) -> Self {
-        Self { input: AllowedRequestParts { has_query: true, ..self.input }, ..self }
-    }
-
-    fn with_body(self) -> Self {
-        Self { input: AllowedRequestParts { has_body: true, ..self.input }, ..self }
+        Self { method, path, handler, problems, is_open: false }
     }
 
     fn open(path: &'static str, handler: MethodRouter<Shared>, problems: &'static [Code]) -> Self {
@@ -174,9 +168,11 @@ fn routes() -> Vec<Route> {
         IdempotencyKeyReused,
     ];
     const FILE: &[Code] = &[NotFound, NotReady];
+    let remind = post(mails::remind).route_layer(middleware::from_fn(refuse_query_and_body));
+    let batch = post(batch::send).route_layer(middleware::from_fn(refuse_query));
     vec![
-        Route::new(Method::POST, "/v1/mails", post(submit::hand_in), MAIL).with_query().with_body(),
-        Route::new(Method::GET, "/v1/mails", get(mails::list), &[InvalidField]).with_query(),
+        Route::new(Method::POST, "/v1/mails", post(submit::hand_in), MAIL),
+        Route::new(Method::GET, "/v1/mails", get(mails::list), &[InvalidField]),
         Route::new(Method::GET, "/v1/mails/{id}", get(mails::show), &[NotFound]),
         Route::new(
             Method::POST,
@@ -195,10 +191,10 @@ fn routes() -> Vec<Route> {
             FILE,
         ),
         Route::new(Method::GET, "/v1/mails/{id}/opening", get(evidence::opening), &[NotFound]),
-        Route::new(Method::POST, "/v1/mails/{id}/remind", post(mails::remind), &[NotFound, AlreadyDecided]),
-        Route::new(Method::POST, "/v1/batches", post(batch::send), MAIL).with_body(),
-        Route::new(Method::GET, "/v1/usage", get(usage::show), &[InvalidField]).with_query(),
-        Route::new(Method::GET, "/v1/events", get(events::list), &[InvalidField]).with_query(),
+        Route::new(Method::POST, "/v1/mails/{id}/remind", remind, &[NotFound, AlreadyDecided]),
+        Route::new(Method::POST, "/v1/batches", batch, MAIL),
+        Route::new(Method::GET, "/v1/usage", get(usage::show), &[InvalidField]),
+        Route::new(Method::GET, "/v1/events", get(events::list), &[InvalidField]),
         Route::new(
             Method::POST,
             "/v1/webhooks/{id}/events/{event}/resend",
@@ -212,7 +208,7 @@ fn routes() -> Vec<Route> {
             post(webhooks::roll_secret),
             &[NotFound, RequestUnderWay, IdempotencyKeyReused],
         ),
-        Route::new(Method::POST, "/v1/webhooks", post(webhooks::add), WEBHOOK).with_body(),
+        Route::new(Method::POST, "/v1/webhooks", post(webhooks::add), WEBHOOK),
         Route::new(Method::GET, "/v1/webhooks", get(webhooks::list), &[]),
         Route::new(Method::GET, "/v1/webhooks/{id}", get(webhooks::show), &[NotFound]),
         Route::new(Method::POST, "/v1/webhooks/{id}/enable", post(webhooks::enable), &[NotFound]),
@@ -272,7 +268,9 @@ async fn unknown_method(method: Method, uri: Uri) -> Problem {
 
 /// What stands behind the `?` of an address.
 fn parameters<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
-    let Query(parameters) = Query::try_from_uri(uri).map_err(|error| {
+    let query = query_pairs(uri).collect::<Vec<_>>().join("&");
+    let uri = Uri::try_from(format!("/?{query}")).map_err(Problem::internal)?;
+    let Query(parameters) = Query::try_from_uri(&uri).map_err(|error| {
         let detail =
             format!("{}. /v1/openapi.json lists the query parameters, with examples.", error.body_text());
         // The text is "Failed to deserialize query string: FIELD: PROBLEM".

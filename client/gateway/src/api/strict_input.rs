@@ -1,7 +1,10 @@
-//! Rejects input that a route would ignore, because its sender expects it to have an effect.
+//! Rejects input that a route which sends mail would ignore, because the mail might not be what the caller meant.
+//!
+//! All other routes ignore a query or a body that they do not read, and released programs rely on that.
 
 use axum::body::{Body, to_bytes};
 use axum::extract::Request;
+use axum::http::Uri;
 use axum::middleware::Next;
 use axum::response::Response;
 
@@ -12,28 +15,27 @@ const EMPTY_BODIES: [&[u8]; 3] = [b"", b"{}", b"null"];
 /// No body that counts as empty is longer.
 const MAX_EMPTY_BYTES: usize = 64;
 
-/// Which parts of a request a route reads.
-#[derive(Clone, Copy, Default)]
-pub(super) struct AllowedRequestParts {
-    pub(super) has_query: bool,
-    pub(super) has_body: bool,
+pub(super) async fn refuse_query(request: Request, next: Next) -> Result<Response, Problem> {
+    if query_pairs(request.uri()).next().is_some() {
+        return Err(refusal("query parameters"));
+    }
+    Ok(next.run(request).await)
 }
 
-impl AllowedRequestParts {
-    pub(super) async fn check(self, mut request: Request, next: Next) -> Result<Response, Problem> {
-        let refuse = |part: &str| {
-            let detail = format!("This endpoint accepts no {part}. /v1/openapi.json lists what it accepts.");
-            Problem::new(Code::InvalidRequest, detail)
-        };
-        if !self.has_query && request.uri().query().is_some_and(|query| !query.is_empty()) {
-            return Err(refuse("query parameters"));
-        }
-        if !self.has_body {
-            let body = to_bytes(std::mem::replace(request.body_mut(), Body::empty()), MAX_EMPTY_BYTES).await;
-            if !body.is_ok_and(|body| EMPTY_BODIES.contains(&body.trim_ascii())) {
-                return Err(refuse("body"));
-            }
-        }
-        Ok(next.run(request).await)
+pub(super) async fn refuse_query_and_body(mut request: Request, next: Next) -> Result<Response, Problem> {
+    let body = to_bytes(std::mem::replace(request.body_mut(), Body::empty()), MAX_EMPTY_BYTES).await;
+    if !body.is_ok_and(|body| EMPTY_BODIES.contains(&body.trim_ascii())) {
+        return Err(refusal("body"));
     }
+    refuse_query(request, next).await
+}
+
+/// Each `name=value` of the query, except `_`, which HTTP libraries add to bypass caches.
+pub(super) fn query_pairs(uri: &Uri) -> impl Iterator<Item = &str> {
+    uri.query().unwrap_or_default().split('&').filter(|pair| !pair.is_empty() && !pair.starts_with("_="))
+}
+
+fn refusal(part: &str) -> Problem {
+    let detail = format!("This endpoint accepts no {part}. /v1/openapi.json lists what it accepts.");
+    Problem::new(Code::InvalidRequest, detail)
 }

@@ -69,7 +69,7 @@ pub(super) async fn hand_in(
         let read = move || read(received.spool, is_json, wishes, &owner, &texts, &attempt);
         let mut original = tokio::task::spawn_blocking(read).await.map_err(Problem::internal)??;
         drop(room);
-        (original.key, original.max_bytes) = (idempotency_key(&key, &headers), Some(max_bytes));
+        (original.key, original.max_bytes) = (idempotency_key(&key, &headers), Some(api.composed_limit()));
         let mail = Box::pin(certify(&api.gateway, original)).await.map_err(refused)?;
         ApiResponse::new(StatusCode::CREATED, Some(format!("/v1/mails/{}", mail.id)), &MailObject::new(&mail))
     };
@@ -93,11 +93,14 @@ fn read(
     texts: &Catalog,
     attempt: &StoredRandomSeedAndTime,
 ) -> Result<SubmittedMail, Problem> {
-    let to = wishes.to.as_deref().map(recipient).transpose()?;
+    // A URL template leaves a parameter empty if it has no value.
+    let given = |value: Option<String>| value.filter(|value| !value.is_empty());
+    let to = given(wishes.to).as_deref().map(recipient).transpose()?;
+    let in_query = language(texts, given(wishes.language))?;
     if is_json {
         let mut new: NewMail = body::parse(spool)?;
         new.days = either("days", new.days, wishes.days)?;
-        new.language = either("language", new.language.take(), wishes.language)?;
+        new.language = either("language", language(texts, new.language.take())?, in_query)?;
         let original = from_fields(new, owner, texts, attempt)?;
         return if to.is_some_and(|to| !is_same(&to, &original.recipient)) {
             Err(conflict("to"))
@@ -109,9 +112,10 @@ fn read(
         delivery.";
     let recipient = to.ok_or_else(|| Problem::field("to", missing))?;
     let (sender, mail) = raw_message::read(spool, attempt)?;
-    let language = language(texts, wishes.language)?;
-    let mut original =
-        SubmittedMail { language, ..SubmittedMail::new(own_sender(owner, sender)?, recipient, mail) };
+    let mut original = SubmittedMail {
+        language: in_query,
+        ..SubmittedMail::new(own_sender(owner, sender)?, recipient, mail)
+    };
     original.requested.days = wishes.days;
     Ok(original)
 }

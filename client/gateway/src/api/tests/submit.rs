@@ -132,7 +132,7 @@ async fn several_addresses_are_refused() {
     for (field, list) in [
         ("to", "A <a@example.net>, B <b@example.net>"),
         ("to", "a@example.net, b@example.net"),
-        ("from", "eve@example.com <anna@example.org>"),
+        ("from", "eve@example.com, <anna@example.org>"),
     ] {
         let mut mail = new_mail();
         mail[field] = list.into();
@@ -158,18 +158,53 @@ async fn a_query_beside_json_counts_or_conflicts() {
 }
 
 #[tokio::test]
-async fn input_that_no_call_reads_is_refused() {
+async fn unread_input_is_refused_only_when_sending() {
     let site = Site::new().await;
-    let id = site.add_mail("anna@example.org", Stage::Sent, 0).await.id;
+    let stored = site.add_mail("anna@example.org", Stage::Sent, 0).await;
+    for file in [stored.certificate_file(), stored.proof_file(), stored.sealed_file()] {
+        site.gateway.store.files().put(&file, b"content".to_vec()).await.unwrap();
+    }
     let (json, hook) = ([("content-type", "application/json")], r#"{"url": "https://example.org/hook"}"#);
+    let mut batch = new_mail();
+    batch["to"] = vec!["ben@example.net"].into();
+    let (mail, batch) = (new_mail().to_string(), batch.to_string());
     for (method, path, body, status) in [
-        (Method::GET, format!("/v1/mails/{id}?language=de"), "", 400),
-        (Method::GET, "/v1/mails".to_owned(), r#"{"stage": "accepted"}"#, 400),
-        (Method::POST, "/v1/webhooks?events=mail.sent".to_owned(), hook, 400),
-        (Method::POST, format!("/v1/mails/{id}/withdraw"), r#"{"reason": "typo"}"#, 400),
-        (Method::POST, format!("/v1/mails/{id}/withdraw"), "{}", 202),
+        (Method::GET, "mails/ID?_=123", "", 200),
+        (Method::GET, "mails/ID/certificate?download=1", "", 200),
+        (Method::GET, "mails/ID/proof?download=1", "", 200),
+        (Method::GET, "mails/ID/sealed?download=1", "", 200),
+        (Method::GET, "mails?_=123&limit=1", "[]", 200),
+        (Method::GET, "webhooks?_=123", "", 200),
+        (Method::POST, "webhooks?source=crm", hook, 201),
+        (Method::POST, "mails/ID/withdraw", r#"{"reason": "wrong address"}"#, 202),
+        (Method::POST, "mails?to=&language=", mail.as_str(), 201),
+        (Method::POST, "batches?_=123", batch.as_str(), 201),
+        (Method::POST, "batches?language=de", batch.as_str(), 400),
+        (Method::POST, "mails?langauge=de", mail.as_str(), 400),
+        (Method::POST, "mails/ID/remind", r#"{"text": "Last call"}"#, 400),
     ] {
-        assert_eq!(site.ask(method, &path, &json, body).await.status, status, "{path} {body}");
+        let path = format!("/v1/{}", path.replace("ID", &stored.id));
+        assert_eq!(site.ask(method, &path, &json, body.to_owned()).await.status, status, "{path} {body}");
+    }
+}
+
+#[tokio::test]
+async fn mails_that_earlier_versions_sent_are_sent() {
+    let site = Site::with("max_bytes = 20000").await;
+    for (field, value) in [
+        ("from", "Claims @ Example <anna@example.org>"),
+        ("from", "eve@example.com <anna@example.org>"),
+        ("to", "Ben @ Home <ben@example.net>"),
+        ("to", "Ben (ben@example.net) <ben@example.net>"),
+        ("to", "'ben@example.net' <ben@example.net>"),
+        ("language", "de-CH"),
+        // Below the limit, until it is encoded.
+        ("text", "ü".repeat(9500).as_str()),
+    ] {
+        let mut mail = new_mail();
+        mail[field] = value.into();
+        let answer = site.post("/v1/mails?language=de", &mail).await;
+        assert_eq!([answer.text("from"), answer.text("to")], ["anna@example.org", "ben@example.net"]);
     }
 }
 
