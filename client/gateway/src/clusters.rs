@@ -1,7 +1,8 @@
 //! The configured clusters. New mails are distributed by weight, and each mail stays with its cluster.
 //!
 //! A cluster's members change. Once a day the gateway fetches each cluster's latest trust file and stores it in its
-//! data directory, so it keeps working with a configured trust file whose servers are long gone.
+//! data directory, so it keeps working with a configured trust file whose servers are long gone. The file stays
+//! when its cluster is removed from the configuration, so that the verification page still accepts its evidence.
 
 use std::collections::HashSet;
 use std::convert::Infallible;
@@ -71,7 +72,11 @@ impl Cluster {
 }
 
 /// All clusters of the configuration.
-pub struct ClusterPool(Vec<(Cluster, u32)>);
+pub struct ClusterPool {
+    weighted: Vec<(Cluster, u32)>,
+    /// The trust files of clusters that were configured before.
+    former: Vec<Arc<Trust>>,
+}
 
 impl ClusterPool {
     /// Reads the trust files. Opens no connection yet. Must be called in a Tokio runtime.
@@ -97,7 +102,31 @@ impl ClusterPool {
                 *weight,
             ))
         });
-        Ok(Self(clusters.collect::<anyhow::Result<_>>()?))
+        let pool = Self { weighted: clusters.collect::<anyhow::Result<_>>()?, former: Vec::new() };
+        Ok(Self { former: pool.read_former(data), ..pool })
+    }
+
+    fn read_former(&self, data: &Path) -> Vec<Arc<Trust>> {
+        let current: Vec<_> = self.iter().map(|cluster| trust::kept(data, &cluster.trust())).collect();
+        let files = std::fs::read_dir(data).into_iter().flatten().flatten().map(|entry| entry.path());
+        files
+            .filter(|path| {
+                path.extension().is_some_and(|ending| ending == "trust") && !current.contains(path)
+            })
+            .filter_map(|path| match trust::load(&path) {
+                // A file of another name was not saved by the gateway.
+                Ok(trust) => (trust::kept(data, &trust) == path).then(|| Arc::new(trust)),
+                Err(error) => {
+                    tracing::warn!("ignoring the former cluster in {}: {error}", path.display());
+                    None
+                }
+            })
+            .collect()
+    }
+
+    /// The trust files of the configured clusters and of former ones. Only for verifying evidence.
+    pub(crate) fn trust_files(&self) -> impl Iterator<Item = Arc<Trust>> {
+        self.iter().map(Cluster::trust).chain(self.former.iter().cloned())
     }
 
     /// Fetches each cluster's latest trust file once a day, and saves it in `data`.
@@ -126,7 +155,7 @@ impl ClusterPool {
     ///
     /// When no cluster has a weight.
     pub fn choose(&self) -> anyhow::Result<&Cluster> {
-        let all: u64 = self.0.iter().map(|(_, weight)| u64::from(*weight)).sum();
+        let all: u64 = self.weighted.iter().map(|(_, weight)| u64::from(*weight)).sum();
         ensure!(all > 0, "no cluster accepts new mails: give one in [[clusters]] a weight above 0");
         self.at(rand::thread_rng().gen_range(0..all))
             .context("internal error: no cluster was selected for the mail")
@@ -140,7 +169,7 @@ impl ClusterPool {
 
     /// The cluster at this offset in the cumulative weights.
     fn at(&self, mut place: u64) -> Option<&Cluster> {
-        for (cluster, weight) in &self.0 {
+        for (cluster, weight) in &self.weighted {
             match place.checked_sub((*weight).into()) {
                 Some(rest) => place = rest,
                 None => return Some(cluster),
@@ -165,7 +194,7 @@ impl ClusterPool {
     }
 
     pub fn iter(&self) -> impl Iterator<Item = &Cluster> {
-        self.0.iter().map(|(cluster, _)| cluster)
+        self.weighted.iter().map(|(cluster, _)| cluster)
     }
 }
 

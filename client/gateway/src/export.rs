@@ -2,6 +2,7 @@
 //!
 //! The index is renamed into place last, so an export that was interrupted has none.
 
+use std::collections::HashSet;
 use std::fs::{self, DirBuilder, File};
 use std::io::{self, BufWriter, Write as _};
 use std::os::unix::fs::DirBuilderExt as _;
@@ -9,6 +10,7 @@ use std::path::Path;
 
 use anyhow::{Context as _, ensure};
 use fairpost::{Timestamp, trust};
+use fairpost_proto::ids::ClusterId;
 use serde::Serialize;
 
 use crate::files::SpooledBuffer;
@@ -18,6 +20,8 @@ use crate::store::paginated_queries::MailFilter;
 use crate::{Gateway, evidence};
 
 const PAGE: u32 = 100;
+const POSTING: &str = "posting.cbor";
+const PROOF: &str = "proof.cbor";
 const COLUMNS: [&str; 13] = [
     "id",
     "from",
@@ -63,7 +67,9 @@ pub async fn export(
         .with_context(|| directory.display().to_string())?;
     let is_empty = fairpost_api::container_environment::first_entry(directory)?.is_none();
     ensure!(is_empty, "{} is not empty: each export needs a new directory", directory.display());
+    let mut clusters = HashSet::new();
     for cluster in gateway.clusters.iter() {
+        clusters.insert(cluster.trust().cluster());
         trust::keep(directory, &cluster.trust())?;
     }
     let partial = directory.join("index.csv.partial");
@@ -91,6 +97,12 @@ pub async fn export(
                     Err(error) => exported.missing_files.push(format!("{name}/{file}: {error:#}")),
                 }
             }
+            if let Some(file) = written.iter().rfind(|file| [POSTING, PROOF].contains(*file)) {
+                let proof = fs::read(directory.join(&name).join(file))?;
+                if let Err(error) = add_trust_file(gateway, mail, &proof, &mut clusters, directory) {
+                    exported.missing_files.push(format!("the trust file for {name}/{file}: {error:#}"));
+                }
+            }
             index.write_record(row(mail, has_content, name, &written).iter().map(|cell| inert(cell)))?;
             (exported.mails, exported.files) = (exported.mails + 1, exported.files + written.len() as u64);
         }
@@ -98,6 +110,22 @@ pub async fn export(
     index.flush()?;
     fs::rename(partial, directory.join("index.csv"))?;
     Ok(exported)
+}
+
+/// Writes the trust file of a proof's cluster, unless that cluster is in `written`.
+fn add_trust_file(
+    gateway: &Gateway,
+    mail: &Mail,
+    proof: &[u8],
+    written: &mut HashSet<ClusterId>,
+    directory: &Path,
+) -> anyhow::Result<()> {
+    let origin = evidence::Origin::of(proof, &mail.exchange)?;
+    if !written.contains(&origin.cluster) {
+        trust::keep(directory, &*origin.trust(&gateway.clusters)?)?;
+        written.insert(origin.cluster);
+    }
+    Ok(())
 }
 
 async fn files(
@@ -110,7 +138,7 @@ async fn files(
         file?.context("a file of the mail is missing from the gateway's storage").map(Some)
     };
     let mut files = vec![(
-        "posting.cbor",
+        POSTING,
         store.posting(&mail.exchange).await.map(|proof| proof.map(SpooledBuffer::from)).map_err(Into::into),
     )];
     if mail.stage.is_end() {
@@ -119,7 +147,7 @@ async fn files(
             false => evidence::certificate_without_content(gateway, mail).await,
         };
         files.push(("certificate.pdf", required(certificate)));
-        files.push(("proof.cbor", required(store.files().read(&mail.proof_file()).await)));
+        files.push((PROOF, required(store.files().read(&mail.proof_file()).await)));
     } else {
         let certificate = evidence::posting_certificate(gateway, mail, has_content).await;
         files.push(("posting.pdf", certificate.map(|certificate| Some(certificate?.pdf.into()))));

@@ -2,6 +2,7 @@
 
 use clap::Args;
 use fairpost::address;
+use fairpost_gateway::Config;
 use fairpost_gateway::model::{self, Mail};
 use fairpost_gateway::store::Database;
 use serde::Serialize;
@@ -94,7 +95,7 @@ impl Status {
                 mails: mails.into_iter().map(Shown::from).collect(),
             })
         })?;
-        self.form.print(&report, text)?;
+        self.form.print(&report, |report| text(report, &config))?;
         Ok(if report.tasks_overdue > 0 { Exit::Degraded } else { Exit::Done })
     }
 }
@@ -116,7 +117,7 @@ impl From<Mail> for Shown {
     }
 }
 
-fn text(report: &Report) -> String {
+fn text(report: &Report, config: &Config) -> String {
     let stages = report.stages.iter().map(|Stage { stage, mails }| format!("{stage:<14} {mails:>9}\n"));
     let mut text: String = stages.collect();
     text.push_str(&format!(
@@ -137,6 +138,9 @@ fn text(report: &Report) -> String {
     }
     for Cluster { cluster, open_mails } in &report.clusters {
         text.push_str(&format!("{open_mails} mails await a verdict at cluster {cluster}\n"));
+        if config.clusters.iter().all(|configured| configured.name != *cluster) {
+            text.push_str("    that cluster is not in the configuration: add it again, with weight = 0\n");
+        }
     }
     for mail in &report.mails {
         let Shown { created, from, to, stage, .. } = mail;

@@ -5,12 +5,14 @@ use std::num::NonZero;
 use std::sync::LazyLock;
 use std::thread::available_parallelism;
 
+use anyhow::Context as _;
 use fairpost::authentication::Method;
 use fairpost::delivery_certificate::{self, Certificate, Event, EventKind};
 use fairpost::{Address, PostingProof, Proof, Timestamp};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::spawn_blocking;
 
+use super::Origin;
 use crate::Gateway;
 use crate::files::SpooledBuffer;
 use crate::model::{Mail, MailForPickup, Stage, TimelineEntry, TimelineEventKind};
@@ -22,10 +24,14 @@ static MEMORY: Semaphore = Semaphore::const_new(MAX_MIB as usize);
 static CORES: LazyLock<Semaphore> =
     LazyLock::new(|| Semaphore::new(available_parallelism().map_or(1, NonZero::get)));
 
+/// Marks the error for a certificate that lacks nothing but its seal.
+#[derive(Debug, thiserror::Error)]
+#[error("the certificate is waiting for its seal")]
+pub(crate) struct SealUnavailable;
+
 /// The exchange that a certificate is about.
 pub(super) struct CertifiedMailDetails<'c> {
     pub(super) exchange: &'c str,
-    pub(super) cluster: &'c str,
     language: &'c str,
     /// The sender and the time of submission; `None` for a mail from another provider.
     submission: Option<(&'c Address, Timestamp)>,
@@ -45,7 +51,6 @@ impl<'c> CertifiedMailDetails<'c> {
     pub(super) fn of_mail(mail: &'c Mail) -> Self {
         Self {
             exchange: &mail.exchange,
-            cluster: &mail.cluster,
             language: &mail.language,
             submission: Some((&mail.sender, mail.created)),
             is_undeliverable: mail.stage == Stage::Undeliverable,
@@ -53,8 +58,8 @@ impl<'c> CertifiedMailDetails<'c> {
     }
 
     pub(super) fn of_inbound(delivery: &'c MailForPickup) -> Self {
-        let MailForPickup { exchange, cluster, language, .. } = delivery;
-        Self { exchange, cluster, language, submission: None, is_undeliverable: false }
+        let MailForPickup { exchange, language, .. } = delivery;
+        Self { exchange, language, submission: None, is_undeliverable: false }
     }
 }
 
@@ -69,11 +74,14 @@ pub(super) async fn write(
         tracing::error!(exchange = case.exchange, %error, "the delivery certificate (PDF) cannot be created");
         Ok(None)
     };
-    let trust = match gateway.clusters.get(case.cluster) {
-        Ok(cluster) => cluster.trust(),
+    let DeliveryCertificateInputs { proof, posting, sealed, opening } = parts;
+    let encoded =
+        proof.as_ref().map(Proof::to_bytes).or_else(|| posting.as_ref().map(PostingProof::to_bytes));
+    let encoded = encoded.unwrap_or_default();
+    let trust = match Origin::of(&encoded, case.exchange).and_then(|origin| origin.trust(&gateway.clusters)) {
+        Ok(trust) => trust,
         Err(error) => return give_up(&error),
     };
-    let DeliveryCertificateInputs { proof, posting, sealed, opening } = parts;
     let size = |file: &Option<SpooledBuffer>| file.as_ref().map_or(Ok(0), SpooledBuffer::size);
     // Each file, its encoding, and the PDF with it.
     let _reserved = reserve(3 * (size(&sealed)? + size(&opening)?)).await?;
@@ -126,7 +134,7 @@ pub(super) async fn write(
     let written = spawn_blocking(work).await??;
     drop(core);
     match (written, &gateway.seal) {
-        (Ok(pdf), Some(seal)) => seal.apply(pdf).await.map(Some),
+        (Ok(pdf), Some(seal)) => seal.apply(pdf).await.map(Some).context(SealUnavailable),
         (Ok(pdf), None) => Ok(Some(pdf)),
         (Err(error), _) => give_up(&error),
     }

@@ -13,6 +13,7 @@
 //! - A recipient gets the full certificate only if the verdict is *Released*.
 
 mod certificate_pdf;
+mod origin;
 
 use std::io::Read as _;
 
@@ -24,8 +25,9 @@ use crate::Gateway;
 use crate::clusters::Cluster;
 use crate::files::SpooledBuffer;
 use crate::model::{Mail, MailForPickup, Stage};
-pub(crate) use certificate_pdf::method;
 use certificate_pdf::{CertifiedMailDetails, DeliveryCertificateInputs};
+pub(crate) use certificate_pdf::{SealUnavailable, method};
+pub(crate) use origin::Origin;
 
 /// A larger opening is not put into a certificate, which is made in memory. It is a file of its own.
 const MAX_EMBEDDED_OPENING: u64 = 4 << 20;
@@ -174,11 +176,8 @@ async fn proofs(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Deliver
 }
 
 async fn posting(gateway: &Gateway, case: &CertifiedMailDetails<'_>) -> anyhow::Result<Option<PostingProof>> {
-    let (stored, cluster) =
-        (gateway.store.posting(case.exchange).await?, gateway.clusters.get(case.cluster).ok());
-    let parse =
-        |(bytes, cluster): (Vec<u8>, &Cluster)| PostingProof::parse_for(&bytes, cluster.trust().cluster());
-    Ok(stored.zip(cluster).map(parse).transpose()?)
+    let Some(bytes) = gateway.store.posting(case.exchange).await? else { return Ok(None) };
+    Ok(Some(PostingProof::parse_for(&bytes, Origin::of(&bytes, case.exchange)?.cluster)?))
 }
 
 async fn small_opening(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SpooledBuffer>> {

@@ -1,4 +1,4 @@
-//! The verification page (`client/verify-page`), with this provider's clusters as its default trust.
+//! The verification page (`client/verify-page`), with this provider's present and former clusters as its default trust.
 
 use std::sync::Arc;
 
@@ -14,8 +14,7 @@ const PAGE: &str = include_str!("../../../verify-page/verify.html");
 const PLACEHOLDER: &str = "<!--provider-trust-->";
 
 pub(super) async fn show(State(pickup): State<Arc<Pickup>>) -> Response {
-    let clusters = pickup.gateway.clusters.iter();
-    let trusted: String = clusters.map(|cluster| trust::to_text(&cluster.trust())).collect();
+    let trusted: String = pickup.gateway.clusters.trust_files().map(|trust| trust::to_text(&trust)).collect();
     // The page's own policy has the hashes of its script and style, but only a header can forbid framing.
     let own = PAGE.split('"').find(|value| value.starts_with("default-src")).unwrap_or("default-src 'none'");
     let headers = [

@@ -3,9 +3,11 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use anyhow::ensure;
 use fairpost::{Span, Timestamp};
 use tokio::time::sleep;
 
+use crate::model::Mail;
 use crate::{Gateway, evidence};
 
 const PAUSE: Duration = Duration::from_secs(3600);
@@ -41,22 +43,43 @@ pub(super) async fn remove_old(gateway: &Gateway, now: Timestamp) -> anyhow::Res
     store.remove_old_logins(now).await?;
     let mut count = store.remove_old(days_ago(config.evidence.keep_days.unwrap_or(config.keep_days))).await?;
     count += store.remove_old_inbound(days_ago(config.keep_days)).await?;
+    let mut skipped = 0;
     loop {
-        let mails = store.mails_to_archive(days_ago(config.keep_days)).await?;
+        let mails = store.mails_to_archive(days_ago(config.keep_days), skipped).await?;
         if mails.is_empty() {
             return Ok(count);
         }
         for mail in &mails {
-            // It needs no content, so a seal that is down keeps none beyond its time.
-            if let Err(error) = evidence::certificate_without_content(gateway, mail).await {
-                tracing::warn!(
+            if let Err(error) = preserve_evidence(gateway, mail).await {
+                tracing::error!(
                     mail = mail.id,
-                    "cannot create the delivery certificate (PDF) before archiving the mail, so it will be created on \
-                     demand: {error:#}"
+                    "not archiving a mail, since that could destroy evidence: {error:#}"
                 );
+                skipped += 1;
+            } else {
+                store.archive(mail).await?;
+                count += 1;
             }
-            store.archive(mail).await?;
         }
-        count += mails.len();
     }
+}
+
+/// Creates the certificate without content. Fails if archiving would delete a certificate that nothing can replace.
+async fn preserve_evidence(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
+    match evidence::certificate_without_content(gateway, mail).await {
+        Ok(Some(_)) => {}
+        Ok(None) => ensure!(
+            gateway.store.files().read(&mail.certificate_file()).await?.is_none(),
+            "no certificate can be made from the file {}: restore it from a backup",
+            mail.proof_file()
+        ),
+        // It needs no content, so a seal that is down keeps none beyond its time.
+        Err(error) if error.is::<evidence::SealUnavailable>() => tracing::warn!(
+            mail = mail.id,
+            "cannot create the delivery certificate (PDF) before archiving the mail, so it will be created on \
+             demand: {error:#}"
+        ),
+        Err(error) => return Err(error),
+    }
+    Ok(())
 }

@@ -24,7 +24,7 @@ impl Store {
     pub async fn remove_old(&self, before: Timestamp) -> anyhow::Result<usize> {
         let mut removed = 0;
         loop {
-            let mails = self.old_mails("", before).await?;
+            let mails = self.old_mails("", before, 0).await?;
             if mails.is_empty() {
                 return Ok(removed + self.remove_old_inbound(before).await?);
             }
@@ -53,15 +53,17 @@ impl Store {
         }
     }
 
-    /// One batch of the mails with a deadline before this time that still have their content.
-    pub(crate) async fn mails_to_archive(&self, before: Timestamp) -> sqlx::Result<Vec<Mail>> {
-        self.old_mails("archived = 0 AND", before).await
+    /// One batch of the mails with a deadline before this time that still have their content, after `skip` of them.
+    pub(crate) async fn mails_to_archive(&self, before: Timestamp, skip: i64) -> sqlx::Result<Vec<Mail>> {
+        self.old_mails("archived = 0 AND", before, skip).await
     }
 
-    async fn old_mails(&self, condition: &str, before: Timestamp) -> sqlx::Result<Vec<Mail>> {
-        let query = format!("SELECT * FROM mails WHERE {condition} {IS_OLD} ORDER BY expires LIMIT $3");
+    async fn old_mails(&self, condition: &str, before: Timestamp, skip: i64) -> sqlx::Result<Vec<Mail>> {
+        let query =
+            format!("SELECT * FROM mails WHERE {condition} {IS_OLD} ORDER BY expires, id LIMIT $3 OFFSET $4");
         let long_before = millis(before) - millis(Timestamp::EPOCH.plus(NOTIFICATION_GRACE));
-        self.fetch_mails(sqlx::query(&query).bind(millis(before)).bind(long_before).bind(BATCH)).await
+        self.fetch_mails(sqlx::query(&query).bind(millis(before)).bind(long_before).bind(BATCH).bind(skip))
+            .await
     }
 
     /// Removes everything of a mail except its evidence: addresses, times, proofs, timeline, and the delivery

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use fairpost::pades::testing::TimestampServer;
 use fairpost::pades::{self, Status, TrustedCas};
 use fairpost::{
-    PostingProof, Proof, SealedMail, Span, Timestamp, Verdict, content_proof, delivery_certificate, verify,
+    PostingProof, Proof, SealedMail, Span, Timestamp, Verdict, content_proof, delivery_certificate, trust,
+    verify,
 };
 use mail_parser::{MessageParser, MimeHeaders as _};
 
@@ -15,7 +16,7 @@ use super::verdicts::support::Behaviour::{Dead, Honest};
 use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::queue::{attempt, cleanup, perform, take};
 use crate::store::paginated_queries::MailFilter;
-use crate::testing::{stored_file, submit, write_seal};
+use crate::testing::{Provider, stored_file, submit, write_seal};
 use crate::{Config, Gateway, backup, evidence, export};
 
 const MAIL: &str = "From: anna@example.org\r\nSubject: =1+1;@SUM(A1)\r\nMessage-ID: <two@example.org>\r\n\r\nThe lease ends.\r\n";
@@ -160,6 +161,8 @@ async fn timestamp_outage_delays_certificates_and_loses_nothing() {
     let [first] = &post.mails_for("anna@")[..] else { panic!("only the first notification") };
     assert_eq!(first.files.iter().map(|(name, _)| name).collect::<Vec<_>>(), [content_proof::FILE_NAME]);
     assert!(stored_file(&post.gateway, &mail.certificate_file()).await.is_none());
+    let unsealed = evidence::certificate_without_content(&post.gateway, &post.current(&mail).await).await;
+    assert!(unsealed.err().unwrap().is::<evidence::SealUnavailable>(), "this must not delay archiving");
 
     tsa.set_down(false);
     for task in [
@@ -296,4 +299,61 @@ async fn evidence_outlasts_content_and_is_exported() {
         usage.iter().map(|usage| (usage.sender.as_deref(), usage.mails)).collect::<Vec<_>>(),
         [(None, 2)]
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn evidence_outlives_its_cluster() {
+    // The new cluster may also take over the old one's name.
+    for name in ["two", "one"] {
+        let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
+        let mail = post.submit("", "").await;
+        post.run_due().await;
+        post.run(Task::Withdraw { mail: mail.id.clone() }).await;
+        let (mail, old, new) = (post.current(&mail).await, &post.world.trust, Provider::new());
+        let mut config = post.gateway.config.clone();
+        (config.clusters[0].name, config.clusters[0].trust) = (name.to_owned(), new.trust_file());
+        config.evidence.keep_days = Some(3653);
+        let gateway = Gateway::open(config.clone()).await.unwrap();
+
+        assert!(evidence::posting_certificate(&gateway, &mail, false).await.unwrap().is_some());
+        assert_eq!(cleanup::remove_old(&gateway, days_later(100)).await.unwrap(), 1);
+        let inside = contents(&stored_file(&gateway, &mail.evidence_file()).await.unwrap());
+        assert!(inside.posting.is_some());
+        let (owner, out) = (AddressOrDomain::Domain("example.org".to_owned()), tempfile::tempdir().unwrap());
+        let exported = Box::pin(export::export(&gateway, &owner, &MailFilter::default(), false, out.path()))
+            .await
+            .unwrap();
+        assert_eq!((exported.files, exported.missing_files), (3, vec![]));
+        let trust = trust::load(&trust::kept(out.path(), old)).unwrap();
+        verify::verify(&Proof::parse(&inside.proof).unwrap(), &trust).unwrap();
+
+        // The verification page gets the files that a running gateway has saved.
+        trust::keep(&config.data, old).unwrap();
+        trust::keep(&config.data, &new.trust).unwrap();
+        let restarted = Gateway::open(config).await.unwrap();
+        let trusted: Vec<_> = restarted.clusters.trust_files().map(|trust| trust.cluster()).collect();
+        assert_eq!(trusted, [new.trust.cluster(), old.cluster()]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_misplaced_proof_costs_no_certificate() {
+    let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
+    let damaged = post.submit("", "").await;
+    let intact = submit(&post.gateway, "anna@example.org", "carl@example.net", MAIL).await.unwrap();
+    post.run_due().await;
+    for mail in [&damaged, &intact] {
+        post.run(Task::Withdraw { mail: mail.id.clone() }).await;
+    }
+    let mut config = post.gateway.config.clone();
+    config.evidence.keep_days = Some(3653);
+    let gateway = Gateway::open(config).await.unwrap();
+    let own = stored_file(&gateway, &damaged.proof_file()).await.unwrap();
+    let other = stored_file(&gateway, &intact.proof_file()).await.unwrap();
+    for (proof, archived, is_kept) in [(other, 1, true), (b"garbage".to_vec(), 0, true), (own, 1, false)] {
+        gateway.store.files().remove(&damaged.proof_file()).await.unwrap();
+        gateway.store.files().put(&damaged.proof_file(), proof).await.unwrap();
+        assert_eq!(cleanup::remove_old(&gateway, days_later(100)).await.unwrap(), archived);
+        assert_eq!(stored_file(&gateway, &damaged.certificate_file()).await.is_some(), is_kept);
+    }
 }

@@ -1,0 +1,47 @@
+//! The cluster that a stored proof comes from, which may have left the configuration, or lost its name to another one.
+//!
+//! Every proof contains its cluster's trust file, so evidence needs nothing else to outlive its cluster
+//! (`evidence_outlives_its_cluster`). That copy is authentic if it matches the exchange id in the database, which is a
+//! hash over the cluster's id, itself a hash of the genesis (`a_misplaced_proof_costs_no_certificate`).
+
+use std::sync::Arc;
+
+use anyhow::ensure;
+use fairpost::Trust;
+use fairpost_proto::cbor::Reader;
+use fairpost_proto::cose::unverified_payload;
+use fairpost_proto::evidence::Nro;
+use fairpost_proto::ids::ClusterId;
+
+use crate::clusters::ClusterPool;
+
+pub(crate) struct Origin<'p> {
+    pub(crate) cluster: ClusterId,
+    embedded_trust: &'p [u8],
+}
+
+impl<'p> Origin<'p> {
+    /// Reads the fields with which both a proof and a proof of posting begin. Verifies no signature.
+    pub(crate) fn of(proof: &'p [u8], exchange: &str) -> anyhow::Result<Self> {
+        let mut reader = Reader::new(proof);
+        let mut map = reader.map()?;
+        map.key(&mut reader, 0)?;
+        reader.text("the tag", 64)?;
+        map.key(&mut reader, 1)?;
+        let embedded_trust = reader.bytes()?;
+        map.key(&mut reader, 2)?;
+        let terms = unverified_payload::<Nro>(reader.bytes()?)?.terms;
+        ensure!(terms.exchange().to_string() == exchange, "the stored proof belongs to another mail");
+        Ok(Self { cluster: terms.cluster, embedded_trust })
+    }
+
+    /// The gateway's own trust file of the cluster, which may be newer, or else the one in the proof.
+    pub(crate) fn trust(&self, clusters: &ClusterPool) -> anyhow::Result<Arc<Trust>> {
+        if let Some(known) = clusters.trust_files().find(|trust| trust.cluster() == self.cluster) {
+            return Ok(known);
+        }
+        let trust = Trust::parse_for(self.embedded_trust, self.cluster)?;
+        ensure!(trust.cluster() == self.cluster, "the stored proof has the trust file of another cluster");
+        Ok(Arc::new(trust))
+    }
+}
