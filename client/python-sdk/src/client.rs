@@ -1,6 +1,7 @@
 //! The operations on one cluster, each as a job.
 
 use std::path::PathBuf;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
@@ -16,6 +17,7 @@ use crate::fork_safe_runtime::{self, ProcessLocal, inline, lock};
 use crate::identity::Identity;
 use crate::job::Job;
 use crate::mail::{Mail, SealArguments};
+use crate::membership::Membership;
 use crate::stream::{InputSource, Spool};
 
 /// Keeps a watch from spinning on an error that comes at once.
@@ -24,6 +26,9 @@ const WATCH_PAUSE: Duration = Duration::from_secs(1);
 #[pyclass(module = "fairpost._native", frozen)]
 pub(crate) struct Client {
     options: Options,
+    is_offline: bool,
+    /// See [`Membership::asked`].
+    asked: Arc<AtomicU64>,
     /// Locked only under the GIL.
     state: Mutex<State>,
 }
@@ -53,6 +58,16 @@ impl Client {
         let client = fairpost::Client::new(state.trust.as_ref().clone(), self.options)?;
         state.connection = ProcessLocal::new(Some(client.clone()));
         Ok(client)
+    }
+
+    fn membership(&self, py: Python<'_>) -> Membership {
+        let client = if self.is_offline { None } else { self.connect(py).ok() };
+        Membership {
+            known: self.trust(),
+            client,
+            deadline: self.options.deadline,
+            asked: Arc::clone(&self.asked),
+        }
     }
 
     /// A job that asks the cluster about the mail with this header.
@@ -85,13 +100,14 @@ fn seconds(timeout: f64) -> Result<Duration> {
 #[pymethods]
 impl Client {
     #[new]
-    fn new(py: Python<'_>, trust: InputSource, timeout: f64) -> Result<Self> {
+    fn new(py: Python<'_>, trust: InputSource, timeout: f64, is_offline: bool) -> Result<Self> {
         let (usual, deadline) = (Options::default(), seconds(timeout)?);
         // As with the command's --timeout, more time in all is more time for each server.
         let attempt = (deadline / 6).clamp(usual.attempt, usual.deadline);
         let trust = inline(py, || Ok(trust::parse(&saved_text(trust.open()?, "TRUST")?)?))?;
         let state = State { trust: Arc::new(trust), connection: ProcessLocal::new(None) };
-        Ok(Self { options: Options { attempt, deadline, ..usual }, state: Mutex::new(state) })
+        let options = Options { attempt, deadline, ..usual };
+        Ok(Self { options, is_offline, asked: Arc::default(), state: Mutex::new(state) })
     }
 
     fn cluster(&self) -> String {
@@ -108,18 +124,20 @@ impl Client {
         Ok(Job::waiting(async move { Ok(trust::to_text(&client.latest_trust().await).into_bytes()) }))
     }
 
-    fn seal(&self, sender: &Identity, sealing: SealArguments) -> Job {
-        let (sender, trust) = (Arc::clone(&sender.0), self.trust());
-        Job::blocking(move |cancel| sealing.run(&sender, &trust, cancel))
+    fn seal(&self, py: Python<'_>, sender: &Identity, sealing: SealArguments) -> Job {
+        let (sender, membership) = (Arc::clone(&sender.0), self.membership(py));
+        Job::blocking(move |cancel| sealing.run(&sender, &membership, cancel))
     }
 
     /// `check`: whether the sender must be certified now. The cluster's calls check that themselves.
-    fn read_header(&self, mail: InputSource, check: bool) -> Job {
-        let trust = self.trust();
+    fn read_header(&self, py: Python<'_>, mail: InputSource, check: bool) -> Job {
+        let membership = check.then(|| self.membership(py));
         Job::blocking(move |cancel| {
             let mail = SealedMail::read_header(mail.open_until(cancel)?)?;
-            if check {
-                mail.check(&trust, fairpost::now()).map_err(client::Error::from)?;
+            if let Some(membership) = membership {
+                membership.with_trust(cancel, |trust| {
+                    Ok(mail.check(trust, fairpost::now()).map_err(client::Error::from)?)
+                })?;
             }
             Ok(Mail::of(&mail, &[]))
         })

@@ -140,14 +140,18 @@ pub(crate) fn verify(
         posted = Some(posting.time);
     }
     if let Some(bytes) = &evidence.opening {
-        content_proof::check(&terms, bytes.as_slice(), io::sink())?;
+        content = wants_content.then(Spool::new).transpose()?;
+        match &mut content {
+            Some(content) => content_proof::check(&terms, bytes.as_slice(), content),
+            None => content_proof::check(&terms, bytes.as_slice(), io::sink()),
+        }?;
     }
 
-    let content_verified =
-        decision.as_ref().is_some_and(|report| matches!(report.opening, ContentCheck::Shown { .. }));
+    let content_verified = evidence.opening.is_some()
+        || decision.as_ref().is_some_and(|report| matches!(report.opening, ContentCheck::Shown { .. }));
     if wants_content && !content_verified {
-        let message =
-            "there is no content to write: that requires a released mail and a proof that discloses it";
+        let message = "there is no content to write: that requires a released mail and a proof that discloses it, \
+                       or a certificate that embeds the opening";
         return Err(Error::invalid("NOT_SHOWN", message));
     }
     let report = Report {

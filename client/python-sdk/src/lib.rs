@@ -13,6 +13,7 @@ mod fork_safe_runtime;
 mod identity;
 mod job;
 mod mail;
+mod membership;
 mod stream;
 
 use pyo3::prelude::*;

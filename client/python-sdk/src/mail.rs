@@ -8,11 +8,12 @@ use fairpost::mail::{self, CoverMail};
 use fairpost::seal::cover_text::CoverText;
 use fairpost::secret_file::OutputPath;
 use fairpost::spool::Spool;
-use fairpost::{Card, Identity, Protocol, SealedMail, Span, Trust, address, seal};
+use fairpost::{Card, Identity, Protocol, SealedMail, Span, address, seal};
 use pyo3::prelude::*;
 
 use crate::error::Result;
 use crate::job::CancellationSignal;
+use crate::membership::Membership;
 use crate::stream::{self, CancellableReader, InputSource};
 
 /// Times are milliseconds since the epoch.
@@ -71,7 +72,7 @@ impl SealArguments {
     pub(crate) fn run(
         self,
         sender: &Identity,
-        trust: &Trust,
+        membership: &Membership,
         cancel: &CancellationSignal,
     ) -> Result<(Mail, Option<stream::Spool>)> {
         let recipient = address::read(&self.address)?;
@@ -85,17 +86,21 @@ impl SealArguments {
         let mut draft = if self.as_is { draft.as_is()? } else { draft };
         let mut warnings = draft.warnings(&recipient);
 
-        let mut part = Spool::new()?;
-        let (out, lifetime) = (BufWriter::new(&mut part), Span::from_seconds(self.lifetime));
+        let card = self.card.as_deref().map(Card::parse).transpose()?;
+        let lifetime = Span::from_seconds(self.lifetime);
         let options = |protocol| seal::Options { protocol, lifetime, now: None };
-        match &self.card {
-            Some(card) => {
-                seal::seal(sender, &Card::parse(card)?, trust, options(Protocol::Cmp2), &mut draft, out)
-            }
-            None => {
-                seal::seal_to_address(sender, &recipient, trust, options(Protocol::Cmp1), &mut draft, out)
-            }
-        }?;
+        let mut part = membership.with_trust(cancel, |trust| {
+            let mut part = Spool::new()?;
+            let out = BufWriter::new(&mut part);
+            draft.rewind()?;
+            match &card {
+                Some(card) => seal::seal(sender, card, trust, options(Protocol::Cmp2), &mut draft, out),
+                None => {
+                    seal::seal_to_address(sender, &recipient, trust, options(Protocol::Cmp1), &mut draft, out)
+                }
+            }?;
+            Ok(part)
+        })?;
         part.rewind()?;
         let header = SealedMail::read_header(&mut part)?;
         if !self.bare {

@@ -86,9 +86,10 @@ def test_wrong_files_name_their_cause(ben):
         assert caught.value.filename == "missing"
         with pytest.raises(IsADirectoryError):
             load("cluster")
-        with pytest.raises(ValueError, match="several lines") as caught:
-            load(ben.to_secret())
-        assert "PRIVATE" not in str(caught.value)
+        secret = ben.to_secret()
+        with pytest.raises(ValueError if load is Identity.load else InvalidError) as caught:
+            load(secret)
+        assert not any(line in str(caught.value) for line in secret.splitlines() if len(line) == 64)
 
 
 def test_endless_trust_file_is_refused():

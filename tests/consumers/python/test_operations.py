@@ -127,5 +127,7 @@ def test_certificate_with_an_opening_verifies(anna, ben):
     command(f"fairpost seal --identity anna.id --to-address {ben.address} --opening opening --output sealed letter.eml")
     client = Client(TRUST)
     client.withdraw(anna, "sealed")
-    report = client.verify(command("fairpost proof --identity anna.id --pdf --opening opening sealed"))
-    assert (report.verdict, report.content_verified) == (Verdict.WITHDRAWN, False)
+    pdf = command("fairpost proof --identity anna.id --pdf --opening opening sealed")
+    report = client.verify(pdf, output="shown.eml")
+    assert (report.verdict, report.content_verified) == (Verdict.WITHDRAWN, True)
+    assert Path("shown.eml").read_bytes() == LETTER and client.verify(pdf) == report

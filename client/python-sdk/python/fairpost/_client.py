@@ -3,7 +3,7 @@
 from typing import Self
 
 from . import _operations
-from ._steps import awaitable, blocking
+from ._steps import Done, awaitable, blocking
 
 
 class Client(_operations.BaseClient):
@@ -21,6 +21,10 @@ class Client(_operations.BaseClient):
     certificate = blocking(_operations.certificate)
     verify = blocking(_operations.verify)
     refresh = blocking(_operations.refresh)
+
+    def close(self) -> None:
+        """Closes the connections once running calls have ended. A later call connects again."""
+        self._native.close()
 
     def __enter__(self) -> Self:
         return self
@@ -44,6 +48,11 @@ class AsyncClient(_operations.BaseClient):
     certificate = awaitable(_operations.certificate)
     verify = awaitable(_operations.verify)
     refresh = awaitable(_operations.refresh)
+
+    def close(self) -> Done:
+        """As `Client.close`. It takes effect at once, so `await` is optional."""
+        self._native.close()
+        return Done()
 
     async def __aenter__(self) -> Self:
         return self

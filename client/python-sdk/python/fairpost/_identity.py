@@ -6,7 +6,7 @@ from datetime import datetime
 
 from . import _native, _results
 from ._steps import run
-from ._streams import Path, Source, input_path, source
+from ._streams import Path, Source, input_path, is_text, source
 
 
 @dataclass(frozen=True)
@@ -39,6 +39,8 @@ class Identity:
     @staticmethod
     def load(path: Path) -> "Identity":
         """Reads an identity file. Refuses one that other users can read."""
+        if is_text(path):
+            raise ValueError("expected a path, and this is PEM or has several lines: use Identity.from_secret()")
         return Identity(_native.Identity.load(input_path(path)))
 
     @staticmethod

@@ -2,25 +2,32 @@
 
 import io
 import math
+import os
 from datetime import timedelta
-from email.message import Message
+from email.headerregistry import Address
 from typing import BinaryIO
 
 from . import _native, _results
 from ._identity import Card, Identity, keys
 from ._results import Mail, Report, Verdict
 from ._steps import Steps, run
-from ._streams import Output, Source, SpoolFile, copy_out, output_path, source
+from ._streams import Output, Source, SpoolFile, copy_out, exact_source, output_path, source
+
+
+def _seconds(timeout: float | timedelta) -> float:
+    return timeout.total_seconds() if isinstance(timeout, timedelta) else timeout
 
 
 class BaseClient:
-    def __init__(self, trust: Source, *, timeout: float = 30) -> None:
-        """`trust` is the cluster's trust file. `timeout` limits each call to the cluster in seconds, with retries."""
-        self._native = _native.Client(run(source(trust, _native.MAX_SAVED)), timeout)
+    def __init__(self, trust: Source, *, timeout: float | timedelta = 30, offline: bool = False) -> None:
+        """`trust` is any trust file of the cluster. `timeout` limits each call to the cluster in seconds, with retries.
 
-    def close(self) -> None:
-        """Closes the connections once running calls have ended. A later call connects again."""
-        self._native.close()
+        `seal` and `inspect` ask the cluster for its current CAs once a minute, for up to 2 s, and before they fail.
+        They work without an answer, and do not ask if `offline` or the variable FAIRPOST_OFFLINE is set.
+        """
+        variable = os.environ.get("FAIRPOST_OFFLINE", "").lower()
+        offline = offline or variable not in ("", "0", "f", "false", "n", "no", "off")
+        self._native = _native.Client(run(source(trust, _native.MAX_SAVED)), _seconds(timeout), offline)
 
     def __repr__(self) -> str:
         return f"<fairpost.{type(self).__name__} of cluster {self._native.cluster()}>"
@@ -41,8 +48,8 @@ def _whole(mail: Source) -> Steps[bytes | str | _native.Spool]:
 def seal(
     self: BaseClient,
     sender: Identity,
-    to: Card | str,
-    content: Message | Source,
+    to: Card | Address | str,
+    content: Source,
     output: Output,
     *,
     lifetime: timedelta = timedelta(days=3),
@@ -50,7 +57,7 @@ def seal(
     bare: bool = False,
     as_is: bool = False,
 ) -> Steps[Mail]:
-    """Seals `content`, and writes an e-mail to `output` that is ready to send. Offline.
+    """Seals `content`, and writes an e-mail to `output` that is ready to send. Works offline too.
 
     With a card, only the two parties can read the content (CMP2). With an address, any identity certified for it can
     accept the mail, and anybody who has the sealed mail and the cluster's token can then read it (CMP1).
@@ -62,21 +69,21 @@ def seal(
     `content` is an `EmailMessage`, bytes, a path or a binary file. A path as `output` is replaced atomically and gets
     mode 0600. Store the result's `header`, which is enough to query the mail later.
     """
+    if isinstance(to, Address):
+        to = to.addr_spec
     if not isinstance(to, Card | str):
         raise TypeError(f"expected a Card or an address as the recipient, not {type(to).__name__}")
     if isinstance(to, str) and "BEGIN FAIRPOST CARD" in to:
-        raise TypeError("a str is taken as an address: pass Card.load(text.encode())")
+        raise TypeError("a str is taken as an address: pass Card.load(text)")
     if not isinstance(lifetime, timedelta):
         raise TypeError(f"lifetime must be a timedelta, not {type(lifetime).__name__}")
     if lifetime <= timedelta(0):
         raise ValueError("lifetime must be positive")
     if bare and cover:
         raise ValueError("a bare attachment has no cover")
-    if isinstance(content, Message):
-        content = yield content.as_bytes
     sealing = {
         "output": output_path(output, content),
-        "content": (yield from source(content)),
+        "content": (yield from exact_source(content)),
         "card": to.text if isinstance(to, Card) else None,
         "address": to.address if isinstance(to, Card) else to,
         "lifetime": math.ceil(lifetime.total_seconds()),
@@ -90,7 +97,7 @@ def seal(
 
 
 def inspect(self: BaseClient, sealed: Source) -> Steps[Mail]:
-    """Reads the terms of a sealed mail, and checks its sender's signature and certificate. Offline; signs nothing."""
+    """Reads the terms of a sealed mail, and checks its sender's signature and certificate. Signs nothing."""
     return _results.mail((yield self._native.read_header((yield from source(sealed)), True)))
 
 
@@ -124,9 +131,11 @@ def status(self: BaseClient, identity: Identity, mail: Mail | Source) -> Steps[V
     return None if verdict is None else _results.verdict(verdict)
 
 
-def watch(self: BaseClient, identity: Identity, mail: Mail | Source, *, timeout: float | None = None) -> Steps[Verdict]:
+def watch(
+    self: BaseClient, identity: Identity, mail: Mail | Source, *, timeout: float | timedelta | None = None
+) -> Steps[Verdict]:
     """Waits for the verdict, also through outages. Raises TimeoutError after `timeout` seconds. For either party."""
-    limit = math.inf if timeout is None else timeout
+    limit = math.inf if timeout is None else _seconds(timeout)
     return _results.verdict((yield self._native.watch(keys(identity), (yield from _header(self, mail)), limit)))
 
 
@@ -171,9 +180,9 @@ def verify(
 ) -> Steps[Report]:
     """Verifies a proof, a proof of posting or a delivery certificate. Offline.
 
-    With the sealed mail, given or embedded, it also verifies the content, and writes it to `output`. Raises
-    InvalidError if anything is not valid, and FraudError for a valid proof of the sender's fraud. Of a certificate
-    only the embedded evidence counts: the page and the signer of its PAdES seal are not checked.
+    With the sealed mail, given or embedded, or an embedded opening, it also verifies the content, and writes it to
+    `output`. Raises InvalidError if anything is not valid, and FraudError for a valid proof of the sender's fraud. Of a
+    certificate only the embedded evidence counts: the page and the signer of its PAdES seal are not checked.
     """
     path = None if output is None else output_path(output, proof, sealed)
     evidence = yield from source(proof, _native.MAX_SAVED)
@@ -186,6 +195,6 @@ def verify(
 def refresh(self: BaseClient) -> Steps[bytes]:
     """Asks for the cluster's current members and CAs. Returns the newest trust file known, even if nobody answers.
 
-    Offline operations use what the client has learned. Store the result, since old addresses need not answer forever.
+    Store the result, since old addresses need not answer forever.
     """
     return (yield self._native.refresh())

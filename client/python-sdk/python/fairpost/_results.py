@@ -2,17 +2,24 @@
 
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
-from enum import Enum
+from enum import StrEnum
 from typing import Any, Literal
 
 
-class Verdict(Enum):
-    """What became of a mail. A verdict is final, and only RELEASED is a delivery."""
+class Verdict(StrEnum):
+    """What became of a mail. A verdict is final, and only RELEASED is a delivery. It equals its value."""
 
     RELEASED = "released"
     REFUSED = "refused"
     WITHDRAWN = "withdrawn"
     EXPIRED = "expired"
+
+    # Released programs print it as a plain Enum.
+    def __str__(self) -> str:
+        return f"Verdict.{self.name}"
+
+    def __format__(self, format_spec: str, /) -> str:
+        return format(str(self), format_spec)
 
 
 @dataclass(frozen=True)
@@ -51,7 +58,7 @@ class Report(Terms):
     posted: datetime | None
     """By when the mail was posted, if there is a proof of posting."""
     content_verified: bool
-    """Whether the sealed mail was opened, and matched what the sender signed."""
+    """Whether the sealed mail or an embedded opening showed what the sender signed. Only `verdict` proves delivery."""
 
 
 def time(milliseconds: int) -> datetime:

@@ -11,7 +11,7 @@ import itertools
 import select
 from collections.abc import Callable, Coroutine, Generator
 from contextlib import closing
-from typing import Any, ParamSpec, TypeAlias, TypeVar, get_args
+from typing import Any, NoReturn, ParamSpec, TypeAlias, TypeVar, get_args
 
 from ._native import Job, Notifier
 
@@ -115,3 +115,19 @@ def awaitable(operation: Callable[P, Steps[T]]) -> Callable[P, Coroutine[Any, An
 
     _describe(method, operation)
     return method
+
+
+class Done(Coroutine[Any, Any, None]):
+    """A coroutine that has nothing to do, and does not warn if it is never awaited."""
+
+    def __await__(self) -> Generator[Any, None, None]:
+        yield from ()
+
+    def send(self, value: object, /) -> NoReturn:
+        raise StopIteration
+
+    def throw(self, error: Any, value: object = None, traceback: object = None, /) -> NoReturn:
+        raise error
+
+    def close(self) -> None:
+        pass

@@ -3,6 +3,7 @@
 import io
 import math
 import os
+from email.message import Message
 from functools import partial
 from typing import Any, Protocol, TypeAlias
 
@@ -13,7 +14,7 @@ CHUNK = 256 * 1024
 
 
 class Reader(Protocol):
-    def read(self, size: int, /) -> bytes: ...
+    def read(self, size: int, /) -> bytes | str: ...
 
 
 class Writer(Protocol):
@@ -21,17 +22,29 @@ class Writer(Protocol):
 
 
 Path: TypeAlias = str | os.PathLike[str]
-Source: TypeAlias = bytes | bytearray | memoryview | Path | Reader
-"""The data itself as bytes, a path, or a binary file object, which is read from its position to its end."""
+Source: TypeAlias = bytes | bytearray | memoryview | Message | Path | Reader
+"""Bytes, an `EmailMessage`, a path, or a file object, which is read from its position to its end.
+
+A str is a path, unless it is PEM or has several lines.
+"""
 Output: TypeAlias = Path | Writer
 """A path, which is replaced atomically and gets mode 0600, or a binary file object."""
 
 
+def is_text(given: object) -> bool:
+    """Whether this is a str with data, rather than a path."""
+    return isinstance(given, str) and ("\n" in given.strip() or "-----BEGIN " in given)
+
+
+def _encode(text: str) -> bytes:
+    return text.encode(errors="surrogateescape")
+
+
 def input_path(given: Path) -> str:
     path = os.fsdecode(given)
-    if "\n" in path:
+    if "\n" in path or is_text(path):
         # The error of the file system would repeat the text, which may be confidential.
-        raise ValueError("a str is taken as a path, and this one has several lines: pass data as bytes")
+        raise ValueError("a str is taken as a path, and this one is PEM or has several lines: pass data as bytes")
     return path
 
 
@@ -39,18 +52,31 @@ def source(given: Source, limit: float = math.inf) -> Steps[bytes | str | Spool]
     """Converts `given` for the native module. Stops reading past `limit`, where the SDK refuses the data."""
     if isinstance(given, bytes | bytearray | memoryview):
         return bytes(given)
+    if isinstance(given, Message):
+        return (yield given.as_bytes)
+    if isinstance(given, str) and is_text(given):
+        return _encode(given)
     if isinstance(given, str | os.PathLike):
         return input_path(given)
-    if not hasattr(given, "read") or isinstance(given, io.TextIOBase):
-        raise TypeError(f"expected bytes, a path or a binary file object, not {type(given).__name__}")
+    if not hasattr(given, "read"):
+        raise TypeError(f"expected bytes, an EmailMessage, a path or a file object, not {type(given).__name__}")
     spool, size = Spool(), 0
     while size <= limit and (count := (yield partial(_copy_in, given, spool))):
         size += count
     return spool
 
 
+def exact_source(given: Source) -> Steps[bytes | str | Spool]:
+    """Like `source`, for content that is to be signed. Refuses text, whose bytes could only be guessed."""
+    if isinstance(given, io.TextIOBase):
+        raise TypeError(f"expected bytes, an EmailMessage, a path or a binary file object, not {type(given).__name__}")
+    return (yield from source(input_path(given) if isinstance(given, str) else given))
+
+
 def _copy_in(reader: Reader, spool: Spool) -> int:
     chunk = reader.read(CHUNK)
+    if isinstance(chunk, str) and isinstance(reader, io.TextIOBase):
+        chunk = _encode(chunk)
     if not isinstance(chunk, bytes | bytearray):
         raise TypeError(f"expected a blocking binary file object, but read() returned {type(chunk).__name__}")
     spool.write(bytes(chunk))
@@ -65,7 +91,9 @@ def output_path(output: Output, *inputs: object) -> str | None:
         return None
     path = os.fsdecode(output)
     for given in inputs:
-        if isinstance(given, str | os.PathLike) and os.path.isfile(path) and os.path.samefile(input_path(given), path):
+        if not isinstance(given, str | os.PathLike) or is_text(given):
+            continue
+        if os.path.isfile(path) and os.path.samefile(input_path(given), path):
             raise ValueError(f"the output would replace the input {path!r}")
     return path
 
