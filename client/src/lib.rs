@@ -64,6 +64,8 @@ pub mod diagnostic_report;
 pub mod draft;
 mod escape_control_characters;
 pub mod file_import;
+#[cfg(test)]
+mod fuzzing;
 pub mod identity;
 pub mod interrupt;
 #[doc(hidden)]

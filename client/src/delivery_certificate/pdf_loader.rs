@@ -38,6 +38,10 @@ impl CpuTimeBudget {
         bytes: usize,
         work: impl FnOnce(PdfLoader) -> Result<T, ReadError> + Send + 'static,
     ) -> Result<T, ReadError> {
+        #[cfg(test)]
+        if ON_THIS_THREAD.get() {
+            return work(PdfLoader { allowed: Duration::MAX });
+        }
         let allowed = self.0 + Duration::from_micros(bytes as u64 / 100);
         let (sender, receiver) = mpsc::channel();
         let (started, before) = (Instant::now(), processor_time(ClockId::ProcessCPUTime));
@@ -131,6 +135,12 @@ struct Room {
 thread_local! {
     /// Thread-local, because `lopdf`'s filter is a function pointer without state, called on the loading thread.
     static ROOM: Cell<Room> = const { Cell::new(Room { objects: 0, bytes: 0, time: Duration::ZERO }) };
+}
+
+#[cfg(test)]
+thread_local! {
+    /// For the fuzzer, which sees panics, memory and time only on its own thread.
+    pub(crate) static ON_THIS_THREAD: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Accepts objects while the budget lasts. Without this, thousands of streams could each be decompressed to

@@ -16,6 +16,8 @@
 
 mod cms;
 mod der;
+#[cfg(test)]
+mod fuzzing;
 mod generate;
 mod http;
 mod pdf;

@@ -32,7 +32,7 @@ enum Source {
 }
 
 /// What a source says.
-struct Answer {
+pub(super) struct Answer {
     is_revoked: bool,
     next_update: Option<Timestamp>,
 }
@@ -140,7 +140,7 @@ async fn ask(
 }
 
 /// `subject` is how the CertID of the request ends.
-fn read_ocsp(bytes: &[u8], subject: &[u8], issuer: &X509Certificate<'_>) -> Option<Answer> {
+pub(super) fn read_ocsp(bytes: &[u8], subject: &[u8], issuer: &X509Certificate<'_>) -> Option<Answer> {
     let mut response = elements(bytes).next()?.elements();
     response.next().filter(|status| status.content == [0])?;
     let basic = response.next()?.elements().next()?.elements().nth(1)?;
@@ -170,7 +170,7 @@ fn read_ocsp(bytes: &[u8], subject: &[u8], issuer: &X509Certificate<'_>) -> Opti
 }
 
 /// Without the issuer's certificate, the CRL's signature is left to the validator.
-fn read_crl(
+pub(super) fn read_crl(
     bytes: &[u8],
     certificate: &X509Certificate<'_>,
     issuer: Option<&X509Certificate<'_>>,

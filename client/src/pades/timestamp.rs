@@ -32,14 +32,7 @@ pub(super) async fn fetch(http: &HttpClient, url: &Url, message: &[u8]) -> Resul
     let answer = http.fetch(SERVICE, url, Some(("application/timestamp-query", request))).await?;
     let service = http::describe(SERVICE, url);
     let wrong = |cause: &str| Error::Unavailable(format!("{service} gave no valid time stamp: {cause}"));
-    let mut fields = elements(&answer).next().into_iter().flat_map(|response| response.elements());
-    let status =
-        fields.next().and_then(|info| info.elements().next()).filter(|status| status.is(Tag::Integer));
-    let token = match (status.map(|status| status.content), fields.next()) {
-        (Some([0 | 1]), Some(token)) => token.whole,
-        (Some(_), _) => return Err(wrong("the service rejected the time-stamp request")),
-        (None, _) => return Err(wrong("the answer is not an RFC 3161 response")),
-    };
+    let token = token_in(&answer).map_err(wrong)?;
     let checked = check(token, message).map_err(|cause| wrong(&cause))?;
     if checked.nonce != Some(nonce.as_slice()) {
         return Err(wrong("the time-stamp response is for another request"));
@@ -55,6 +48,18 @@ pub(super) async fn fetch(http: &HttpClient, url: &Url, message: &[u8]) -> Resul
     }
     let certificates = checked.signed.certificates.iter().map(|der| der.to_vec()).collect();
     Ok(TimestampToken { token: token.to_vec(), time: checked.time, certificates })
+}
+
+/// The unverified token in a service's response; the error is the cause.
+pub(super) fn token_in(answer: &[u8]) -> Result<&[u8], &'static str> {
+    let mut fields = elements(answer).next().into_iter().flat_map(|response| response.elements());
+    let status =
+        fields.next().and_then(|info| info.elements().next()).filter(|status| status.is(Tag::Integer));
+    match (status.map(|status| status.content), fields.next()) {
+        (Some([0 | 1]), Some(token)) => Ok(token.whole),
+        (Some(_), _) => Err("the service rejected the time-stamp request"),
+        (None, _) => Err("the answer is not an RFC 3161 response"),
+    }
 }
 
 /// A token that is valid under the certificate inside it.

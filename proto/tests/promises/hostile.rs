@@ -1,5 +1,6 @@
 //! Tests the formats against malicious input: every flipped bit is detected, and [`targets`] fuzzes each decoder.
 
+mod from_vectors;
 mod targets;
 
 use std::sync::LazyLock;

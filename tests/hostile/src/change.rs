@@ -66,7 +66,13 @@ pub(crate) enum Change {
     Cut(Index),
     Repeat(Index, u8, u16),
     Extreme(Index, u8, Index),
-    Splice { at: Index, of: Index, from: Index, to: Index },
+    Splice {
+        at: Index,
+        of: Index,
+        from: Index,
+        to: Index,
+    },
+    /// Edits a CBOR item, or inserts a word if the target has a dictionary.
     Item(Index, Edit),
     Line(Index, Index, u8),
     Number(Index, Index),
@@ -109,7 +115,7 @@ pub(crate) fn change() -> impl Strategy<Value = Change> {
 
 impl Change {
     /// Mutates `bytes`. Splices take their pieces from `seeds`.
-    pub(crate) fn apply(&self, bytes: &mut Vec<u8>, seeds: &[&[u8]]) {
+    pub(crate) fn apply(&self, bytes: &mut Vec<u8>, seeds: &[&[u8]], words: &[&[u8]]) {
         let length = bytes.len();
         let at = |place: &Index| place.index(length.max(1));
         match self {
@@ -148,6 +154,11 @@ impl Change {
                 let (from, to) = (from.index(other.len() + 1), to.index(other.len() + 1));
                 let piece = other.get(from.min(to)..from.max(to)).unwrap_or_default();
                 splice(bytes, place.index(length + 1), 0, piece);
+            }
+            Self::Item(place, _) if !words.is_empty() => {
+                let choice = place.index((length + 1) * words.len());
+                let word = words.get(choice % words.len()).copied().unwrap_or_default();
+                splice(bytes, choice / words.len(), 0, word);
             }
             Self::Item(place, edit) => {
                 if let Some(mut tree) = cbor::parse(bytes) {

@@ -42,18 +42,20 @@ const PIECES: [&[u8]; 24] = [
 ];
 
 /// Checks a target against every generated input pattern, at two sizes.
-pub(crate) fn check(target: &Target) -> Result<(), String> {
-    let longest = target.longest_input();
+pub(crate) fn check(target: &Target, is_long_run: bool) -> Result<(), String> {
+    let longest = target.longest_input() / if target.is_slow && !is_long_run { 16 } else { 1 };
     for shape in shapes(target) {
         let (small, large) = (shape.make(longest / 10), shape.make(longest));
-        for input in [&small, &large] {
-            target.check(input).map_err(|fault| {
+        let checked = |input: &[u8]| {
+            let mut result = Ok(true);
+            let time = crate::spent(|| result = target.check(input));
+            result.map(|_| time).map_err(|fault| {
                 format!("{}: {} bytes of {}: {fault}", target.name(), input.len(), shape.what)
-            })?;
-        }
-        let slow = time(target, &large);
-        // The best of some: a processor that was shared makes a short run look long.
-        if slow > SHORT && best(target, &large) > best(target, &small) * RATIO {
+            })
+        };
+        let (fast, slow) = (checked(&small)?, checked(&large)?);
+        // A suspicion is measured again: a processor that was shared makes a short run look long.
+        if slow > SHORT.max(fast * RATIO / 2) && best(target, &large) > best(target, &small) * RATIO {
             return Err(format!(
                 "{}: {} bytes of {} take {:?}, {} bytes take {:?}: more than linear",
                 target.name(),
@@ -95,6 +97,13 @@ fn shapes(target: &Target) -> Vec<Shape> {
             make: Box::new(|length| repeated(piece, length)),
         })
         .collect();
+    for &word in &target.words {
+        let start = target.seeds().first().cloned().unwrap_or_default();
+        shapes.push(Shape {
+            what: format!("seed 0 and {:?}", String::from_utf8_lossy(word)),
+            make: Box::new(move |length| [start.clone(), repeated(word, length)].concat()),
+        });
+    }
     for (place, seed) in target.seeds().iter().take(2).cloned().enumerate() {
         let whole = seed.clone();
         shapes.push(Shape {

@@ -12,7 +12,7 @@
 //!    those with `refused` must be rejected. Every other file is a regression input, named after its bug;
 //! 2. its **seeds**, which must be accepted;
 //! 3. **mutations** of the seeds and the corpus ([`plan`]): byte edits, CBOR edits with corrected outer lengths, text
-//!    edits, and splices of two seeds. A failing input is shrunk and saved in the corpus;
+//!    edits, keywords, and splices of two seeds. A failing input is shrunk and saved in the corpus;
 //! 4. **large inputs** ([`growth`]): 1 MiB, and a tenth of that.
 //!
 //! For any input, the decoder must
@@ -59,14 +59,19 @@ use std::time::{Duration, Instant};
 
 use rustix::time::{ClockId, clock_gettime};
 
-pub use target::{MAX_ERROR, Target};
+pub use target::{MAX_ERROR, Target, panic_message};
 
 /// Fuzzes all targets, and panics if any of them violates a rule.
 pub fn run(targets: Vec<Target>) {
     let effort = Effort::from_environment();
     let only = std::env::var("FAIRPOST_FUZZ_ONLY").unwrap_or_default();
     let chosen = targets.into_iter().filter(|target| target.name().contains(&only));
-    let faults: Vec<String> = chosen.filter_map(|target| effort.spend(&target).err()).collect();
+    let mut faults = Vec::new();
+    for target in chosen {
+        let time = spent(|| faults.extend(effort.spend(&target).err()));
+        let (name, executions) = (target.name(), target.executions.get());
+        println!("{name}: {executions} inputs in {time:.1?} of CPU time, seed {}", effort.seed);
+    }
     assert!(faults.is_empty(), "{}", faults.join("\n\n"));
 }
 
@@ -96,7 +101,6 @@ impl Effort {
     }
 
     fn spend(self, target: &Target) -> Result<(), String> {
-        let began = Instant::now();
         let corpus = corpus::read(target.name())?;
         for file in &corpus {
             target
@@ -120,7 +124,7 @@ impl Effort {
         }
         let seeds: Vec<&[u8]> =
             target.seeds().iter().chain(corpus.iter().map(|file| &file.bytes)).map(Vec::as_slice).collect();
-        let mut round = self.seed;
+        let (mut round, began) = (self.seed, Instant::now());
         loop {
             plan::try_all(target, &seeds, self.cases, round)?;
             if self.time.is_none_or(|time| began.elapsed() >= time) {
@@ -128,7 +132,7 @@ impl Effort {
             }
             round = round.wrapping_add(1);
         }
-        growth::check(target)
+        growth::check(target, self.time.is_some())
     }
 }
 

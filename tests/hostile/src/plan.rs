@@ -17,13 +17,13 @@ pub(crate) fn try_all(target: &Target, seeds: &[&[u8]], cases: u32, round: u64) 
     let mut runner = TestRunner::new_with_rng(config, rng(target.name(), round));
     let plans = (any::<Index>(), prop::collection::vec(change(), 0..5));
     let outcome = runner.run(&plans, |(seed, changes)| {
-        let bytes = make(seeds, &seed, &changes);
+        let bytes = make(target, seeds, &seed, &changes);
         target.check(&bytes).map(drop).map_err(TestCaseError::fail)
     });
     match outcome {
         Ok(()) => Ok(()),
         Err(TestError::Fail(fault, (seed, changes))) => {
-            let bytes = make(seeds, &seed, &changes);
+            let bytes = make(target, seeds, &seed, &changes);
             let path = corpus::keep(target.name(), &bytes);
             let path = path.map_or("which could not be kept".to_owned(), |path| path.display().to_string());
             Err(format!(
@@ -36,10 +36,10 @@ pub(crate) fn try_all(target: &Target, seeds: &[&[u8]], cases: u32, round: u64) 
     }
 }
 
-fn make(seeds: &[&[u8]], seed: &Index, changes: &[Change]) -> Vec<u8> {
+fn make(target: &Target, seeds: &[&[u8]], seed: &Index, changes: &[Change]) -> Vec<u8> {
     let mut bytes = if seeds.is_empty() { Vec::new() } else { seed.get(seeds).to_vec() };
     for change in changes {
-        change.apply(&mut bytes, seeds);
+        change.apply(&mut bytes, seeds, &target.words);
         bytes.truncate(MAX_BYTES);
     }
     bytes

@@ -11,7 +11,7 @@ fn fault(target: Target) -> String {
     let seeds: Vec<&[u8]> = target.seeds().iter().map(Vec::as_slice).collect();
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../corpus").join(target.name());
     let found = crate::plan::try_all(&target, &seeds, EFFORT.cases, EFFORT.seed);
-    let found = found.and_then(|()| growth::check(&target));
+    let found = found.and_then(|()| growth::check(&target, false));
     if folder.exists() {
         std::fs::remove_dir_all(folder).unwrap();
     }
@@ -37,6 +37,13 @@ fn a_panic_behind_an_outer_length_is_found_and_shrunk() {
     });
     let fault = fault(target.seed(nested()));
     assert!(fault.contains("panicked: two bytes"), "{fault}");
+}
+
+#[test]
+fn a_panic_behind_a_keyword_is_found() {
+    let target = Target::lenient("rules-keyword", |bytes| assert!(bytes != b"<second>", "keyword"));
+    let fault = fault(target.seed(*b"<>").dictionary(b"first|second"));
+    assert!(fault.contains("panicked: keyword"), "{fault}");
 }
 
 #[test]
@@ -68,7 +75,8 @@ fn quadratic_work_on_long_lists_is_found() {
         (0..steps * steps).for_each(|step| _ = std::hint::black_box(step));
         Ok(())
     });
-    let fault = growth::check(&target.seed([0x81, 0]).longest(200_000).memory(1000, 1 << 20)).unwrap_err();
+    let fault =
+        growth::check(&target.seed([0x81, 0]).longest(200_000).memory(1000, 1 << 20), false).unwrap_err();
     assert!(fault.contains("item 0 of seed 0") && fault.contains("more than linear"), "{fault}");
 }
 

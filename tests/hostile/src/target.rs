@@ -1,5 +1,7 @@
 //! Defines a fuzz target: a decoder, and the rules that it must obey for any input.
 
+use std::cell::Cell;
+use std::convert::Infallible;
 use std::fmt::Display;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
@@ -19,6 +21,10 @@ pub struct Target {
     factor: u64,
     constant: u64,
     longest: usize,
+    pub(crate) words: Vec<&'static [u8]>,
+    pub(crate) is_slow: bool,
+    /// How many inputs it has checked.
+    pub(crate) executions: Cell<u64>,
 }
 
 impl Target {
@@ -35,15 +41,45 @@ impl Target {
         Self::of(name, Box::new(move |bytes| decode(bytes).map(Some).map_err(|error| error.to_string())))
     }
 
+    /// Creates a target for a parser that has no error messages, because it reads what it can.
+    pub fn lenient<T>(name: &'static str, parse: impl Fn(&[u8]) -> T + 'static) -> Self {
+        Self::new(name, move |bytes| Ok::<_, Infallible>(std::hint::black_box(parse(bytes))))
+    }
+
     fn of(name: &'static str, decode: Decode) -> Self {
         let (factor, constant) = (8, 256 << 10);
-        Self { name, decode, seeds: Vec::new(), places: Vec::new(), factor, constant, longest: 1 << 20 }
+        Self {
+            name,
+            decode,
+            seeds: Vec::new(),
+            places: Vec::new(),
+            factor,
+            constant,
+            longest: 1 << 20,
+            words: Vec::new(),
+            is_slow: false,
+            executions: Cell::new(0),
+        }
     }
 
     /// Adds a valid input to mutate.
     #[must_use]
     pub fn seed(mut self, bytes: impl Into<Vec<u8>>) -> Self {
         self.seeds.push(bytes.into());
+        self
+    }
+
+    /// Adds the format's keywords, separated by `|`. Mutations insert them, and large inputs repeat them.
+    #[must_use]
+    pub fn dictionary(mut self, words: &'static [u8]) -> Self {
+        self.words.extend(words.split(|byte| *byte == b'|'));
+        self
+    }
+
+    /// Marks a slow decoder. Except in long runs, its large inputs have a sixteenth of their size.
+    #[must_use]
+    pub const fn slow(mut self) -> Self {
+        self.is_slow = true;
         self
     }
 
@@ -93,6 +129,7 @@ impl Target {
 
     /// Decodes `bytes`. Returns whether they were accepted, or an error that names the violated rule.
     pub(crate) fn check(&self, bytes: &[u8]) -> Result<bool, String> {
+        self.executions.set(self.executions.get() + 1);
         let mut outcome = None;
         let memory = allocation_counter::measure(|| {
             // A panic within would leave the counter one level too deep.
@@ -100,7 +137,7 @@ impl Target {
         });
         let outcome = match outcome {
             Some(Ok(outcome)) => outcome,
-            Some(Err(panic)) => return Err(format!("panicked: {}", said(panic.as_ref()))),
+            Some(Err(panic)) => return Err(format!("panicked: {}", panic_message(panic.as_ref()))),
             None => return Err("was not run".to_owned()),
         };
         let most = self.factor * bytes.len() as u64 + self.constant;
@@ -152,7 +189,8 @@ fn names_offset(text: &str) -> bool {
     false
 }
 
-fn said(panic: &(dyn std::any::Any + Send)) -> &str {
+/// Returns the message of a caught panic.
+pub fn panic_message(panic: &(dyn std::any::Any + Send)) -> &str {
     let text = panic.downcast_ref::<String>().map(String::as_str);
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("something that is no text")
 }

@@ -292,3 +292,35 @@ async fn unread_rejections_are_bounded() {
     let rejected = shedder.rejected.load(Ordering::Relaxed);
     assert!((1..=(MAX_UNSENT + 2000) / rejection(1).len()).contains(&rejected), "{rejected}");
 }
+
+mod fuzzing {
+    use fairpost_hostile::{Target, run};
+
+    use super::*;
+
+    /// Returns how many calls an overloaded server rejects among these frames.
+    async fn rejected(frames: &[u8]) -> usize {
+        let (mut client, mut server, shedder) = overloaded(4 << 20).await;
+        client.write_all(frames).await.unwrap();
+        client.shutdown().await.unwrap();
+        drop(tokio::io::copy(&mut server, &mut tokio::io::sink()).await);
+        shedder.rejected.load(Ordering::Relaxed)
+    }
+
+    #[test]
+    fn http2_frames() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let seed = [
+            unary(3, b"rejected"),
+            frame(RST_STREAM, 0, 3, &[0; 4]),
+            unary(5, b"passed"),
+            frame(HEADERS, PADDED | PRIORITY, 7, &[1, 0, 0, 0, 0, 9, 0x83, 0]),
+            frame(CONTINUATION, END_HEADERS, 7, &[0x84]),
+            frame(WINDOW_UPDATE, 0, 7, &[0, 0, 0, 1]),
+        ]
+        .concat();
+        assert_eq!(runtime.block_on(rejected(&seed)), 1);
+        let target = Target::lenient("http2-frames", move |frames| runtime.block_on(rejected(frames)));
+        run(vec![target.seed(seed).memory(8, 2 << 20).slow()]);
+    }
+}
