@@ -218,7 +218,7 @@ mod tests {
                 // The runtime ends, and waits for this thread.
                 let _ = ends.recv();
                 let own = std::process::id().to_string();
-                assert!(Command::new("kill").args(["-USR1", &own]).status().unwrap().success());
+                assert!(Command::new("sh").args(["-c", "kill -USR1 $0", &own]).status().unwrap().success());
                 // No thread is yet to hear it, and none is at it: as long as one is, the signal is blocked there.
                 let of_it = 1_u64 << (SignalKind::user_defined1().as_raw_value() - 1);
                 let is_over = |status: &str| {

@@ -38,8 +38,8 @@ def main():
     def passes(name):
         check, programs = PARTS[name]
         if missing := [program for program in programs if not shutil.which(program)]:
-            say(f"NOT CHECKED: {name}, because the PATH lacks {' and '.join(missing)}, and there is no micromamba")
-            return True
+            say(f"FAILED: {name} cannot run: the PATH lacks {' and '.join(missing)}, and there is no micromamba")
+            return False
         began, directory = time.monotonic(), work / name
         directory.mkdir()
         try:

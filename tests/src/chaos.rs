@@ -277,7 +277,7 @@ impl Mix {
 fn send(process: Option<u32>, signal: &str) {
     let Some(process) = process else { return };
     // It may have ended.
-    let _ = std::process::Command::new("kill").args([&format!("-{signal}"), &process.to_string()]).status();
+    let _ = crate::kill().args([&format!("-{signal}"), &process.to_string()]).status();
 }
 
 /// What parties ask of these exchanges: two things of each, through any two nodes.

@@ -299,7 +299,7 @@ impl Cluster {
     /// Sends a node a signal by name, for example TERM, STOP or CONT.
     pub fn signal(&mut self, index: usize, signal: &str) -> anyhow::Result<()> {
         let process = self.node(index)?.process.as_ref().context("the node does not run")?;
-        let sent = Command::new("kill").args([&format!("-{signal}"), &process.id().to_string()]).status()?;
+        let sent = crate::kill().args([&format!("-{signal}"), &process.id().to_string()]).status()?;
         ensure!(sent.success(), "kill -{signal} failed");
         Ok(())
     }

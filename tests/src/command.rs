@@ -69,7 +69,7 @@ fn ended_in(process: Child, limit: Duration) -> anyhow::Result<Output> {
     let guard = std::thread::spawn(move || {
         let late = is_over.recv_timeout(limit) == Err(RecvTimeoutError::Timeout);
         if late {
-            let _ = std::process::Command::new("kill").args(["-KILL", &id.to_string()]).status();
+            let _ = kill().args(["-KILL", &id.to_string()]).status();
         }
         late
     });
@@ -79,6 +79,13 @@ fn ended_in(process: Child, limit: Duration) -> anyhow::Result<Output> {
         bail!("process {id} had not ended after {limit:?}: {output:?}");
     }
     Ok(output?)
+}
+
+/// The shell's built-in `kill`. A minimal system has no program of that name.
+pub fn kill() -> std::process::Command {
+    let mut command = std::process::Command::new("sh");
+    command.args(["-c", "kill \"$@\"", "kill"]);
+    command
 }
 
 #[cfg(test)]

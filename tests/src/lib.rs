@@ -22,7 +22,7 @@ pub mod rogue_cluster;
 mod wait_for_proofs;
 
 pub use cluster::{Cluster, DEADLINE, Node, Settings, beginning, begun, binary, eventually, within};
-pub use command::{CommandOutput, ended, run};
+pub use command::{CommandOutput, ended, kill, run};
 pub use fill::{FillOptions, FillReport, bytes_in, disk_usage, fill, fill_with_tokens, open_ledger};
 pub use memory_usage::{MeasuredRun, measure, peak_memory};
 pub use people::{FraudulentMail, Parties, certified, mail, open, prove};

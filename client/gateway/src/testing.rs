@@ -83,7 +83,10 @@ impl Provider {
              clusters = [{{ name = 'one', trust = 'cluster.trust' }}]\n{more}\n"
         );
         std::fs::write(&path, text).unwrap();
-        Config::read(&path).unwrap()
+        let mut config = Config::read(&path).unwrap();
+        // No test may depend on the Internet. Directories that the configuration names are still asked.
+        config.cards.ask_providers = false;
+        config
     }
 
     /// Opens a gateway. All gateways of one provider share their database and files.

@@ -89,6 +89,7 @@ fn main() {
         }
         println!("      {}", trace.end);
     }
+    std::process::exit(i32::from(!checker.discoveries().is_empty()));
 }
 
 fn draw(folder: &Path) {

@@ -28,8 +28,6 @@ use crate::command::ended;
 
 /// Set in the process inside.
 const INSIDE: &str = "FAIRPOST_SANDBOX";
-/// Set this by hand to 1 where no namespaces can be had; the tests that need them then do nothing, and say so.
-const NONE: &str = "FAIRPOST_NO_NETNS";
 /// Where a sandbox has its files: nothing is ever there outside of one.
 const SCRATCH: &str = "/tmp/fairpost-sandbox";
 /// How much memory the files may take.
@@ -55,10 +53,6 @@ pub fn sandboxed(test: &str, limit: Duration, scenario: impl Future<Output = any
         if let Err(error) = inside(test, limit, scenario) {
             panic!("{error:#}");
         }
-        return;
-    }
-    if std::env::var(NONE).is_ok_and(|set| set == "1") {
-        println!("{test}: NOT RUN, because {NONE}=1 is set");
         return;
     }
     let _place = place();
@@ -95,15 +89,12 @@ fn outside(test: &str, limit: Duration) -> anyhow::Result<()> {
         let found = Command::new(tool).arg("--help").stdout(Stdio::null()).stderr(Stdio::null()).status();
         found.with_context(|| format!("{tool} is missing; `tools/setup test` installs it"))?;
     }
-    ensure!(
-        Path::new("/dev/net/tun").exists(),
-        "there is no /dev/net/tun: this kernel gives no TUN devices; {NONE}=1 leaves these tests out"
-    );
+    ensure!(Path::new("/dev/net/tun").exists(), "there is no /dev/net/tun: this kernel gives no TUN devices");
     let unshare = ["--net", "--mount", "--pid", "--fork", "--mount-proc", "--kill-child"];
     let try_it = Command::new("unshare").args(unshare).arg("true").output()?;
     ensure!(
         try_it.status.success(),
-        "no namespaces can be had here (root is needed): {}; {NONE}=1 leaves these tests out",
+        "no namespaces can be had here (root is needed): {}",
         String::from_utf8_lossy(&try_it.stderr)
     );
     std::fs::create_dir_all(SCRATCH)?;

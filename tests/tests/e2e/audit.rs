@@ -407,7 +407,7 @@ async fn an_interrupted_command_says_so(cluster: &mut Cluster, desk: &Desk) {
     // One at a time writes to a file.
     let busy = desk.fails(75, "evidence export --dir % --node n3 --out @late").await;
     assert!(busy.contains("another export is writing"), "{busy}");
-    assert!(Command::new("kill").args(["-INT", &id]).status().unwrap().success());
+    assert!(fairpost_tests::kill().args(["-INT", &id]).status().unwrap().success());
     let output = ended(export).unwrap();
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.code() == Some(75) && said.contains("interrupted"), "{said}");
@@ -440,7 +440,7 @@ async fn an_audit_that_is_ended_leaves_no_log(desk: &Desk, signal: &str) {
         folder.join("n1.evidence").exists().then_some(())
     });
     fetched.await.unwrap();
-    assert!(Command::new("kill").args([signal, &audit.id().to_string()]).status().unwrap().success());
+    assert!(fairpost_tests::kill().args([signal, &audit.id().to_string()]).status().unwrap().success());
     let output = ended(audit).unwrap();
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     assert!(output.status.code() == Some(75) && said.contains("interrupted"), "{signal}: {output:?}");

@@ -25,7 +25,7 @@ fn started(folder: &Path, hangup: &str) -> (Child, impl Iterator<Item = String>)
 }
 
 fn signal(demo: &Child, name: &str) {
-    assert!(Command::new("kill").args([name, &demo.id().to_string()]).status().unwrap().success());
+    assert!(fairpost_tests::kill().args([name, &demo.id().to_string()]).status().unwrap().success());
 }
 
 fn server_pid(line: &str) -> Option<u32> {
@@ -72,7 +72,7 @@ fn closing_the_terminal_stops_the_servers() {
     let command = |id: &u32| fs::read_to_string(format!("/proc/{id}/cmdline")).unwrap_or_default();
     let left: Vec<&u32> = servers.iter().filter(|id| command(id).contains(name)).collect();
     for id in &left {
-        let _ = Command::new("kill").args(["-KILL", &id.to_string()]).status();
+        let _ = fairpost_tests::kill().args(["-KILL", &id.to_string()]).status();
     }
     assert!(servers.len() == 4 && left.is_empty(), "{left:?} of {servers:?} still run: {output:?}");
     assert_eq!(output.status.code(), Some(1), "{output:?}");

@@ -149,7 +149,7 @@ async fn interrupted(cluster: &Cluster, here: &Path) {
         .unwrap();
     // The first connection is the doctor's; that it came says that the command is at work.
     let (_held, _) = silent.accept().await.unwrap();
-    let signal = Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap();
+    let signal = fairpost_tests::kill().args(["-INT", &child.id().to_string()]).status().unwrap();
     assert!(signal.success());
     let status = child.wait().unwrap();
     assert_eq!(status.code(), Some(130), "{status:?}");
@@ -173,7 +173,7 @@ fn an_interrupted_init_leaves_no_half_cluster() {
         assert!(child.try_wait().unwrap().is_none(), "it ended without a folder");
         std::thread::yield_now();
     }
-    assert!(Command::new("kill").args(["-INT", &child.id().to_string()]).status().unwrap().success());
+    assert!(fairpost_tests::kill().args(["-INT", &child.id().to_string()]).status().unwrap().success());
     let status = child.wait().unwrap();
     let made = cluster.join("cluster.proposal").exists();
     assert!(made && status.success(), "{status:?}, and the proposal is there: {made}");

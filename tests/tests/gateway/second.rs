@@ -40,7 +40,7 @@ fn lines_of_the_manual(database: &str, endpoint: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn two_gateways_lose_and_double_nothing() {
     let database = postgres::Server::start();
-    let Some(files) = seaweed::Server::start("certified", "key", "secret") else { return };
+    let files = seaweed::Server::start("certified", "key", "secret");
     let keys = lines_of_the_manual(&database.address("postgres"), &files.endpoint);
     let login = [("AWS_ACCESS_KEY_ID", "key"), ("AWS_SECRET_ACCESS_KEY", "secret")];
     let login = login.map(|(name, value)| (name.into(), value.into())).to_vec();

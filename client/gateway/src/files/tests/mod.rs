@@ -177,7 +177,7 @@ async fn a_bucket_that_cannot_be_used_is_named() {
 
 #[tokio::test]
 async fn a_real_s3_server_keeps_files() {
-    let Some(server) = seaweed::Server::start("mails", "key", "secret") else { return };
+    let server = seaweed::Server::start("mails", "key", "secret");
     let place = |bucket: &str| format!("s3://{bucket}?endpoint={}", server.endpoint);
     check_place(&open_bucket(&place("mails")).await.unwrap()).await;
     let stranger = Keys::Known(Credentials::new("key", "wrong"));

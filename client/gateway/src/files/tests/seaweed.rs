@@ -17,15 +17,9 @@ pub(crate) struct Server {
 
 impl Server {
     /// Starts a server with an empty bucket that `key` and `secret` can access. Storing the first file takes about 20
-    /// s, because the server waits for volumes from a previous run. Prints a notice and returns `None` if SeaweedFS is
-    /// not installed: Debian does not package it.
-    pub(crate) fn start(bucket: &str, key: &str, secret: &str) -> Option<Self> {
-        let Some(program) = find_program() else {
-            eprintln!(
-                "SeaweedFS is not installed (conda-forge: seaweedfs): only a server made for the tests was tried"
-            );
-            return None;
-        };
+    /// s, because the server waits for volumes from a previous run.
+    pub(crate) fn start(bucket: &str, key: &str, secret: &str) -> Self {
+        let program = find_program().expect("SeaweedFS is missing: run `tools/setup test`");
         let folder = tempfile::tempdir().unwrap();
         let config = serde_json::json!({ "identities": [{
             "name": "gateway",
@@ -43,7 +37,7 @@ impl Server {
             made.args(["--user", &format!("{key}:{secret}"), &format!("{endpoint}/{bucket}")]).output();
         let made = made.unwrap();
         assert!(made.status.success(), "{made:?}");
-        Some(Self { _folder: folder, process, endpoint })
+        Self { _folder: folder, process, endpoint }
     }
 }
 
