@@ -174,6 +174,7 @@ impl RogueCluster {
         exchanges: &mut [&mut SealedMail],
         seen: &[(ExchangeId, Verdict)],
     ) -> anyhow::Result<Observations> {
+        crate::rogue::checking();
         let known = Box::pin(look(self, exchanges, seen)).await?;
         let violations = judge(&known);
         if violations.is_empty() {

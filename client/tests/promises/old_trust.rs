@@ -127,15 +127,9 @@ async fn every_command_works_with_the_first_trust() {
         "proof --identity sender.id --output proof sealed.eml",
     ];
     for (number, line) in lines.into_iter().enumerate() {
-        // Each starts without a cache. Commands that also work offline wait only briefly, which a busy machine may
-        // miss.
+        // Each starts without a cache.
         let state = format!("state-{number}");
-        let mut output = run(line, &state).await;
-        for _ in 0..10 {
-            if !output.status.success() {
-                output = run(line, &state).await;
-            }
-        }
+        let output = run(line, &state).await;
         assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
         let cached = trust::newest(&folder.join(state).join("fairpost"), first.clone());
         assert_eq!(cached.view().epoch(), 2, "{line}");

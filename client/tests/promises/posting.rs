@@ -34,16 +34,11 @@ async fn too_few_servers_prove_no_posting() {
     let world = World::new();
     let _nodes = world.serve([Honest, Dead, Honest, WrongToken]);
     let mail = world.sealed_mail(Protocol::Cmp2);
-    // The call always takes its whole time. On a busy machine the first second may pass before any node has answered.
-    for seconds in [1, 10, 100] {
-        let options = Options { deadline: Duration::from_secs(seconds), ..Options::default() };
-        let client = Client::new(world.trust.clone(), options).unwrap();
-        let error = client.post(&world.sender, &mail).await.unwrap_err().to_string();
-        if error.contains("the server's confirmation does not verify") {
-            return;
-        }
-        assert!(seconds < 100, "{error}");
-    }
+    // The call always takes its whole time, in which a busy machine must have heard the nodes.
+    let options = Options { deadline: Duration::from_secs(10), ..Options::default() };
+    let client = Client::new(world.trust.clone(), options).unwrap();
+    let error = client.post(&world.sender, &mail).await.unwrap_err().to_string();
+    assert!(error.contains("the server's confirmation does not verify"), "{error}");
 }
 
 fn fairpost(folder: &Path, arguments: &[&str]) -> Output {

@@ -235,12 +235,21 @@ impl Leadership {
         entries: Vec<Entry>,
         committed: Option<LogId>,
     ) -> anyhow::Result<Result<AppendResponse, Error>> {
+        let attack = self.premise.as_ref().filter(|_| !entries.is_empty() || committed.is_some());
+        if let Some(premise) = attack {
+            premise.attacks().await;
+        }
         let request =
             AppendRequest { vote: self.vote, prev_log_id: before, entries, leader_commit: committed };
         let follower = self.followers.get(&(node as u64)).context("no such follower")?;
         let (answer, said) = oneshot::channel();
         follower.send((request, answer)).await.ok().context("it leads no more")?;
-        Ok(within("a follower's answer", said).await??)
+        let answer = within("a follower's answer", said).await??;
+        // The lease may have run out on the way, and then the follower has not looked at the entries.
+        if let (Some(premise), Ok(AppendResponse::HigherVote(_))) = (attack, &answer) {
+            premise.attacks().await;
+        }
+        Ok(answer)
     }
 
     /// Sends a follower this entry as committed. Fails unless the follower accepts it.

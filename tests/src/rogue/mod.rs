@@ -53,7 +53,8 @@ use exchange_service::{ClientHandler, nobody};
 pub use log_branch::{BranchEntry, LogBranch, place};
 pub use peer_services::{ForwardedBatch, decided};
 use peer_services::{GrantSigner, RogueServices, ShareHandler};
-pub use scenario_retry::{LEASE, scripted};
+pub(crate) use scenario_retry::checking;
+pub use scenario_retry::{LEASE, not_injected, scripted};
 pub use sign::ShareOrToken;
 pub use traffic_log::{ShareSource, TrafficLog};
 

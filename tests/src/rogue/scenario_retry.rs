@@ -1,9 +1,11 @@
-//! Restarts scenarios in which the rogue must be leader, when a slow machine costs it the leadership.
+//! Repeats a scenario whose attack could not be carried out, because a slow machine cost the rogue its leadership.
 //!
-//! Such a scenario has a premise: the rogue is elected, and its heartbeats arrive until it deliberately falls silent.
-//! Timers run in real time, so an honest member can be elected first, or while the machine stalls. The scenario is then
-//! aborted before it observes any effect of that, and restarted. A failure while the premise is intact is never
-//! retried.
+//! Timers run in real time, so an honest member can be elected before the rogue, or while the machine stalls.
+//!
+//! - Until the attack begins, either of these restarts the scenario.
+//! - After that, only a further step of the attack does, if it comes too late. So the effects of a complete attack are
+//!   always checked.
+//! - A panic or an error is never retried, and a scenario whose attack never takes place fails.
 
 use std::future::{pending, poll_fn};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -12,26 +14,41 @@ use std::time::{Duration, Instant};
 
 /// The leader lease: how long after hearing from their leader the honest members of a test cluster elect nobody.
 pub const LEASE: Duration = Duration::from_secs(2);
-/// How often a story is told at most. The last time it is told to its end, whatever happens.
-const TELLINGS: usize = 6;
+const ATTEMPTS: usize = 6;
+const STALLED: &str = "the machine stood still while the rogue led";
 
 tokio::task_local! {
     static PREMISE: LeadershipMonitor;
 }
 
-/// Runs a scenario, and restarts it from the beginning if its premise is broken.
+/// Runs a scenario, and restarts it if its attack does not take place.
+///
+/// # Panics
+///
+/// If that happens every time.
+#[allow(clippy::panic, reason = "a test fails by panicking")]
 pub async fn scripted<T>(mut story: impl AsyncFnMut() -> T) -> T {
-    for _ in 1..TELLINGS {
+    for _ in 0..ATTEMPTS {
         let premise = LeadershipMonitor::default();
         // Looked at before each step of the story, and only then: so it needs no waker.
         let broken = poll_fn(|_| premise.broken().map_or(Poll::Pending, Poll::Ready));
         tokio::select! {
             biased;
-            why = broken => println!("the story is told again: {why}"),
+            why = broken => println!("the attack did not take place: {why}"),
             told = PREMISE.scope(premise.clone(), Box::pin(story())) => return told,
         }
     }
-    Box::pin(story()).await
+    panic!("the attack did not take place in {ATTEMPTS} attempts")
+}
+
+/// Ends this attempt of a [`scripted`] scenario, which has found that its attack did not take place.
+pub async fn not_injected(why: &'static str) {
+    PREMISE.get().restart(why).await
+}
+
+/// Records that the scenario begins to check the effects of its attack.
+pub(crate) fn checking() {
+    LeadershipMonitor::current().iter().for_each(|premise| premise.state().has_attacked = true);
 }
 
 /// Tracks whether the rogue is leader as the scenario assumes. Clones share their state.
@@ -41,6 +58,9 @@ pub(super) struct LeadershipMonitor(Arc<Mutex<State>>);
 #[derive(Default)]
 struct State {
     broken: Option<&'static str>,
+    has_attacked: bool,
+    /// Whether the rogue's lease has run out, so that the others were free to elect another leader.
+    has_lapsed: bool,
     /// While the rogue leads: when it sent the newest message whose call has ended.
     heard: Option<Instant>,
 }
@@ -53,7 +73,20 @@ impl LeadershipMonitor {
 
     /// Records that an honest member was elected instead of the rogue. Never returns, so the scenario goes no further.
     pub(super) async fn overtaken<T>(&self) -> T {
-        self.state().broken = Some("an honest member was elected before the rogue");
+        self.restart("an honest member was elected before the rogue").await
+    }
+
+    /// Records a step of the attack. Never returns if the rogue's lease has run out.
+    pub(super) async fn attacks(&self) {
+        let has_lapsed = self.state().has_lapsed;
+        if has_lapsed {
+            return self.restart(STALLED).await;
+        }
+        self.state().has_attacked = true;
+    }
+
+    async fn restart<T>(&self, why: &'static str) -> T {
+        self.state().broken = Some(why);
         tokio::task::yield_now().await;
         pending().await
     }
@@ -76,16 +109,15 @@ impl LeadershipMonitor {
     }
 
     fn broken(&self) -> Option<&'static str> {
-        self.state().broken
+        let state = self.state();
+        state.broken.or((state.has_lapsed && !state.has_attacked).then_some(STALLED))
     }
 
     /// An election takes all honest members of a stage, so none comes about while one of them has heard the rogue
     /// within the lease.
     fn state(&self) -> MutexGuard<'_, State> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if state.heard.is_some_and(|heard| heard.elapsed() >= LEASE) {
-            state.broken = Some("the machine stood still while the rogue led");
-        }
+        state.has_lapsed |= state.heard.is_some_and(|heard| heard.elapsed() >= LEASE);
         state
     }
 }
@@ -94,31 +126,59 @@ impl LeadershipMonitor {
 mod tests {
     use super::*;
 
-    /// How often a story is begun, and how often it gets past what happens in it.
-    async fn tellings(happens: impl AsyncFn(&LeadershipMonitor)) -> (usize, usize) {
-        let (mut begun, mut ended) = (0, 0);
+    /// How many attempts a scenario takes if this happens in the first.
+    async fn attempts(happens: impl AsyncFn(&LeadershipMonitor)) -> usize {
+        let mut begun = 0;
         scripted(async || {
             begun += 1;
-            if let Some(premise) = LeadershipMonitor::current() {
-                happens(&premise).await;
+            if begun == 1 {
+                happens(&PREMISE.get()).await;
             }
             tokio::task::yield_now().await;
-            ended += 1;
         })
         .await;
-        (begun, ended)
+        begun
+    }
+
+    fn stall(premise: &LeadershipMonitor) {
+        premise.leads(Instant::now().checked_sub(LEASE).unwrap());
+        // Neither a late answer nor the reign's end makes up for it.
+        premise.heard(Instant::now());
+        premise.resigns();
     }
 
     #[tokio::test]
-    async fn only_a_broken_premise_has_stories_retold() {
-        assert_eq!(tellings(async |_| {}).await, (1, 1));
-        assert_eq!(tellings(async |premise| premise.overtaken().await).await, (TELLINGS, 1));
-        let stood_still = async |premise: &LeadershipMonitor| {
-            premise.leads(Instant::now().checked_sub(LEASE).unwrap());
-            // Neither a late answer nor the reign's end makes up for it.
-            premise.heard(Instant::now());
-            premise.resigns();
-        };
-        assert_eq!(tellings(stood_still).await, (TELLINGS, 1));
+    async fn only_an_incomplete_attack_is_repeated() {
+        assert_eq!(attempts(async |_| {}).await, 1);
+        assert_eq!(attempts(async |premise| premise.overtaken().await).await, 2);
+        assert_eq!(attempts(async |premise| stall(premise)).await, 2);
+        for (is_complete, expected) in [(true, 1), (false, 2)] {
+            let attack = async |premise: &LeadershipMonitor| {
+                premise.attacks().await;
+                stall(premise);
+                if !is_complete {
+                    premise.attacks().await;
+                }
+            };
+            assert_eq!(attempts(attack).await, expected);
+        }
+    }
+
+    #[tokio::test]
+    #[should_panic(expected = "violated")]
+    async fn a_violation_after_a_stall_is_reported() {
+        attempts(async |premise| {
+            checking();
+            stall(premise);
+            tokio::task::yield_now().await;
+            panic!("violated");
+        })
+        .await;
+    }
+
+    #[tokio::test]
+    #[should_panic(expected = "did not take place in 6 attempts")]
+    async fn a_scenario_without_its_attack_fails() {
+        scripted(async || not_injected("never").await).await;
     }
 }

@@ -16,7 +16,7 @@ use fairpost_tests::{Cluster, Parties, Settings, mail};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_no_honest_party_sends_is_refused_by_name_and_decides_nothing() {
-    let mut cluster = Cluster::start(Settings::default()).await.unwrap();
+    let mut cluster = Cluster::start(Settings { patient: true, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
     callers::only_those_who_may_are_let_in(&cluster).await;
     callers::what_makes_no_entry_holds_up_nothing(&cluster, &people).await;

@@ -84,9 +84,13 @@ async fn a_cluster_outlives_all_its_disks() {
     let brief = || people.seal(&lost, Protocol::Cmp1, Span::from_seconds(10)).unwrap();
     let decided = eventually("two verdicts in time", async || {
         let (mut released, withdrawn) = (brief(), brief());
-        open(&old, &people, &mut released).await.ok()?;
-        let verdict = old.withdraw(&people.sender, &withdrawn).await.ok()?.verdict;
-        (verdict == Verdict::Withdrawn).then_some((released, withdrawn))
+        let opened = open(&old, &people, &mut released).await;
+        let outcome = old.withdraw(&people.sender, &withdrawn).await;
+        (fairpost::now() < released.terms().expires).then(|| {
+            opened.unwrap();
+            assert_eq!(outcome.unwrap().verdict, Verdict::Withdrawn);
+            (released, withdrawn)
+        })
     });
     let ((released, withdrawn), unseen) = (decided.await.unwrap(), brief());
 

@@ -67,7 +67,7 @@ fn counted(metrics: &str, name: &str) -> f64 {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_that_does_nothing_is_replaced() {
     let story = async {
-        let mut cluster = Cluster::make(Settings::default()).unwrap();
+        let mut cluster = Cluster::make(Settings { patient: true, ..Settings::default() }).unwrap();
         cluster.limit(|limits| limits.request_millis = ALONE.as_millis() as u64).unwrap();
         for node in 0..4 {
             cluster.launch(node).unwrap();
@@ -86,8 +86,8 @@ async fn a_leader_that_does_nothing_is_replaced() {
         };
         let client = Client::new(cluster.trust.clone(), options).unwrap();
         let (liar, term) = (&cluster.nodes[LIAR].name, Cell::new(TERM));
-        // Whether the liar was replaced because two suspected it, of which all have heard.
-        let suspected = async || {
+        // The liar is replaced because two suspected it, of which all have heard.
+        let judged = async {
             let followed = async || {
                 for node in 0..LIAR {
                     let status = cluster.status(node).await.ok()?;
@@ -110,11 +110,7 @@ async fn a_leader_that_does_nothing_is_replaced() {
                 heard &= counted(&metrics, "fairpost_suspicions_total") >= 2.0;
                 replaced += counted(&metrics, "fairpost_leaders_replaced_total");
             }
-            heard && replaced >= 2.0
-        };
-        let judged = async {
-            // On a busy machine it may be silent itself for too long, and be replaced for that.
-            while !suspected().await {}
+            assert!(heard && replaced >= 2.0, "all heard the suspicions: {heard}; {replaced} acted on them");
         };
         tokio::select! {
             () = judged => {}

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use fairpost_api::v1::ForwardRequest;
 use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_node::config::Config;
@@ -23,8 +23,6 @@ const SOME: u64 = 24;
 const MEMORY: u64 = 512 << 20;
 /// How long its disk stalls at a time.
 const STALL: Duration = Duration::from_millis(250);
-/// How often a bad moment of the machine may end a term.
-const TRIES: usize = 4;
 /// How long it may take, also where it misses a gigabyte.
 const LONG: Duration = Duration::from_secs(3600);
 
@@ -103,11 +101,7 @@ scenario!(a_server_that_missed_much_comes_back_without_an_election, LONG, async 
             world.cluster.ready(node).await?;
         }
     }
-    for _ in 0..TRIES {
-        if comes_back(&mut world, missed).await? {
-            world.finish();
-            return Ok(());
-        }
-    }
-    bail!("a term ended each time that it came back")
+    ensure!(comes_back(&mut world, missed).await?, "its return caused an election");
+    world.finish();
+    Ok(())
 });

@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, ensure};
 use fairpost::client::{Client, Error, Options};
 use fairpost_api::v1::GetMetricsRequest;
 use fairpost_api::v1::admin_client::AdminClient;
@@ -106,8 +106,6 @@ const AROUND_THE_WORLD: &str =
     "\n[raft]\nheartbeat_millis = 500\nelection_min_millis = 2000\nelection_max_millis = 3000\n";
 /// What the product comes with.
 const SKEW: u64 = 10_000;
-/// How many leaders may die at a bad moment of the machine, in which votes come too late for another reason.
-const LATE: usize = 4;
 
 /// How many statements for later rounds the others than this node have given: none where votes came in time.
 async fn statements(world: &FaultCluster, but: usize) -> anyhow::Result<u64> {
@@ -137,33 +135,29 @@ scenario!(around_the_world_a_dead_leader_costs_no_vote, async {
     for node in 0..4 {
         world.cluster.ready(node).await?;
     }
-    for _ in 0..=LATE {
-        let leader = world.other_leader(usize::MAX).await?;
-        let before = statements(&world, leader).await?;
-        let client = world.cluster.client((leader + 1) % 4)?;
-        let opening = exchange(&world, &client);
-        // By then its entry is on its way to the others.
-        let killed = async {
-            tokio::time::sleep(FAR.delay * 4).await;
-            let process = world.cluster.process_id(leader).context("no leader runs")?;
-            let killed = Command::new("kill").args(["-KILL", &process.to_string()]).status()?;
-            ensure!(killed.success(), "it can't be killed");
-            anyhow::Ok(())
-        };
-        let (took, killed) = tokio::join!(opening, killed);
-        killed?;
-        let took = took?;
-        world.cluster.kill(leader)?;
-        world.cluster.launch(leader)?;
-        world.cluster.ready(leader).await?;
-        let stated = statements(&world, leader).await? - before;
-        println!("a leader died: opened after {took:?}, {stated} statements for another round");
-        if stated == 0 {
-            world.finish();
-            return Ok(());
-        }
-    }
-    bail!("what was under way was seen too late, each time")
+    let leader = world.other_leader(usize::MAX).await?;
+    let before = statements(&world, leader).await?;
+    let client = world.cluster.client((leader + 1) % 4)?;
+    let opening = exchange(&world, &client);
+    // By then its entry is on its way to the others.
+    let killed = async {
+        tokio::time::sleep(FAR.delay * 4).await;
+        let process = world.cluster.process_id(leader).context("no leader runs")?;
+        let killed = Command::new("kill").args(["-KILL", &process.to_string()]).status()?;
+        ensure!(killed.success(), "it can't be killed");
+        anyhow::Ok(())
+    };
+    let (took, killed) = tokio::join!(opening, killed);
+    killed?;
+    let took = took?;
+    world.cluster.kill(leader)?;
+    world.cluster.launch(leader)?;
+    world.cluster.ready(leader).await?;
+    let stated = statements(&world, leader).await? - before;
+    println!("a leader died: opened after {took:?}, {stated} statements for another round");
+    ensure!(stated == 0, "what was under way was seen too late");
+    world.finish();
+    Ok(())
 });
 
 scenario!(a_bad_network_slows_exchanges_and_stops_none, async {

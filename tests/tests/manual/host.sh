@@ -47,9 +47,9 @@ run() {
 for step in "$HOST"/steps/*.sh; do
     step=${step%.sh}
     end=$((SECONDS + 20))
-    # On a busy machine a server may briefly lose its leader, so read-only steps are retried.
+    # On a busy machine a server may briefly lose its leader, so read-only steps poll. A crash or hang is final.
     until run "$step"; do
-        [ -e "$step.looks" ] && [ $SECONDS -lt $end ] || exit 0
+        [ -e "$step.looks" ] && [ $code -lt 100 ] && [ $SECONDS -lt $end ] || exit 0
         sleep 0.5
     done
 done

@@ -32,7 +32,7 @@ fn limit(process: &Child) -> Sender<()> {
     let (id, (over, is_over)) = (process.id().to_string(), channel());
     thread::spawn(move || {
         if is_over.recv_timeout(ENOUGH) == Err(RecvTimeoutError::Timeout) {
-            let _ = Command::new("kill").args(["-KILL", &id]).status();
+            let _ = Command::new("sh").args(["-c", "kill -KILL $0", &id]).status();
         }
     });
     over
@@ -131,11 +131,9 @@ const SENDER: &str = "--identity sender.id --cluster cluster.trust sealed.eml";
 const SOON: &str = "--timeout 2s";
 
 /// Runs a command that is expected to time out with exit code `code`. On a busy machine, servers without a quorum may
-/// not respond within [`SOON`]; the command is then retried with a longer timeout.
+/// not respond within [`SOON`], so they get more time.
 fn in_vain(desk: &Desk, code: i32, line: &str) -> Output {
-    let ended = desk.run(line);
-    let is_early = code == 3 && ended.status.code() == Some(75);
-    if is_early { desk.run(&line.replace(SOON, "--timeout 20s")) } else { ended }
+    if code == 3 { desk.run(&line.replace(SOON, "--timeout 8s")) } else { desk.run(line) }
 }
 
 /// Returns a fixture with a running cluster.

@@ -159,7 +159,7 @@ pub(super) async fn a_members_nonsense_fills_no_log(cluster: &Cluster) {
     assert!(about.count() < most && log.lines().count() < messages as usize, "{log}");
 }
 
-/// How many leaders are tried: on a busy machine one may be replaced for another reason.
+/// How many leaders are tried: on a busy machine one may be replaced before the batch reaches it.
 const LEADERS: usize = 4;
 
 /// Checks that the leader stays in office and orders the next receipt after a member has forwarded an empty and an
@@ -170,10 +170,10 @@ pub(super) async fn what_makes_no_entry_holds_up_nothing(cluster: &Cluster, peop
             return;
         }
     }
-    panic!("each time another had to lead before a receipt was ordered");
+    panic!("no leader has examined the oversized batch");
 }
 
-/// Whether the leader that was asked for that has ordered the next receipt.
+/// Returns whether a leader has examined the batch. If so, it must order the next receipt.
 async fn leads_on(cluster: &Cluster, people: &Parties) -> bool {
     let leader = cluster.leader().await.unwrap();
     let term = cluster.status(leader).await.unwrap().term;
@@ -206,7 +206,8 @@ async fn leads_on(cluster: &Cluster, people: &Parties) -> bool {
 
     let sealed = people.seal(cluster, Protocol::Cmp1, HOUR).unwrap();
     cluster.client(0).unwrap().redeem(&people.recipient, &sealed).await.unwrap();
-    leads().await
+    assert!(leads().await, "the batch cost the leader its office");
+    true
 }
 
 async fn pins_are_kept(cluster: &Cluster, stranger: &SigningKey) {

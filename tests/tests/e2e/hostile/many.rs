@@ -117,12 +117,8 @@ pub(super) async fn a_deadline_is_kept_when_there_is_no_quorum(cluster: &mut Clu
     for node in [2, 3] {
         cluster.signal(node, "STOP").unwrap();
     }
-    let mut status = ask(5).await;
-    if status.code() == Code::Cancelled {
-        // This side gave up: on a busy machine half a second may be too little for the answer to come. Here it has much
-        // more.
-        status = ask(29).await;
-    }
+    // The server answers shortly before the deadline. A long one leaves a busy machine enough time for that.
+    let status = ask(29).await;
     for node in [2, 3] {
         cluster.signal(node, "CONT").unwrap();
     }

@@ -93,8 +93,6 @@ async fn censored_until_replaced(busy: usize) {
             opened.unwrap_or_else(|error| panic!("{error:#}\n{}", stage.cluster.log(contact))),
             mail()
         );
-        // Never, where a busy machine had the leader replaced before.
-        println!("it was dropped {} times", dropped.load(Ordering::Relaxed));
         for node in &stage.honest {
             assert!(!follows(*node).await, "replaced");
         }
@@ -102,6 +100,9 @@ async fn censored_until_replaced(busy: usize) {
         assert_eq!(report.verdict, Verdict::Released);
         stage.holds(&mut censored).await;
         stage.decides_another().await;
+        if dropped.load(Ordering::Relaxed) == 0 {
+            fairpost_tests::rogue::not_injected("the rogue was replaced before it could censor").await;
+        }
     };
     tokio::select! {
         () = story => {}
