@@ -5,14 +5,16 @@ CARGO ?= cargo
 TARGET = $(or $(CARGO_TARGET_DIR),target)
 DENY = $(TARGET)/tools/bin/cargo-deny --locked check
 
-.PHONY: help setup build demo gateway check test lint deny advisories docs bench deb dist
+.PHONY: help setup build demo gateway check test test-system test-long lint deny advisories docs bench deb dist
 
 help:
 	@echo "make demo        start a four-server cluster and send certified mails through it, step by step"
 	@echo "make gateway     start the mail gateway, to send and read certified mails in a browser"
 	@echo "make build       build all programs into $(TARGET)/debug"
 	@echo "make check       run the lints and the quick tests; needs no root"
-	@echo "make test        run all tests; needs root for network namespaces and loop devices"
+	@echo "make test        run the tests that need no root, including real clusters"
+	@echo "make test-system run the other tests; needs root, and installs Postfix, PostgreSQL, Chromium and more"
+	@echo "make test-long   run fuzzers, models and fault injection for hours, with new seeds; needs the same"
 	@echo "make lint        check formatting, clippy, dependencies, layers and Python"
 	@echo "make advisories  check the dependencies for known vulnerabilities; needs a network"
 	@echo "make docs        build the API documentation into $(TARGET)/doc"
@@ -36,11 +38,14 @@ gateway: build
 	$(TARGET)/debug/fairpost-gateway demo
 
 check: lint
-	tools/test --quick
+	$(CARGO) test --locked
 
-test:
-	tools/setup test
+test: setup
 	tools/test
+
+test-system test-long:
+	tools/setup test
+	tools/test --$(@:test-%=%)
 
 lint: deny
 	$(CARGO) fmt --all --check

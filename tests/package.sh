@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # Builds the Debian package from target/debug and tests it in a chroot with its own network and process namespaces:
-# installation, the full demo, a cluster set up by the manual's commands, upgrade, removal and purge. `make test` runs
-# this. Requires root and `tools/setup test`.
+# installation, the full demo, a cluster set up by the manual's commands, upgrade, removal and purge. `make test-system`
+# runs this. Requires root and `tools/setup test`.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
