@@ -51,6 +51,7 @@ mod tests {
                 "Consensus",
                 "Epochs",
                 "Exchange",
+                "Handover",
                 "History",
                 "Peer",
                 "Revocations",
