@@ -161,6 +161,11 @@ impl Chain {
         &self.0.key
     }
 
+    /// The mail addresses that the signer's certificate names. They may contain control characters.
+    pub fn leaf_addresses(&self) -> &[String] {
+        self.0.parsed.first().map(|leaf| leaf.addresses.as_slice()).unwrap_or_default()
+    }
+
     /// The time from which all certificates of the chain are valid.
     pub fn not_before(&self) -> Timestamp {
         self.0.parsed.iter().map(|certificate| certificate.not_before).max().unwrap_or(Timestamp::MAX)

@@ -39,7 +39,7 @@ pub(super) struct Certificate {
     pub(super) constraints: Option<BasicConstraints>,
     key_usage: Option<KeyUsage>,
     purposes: Option<Vec<Vec<u8>>>,
-    addresses: Vec<String>,
+    pub(super) addresses: Vec<String>,
 }
 
 impl Certificate {
