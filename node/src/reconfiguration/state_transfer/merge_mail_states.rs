@@ -37,6 +37,19 @@ pub fn combine(closings: &[ReportedMailState], faults: usize) -> MergedMailState
     }
 }
 
+/// Combines what other members of the new epoch have imported, once more than `faults` of them agree on all that is
+/// unproven. One of those is honest, and has the quorum certificate of any token.
+pub fn combine_imported(imported: &[ReportedMailState], faults: usize) -> Option<MergedMailState> {
+    let unproven = imported.iter().map(|it| (it.is_blocked, it.since, it.receipt.is_some()));
+    let (is_blocked, since, _) = agreed(&unproven.collect::<Vec<_>>(), faults)?;
+    Some(MergedMailState { is_blocked, since, ..combine(imported, faults) })
+}
+
+/// A value that more than `faults` members report.
+pub(super) fn agreed<T: Copy + PartialEq>(reports: &[T], faults: usize) -> Option<T> {
+    reports.iter().copied().find(|value| reports.iter().filter(|other| *other == value).count() > faults)
+}
+
 /// The latest time until which more than `faults` members can't tell what was decided.
 pub(super) fn since(mut times: Vec<Timestamp>, faults: usize) -> Timestamp {
     times.sort_unstable();
@@ -64,6 +77,20 @@ mod tests {
             ReportedMailState { receipt: Some(after(5)), is_blocked: true, since: after(7), ..EMPTY };
         let found = combine(&[honest, false_one, EMPTY], 1);
         assert_eq!((found.receipt, found.is_blocked, found.since), (Some(after(5)), true, after(7)));
+    }
+
+    #[test]
+    fn imported_states_count_only_when_they_agree() {
+        for other in [
+            ReportedMailState { receipt: Some(after(1)), ..EMPTY },
+            ReportedMailState { is_blocked: true, ..EMPTY },
+            ReportedMailState { since: after(1), ..EMPTY },
+        ] {
+            assert_eq!(combine_imported(&[EMPTY, other], 1), None);
+            for honest in [EMPTY, other] {
+                assert_eq!(combine_imported(&[EMPTY, other, honest], 1), Some(combine(&[honest; 3], 1)));
+            }
+        }
     }
 
     #[test]

@@ -8,6 +8,8 @@
 //! wherever they help an attack, and its statements and closings report anything that it can make plausible. Servers
 //! freeze at any time. The verdicts are Released and Expired.
 //!
+//! A new server inherits from the closings of a quorum, or from what other new servers say that they have inherited.
+//!
 //! Three state-space reductions lose no execution:
 //!
 //! - No step depends on a later epoch, so the epochs run sequentially.
@@ -16,11 +18,16 @@
 //! - A server gives its signature share as soon as it may.
 //!
 //! All voting rounds after the first are a single step here; [`super::machine`] checks what happens within them. The
-//! server's production code determines what a server inherits and what a round decides ([`combine`], [`choose`],
-//! [`may_vote_on_inherited`]).
+//! server's production code determines what a server inherits and what a round decides ([`combine`],
+//! [`combine_imported`], [`choose`], [`may_vote_on_inherited`]).
+
+use std::cell::RefCell;
+use std::collections::HashMap;
 
 use fairpost_node::ledger::voting_round::{PaxosPromise, ValueToPropose, choose};
-use fairpost_node::reconfiguration::state_transfer::merge_mail_states::{ReportedMailState, combine};
+use fairpost_node::reconfiguration::state_transfer::merge_mail_states::{
+    ReportedMailState, combine, combine_imported,
+};
 use fairpost_node::signing::safety_rules::may_vote_on_inherited;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
@@ -74,7 +81,7 @@ struct State {
 }
 
 /// A rule that is left out.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Without {
     Nothing,
     /// A server tells its closing first, and gives shares afterwards.
@@ -101,13 +108,28 @@ enum Without {
     Corroboration,
     /// The closings of all are awaited.
     Impatience,
+    /// One new server's word for what it has inherited counts.
+    SecondRelay,
+    /// The words of two new servers count although they disagree.
+    RelayAgreement,
+    /// Only old servers are asked.
+    Relays,
 }
 
 const ONCE: &str = "no exchange has two tokens";
 const RECEIPT: &str = "a receipt that all honest servers saw in time counts";
 const ENDS: &str = "the honest servers alone reach a verdict, and that of any token";
+const CATCHES_UP: &str = "two new servers that have inherited the same are enough for a third";
 
 struct Machine(Without);
+
+/// The arguments of [`Machine::inheritances`].
+type HandOver = (Without, [Knowledge; HONEST], Vec<Certificate>);
+
+thread_local! {
+    /// Many states end in the same hand-over.
+    static INHERITANCES: RefCell<HashMap<HandOver, Vec<Knowledge>>> = RefCell::default();
+}
 
 fn time() -> Timestamp {
     Timestamp::from_seconds(1_800_000_000).unwrap()
@@ -154,7 +176,7 @@ fn false_words(certificates: impl Iterator<Item = Certificate>) -> Vec<Knowledge
 }
 
 impl Machine {
-    fn inherit(&self, closings: &[Knowledge]) -> Knowledge {
+    fn summaries(&self, closings: &[Knowledge]) -> Vec<ReportedMailState> {
         let summary = |closing: &Knowledge| ReportedMailState {
             certified: closing.certificate.map(|it| {
                 (if self.0 == Without::EpochOrder { 0 } else { it.epoch }, round(it.is_later_round))
@@ -163,7 +185,28 @@ impl Machine {
             is_blocked: closing.is_blocked,
             since: Timestamp::EPOCH,
         };
-        let combined = combine(&closings.iter().map(summary).collect::<Vec<_>>(), FAULTS);
+        closings.iter().map(summary).collect()
+    }
+
+    /// What a server inherits from these words of other new servers, if they are enough.
+    fn relay(&self, words: &[Knowledge]) -> Option<Knowledge> {
+        let summaries = self.summaries(words);
+        let combined = match self.0 {
+            Without::Relays => None,
+            Without::SecondRelay => combine_imported(&summaries, 0),
+            Without::RelayAgreement => (words.len() > FAULTS).then(|| combine(&summaries, FAULTS)),
+            _ => combine_imported(&summaries, FAULTS),
+        }?;
+        let certificate = combined.highest.and_then(|place| words[place].certificate);
+        Some(Knowledge {
+            certificate,
+            has_receipt: combined.receipt.is_some(),
+            is_blocked: combined.is_blocked,
+        })
+    }
+
+    fn inherit(&self, closings: &[Knowledge]) -> Knowledge {
+        let combined = combine(&self.summaries(closings), FAULTS);
         Knowledge {
             certificate: combined.highest.and_then(|place| closings[place].certificate),
             has_receipt: combined.receipt.is_some(),
@@ -182,9 +225,28 @@ impl Machine {
             }));
         }
         all.extend((self.0 == Without::Scanning).then(Knowledge::default));
-        all.sort_unstable();
-        all.dedup();
-        all
+        // What was relayed may be relayed again.
+        let mut known = Vec::new();
+        loop {
+            all.sort_unstable();
+            all.dedup();
+            if all == known {
+                return all;
+            }
+            known.clone_from(&all);
+            for word in false_words(shown.iter().copied()) {
+                for (place, one) in known.iter().enumerate() {
+                    for other in &known[place..] {
+                        let words = [word, *one, *other];
+                        all.extend(
+                            [0..1, 0..2, 1..3, 0..3]
+                                .into_iter()
+                                .filter_map(|heard| self.relay(&words[heard])),
+                        );
+                    }
+                }
+            }
+        }
     }
 
     fn closings(&self, state: &State) -> [Knowledge; HONEST] {
@@ -261,7 +323,10 @@ impl Machine {
     /// How the next epoch may begin.
     fn hand_overs(&self, state: &State) -> Vec<State> {
         let earlier: Vec<_> = state.earlier.iter().copied().chain(state.certificates()).collect();
-        let inheritances = self.inheritances(self.closings(state), &earlier);
+        let inheritances = INHERITANCES.with_borrow_mut(|known| {
+            let entry = known.entry((self.0, self.closings(state), earlier.clone()));
+            entry.or_insert_with_key(|(_, closings, shown)| self.inheritances(*closings, shown)).clone()
+        });
         // Nobody is shown them after the last hand-over.
         let earlier = if state.epoch + 2 < EPOCHS { earlier } else { Vec::new() };
         let State { tokens, is_receipt_seen, .. } = *state;
@@ -331,6 +396,10 @@ impl Model for Machine {
             Property::always(RECEIPT, |_, state: &State| {
                 !(state.is_receipt_seen && state.tokens[index(Verdict::Expired)])
             }),
+            Property::always(CATCHES_UP, |machine: &Self, state| {
+                let inherited = machine.inherit(&machine.closings(state));
+                machine.relay(&[inherited; FAULTS + 1]).is_some()
+            }),
             Property::always(ENDS, |machine: &Self, state| {
                 machine
                     .fair_verdicts(state)
@@ -363,6 +432,9 @@ fn each_rule_of_closings_is_needed() {
         (Without::Receipts, RECEIPT),
         (Without::Corroboration, ENDS),
         (Without::Impatience, ENDS),
+        (Without::SecondRelay, ONCE),
+        (Without::RelayAgreement, RECEIPT),
+        (Without::Relays, CATCHES_UP),
     ] {
         let until = HasDiscoveries::AnyOf([breaks].into());
         let checker = Machine(without).checker().finish_when(until).spawn_dfs().join();
