@@ -23,7 +23,7 @@ const FORMER_PORTS: &str = "former-ports";
 /// The directories of the epochs after the member's first, ascending.
 pub fn later_epochs(data: &Path) -> Vec<(u32, PathBuf)> {
     let mut found = Vec::new();
-    for (epoch, directory) in directories(data) {
+    for (epoch, directory) in directories(data).unwrap_or_default() {
         found.extend(later_epochs(&directory.join("data")));
         if directory.join(CONFIG).exists() {
             found.push((epoch, directory));
@@ -33,10 +33,20 @@ pub fn later_epochs(data: &Path) -> Vec<(u32, PathBuf)> {
     found
 }
 
-fn directories(data: &Path) -> impl Iterator<Item = (u32, PathBuf)> + use<> {
-    let entries = fs::read_dir(data.join(EPOCHS)).into_iter().flatten().flatten();
-    let entries = entries.filter(|entry| entry.file_type().is_ok_and(|kind| kind.is_dir()));
-    entries.filter_map(|entry| Some((entry.file_name().to_str()?.parse().ok()?, entry.path())))
+fn directories(data: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
+    let entries = match fs::read_dir(data.join(EPOCHS)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        entries => entries?,
+    };
+    let mut found = Vec::new();
+    for entry in entries {
+        let entry = entry?;
+        if entry.file_type()?.is_dir() {
+            found
+                .extend(entry.file_name().to_str().and_then(|name| Some((name.parse().ok()?, entry.path()))));
+        }
+    }
+    Ok(found)
 }
 
 /// The databases and claims in an epoch's data directory.
@@ -66,12 +76,13 @@ pub fn delete_databases(data: &Path, first: &Path) -> io::Result<()> {
 
 /// Removes the directories of epochs up to and including `until` that are not in use and contain none that is.
 pub fn prune(data: &Path, until: u32) -> io::Result<()> {
-    for (_, directory) in directories(data).filter(|(epoch, _)| *epoch <= until) {
+    for (_, directory) in directories(data)?.into_iter().filter(|(epoch, _)| *epoch <= until) {
         let inner = directory.join("data");
         prune(&inner, until)?;
-        let is_needed = directory.join(CONFIG).exists()
-            || directories(&inner)
-                .any(|(_, later)| later.join("data").exists() || later.join(CONFIG).exists());
+        let mut is_needed = directory.join(CONFIG).try_exists()?;
+        for (_, later) in directories(&inner)? {
+            is_needed |= later.join("data").try_exists()? || later.join(CONFIG).try_exists()?;
+        }
         if !is_needed {
             remove(&directory)?;
         }
@@ -101,6 +112,17 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pruning_deletes_nothing_that_it_cannot_read() {
+        let root = tempfile::tempdir().unwrap();
+        let data = root.path().join("epochs/1/data");
+        fs::create_dir_all(&data).unwrap();
+        // A link to itself cannot be read, even by root.
+        std::os::unix::fs::symlink(EPOCHS, data.join(EPOCHS)).unwrap();
+        prune(root.path(), 1).unwrap_err();
+        assert!(data.exists());
+    }
 
     #[test]
     fn pruning_spares_what_contains_a_live_epoch() {
