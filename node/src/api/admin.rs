@@ -183,7 +183,8 @@ impl Admin for AdminService {
         request: Request<RevokeCertificateRequest>,
     ) -> GrpcResult<RevokeCertificateResponse> {
         self.gate.operator(&request)?;
-        revocation::revoke(&self.own.contact, request.into_inner().revocation).await?;
+        let certificate = revocation::revoke(&self.own.contact, request.into_inner().revocation).await?;
+        self.own.hand_over.acknowledge_revocation(certificate).await;
         Ok(Response::new(RevokeCertificateResponse {}))
     }
 

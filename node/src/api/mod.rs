@@ -8,7 +8,7 @@
 //! | `Peer`, `Consensus` | members of the view, by TLS client certificate | [`peer`], [`raft`] |
 //! | `Tokens` | members; anybody who has combined a token may submit it | [`signature_replication`] |
 //! | `History` | members and operators of the newest view | [`history`] |
-//! | `Epochs` | operators and members | [`reconfiguration`] |
+//! | `Epochs`, `Handover` | operators and members | [`reconfiguration`] |
 //! | `Audit` | operators only | [`audit`] |
 //! | `Admin` | operators; members for reading; this server's own identity for its key share and TLS key | [`admin`] |
 //! | `Conditions` | operators and members | [`conditions`] |

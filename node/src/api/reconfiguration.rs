@@ -1,6 +1,8 @@
 //! The gRPC service with which operators reconfigure a cluster. A call's content determines whether it is for the old
 //! or the new epoch, so both can share a port.
 
+mod handover;
+
 use std::sync::Arc;
 use std::time::Duration;
 

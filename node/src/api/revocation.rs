@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use fairpost_api::v1::command_result::Kind;
 use fairpost_proto::feature_level::FeatureLevel;
+use fairpost_proto::ids::Digest;
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::revocation::ApprovedRevocation;
 use tokio::time::timeout;
@@ -17,8 +18,9 @@ use crate::ledger::MailOutcomeLookup as _;
 /// How long to wait before a revocation is resubmitted.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// Submits the revocation repeatedly until the ledger has applied it or the caller stops waiting.
-pub(super) async fn revoke(contact: &RequestCoordinator, approved: Vec<u8>) -> Result<(), Status> {
+/// Submits the revocation repeatedly until the ledger has applied it or the caller stops waiting. Returns the
+/// certificate's SHA-256.
+pub(super) async fn revoke(contact: &RequestCoordinator, approved: Vec<u8>) -> Result<Digest, Status> {
     let (view, ledger) = (&contact.view, &contact.ledger);
     let agreed = ApprovedRevocation::parse(&approved).and_then(|approved| approved.agreed(view));
     let revoked = agreed.map_err(|fault| error::bad_field("revocation", "invalid", fault.to_string()))?;
@@ -42,5 +44,5 @@ pub(super) async fn revoke(contact: &RequestCoordinator, approved: Vec<u8>) -> R
             }
         }
     }
-    Ok(())
+    Ok(revoked.certificate)
 }

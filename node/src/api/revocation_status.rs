@@ -16,16 +16,19 @@ pub struct RevocationsService {
 #[tonic::async_trait]
 impl Revocations for RevocationsService {
     async fn get_revoked(&self, request: Request<GetRevokedRequest>) -> GrpcResult<GetRevokedResponse> {
-        let newest = self.engines.newest().ok_or_else(not_begun)?;
-        let (ledger, mut revoked) = (&newest.contact.ledger, Vec::new());
+        let mut ledgers = self.engines.all().into_iter().map(|engine| engine.contact.ledger.clone());
+        let ledger =
+            ledgers.find(|ledger| ledger.tenure().revocations().is_complete()).ok_or_else(not_begun)?;
+        let (inherited, mut revoked) = (ledger.tenure().revocations().list(), Vec::new());
         for certificate in request.into_inner().certificates {
             let Some(digest) = Digest::from_slice(&certificate) else { continue };
+            let mut recorded = None;
             if ledger.is_revoked(&digest).map_err(error::internal)? {
-                let recorded = ledger.revoked_at(&digest).map_err(error::internal)?;
-                revoked.push(RevokedCertificate {
-                    certificate,
-                    recorded_millis: recorded.map_or(0, Timestamp::millis),
-                });
+                recorded =
+                    Some(ledger.revoked_at(&digest).map_err(error::internal)?.unwrap_or(Timestamp::EPOCH));
+            }
+            if let Some(since) = inherited.get(&digest).map(|it| it.since).into_iter().chain(recorded).min() {
+                revoked.push(RevokedCertificate { certificate, recorded_millis: since.millis() });
             }
         }
         Ok(Response::new(GetRevokedResponse { revoked }))

@@ -23,7 +23,7 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, Nro};
 use fairpost_proto::feature_level::FeatureLevel;
-use fairpost_proto::ids::{ExchangeId, KeyId, Timestamp, Verdict};
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::{self, Method};
 use futures::future::BoxFuture;
@@ -98,6 +98,11 @@ pub fn admit(
     Ok(VerifiedRequest { exchange: nro.payload().terms.exchange(), nro, party, signer, now })
 }
 
+fn under_revoked(certificate: Digest) -> Status {
+    let message = format!("certificate {certificate} was revoked: new requests that rely on it are rejected");
+    error::bad_field("evidence", "certificate", message)
+}
+
 #[derive(Clone)]
 pub struct RequestCoordinator {
     pub view: Arc<View>,
@@ -147,11 +152,22 @@ impl RequestCoordinator {
         let revoked =
             revoked(&self.ledger, &[], verdict, nro, evidence.as_deref()).map_err(error::internal)?;
         if let Some(certificate) = revoked {
-            let message =
-                format!("certificate {certificate} was revoked: new requests that rely on it are rejected");
-            return Err(error::bad_field("evidence", "certificate", message));
+            return Err(under_revoked(certificate));
         }
-        Ok(ClientCommand { verdict, nro: admitted.nro.bytes().to_vec(), evidence })
+        let demand = ClientCommand { verdict, nro: admitted.nro.bytes().to_vec(), evidence };
+        self.check_inherited_revocations(&demand)?;
+        Ok(demand)
+    }
+
+    /// Rejects a command that relies on a certificate revoked in an earlier epoch, unless that epoch had already
+    /// certified a verdict, which this one must repeat.
+    fn check_inherited_revocations(&self, demand: &ClientCommand) -> Result<(), Status> {
+        let ClientCommand { verdict, nro, evidence } = demand;
+        let forbidden = self.ledger.tenure().revocations().forbid(*verdict, nro, evidence.as_deref());
+        let Some(certificate) = forbidden else { return Ok(()) };
+        let exchange = Signed::<Nro>::parse(nro).map_err(error::internal)?.payload().terms.exchange();
+        let is_certified = self.witness.has_inherited_certificate(&exchange).map_err(error::internal)?;
+        if is_certified { Ok(()) } else { Err(under_revoked(certificate)) }
     }
 
     /// Drives a command that [`Self::demand`] has verified to its verdict and token, or returns the existing verdict.
@@ -165,6 +181,12 @@ impl RequestCoordinator {
         }
         self.space.check()?;
         self.ledger.tenure().until_votable(&demand.nro).await;
+        let revocations = self.ledger.tenure().revocations();
+        if !revocations.is_complete() {
+            // The deadline may pass meanwhile. The wait is not the leader's fault, so no timer runs.
+            self.check_time(admitted, demand).await?;
+            revocations.completed().await;
+        }
         let timer = self.timers.start();
         let mut work = Box::pin(async {
             let whole = Instant::now();
@@ -196,6 +218,13 @@ impl RequestCoordinator {
         if self.witness.has_inherited_certificate(exchange).map_err(error::internal)? {
             return Err(error::unavailable(
                 "the new members are still confirming this mail's outcome after a reconfiguration: retry",
+            ));
+        }
+        // A server that cannot sign never closes its epoch, although the next one has taken over.
+        let is_over = !matches!(self.ledger.tenure().stage(), EpochHandoverStage::Deciding);
+        if self.witness.has_forgotten() || is_over && !self.witness.may_sign() {
+            return Err(error::unavailable(
+                "this server cannot tell whether the mail has an outcome; try another server",
             ));
         }
         if let Some(reason) = self.consensus.recovering() {
@@ -247,6 +276,8 @@ impl RequestCoordinator {
     /// Submits a command to the leader until the ledger has decided on it, or has a verdict on `exchange`. Has no
     /// timeout.
     async fn order(&self, exchange: Option<&ExchangeId>, demand: &ClientCommand) -> Result<(), Status> {
+        self.ledger.tenure().revocations().completed().await;
+        self.check_inherited_revocations(demand)?;
         let (command, _waits) = (Command::Party(demand.clone()), self.waiting.enter());
         loop {
             // Only the leader's answer may have been lost.

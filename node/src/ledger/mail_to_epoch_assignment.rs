@@ -1,6 +1,7 @@
 //! Which exchanges an epoch decides: those created in it and those passed on by the previous epoch, until it closes.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
 
 use fairpost_proto::cose::Signed;
@@ -10,6 +11,7 @@ use futures::future::BoxFuture;
 use parking_lot::RwLock;
 use tokio::sync::watch;
 
+use super::InheritedRevocations;
 use super::mails_kept_by_old_members::{KeptMails, MailIdFile};
 
 /// The range of creation times that an epoch is responsible for, as far as it is known, and the state of its handovers.
@@ -27,6 +29,8 @@ pub struct EpochTimeRange {
     /// Whether a quorum of this epoch has enough of those claims to vote.
     is_taken_over: watch::Sender<bool>,
     stage: watch::Sender<EpochHandoverStage>,
+    revocations: InheritedRevocations,
+    is_forgotten: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -118,6 +122,19 @@ impl EpochTimeRange {
 
     pub fn ends(&self) -> Option<EpochEndTime> {
         *self.ends.read()
+    }
+
+    pub const fn revocations(&self) -> &InheritedRevocations {
+        &self.revocations
+    }
+
+    /// Records that this server may have taken part in the epoch further than its files show.
+    pub fn forget(&self) {
+        self.is_forgotten.store(true, Ordering::SeqCst);
+    }
+
+    pub fn is_forgotten(&self) -> bool {
+        self.is_forgotten.load(Ordering::SeqCst)
     }
 
     /// Whether the epoch has a known predecessor or successor.

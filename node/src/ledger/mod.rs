@@ -28,6 +28,7 @@
 
 mod apply;
 mod decide;
+mod inherited_revocations;
 pub mod mail_to_epoch_assignment;
 pub mod mails_kept_by_old_members;
 pub mod metrics;
@@ -42,6 +43,7 @@ mod voting_round_tests;
 
 pub use apply::{AppliedEntry, CommandOutcome, InvalidEntry, MailOutcomeLookup, RecordedMailOutcome, apply};
 pub use decide::{CommandDecision, decide};
+pub use inherited_revocations::{DatedRevocation, InheritedRevocations, RevocationList};
 pub use mail_to_epoch_assignment::{
     EpochEndTime, EpochHandoverStage, EpochResponsibleForMail, EpochTimeRange, InheritedMailStatus,
     PreviousEpochState, created,

@@ -15,6 +15,7 @@ use fairpost_proto::trust::{self, Trust};
 use prost::Message as _;
 
 use crate::keys::atomic_file;
+use crate::keys::secret_file::sync_names;
 use crate::ledger::MailIdFile;
 use crate::ledger::mails_kept_by_old_members::SortedIds;
 
@@ -98,6 +99,9 @@ pub struct EpochFilePaths {
     archived: PathBuf,
     before_retired: PathBuf,
     imported: PathBuf,
+    awaits_revocations: PathBuf,
+    rejoined: PathBuf,
+    forgone: PathBuf,
 }
 
 impl EpochFilePaths {
@@ -118,7 +122,17 @@ impl EpochFilePaths {
             archived: file("epoch-archived"),
             before_retired: file("epoch-before-retired"),
             imported: file("archive-imported"),
+            awaits_revocations: file("revocations-awaited"),
+            rejoined: file("epoch-rejoined"),
+            forgone: file("old-share-forgone"),
         }
+    }
+
+    /// Fails if a marker that restricts voting cannot be looked up, which would pass for its absence.
+    pub fn check_markers(&self) -> Result<(), Error> {
+        [&self.frozen, &self.rejoined, &self.awaits_revocations]
+            .into_iter()
+            .try_for_each(|path| bytes(path).map(drop))
     }
 
     /// Whether this reconfiguration was cancelled on this server.
@@ -292,6 +306,39 @@ impl EpochFilePaths {
 
     pub fn put_before_retired(&self) -> Result<(), Error> {
         if self.is_before_retired() { Ok(()) } else { put(&self.before_retired, b"") }
+    }
+
+    /// Whether this server has yet to inherit the revocations. An epoch that began before version 0.3.0 has them in its
+    /// log, and no such marker.
+    pub fn awaits_revocations(&self) -> bool {
+        self.awaits_revocations.exists()
+    }
+
+    pub fn set_awaits_revocations(&self, awaits: bool) -> Result<(), Error> {
+        let path = &self.awaits_revocations;
+        if awaits {
+            return put(path, b"");
+        }
+        let removed = super::directory_layout::remove(path).and_then(|()| sync_names(path));
+        removed.map_err(|source| Error::Io { path: path.clone(), source })
+    }
+
+    /// Whether this server has entered the epoch late, without whatever it may once have stored of it.
+    pub fn is_rejoined(&self) -> bool {
+        self.rejoined.exists()
+    }
+
+    pub fn put_rejoined(&self) -> Result<(), Error> {
+        put(&self.rejoined, b"")
+    }
+
+    /// Whether this server takes part in this reconfiguration without its locked key share.
+    pub fn is_old_share_forgone(&self, change: Digest) -> bool {
+        bytes(&self.forgone).is_ok_and(|noted| noted.is_some_and(|noted| noted == change.as_bytes()))
+    }
+
+    pub fn put_old_share_forgone(&self, change: Digest) -> Result<(), Error> {
+        put(&self.forgone, change.as_bytes())
     }
 
     /// Whether the archive of 0.1.0-2 was imported when it had these epochs and log sizes.

@@ -19,7 +19,7 @@ use std::time::Duration;
 use fairpost_api::tls::Credentials;
 use fairpost_api::v1::{GetNodeStatusRequest, NextEpoch, NodeStatus};
 use fairpost_proto::feature_level::FeatureLevel;
-use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::trust::Trust;
 use tokio::sync::watch;
 use tokio::time::timeout;
@@ -117,6 +117,16 @@ impl EpochHandover {
         self.own.begun.as_ref().map(|begun| begun.from)
     }
 
+    /// The proof of when this epoch began; none if it is the first.
+    pub fn starts(&self) -> Option<Vec<u8>> {
+        self.own.begun.as_ref().map(|begun| begun.starts.clone())
+    }
+
+    /// What this server has imported from the previous epoch, if it may pass that on to other members.
+    pub fn importer(&self) -> Option<Arc<StateImporter>> {
+        self.own.inheritance.clone().filter(|_| !self.own.witness.has_forgotten())
+    }
+
     /// When the last exchange of this epoch expires, once its end is agreed.
     pub fn last_deadline(&self) -> Option<Timestamp> {
         let end = self.own.ledger.tenure().ends().filter(|end| end.is_agreed)?;
@@ -142,7 +152,8 @@ impl EpochHandover {
 
     /// Whether this epoch needs nothing more from the previous one to decide the exchanges that it left open.
     pub fn has_taken_over(&self) -> bool {
-        self.own.ledger.tenure().has_taken_over() || self.has_given_up_before()
+        let tenure = self.own.ledger.tenure();
+        tenure.revocations().is_complete() && (tenure.has_taken_over() || self.has_given_up_before())
     }
 
     /// Whether the state transfer into this epoch is complete, and the history on which it relies is intact.
@@ -173,7 +184,7 @@ impl EpochHandover {
         };
         let Options { ledger, witness, trust, .. } = &*self.own;
         let pruning = witness.keep_unlogged_mails_pruned(ledger, trust.view());
-        let all = async { tokio::join!(self.inherit(), self.hand_on_revocations(), ending, pruning) };
+        let all = async { tokio::join!(self.inherit(), self.copy_revocations(), ending, pruning) };
         tokio::select! {
             () = halted(&mut stop) => {}
             _ = Box::pin(all) => {}
@@ -185,8 +196,9 @@ impl EpochHandover {
     pub async fn closer(&self) -> Result<&StateExporter, Status> {
         let Options { ledger, witness, .. } = &*self.own;
         let will_freeze = witness.may_sign() && ledger.tenure().ends().is_some_and(|end| end.is_agreed);
-        // Such a server does not know all that it has signed.
-        if witness.is_rolled_back() || witness.has_lost_store() || !will_freeze && !*self.is_frozen.borrow() {
+        // Only the share's file shows that the witness store is the one that has recorded all signatures.
+        let lacks_share = witness.is_closed() && !witness.is_share_locked();
+        if witness.has_forgotten() || lacks_share || !will_freeze && !*self.is_frozen.borrow() {
             let message = "this server cannot determine what it signed under the requested cluster \
                 configuration (epoch)";
             return Err(error::precondition("other_epoch", message.into(), &[]));
@@ -215,10 +227,20 @@ impl EpochHandover {
         next
     }
 
-    async fn hand_on_revocations(&self) {
-        let Options { index, trust, ledger, credentials, .. } = &*self.own;
+    /// The ledger rejects all that relies on a revoked certificate, so inherited verdicts are repeated first.
+    async fn copy_revocations(&self) {
+        let Options { trust, ledger, sequencer, consensus, begun, .. } = &*self.own;
+        if begun.is_some() {
+            let is_due = || consensus.is_leader() && self.has_taken_over();
+            revocations::copy_to_log(trust.view(), ledger, sequencer, is_due).await;
+        }
+    }
+
+    /// Waits until every later epoch is certain to inherit this revocation, which the ledger has recorded.
+    pub async fn acknowledge_revocation(&self, certificate: Digest) {
+        let Options { index, trust, history, credentials, .. } = &*self.own;
         if let Some(own) = trust.view().members().get(usize::from(*index)) {
-            revocations::forward_revocations(ledger, self.next().await.view(), own.key_id(), credentials)
+            revocations::acknowledge(certificate, (trust.view().epoch(), own.key_id()), history, credentials)
                 .await;
         }
     }
@@ -231,6 +253,7 @@ impl EpochHandover {
         let pauses = Backoff::new();
         // Closings are passed on exchange by exchange, and need not be complete for that.
         while !self.has_taken_over() && !ledger.tenure().has_closings() {
+            ledger.tenure().revocations().completed().await;
             tokio::select! {
                 () = ledger.tenure().taken_over() => {}
                 () = pauses.pause() => {}

@@ -244,8 +244,8 @@ impl JoiningServer {
             last_step: Mutex::new(clock::now()),
         };
         let joining = Self(Arc::new(inner));
-        if let Some(passphrase) = passphrase {
-            joining.open(passphrase)?;
+        if let Some(Err(error)) = passphrase.map(|passphrase| joining.open(passphrase)) {
+            warn!(%error, "the configured passphrase file does not unlock the previous key share");
         }
         Ok(joining)
     }
@@ -257,7 +257,7 @@ impl JoiningServer {
     ///
     /// If the passphrase is wrong.
     pub fn open(&self, passphrase: Passphrase) -> Result<(), Error> {
-        if let Some(share) = &self.0.share {
+        if let Some(share) = self.old_share() {
             share.unlock(Some(&passphrase))?;
         }
         let mut kept = self.0.kept.lock();
@@ -266,10 +266,45 @@ impl JoiningServer {
         Ok(())
     }
 
+    fn old_share(&self) -> Option<&KeyShareFile> {
+        let files = EpochFilePaths::new(&self.0.config.data);
+        self.0.share.as_ref().filter(|_| !files.is_old_share_forgone(self.0.change.change().digest()))
+    }
+
+    pub fn has_old_share(&self) -> bool {
+        self.old_share().is_some()
+    }
+
+    /// Whether this server waits for a passphrase, and has not used it in this resharing yet.
+    pub fn may_forgo_old_share(&self) -> bool {
+        self.is_locked() && !self.0.file.is_encrypted()
+    }
+
+    /// Goes on as a member that has lost its share. Returns whether the new share will be encrypted, which takes a
+    /// configured passphrase file.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub fn forgo_old_share(&self) -> Result<bool, Error> {
+        let config = &self.0.config;
+        let configured = config.passphrase.as_deref().map(read_passphrase).transpose()?;
+        let mut passphrase = self.0.passphrase.lock();
+        // The owner may have entered it just now.
+        if passphrase.is_none() {
+            EpochFilePaths::new(&config.data).put_old_share_forgone(self.0.change.change().digest())?;
+            *passphrase = configured;
+            warn!(
+                is_encrypted = passphrase.is_some(),
+                "the key share stays locked: getting a new one without it"
+            );
+        }
+        Ok(passphrase.is_some())
+    }
+
     /// Whether nothing can go on until somebody gives the passphrase.
-    fn is_locked(&self) -> bool {
-        let is_locked =
-            self.0.share.as_ref().is_some_and(|share| share.held() == KeyShareAvailability::Locked);
+    pub fn is_locked(&self) -> bool {
+        let is_locked = self.old_share().is_some_and(|share| share.held() == KeyShareAvailability::Locked);
         self.0.passphrase.lock().is_none() && (is_locked || self.0.file.is_encrypted())
     }
 
@@ -328,7 +363,7 @@ impl JoiningServer {
         if self.is_locked() {
             return Ok(KeyResharingReply { messages: Vec::new(), lost: Some(Error::Locked.to_string()) });
         }
-        let (mut kept, share) = (self.0.kept.lock(), self.0.share.as_ref().and_then(|share| share.share()));
+        let (mut kept, share) = (self.0.kept.lock(), self.old_share().and_then(|share| share.share()));
         let turn = resharing.next(&self.0.identity, share.as_deref(), kept.as_ref(), &mut OsRng);
         let actions = match turn {
             Ok(actions) => actions,
@@ -408,6 +443,7 @@ impl JoiningServer {
         if self.is_locked() {
             return Err(Error::Locked);
         }
+        files.set_awaits_revocations(true)?;
         files.put_own(begun)?;
         let passphrase = self.0.passphrase.lock();
         // Another change to the same members may have come between this one's shares and its view.
@@ -437,9 +473,17 @@ impl JoiningServer {
     }
 }
 
-/// The share that this member had in the epoch before; none if it was no member then.
-fn old_share(path: &Path, trust: &Trust, identity: &SigningKey) -> Result<Option<KeyShareFile>, Error> {
+/// The share that this member had in the epoch before; none if it was no member then, or has lost it.
+pub(crate) fn old_share(
+    path: &Path,
+    trust: &Trust,
+    identity: &SigningKey,
+) -> Result<Option<KeyShareFile>, Error> {
     let key = fairpost_proto::cert_chain::key_id(&identity.verifying_key());
     let Some((_, member)) = trust.view().member_by_key(key) else { return Ok(None) };
-    Ok(Some(KeyShareFile::open(path, trust.view(), &member.name)?))
+    match KeyShareFile::open(path, trust.view(), &member.name) {
+        Err(keys::Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::NotFound => Ok(None),
+        Err(problem) if problem.is_damage() => Ok(None),
+        opened => Ok(Some(opened?)),
+    }
 }

@@ -12,6 +12,8 @@
 //!    [state transfer](state_transfer), or claims below level 4 ([`fetch_previous_epoch_votes`]).
 //! 5. Its verdicts are copied to every member's [history](crate::history_replication), and its engine retires.
 //!
+//! Certificates stay revoked throughout ([`revocations`]).
+//!
 //! # Guarantees
 //!
 //! - A member signs only one next view, and honours the earliest start time that it has signed
@@ -29,6 +31,6 @@ pub mod joining;
 pub mod key_resharing_state_files;
 pub mod next_config_signatures;
 pub mod next_epoch;
-pub(crate) mod revocations;
+pub mod revocations;
 pub mod sign_next_config;
 pub mod state_transfer;

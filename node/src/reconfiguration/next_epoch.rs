@@ -15,6 +15,8 @@
 //!   `an_approved_change_creates_the_next_directory`).
 //! - Once the next epoch has begun, its directory is never replaced ([`Error::Begun`]).
 
+mod rejoin;
+
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
@@ -63,6 +65,8 @@ pub enum Error {
     Change(#[from] config_change::Error),
     #[error(transparent)]
     Files(#[from] epoch_files::Error),
+    #[error(transparent)]
+    Secrets(#[from] crate::key_ceremony::Error),
     #[error("epoch {epoch} has already begun on this server, through a different reconfiguration")]
     Begun { epoch: u32 },
     #[error("{path}: {source}")]

@@ -122,12 +122,16 @@ impl Supervisor {
 fn has_left_all(before: &SupervisedEpoch, next: &SupervisedEpoch) -> Result<bool, Error> {
     let Some((before, next)) = before.engine().zip(next.engine()) else { return Ok(true) };
     let (old, new) = (&before.serving.contact, &next.serving.contact);
+    // A member that has rejoined owes nothing: the others went on without it.
+    if new.ledger.tenure().is_forgotten() {
+        return Ok(true);
+    }
     let has_claims = !matches!(old.ledger.tenure().stage(), EpochHandoverStage::Closed(_))
         || old.witness.is_rolled_back()
         || matches!(new.ledger.tenure().stage(), EpochHandoverStage::Closed(_))
         || next.serving.member.claims(before.epoch()).is_some()
         || before.serving.member.ending.files.is_retired();
-    Ok(has_claims && revocations::are_forwarded(&old.ledger, &new.view, &new.ledger)?)
+    Ok(has_claims && revocations::are_inherited(&old.ledger, &new.ledger)?)
 }
 
 /// Overwrites what is left of the epoch's share. Returns whether none is left: a credential is its owner's to destroy.

@@ -14,6 +14,7 @@ use fairpost_api::v1::conditions_server::ConditionsServer;
 use fairpost_api::v1::consensus_server::ConsensusServer;
 use fairpost_api::v1::epochs_server::EpochsServer;
 use fairpost_api::v1::exchange_server::ExchangeServer;
+use fairpost_api::v1::handover_server::HandoverServer;
 use fairpost_api::v1::history_server::HistoryServer;
 use fairpost_api::v1::peer_server::PeerServer;
 use fairpost_api::v1::revocations_server::RevocationsServer;
@@ -195,13 +196,13 @@ impl SharedServerResources {
             admission: Arc::clone(&self.admission),
             limit: Duration::from_millis(config.limits.request_millis),
         };
-        let epochs = ReconfigurationService {
+        let epochs = Arc::new(ReconfigurationService {
             gate: gate.clone(),
             engines: engines.clone(),
             succession: Arc::clone(&self.succession),
             history: history.clone(),
             announcements: Default::default(),
-        };
+        });
         let cluster = ClusterService {
             name: config.name.clone(),
             trust: self.newest.clone(),
@@ -216,8 +217,9 @@ impl SharedServerResources {
             .add_service(RevocationsServer::new(revocations).max_decoding_message_size(limits::QUESTION))
             .add_service(AuditServer::new(audit))
             .add_service(HistoryServer::new(history).max_decoding_message_size(limits::QUESTION))
+            .add_service(HandoverServer::from_arc(Arc::clone(&epochs)))
             .add_service(
-                EpochsServer::new(epochs)
+                EpochsServer::from_arc(epochs)
                     .max_decoding_message_size(limits::CONSENSUS)
                     .max_encoding_message_size(limits::CONSENSUS),
             )

@@ -10,6 +10,8 @@
 //! Each engine has its own Raft group, ledger, witness database and key share, and stops when its epoch retires. All
 //! engines share the listener, admission control and memory.
 
+mod rejoin;
+
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::net::SocketAddr;
@@ -119,6 +121,13 @@ impl Supervisor {
         let mut serving = tokio::spawn(self.host.serve(&halt.subscribe(), &mut tasks)?);
         tasks.spawn(gradual_file_deletion::empty(self.host.config().data.clone()));
         let mut history = tokio::spawn(self.host.history.clone().run());
+        let rejoiner = rejoin::Rejoiner {
+            succession: Arc::clone(&self.host.succession),
+            engines: self.host.engines.clone(),
+            history: self.host.history.clone(),
+            conditions: self.host.conditions.clone(),
+        };
+        tasks.spawn(rejoiner.run());
         let (config, cluster) = (self.host.config(), self.host.history.trust().cluster());
         info!(name = config.name, address = %config.listen, %cluster, "serving");
         self.host.manager.ready();

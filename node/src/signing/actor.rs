@@ -395,6 +395,10 @@ impl SigningTask {
     /// response is too late need a later round.
     async fn consult(&self, next: u64, last: u64) -> Result<(), Error> {
         let disk = &self.shared.past.facts;
+        let revocations = disk.ledger.tenure().revocations();
+        if !revocations.is_complete() {
+            let _ = time::timeout(ROUND_TIME, revocations.completed()).await;
+        }
         if disk.ledger.tenure().lacks_closings() {
             let mut leaves = Vec::new();
             for sequence in (next..=last).take(VOTED_TOGETHER) {

@@ -119,6 +119,15 @@ impl SigningHandle {
         matches!(self.signing_state(), SigningState::Lost { .. })
     }
 
+    /// Whether this server may have signed more in this epoch than it remembers.
+    pub fn has_forgotten(&self) -> bool {
+        self.is_rolled_back() || self.has_lost_store() || self.ledger().tenure().is_forgotten()
+    }
+
+    pub fn is_share_locked(&self) -> bool {
+        self.0.share.held() == keys::KeyShareAvailability::Locked
+    }
+
     /// Why this server cannot sign; `None` if it can.
     pub fn closed_because(&self) -> Option<String> {
         self.signing_state().problem()

@@ -89,6 +89,17 @@ impl DiskStorage {
         }
     }
 
+    /// Whether an earlier epoch has revoked a certificate on which this record relies. A vote that is already under way
+    /// goes on, because its token may exist.
+    fn is_under_revoked(&self, held: &DecidedMailRecord) -> Result<bool, Error> {
+        let (revocations, exchange) = (self.ledger.tenure().revocations(), &held.leaf.exchange);
+        Ok(revocations.forbid(held.leaf.verdict, &held.nro, held.evidence.as_deref()).is_some()
+            && self.store.voted_round(exchange)?.is_none()
+            && self.store.held(exchange)?.is_none()
+            && self.store.received_bundle(exchange)?.is_none()
+            && self.inherited(exchange)?.is_none_or(|inherited| inherited.certificate.is_none()))
+    }
+
     /// Whether the ledger or a truncated fork may contain an exchange created after `time`. An exchange's creation time
     /// is at most `skew` later than its entry's time.
     pub(super) fn has_any_since(&self, time: Timestamp, skew: Span) -> Result<bool, Error> {
@@ -119,15 +130,27 @@ impl Storage for DiskStorage {
 
     fn is_of_this_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
         let tenure = self.ledger.tenure();
-        Ok(!tenure.is_bounded()
-            || self.ledger.exchange(exchange)?.is_some_and(|held| tenure.votes_for(&held.nro)))
+        if tenure.is_forgotten() || !tenure.revocations().is_complete() {
+            return Ok(false);
+        }
+        if !tenure.is_bounded() {
+            return Ok(true);
+        }
+        let Some(held) = self.ledger.exchange(exchange)? else { return Ok(false) };
+        Ok(tenure.votes_for(&held.nro) && !self.is_under_revoked(&held)?)
     }
 
     fn is_of_earlier_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
         let tenure = self.ledger.tenure();
-        let is_earlier =
-            |held: DecidedMailRecord| tenure.ownership_of(&held.nro) == Some(InheritedMailStatus::Earlier);
-        Ok(tenure.has_closings() && self.ledger.exchange(exchange)?.is_some_and(is_earlier))
+        if !tenure.has_closings() && !tenure.revocations().has_revocations() {
+            return Ok(false);
+        }
+        let Some(held) = self.ledger.exchange(exchange)? else { return Ok(false) };
+        Ok(match tenure.ownership_of(&held.nro) {
+            Some(InheritedMailStatus::Earlier) => true,
+            Some(InheritedMailStatus::Unknown) => false,
+            _ => self.is_under_revoked(&held)?,
+        })
     }
 
     fn inherited(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Error> {

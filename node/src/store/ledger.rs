@@ -207,7 +207,7 @@ impl Ledger {
     /// Updates the in-memory state after entries were undone in the same database.
     pub(super) fn stands_at(&self, state: LedgerState) {
         let sequence = state.sequence;
-        self.0.revoked.undo(&self.generation().database);
+        self.0.revoked.replace(&self.generation().database);
         *self.0.state.write() = state;
         self.0.taken.fetch_min(sequence, Ordering::SeqCst);
         self.0.edition.fetch_add(1, Ordering::SeqCst);
@@ -233,6 +233,10 @@ impl Ledger {
     /// All revocations, in their original encoding.
     pub fn revocations(&self) -> Result<Vec<Vec<u8>>, Error> {
         revocations::all(&self.generation().database)
+    }
+
+    pub(super) fn revoked(&self) -> &RevokedCertificates {
+        &self.0.revoked
     }
 
     /// When a certificate's revocation was recorded, if known.
@@ -437,7 +441,7 @@ impl MailOutcomeLookup for Ledger {
     }
 
     fn is_revoked(&self, certificate: &Digest) -> Result<bool, Error> {
-        Ok(self.0.revoked.contains(certificate))
+        self.0.revoked.with(&self.generation().database, |all| all.contains(certificate))
     }
 }
 

@@ -1,51 +1,84 @@
 //! The revoked certificates, and the revocation of each.
 
-use std::collections::HashSet;
+use std::collections::{BTreeMap, HashSet};
 
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::revocation::ApprovedRevocation;
 use parking_lot::RwLock;
 
 use super::ledger::records::META;
-use super::{Database, Error, ScanOrder, WriteOps};
+use super::{Database, Error, Ledger, ScanOrder, WriteOps};
+use crate::ledger::MailOutcomeLookup as _;
 
 /// Key prefix, followed by a certificate's SHA-256, of its revocation.
 const REVOKED: &[u8] = b"revoked ";
 /// Key prefix, followed by a certificate's SHA-256, of the time of the entry that revoked it.
 const RECORDED: &[u8] = b"revocation time ";
 
-/// The revoked certificates, cached in memory because every command checks them.
-pub(super) struct RevokedCertificates(RwLock<HashSet<Digest>>);
+/// The revoked certificates, cached in memory because every command checks them. `None` after a failed reload, so that
+/// each check reads the database instead.
+pub(super) struct RevokedCertificates(RwLock<Option<HashSet<Digest>>>);
 
 impl RevokedCertificates {
     pub(super) fn read(database: &Database) -> Result<Self, Error> {
-        Ok(Self(RwLock::new(certificates(database)?)))
+        Ok(Self(RwLock::new(Some(certificates(database)?))))
     }
 
-    /// Reloads the set after the ledger's database was replaced.
+    /// Reloads the set after the ledger's database was replaced, or entries were undone.
     pub(super) fn replace(&self, database: &Database) {
-        // What can't be read now could not be read later either: then the node stops by that.
-        *self.0.write() = certificates(database).unwrap_or_default();
-    }
-
-    /// Reloads the set after entries were undone.
-    pub(super) fn undo(&self, database: &Database) {
-        if let Ok(left) = certificates(database) {
-            *self.0.write() = left;
-        }
+        *self.0.write() = certificates(database).ok();
     }
 
     pub(super) fn add(&self, revocations: &[Vec<u8>]) {
-        self.0.write().extend(revocations.iter().filter_map(|revocation| certificate(revocation)));
+        if let Some(all) = &mut *self.0.write() {
+            all.extend(revocations.iter().filter_map(|revocation| certificate(revocation)));
+        }
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.0.read().is_empty()
+        self.0.read().as_ref().is_some_and(HashSet::is_empty)
     }
 
-    pub(super) fn contains(&self, certificate: &Digest) -> bool {
-        self.0.read().contains(certificate)
+    pub(super) fn with<T>(
+        &self,
+        database: &Database,
+        read: impl FnOnce(&HashSet<Digest>) -> T,
+    ) -> Result<T, Error> {
+        match &*self.0.read() {
+            Some(all) => Ok(read(all)),
+            None => certificates(database).map(|all| read(&all)),
+        }
     }
+}
+
+impl Ledger {
+    /// The certificates that this ledger revokes, and since when; [`Timestamp::EPOCH`] if that is not known.
+    pub fn revocation_dates(&self) -> Result<BTreeMap<Digest, Timestamp>, Error> {
+        let current = self.generation();
+        let mut dates: BTreeMap<_, _> = self
+            .revoked()
+            .with(&current.database, |all| all.iter().map(|it| (*it, Timestamp::EPOCH)).collect())?;
+        for stored in current.database.prefix(META, RECORDED, ScanOrder::Ascending)? {
+            let (key, millis) = stored?;
+            let certificate = key.get(RECORDED.len()..).and_then(Digest::from_slice);
+            if let Some((date, recorded)) = certificate.and_then(|it| dates.get_mut(&it)).zip(time(&millis)) {
+                *date = recorded;
+            }
+        }
+        Ok(dates)
+    }
+
+    /// The revocation of this certificate, in its original encoding.
+    pub fn revocation(&self, certificate: &Digest) -> Result<Option<Vec<u8>>, Error> {
+        if !self.is_revoked(certificate)? {
+            return Ok(None);
+        }
+        self.generation().database.get(META, [REVOKED, certificate.as_bytes()].concat())
+    }
+}
+
+fn time(millis: &[u8]) -> Option<Timestamp> {
+    Timestamp::from_millis(u64::from_be_bytes(millis.try_into().ok()?))
 }
 
 fn certificates(database: &Database) -> Result<HashSet<Digest>, Error> {
@@ -63,7 +96,7 @@ pub(super) fn all(database: &Database) -> Result<Vec<Vec<u8>>, Error> {
 /// When a certificate's revocation was recorded; `None` if a version before 0.2.0 recorded it.
 pub(super) fn recorded(database: &Database, certificate: &Digest) -> Result<Option<Timestamp>, Error> {
     let millis = database.get(META, [RECORDED, certificate.as_bytes()].concat())?;
-    Ok(millis.and_then(|millis| Timestamp::from_millis(u64::from_be_bytes(millis.try_into().ok()?))))
+    Ok(millis.and_then(|millis| time(&millis)))
 }
 
 pub(super) fn put(ops: &mut WriteOps, revocations: &[Vec<u8>], time: Timestamp) {

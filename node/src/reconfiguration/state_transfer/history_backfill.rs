@@ -19,6 +19,7 @@ use tonic::Code;
 use tracing::{debug, info};
 
 use super::import::{answered, client, is_transient};
+use super::relay::peer_client;
 use super::{Error, StateImporter, merge_mail_states};
 use crate::host::background_work;
 use crate::reconfiguration::backoff::{self, Backoff};
@@ -32,6 +33,15 @@ const AT_ONCE: usize = 8;
 const BACKLOG: (usize, Duration) = (64, Duration::from_secs(5));
 /// Less than the time after which a server closes an idle connection.
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
+/// The old members' lists are shorter than those of this epoch's members, so they get this much time first.
+const HEAD_START: Duration = Duration::from_secs(5);
+
+/// Whose list is read, by its index in [`StateImporter::members`] or [`StateImporter::peers`].
+#[derive(Clone, Copy, Debug)]
+enum Lister {
+    Old(usize),
+    Peer(usize),
+}
 
 impl StateImporter {
     /// Runs the backfill, and returns once the old members are no longer needed.
@@ -72,7 +82,7 @@ impl StateImporter {
         // Only its own list has all that this member has voted on or inherited.
         let mut has_own_list = false;
         if let Some(own) = self.own {
-            match self.follow(own, &mut request.clone()).await {
+            match self.follow(Lister::Old(own), &mut request.clone()).await {
                 Ok(_) => has_own_list = true,
                 Err(Error::Call(status)) if !is_transient(&status) => {}
                 Err(error) => return Err(error),
@@ -80,14 +90,19 @@ impl StateImporter {
         }
         request.with_earlier_epochs =
             epoch > 0 && !(has_own_list && self.history.has_complete_closings(epoch));
-        let lists = (0..self.members.len()).map(|place| self.follow_to_the_end(place, request.clone()));
+        let lists =
+            (0..self.members.len()).map(|place| self.follow_to_the_end(Lister::Old(place), request.clone()));
         let quorum = self.before.quorum();
-        let times = lists.collect::<FuturesUnordered<_>>().take(quorum.q()).collect().await;
+        let times = lists.collect::<FuturesUnordered<_>>().take(quorum.q()).collect();
+        let since = tokio::select! {
+            times = times => merge_mail_states::since(times, quorum.f()),
+            Some(since) = self.follow_peers() => since,
+        };
         let verdicts = self
             .history
             .verdicts_before(self.epoch())
             .ok_or(Error::Invalid("the history database is damaged"))?;
-        let completion = (merge_mail_states::since(times, quorum.f()), verdicts);
+        let completion = (since, verdicts);
         self.store.put_completion(completion).await?;
         let _ = self.completion.set(completion);
         info!(
@@ -131,35 +146,55 @@ impl StateImporter {
         }
     }
 
+    /// Inherits what this epoch's other members list, until more than `f` lists have ended with the same `since`.
+    async fn follow_peers(self: &Arc<Self>) -> Option<Timestamp> {
+        sleep(HEAD_START).await;
+        let request = ListExchangeIdsRequest { epoch: self.before.epoch(), ..Default::default() };
+        let lists =
+            (0..self.peers.len()).map(|place| self.follow_to_the_end(Lister::Peer(place), request.clone()));
+        let (mut lists, mut times) = (lists.collect::<FuturesUnordered<_>>(), Vec::new());
+        loop {
+            times.push(lists.next().await?);
+            if let Some(since) = merge_mail_states::agreed(&times, self.trust.view().quorum().f()) {
+                return Some(since);
+            }
+        }
+    }
+
     async fn follow_to_the_end(
         self: &Arc<Self>,
-        place: usize,
+        lister: Lister,
         mut request: ListExchangeIdsRequest,
     ) -> Timestamp {
         let pauses = Backoff::new();
         loop {
-            match self.follow(place, &mut request).await {
+            match self.follow(lister, &mut request).await {
                 Ok(since) => return since,
                 Err(Error::Call(status)) if status.code() == Code::InvalidArgument => request.cursor.clear(),
                 Err(error) => {
-                    debug!(place, %error, "a member of the previous cluster configuration sent an incomplete list of \
-                        its mails")
+                    debug!(?lister, %error, "a member sent an incomplete list of the mails of earlier epochs")
                 }
             }
             pauses.pause().await;
         }
     }
 
-    /// Inherits what an old member lists, from the request's cursor on, and moves that along. Returns its `since`.
+    /// Inherits what a member lists, from the request's cursor on, and moves that along. Returns its `since`.
     async fn follow(
         self: &Arc<Self>,
-        place: usize,
+        lister: Lister,
         request: &mut ListExchangeIdsRequest,
     ) -> Result<Timestamp, Error> {
-        let mut member =
-            self.members.get(place).map(client).ok_or(Error::Invalid("there is no such member"))?;
+        let member = match lister {
+            Lister::Old(place) => self.members.get(place),
+            Lister::Peer(place) => self.peers.get(place),
+        };
+        let member = member.ok_or(Error::Invalid("there is no such member"))?;
         loop {
-            let page = answered(member.list_exchange_ids(request.clone())).await?;
+            let page = match lister {
+                Lister::Old(_) => answered(client(member).list_exchange_ids(request.clone())).await?,
+                Lister::Peer(_) => answered(peer_client(member).list_imported_ids(request.clone())).await?,
+            };
             self.inherit_all(page.exchanges.as_chunks().0.iter().copied().map(ExchangeId::new).collect())
                 .await?;
             if page.cursor.is_empty() {

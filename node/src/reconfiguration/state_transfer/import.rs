@@ -1,4 +1,4 @@
-//! A new member asks the old members about one exchange, and stores the result.
+//! A new member asks the other members about one exchange, and stores the result.
 
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -17,7 +17,7 @@ use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::vote::QuorumCertificate;
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, FutureExt as _, select_ok};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use hashlink::LruCache;
 use parking_lot::Mutex;
@@ -29,7 +29,7 @@ use tonic::{Code, Response, Status};
 use tracing::{debug, info};
 
 use super::Error;
-use super::merge_mail_states::{ReportedMailState, combine};
+use super::merge_mail_states::{MergedMailState, ReportedMailState, combine, combine_imported};
 use crate::host::clock;
 use crate::host::keyed_lock::KeyedLock;
 use crate::ledger::{InheritedMailStatus, PreviousEpochState};
@@ -49,11 +49,13 @@ const REMEMBERED: usize = 16 * 1024;
 /// Imports and stores the state of the previous epoch's exchanges.
 pub struct StateImporter {
     /// Ends with this member's own view.
-    trust: Arc<Trust>,
+    pub(super) trust: Arc<Trust>,
     pub(super) before: View,
     pub(super) begins: Timestamp,
     /// Connections to the previous view's members, by index.
     pub(super) members: Vec<Channel>,
+    /// Connections to the other members of this epoch.
+    pub(super) peers: Vec<Channel>,
     /// This member's index in the previous view, if it was a member.
     pub(super) own: Option<usize>,
     pub(super) witness: signing::SigningHandle,
@@ -67,14 +69,16 @@ pub struct StateImporter {
     places: Arc<Semaphore>,
 }
 
-/// The answers of a quorum.
-struct Answers {
-    all: Vec<GetClosingResponse>,
-    /// The index of this member's own answer in `all`.
-    own: Option<usize>,
+#[derive(Clone, Default)]
+pub(super) struct Answers {
+    pub(super) all: Vec<GetClosingResponse>,
+    /// This member's own closing of the previous epoch.
+    pub(super) own: Option<GetClosingResponse>,
+    /// Whether `all` are what members of this epoch have imported, and not the closings of a quorum.
+    pub(super) are_relayed: bool,
 }
 
-enum Finding {
+pub(super) enum Finding {
     Decided(VerdictRecord),
     Undecided {
         inherited: PreviousEpochMailState,
@@ -103,6 +107,10 @@ impl StateImporter {
             members: before
                 .members()
                 .iter()
+                .map(|member| connect(member, credentials))
+                .collect::<Result<_, _>>()?,
+            peers: (trust.view().members().iter())
+                .filter(|member| member.key_id() != key)
                 .map(|member| connect(member, credentials))
                 .collect::<Result<_, _>>()?,
             own: before.member_by_key(key).map(|(place, _)| place.into()),
@@ -141,7 +149,26 @@ impl StateImporter {
         if self.history.has(&exchange)? || self.known(&exchange)?.is_some() {
             return Ok(());
         }
-        let (answers, own) = (self.ask(exchange).await?, Arc::clone(self));
+        let from_old = async { self.conclude(exchange, self.ask(exchange).await?).await };
+        let finding = select_ok([from_old.boxed(), self.ask_peers(exchange).boxed()]).await?.0;
+        let Finding::Undecided { inherited, evidence, receipt } = finding else { return Ok(()) };
+        let PreviousEpochMailState { since, is_blocked, voted, certificate } = &inherited;
+        if !is_blocked && voted.is_none() && certificate.is_none() && receipt.is_none() {
+            self.empty.lock().insert(exchange, *since);
+            return Ok(());
+        }
+        let verdict = certificate.as_ref().map(|certificate| certificate.leaf().verdict);
+        info!(%exchange, ?verdict, is_blocked, "importing a pending mail from the previous cluster configuration");
+        Ok(self.store.inherit(&exchange, &inherited, &evidence, receipt).await?)
+    }
+
+    /// Judges the answers, and stores the verdict if they have its token.
+    pub(super) async fn conclude(
+        self: &Arc<Self>,
+        exchange: ExchangeId,
+        answers: Answers,
+    ) -> Result<Finding, Error> {
+        let own = Arc::clone(self);
         let judged = spawn_blocking(move || {
             let finding = own.judge(exchange, &answers)?;
             if let Finding::Decided(record) = &finding
@@ -151,15 +178,7 @@ impl StateImporter {
             }
             Ok::<_, Error>(finding)
         });
-        let Finding::Undecided { inherited, evidence, receipt } = judged.await?? else { return Ok(()) };
-        let PreviousEpochMailState { since, is_blocked, voted, certificate } = &inherited;
-        if !is_blocked && voted.is_none() && certificate.is_none() && receipt.is_none() {
-            self.empty.lock().insert(exchange, *since);
-            return Ok(());
-        }
-        let verdict = certificate.as_ref().map(|certificate| certificate.leaf().verdict);
-        info!(%exchange, ?verdict, is_blocked, "importing a pending mail from the previous cluster configuration");
-        Ok(self.store.inherit(&exchange, &inherited, &evidence, receipt).await?)
+        judged.await?
     }
 
     /// The first `q` answers, and this member's own if there will be one: only that tells how it has voted.
@@ -171,7 +190,7 @@ impl StateImporter {
             async move { (place, answered(member.get_closing(request)).await) }
         });
         let (mut asked, needed) = (asked.collect::<FuturesUnordered<_>>(), self.before.quorum().q());
-        let (mut answers, mut is_own_due) = (Answers { all: Vec::new(), own: None }, self.own.is_some());
+        let (mut answers, mut is_own_due) = (Answers::default(), self.own.is_some());
         while (answers.all.len() < needed || is_own_due)
             && let Some((place, answer)) = asked.next().await
         {
@@ -179,7 +198,7 @@ impl StateImporter {
             is_own_due &= !is_own;
             match answer {
                 Ok(answer) => {
-                    answers.own = answers.own.or(is_own.then_some(answers.all.len()));
+                    answers.own = answers.own.or(is_own.then(|| answer.clone()));
                     answers.all.push(answer);
                 }
                 Err(status) if is_own && is_transient(&status) => return Err(status.into()),
@@ -194,7 +213,11 @@ impl StateImporter {
     }
 
     /// What fails to verify counts as not said: its sender could have kept it back as well.
-    fn judge(&self, exchange: ExchangeId, Answers { all, own }: &Answers) -> Result<Finding, Error> {
+    fn judge(
+        &self,
+        exchange: ExchangeId,
+        Answers { all, own, are_relayed }: &Answers,
+    ) -> Result<Finding, Error> {
         let certificates: Vec<_> = all.iter().map(|answer| self.certificate(exchange, answer)).collect();
         let evidence = all.iter().flat_map(|answer| answer.evidence.iter().take(EVIDENCE));
         let evidence: Vec<ClientCommand> = evidence
@@ -239,13 +262,21 @@ impl StateImporter {
             since: Timestamp::from_millis(answer.since_millis).unwrap_or(Timestamp::MAX),
         });
         let summaries: Vec<ReportedMailState> = summaries.collect();
-        let combined = combine(&summaries, self.before.quorum().f());
+        let (faults, combined) = if *are_relayed {
+            (self.trust.view().quorum().f(), self.combine_relayed(exchange, summaries, &evidence)?)
+        } else {
+            (self.before.quorum().f(), combine(&summaries, self.before.quorum().f()))
+        };
         let certificate = combined.highest.and_then(|place| certificates.get(place)?.clone());
-        let own_receipt = own.and_then(|own| summaries.get(own)?.receipt);
+        let own_receipt = own.as_ref().and_then(|own| Timestamp::from_millis(own.receipt_millis?));
         let seen = combined.receipt.into_iter().chain(own_receipt).min();
         let receipt = seen.and_then(|seen| Some((seen, self.timely_receipt(exchange, seen, &evidence)?)));
         let certified = certificate.as_ref().and_then(|certificate| named(certificate.leaf()));
-        let voted = own.and_then(|own| VotingRound::new(all.get(own)?.voted_round));
+        // A member that has forgotten its votes has probably voted where the others have.
+        let mut rounds: Vec<u32> = all.iter().map(|answer| answer.voted_round).collect();
+        rounds.sort_unstable();
+        let presumed = self.own.and(rounds.into_iter().nth_back(faults));
+        let voted = own.as_ref().map(|own| own.voted_round).or(presumed).and_then(VotingRound::new);
         let inherited = PreviousEpochMailState {
             since: combined.since,
             is_blocked: combined.is_blocked,
@@ -261,6 +292,22 @@ impl StateImporter {
                 signed: demand.evidence.clone().map(|nrr| (demand.nro.clone(), nrr)),
             }),
         })
+    }
+
+    fn combine_relayed(
+        &self,
+        exchange: ExchangeId,
+        mut states: Vec<ReportedMailState>,
+        evidence: &[ClientCommand],
+    ) -> Result<MergedMailState, Error> {
+        let timely = |seen| self.timely_receipt(exchange, seen, evidence).map(|_| seen);
+        // Members may disagree on whether there was a receipt. That is moot if this one is shown it in time.
+        let now = states.iter().any(|state| state.receipt.is_some()).then(clock::now).and_then(timely);
+        for state in &mut states {
+            state.receipt = state.receipt.and_then(timely).or(now);
+        }
+        combine_imported(&states, self.trust.view().quorum().f())
+            .ok_or(Error::Invalid("the other members disagree on the state of a mail"))
     }
 
     fn earlier_view(&self, epoch: u32) -> Option<&View> {

@@ -13,6 +13,8 @@
 //! 4. **Backfill.** In the background it archives the old epoch's log, and imports every exchange that has no token
 //!    there, or that one of `q` old members knows beyond it. It then no longer needs the old members
 //!    (`history_backfill`).
+//! 5. **Relay.** In steps 3 and 4, `f + 1` new members that have taken the same step and agree can stand in for the `q`
+//!    old ones (`relay`). One of them is honest, so the result has all that an honest member has imported.
 //!
 //! A token requires `q` shares, and an honest member gives one only with the certificate on disk, before it freezes. So
 //! any `q` closings include that certificate, or a higher one for the same leaf, and every honest new member imports
@@ -39,6 +41,7 @@ mod export;
 mod history_backfill;
 mod import;
 pub mod merge_mail_states;
+mod relay;
 
 pub use export::StateExporter;
 pub use import::StateImporter;

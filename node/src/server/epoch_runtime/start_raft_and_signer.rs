@@ -23,6 +23,7 @@ use crate::ledger::EpochHandoverStage;
 use crate::members::{MemberClients, PeerRpcClient};
 use crate::reconfiguration::driver;
 use crate::reconfiguration::epoch_files::{ClusterSignedConfig, EpochFilePaths};
+use crate::reconfiguration::revocations::{self, RevocationImporter};
 use crate::reconfiguration::state_transfer::StateImporter;
 use crate::recovery::log_fork::equivocation::LogHeaderLookup;
 use crate::recovery::raft_log_reset::UncommittedRequestCounter;
@@ -104,6 +105,17 @@ pub(super) async fn start(
     };
     let (witnessing, witness) = signing::actor::SigningTask::new(options, witness_store.clone(), signing);
     let inheritance = open_inheritance(setting, begun.as_ref(), (witness.clone(), witness_store.clone()))?;
+    if let Some(begun) = begun.clone() {
+        let importer = RevocationImporter {
+            begun,
+            key: cert_chain::key_id(&identity.verifying_key()),
+            credentials: host.credentials.clone(),
+            data: setting.config.data.clone(),
+            ledger: ledger.clone(),
+            conditions: host.conditions.clone(),
+        };
+        tasks.spawn(importer.run());
+    }
     let blame = witness.blame().clone();
     raft.on_equivocation(Arc::new(move |both| blame.entries(both)));
     peers.answer_to(witness.clone());
@@ -160,6 +172,7 @@ fn restore_tenure(
 ) -> Result<(Option<ClusterSignedConfig>, Option<ClusterSignedConfig>), Error> {
     let (files, trust, tenure) =
         (EpochFilePaths::new(&setting.config.data), setting.trust, setting.disks.ledger.tenure());
+    files.check_markers()?;
     let (own, next) = (files.own(trust)?, files.next(trust)?);
     driver::end_epoch(tenure, files.successor(trust)?.as_ref(), next.as_ref());
     if files.is_frozen() {
@@ -168,7 +181,11 @@ fn restore_tenure(
     if let Some(claims) = files.claims()? {
         tenure.reach(EpochHandoverStage::Closed(Arc::new(claims)));
     }
+    if files.is_rejoined() {
+        tenure.forget();
+    }
     if let Some(own) = &own {
+        revocations::load(&setting.config.data, tenure.revocations())?;
         let before = trust.view().epoch().checked_sub(1).and_then(|before| trust.view_of(before));
         tenure.begin(own.from, before.unwrap_or(trust.view()).quorum().q());
         let members = before.filter(|_| !own.is_after_loss()).map_or(0, |before| before.members().len());
@@ -211,7 +228,13 @@ async fn recover(setting: &Setting<'_>, share: &mut dyn KeyShareProvider) -> Res
     // Where this node alone elects, nobody else can have had a vote that it has forgotten.
     if view.quorum().majority() > 1
         && log.is_new()?
-        && has_worked(&signing, witness.number()?, &CeremonyFilePaths::new(config), &identity.verifying_key())
+        && (ledger.tenure().is_forgotten()
+            || has_worked(
+                &signing,
+                witness.number()?,
+                &CeremonyFilePaths::new(config),
+                &identity.verifying_key(),
+            ))
     {
         log.forget().await?;
     }

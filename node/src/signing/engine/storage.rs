@@ -102,7 +102,8 @@ pub(crate) trait Storage {
         let _ = exchange;
         Ok(true)
     }
-    /// Whether this exchange, which is in the ledger, is known to belong permanently to an earlier epoch.
+    /// Whether this exchange, which is in the ledger, is known to belong permanently to an earlier epoch, or to rely on
+    /// a certificate that one has revoked.
     fn is_of_earlier_epoch(&self, _exchange: &ExchangeId) -> Result<bool, Self::Error> {
         Ok(false)
     }

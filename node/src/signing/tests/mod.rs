@@ -4,6 +4,7 @@ mod cluster;
 mod convictions;
 mod forks;
 mod ledgers;
+mod revocations;
 mod rounds;
 mod shares;
 mod single_member;

@@ -1,0 +1,209 @@
+//! The gRPC service for members that are new, late, or have lost their state, and for operators who check on them.
+
+use std::sync::Arc;
+
+use fairpost_api::v1::handover_server::Handover;
+use fairpost_api::v1::{
+    CheckChangeRequest, CheckChangeResponse, ForgoOldShareRequest, ForgoOldShareResponse, GetClosingRequest,
+    GetClosingResponse, GetEpochStartRequest, GetEpochStartResponse, GetRevocationsRequest,
+    GetRevocationsResponse, ListExchangeIdsRequest, ListExchangeIdsResponse, ListRevokedRequest,
+    ListRevokedResponse, OldShare, RevokedCertificate,
+};
+use fairpost_proto::config_change::ApprovedChange;
+use fairpost_proto::ids::{Digest, ExchangeId};
+use prost::Message as _;
+use tonic::{Request, Response, Status};
+
+use super::{ReconfigurationService, malformed, not_now, off};
+use crate::api::epoch_routing::GrpcServicesOfEpoch;
+use crate::api::error::{self, GrpcResult};
+use crate::keys::{KeyShareAvailability, KeyShareProvider as _};
+use crate::reconfiguration::joining::{self, JoiningServer};
+use crate::reconfiguration::revocations::{self, collector};
+use crate::reconfiguration::state_transfer::StateImporter;
+
+/// An answer has no further revocations once it has this many bytes.
+const REVOCATION_BYTES: usize = 1 << 20;
+
+fn not_imported() -> Status {
+    not_now(&"this server has not imported that from the previous epoch")
+}
+
+impl ReconfigurationService {
+    fn has_ended(&self, epoch: u32) -> bool {
+        self.history.trust().view().epoch() > epoch
+    }
+
+    /// The importer of the epoch after `ended`, for another member of that epoch.
+    fn importer<T>(&self, ended: u32, request: &Request<T>) -> Result<Arc<StateImporter>, Status> {
+        self.gate.member(request)?;
+        let engine = self.engines.get(ended.saturating_add(1)).ok_or_else(not_imported)?;
+        engine.gate.member(request)?;
+        engine.member.hand_over.importer().ok_or_else(not_imported)
+    }
+}
+
+/// What this server would contribute to a resharing. `joining` is present once the change is prepared.
+fn old_share(
+    ending: Option<&GrpcServicesOfEpoch>,
+    joining: Option<&JoiningServer>,
+) -> Result<OldShare, joining::Error> {
+    let is_locked = ending.is_some_and(|ending| ending.contact.witness.is_share_locked());
+    Ok(match (joining, ending) {
+        (Some(joining), _) if is_locked && joining.may_forgo_old_share() => OldShare::Locked,
+        (Some(joining), _) if joining.is_locked() => OldShare::Encrypted,
+        (Some(joining), _) if joining.has_old_share() => OldShare::Usable,
+        (None, Some(ending)) => {
+            let own = &ending.member.successor;
+            match joining::old_share(&own.config.share, &own.trust, &own.succession.identity)? {
+                None => OldShare::Missing,
+                Some(share) if share.held() != KeyShareAvailability::Locked => OldShare::Usable,
+                Some(_) if is_locked => OldShare::Locked,
+                Some(_) if own.config.passphrase.is_some() => OldShare::Usable,
+                Some(_) => OldShare::Encrypted,
+            }
+        }
+        _ => OldShare::Missing,
+    })
+}
+
+#[tonic::async_trait]
+impl Handover for ReconfigurationService {
+    async fn list_revoked(&self, request: Request<ListRevokedRequest>) -> GrpcResult<ListRevokedResponse> {
+        self.gate.operator(&request)?;
+        let ListRevokedRequest { epoch, only_inherited, known } = request.into_inner();
+        let Some(engine) = self.engines.get(epoch) else {
+            return Ok(Response::new(ListRevokedResponse::default()));
+        };
+        let has_ended = self.has_ended(epoch);
+        off(move || {
+            let (ledger, witness) = (&engine.contact.ledger, &engine.contact.witness);
+            let is_whole =
+                !witness.has_forgotten() && witness.voted().is_ok_and(|voted| voted <= ledger.last());
+            let is_complete = ledger.tenure().revocations().is_complete() && (only_inherited || is_whole);
+            let dates = revocations::dates(ledger, only_inherited).map_err(error::internal)?;
+            let revoked = dates.iter().map(|(certificate, since)| RevokedCertificate {
+                certificate: certificate.as_bytes().to_vec(),
+                recorded_millis: since.millis(),
+            });
+            let list = ListRevokedResponse { revoked: revoked.collect(), ..Default::default() };
+            let fingerprint = Digest::of(&list.encode_to_vec()).as_bytes().to_vec();
+            let revoked = if fingerprint == known { Vec::new() } else { list.revoked };
+            Ok(Response::new(ListRevokedResponse { revoked, fingerprint, is_complete, has_ended }))
+        })
+        .await
+    }
+
+    async fn get_revocations(
+        &self,
+        request: Request<GetRevocationsRequest>,
+    ) -> GrpcResult<GetRevocationsResponse> {
+        self.gate.operator(&request)?;
+        let GetRevocationsRequest { epoch, certificates } = request.into_inner();
+        let certificates = certificates.iter().map(|it| Digest::from_slice(it)).collect::<Option<Vec<_>>>();
+        let certificates = (certificates.filter(|all| all.len() <= collector::BATCH))
+            .ok_or_else(|| malformed("certificates", &"expected at most 1,024 digests of 32 bytes"))?;
+        let Some(engine) = self.engines.get(epoch) else {
+            return Ok(Response::new(GetRevocationsResponse::default()));
+        };
+        let revocations = off(move || {
+            let (ledger, mut found, mut bytes) = (&engine.contact.ledger, Vec::new(), 0);
+            let inherited = ledger.tenure().revocations().list();
+            for certificate in &certificates {
+                let recorded = ledger.revocation(certificate).map_err(error::internal)?;
+                let approved = recorded.or_else(|| Some(inherited.get(certificate)?.approved.to_vec()));
+                let Some(approved) = approved.filter(|_| bytes <= REVOCATION_BYTES) else { break };
+                bytes += approved.len();
+                found.push(approved);
+            }
+            Ok(found)
+        });
+        let revocations = revocations.await?;
+        Ok(Response::new(GetRevocationsResponse { revocations, has_ended: self.has_ended(epoch) }))
+    }
+
+    async fn get_imported_closing(
+        &self,
+        request: Request<GetClosingRequest>,
+    ) -> GrpcResult<GetClosingResponse> {
+        let importer = self.importer(request.get_ref().epoch, &request)?;
+        let exchange = ExchangeId::from_slice(&request.get_ref().exchange);
+        let exchange = exchange.ok_or_else(|| malformed("exchange", &"an ID must be 32 bytes long"))?;
+        let closing = off(move || importer.imported_closing(&exchange).map_err(error::internal)).await?;
+        closing.map(Response::new).ok_or_else(not_imported)
+    }
+
+    async fn list_imported_ids(
+        &self,
+        request: Request<ListExchangeIdsRequest>,
+    ) -> GrpcResult<ListExchangeIdsResponse> {
+        let importer = self.importer(request.get_ref().epoch, &request)?;
+        let page =
+            off(move || importer.imported_ids(&request.get_ref().cursor).map_err(error::internal)).await?;
+        page.map(Response::new).ok_or_else(not_imported)
+    }
+
+    async fn get_epoch_start(
+        &self,
+        request: Request<GetEpochStartRequest>,
+    ) -> GrpcResult<GetEpochStartResponse> {
+        self.gate.operator(&request)?;
+        let starts =
+            self.engines.get(request.get_ref().epoch).and_then(|engine| engine.member.hand_over.starts());
+        let starts = starts.ok_or_else(|| not_now(&"this server does not know when that epoch began"))?;
+        Ok(Response::new(GetEpochStartResponse { starts }))
+    }
+
+    async fn check_change(&self, request: Request<CheckChangeRequest>) -> GrpcResult<CheckChangeResponse> {
+        self.gate.operator_alone(&request)?;
+        let change =
+            ApprovedChange::parse(&request.get_ref().change).map_err(|error| malformed("change", &error))?;
+        let joining =
+            self.engines.pending().and_then(|pending| pending.joining).filter(|it| it.is_of(&change));
+        let (ending, mut answer) = (self.ended_by(&change), CheckChangeResponse::default());
+        if ending.is_none()
+            && let Some(own) = self.engines.newest().map(|newest| newest.epoch())
+        {
+            self.history.refresh_trust().await;
+            let trust = self.history.trust();
+            // Otherwise it is about to rejoin.
+            if trust.view().epoch() + 1 != change.change().epoch() || !self.succession.is_named_in(&trust) {
+                answer.obstacle =
+                    format!("it runs epoch {own}, and cannot join the one that ends: replace it");
+            }
+        }
+        off(move || {
+            match old_share(ending.as_deref(), joining.as_ref()) {
+                Ok(share) => answer.set_old_share(share),
+                Err(problem) => answer.obstacle = problem.to_string(),
+            }
+            if let Some(ending) = ending {
+                let is_cancelled = ending.member.ending.files.is_cancelled(change.change().digest());
+                answer.is_cancelled = is_cancelled.map_err(error::internal)?;
+            }
+            Ok(Response::new(answer))
+        })
+        .await
+    }
+
+    async fn forgo_old_share(
+        &self,
+        request: Request<ForgoOldShareRequest>,
+    ) -> GrpcResult<ForgoOldShareResponse> {
+        self.gate.operator_alone(&request)?;
+        let joining = self.joining(&request)?;
+        let is_named =
+            Digest::from_slice(&request.get_ref().change) == Some(joining.change().change().digest());
+        let ending = self.ended_by(joining.change());
+        off(move || {
+            if !is_named || !matches!(old_share(ending.as_deref(), Some(&joining)), Ok(OldShare::Locked)) {
+                return Err(not_now(
+                    &"this server has no locked key share for which that reconfiguration waits",
+                ));
+            }
+            let is_encrypted = joining.forgo_old_share().map_err(|error| not_now(&error))?;
+            Ok(Response::new(ForgoOldShareResponse { is_encrypted }))
+        })
+        .await
+    }
+}

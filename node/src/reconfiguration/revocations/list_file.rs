@@ -1,0 +1,74 @@
+//! The file of dated revocations in a backup and in an epoch's data directory: `revocation-file` in fairpost.cddl.
+
+use std::fs;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use fairpost_proto::cbor::{self, Reader, Writer};
+use fairpost_proto::ids::Digest;
+
+use crate::keys::atomic_file;
+use crate::ledger::{DatedRevocation, RevocationList, read_time};
+
+const TAG: &str = "fairpost/revocation-file/v1";
+
+pub fn path(directory: &Path) -> PathBuf {
+    directory.join("revocations")
+}
+
+/// Reads the file in this directory, if there is one. No signature is verified.
+///
+/// # Errors
+///
+/// If it cannot be read; [`ErrorKind::InvalidData`] if it is damaged.
+pub fn read(directory: &Path) -> io::Result<Option<RevocationList>> {
+    let damaged = |error| io::Error::new(ErrorKind::InvalidData, format!("the file is damaged: {error}"));
+    match fs::read(path(directory)) {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        read => parse(&read?).map(Some).map_err(damaged),
+    }
+}
+
+/// Durably replaces the file in this directory.
+///
+/// # Errors
+///
+/// If the disk fails.
+pub fn write(directory: &Path, list: &RevocationList) -> io::Result<()> {
+    let mut entries = Writer::new();
+    entries.array(list.len());
+    for (certificate, DatedRevocation { since, approved }) in list {
+        entries.array(3).bytes(certificate.as_bytes()).uint(since.millis()).bytes(approved);
+    }
+    let (entries, mut file) = (entries.finish(), Writer::new());
+    file.map(3).uint(0).text(TAG).uint(1).bytes(&entries).uint(2).bytes(Digest::of(&entries).as_bytes());
+    atomic_file::write(&path(directory), &file.finish())
+}
+
+fn parse(bytes: &[u8]) -> Result<RevocationList, cbor::Error> {
+    let mut file = Reader::new(bytes);
+    let mut map = file.map()?;
+    map.tagged(&mut file, TAG)?;
+    map.key(&mut file, 1)?;
+    let entries = file.bytes()?;
+    map.key(&mut file, 2)?;
+    let checksum = Digest::new(file.bytes32("the checksum")?);
+    map.finish(&file)?;
+    file.finish()?;
+    if checksum != Digest::of(entries) {
+        let (what, expected) = ("the checksum", "the SHA-256 of the revocations");
+        return Err(cbor::Error::Value { what, expected, found: checksum.to_string() });
+    }
+    let (mut reader, mut list) = (Reader::new(entries), RevocationList::new());
+    for _ in 0..reader.array("the revocations", entries.len() as u64)? {
+        reader.array_of("a revocation", 3, "3")?;
+        let (certificate, since) = (Digest::new(reader.bytes32("a digest")?), read_time(&mut reader)?);
+        list.insert(
+            certificate,
+            DatedRevocation { since, approved: Bytes::copy_from_slice(reader.bytes()?) },
+        );
+    }
+    reader.finish()?;
+    Ok(list)
+}

@@ -1,0 +1,62 @@
+//! Keeps certificates revoked from one epoch to the next.
+//!
+//! # Specification
+//!
+//! 1. A revocation is **acknowledged** once `q` members have it and know of no later epoch (`acknowledge`).
+//! 2. A member votes on nothing in a new epoch until it has the lists of `q` old members that know of that epoch. One
+//!    of those is honest, and had each acknowledged revocation. The lists of `f + 1` members of its own epoch that have
+//!    done so serve as well ([`collector`], `inherit`).
+//! 3. A revocation counts if the operators or CAs of either epoch have authorized it, or if `f + 1` members list it. So
+//!    it outlives its signers, whose keys revoke nothing after their removal.
+//! 4. A member submits and votes for nothing that relies on an inherited revocation
+//!    ([`crate::ledger::InheritedRevocations`]). The ledger's rules do not change, so this holds at every feature level.
+//! 5. After the hand-over the leader copies them into the log, for servers that are downgraded (`copy_to_log`).
+//!
+//! After a disaster recovery there are no old members. The new ones pool what was restored from backups
+//! ([`list_file`]), and the signers of every epoch count.
+//!
+//! # Guarantees
+//!
+//! No verdict of a later epoch relies on a certificate whose revocation was acknowledged, unless it repeats an earlier
+//! quorum certificate (e2e tests in `epochs::revocations`; `inherited_revocations_get_no_vote`).
+//!
+//! # Limits
+//!
+//! While the log lacks a revocation, a Byzantine member can get a request under that certificate ordered. It gets no
+//! votes, and the mail cannot expire before the next epoch.
+
+mod acknowledge;
+pub mod collector;
+mod copy_to_log;
+mod inherit;
+pub mod list_file;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+
+pub(super) use acknowledge::acknowledge;
+pub(super) use copy_to_log::copy_to_log;
+use fairpost_proto::ids::{Digest, Timestamp};
+pub(crate) use inherit::{RevocationImporter, load};
+
+use crate::store::{self, Ledger};
+
+/// Revoked certificates, and since when.
+pub type Dates = BTreeMap<Digest, Timestamp>;
+
+/// What is revoked in this ledger's epoch.
+pub(crate) fn dates(ledger: &Ledger, only_inherited: bool) -> Result<Dates, store::Error> {
+    let mut dates = if only_inherited { Dates::new() } else { ledger.revocation_dates()? };
+    for (certificate, inherited) in ledger.tenure().revocations().list().iter() {
+        let since = dates.entry(*certificate).or_insert(inherited.since);
+        *since = inherited.since.min(*since);
+    }
+    Ok(dates)
+}
+
+/// Whether everything that is revoked in one ledger's epoch is revoked in the next one's.
+pub(crate) fn are_inherited(before: &Ledger, next: &Ledger) -> Result<bool, store::Error> {
+    let next = dates(next, false)?;
+    Ok(dates(before, false)?.keys().all(|certificate| next.contains_key(certificate)))
+}
