@@ -1,15 +1,18 @@
 //! Revokes user certificates: collects approvals, and submits the revocation to every epoch that is still active.
 
+mod list;
+
 use std::path::{Path, PathBuf};
 
 use fairpost::certificates::{self, CertificateBundle};
-use fairpost_api::v1::{ListRevocationsRequest, RevokeCertificateRequest};
+use fairpost_api::v1::RevokeCertificateRequest;
 use fairpost_proto::armor;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::ClusterId;
 use fairpost_proto::revocation::{self, ApprovedRevocation};
 use tonic::Code;
 
+pub use self::list::{RevocationReport, Revocations, RevokedCertificate, fetch};
 use crate::cluster::{admin, in_epoch};
 use crate::operator::OperatorCredentials;
 use crate::status::explain;
@@ -136,61 +139,4 @@ pub async fn revoke(
         problems.push(format!("{}: {problem}", member.name));
     }
     Err(Error::Silent { epoch: view.epoch(), problems: problems.join("; ") })
-}
-
-/// The revocations of this view's epoch, from the first member that answers.
-///
-/// # Errors
-///
-/// If no member answers.
-pub async fn list(view: &View, operator: &OperatorCredentials) -> Result<Vec<ApprovedRevocation>, Error> {
-    let mut problems = Vec::new();
-    for member in view.members() {
-        let request = in_epoch(Some(view.epoch()), ListRevocationsRequest {});
-        let asked = match admin(operator, member, ORDERED) {
-            Err(problem) => Err(problem),
-            // Each may come with a CRL.
-            Ok(client) => {
-                let mut client = client.max_decoding_message_size(usize::MAX);
-                client.list_revocations(request).await.map_err(|status| explain(&status))
-            }
-        };
-        match asked {
-            Ok(list) => {
-                return list
-                    .into_inner()
-                    .revocations
-                    .iter()
-                    .map(|one| Ok(ApprovedRevocation::parse(one)?))
-                    .collect();
-            }
-            Err(problem) => problems.push(format!("{}: {problem}", member.name)),
-        }
-    }
-    Err(Error::Silent { epoch: view.epoch(), problems: problems.join("; ") })
-}
-
-/// Reports, through `tell`, the revocations that are not in effect in the next epoch. Members that stay forward the
-/// others, so this command submits those itself only if all such members could be faulty.
-pub(crate) async fn carry_over(
-    revocations: Vec<ApprovedRevocation>,
-    before: &View,
-    next: &View,
-    operator: &OperatorCredentials,
-    mut tell: impl FnMut(&str),
-) {
-    let staying = next.members().iter().filter(|member| before.member_by_key(member.key_id()).is_some());
-    let is_forwarded = staying.count() > next.quorum().f();
-    for approved in revocations {
-        if is_forwarded && approved.agreed(next).is_ok() {
-            continue;
-        }
-        if let Err(problem) = revoke(next, operator, &approved).await {
-            tell(&format!(
-                "the new cluster configuration lacks a revocation, so revoke certificate {} again: \
-                {problem}",
-                approved.revocation().certificate
-            ));
-        }
-    }
 }

@@ -8,6 +8,7 @@ use clap::Parser;
 use fairpost_ops::cert::{self, ShowError};
 use fairpost_ops::cluster::{Cluster, newest_trust};
 use fairpost_ops::operator::OperatorCredentials;
+use fairpost_ops::revocation::RevocationReport;
 use fairpost_ops::{operator, revocation, settings, status};
 use fairpost_proto::cluster_config::View;
 
@@ -88,6 +89,18 @@ pub(crate) enum Cert {
         #[arg(required = true)]
         parts: Vec<PathBuf>,
     },
+    /// List the revoked user certificates.
+    #[command(
+        after_help = "Example:\n  fairpostctl cert revocations --cluster cluster.trust --operator ada.key\n\n\
+        Exit codes: 0 listed, 1 error, 2 the list may be incomplete because too few members answer, 64 wrong usage, \
+        75 no server answers."
+    )]
+    Revocations {
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
 }
 
 impl RunCommand for Cert {
@@ -117,6 +130,15 @@ impl RunCommand for Cert {
                 Ok(ExitCode::SUCCESS)
             }
             Self::Revoke { files, only_approve, parts } => revoke(&files, only_approve, &parts),
+            Self::Revocations { cluster, output } => {
+                let cluster = cluster.open()?;
+                // A key that is no operator's is not a temporary failure.
+                block_on(status::probe(&cluster))??;
+                let found = block_on(revocation::fetch(&cluster, Default::default()))?
+                    .map_err(|error| ExitError::new(TEMPORARY_FAILURE, error))?;
+                output.show(&RevocationReport::new(&cluster, &found), RevocationReport::table)?;
+                Ok(if found.is_complete { ExitCode::SUCCESS } else { DEGRADED.into() })
+            }
             Self::Show { node, cluster, timeout, config } => {
                 let shown = match (config, cluster, node) {
                     (Some(config), ..) => cert::of_node(&config),

@@ -18,7 +18,7 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use ed25519_dalek::SigningKey;
-use fairpost_api::v1::{BeginEpochRequest, CancelChangeRequest, NodeStatus};
+use fairpost_api::v1::{BeginEpochRequest, CancelChangeRequest, ListRevokedRequest, NodeStatus};
 use fairpost_node::reconfiguration::epoch_files::ClusterSignedConfig;
 use fairpost_node::reconfiguration::next_config_signatures;
 use fairpost_proto::config_change::{self, ApprovedChange, Change};
@@ -38,7 +38,6 @@ use super::server_connections::{
 };
 use crate::cluster;
 use crate::operator::{self, OperatorCredentials};
-use crate::revocation;
 use crate::status::explain;
 
 /// Why a reconfiguration failed, or has not completed yet.
@@ -143,9 +142,6 @@ pub async fn apply(
     if let Some(applied) = Box::pin(applied_before(plan, &new)).await? {
         return Ok(applied);
     }
-    // Read now: this operator may have no rights afterwards.
-    let revocations =
-        if lost { Ok(Vec::new()) } else { Box::pin(revocation::list(plan.trust.view(), operator)).await };
     let known = Box::pin(signed(plan, &old)).await?;
     let ClusterSignedConfig { trust, starts, from } = if let Some(request) = known {
         tell("the current servers have already started signing the new configuration");
@@ -165,14 +161,6 @@ pub async fn apply(
     };
     tell(&format!("epoch {} begins at {from}", trust.view().epoch()));
     Box::pin(begin(plan, &old, &new, &trust, &starts)).await?;
-    Box::pin(revocation::carry_over(
-        revocations.unwrap_or_default(),
-        plan.trust.view(),
-        trust.view(),
-        operator,
-        tell,
-    ))
-    .await;
     Ok(ReconfigurationResult { trust, from })
 }
 
@@ -255,11 +243,12 @@ async fn begin(
         join_all(old.iter().chain(new).map(tell)).await;
         let said = statuses(new).await;
         // An operator whom the change removes is refused as soon as it has begun.
-        let is_ready = |said: &&Result<NodeStatus, Status>| match said {
+        let is_ready = |said: &Result<NodeStatus, Status>| match said {
             Ok(status) => status.ready,
             Err(status) => status.code() == Code::PermissionDenied,
         };
-        let ready = said.iter().filter(is_ready).count();
+        let votes = join_all(new.iter().map(|server| has_revocations(server, trust.view().epoch()))).await;
+        let ready = said.iter().zip(votes).filter(|(said, votes)| *votes && is_ready(said)).count();
         if ready >= needed {
             return Ok(());
         }
@@ -269,5 +258,14 @@ async fn begin(
             )));
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+}
+
+/// Whether this server has inherited the revocations, or will not say. Until then it needs a quorum of the old members.
+async fn has_revocations(server: &ServerConnection, epoch: u32) -> bool {
+    let request = ListRevokedRequest { epoch, only_inherited: true, known: Vec::new() };
+    match server.handover.clone().list_revoked(timed(request)).await {
+        Ok(said) => said.get_ref().is_complete,
+        Err(status) => matches!(status.code(), Code::Unimplemented | Code::PermissionDenied),
     }
 }

@@ -1,13 +1,12 @@
 //! `change apply --dry-run`: reports whether a reconfiguration could be applied now.
 
-use fairpost_api::v1::{ReshareRequest, ShareState};
+use fairpost_api::v1::{OldShare, ShareState};
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::feature_level::FeatureLevel;
-use fairpost_proto::key_ceremony::ResharingTranscript;
-use tonic::Code;
 
 use super::apply::{ApplyOptions, Error};
-use super::server_connections::{CONNECT_TIMEOUT, connect, statuses, timed};
+use super::forecast::{self, Participant};
+use super::server_connections::{CONNECT_TIMEOUT, connect, statuses};
 use super::{cost_estimate, remaining_replicas_check};
 use crate::cluster;
 use crate::operator::{self, OperatorCredentials};
@@ -55,16 +54,39 @@ pub async fn check(
     for Member { name, address, .. } in next.members().iter().filter(moves) {
         lines.push(format!("{name} moves to {address}; reachability of that address was not checked"));
     }
-    let is_new = |member: &&Member| view.member_by_key(member.key_id()).is_none();
-    let joining: Vec<Member> = next.members().iter().filter(is_new).cloned().collect();
-    for server in connect(&joining, change.epoch(), operator)? {
-        let transcript = ResharingTranscript::new(plan.change.clone()).to_bytes();
-        let mut client = server.epochs.clone();
-        let said = client.reshare(timed(ReshareRequest { transcript })).await;
-        let waits = said.as_ref().map_or_else(|status| status.code() == Code::FailedPrecondition, |_| true);
-        ready &= waits;
-        let state = if waits { "waiting to join" } else { "does not answer: start it" };
-        lines.push(format!("{}, new: {state}", server.name));
+    // A member that moves opens its new port only once the change is applied.
+    let running = next.members().iter().map(|member| {
+        let now = view.member_by_key(member.key_id()).filter(|_| change.loss().is_none());
+        now.map_or(member, |(_, now)| now).clone()
+    });
+    let servers = connect(&running.collect::<Vec<_>>(), change.epoch(), operator)?;
+    let participants = forecast::ask(plan, &servers).await;
+    for (server, participant) in servers.iter().zip(&participants) {
+        let role = if participant.stays { "stays" } else { "new" };
+        lines.extend(describe(participant).map(|state| format!("{}, {role}: {state}", server.name)));
     }
+    let objection = forecast::objection(view.quorum(), next.quorum(), &participants);
+    let cancelled = participants.iter().filter(|participant| participant.is_cancelled).count();
+    ready &= objection.is_none() && there >= needed + cancelled;
+    lines.extend(objection);
     Ok((lines, ready))
+}
+
+/// What the operator should know about a server's part, if anything.
+fn describe(participant: &Participant) -> Option<&str> {
+    Some(match &participant.share {
+        Err(obstacle) => obstacle,
+        Ok(_) if participant.is_cancelled => "the change was cancelled here: propose a new one",
+        Ok(_) if !participant.stays => "waiting to join",
+        Ok(OldShare::Usable) => return None,
+        Ok(OldShare::Missing) => "it has no key share, and gets a new one",
+        Ok(OldShare::Encrypted) => {
+            "its key share is encrypted: `change apply` will wait for `fairpostctl share open`"
+        }
+        Ok(OldShare::Locked) => {
+            "its key share is locked: without `fairpostctl share open` it gets a new one, which the old passphrase \
+             does not protect"
+        }
+        Ok(OldShare::Unspecified) => "its version cannot tell whether it can take part",
+    })
 }

@@ -7,7 +7,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use ed25519_dalek::SigningKey;
-use fairpost_api::v1::ReshareRequest;
+use fairpost_api::v1::{ForgoOldShareRequest, OldShare, ReshareRequest};
 use fairpost_node::keys::atomic_file;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
@@ -16,10 +16,13 @@ use futures::future::join_all;
 use tonic::Code;
 
 use super::apply::{ApplyOptions, Error};
+use super::forecast;
 use super::server_connections::{RETRY_INTERVAL, ServerConnection, prepare, timed, why};
 
 /// Servers that have just been given the change take a moment: only what lasts longer is reported.
 const QUIET: Duration = Duration::from_secs(2);
+/// How long the owner of a locked share has to unlock it, if the others can do without it.
+const PASSPHRASE_TIME: Duration = Duration::from_secs(30);
 
 /// Relays messages and maintains the resharing transcript until the new shares exist.
 pub(super) async fn reshare(
@@ -37,6 +40,7 @@ pub(super) async fn reshare(
     let mut transcript = known.unwrap_or_else(|| ResharingTranscript::new(plan.change.clone()));
     let mut resharing = transcript.replay(plan.trust).map_err(broken)?;
     let (begun, mut last, mut told) = (Instant::now(), String::new(), 0);
+    let mut forgone = Vec::new();
     let name = |index: u16| servers.get(usize::from(index)).map_or("", |server| &server.name);
     loop {
         let misdeeds = resharing.progress().misdeeds;
@@ -50,6 +54,13 @@ pub(super) async fn reshare(
             return Ok(shares);
         }
         let progress = resharing.progress();
+        // Another attempt would end in the same way.
+        if progress.dead.is_some()
+            && !resharing.without_share().is_empty()
+            && let Some(objection) = objection(plan, &forecast::ask(plan, servers).await)
+        {
+            return Err(Error::Waiting(objection));
+        }
         if progress.attempt == 0 || progress.dead.is_some() {
             let all = (0..).zip(servers).map(|(index, _)| index).collect();
             let begin = Signed::sign(resharing.begin(all), key_id(&key.verifying_key()), key);
@@ -68,7 +79,7 @@ pub(super) async fn reshare(
                 said
             }
         });
-        let (mut waiting, mut further) = (Vec::new(), false);
+        let (mut waiting, mut further, mut is_any_held_up) = (Vec::new(), false, false);
         for (server, answer) in servers.iter().zip(join_all(asked).await) {
             match answer.map(tonic::Response::into_inner) {
                 Ok(said) => {
@@ -76,13 +87,15 @@ pub(super) async fn reshare(
                         further |= take(&mut resharing, &mut transcript, message);
                     }
                     if !said.lost.is_empty() {
+                        is_any_held_up = true;
                         waiting.push(format!("{}: {}", server.name, said.lost));
                     }
                 }
                 Err(status) => waiting.push(format!("{} {}", server.name, why(&status))),
             }
         }
-        if further {
+        let is_overdue = is_any_held_up && begun.elapsed() > PASSPHRASE_TIME.min(plan.timeout / 2);
+        if further || is_overdue && forgo_locked_shares(plan, servers, &mut forgone, tell).await {
             continue;
         }
         let progress = resharing.progress();
@@ -102,6 +115,39 @@ pub(super) async fn reshare(
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }
+}
+
+fn objection(plan: &ApplyOptions<'_>, participants: &[forecast::Participant]) -> Option<String> {
+    forecast::objection(plan.trust.view().quorum(), plan.change.change().next().quorum(), participants)
+}
+
+/// Has servers go on without their locked shares, if that completes the resharing. Returns whether `forgone` has grown.
+async fn forgo_locked_shares(
+    plan: &ApplyOptions<'_>,
+    servers: &[ServerConnection],
+    forgone: &mut Vec<String>,
+    tell: &mut impl FnMut(&str),
+) -> bool {
+    let (participants, before) = (forecast::ask(plan, servers).await, forgone.len());
+    if objection(plan, &participants).is_some() {
+        return false;
+    }
+    for (ServerConnection { name, handover, .. }, participant) in servers.iter().zip(participants) {
+        let request = ForgoOldShareRequest { change: plan.change.change().digest().as_bytes().to_vec() };
+        if participant.share == Ok(OldShare::Locked)
+            && !forgone.contains(name)
+            && let Ok(said) = handover.clone().forgo_old_share(timed(request)).await
+        {
+            let protection = if said.get_ref().is_encrypted {
+                "encrypted with its passphrase file"
+            } else {
+                "not encrypted until its owner runs `fairpostctl share close`"
+            };
+            tell(&format!("{name} goes on without its locked key share; the new one is {protection}"));
+            forgone.push(name.clone());
+        }
+    }
+    forgone.len() > before
 }
 
 /// Adds a message to the log, if it counts; whether it does.

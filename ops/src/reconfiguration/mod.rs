@@ -4,6 +4,7 @@ mod apply;
 mod cost_estimate;
 mod dry_run;
 mod edit;
+mod forecast;
 mod key_resharing;
 mod next_config_signing;
 mod remaining_replicas_check;

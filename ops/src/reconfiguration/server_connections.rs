@@ -6,8 +6,10 @@ use fairpost_api::limits;
 use fairpost_api::tls::ChannelOptions;
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::epochs_client::EpochsClient;
+use fairpost_api::v1::handover_client::HandoverClient;
 use fairpost_api::v1::{GetNodeStatusRequest, NodeStatus, PrepareEpochRequest};
 use fairpost_node::members::{EpochChannel, for_epoch};
+use fairpost_node::reconfiguration::revocations::collector::LIST_BYTES;
 use fairpost_proto::cluster_config::Member;
 use futures::future::join_all;
 use tonic::{Request, Status};
@@ -25,6 +27,7 @@ pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(300);
 pub(super) struct ServerConnection {
     pub(super) name: String,
     pub(super) epochs: EpochsClient<EpochChannel>,
+    pub(super) handover: HandoverClient<EpochChannel>,
     admin: AdminClient<EpochChannel>,
 }
 
@@ -39,7 +42,8 @@ pub(super) fn connect(
         let epochs = EpochsClient::new(channel.clone())
             .max_decoding_message_size(limits::CONSENSUS)
             .max_encoding_message_size(limits::CONSENSUS);
-        Ok(ServerConnection { name: member.name.clone(), epochs, admin: AdminClient::new(channel) })
+        let handover = HandoverClient::new(channel.clone()).max_decoding_message_size(LIST_BYTES);
+        Ok(ServerConnection { name: member.name.clone(), epochs, handover, admin: AdminClient::new(channel) })
     };
     members.iter().map(server).collect()
 }

@@ -1,0 +1,173 @@
+//! Lists the revocations that are in force, from the answers of all members.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use fairpost_api::tls::ChannelOptions;
+use fairpost_api::v1::admin_client::AdminClient;
+use fairpost_api::v1::revocations_client::RevocationsClient;
+use fairpost_api::v1::{GetRevokedRequest, ListRevocationsRequest};
+use fairpost_node::ledger::RevocationList;
+use fairpost_node::reconfiguration::revocations::Dates;
+use fairpost_node::reconfiguration::revocations::collector::{
+    Collector, LIST_BYTES, Listing, Source, parse_dates,
+};
+use fairpost_proto::cert_chain::Chain;
+use fairpost_proto::ids::Timestamp;
+use fairpost_proto::revocation::ApprovedRevocation;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use serde::Serialize;
+use tokio::time::timeout;
+use tonic::transport::Channel;
+use tonic::{Code, Status};
+
+use super::Error;
+use crate::cluster::{Cluster, in_epoch};
+use crate::status::explain;
+use crate::table;
+
+/// How many certificates fit into a call of `GetRevoked`.
+const DATES_AT_ONCE: usize = 100;
+/// How long the next member may take for its whole list while a quorum has not answered.
+const LIST_TIME: Duration = Duration::from_secs(600);
+
+/// What the members report.
+pub struct Revocations {
+    pub list: RevocationList,
+    /// Whether a quorum has answered in full. Otherwise revocations may be missing.
+    pub is_complete: bool,
+    listings: Vec<Listing>,
+}
+
+/// Asks every member, and adds what they report to `list`.
+///
+/// # Errors
+///
+/// If no member answers.
+pub async fn fetch(cluster: &Cluster, mut list: RevocationList) -> Result<Revocations, Error> {
+    let (epoch, needed) = (cluster.view().epoch(), cluster.view().quorum().q());
+    let collector = &Collector::new(Arc::new(cluster.trust.clone()), None, &list);
+    let asked = (0..).zip(cluster.view().members()).map(|(member, server)| async move {
+        let (connect_timeout, request_timeout) = (cluster.patience, Some(cluster.silence()));
+        let options = ChannelOptions { connect_timeout, request_timeout, ..ChannelOptions::default() };
+        let channel = cluster.operator.channel(server, options).map_err(|error| error.to_string())?;
+        let source = Source { epoch, member };
+        let fetched = match collector.fetch(source, channel.clone(), false).await {
+            Err(status) if status.code() == Code::Unimplemented => {
+                fetch_from_older(collector, source, channel).await
+            }
+            fetched => fetched,
+        };
+        fetched.map_err(|status| format!("{}: {}", server.name, explain(&status)))?;
+        Ok::<_, String>(collector.listing(source).is_some_and(|listing| listing.is_complete))
+    });
+    let (mut asked, mut complete, mut problems) = (asked.collect::<FuturesUnordered<_>>(), 0, Vec::new());
+    while let Ok(Some(said)) =
+        timeout(if complete < needed { LIST_TIME } else { cluster.patience }, asked.next()).await
+    {
+        match said {
+            Ok(is_complete) => complete += usize::from(is_complete),
+            Err(problem) => problems.push(problem),
+        }
+    }
+    // The survivors of a disaster may be too few to confirm what former operators have revoked.
+    let is_complete = complete >= needed;
+    let listings = collector.merge_into(&mut list, if is_complete { epoch } else { 0 });
+    if listings.is_empty() {
+        return Err(Error::Silent { epoch, problems: problems.join("; ") });
+    }
+    Ok(Revocations { list, is_complete, listings: listings.into_values().collect() })
+}
+
+/// Like [`Collector::fetch`], for a server before version 0.3.0. The oldest have no dates, or no revocations at all.
+async fn fetch_from_older(collector: &Collector, source: Source, channel: Channel) -> Result<bool, Status> {
+    let mut admin = AdminClient::new(channel.clone()).max_decoding_message_size(LIST_BYTES);
+    let listed =
+        or_empty(admin.list_revocations(in_epoch(Some(source.epoch), ListRevocationsRequest {})).await)?;
+    let named = |approved: Vec<u8>| {
+        Some((ApprovedRevocation::parse(&approved).ok()?.revocation().certificate, approved))
+    };
+    let revocations: Vec<_> = listed.revocations.into_iter().filter_map(named).collect();
+    let (mut dates, mut public) = (Dates::new(), RevocationsClient::new(channel));
+    for batch in revocations.chunks(DATES_AT_ONCE) {
+        let certificates = batch.iter().map(|(certificate, _)| certificate.as_bytes().to_vec()).collect();
+        let known =
+            parse_dates(&or_empty(public.get_revoked(GetRevokedRequest { certificates }).await)?.revoked);
+        dates.extend(batch.iter().map(|(it, _)| (*it, known.get(it).copied().unwrap_or(Timestamp::EPOCH))));
+    }
+    collector.verify(source, revocations).await?;
+    Ok(collector.put(source, Listing { dates: Arc::new(dates), is_complete: true, ..Listing::default() }))
+}
+
+fn or_empty<T: Default>(answer: Result<tonic::Response<T>, Status>) -> Result<T, Status> {
+    match answer {
+        Err(status) if status.code() == Code::Unimplemented => Ok(T::default()),
+        answer => answer.map(tonic::Response::into_inner),
+    }
+}
+
+/// The output of `cert revocations`.
+#[derive(Debug, Serialize)]
+pub struct RevocationReport {
+    /// Version of the JSON schema: 1.
+    pub version: u32,
+    pub cluster: String,
+    /// Whether a quorum has answered.
+    pub complete: bool,
+    /// The oldest first.
+    pub revocations: Vec<RevokedCertificate>,
+}
+
+#[derive(Debug, Serialize)]
+pub struct RevokedCertificate {
+    /// Its SHA-256.
+    pub certificate: String,
+    pub addresses: Vec<String>,
+    /// Null if a version before 0.2.0 recorded it.
+    pub revoked_since: Option<String>,
+    /// How many members report it.
+    pub members: usize,
+}
+
+impl RevocationReport {
+    pub fn new(cluster: &Cluster, found: &Revocations) -> Self {
+        let mut all: Vec<_> = found.list.iter().collect();
+        all.sort_by_key(|(_, revocation)| revocation.since);
+        let revocations = all.into_iter().map(|(certificate, revocation)| {
+            let approved = ApprovedRevocation::parse(&revocation.approved).ok();
+            let chain =
+                approved.and_then(|approved| Chain::parse(vec![approved.certificate().to_vec()]).ok());
+            RevokedCertificate {
+                certificate: certificate.to_string(),
+                addresses: chain.map(|chain| chain.leaf_addresses().to_vec()).unwrap_or_default(),
+                revoked_since: (revocation.since > Timestamp::EPOCH).then(|| revocation.since.to_string()),
+                members: found
+                    .listings
+                    .iter()
+                    .filter(|listing| listing.dates.contains_key(certificate))
+                    .count(),
+            }
+        });
+        let cluster = cluster.trust.cluster().to_string();
+        Self { version: 1, cluster, complete: found.is_complete, revocations: revocations.collect() }
+    }
+
+    pub fn table(&self) -> String {
+        let rows = self.revocations.iter().map(|it| {
+            let since = it.revoked_since.clone().unwrap_or_else(|| "unknown".into());
+            [
+                since,
+                it.addresses.join(", ").replace(char::is_control, "?"),
+                it.members.to_string(),
+                it.certificate.clone(),
+            ]
+        });
+        let header = ["REVOKED SINCE", "ADDRESS", "MEMBERS", "CERTIFICATE (SHA-256)"].map(str::to_owned);
+        let table = table::text(std::iter::once(header).chain(rows));
+        match (self.complete, self.revocations.is_empty()) {
+            (true, true) => "no certificate is revoked\n".into(),
+            (true, false) => table,
+            (false, _) => table + "the list may be incomplete: fewer members than a quorum have answered\n",
+        }
+    }
+}
