@@ -3,7 +3,7 @@
 //!
 //! # Specification
 //!
-//! A backup is a directory with the cluster's trust file and, for every epoch:
+//! A backup is a directory with the cluster's trust file, its certificate `revocations` and, for every epoch:
 //!
 //! | file | content |
 //! |---|---|
@@ -29,6 +29,7 @@ mod download;
 pub(crate) mod mail_outcomes_file;
 mod render;
 mod restore;
+mod revocations;
 mod save;
 mod segments;
 mod summary;
@@ -47,6 +48,7 @@ pub use download::DownloadedFile;
 pub use render::{listed, saved_lines, table};
 pub(crate) use restore::take_folder;
 pub use restore::{RestoreSummary, restore};
+pub use revocations::{VerifiedRevocations, save_revocations};
 pub use save::{BackupWriter, SavedEpoch};
 pub use segments::{LogSegment, parts};
 pub use verify::{EpochBackupReport, Report, VerifiedFile, verify};

@@ -85,6 +85,10 @@ pub fn table(report: &Report) -> String {
             and(epoch.records)
         ));
     }
+    if let Some(revocations) = &report.revocations {
+        let found = revocations.problem.clone().unwrap_or_else(|| revocations.count.to_string());
+        text.push_str(&format!("\nrevocations: {found}"));
+    }
     for gap in &report.incomplete_epochs {
         text.push_str(&format!("\nepoch {} is INCOMPLETE: {}", gap.epoch, gap.reason));
     }

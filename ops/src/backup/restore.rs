@@ -18,7 +18,7 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
 
 use super::segments::{LogSegment, TRUST, parts};
-use super::{Error, mail_outcomes_file, verify};
+use super::{Error, mail_outcomes_file, revocations, verify};
 use crate::evidence::Progress;
 use crate::{local_servers, settings};
 
@@ -36,6 +36,8 @@ pub struct RestoreSummary {
     pub open: u64,
     /// How many bytes were read.
     pub bytes: u64,
+    /// How many certificates the backup revokes; `None` if it is from before version 0.3.0.
+    pub revocations: Option<usize>,
 }
 
 /// Merges the past epochs of the backup in this directory into the history of the member with this configuration. The
@@ -66,7 +68,9 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
     }
     let _stopped = take_folder(&newest, &trust)?;
     let history = PastEpochStore::open(&first.data, &MemoryBudget::default())?;
-    let (mut restored, mut epochs) = (RestoreSummary { exchanges: 0, open: 0, bytes: 0 }, BTreeMap::new());
+    let revocations = revocations::restore(folder, &newest.data)?;
+    let (mut restored, mut epochs) =
+        (RestoreSummary { exchanges: 0, open: 0, bytes: 0, revocations }, BTreeMap::new());
     for (view, part) in &parts {
         restored.open += put_part(&history, view, part)?;
         restored.bytes += part.bytes;

@@ -8,6 +8,7 @@ use fairpost_proto::merkle::MerkleFrontier;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
+use super::revocations::{self, VerifiedRevocations};
 use super::segments::{LogSegment, file_name, parts};
 use super::summary::CachedEpochSummary;
 use super::{Error, mail_outcomes_file};
@@ -31,6 +32,8 @@ pub struct Report {
     pub epochs: Vec<EpochBackupReport>,
     /// The epochs that are missing, or end early.
     pub incomplete_epochs: Vec<IncompleteEpoch>,
+    /// Null for a backup from before version 0.3.0.
+    pub revocations: Option<VerifiedRevocations>,
 }
 
 /// The verification result for one epoch.
@@ -106,8 +109,10 @@ pub fn verify(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Re
         }
     }
     let valid = epochs.iter().flat_map(|epoch| &epoch.parts).all(|part| part.problem.is_none());
+    let revocations = revocations::verify(folder, trust)?;
+    let valid = valid && revocations.as_ref().is_none_or(|revocations| revocations.problem.is_none());
     let (cluster, complete) = (trust.cluster().to_string(), gaps.is_empty());
-    Ok(Report { version: VERSION, valid, complete, cluster, epochs, incomplete_epochs: gaps })
+    Ok(Report { version: VERSION, valid, complete, cluster, epochs, incomplete_epochs: gaps, revocations })
 }
 
 /// Verifies the parts of one epoch, reading each once.

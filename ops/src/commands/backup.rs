@@ -99,7 +99,15 @@ impl RunCommand for Backup {
             Self::Restore { config, folder } => {
                 let restored = backup::restore(&folder, &config, &draw);
                 bar.clear();
-                print(&answers_for(&restored?))?;
+                let restored = restored?;
+                print(&answers_for(&restored))?;
+                match restored.revocations {
+                    Some(0) => {}
+                    Some(count) => print(&format!("restored {count} certificate revocations\n"))?,
+                    None => tell(
+                        "this backup has no list of revocations: after a disaster recovery, repeat them all",
+                    ),
+                }
             }
         }
         Ok(ExitCode::SUCCESS)
@@ -141,6 +149,14 @@ async fn save(
                 tell(format!("epoch {epoch}: {error}"));
                 failed = failed.or(Some(code(&error)));
             }
+        }
+    }
+    match Box::pin(backup::save_revocations(cluster, folder)).await {
+        Ok(line) => print(&line)?,
+        Err(error) => {
+            tell(format!("revocations: {error}"));
+            // A past epoch can be saved from its former members alone.
+            failed = failed.or((last == cluster.view().epoch()).then(|| code(&error)));
         }
     }
     Ok(failed.unwrap_or(if is_complete { 0 } else { DEGRADED }).into())
