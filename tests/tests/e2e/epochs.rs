@@ -1,10 +1,13 @@
 //! Tests reconfiguration, the transition from one epoch of a cluster to the next, with real processes.
 
+mod catch_up;
 mod closings;
 mod forwarding;
 mod hand_over;
+mod healing;
 mod interrupted;
 mod retire;
+mod revocations;
 mod rogue;
 
 use std::path::{Path, PathBuf};
@@ -173,6 +176,9 @@ async fn a_cancelled_change_is_never_applied() {
         "{there}"
     );
     ctl(0, &["change", "cancel", "--dir", &dir, &change]).await;
+    assert!(
+        ctl(75, &["change", "apply", "--dry-run", "--dir", &dir, &change]).await.contains("was cancelled")
+    );
     waits_for("cancelled", &dir, &change).await;
 
     // Another one is, with a share that somebody has to open.
@@ -183,6 +189,7 @@ async fn a_cancelled_change_is_never_applied() {
     let passphrase = passphrase.display().to_string();
     ctl(0, &["share", "close", "--keep-open", "--config", &config, "--passphrase-file", &passphrase]).await;
     approved_refresh(&cluster).await;
+    assert!(ctl(75, &["change", "apply", "--dry-run", "--dir", &dir, &change]).await.contains("share open"));
     waits_for("n1: this server's previous key share is encrypted", &dir, &change).await;
     let open = ["share", "open", "--config", &config, "--timeout", "60", "--passphrase-file", &passphrase];
     ctl(0, &open).await;

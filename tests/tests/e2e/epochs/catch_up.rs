@@ -1,0 +1,52 @@
+//! Tests that a new member catches up without a quorum of the old ones.
+
+use fairpost_proto::ids::{Protocol, Verdict};
+use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, prove};
+
+use super::hand_over::client;
+use super::healing::text;
+use super::revocations::{is_rejected, revoke_sender};
+use super::{HOUR, approved, new_shares};
+use crate::loss::ctl;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_late_member_needs_no_old_quorum() {
+    let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
+    let [people, revoked] = [(); 2].map(|()| Parties::new(&cluster).unwrap());
+    let [mut first, mut second, withdrawn] =
+        [(); 3].map(|()| people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap());
+    client(&cluster, 0).withdraw(&people.sender, &withdrawn).await.unwrap();
+    revoke_sender(&cluster, &revoked).await;
+
+    // n5 replaces the dead n4, and is away from the resharing until the others have taken over.
+    cluster.kill(3).unwrap();
+    let card = text(&cluster.recruit("n5").await.unwrap());
+    new_shares(&cluster, &approved(&cluster, &["member", "replace", "n4", "--with", &card]).await).await;
+    cluster.kill(4).unwrap();
+    ctl(
+        0,
+        &["change", "apply", "--dir", &text(&cluster.path()), &text(&cluster.path().join("cluster.change"))],
+    )
+    .await;
+    cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
+    for member in 0..3 {
+        has_taken_over(&cluster, member).await;
+    }
+
+    // n3 first accepts connections without answering, and then refuses them.
+    cluster.signal(2, "STOP").unwrap();
+    cluster.launch(4).unwrap();
+    is_rejected(&cluster, 3, &revoked).await;
+    let newcomer = client(&cluster, 3);
+    assert_eq!(open(&newcomer, &people, &mut first).await.unwrap(), mail());
+    cluster.kill(2).unwrap();
+    has_taken_over(&cluster, 3).await;
+    assert_eq!(open(&newcomer, &people, &mut second).await.unwrap(), mail());
+    assert_eq!(prove(&newcomer, &people, &mut first).await.unwrap().epoch, 1);
+    assert_eq!(newcomer.redeem(&people.recipient, &withdrawn).await.unwrap().verdict, Verdict::Withdrawn);
+}
+
+async fn has_taken_over(cluster: &Cluster, member: usize) {
+    let probe = async || cluster.status(member).await.ok().filter(|it| it.epoch == 1 && it.has_taken_over);
+    eventually("a complete import", probe).await.unwrap();
+}

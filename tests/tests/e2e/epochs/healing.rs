@@ -1,0 +1,130 @@
+//! Tests that `key refresh` gives a member a new key share, whatever became of the old one, as `--dry-run` predicts.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+
+use fairpost::sealed_mail::SealedMail;
+use fairpost_proto::ids::{Protocol, Verdict};
+use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, mail, open, prove, undecided};
+
+use super::hand_over::{client, share_file};
+use super::{HOUR, approved_refresh, fine, waits_for};
+use crate::loss::ctl;
+use crate::rollback::copy;
+
+pub(super) fn text(path: &Path) -> String {
+    path.display().to_string()
+}
+
+pub(super) fn passphrase_file(cluster: &Cluster) -> PathBuf {
+    let path = cluster.path().join("passphrase");
+    fs::write(&path, "twelve words").unwrap();
+    fs::set_permissions(&path, fs::Permissions::from_mode(0o600)).unwrap();
+    path
+}
+
+/// Restarts a member, after `harm` was done to its directory.
+async fn restart(cluster: &mut Cluster, node: usize, harm: impl FnOnce(&Path)) {
+    cluster.kill(node).unwrap();
+    harm(cluster.nodes[node].config.parent().unwrap());
+    cluster.launch(node).unwrap();
+    eventually("an answer", async || cluster.status(node).await.ok()).await.unwrap();
+}
+
+async fn dry_run(cluster: &Cluster, code: i32, expected: &str) {
+    let (dir, change) = (text(&cluster.path()), text(&cluster.path().join("cluster.change")));
+    let said = ctl(code, &["change", "apply", "--dry-run", "--dir", &dir, &change]).await;
+    assert!(said.contains(expected), "{said}");
+}
+
+/// Refreshes the shares, and waits until nothing is left of earlier epochs. Returns the progress messages.
+async fn heal(cluster: &mut Cluster, predicted: &str) -> String {
+    approved_refresh(cluster).await;
+    dry_run(cluster, 0, predicted).await;
+    let applied = cluster.change(&["key", "refresh"]).await.unwrap();
+    begun(&applied).await;
+    for node in 0..4 {
+        cluster.retired(node).await.unwrap();
+    }
+    fine(&text(&cluster.path())).await;
+    applied.err
+}
+
+async fn denies_nothing(cluster: &Cluster, node: usize, people: &Parties, sealed: &SealedMail) {
+    let abstains = async || {
+        let said =
+            undecided(&cluster.channel(node).unwrap(), cluster.trust.cluster(), &people.sender, sealed.nro())
+                .await;
+        format!("{:#}", said.unwrap_err()).contains("cannot tell whether").then_some(())
+    };
+    eventually("an abstention", abstains).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refresh_heals_lost_and_locked_shares() {
+    let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
+    let people = Parties::new(&cluster).unwrap();
+    let mut pending = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
+    let config = text(&cluster.nodes[0].config);
+    let passphrase = text(&passphrase_file(&cluster));
+    ctl(0, &["share", "close", "--config", &config, "--timeout", "60", "--passphrase-file", &passphrase])
+        .await;
+    restart(&mut cluster, 0, |_| ()).await;
+
+    // No share is given up while the resharing cannot complete.
+    approved_refresh(&cluster).await;
+    cluster.kill(3).unwrap();
+    dry_run(&cluster, 75, "only 3 servers of the new configuration can take part").await;
+    waits_for("is encrypted", &text(&cluster.path()), &text(&cluster.path().join("cluster.change"))).await;
+    assert!(!cluster.data(0).join("epochs/1/data/old-share-forgone").exists());
+    cluster.launch(3).unwrap();
+    cluster.ready(3).await.unwrap();
+
+    let told = heal(&mut cluster, "n1, stays: its key share is locked").await;
+    assert!(told.contains("n1 goes on without its locked key share; the new one is not encrypted"), "{told}");
+    assert!(!share_file(&cluster, 0).contains("share = "));
+
+    restart(&mut cluster, 1, |own| fs::remove_file(own.join("data/epochs/1/share.toml")).unwrap()).await;
+    heal(&mut cluster, "n2, stays: it has no key share").await;
+    cluster.kill(3).unwrap();
+    assert_eq!(open(&client(&cluster, 1), &people, &mut pending).await.unwrap(), mail());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refresh_heals_an_old_disk_image() {
+    let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
+    let (people, image) = (Parties::new(&cluster).unwrap(), tempfile::tempdir().unwrap());
+    let seal = |cluster: &Cluster| people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
+    let (mut pending, mut withdrawn) = (seal(&cluster), seal(&cluster));
+    restart(&mut cluster, 0, |own| copy(own, image.path())).await;
+    cluster.ready(0).await.unwrap();
+    client(&cluster, 0).withdraw(&people.sender, &withdrawn).await.unwrap();
+
+    // The two changes that the image misses heal a lost witness database and a damaged share.
+    restart(&mut cluster, 1, |own| fs::remove_dir_all(own.join("data/witness")).unwrap()).await;
+    denies_nothing(&cluster, 1, &people, &pending).await;
+    heal(&mut cluster, "the change can be applied").await;
+    restart(&mut cluster, 2, |own| fs::write(own.join("data/epochs/1/share.toml"), "damaged").unwrap()).await;
+    heal(&mut cluster, "n3, stays: it has no key share").await;
+
+    let restore = |own: &Path| {
+        fs::remove_dir_all(own).unwrap();
+        copy(image.path(), own);
+    };
+    restart(&mut cluster, 0, restore).await;
+    let is_named =
+        async || cluster.report().await?.to_string().contains("n1: its data was from before").then_some(());
+    eventually("an alarm", is_named).await.unwrap();
+    denies_nothing(&cluster, 0, &people, &seal(&cluster)).await;
+    eventually("the erasure", async || (!share_file(&cluster, 0).contains("share = ")).then_some(()))
+        .await
+        .unwrap();
+    heal(&mut cluster, "n1, stays: it has no key share").await;
+
+    cluster.kill(3).unwrap();
+    let healed = client(&cluster, 0);
+    assert_eq!(open(&healed, &people, &mut pending).await.unwrap(), mail());
+    let proved = prove(&healed, &people, &mut withdrawn).await.unwrap();
+    assert_eq!((proved.verdict, proved.epoch), (Verdict::Withdrawn, 0));
+}

@@ -1,0 +1,148 @@
+//! Tests that a revoked certificate stays revoked, with its date, across reconfigurations and a disaster recovery.
+
+use std::fs;
+
+use fairpost::identity::Identity;
+use fairpost_api::v1::GetRevokedRequest;
+use fairpost_api::v1::revocations_client::RevocationsClient;
+use fairpost_ops::operator::{OperatorCredentials, read_key};
+use fairpost_ops::revocation;
+use fairpost_proto::evidence::{MailReference, Nrr};
+use fairpost_proto::ids::{Digest, Protocol};
+use fairpost_proto::request::Method;
+use fairpost_proto::revocation::ApprovedRevocation;
+use fairpost_tests::{
+    Cluster, Parties, Settings, begun, call, envelope, eventually, mail, open, request, run,
+};
+use tonic::Code;
+
+use super::HOUR;
+use super::healing::{passphrase_file, text};
+use crate::loss::ctl;
+
+fn certificate(person: &Identity) -> Vec<u8> {
+    person.chain().unwrap().certificates()[0].clone()
+}
+
+/// Revokes the sender's certificate in the first epoch.
+pub(super) async fn revoke_sender(cluster: &Cluster, people: &Parties) {
+    let key = cluster.path().join("operator/operator.key");
+    let mut approved = ApprovedRevocation::new(cluster.trust.cluster(), certificate(&people.sender)).unwrap();
+    approved.approve(&read_key(&key).unwrap());
+    let operator = OperatorCredentials::open(&key).unwrap();
+    revocation::revoke(cluster.trust.view_of(0).unwrap(), &operator, &approved).await.unwrap();
+}
+
+/// Since when this member has the sender's certificate as revoked.
+async fn date(cluster: &Cluster, node: usize, people: &Parties) -> Option<u64> {
+    let certificates = vec![Digest::of(&certificate(&people.sender)).as_bytes().to_vec()];
+    let said = RevocationsClient::new(cluster.channel(node).ok()?)
+        .get_revoked(GetRevokedRequest { certificates })
+        .await;
+    Some(said.ok()?.get_ref().revoked.first()?.recorded_millis)
+}
+
+/// Asserts that this member's first definite answer to a receipt for a new mail names the revocation.
+pub(super) async fn is_rejected(cluster: &Cluster, node: usize, people: &Parties) {
+    let sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
+    let receipt = people.recipient.sign(Nrr(MailReference::to(sealed.nro()))).unwrap();
+    let answer = async || {
+        let asked = request(cluster.trust.cluster(), Method::Redeem, sealed.nro(), Some(receipt.bytes()));
+        let message =
+            envelope(&people.recipient, asked, sealed.nro().bytes(), Some(receipt.bytes())).unwrap();
+        let refused = call(&cluster.channel(node).unwrap(), Method::Redeem, message).await.unwrap_err();
+        (refused.code() == Code::InvalidArgument).then_some(refused)
+    };
+    let refused = eventually("a rejection", answer).await.unwrap();
+    assert!(refused.message().contains("was revoked"), "{refused}");
+}
+
+async fn listed(cluster: &Cluster) -> Vec<[serde_json::Value; 3]> {
+    let said = cluster.ctl("cert revocations -o json").await.unwrap();
+    assert_eq!(said.code, Some(0), "{said:?}");
+    let report: serde_json::Value = serde_json::from_slice(&said.out).unwrap();
+    let all = report["revocations"].as_array().unwrap().iter();
+    all.map(|it| ["addresses", "certificate", "revoked_since"].map(|key| it[key].clone())).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revocations_outlive_their_epoch_and_their_signers() {
+    let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
+    let [early, late, honest] = [(); 3].map(|()| Parties::new(&cluster).unwrap());
+    revoke_sender(&cluster, &early).await;
+    let since = eventually("a date", async || date(&cluster, 0, &early).await).await.unwrap();
+
+    // In the next epoch one operator's approval is too few, so its log takes neither revocation.
+    let (key, public) = (cluster.path().join("cleo.key"), cluster.path().join("cleo.pub"));
+    fs::write(&public, run("fairpostctl", ["operator", "new", "--out", &text(&key)], b"").await.unwrap().out)
+        .unwrap();
+    let applied = cluster.change(&["operator", "add", &text(&public), "--agreeing", "2"]).await.unwrap();
+    revoke_sender(&cluster, &late).await;
+    let mut informed = 0;
+    for node in 0..4 {
+        informed += usize::from(date(&cluster, node, &late).await.is_some());
+    }
+    assert!(informed >= 3, "the old epoch has acknowledged what only {informed} new members know");
+    begun(&applied).await;
+    for node in 0..4 {
+        is_rejected(&cluster, node, &early).await;
+        is_rejected(&cluster, node, &late).await;
+        assert_eq!(date(&cluster, node, &early).await, Some(since));
+    }
+
+    // A restart needs no other member, and a damaged list is never taken for an empty one.
+    for node in 0..4 {
+        cluster.retired(node).await.unwrap();
+    }
+    (0..4).for_each(|node| cluster.kill(node).unwrap());
+    fs::write(cluster.data(1).join("epochs/1/data/revocations"), "damaged").unwrap();
+    (0..2).for_each(|node| cluster.launch(node).unwrap());
+    is_rejected(&cluster, 0, &early).await;
+    let is_named =
+        async || cluster.report().await?.to_string().contains("n2: it does not vote until").then_some(());
+    eventually("an alarm", is_named).await.unwrap();
+    cluster.launch(2).unwrap();
+    is_rejected(&cluster, 1, &early).await;
+    assert_eq!(date(&cluster, 1, &early).await, Some(since));
+    let mut sealed = honest.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
+    assert_eq!(open(&cluster.client(1).unwrap(), &honest, &mut sealed).await.unwrap(), mail());
+    assert_eq!(listed(&cluster).await.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_keeps_the_revocations() {
+    let mut lost = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
+    let people = Parties::new(&lost).unwrap();
+    revoke_sender(&lost, &people).await;
+    let (before, passphrase) = (listed(&lost).await, passphrase_file(&lost));
+    assert_eq!(before[0][0][0], "sender@example.org");
+    let copies = ["n1", "n2", "n3"].map(|name| (name, lost.path().join(name).with_extension("copy")));
+    for (node, (_, copy)) in lost.nodes.iter().zip(&copies) {
+        let words =
+            ["share", "copy", "--config", &text(&node.config), "--passphrase-file", &text(&passphrase)];
+        fs::write(copy, run("fairpostctl", words, b"").await.unwrap().out).unwrap();
+    }
+
+    // One survivor is enough for a backup.
+    (1..4).for_each(|node| lost.kill(node).unwrap());
+    let (dir, backup) = (text(&lost.path()), text(&lost.path().join("backup")));
+    let save = ["backup", "save", "--timeout", "20", "--dir", &dir, &backup];
+    assert!(ctl(0, &save).await.contains("1 certificate revocations"));
+    fs::write(lost.path().join("backup/revocations"), "damaged").unwrap();
+    let verified =
+        run("fairpostctl", ["backup", "verify", "--cluster", &format!("{dir}/cluster.trust"), &backup], b"")
+            .await;
+    assert!(String::from_utf8_lossy(&verified.unwrap().out).contains("NOT valid"));
+    ctl(0, &save).await;
+    lost.kill(0).unwrap();
+
+    let names = copies.iter().map(|(name, copy)| (*name, Some(copy.as_path()))).chain([("n5", None)]);
+    let mut next = lost.after_loss(&names.collect::<Vec<_>>(), &passphrase).await.unwrap();
+    ctl(0, &["backup", "restore", "--config", &text(&next.nodes[3].config), &backup]).await;
+    (0..4).for_each(|node| next.launch(node).unwrap());
+    begun(&lost.apply(&mut next).await.unwrap()).await;
+    for node in 0..4 {
+        is_rejected(&next, node, &people).await;
+    }
+    assert_eq!(listed(&next).await, before);
+}
