@@ -17,6 +17,7 @@ released!(sdk_2a01ecd, "../../../tests/released/2a01ecd/sdk/src/lib.rs");
 released!(first_mail_2a01ecd, "../../../tests/released/2a01ecd/sdk/src/bin/first_mail.rs");
 released!(seal_file_2a01ecd, "../../../tests/released/2a01ecd/sdk/src/bin/seal_file.rs");
 released!(watch_2a01ecd, "../../../tests/released/2a01ecd/sdk/src/bin/watch.rs");
+released!(sdk_a84b2e0, "../../../tests/released/a84b2e0/sdk/src/lib.rs");
 
 #[test]
 fn a_released_program_still_makes_certified_people() {
