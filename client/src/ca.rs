@@ -4,30 +4,36 @@
 //! | file | what it is |
 //! |---|---|
 //! | `ca.crt` | its own certificate: the trust anchor |
-//! | `ca.key` | its Ed25519 key, PKCS #8 in PEM, mode 0600 |
+//! | `ca.key` | its Ed25519 key, PKCS #8 in PEM, mode 0600; absent if the key is [in an HSM](Ca) |
 //!
 //! Anybody who can read its key can issue any certificate. A real cluster names the CA of a provider, who checks that
 //! an address belongs to the applicant.
 
+mod hsm;
+
 use std::fs::{self, File};
-use std::io::Write as _;
+use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 
 use ed25519_dalek::{SigningKey, VerifyingKey, pkcs8};
-use fairpost_proto::cert_chain::{self, Ed25519PublicKey};
+use fairpost_proto::cert_chain::{self, Anchor, Ed25519PublicKey};
 use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::ids::{Span, Timestamp};
 use rand::RngCore as _;
 use rand::rngs::OsRng;
 use rcgen::{
-    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
-    ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyUsagePurpose, NameConstraints, PKCS_ED25519,
-    PublicKeyData as _, SanType, SerialNumber,
+    BasicConstraints, CertificateParams, CertificateSigningRequestParams, CustomExtension, DistinguishedName,
+    DnType, ExtendedKeyUsagePurpose, GeneralSubtree, IsCa, Issuer, KeyUsagePurpose, NameConstraints,
+    PKCS_ED25519, PublicKeyData as _, SanType, SerialNumber,
 };
 use zeroize::Zeroizing;
 
 use crate::authentication::Authentication;
-use crate::{pem, secret_file, x509};
+use crate::certificates::fields;
+use crate::pades::der;
+use crate::{confirmation, pem, secret_file, x509};
+
+pub use hsm::Pkcs11Key;
 
 /// The file name of the CA's certificate.
 pub const CERTIFICATE: &str = "ca.crt";
@@ -124,33 +130,7 @@ pub fn init_for_domains(
     domains: &[String],
     now: Timestamp,
 ) -> Result<Vec<u8>, Error> {
-    fs::create_dir_all(folder).map_err(|source| Error::Io { path: folder.to_owned(), source })?;
-    let files = [CERTIFICATE, KEY].map(|name| folder.join(name));
-    if let Some(path) = files.iter().find(|path| path.symlink_metadata().is_ok()) {
-        return Err(Error::Exists { path: path.clone() });
-    }
-    let key = SigningKey::generate(&mut OsRng);
-    let mut parameters = parameters(name, now, CA_DAYS);
-    parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    let permitted_subtrees: Vec<_> = domains.iter().cloned().map(GeneralSubtree::Rfc822Name).collect();
-    parameters.name_constraints =
-        (!domains.is_empty()).then(|| NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
-    let certificate = parameters.self_signed(&x509::Signer::new(&key)).map_err(Error::Certificate)?;
-
-    let mut text = Zeroizing::new(String::with_capacity(512));
-    x509::append_key(&mut text, &key)?;
-    secret_file::create(&folder.join(KEY), &text)?;
-    let path = folder.join(CERTIFICATE);
-    let written = File::create_new(&path).and_then(|mut file| file.write_all(certificate.pem().as_bytes()));
-    written.map_err(|source| {
-        // Neither was there before, and half a CA would be in the way of the next try.
-        for file in &files {
-            let _ = fs::remove_file(file);
-        }
-        Error::Io { path, source }
-    })?;
-    Ok(certificate.der().to_vec())
+    Ca { folder, hsm: None }.init(name, domains, now)
 }
 
 /// Issues a certificate for `address` from a certificate request in PEM. Returns it in PEM.
@@ -184,7 +164,7 @@ pub fn issue_for_key(
     days: u32,
     now: Timestamp,
 ) -> Result<String, Error> {
-    issue_with_subject(folder, address, key, Vec::new(), days, now)
+    Ca { folder, hsm: None }.issue(address, key, Role::User, days, now)
 }
 
 /// Like [`issue_for_key`], and records in the certificate's subject how the owner was authenticated.
@@ -196,40 +176,154 @@ pub fn issue_authenticated(
     days: u32,
     now: Timestamp,
 ) -> Result<String, Error> {
-    issue_with_subject(folder, address, key, authentication.subject_attributes(), days, now)
+    Ca { folder, hsm: None }.issue(address, key, Role::Recipient(authentication, None), days, now)
 }
 
-fn issue_with_subject(
-    folder: &Path,
+/// Whom a certificate is for.
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub enum Role<'r> {
+    /// A sender or a recipient.
+    User,
+    /// A recipient who was authenticated in this way, with a second provider's signed [`confirmation`] if there is one.
+    Recipient(&'r Authentication, Option<&'r [u8]>),
+    /// The provider itself, to sign confirmations. No customer may get such a certificate.
+    Confirmer,
+}
+
+/// A CA whose key is in its directory or in an HSM.
+#[derive(Clone, Copy)]
+pub struct Ca<'c> {
+    /// The directory with [`CERTIFICATE`].
+    pub folder: &'c Path,
+    /// Replaces the file [`KEY`]. Failures of the HSM are reported as [`Error::Io`].
+    pub hsm: Option<&'c Pkcs11Key>,
+}
+
+impl Ca<'_> {
+    /// Like [`init_for_domains`]. An HSM generates a P-256 key that can't be extracted.
+    pub fn init(&self, name: &str, domains: &[String], now: Timestamp) -> Result<Vec<u8>, Error> {
+        let folder = self.folder;
+        fs::create_dir_all(folder).map_err(|source| Error::Io { path: folder.to_owned(), source })?;
+        let files = [CERTIFICATE, KEY].map(|name| folder.join(name));
+        if let Some(path) = files.iter().find(|path| path.symlink_metadata().is_ok()) {
+            return Err(Error::Exists { path: path.clone() });
+        }
+        let mut parameters = parameters(name, now, CA_DAYS);
+        parameters.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        parameters.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        let permitted_subtrees: Vec<_> = domains.iter().cloned().map(GeneralSubtree::Rfc822Name).collect();
+        parameters.name_constraints = (!domains.is_empty())
+            .then(|| NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+        let certificate = if let Some(hsm) = self.hsm {
+            let signed =
+                hsm.generate().and_then(|public| hsm.sign_with(&public, |key| parameters.self_signed(key)));
+            signed.map_err(|source| self.failure(source))?
+        } else {
+            let key = SigningKey::generate(&mut OsRng);
+            let certificate = parameters.self_signed(&x509::Signer::new(&key)).map_err(Error::Certificate)?;
+            let mut text = Zeroizing::new(String::with_capacity(512));
+            x509::append_key(&mut text, &key)?;
+            secret_file::create(&folder.join(KEY), &text)?;
+            certificate
+        };
+        let path = folder.join(CERTIFICATE);
+        let written =
+            File::create_new(&path).and_then(|mut file| file.write_all(certificate.pem().as_bytes()));
+        written.map_err(|source| {
+            // Neither was there before, and half a CA would be in the way of the next try.
+            for file in &files {
+                let _ = fs::remove_file(file);
+            }
+            Error::Io { path, source }
+        })?;
+        Ok(certificate.der().to_vec())
+    }
+
+    /// Issues a certificate for `address` and `key`, whose owner the caller has authenticated. Returns it in PEM.
+    /// With an HSM, this blocks for up to ten seconds.
+    pub fn issue(
+        &self,
+        address: &Address,
+        key: &VerifyingKey,
+        role: Role<'_>,
+        days: u32,
+        now: Timestamp,
+    ) -> Result<String, Error> {
+        let (key, parameters) = (x509::PublicKey::new(key), user_parameters(address, role, now, days)?);
+        let lasting_anchor = || match self.anchor()? {
+            anchor if now.plus(days_span(days)) <= anchor.not_after() => Ok(anchor),
+            anchor => Err(Error::Days { days, not_after: anchor.not_after() }),
+        };
+        let Some(hsm) = self.hsm else {
+            let ca_key = read_key(&self.folder.join(KEY))?;
+            let signed = sign(&parameters, &key, &lasting_anchor()?, x509::Signer::new(&ca_key));
+            return Ok(signed.map_err(Error::Certificate)?.pem());
+        };
+        let anchor = lasting_anchor()?;
+        let public = fields::public_key(anchor.der()).unwrap_or_default();
+        let signed = hsm.sign_with(public, |signer| sign(&parameters, &key, &anchor, signer));
+        let certificate = signed.map_err(|source| self.failure(source))?;
+        if !anchor.has_issued(certificate.der()) {
+            return Err(self.failure(io::Error::other("the key in the HSM does not match ca.crt")));
+        }
+        Ok(certificate.pem())
+    }
+
+    /// Reads the CA's own certificate.
+    pub fn anchor(&self) -> Result<Anchor, Error> {
+        let path = self.folder.join(CERTIFICATE);
+        let bytes = fs::read(&path).map_err(|source| Error::Io { path: path.clone(), source })?;
+        let text = fairpost_proto::armor::text(&bytes);
+        let (_, blocks) = pem::parse(&text).map_err(|source| Error::Pem { path, source })?;
+        Anchor::parse(blocks.first().map(|block| block.bytes.to_vec()).unwrap_or_default())
+            .map_err(Error::Anchor)
+    }
+
+    fn failure(&self, source: io::Error) -> Error {
+        Error::Io { path: self.folder.to_owned(), source }
+    }
+}
+
+fn sign(
+    parameters: &CertificateParams,
+    key: &x509::PublicKey,
+    anchor: &Anchor,
+    signer: impl rcgen::SigningKey,
+) -> Result<rcgen::Certificate, rcgen::Error> {
+    parameters.signed_by(key, &Issuer::from_ca_cert_der(&anchor.der().into(), signer)?)
+}
+
+fn user_parameters(
     address: &Address,
-    key: &VerifyingKey,
-    attributes: Vec<(&[u64], String)>,
-    days: u32,
+    role: Role<'_>,
     now: Timestamp,
-) -> Result<String, Error> {
-    let ca_key = read_key(&folder.join(KEY))?;
-    let path = folder.join(CERTIFICATE);
-    let text = fairpost_proto::armor::text(
-        &fs::read(&path).map_err(|source| Error::Io { path: path.clone(), source })?,
-    );
-    let not_after = anchor_end(&path, &text)?;
+    days: u32,
+) -> Result<CertificateParams, Error> {
     let mut parameters = parameters(address.as_str(), now, days);
-    for (oid, value) in attributes {
-        parameters.distinguished_name.push(DnType::CustomDnType(oid.to_vec()), value);
-    }
-    if now.plus(days_span(days)) > not_after {
-        return Err(Error::Days { days, not_after });
-    }
     let email = address.as_str().try_into().map_err(Error::Certificate)?;
     parameters.subject_alt_names = vec![SanType::Rfc822Name(email)];
     parameters.is_ca = IsCa::ExplicitNoCa;
     parameters.key_usages = vec![KeyUsagePurpose::DigitalSignature, KeyUsagePurpose::ContentCommitment];
     parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::EmailProtection];
     parameters.use_authority_key_identifier_extension = true;
-    let issuer = Issuer::from_ca_cert_pem(&text, x509::Signer::new(&ca_key)).map_err(Error::Certificate)?;
-    let certificate =
-        parameters.signed_by(&x509::PublicKey::new(key), &issuer).map_err(Error::Certificate)?;
-    Ok(certificate.pem())
+    match role {
+        Role::User => {}
+        Role::Recipient(authentication, confirmed) => {
+            for (oid, value) in authentication.subject_attributes() {
+                parameters.distinguished_name.push(DnType::CustomDnType(oid.to_vec()), value);
+            }
+            let extension =
+                |bytes| CustomExtension::from_oid_content(confirmation::EXTENSION, der::octets(bytes));
+            parameters.custom_extensions.extend(confirmed.map(extension));
+        }
+        Role::Confirmer => {
+            parameters
+                .extended_key_usages
+                .push(ExtendedKeyUsagePurpose::Other(confirmation::PURPOSE.to_vec()));
+        }
+    }
+    Ok(parameters)
 }
 
 fn parameters(name: &str, now: Timestamp, days: u32) -> CertificateParams {
@@ -270,13 +364,6 @@ fn read_key(path: &Path) -> Result<SigningKey, Error> {
     block
         .and_then(|block| x509::parse_key(&block.bytes).ok())
         .ok_or_else(|| Error::NoKey { path: path.to_owned() })
-}
-
-/// When the CA's certificate expires.
-fn anchor_end(path: &Path, text: &str) -> Result<Timestamp, Error> {
-    let (_, blocks) = pem::parse(text).map_err(|source| Error::Pem { path: path.to_owned(), source })?;
-    let der = blocks.first().map(|block| block.bytes.to_vec()).unwrap_or_default();
-    Ok(cert_chain::Anchor::parse(der).map_err(Error::Anchor)?.not_after())
 }
 
 #[cfg(test)]

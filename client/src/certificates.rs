@@ -5,6 +5,7 @@
 //! signatures: [`Identity::certify`](crate::Identity::certify).
 
 pub(crate) mod asn1;
+pub(crate) mod fields;
 mod file_type_detection;
 pub(crate) mod path;
 

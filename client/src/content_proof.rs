@@ -135,7 +135,9 @@ pub fn find(input: impl Read, exchange: ExchangeId) -> Result<Spool, Error> {
         return Ok(found);
     }
     file.rewind()?;
-    let embedded = delivery_certificate::read(file)?.and_then(|contents| contents.opening);
+    let openings =
+        delivery_certificate::read_all(file)?.into_iter().filter_map(|(contents, _)| contents.opening);
+    let embedded = openings.max_by_key(|opening| opening.starts_with(&search.wanted));
     Ok(Spool::of(embedded.ok_or(Error::NotAnOpening)?.as_slice())?)
 }
 

@@ -28,12 +28,13 @@
 //! | sender | seal a mail, and wrap it for sending | [`seal::seal`], [`mail::pack()`] |
 //! | sender | seal a mail for a recipient without a card | [`seal::seal_to_address`] |
 //! | recipient | inspect it, and open or refuse it | [`SealedMail`], [`Client::open`], [`Client::refuse`] |
-//! | sender | prove when it was posted | [`Client::post`], [`PostingProof`] |
+//! | sender | prove by when it existed | [`Client::post`], [`PostingProof`] |
 //! | sender | prove its content, accepted or not | [`seal::seal_with_opening`], [`content_proof`] |
 //! | sender | withdraw it, or prove its verdict | [`Client::withdraw`], [`Client::proof`] |
 //! | everybody | extract a card, a certificate or a trust file from a saved mail | [`file_import`] |
 //! | sender, recipient | query its status | [`Client::status`] |
-//! | judge | verify a proof offline | [`verify`] |
+//! | judge | verify a proof offline | [`verify`], [`evidence_bundle`] |
+//! | judge | learn whom a proof relies on | [`identification`], [`confirmation`] |
 //! | everybody | render a proof as a delivery certificate (PDF) | [`delivery_certificate`] |
 //! | provider, judge | sign that PDF, and verify the signature | [`pades`] |
 //!
@@ -41,7 +42,8 @@
 //!
 //! # Relies on
 //!
-//! - The trust file comes from a trusted source. Nothing else is trusted: no server, no mail, no proof.
+//! - The trust file comes from a trusted source. No single server, mail or proof is trusted.
+//! - The CAs in it certify only the owners of addresses.
 //! - This machine's clock is within five minutes of the cluster's.
 //!
 //! # Guarantees
@@ -57,15 +59,18 @@ pub mod authentication;
 pub mod ca;
 pub mod certificates;
 pub mod client;
+pub mod confirmation;
 pub mod content_proof;
 pub mod delivery_certificate;
 #[doc(hidden)]
 pub mod diagnostic_report;
 pub mod draft;
 mod escape_control_characters;
+pub mod evidence_bundle;
 pub mod file_import;
 #[cfg(test)]
 mod fuzzing;
+pub mod identification;
 pub mod identity;
 pub mod interrupt;
 #[doc(hidden)]

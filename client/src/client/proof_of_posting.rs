@@ -1,4 +1,4 @@
-//! Proving when a mail was posted.
+//! Proving by when a signed mail existed.
 //!
 //! # Specification
 //!
@@ -24,8 +24,8 @@ use crate::identity::Identity;
 use crate::sealed_mail::SealedMail;
 
 impl Client {
-    /// Obtains, for the sender, a proof that the mail was posted by now, regardless of its verdict. For many notices
-    /// the date of posting matters, and a verdict such as Expired does not show that a mail existed. Call this
+    /// Obtains, for the sender, a proof that the signed mail existed by now, which a verdict such as Expired does not
+    /// show. It does not prove that the mail was sent. Call this
     /// when you send the mail, and store the proof, because the servers keep no record of it.
     ///
     /// **When dropped:** nothing was changed. Call again.

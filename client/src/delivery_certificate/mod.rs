@@ -33,6 +33,8 @@ mod page;
 pub(crate) mod pdf_loader;
 mod proved_content;
 mod read;
+mod reliance;
+mod statement;
 mod summary;
 mod texts;
 mod timeline;
@@ -47,7 +49,10 @@ use fairpost_proto::trust::Trust;
 use fairpost_proto::verify;
 
 pub use brand::{Brand, Logo, SettingError, TimeZone};
+pub(crate) use read::read_all;
 pub use read::{Contents, ReadError, read, read_with_pdf};
+pub use statement::Statement;
+pub use summary::{Attachment, Summary};
 pub use texts::{Language, Texts};
 pub use timeline::{Event, EventKind};
 
@@ -125,6 +130,7 @@ pub struct Certificate<'c> {
     posting: Option<&'c PostingProof>,
     opening: Option<&'c [u8]>,
     events: &'c [Event],
+    statements: &'c [Statement],
     authentication: Option<Method>,
     provider: Option<&'c Brand>,
     customer: Option<&'c Brand>,
@@ -134,6 +140,10 @@ pub struct Certificate<'c> {
     is_for_recipient: bool,
     is_to_be_sealed: bool,
 }
+
+// As in version 0.1.0-2. Writing a certificate changes nothing that it borrows, except for a cache of plural rules.
+impl std::panic::UnwindSafe for Certificate<'_> {}
+impl std::panic::RefUnwindSafe for Certificate<'_> {}
 
 // The opening must not end up in a log.
 impl std::fmt::Debug for Certificate<'_> {
@@ -168,6 +178,7 @@ impl<'c> Certificate<'c> {
             posting: None,
             opening: None,
             events: &[],
+            statements: &[],
             authentication: None,
             provider: None,
             customer: None,
@@ -241,6 +252,12 @@ impl<'c> Certificate<'c> {
     #[must_use]
     pub const fn events(self, events: &'c [Event]) -> Self {
         Self { events, ..self }
+    }
+
+    /// Prints further statements of the provider, in this order.
+    #[must_use]
+    pub const fn statements(self, statements: &'c [Statement]) -> Self {
+        Self { statements, ..self }
     }
 
     /// States how a recipient who signed was authenticated, unless the recipient's X.509 certificate does.

@@ -10,6 +10,8 @@ use super::{Brand, Certificate, Logo, Texts, TimeZone};
 const COMMAND: &str = "fairpost verify certificate.pdf --cluster cluster.trust";
 /// The most events of a time line that are listed.
 const MAX_EVENTS: usize = 60;
+/// The most attachments that are listed.
+const MAX_ATTACHMENTS: usize = 100;
 
 /// A block of content on the page.
 pub(super) enum LayoutBlock {
@@ -61,6 +63,9 @@ impl PageContentBuilder<'_> {
         blocks.extend([
             LayoutBlock::Verdict(self.heading()),
             LayoutBlock::Lead(texts.with(self.outcome(), &[("from", &facts.from), ("to", &facts.to)])),
+        ]);
+        blocks.extend(self.reliance_note());
+        blocks.extend([
             LayoutBlock::Heading(texts.get("proved")),
             LayoutBlock::Rows(self.proved()),
             LayoutBlock::Note(match self.zone.name() {
@@ -74,6 +79,7 @@ impl PageContentBuilder<'_> {
                 LayoutBlock::Rows(self.content(summary)),
             ]);
         }
+        blocks.push(self.reliance());
         blocks.extend(self.stated());
         blocks.extend([
             LayoutBlock::Together(
@@ -129,19 +135,16 @@ impl PageContentBuilder<'_> {
         blocks
     }
 
-    fn row(&self, id: &str, value: String) -> Row {
+    pub(super) fn row(&self, id: &str, value: String) -> Row {
         Row { name: self.texts.get(id), value }
     }
 
-    fn moment(&self, time: Timestamp) -> String {
+    pub(super) fn moment(&self, time: Timestamp) -> String {
         self.texts.moment(time, &self.zone)
     }
 
     fn proved(&self) -> Vec<Row> {
         let (facts, texts) = (self.facts, self.texts);
-        let certified = |authority: &str, address: &str| {
-            texts.with("certified", &[("authority", authority), ("address", address)])
-        };
         let mut rows = vec![self.row("from", facts.from.clone()), self.row("to", facts.to.clone())];
         rows.extend(facts.posted.map(|time| self.row("posted-time", self.moment(time))));
         rows.extend(
@@ -149,11 +152,6 @@ impl PageContentBuilder<'_> {
         );
         rows.push(self.row("deadline", self.moment(facts.expires)));
         rows.push(self.row("created", texts.with("created-value", &[("time", &self.moment(facts.created))])));
-        if facts.verdict.is_some() {
-            let recipient =
-                facts.recipient_authority.as_ref().map(|authority| certified(authority, &facts.to));
-            rows.push(self.row("recipient", recipient.unwrap_or_else(|| texts.get("nobody"))));
-        }
         let servers = texts.with(
             "servers",
             &[
@@ -164,7 +162,6 @@ impl PageContentBuilder<'_> {
             ],
         );
         rows.extend([
-            self.row("sender", certified(&facts.sender_authority, &facts.from)),
             self.row(if facts.verdict.is_some() { "decided-by" } else { "confirmed-by" }, servers),
             self.row("exchange", facts.exchange.clone()),
             self.row("cluster", facts.cluster.clone()),
@@ -177,7 +174,7 @@ impl PageContentBuilder<'_> {
         let mut rows = Vec::new();
         rows.extend(summary.subject.clone().map(|subject| self.row("subject", subject)));
         rows.extend(summary.message_id.clone().map(|id| self.row("message-id", id)));
-        for attachment in &summary.attachments {
+        for attachment in summary.attachments.iter().take(MAX_ATTACHMENTS) {
             // A long name must not push the size off the row.
             let name = attachment.name.as_ref().map_or_else(|| texts.get("unnamed"), |name| shortened(name));
             let value =
@@ -185,13 +182,13 @@ impl PageContentBuilder<'_> {
             rows.push(self.row("attachment", value));
             rows.push(Row { name: "SHA-256".to_owned(), value: attachment.sha256.to_string() });
         }
+        let omitted = summary.attachments.len().saturating_sub(MAX_ATTACHMENTS);
         if summary.attachments.is_empty() {
             rows.push(self.row("attachments", texts.get("no-attachments")));
-        } else if summary.omitted > 0 {
-            rows.push(self.row(
-                "attachments",
-                texts.with("more-attachments", &[("count", &summary.omitted.to_string())]),
-            ));
+        } else if omitted > 0 {
+            rows.push(
+                self.row("attachments", texts.with("more-attachments", &[("count", &omitted.to_string())])),
+            );
         }
         rows
     }
@@ -204,6 +201,9 @@ impl PageContentBuilder<'_> {
         let subject =
             facts.subject.as_ref().map(|subject| texts.with("stated-subject", &[("subject", subject)]));
         rows.extend(subject.map(|subject| self.row("subject", subject)));
+        let statements = self.options.statements.iter();
+        let statements = statements.filter(|one| !(self.options.is_for_recipient && one.is_for_sender()));
+        rows.extend(statements.map(|statement| statement.row(texts)));
         if let Some(authentication) = &facts.authentication {
             rows.push(
                 self.row("authenticated", texts.get(&format!("method-{}", authentication.method.code()))),
@@ -211,14 +211,16 @@ impl PageContentBuilder<'_> {
             rows.extend(authentication.name.clone().map(|name| self.row("verified-name", name)));
         }
         // A subject alone is the sender's statement, and says so itself.
-        let has_provider = facts.authentication.is_some() || !self.options.events.is_empty();
+        let has_provider = facts.authentication.is_some()
+            || !self.options.events.is_empty()
+            || !self.options.statements.is_empty();
         let mut blocks: Vec<_> =
             has_provider.then(|| LayoutBlock::Heading(texts.get("stated"))).into_iter().collect();
-        if !self.options.events.is_empty() {
-            blocks.push(LayoutBlock::TimeLine(self.time_line()));
-        }
         if !rows.is_empty() {
             blocks.push(LayoutBlock::Rows(rows));
+        }
+        if !self.options.events.is_empty() {
+            blocks.push(LayoutBlock::TimeLine(self.time_line()));
         }
         (!blocks.is_empty()).then_some(LayoutBlock::Tinted(blocks))
     }
@@ -251,16 +253,19 @@ impl PageContentBuilder<'_> {
     }
 
     fn not_proved(&self) -> Vec<String> {
-        let arrival = if self.facts.posted.is_some() { "not-arrived" } else { "not-sent" };
         let mut ids = match self.outcome() {
             "released" => vec!["not-read", "not-who"],
             "refused" => vec!["not-known", "not-who"],
-            "undeliverable" => vec!["not-why"],
-            _ => vec![arrival],
+            "undeliverable" => vec!["not-sent", "not-why"],
+            _ => vec!["not-sent"],
         };
         if self.facts.mail == EmbeddedMailKind::Committed {
             ids.push("not-opened");
         }
+        if self.facts.parties.confirmed().is_some() {
+            ids.push("not-confirmer");
+        }
+        ids.push("not-owners");
         let last = ids.len() - 1;
         ids.iter()
             .enumerate()

@@ -2,11 +2,8 @@
 
 use std::io::{self, Cursor};
 
-use fairpost_proto::cbor::Reader;
-use fairpost_proto::cert_chain::Chain;
-use fairpost_proto::cose::{Payload, Signed};
+use fairpost_proto::cose::Signed;
 use fairpost_proto::delivery_terms::DeliveryTerms;
-use fairpost_proto::evidence::{Nro, Nrr, Refusal};
 use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::proof_of_posting::PostingProof;
@@ -16,7 +13,8 @@ use fairpost_proto::verify::{self, ContentCheck};
 use super::summary::Summary;
 use super::{Basis, Certificate, Error, MAX_SEALED, SELF_DESCRIBED};
 use crate::authentication::Authentication;
-use crate::certificates::path;
+use crate::evidence_bundle::ProofHead;
+use crate::identification::Parties;
 use crate::{content_proof, mail};
 
 /// The verified data for a certificate, independent of its language.
@@ -31,10 +29,7 @@ pub(super) struct VerifiedFacts {
     pub(super) summary: Option<Summary>,
     pub(super) created: Timestamp,
     pub(super) expires: Timestamp,
-    /// Who certified the sender's address.
-    pub(super) sender_authority: String,
-    /// Who certified the address of the recipient; none if the recipient signed nothing.
-    pub(super) recipient_authority: Option<String>,
+    pub(super) parties: Parties,
     pub(super) authentication: Option<Authentication>,
     /// The servers that voted for the verdict, or confirmed the posting.
     pub(super) servers: Vec<String>,
@@ -108,14 +103,9 @@ impl VerifiedFacts {
             return Err(Error::Fraud);
         }
         let report = verify::verify(proof, options.trust)?;
-        let mut facts = Self::new(&report.terms, &proof.nro, &proof.trust, report.epoch, report.voters);
+        let parties = Parties::of_proof(proof).ok_or_else(unidentified)?;
+        let mut facts = Self::new(&report.terms, parties, &proof.trust, report.epoch, report.voters);
         facts.verdict = Some((report.verdict, report.time));
-        let evidence = proof.evidence.as_deref();
-        facts.recipient_authority = match report.verdict {
-            Verdict::Released => evidence.and_then(|receipt| authority::<Nrr>(receipt, &facts.to)),
-            Verdict::Refused => evidence.and_then(|refusal| authority::<Refusal>(refusal, &facts.to)),
-            _ => None,
-        };
         if matches!(report.verdict, Verdict::Released | Verdict::Refused) {
             facts.authentication =
                 Authentication::of_proof(proof).or(options.authentication.map(Authentication::new));
@@ -146,9 +136,13 @@ impl VerifiedFacts {
     fn of_posting(options: &Certificate<'_>, posting: &PostingProof) -> Result<(Self, DeliveryTerms), Error> {
         let posted = posting.verify(options.trust)?;
         let bytes = posting.to_bytes();
-        let (trust, nro) =
-            trust_and_nro(&bytes).ok_or_else(|| Error::Document("unknown proof of posting".to_owned()))?;
-        let mut facts = Self::new(&posted.terms, nro, &trust, posted.epoch, posted.witnesses);
+        let read = || {
+            let head = ProofHead::of(&bytes)?;
+            let trust = Trust::parse_update(head.trust, options.trust).ok()?;
+            Some((Parties::of_nro(&Signed::parse(head.nro).ok()?, trust.view_of(posted.epoch)?)?, trust))
+        };
+        let (parties, trust) = read().ok_or_else(unidentified)?;
+        let mut facts = Self::new(&posted.terms, parties, &trust, posted.epoch, posted.witnesses);
         facts.posted = Some(posted.time);
         facts.files.push(EmbeddedFile {
             name: "proof.cbor",
@@ -159,20 +153,24 @@ impl VerifiedFacts {
         Ok((facts, posted.terms))
     }
 
-    fn new(terms: &DeliveryTerms, nro: &[u8], trust: &Trust, epoch: u32, mut servers: Vec<String>) -> Self {
-        let from = terms.sender.address.as_str();
+    fn new(
+        terms: &DeliveryTerms,
+        parties: Parties,
+        trust: &Trust,
+        epoch: u32,
+        mut servers: Vec<String>,
+    ) -> Self {
         servers.sort();
         Self {
             verdict: None,
             posted: None,
-            from: from.to_owned(),
+            from: terms.sender.address.to_string(),
             to: terms.recipient.address.to_string(),
             subject: None,
             summary: None,
             created: terms.created,
             expires: terms.expires,
-            sender_authority: authority::<Nro>(nro, from).unwrap_or_default(),
-            recipient_authority: None,
+            parties,
             authentication: None,
             servers,
             members: trust.view_of(epoch).map_or(0, |view| view.members().len()),
@@ -206,60 +204,6 @@ impl VerifiedFacts {
     }
 }
 
-/// Keys 1 and 2 of an encoded proof of posting, whose type keeps them private.
-fn trust_and_nro(posting: &[u8]) -> Option<(Trust, &[u8])> {
-    let mut reader = Reader::new(posting);
-    let mut map = reader.map().ok()?;
-    map.tagged(&mut reader, "fairpost/posted/v1").ok()?;
-    map.key(&mut reader, 1).ok()?;
-    let trust = Trust::parse(reader.bytes().ok()?).ok()?;
-    map.key(&mut reader, 2).ok()?;
-    Some((trust, reader.bytes().ok()?))
-}
-
-/// The CA that certified whoever signed `envelope` for `address`.
-fn authority<P: Payload<Signer = Chain>>(envelope: &[u8], address: &str) -> Option<String> {
-    let signed = Signed::<P>::parse(envelope).ok()?;
-    let own = Chain::parse(signed.signer().certificates().iter().take(1).cloned().collect()).ok()?;
-    path::issuer(&own, address, own.not_before()).ok().map(|name| plain_name(&name))
-}
-
-/// Formats an X.509 name for display, keeping only the attribute values of `CN=Trust Center,O=Example\, Inc.,C=IT`.
-fn plain_name(name: &str) -> String {
-    let (mut values, mut value, mut is_value, mut is_escaped) = (Vec::new(), String::new(), false, false);
-    for character in name.chars() {
-        match character {
-            _ if is_escaped => {
-                value.push(character);
-                is_escaped = false;
-            }
-            '\\' => is_escaped = true,
-            ',' | '+' => {
-                values.push(std::mem::take(&mut value));
-                is_value = false;
-            }
-            '=' if !is_value => {
-                value.clear();
-                is_value = true;
-            }
-            _ => value.push(character),
-        }
-    }
-    values.push(value);
-    values.join(", ")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn names_of_authorities_are_for_people() {
-        assert_eq!(
-            plain_name("CN=Trust Center,O=Example\\, Inc.+L=a=b,C=IT"),
-            "Trust Center, Example, Inc., a=b, IT"
-        );
-        assert_eq!(plain_name("Trust Center"), "Trust Center");
-        assert_eq!(plain_name(""), "");
-    }
+fn unidentified() -> Error {
+    Error::Document("cannot find the CAs of a valid proof".to_owned())
 }

@@ -3,7 +3,7 @@
 //! The PDF is read by `lopdf`. What is embedded in it is recognized by its first bytes, since viewers rename, compress
 //! and move files when they save.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::{self, Read};
 
 use fairpost_proto::proof;
@@ -14,6 +14,7 @@ use super::pdf_loader::{CpuTimeBudget, MAX_BYTES, MAX_OBJECTS, is_too_large};
 use crate::content_proof;
 use crate::file_import::FileType;
 use crate::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
+use crate::mail::smime_opaque_signed::{self, SignedContentReader};
 use crate::mail::{self, MAGIC};
 
 /// Why a certificate can't be read from a PDF.
@@ -54,11 +55,20 @@ pub enum ReadError {
     )]
     NoCertificate,
     /// The PDF contains several proofs.
-    #[error("the file contains {found} delivery certificates: save the one that you mean, and give that")]
+    #[error(
+        "the file contains {found} delivery certificates or proofs that cannot be verified together: give only \
+         those about one mail, and at most 16"
+    )]
     Several {
         /// How many.
         found: usize,
     },
+    /// The PDF contains no proof, but another PDF.
+    #[error(
+        "this PDF has no embedded proof, but another PDF is attached to it. Save the attachment in a PDF viewer or \
+         with `pdfdetach -saveall`, and give that"
+    )]
+    Nested,
 }
 
 impl From<mail::Error> for ReadError {
@@ -99,32 +109,45 @@ pub fn read(input: impl Read) -> Result<Option<Contents>, ReadError> {
 /// # Errors
 ///
 /// Any [`ReadError`].
-pub fn read_with_pdf(mut input: impl Read) -> Result<Option<(Contents, Vec<u8>)>, ReadError> {
+pub fn read_with_pdf(input: impl Read) -> Result<Option<(Contents, Vec<u8>)>, ReadError> {
+    let mut all = read_all(input)?;
+    all.dedup_by(|one, other| one.0 == other.0);
+    if all.len() > 1 { Err(ReadError::Several { found: all.len() }) } else { Ok(all.pop()) }
+}
+
+/// All certificates in the input, sorted, each with its PDF.
+pub(crate) fn read_all(mut input: impl Read) -> Result<Vec<(Contents, Vec<u8>)>, ReadError> {
     let mut head = Vec::new();
     input.by_ref().take(1024).read_to_end(&mut head)?;
-    let input = head.as_slice().chain(input);
-    let mut search = Search { found: BTreeMap::new(), problem: None, budget: CpuTimeBudget::new() };
+    let mut input = head.as_slice().chain(input);
+    let mut search = Search { found: BTreeSet::new(), problem: None, budget: CpuTimeBudget::new() };
     if is_pdf(&head) {
-        return take_out(input, &mut search.budget).map(Some);
+        return Ok(vec![take_out(unwrapped(&head, &mut input), &mut search.budget)?]);
     }
     mime_walk::walk(input, &mut search)?;
-    match (search.found.pop_first(), search.found.len(), search.problem) {
+    match search.problem {
         // The PDFs that were not read may be certificates too.
-        (.., Some(ReadError::TooSlow)) => Err(ReadError::TooSlow),
-        (Some(found), 0, _) => Ok(Some(found)),
-        (Some(_), others, _) => Err(ReadError::Several { found: others + 1 }),
-        (None, _, problem) => problem.map_or(Ok(None), Err),
+        Some(ReadError::TooSlow) => Err(ReadError::TooSlow),
+        Some(problem) if search.found.is_empty() => Err(problem),
+        _ => Ok(search.found.into_iter().collect()),
     }
 }
 
+/// Takes off the CMS envelope (`.p7m`) in which lawyers sign what they file. Its signature is not checked.
+fn unwrapped<'r>(head: &[u8], input: &'r mut dyn Read) -> Box<dyn Read + 'r> {
+    if smime_opaque_signed::is(head) { Box::new(SignedContentReader::new(input)) } else { Box::new(input) }
+}
+
 fn is_pdf(head: &[u8]) -> bool {
-    FileType::of(head.trim_ascii_start()) == Some(FileType::Pdf)
+    let (mut input, mut start) = (head, Vec::new());
+    let is_read = unwrapped(head, &mut input).take(8192).read_to_end(&mut start).is_ok();
+    is_read && FileType::of(start.trim_ascii_start()) == Some(FileType::Pdf)
 }
 
 /// Looks for certificates among a mail's attachments.
 struct Search {
     /// Each with its PDF.
-    found: BTreeMap<Contents, Vec<u8>>,
+    found: BTreeSet<(Contents, Vec<u8>)>,
     /// Why there is none in a PDF.
     problem: Option<ReadError>,
     budget: CpuTimeBudget,
@@ -138,8 +161,10 @@ impl Visitor for Search {
         if matches!(self.problem, Some(ReadError::TooSlow)) {
             return Ok(PartVisitResult::All);
         }
-        match take_out(content, &mut self.budget) {
-            Ok((contents, pdf)) => drop(self.found.insert(contents, pdf)),
+        match take_out(unwrapped(&leaf.head, content), &mut self.budget) {
+            Ok(found) => {
+                self.found.insert(found);
+            }
             Err(ReadError::Io(error)) => return Err(error.into()),
             Err(ReadError::TooSlow) => self.problem = Some(ReadError::TooSlow),
             // A mail may have other documents beside the certificate.
@@ -168,7 +193,7 @@ fn take_out(input: impl Read, budget: &mut CpuTimeBudget) -> Result<(Contents, V
 
 fn take_out_of(document: &Document) -> Result<Contents, ReadError> {
     let [mut proofs, mut postings, mut parts, mut openings] = [const { BTreeSet::new() }; 4];
-    let mut room = MAX_BYTES;
+    let (mut room, mut has_pdf) = (MAX_BYTES, false);
     let files = embedded_files(document);
     for file in files.iter().flatten() {
         let content = match file.get_plain_content_with_limit(room) {
@@ -177,6 +202,7 @@ fn take_out_of(document: &Document) -> Result<Contents, ReadError> {
             Err(_) => return Err(ReadError::Damaged),
         };
         room -= content.len();
+        has_pdf |= is_pdf(&content);
         let is_proof =
             |bytes: &&[u8]| bytes.len() <= proof::MAX_BYTES && FileType::of(bytes) == Some(FileType::Proof);
         if is_proof(&content.as_slice()) {
@@ -200,6 +226,8 @@ fn take_out_of(document: &Document) -> Result<Contents, ReadError> {
             opening: openings.pop_first(),
         }),
         (Some(_), others) => Err(ReadError::Several { found: others + 1 }),
+        // Its seal would seem to cover the pages of the outer document, so it is not unpacked here.
+        (None, _) if has_pdf => Err(ReadError::Nested),
         (None, _) => Err(ReadError::NoCertificate),
     }
 }

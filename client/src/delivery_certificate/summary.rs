@@ -1,33 +1,58 @@
 //! What a certificate shows of a mail's content: subject, Message-ID and attachments.
 
 use std::borrow::Cow;
+use std::io::{self, Read as _, Seek as _};
 
 use fairpost_proto::ids::Digest;
 use mail_parser::decoders::base64::base64_decode;
 use mail_parser::decoders::quoted_printable::quoted_printable_decode;
 use mail_parser::{Encoding, MessageParser, MessagePart, MimeHeaders as _, PartType};
 
-/// The most attachments that are listed one by one.
-const MAX_LISTED: usize = 100;
+use super::MAX_SEALED;
+use crate::spool::Spool;
 
-#[derive(Default)]
-pub(super) struct Summary {
-    pub(super) subject: Option<String>,
-    pub(super) message_id: Option<String>,
-    pub(super) attachments: Vec<Attachment>,
-    /// How many attachments are not listed.
-    pub(super) omitted: usize,
+/// What identifies a mail's content. All texts are the sender's, and may contain control characters.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Summary {
+    /// `None` unless the mail has exactly one.
+    pub subject: Option<String>,
+    /// With angle brackets.
+    pub message_id: Option<String>,
+    /// In the mail's order.
+    pub attachments: Vec<Attachment>,
 }
 
-pub(super) struct Attachment {
-    pub(super) name: Option<String>,
-    pub(super) bytes: usize,
-    pub(super) sha256: Digest,
+/// An attachment, as a mail program saves it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Attachment {
+    /// Its file name.
+    pub name: Option<String>,
+    /// Its size.
+    pub bytes: usize,
+    /// Its digest.
+    pub sha256: Digest,
 }
 
 impl Summary {
+    /// Like [`Summary::of`], but also `None` for a mail larger than [`MAX_SEALED`], because it is parsed in memory.
+    ///
+    /// # Errors
+    ///
+    /// If the mail can't be read.
+    pub fn read(mail: &mut Spool) -> io::Result<Option<Self>> {
+        if mail.size()? > MAX_SEALED as u64 {
+            return Ok(None);
+        }
+        let mut bytes = Vec::new();
+        mail.rewind()?;
+        mail.read_to_end(&mut bytes)?;
+        Ok(Self::of(&bytes))
+    }
+
     /// Returns `None` if `mail` has no header, since arbitrary bytes can be sealed.
-    pub(super) fn of(mail: &[u8]) -> Option<Self> {
+    pub fn of(mail: &[u8]) -> Option<Self> {
         let mail = mail.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(mail);
         let message = MessageParser::default().parse(mail)?;
         // The parser counts a named text part without a disposition as a body.
@@ -35,7 +60,7 @@ impl Summary {
             !part.is_multipart()
                 && (message.attachments.binary_search(place).is_ok() || part.attachment_name().is_some())
         };
-        let mut parts = (0..).zip(&message.parts).filter(is_attached);
+        let parts = (0..).zip(&message.parts).filter(is_attached);
         let summary = Self {
             // Mail programs differ in which of several subjects they show.
             subject: message
@@ -43,12 +68,7 @@ impl Summary {
                 .filter(|_| message.header_values("Subject").count() == 1)
                 .map(str::to_owned),
             message_id: message.message_id().map(|id| format!("<{id}>")),
-            attachments: parts
-                .by_ref()
-                .take(MAX_LISTED)
-                .map(|(_, part)| Attachment::of(part, mail))
-                .collect(),
-            omitted: parts.count(),
+            attachments: parts.map(|(_, part)| Attachment::of(part, mail)).collect(),
         };
         // Dropping deeply nested messages recursively would overflow the stack.
         let mut nested = vec![message];

@@ -30,13 +30,13 @@ const WAY: [(u8, bool); 9] = [
 ];
 
 /// Whether `head` is the start of CMS signed data.
-pub(super) fn is(head: &[u8]) -> bool {
+pub(crate) fn is(head: &[u8]) -> bool {
     let start = head.get(..20).unwrap_or_default();
     start.starts_with(&[SEQUENCE]) && start.windows(SIGNED_DATA.len()).any(|window| window == SIGNED_DATA)
 }
 
 /// Reads the signed content. Yields nothing for a detached signature.
-pub(super) struct SignedContentReader<'r> {
+pub(crate) struct SignedContentReader<'r> {
     input: &'r mut dyn Read,
     state: State,
 }
@@ -50,7 +50,7 @@ enum State {
 }
 
 impl<'r> SignedContentReader<'r> {
-    pub(super) fn new(input: &'r mut dyn Read) -> Self {
+    pub(crate) fn new(input: &'r mut dyn Read) -> Self {
         Self { input, state: State::Before }
     }
 

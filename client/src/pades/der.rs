@@ -60,7 +60,7 @@ pub(super) fn set_of(tag: u8, members: &[&[u8]]) -> Vec<u8> {
     value(tag, &members)
 }
 
-pub(super) fn octets(bytes: &[u8]) -> Vec<u8> {
+pub(crate) fn octets(bytes: &[u8]) -> Vec<u8> {
     value(0x04, &[bytes])
 }
 

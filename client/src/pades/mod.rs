@@ -15,13 +15,13 @@
 //! change. The seal is only the provider's statement. The proof inside does not depend on it.
 
 mod cms;
-mod der;
+pub(crate) mod der;
 #[cfg(test)]
 mod fuzzing;
 mod generate;
 mod http;
 mod pdf;
-mod pkcs11;
+pub(crate) mod pkcs11;
 mod revocation;
 mod signing_key;
 pub mod testing;

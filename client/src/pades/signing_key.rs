@@ -16,7 +16,7 @@ use zeroize::Zeroizing;
 use super::Error;
 use super::der::{self, elements, oid};
 use super::http::TIMEOUT;
-use super::pkcs11::HsmKey;
+use super::pkcs11::{HsmKey, KeyType};
 use crate::pem;
 
 /// The key types that are supported for seals.
@@ -129,8 +129,12 @@ impl PdfSigningKey {
             Place::Pkcs11(token) => {
                 // The lock is taken first, so that an HSM that hangs blocks one thread only.
                 let signing = async {
-                    let mut token = Arc::clone(token).lock_owned().await;
-                    spawn_blocking(move || token.sign(algorithm, &message)).await
+                    let key_type = match algorithm {
+                        Algorithm::Rsa => KeyType::Rsa,
+                        Algorithm::P256 => KeyType::P256,
+                    };
+                    let token = Arc::clone(token).lock_owned().await;
+                    spawn_blocking(move || token.sign(key_type, &message)).await
                 };
                 match tokio::time::timeout(TIMEOUT, signing).await {
                     Ok(Ok(signed)) => signed,

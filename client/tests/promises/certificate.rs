@@ -92,7 +92,7 @@ fn words(pdf: &[u8]) -> String {
     file.write_all(pdf).unwrap();
     let text = Command::new("pdftotext").arg("-raw").arg(file.path()).arg("-").output().expect(POPPLER);
     let text = String::from_utf8(text.stdout).unwrap();
-    assert_eq!(text.matches('\u{C}').count(), 1, "one page: {text}");
+    assert!(text.matches('\u{C}').count() <= 2, "at most one sheet: {text}");
     text.split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
@@ -125,7 +125,7 @@ fn the_page_says_what_was_proved() {
             let page = words(&pdf);
             let signed = matches!(verdict, Verdict::Released | Verdict::Refused);
             // Of who certified the recipient, only what the recipient signed can tell.
-            assert_eq!(page.matches("Test CA").count(), if signed { 2 } else { 1 }, "{page}");
+            assert_eq!(page.matches("Test CA").count(), if signed { 3 } else { 1 }, "{page}");
             for expected in
                 [heading, "sender@example.org", "recipient@example.org", "n1, n2, n3", "fairpost verify"]
             {
@@ -217,6 +217,8 @@ fn verify_judges_it_as_proof_and_mail() {
                     let (proof, seal) =
                         found.split_once(if form == "json" { "\"seal\": " } else { "\nSeal " }).unwrap();
                     assert!(seal.contains("none"), "{seal}");
+                    let proof: String =
+                        proof.split_inclusive('\n').filter(|line| !line.starts_with("Pages ")).collect();
                     assert_eq!(expected.trim_end_matches("\"seal\": null\n}\n"), proof);
                     assert!(told.contains("The printed page is ignored"), "{told}");
                 }

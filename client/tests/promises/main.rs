@@ -45,6 +45,8 @@ mod reasons;
 #[cfg(test)]
 mod released;
 #[cfg(test)]
+mod reliance;
+#[cfg(test)]
 mod saved;
 #[cfg(test)]
 mod seal_clock;

@@ -72,7 +72,7 @@ async fn the_command_proves_and_judges_a_posting() {
             done(&[&["seal"][..], &who, more, &to].concat())
         };
         let (code, said) = seal("sealed.eml", &["--post", "posting"]);
-        assert!(code == 0 && said.contains("posted no later than 2"), "{said}");
+        assert!(code == 0 && said.contains("existed no later than 2"), "{said}");
         assert_eq!(seal("other.eml", &[]).0, 0);
         let (code, said) = done(&[&["post"][..], &who, &["--output", "later", "sealed.eml"]].concat());
         assert_eq!(code, 0, "{said}");
@@ -81,7 +81,9 @@ async fn the_command_proves_and_judges_a_posting() {
         for proof in ["posting", "later"] {
             let (code, said) = verify(&["--mail", "sealed.eml", proof]);
             assert!(
-                code == 0 && said.contains("recipient@example.org") && said.contains("Confirmed by"),
+                code == 0
+                    && said.contains("recipient@example.org")
+                    && said.contains("that the mail was sent"),
                 "{said}"
             );
         }

@@ -161,9 +161,9 @@ pub(crate) const fn meaning(verdict: Verdict) -> &'static str {
             "the recipient accepted in time: it can open the mail, and the sender can prove it"
         }
         Verdict::Withdrawn => {
-            "it was withdrawn by the sender or the sender's provider: nobody can ever open this mail"
+            "it was withdrawn by the sender or the sender's provider: the cluster will not release its key"
         }
-        Verdict::Refused => "the recipient declined: nobody can ever open this mail",
-        Verdict::Expired => "no acceptance was recorded in time: nobody can ever open this mail",
+        Verdict::Refused => "the recipient declined: the cluster will not release its key",
+        Verdict::Expired => "no acceptance was recorded in time: the cluster will not release its key",
     }
 }

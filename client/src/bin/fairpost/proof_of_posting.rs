@@ -1,4 +1,4 @@
-//! `fairpost post`: gets proof of when a mail was posted, whatever its verdict.
+//! `fairpost post`: gets proof of when a signed mail existed, whatever its verdict.
 
 use std::path::Path;
 
@@ -17,14 +17,17 @@ use crate::output::{VERSION, names, table};
 use crate::pdf::PdfArgs;
 use crate::trust_cache::CachingClient;
 
-/// Get proof of when you posted a mail, accepted or not: for notices where the date of sending counts.
+/// What no proof shows unless the recipient has answered.
+pub(crate) const NOT_PROVED: &str = "that the mail was sent, or that it arrived";
+
+/// Get a proof of posting: the cluster's time stamp on a signed mail, whether or not it is accepted.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  fairpost post --identity anna.id --cluster cluster.trust --output posting \
                   sealed.eml\n\n\
                   Run it when you send the mail, or let `fairpost seal --post` do it. It proves that the mail \
-                  existed then, and who sent it to whom, but not that it arrived. `fairpost verify` verifies it, \
-                  and with --mail also checks that a mail is the one that was posted."
+                  existed then, with its addresses, but not that it was sent. `fairpost verify` verifies it, \
+                  and with --mail also checks that a mail is the one that was time-stamped."
 )]
 pub(crate) struct ProofOfPostingArgs {
     #[command(flatten)]
@@ -81,7 +84,7 @@ async fn prove(
 
 fn tell(posted: &VerifiedPosting) {
     say!(
-        "The mail was posted no later than {}, as confirmed by servers {}.",
+        "The signed mail existed no later than {}, as time-stamped by servers {}.",
         posted.time,
         names(&posted.witnesses)
     );
@@ -122,18 +125,21 @@ impl PostingReport {
         }
     }
 
-    pub(crate) fn table(&self) -> String {
+    pub(crate) fn table(&self, pages: Option<String>) -> String {
         let Self { posted: Some(posted), from: Some(from), to: Some(to), exchange: Some(exchange), .. } =
             self
         else {
-            return table(&[("Posted", "not proved".to_owned())]);
+            return table(&[("Existed", "not proved".to_owned())]);
         };
-        table(&[
-            ("Posted", format!("by {posted}: this says nothing about the mail's outcome")),
+        let mut rows = vec![("Existed", format!("by {posted}: this says nothing about the mail's outcome"))];
+        rows.extend(pages.map(|pages| ("Pages", pages)));
+        rows.extend([
             ("From", from.clone()),
             ("To", to.clone()),
             ("Exchange", exchange.clone()),
-            ("Confirmed by", names(&self.witnesses)),
-        ])
+            ("Witnesses", names(&self.witnesses)),
+            ("Not proved", NOT_PROVED.to_owned()),
+        ]);
+        table(&rows)
     }
 }

@@ -68,7 +68,7 @@ pub(crate) struct SealArgs {
     /// Don't ask the cluster for the time and for its latest trust file. By default it gets two seconds to answer.
     #[arg(long, env = "FAIRPOST_OFFLINE", value_parser = FalseyValueParser::new())]
     offline: bool,
-    /// Have the cluster confirm at once when the mail was posted, and write the proof of that to this file. For one
+    /// Have the cluster time-stamp the signed mail at once, and write this proof of posting to this file. For one
     /// recipient.
     #[arg(long, value_name = "FILE", value_parser = named())]
     post: Option<PathBuf>,
@@ -242,8 +242,9 @@ impl SealArgs {
         );
         if let (Some(path), Some(mail)) = (&self.post, header) {
             proof_of_posting::post(identity, trust, &mail, path).with_context(|| {
-                "the mail is sealed (encrypted), but the cluster has not confirmed when it was sent: run `fairpost \
-                 post` on the sealed mail".to_owned()
+                "the mail is sealed (encrypted), but the cluster has not time-stamped it: run `fairpost \
+                 post` on the sealed mail"
+                    .to_owned()
             })?;
         }
         Ok(())

@@ -1,42 +1,47 @@
 //! `fairpost verify`: verifies a proof offline.
 
+mod mail_listing;
 pub(crate) mod proof_bundle;
+mod reliance;
 mod supporting_evidence;
 
-use std::io::{self, Seek as _, Write};
+use std::io::{Seek as _, Write};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::Args;
 use fairpost::authentication::Authentication;
+use fairpost::evidence_bundle::EvidenceBundle;
+use fairpost::identification::Parties;
 use fairpost::pades::TrustedCas;
 use fairpost::secret_file::OutputPath;
 use fairpost::spool::Spool;
 use fairpost::trust::Trust;
-use fairpost::{PostingProof, content_proof, file_import};
+use fairpost::{PostingProof, confirmation, content_proof, file_import};
 use fairpost_proto::delivery_terms::DeliveryTerms;
-use fairpost_proto::ids::Verdict;
+use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::mail_sealing;
 use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::proof::{Claim, Proof};
 use fairpost_proto::verify::{self, ContentCheck, Report};
 use serde::Serialize;
 
-use crate::exit::{self, Exit, UsageError};
+use crate::exit::{self, Exit, InvalidPdfOrAttachmentError, UsageError};
 use crate::files::{TrustFileArgs, named, not_both, not_in_place, open, shown, write};
 use crate::output::{OutputFormat, VERSION, meaning, names, table, word};
 use crate::proof_of_posting;
-use proof_bundle::{ProofBundle, find_sealed, no_proof, read_evidence};
+use proof_bundle::{find_sealed, no_proof, read_evidence, read_together};
 use supporting_evidence::SupportingEvidenceReport;
 
 /// Verify a proof offline, with only the cluster's trust file.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Examples:\n  fairpost verify --cluster cluster.trust proof --mail sealed.eml --output \
-                  mail.eml\n  fairpost verify --cluster cluster.trust certificate.pdf\n\n\
+                  mail.eml\n  fairpost verify --cluster cluster.trust certificate.pdf posting.pdf\n\n\
                   Of a delivery certificate, only the embedded proof and mail are verified, not the printed page. \
                   Its seal is reported separately: it shows who issued the page.\n\n\
-                  A proof of posting shows by when the sender had posted the mail, not its outcome.\n\n\
+                  A proof relies on the CAs that identified the parties, which the output names.\n\n\
+                  A proof of posting shows by when the signed mail existed, not that it was sent.\n\n\
                   A proof of misconduct shows which server signed two contradictory statements.\n\n\
                   Exits with 0 if the proof is valid, whatever its verdict, and, for a released mail, the content \
                   was shown to match; with 5 if it is valid and no content was shown; with 6 if it proves that \
@@ -58,6 +63,10 @@ pub(crate) struct VerifyArgs {
     /// Require a PDF with a seal from a CA in this PEM file. Include the CA of the time-stamp service.
     #[arg(long, value_name = "FILE", value_parser = named())]
     seal_ca: Option<PathBuf>,
+    /// Exit with 4 unless a second provider confirmed the recipient's answer under the CA with this SHA-256
+    /// fingerprint. Repeat it to accept any of several.
+    #[arg(long, value_name = "FINGERPRINT", value_parser = confirmation::parse_fingerprint)]
+    require_confirmer: Vec<Digest>,
     /// Write the mail that was proved to this file, to be read. Nothing is written unless the proof is valid and the
     /// content was shown to match.
     #[arg(long, value_name = "FILE", value_parser = named())]
@@ -67,6 +76,9 @@ pub(crate) struct VerifyArgs {
     /// The proof, or a certificate.pdf; - or nothing for standard input.
     #[arg(default_value = "-")]
     proof: PathBuf,
+    /// Further certificates or proofs about the same mail, such as posting.pdf, to verify together.
+    #[arg(value_parser = named())]
+    more: Vec<PathBuf>,
 }
 
 impl VerifyArgs {
@@ -77,31 +89,35 @@ impl VerifyArgs {
         if let Some(output) = &self.output {
             let optional =
                 [&self.mail, &self.opening, &self.seal_ca].into_iter().filter_map(Option::as_deref);
-            let inputs: Vec<&Path> = optional.chain([self.cluster.cluster.as_path(), &self.proof]).collect();
+            let inputs: Vec<&Path> =
+                optional.chain([self.cluster.cluster.as_path()]).chain(self.proofs()).collect();
             not_in_place(output, &inputs)?;
         }
         // Whether there is a mail to write, only a certificate itself can tell.
         let lacks_mail = self.output.is_some() && self.mail.is_none() && self.opening.is_none();
-        let given = lacks_mail.then(|| read_evidence(&self.proof));
-        if let Some(Ok(ProofBundle { sealed: None, opening: None, .. })) = given {
+        let given = lacks_mail.then(|| self.read());
+        if let Some(Ok(EvidenceBundle { sealed: None, opening: None, .. })) = given {
             let message = "--output requires the sealed mail or its plaintext: give --mail, --opening, or a PDF \
                            certificate that embeds the mail";
             return Err(UsageError(message.to_owned()).into());
         }
         let (trust, mut annex) = (self.cluster.load()?, SupportingEvidenceReport::default());
-        let mut evidence = match given.unwrap_or_else(|| read_evidence(&self.proof)) {
+        let mut evidence = match given.unwrap_or_else(|| self.read()) {
             Err(error) if exit::of(&error) == Exit::Invalid => {
                 self.print(&VerdictReport::of_no_proof(), String::new(), &annex)?;
                 return Err(error);
             }
             given => given?,
         };
-        if let Some(pdf) = evidence.pdf.as_mut().map(std::mem::take) {
+        if !evidence.pdfs.is_empty() {
             say!(
                 "fairpost: verifying the proof inside {}. The printed page is ignored: rely on this output",
                 shown(&self.proof)
             );
-            annex.add_seal(&pdf, self.trusted_cas()?.as_ref());
+            let cas = self.trusted_cas()?;
+            for pdf in &mut evidence.pdfs {
+                annex.add_seal(&std::mem::take(pdf), cas.as_ref());
+            }
         } else if self.seal_ca.is_some() {
             return Err(UsageError(format!(
                 "--seal-ca requires a PDF delivery certificate, and {} is not one",
@@ -116,8 +132,20 @@ impl VerifyArgs {
         } else {
             self.decide(&evidence, &trust, &mut annex)?
         };
-        annex.check()?;
+        let checked =
+            annex.check(&self.require_confirmer).and_then(|()| evidence.verify_other_proofs(&trust));
+        checked.map_err(|problem| {
+            InvalidPdfOrAttachmentError(format!("the proof itself is valid, but {problem}"))
+        })?;
         Ok(exit)
+    }
+
+    fn proofs(&self) -> Vec<&Path> {
+        std::iter::once(&self.proof).chain(&self.more).map(PathBuf::as_path).collect()
+    }
+
+    fn read(&self) -> anyhow::Result<EvidenceBundle> {
+        if self.more.is_empty() { read_evidence(&self.proof) } else { read_together(&self.proofs()) }
     }
 
     fn print(
@@ -145,7 +173,7 @@ impl VerifyArgs {
     }
 
     /// The sealed part from `--mail`, or else from the certificate.
-    fn sealed_part(&self, evidence: &ProofBundle) -> anyhow::Result<Option<Spool>> {
+    fn sealed_part(&self, evidence: &EvidenceBundle) -> anyhow::Result<Option<Spool>> {
         match (&self.mail, &evidence.sealed) {
             (Some(path), _) => find_sealed(path).with_context(|| shown(path)).map(Some),
             (None, sealed) => Ok(sealed.as_deref().map(Spool::of).transpose()?),
@@ -155,7 +183,7 @@ impl VerifyArgs {
     /// Verifies the opening from `--opening` or the certificate, and returns its mail if it matches `terms`.
     fn committed_mail(
         &self,
-        evidence: &ProofBundle,
+        evidence: &EvidenceBundle,
         terms: &DeliveryTerms,
         annex: &mut SupportingEvidenceReport,
     ) -> anyhow::Result<Option<Spool>> {
@@ -169,8 +197,11 @@ impl VerifyArgs {
         annex.add_opening(opening, terms)
     }
 
-    fn write_mail(&self, mail: Option<Spool>) -> anyhow::Result<()> {
-        let (Some(path), Some(mut mail)) = (&self.output, mail) else { return Ok(()) };
+    /// Lists the mail that was proved, and writes it to `--output`.
+    fn show_mail(&self, mail: Option<Spool>, annex: &mut SupportingEvidenceReport) -> anyhow::Result<()> {
+        let Some(mut mail) = mail else { return Ok(()) };
+        annex.add_mail(&mut mail)?;
+        let Some(path) = &self.output else { return Ok(()) };
         mail.rewind()?;
         write(Some(OutputPath::find(path)?), &mut mail)
     }
@@ -178,7 +209,7 @@ impl VerifyArgs {
     /// Verifies a proof of a verdict, or of the sender's fraud.
     fn decide(
         &self,
-        evidence: &ProofBundle,
+        evidence: &EvidenceBundle,
         trust: &Trust,
         annex: &mut SupportingEvidenceReport,
     ) -> anyhow::Result<Exit> {
@@ -187,7 +218,7 @@ impl VerifyArgs {
             Err(error) => {
                 // People read why on standard error.
                 self.print(&VerdictReport::of_no_proof(), String::new(), annex)?;
-                let error = if evidence.pdf.is_some() {
+                let error = if !evidence.pdfs.is_empty() {
                     anyhow::Error::new(error).context(
                         "the embedded proof is damaged: get the PDF again, and give the file unmodified",
                     )
@@ -199,11 +230,8 @@ impl VerifyArgs {
         };
         let part = self.sealed_part(evidence)?;
         self.output.as_deref().map(OutputPath::find).transpose()?;
-        let mut opened = self.output.as_ref().map(|_| Spool::new()).transpose()?;
-        let (report, judgement) = match &mut opened {
-            Some(mail) => judge(&proof, trust, part, mail),
-            None => judge(&proof, trust, part, io::sink()),
-        };
+        let mut opened = Spool::new()?;
+        let (report, judgement) = judge(&proof, trust, part, &mut opened);
         let judgement = match judgement {
             // A full disk says nothing of the proof.
             Err(verify::Error::Sealed(
@@ -217,16 +245,19 @@ impl VerifyArgs {
             if let Some(posting) = &evidence.posting {
                 annex.add_posting(posting, trust, &report.terms);
             }
+            annex.add_parties(Parties::of_proof(&proof));
             annex.add_authentication(Authentication::of_proof(&proof));
             let committed = self.committed_mail(evidence, &report.terms, annex)?;
-            self.write_mail(match report.opening {
-                ContentCheck::Shown { .. } => opened,
+            annex.is_decrypted = matches!(report.opening, ContentCheck::Shown { .. });
+            let mail = match report.opening {
+                ContentCheck::Shown { .. } => Some(opened),
                 ContentCheck::NotShown => committed,
                 ContentCheck::Fraud(_) => None,
-            })?;
+            };
+            self.show_mail(mail, annex)?;
         }
         let sheet = VerdictReport::new(&proof, report.as_ref(), judgement.as_ref().err());
-        self.print(&sheet, sheet.table(annex.is_posted()), annex)?;
+        self.print(&sheet, sheet.table(annex.pages()), annex)?;
         match (judgement, report) {
             (Err(error @ verify::Error::OtherMail { .. }), Some(Report { terms, .. })) => {
                 Err(anyhow::Error::new(error).context(format!(
@@ -248,7 +279,7 @@ impl VerifyArgs {
     /// Verifies a proof of posting, and that the given mail is the one that was posted.
     fn date(
         &self,
-        evidence: &ProofBundle,
+        evidence: &EvidenceBundle,
         trust: &Trust,
         annex: &mut SupportingEvidenceReport,
     ) -> anyhow::Result<Exit> {
@@ -263,13 +294,14 @@ impl VerifyArgs {
                     .check_mail(part)
                     .map_err(|error| anyhow::Error::from(error).context(self.mail_name()))?;
             }
+            annex.add_parties(Parties::of_posting(&proof, trust));
             Ok(posted)
         });
         if let Ok(posted) = &judged {
-            self.write_mail(self.committed_mail(evidence, &posted.terms, annex)?)?;
+            self.show_mail(self.committed_mail(evidence, &posted.terms, annex)?, annex)?;
         }
         let sheet = proof_of_posting::PostingReport::new(judged.as_ref().ok());
-        self.print(&sheet, sheet.table(), annex)?;
+        self.print(&sheet, sheet.table(annex.pages()), annex)?;
         judged.map(|_| Exit::Yes)
     }
 
@@ -458,7 +490,7 @@ impl VerdictReport {
         }
     }
 
-    fn table(&self, is_posted: bool) -> String {
+    fn table(&self, pages: Option<String>) -> String {
         let steps: Vec<(&str, String)> = self
             .steps
             .iter()
@@ -471,7 +503,7 @@ impl VerdictReport {
         // Below a step that failed, people would take a verdict for proved.
         if let Some(finding) = self.finding.as_ref().filter(|_| self.valid) {
             text.push('\n');
-            text.push_str(&finding.table(is_posted));
+            text.push_str(&finding.table(pages));
         }
         text
     }
@@ -482,11 +514,11 @@ fn passed(place: usize, report: &Report) -> (&'static str, String) {
     let terms = &report.terms;
     let detail = match (place, &report.opening) {
         (0, _) => format!("cluster {}", report.cluster),
-        (1, _) => format!("{} signed it, for {}", terms.sender.address, terms.recipient.address),
+        (1, _) => format!("signed as {}, for {}", terms.sender.address, terms.recipient.address),
         (2, _) => match report.verdict {
-            Verdict::Released => format!("{} signed the receipt", terms.recipient.address),
-            Verdict::Refused => format!("{} signed the refusal", terms.recipient.address),
-            Verdict::Withdrawn => format!("{} signed the withdrawal", terms.sender.address),
+            Verdict::Released => format!("the receipt is signed as {}", terms.recipient.address),
+            Verdict::Refused => format!("the refusal is signed as {}", terms.recipient.address),
+            Verdict::Withdrawn => format!("the withdrawal is signed as {}", terms.sender.address),
             Verdict::Expired => "none is needed: the deadline had passed".to_owned(),
         },
         (3, _) => format!("voted for by {}; recorded at {}", names(&report.voters), report.time),
@@ -536,9 +568,10 @@ impl Finding {
         }
     }
 
-    fn table(&self, is_posted: bool) -> String {
-        let mut rows = vec![
-            ("Verdict", format!("{}: {}", self.verdict, self.meaning)),
+    fn table(&self, pages: Option<String>) -> String {
+        let mut rows = vec![("Verdict", format!("{}: {}", self.verdict, self.meaning))];
+        rows.extend(pages.map(|pages| ("Pages", pages)));
+        rows.extend([
             ("Recorded", self.recorded.clone()),
             ("From", self.from.clone()),
             ("To", self.to.clone()),
@@ -546,15 +579,10 @@ impl Finding {
             ("Deadline", self.expires.clone()),
             ("Exchange", self.exchange.clone()),
             ("Content", self.content.to_owned()),
-        ];
+        ]);
         // Of these the recipient has signed nothing, and what the sender signed it may have shown to nobody.
         if matches!(self.verdict.as_str(), "withdrawn" | "expired") {
-            let what = if is_posted {
-                "that the mail arrived"
-            } else {
-                "that the mail was sent, or that it arrived"
-            };
-            rows.push(("Not proved", what.to_owned()));
+            rows.push(("Not proved", proof_of_posting::NOT_PROVED.to_owned()));
         }
         if self.content == "fraud" {
             rows.push(("Fraud by", self.from.clone()));

@@ -1,38 +1,44 @@
 ### The delivery certificate, in German.
 
 certificate-title = Nachweis zu einem E-Mail-Einschreiben
-certificate-issued-for = Über { $provider } für { $customer } versandt
+certificate-issued-for = Ausgestellt von { $provider } für { $customer }
 certificate-recipient-copy = Ausfertigung für den Empfänger
 certificate-page = Seite { $page } von { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
 
-certificate-posted-heading = Eingeliefert
-certificate-posted = { $from } hat diese E-Mail an { $to } eingeliefert. Was aus ihr wurde, sagt dieser Nachweis nicht.
-certificate-posted-time = Eingeliefert spätestens
+certificate-posted-heading = Signiert und zeitgestempelt
+certificate-posted =
+    Diese signierte E-Mail von { $from } an { $to } lag zur unten genannten Zeit vor. Das beweist nicht, dass sie
+    versandt wurde.
+certificate-posted-time = Lag spätestens vor am
 certificate-released-heading = Zugestellt
 certificate-released =
-    { $to } hat diese E-Mail von { $from } vor Ablauf der Frist angenommen und den Empfang mit einer Signatur bestätigt.
+    { $to } hat diese E-Mail von { $from } fristgerecht angenommen, laut einer im Namen des Empfängers signierten
+    Empfangsbestätigung.
 certificate-released-time = Angenommen
 certificate-refused-heading = Annahme verweigert
 certificate-refused =
-    { $to } hat diese E-Mail von { $from } abgelehnt und das signiert. Niemand kann die versiegelte E-Mail mehr öffnen.
+    { $to } hat diese E-Mail von { $from } abgelehnt, laut einer im Namen des Empfängers signierten Erklärung. Der
+    Cluster gibt ihren Schlüssel nicht frei.
 certificate-refused-time = Abgelehnt
 certificate-expired-heading = Nicht rechtzeitig angenommen
 certificate-expired =
-    Bis zum Ablauf der Frist wurde keine Annahme dieser E-Mail von { $from } an { $to } verzeichnet. Niemand kann die
-    versiegelte E-Mail mehr öffnen.
+    Bis zum Ablauf der Frist wurde keine Annahme dieser E-Mail von { $from } an { $to } verzeichnet.
+    Der Cluster gibt ihren Schlüssel nicht frei.
 certificate-expired-time = Abgelaufen
 certificate-withdrawn-heading = Zurückgezogen
 certificate-withdrawn =
-    Diese E-Mail von { $from } an { $to } wurde zurückgezogen, bevor sie angenommen wurde. Niemand kann die versiegelte
-    E-Mail mehr öffnen.
+    Diese E-Mail von { $from } an { $to } wurde zurückgezogen, bevor sie angenommen wurde.
+    Der Cluster gibt ihren Schlüssel nicht frei.
 certificate-withdrawn-time = Zurückgezogen
 certificate-undeliverable-heading = Als unzustellbar zurückgezogen
 certificate-undeliverable =
-    Der Anbieter des Absenders hat diese E-Mail von { $from } an { $to } zurückgezogen, weil sie nicht zugestellt werden
-    konnte. Niemand kann die versiegelte E-Mail mehr öffnen.
+    Diese E-Mail von { $from } an { $to } wurde zurückgezogen. Laut dem Anbieter des Absenders war sie nicht zustellbar.
 certificate-undeliverable-time = Zurückgezogen
+certificate-lead-relies =
+    Das beruht auf der Identifizierung des Empfängers durch „{ $authority }“. Kein zweiter Anbieter hat es bestätigt.
+certificate-lead-confirmed = Bestätigt von „{ $authority }“ als zweitem Anbieter.
 
 ## What the cluster proves
 
@@ -42,17 +48,32 @@ certificate-to = An
 certificate-deadline = Frist
 certificate-created = Versiegelt
 certificate-created-value = { $time } (nach der Uhr des Absenders)
-certificate-recipient = Empfänger bestätigt von
-certificate-sender = Absender bestätigt von
+certificate-recipient = Empfänger identifiziert von
+certificate-sender = Absender identifiziert von
 certificate-certified = { $authority }; dort wurde der Signaturschlüssel für { $address } beglaubigt
-certificate-nobody = niemandem: Der Empfänger hat nichts signiert
+certificate-nobody = niemandem: Dieser Beweis enthält keine Signatur des Empfängers
 certificate-decided-by = Entschieden von
-certificate-confirmed-by = Bestätigt von
-certificate-servers = { $names }: { $count } der { $members } unabhängigen Server von „{ $cluster }“
+certificate-confirmed-by = Zeitstempel von
+certificate-servers = { $names }: { $count } der { $members } Server von „{ $cluster }“
 certificate-exchange = Vorgang
 certificate-cluster = Cluster
 certificate-times-utc = Alle Zeiten in UTC (Weltzeit). In Mitteleuropa ist es eine Stunde später, im Sommer zwei.
 certificate-times-local = Alle Zeiten in der Zeitzone { $zone }.
+certificate-relies = Die Zertifizierungsstellen (CAs), auf denen dieser Beweis beruht
+certificate-ca-powers = Was diese CA kann
+certificate-ca-as-sender = Ihr Betreiber hätte im Namen des Absenders signieren können.
+certificate-ca-as-recipient = Ihr Betreiber hätte im Namen des Empfängers signieren können.
+certificate-ca-any = Sie darf jede Adresse zertifizieren.
+certificate-ca-only = Sie darf nur { $domains } zertifizieren.
+certificate-ca-fingerprint = Ihr Fingerabdruck
+certificate-caution = Achtung
+certificate-ca-bypassed = Der Cluster hat eine CA eigens für { $domain }, die nicht verwendet wurde.
+certificate-ca-same =
+    Dieselbe CA hat beide Parteien identifiziert. Ihr Betreiber hätte diesen Beweis allein erzeugen können.
+certificate-confirmer = Bestätigt von
+certificate-confirmer-value =
+    { $authority }; hat nach eigener Angabe das Postfach des Empfängers geprüft und dieselbe Antwort erhalten am
+    { $time }
 
 ## The content
 
@@ -86,17 +107,27 @@ certificate-method-passphrase = Zugang zum Postfach und eine Passphrase vom Abse
 certificate-method-sms-code = Zugang zum Postfach und einen Code per SMS
 certificate-method-openid-connect = Zugang zum Postfach und eine Anmeldung mit OpenID Connect
 certificate-verified-name = Geprüfter Name
+certificate-reference = Zeichen des Absenders
+certificate-content-proof = Beweis des Inhalts
+certificate-content-in-posting =
+    Prüfen Sie diese Datei zusammen mit posting.pdf des Absenders (bei einer großen E-Mail: message.opening).
+certificate-sender-key = Schlüssel des Absenders
+certificate-recipient-key = Schlüssel des Empfängers
+certificate-key-held = vom Anbieter verwahrt
+certificate-operators = Betreiber der Server
+certificate-operators-unnamed = nicht angegeben: Fragen Sie den Anbieter
+certificate-published = Cluster-ID veröffentlicht
 
 ## Limits
 
 certificate-not-proved = Was er nicht beweist
 certificate-not-read = dass jemand die E-Mail gelesen hat oder ihr zustimmt
-certificate-not-known = dass der Empfänger den Inhalt kannte: Niemand konnte die E-Mail öffnen
+certificate-not-known = dass der Empfänger den Inhalt kannte
 certificate-not-who =
-    wer am Computer des Empfängers saß: Die oben genannte Stelle bürgt dafür, dass der Signaturschlüssel zur Adresse
-    gehört
+    welche Person geantwortet hat oder wer den Signaturschlüssel besaß: Eine CA zertifiziert nur eine Adresse
+certificate-not-confirmer = dass das Zertifikat des bestätigenden Anbieters nicht widerrufen war
+certificate-not-owners = dass die Server und CAs verschiedene Eigentümer haben
 certificate-not-sent = dass die E-Mail abgeschickt wurde oder ankam
-certificate-not-arrived = dass die E-Mail im Postfach des Empfängers ankam
 certificate-not-why = wer die E-Mail zurückgezogen hat und warum: Das ist die Angabe des Anbieters
 certificate-not-opened =
     dass sich die versiegelte E-Mail zu diesem Inhalt geöffnet hätte: Die Offenlegung beweist nur, dass sich der
@@ -121,8 +152,9 @@ certificate-check = So wird er geprüft
 certificate-unsealed =
     Diese Seite fasst nur zusammen, und jeder könnte eine solche drucken. Es zählt der Beweis in dieser Datei.
 certificate-sealed =
-    Diese Datei trägt das elektronische Siegel ihres Ausstellers, das PDF-Programme anzeigen. Das Siegel ist das Wort
-    des Ausstellers; der Beweis darin hängt nicht davon ab. Ein Ausdruck enthält keines von beiden.
+    Diese Datei wurde mit einem elektronischen Siegel ausgestellt, das PDF-Programme anzeigen. Fehlt es oder ist es
+    gebrochen, kann jeder diese Seiten geändert haben. Der Beweis darin hängt nicht davon ab. Ein Ausdruck enthält
+    keines von beiden.
 certificate-check-page = Ziehen Sie diese Datei auf die Fairpost-Prüfseite, die nichts hochlädt:
 certificate-check-command =
     Jeder kann den Beweis ohne Netz prüfen, mit der Fairpost-Prüfseite (verify.html) oder dem freien Programm fairpost:

@@ -1,35 +1,42 @@
 ### The delivery certificate, in English.
 
 certificate-title = Certificate for a certified e-mail
-certificate-issued-for = Sent through { $provider } for { $customer }
+certificate-issued-for = Issued by { $provider } for { $customer }
 certificate-recipient-copy = Recipient's copy
 certificate-page = Page { $page } of { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
 
-certificate-posted-heading = Posted
-certificate-posted = { $from } posted this mail to { $to }. This certificate does not say what became of it.
-certificate-posted-time = Posted no later than
+certificate-posted-heading = Signed and time-stamped
+certificate-posted =
+    This signed mail from { $from } to { $to } existed at the time below. That does not prove that it was sent.
+certificate-posted-time = Existed no later than
 certificate-released-heading = Delivered
-certificate-released = { $to } accepted this mail from { $from } before the deadline, and signed a receipt for it.
+certificate-released =
+    { $to } accepted this mail from { $from } before the deadline, according to a receipt signed in the recipient's
+    name.
 certificate-released-time = Accepted
 certificate-refused-heading = Refused
-certificate-refused = { $to } declined this mail from { $from }, and signed that. Nobody can ever open the sealed mail.
+certificate-refused =
+    { $to } declined this mail from { $from }, according to a refusal signed in the recipient's name. The cluster will
+    not release its key.
 certificate-refused-time = Refused
 certificate-expired-heading = Not accepted in time
 certificate-expired =
-    No acceptance of this mail from { $from } to { $to } was recorded before the deadline. Nobody can ever open the
-    sealed mail.
+    No acceptance of this mail from { $from } to { $to } was recorded before the deadline.
+    The cluster will not release its key.
 certificate-expired-time = Expired
 certificate-withdrawn-heading = Withdrawn
 certificate-withdrawn =
-    This mail from { $from } to { $to } was withdrawn before it was accepted. Nobody can ever open the sealed mail.
+    This mail from { $from } to { $to } was withdrawn before it was accepted. The cluster will not release its key.
 certificate-withdrawn-time = Withdrawn
 certificate-undeliverable-heading = Withdrawn as undeliverable
 certificate-undeliverable =
-    The sender's provider withdrew this mail from { $from } to { $to } because it could not be delivered. Nobody can
-    ever open the sealed mail.
+    This mail from { $from } to { $to } was withdrawn. The sender's provider states that it could not be delivered.
 certificate-undeliverable-time = Withdrawn
+certificate-lead-relies =
+    This relies on “{ $authority }”, which identified the recipient. No second provider has confirmed it.
+certificate-lead-confirmed = Confirmed by “{ $authority }”, as second provider.
 
 ## What the cluster proves
 
@@ -42,14 +49,27 @@ certificate-created-value = { $time } (by the sender's clock)
 certificate-recipient = Recipient identified by
 certificate-sender = Sender identified by
 certificate-certified = { $authority }, which certified the signing key for { $address }
-certificate-nobody = nobody: the recipient signed nothing
+certificate-nobody = nobody: this proof has no signature of the recipient
 certificate-decided-by = Decided by
-certificate-confirmed-by = Confirmed by
-certificate-servers = { $names }: { $count } of the { $members } independent servers of “{ $cluster }”
+certificate-confirmed-by = Time-stamped by
+certificate-servers = { $names }: { $count } of the { $members } servers of “{ $cluster }”
 certificate-exchange = Exchange
 certificate-cluster = Cluster
 certificate-times-utc = All times are in UTC. Local clocks may differ from it by hours.
 certificate-times-local = All times are in the time zone { $zone }.
+certificate-relies = The certificate authorities (CAs) that this proof relies on
+certificate-ca-powers = What this CA can do
+certificate-ca-as-sender = Its operator could have signed in the sender's name.
+certificate-ca-as-recipient = Its operator could have signed in the recipient's name.
+certificate-ca-any = It may certify any address.
+certificate-ca-only = It may certify only { $domains }.
+certificate-ca-fingerprint = Its fingerprint
+certificate-caution = Caution
+certificate-ca-bypassed = The cluster has a CA specifically for { $domain }, which was not used.
+certificate-ca-same = One CA identified both parties. Its operator could have made this proof alone.
+certificate-confirmer = Confirmed by
+certificate-confirmer-value =
+    { $authority }, which states that it checked the recipient's mailbox and got the same answer on { $time }
 
 ## The content
 
@@ -83,16 +103,26 @@ certificate-method-passphrase = access to the mailbox, and a passphrase from the
 certificate-method-sms-code = access to the mailbox, and a code sent by SMS
 certificate-method-openid-connect = access to the mailbox, and a login with OpenID Connect
 certificate-verified-name = Verified name
+certificate-reference = Sender's reference
+certificate-content-proof = Proof of the content
+certificate-content-in-posting =
+    Verify this file together with the sender's posting.pdf (for a large mail, message.opening).
+certificate-sender-key = Sender's key
+certificate-recipient-key = Recipient's key
+certificate-key-held = held by the provider
+certificate-operators = Servers run by
+certificate-operators-unnamed = not stated: ask the provider
+certificate-published = Cluster ID published at
 
 ## Limits
 
 certificate-not-proved = What it does not prove
 certificate-not-read = that anybody has read the mail, or agrees with it
-certificate-not-known = that the recipient knew what the mail says: nobody could open it
-certificate-not-who =
-    who sat at the recipient's computer: the authority above vouches that the signing key belongs to the address
+certificate-not-known = that the recipient knew what the mail says
+certificate-not-who = which person answered, or who held the signing key: a CA certifies only an address
+certificate-not-confirmer = that the confirming provider's certificate had not been revoked
+certificate-not-owners = that the servers and CAs have different owners
 certificate-not-sent = that the mail was sent, or that it arrived
-certificate-not-arrived = that the mail arrived in the recipient's mailbox
 certificate-not-why = who withdrew the mail, and why: that is the provider's statement
 certificate-not-opened =
     that the sealed mail would have opened to this content: the opening proves only that the sender committed to it
@@ -116,8 +146,8 @@ certificate-check = How to check it
 certificate-unsealed =
     This page only sums up, and anybody could print one like it. What counts is the proof inside this file.
 certificate-sealed =
-    This file carries its issuer's electronic seal, which PDF readers show. The seal is the issuer's word; the proof
-    inside does not depend on it. A printout has neither.
+    This file was issued with an electronic seal, which PDF readers show. If the seal is missing or broken, anybody may
+    have edited these pages. The proof inside does not depend on it. A printout has neither.
 certificate-check-page = Drop this file on the Fairpost verification page, which uploads nothing:
 certificate-check-command =
     Anybody can check the proof without a network, with the Fairpost verification page (verify.html) or the free program

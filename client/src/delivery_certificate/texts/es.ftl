@@ -1,35 +1,42 @@
 ### The delivery certificate, in Spanish. Machine-written; no native speaker has read it.
 
 certificate-title = Certificado de un correo electrónico certificado
-certificate-issued-for = Enviado a través de { $provider } para { $customer }
+certificate-issued-for = Emitido por { $provider } para { $customer }
 certificate-recipient-copy = Copia para el destinatario
 certificate-page = Página { $page } de { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
 
-certificate-posted-heading = Depositado
-certificate-posted = { $from } depositó este correo para { $to }. Este certificado no indica su resultado.
-certificate-posted-time = Depositado a más tardar
+certificate-posted-heading = Firmado y con sello de tiempo
+certificate-posted =
+    Este correo firmado de { $from } a { $to } existía en la fecha indicada abajo. Eso no prueba que se enviara.
+certificate-posted-time = Existía a más tardar
 certificate-released-heading = Entregado
-certificate-released = { $to } aceptó este correo de { $from } dentro del plazo y firmó un acuse de recibo.
+certificate-released =
+    { $to } aceptó este correo de { $from } dentro del plazo, según un acuse de recibo firmado en nombre del
+    destinatario.
 certificate-released-time = Aceptado
 certificate-refused-heading = Rechazado
-certificate-refused = { $to } rechazó este correo de { $from } y firmó el rechazo. Nadie podrá abrir el correo sellado.
+certificate-refused =
+    { $to } rechazó este correo de { $from }, según un rechazo firmado en nombre del destinatario. El clúster no
+    liberará su clave.
 certificate-refused-time = Rechazado
 certificate-expired-heading = No aceptado a tiempo
 certificate-expired =
-    No se registró ninguna aceptación de este correo de { $from } a { $to } dentro del plazo. Nadie podrá abrir el
-    correo sellado.
+    No se registró ninguna aceptación de este correo de { $from } a { $to } dentro del plazo.
+    El clúster no liberará su clave.
 certificate-expired-time = Vencido
 certificate-withdrawn-heading = Retirado
 certificate-withdrawn =
-    Este correo de { $from } a { $to } se retiró antes de ser aceptado. Nadie podrá abrir el correo sellado.
+    Este correo de { $from } a { $to } se retiró antes de ser aceptado. El clúster no liberará su clave.
 certificate-withdrawn-time = Retirado
 certificate-undeliverable-heading = Retirado por entrega imposible
 certificate-undeliverable =
-    El proveedor del remitente retiró este correo de { $from } a { $to } porque no se pudo entregar. Nadie podrá abrir
-    el correo sellado.
+    Este correo de { $from } a { $to } se retiró. El proveedor del remitente declara que no se pudo entregar.
 certificate-undeliverable-time = Retirado
+certificate-lead-relies =
+    Esto se basa en «{ $authority }», que identificó al destinatario. Ningún segundo proveedor lo ha confirmado.
+certificate-lead-confirmed = Confirmado por «{ $authority }», como segundo proveedor.
 
 ## What the cluster proves
 
@@ -42,14 +49,27 @@ certificate-created-value = { $time } (según el reloj del remitente)
 certificate-recipient = Destinatario identificado por
 certificate-sender = Remitente identificado por
 certificate-certified = { $authority }, que certificó la clave de firma de { $address }
-certificate-nobody = nadie: el destinatario no firmó nada
+certificate-nobody = nadie: esta prueba no contiene ninguna firma del destinatario
 certificate-decided-by = Decidido por
-certificate-confirmed-by = Confirmado por
-certificate-servers = { $names }: { $count } de los { $members } servidores independientes de «{ $cluster }»
+certificate-confirmed-by = Sello de tiempo de
+certificate-servers = { $names }: { $count } de los { $members } servidores de «{ $cluster }»
 certificate-exchange = Intercambio
 certificate-cluster = Clúster
 certificate-times-utc = Todas las horas están en UTC. La hora local puede ser distinta.
 certificate-times-local = Todas las horas están en la zona horaria { $zone }.
+certificate-relies = Las autoridades de certificación (AC) en las que se basa esta prueba
+certificate-ca-powers = Qué puede hacer esta AC
+certificate-ca-as-sender = Su operador podría haber firmado en nombre del remitente.
+certificate-ca-as-recipient = Su operador podría haber firmado en nombre del destinatario.
+certificate-ca-any = Puede certificar cualquier dirección.
+certificate-ca-only = Solo puede certificar { $domains }.
+certificate-ca-fingerprint = Su huella digital
+certificate-caution = Atención
+certificate-ca-bypassed = El clúster tiene una AC específica para { $domain }, que no se utilizó.
+certificate-ca-same = Una sola AC identificó a ambas partes. Su operador podría haber creado esta prueba por sí solo.
+certificate-confirmer = Confirmado por
+certificate-confirmer-value =
+    { $authority }, que declara haber comprobado el buzón del destinatario y recibido la misma respuesta el { $time }
 
 ## The content
 
@@ -83,17 +103,26 @@ certificate-method-passphrase = el acceso al buzón y una frase de contraseña d
 certificate-method-sms-code = el acceso al buzón y un código enviado por SMS
 certificate-method-openid-connect = el acceso al buzón y un inicio de sesión con OpenID Connect
 certificate-verified-name = Nombre verificado
+certificate-reference = Referencia del remitente
+certificate-content-proof = Prueba del contenido
+certificate-content-in-posting =
+    Verifique este archivo junto con posting.pdf del remitente (para un correo grande, message.opening).
+certificate-sender-key = Clave del remitente
+certificate-recipient-key = Clave del destinatario
+certificate-key-held = custodiada por el proveedor
+certificate-operators = Servidores operados por
+certificate-operators-unnamed = no consta: pregunte al proveedor
+certificate-published = ID del clúster publicado en
 
 ## Limits
 
 certificate-not-proved = Lo que no prueba
 certificate-not-read = que alguien haya leído el correo o esté de acuerdo con él
-certificate-not-known = que el destinatario conociera el contenido: nadie podía abrir el correo
-certificate-not-who =
-    quién estaba ante el ordenador del destinatario: la autoridad indicada garantiza que la clave de firma pertenece a
-    la dirección
+certificate-not-known = que el destinatario conociera el contenido
+certificate-not-who = qué persona respondió ni quién tenía la clave de firma: una AC solo certifica una dirección
+certificate-not-confirmer = que el certificado del proveedor que confirma no estuviera revocado
+certificate-not-owners = que los servidores y las AC tengan propietarios distintos
 certificate-not-sent = que el correo se enviara o llegara
-certificate-not-arrived = que el correo llegara al buzón del destinatario
 certificate-not-why = quién retiró el correo y por qué: es una declaración del proveedor
 certificate-not-opened =
     que el correo sellado habría mostrado este contenido: la apertura solo prueba que el remitente se comprometió con él
@@ -118,8 +147,8 @@ certificate-unsealed =
     Esta página es solo un resumen, y cualquiera podría imprimir una igual. Lo que cuenta es la prueba incluida en este
     archivo.
 certificate-sealed =
-    Este archivo lleva el sello electrónico de su emisor, que muestran los lectores de PDF. El sello es la palabra del
-    emisor; la prueba no depende de él. Una copia impresa no contiene ninguno de los dos.
+    Este archivo se emitió con un sello electrónico, que muestran los lectores de PDF. Si falta o está roto, cualquiera
+    pudo modificar estas páginas. La prueba no depende de él. Una copia impresa no contiene ninguno de los dos.
 certificate-check-page = Arrastre este archivo a la página de verificación de Fairpost, que no sube nada:
 certificate-check-command =
     Cualquiera puede verificar la prueba sin conexión, con la página de verificación de Fairpost (verify.html) o el

@@ -1,36 +1,43 @@
 ### The delivery certificate, in French. Machine-written; no native speaker has read it.
 
 certificate-title = Attestation d'un e-mail recommandé
-certificate-issued-for = Envoyé par { $provider } pour { $customer }
+certificate-issued-for = Émise par { $provider } pour { $customer }
 certificate-recipient-copy = Exemplaire du destinataire
 certificate-page = Page { $page } sur { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
 
-certificate-posted-heading = Déposé
-certificate-posted = { $from } a déposé cet e-mail pour { $to }. Cette attestation n'en indique pas l'issue.
-certificate-posted-time = Déposé au plus tard le
+certificate-posted-heading = Signé et horodaté
+certificate-posted =
+    Cet e-mail signé de { $from } à { $to } existait à la date ci-dessous. Cela ne prouve pas qu'il a été envoyé.
+certificate-posted-time = Existait au plus tard le
 certificate-released-heading = Remis
-certificate-released = { $to } a accepté cet e-mail de { $from } avant l'échéance et a signé un accusé de réception.
+certificate-released =
+    { $to } a accepté cet e-mail de { $from } avant l'échéance, selon un accusé de réception signé au nom du
+    destinataire.
 certificate-released-time = Accepté
 certificate-refused-heading = Refusé
 certificate-refused =
-    { $to } a refusé cet e-mail de { $from } et a signé ce refus. Personne ne pourra ouvrir l'e-mail scellé.
+    { $to } a refusé cet e-mail de { $from }, selon un refus signé au nom du destinataire. Le cluster n'en libérera pas
+    la clé.
 certificate-refused-time = Refusé
 certificate-expired-heading = Non accepté dans le délai
 certificate-expired =
-    Aucune acceptation de cet e-mail de { $from } à { $to } n'a été enregistrée avant l'échéance. Personne ne pourra
-    ouvrir l'e-mail scellé.
+    Aucune acceptation de cet e-mail de { $from } à { $to } n'a été enregistrée avant l'échéance.
+    Le cluster n'en libérera pas la clé.
 certificate-expired-time = Expiré
 certificate-withdrawn-heading = Retiré
 certificate-withdrawn =
-    Cet e-mail de { $from } à { $to } a été retiré avant d'être accepté. Personne ne pourra ouvrir l'e-mail scellé.
+    Cet e-mail de { $from } à { $to } a été retiré avant d'être accepté. Le cluster n'en libérera pas la clé.
 certificate-withdrawn-time = Retiré
 certificate-undeliverable-heading = Retiré car non distribuable
 certificate-undeliverable =
-    Le prestataire de l'expéditeur a retiré cet e-mail de { $from } à { $to }, car il n'a pas pu être distribué.
-    Personne ne pourra ouvrir l'e-mail scellé.
+    Cet e-mail de { $from } à { $to } a été retiré. Le prestataire de l'expéditeur déclare qu'il n'a pas pu être
+    distribué.
 certificate-undeliverable-time = Retiré
+certificate-lead-relies =
+    Cela repose sur « { $authority } », qui a identifié le destinataire. Aucun second prestataire ne l'a confirmé.
+certificate-lead-confirmed = Confirmé par « { $authority } », en tant que second prestataire.
 
 ## What the cluster proves
 
@@ -43,14 +50,27 @@ certificate-created-value = { $time } (selon l'horloge de l'expéditeur)
 certificate-recipient = Destinataire identifié par
 certificate-sender = Expéditeur identifié par
 certificate-certified = { $authority }, qui a certifié la clé de signature de { $address }
-certificate-nobody = personne : le destinataire n'a rien signé
+certificate-nobody = personne : cette preuve ne contient aucune signature du destinataire
 certificate-decided-by = Décidé par
-certificate-confirmed-by = Confirmé par
-certificate-servers = { $names } : { $count } des { $members } serveurs indépendants de « { $cluster } »
+certificate-confirmed-by = Horodaté par
+certificate-servers = { $names } : { $count } des { $members } serveurs de « { $cluster } »
 certificate-exchange = Échange
 certificate-cluster = Cluster
 certificate-times-utc = Toutes les heures sont en UTC. L'heure locale peut en différer.
 certificate-times-local = Toutes les heures sont dans le fuseau horaire { $zone }.
+certificate-relies = Les autorités de certification (AC) sur lesquelles repose cette preuve
+certificate-ca-powers = Ce que peut cette AC
+certificate-ca-as-sender = Son exploitant aurait pu signer au nom de l'expéditeur.
+certificate-ca-as-recipient = Son exploitant aurait pu signer au nom du destinataire.
+certificate-ca-any = Elle peut certifier toute adresse.
+certificate-ca-only = Elle ne peut certifier que { $domains }.
+certificate-ca-fingerprint = Son empreinte
+certificate-caution = Attention
+certificate-ca-bypassed = Le cluster a une AC propre à { $domain }, qui n'a pas été utilisée.
+certificate-ca-same = Une seule AC a identifié les deux parties. Son exploitant aurait pu produire cette preuve seul.
+certificate-confirmer = Confirmé par
+certificate-confirmer-value =
+    { $authority }, qui déclare avoir vérifié la boîte du destinataire et reçu la même réponse le { $time }
 
 ## The content
 
@@ -84,17 +104,26 @@ certificate-method-passphrase = l'accès à la boîte et une phrase secrète de 
 certificate-method-sms-code = l'accès à la boîte et un code envoyé par SMS
 certificate-method-openid-connect = l'accès à la boîte et une connexion OpenID Connect
 certificate-verified-name = Nom vérifié
+certificate-reference = Référence de l'expéditeur
+certificate-content-proof = Preuve du contenu
+certificate-content-in-posting =
+    Vérifiez ce fichier avec le fichier posting.pdf de l'expéditeur (pour un e-mail volumineux, message.opening).
+certificate-sender-key = Clé de l'expéditeur
+certificate-recipient-key = Clé du destinataire
+certificate-key-held = détenue par le prestataire
+certificate-operators = Serveurs exploités par
+certificate-operators-unnamed = non indiqué : demandez au prestataire
+certificate-published = ID du cluster publié sur
 
 ## Limits
 
 certificate-not-proved = Ce qu'elle ne prouve pas
 certificate-not-read = que quelqu'un a lu l'e-mail ou en approuve le contenu
-certificate-not-known = que le destinataire en connaissait le contenu : personne ne pouvait l'ouvrir
-certificate-not-who =
-    qui était devant l'ordinateur du destinataire : l'autorité ci-dessus garantit que la clé de signature appartient à
-    l'adresse
+certificate-not-known = que le destinataire en connaissait le contenu
+certificate-not-who = quelle personne a répondu, ni qui détenait la clé de signature : une AC ne certifie qu'une adresse
+certificate-not-confirmer = que le certificat du prestataire qui confirme n'était pas révoqué
+certificate-not-owners = que les serveurs et les AC ont des propriétaires distincts
 certificate-not-sent = que l'e-mail a été envoyé ou qu'il est arrivé
-certificate-not-arrived = que l'e-mail est arrivé dans la boîte du destinataire
 certificate-not-why = qui a retiré l'e-mail et pourquoi : c'est une déclaration du prestataire
 certificate-not-opened =
     que l'e-mail scellé aurait révélé ce contenu : l'ouverture prouve seulement que l'expéditeur s'y est engagé
@@ -118,8 +147,8 @@ certificate-check = Comment la vérifier
 certificate-unsealed =
     Cette page n'est qu'un résumé, que n'importe qui pourrait imprimer. Seule compte la preuve contenue dans ce fichier.
 certificate-sealed =
-    Ce fichier porte le cachet électronique de son émetteur, qu'affichent les lecteurs PDF. Le cachet est la parole de
-    l'émetteur ; la preuve n'en dépend pas. Une impression ne contient ni l'un ni l'autre.
+    Ce fichier a été émis avec un cachet électronique, qu'affichent les lecteurs PDF. S'il manque ou est rompu,
+    n'importe qui a pu modifier ces pages. La preuve n'en dépend pas. Une impression ne contient ni l'un ni l'autre.
 certificate-check-page = Déposez ce fichier sur la page de vérification Fairpost, qui ne téléverse rien :
 certificate-check-command =
     Chacun peut vérifier la preuve hors ligne, avec la page de vérification Fairpost (verify.html) ou le logiciel libre

@@ -1,37 +1,44 @@
 ### The delivery certificate, in Italian.
 
 certificate-title = Certificato di una e-mail raccomandata
-certificate-issued-for = Inviata tramite { $provider } per { $customer }
+certificate-issued-for = Emesso da { $provider } per { $customer }
 certificate-recipient-copy = Copia per il destinatario
 certificate-page = Pagina { $page } di { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
 
-certificate-posted-heading = Depositata
-certificate-posted = { $from } ha depositato questa e-mail per { $to }. Questo certificato non ne indica l'esito.
-certificate-posted-time = Depositata entro
+certificate-posted-heading = Firmata e marcata temporalmente
+certificate-posted =
+    Questa e-mail firmata da { $from } per { $to } esisteva all'ora indicata sotto. Ciò non prova che sia stata spedita.
+certificate-posted-time = Esisteva al più tardi
 certificate-released-heading = Consegnata
-certificate-released = { $to } ha accettato questa e-mail di { $from } prima della scadenza e ne ha firmato la ricevuta.
+certificate-released =
+    { $to } ha accettato questa e-mail di { $from } prima della scadenza, secondo una ricevuta firmata a nome del
+    destinatario.
 certificate-released-time = Accettata
 certificate-refused-heading = Rifiutata
 certificate-refused =
-    { $to } ha rifiutato questa e-mail di { $from } e lo ha firmato. Nessuno potrà mai aprire l'e-mail sigillata.
+    { $to } ha rifiutato questa e-mail di { $from }, secondo un rifiuto firmato a nome del destinatario. Il cluster non
+    ne rilascerà la chiave.
 certificate-refused-time = Rifiutata
 certificate-expired-heading = Non accettata in tempo
 certificate-expired =
-    Prima della scadenza non è stata registrata alcuna accettazione di questa e-mail di { $from } a { $to }. Nessuno
-    potrà mai aprire l'e-mail sigillata.
+    Prima della scadenza non è stata registrata alcuna accettazione di questa e-mail di { $from } a { $to }.
+    Il cluster non ne rilascerà la chiave.
 certificate-expired-time = Scaduta
 certificate-withdrawn-heading = Ritirata
 certificate-withdrawn =
-    Questa e-mail da { $from } a { $to } è stata ritirata prima che fosse accettata. Nessuno potrà mai aprire l'e-mail
-    sigillata.
+    Questa e-mail da { $from } a { $to } è stata ritirata prima che fosse accettata.
+    Il cluster non ne rilascerà la chiave.
 certificate-withdrawn-time = Ritirata
 certificate-undeliverable-heading = Ritirata perché non recapitabile
 certificate-undeliverable =
-    Il fornitore del mittente ha ritirato questa e-mail da { $from } a { $to } perché non è stato possibile consegnarla.
-    Nessuno potrà mai aprire l'e-mail sigillata.
+    Questa e-mail da { $from } a { $to } è stata ritirata. Il fornitore del mittente dichiara che non è stato possibile
+    consegnarla.
 certificate-undeliverable-time = Ritirata
+certificate-lead-relies =
+    Ciò si basa su «{ $authority }», che ha identificato il destinatario. Nessun secondo fornitore lo ha confermato.
+certificate-lead-confirmed = Confermato da «{ $authority }», come secondo fornitore.
 
 ## What the cluster proves
 
@@ -44,14 +51,28 @@ certificate-created-value = { $time } (secondo l'orologio del mittente)
 certificate-recipient = Destinatario identificato da
 certificate-sender = Mittente identificato da
 certificate-certified = { $authority }, che ha certificato la chiave di firma per { $address }
-certificate-nobody = nessuno: il destinatario non ha firmato nulla
+certificate-nobody = nessuno: questa prova non contiene firme del destinatario
 certificate-decided-by = Deciso da
-certificate-confirmed-by = Confermato da
-certificate-servers = { $names }: { $count } dei { $members } server indipendenti di «{ $cluster }»
+certificate-confirmed-by = Marca temporale di
+certificate-servers = { $names }: { $count } dei { $members } server di «{ $cluster }»
 certificate-exchange = Scambio
 certificate-cluster = Cluster
 certificate-times-utc = Tutti gli orari sono in UTC. In Italia è un'ora più tardi, d'estate due.
 certificate-times-local = Tutti gli orari sono nel fuso orario { $zone }.
+certificate-relies = Le autorità di certificazione (CA) su cui si basa questa prova
+certificate-ca-powers = Che cosa può fare la CA
+certificate-ca-as-sender = Il suo gestore avrebbe potuto firmare a nome del mittente.
+certificate-ca-as-recipient = Il suo gestore avrebbe potuto firmare a nome del destinatario.
+certificate-ca-any = Può certificare qualsiasi indirizzo.
+certificate-ca-only = Può certificare solo { $domains }.
+certificate-ca-fingerprint = La sua impronta
+certificate-caution = Attenzione
+certificate-ca-bypassed = Il cluster ha una CA specifica per { $domain }, che non è stata usata.
+certificate-ca-same =
+    Una sola CA ha identificato entrambe le parti. Il suo gestore avrebbe potuto creare questa prova da solo.
+certificate-confirmer = Confermato da
+certificate-confirmer-value =
+    { $authority }, che dichiara di aver verificato la casella del destinatario e ricevuto la stessa risposta { $time }
 
 ## The content
 
@@ -85,17 +106,26 @@ certificate-method-passphrase = l'accesso alla casella e una passphrase del mitt
 certificate-method-sms-code = l'accesso alla casella e un codice inviato per SMS
 certificate-method-openid-connect = l'accesso alla casella e un login con OpenID Connect
 certificate-verified-name = Nome verificato
+certificate-reference = Riferimento del mittente
+certificate-content-proof = Prova del contenuto
+certificate-content-in-posting =
+    Verifichi questo file insieme a posting.pdf del mittente (per un'e-mail grande, message.opening).
+certificate-sender-key = Chiave del mittente
+certificate-recipient-key = Chiave del destinatario
+certificate-key-held = custodita dal fornitore
+certificate-operators = Server gestiti da
+certificate-operators-unnamed = non indicato: lo chieda al fornitore
+certificate-published = ID del cluster pubblicato su
 
 ## Limits
 
 certificate-not-proved = Che cosa non prova
 certificate-not-read = che qualcuno abbia letto l'e-mail o ne condivida il contenuto
-certificate-not-known = che il destinatario conoscesse il contenuto: nessuno poteva aprire l'e-mail
-certificate-not-who =
-    chi fosse al computer del destinatario: l'autorità indicata sopra garantisce che la chiave di firma appartiene
-    all'indirizzo
+certificate-not-known = che il destinatario conoscesse il contenuto
+certificate-not-who = quale persona abbia risposto o chi avesse la chiave di firma: una CA certifica solo un indirizzo
+certificate-not-confirmer = che il certificato del fornitore che conferma non fosse revocato
+certificate-not-owners = che i server e le CA abbiano proprietari diversi
 certificate-not-sent = che l'e-mail sia stata spedita o sia arrivata
-certificate-not-arrived = che l'e-mail sia arrivata nella casella del destinatario
 certificate-not-why = chi abbia ritirato l'e-mail e perché: è una dichiarazione del fornitore
 certificate-not-opened =
     che l'e-mail sigillata, una volta aperta, avrebbe avuto questo contenuto: l'apertura prova solo che il mittente vi
@@ -121,8 +151,8 @@ certificate-unsealed =
     Questa pagina è solo un riassunto, e chiunque potrebbe stamparne una simile. Conta la prova contenuta in questo
     file.
 certificate-sealed =
-    Questo file reca il sigillo elettronico dell'emittente, visibile nei lettori PDF. Il sigillo è la parola
-    dell'emittente; la prova contenuta non ne dipende. Una stampa non ha né l'uno né l'altra.
+    Questo file è stato emesso con un sigillo elettronico, visibile nei lettori PDF. Se manca o non è integro, chiunque
+    può aver modificato queste pagine. La prova contenuta non ne dipende. Una stampa non ha né l'uno né l'altra.
 certificate-check-page = Trascini questo file sulla pagina di verifica Fairpost, che non carica nulla in rete:
 certificate-check-command =
     Chiunque può verificare la prova senza rete, con la pagina di verifica Fairpost (verify.html) o il programma libero

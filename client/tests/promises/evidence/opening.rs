@@ -100,7 +100,7 @@ async fn commands_prove_an_unanswered_mail() {
     case.fairpost("post --pdf --opening opening --output posted.pdf sealed.eml").expect(0);
     assert_has(
         &case.words(&case.read("posted.pdf")),
-        &["Posted no later than", "Kündigung", "Do not give it to the recipient"],
+        &["Existed no later than", "that the mail was sent", "Kündigung", "Do not give it to the recipient"],
     );
     assert_has(&case.fairpost("verify posted.pdf").expect(0), &["Commitment", "only a summary"]);
 
@@ -110,7 +110,15 @@ async fn commands_prove_an_unanswered_mail() {
         .expect(0);
     assert_has(&case.words(&case.read("final.pdf")), &["JST (UTC+09:00)", "notice.pdf"]);
     let said = case.fairpost("verify --output proved.eml final.pdf").expect(0);
-    assert_has(&said, &["withdrawn", "Posted", "does not prove that the sealed mail would have decrypted"]);
+    assert_has(
+        &said,
+        &[
+            "withdrawn",
+            "Existed",
+            "that the mail was sent",
+            "does not prove that the sealed mail would have decrypted",
+        ],
+    );
     assert!(case.read("proved.eml") == LETTER);
 
     std::fs::create_dir(case.folder.join("out")).unwrap();

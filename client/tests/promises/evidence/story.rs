@@ -57,7 +57,7 @@ async fn certificate_tells_the_story() {
             &[
                 "Example Post for Example Bank",
                 "Proved by the cluster",
-                "Posted no later than",
+                "Existed no later than",
                 "Europe/Rome",
             ],
         );
@@ -68,7 +68,7 @@ async fn certificate_tells_the_story() {
             &[&format!("<b>\u{FFFD}fdp.exe (5 bytes) SHA-256 {}", Digest::of(b"gr\xFC\xDFe"))],
         );
         let order = [
-            "Posted (proved above)",
+            "time-stamped (proved above)",
             "handed to the mail server",
             "bounced: 452 <b>mailbox</b> full",
             "Reminder",
@@ -81,7 +81,11 @@ async fn certificate_tells_the_story() {
             matches!(verdict, Verdict::Released | Verdict::Refused)
         );
         assert_eq!(stated.contains("that the sealed mail would have opened"), verdict != Verdict::Released);
-        assert!(!words.contains("that the mail was sent") && !words.contains("certificate-"), "{words}");
+        assert_eq!(
+            words.contains("that the mail was sent"),
+            matches!(verdict, Verdict::Expired | Verdict::Withdrawn)
+        );
+        assert!(!words.contains("certificate-"), "{words}");
 
         let (code, found) = case.verify(&pdf, "");
         assert_eq!(

@@ -92,13 +92,18 @@ impl World {
 
     /// Creates a cluster whose view lists all nodes at `host`.
     pub fn at(host: &str) -> Arc<Self> {
-        Self::make(host, None)
+        Self::make(host, None, Vec::new())
+    }
+
+    /// Creates a cluster that also trusts these CAs.
+    pub fn trusting(anchors: Vec<Anchor>) -> Arc<Self> {
+        Self::make("127.0.0.1", None, anchors)
     }
 
     /// Creates the next epoch, with other servers, another CA and other parties. This epoch's nodes then serve the new
     /// trust file, and otherwise behave as before.
     pub fn successor(self: &Arc<Self>) -> Arc<Self> {
-        let next = Self::make("127.0.0.1", Some(Arc::clone(self)));
+        let next = Self::make("127.0.0.1", Some(Arc::clone(self)), Vec::new());
         self.tell(&next.trust);
         next
     }
@@ -108,7 +113,7 @@ impl World {
         *self.next.lock().unwrap() = Some(trust.clone());
     }
 
-    fn make(host: &str, before: Option<Arc<Self>>) -> Arc<Self> {
+    fn make(host: &str, before: Option<Arc<Self>>, more: Vec<Anchor>) -> Arc<Self> {
         let folder = tempfile::tempdir().unwrap();
         let now = fairpost::now();
         let ca = folder.path().join("ca");
@@ -141,7 +146,7 @@ impl World {
             commitment,
             operators: vec![],
             agreeing: 0,
-            anchors: vec![anchor],
+            anchors: [vec![anchor], more].concat(),
             auditors: vec![],
             parameters: Parameters {
                 grace: Span::from_millis(0),

@@ -1,78 +1,54 @@
 //! Finds the proof in the file that `fairpost verify` was given.
 
-use std::collections::BTreeSet;
 use std::io::{Read as _, Seek as _};
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
-use fairpost::file_import::{self, FileType};
+use fairpost::delivery_certificate::ReadError;
+use fairpost::evidence_bundle::EvidenceBundle;
+use fairpost::file_import::FileType;
 use fairpost::spool::Spool;
-use fairpost::{delivery_certificate, mail};
+use fairpost::{Proof, mail};
 use fairpost_proto::cbor::Reader;
 use fairpost_proto::proof;
 
 use crate::exit::NotAProofError;
 use crate::files::{open, shown};
 
-/// The evidence found in the input of `fairpost verify`.
-#[derive(Default)]
-pub(crate) struct ProofBundle {
-    /// The proof; or, if there is none, the start of the file, so that the error can say what it is instead.
-    pub(crate) proof: Vec<u8>,
-    /// The other files embedded in a delivery certificate.
-    pub(crate) sealed: Option<Vec<u8>>,
-    pub(crate) posting: Option<Vec<u8>>,
-    pub(crate) opening: Option<Vec<u8>>,
-    /// The delivery certificate, if the input was one.
-    pub(crate) pdf: Option<Vec<u8>>,
+/// How CMS begins in PEM, in base64 and in BER.
+const SIGNED_ENVELOPES: [&[u8]; 7] =
+    [b"-----BEGIN PKCS7", b"-----BEGIN CMS", b"MIAG", b"MIMB", b"\x30\x80", b"\x30\x82", b"\x30\x83"];
+
+/// Reads the evidence from a file or standard input. If there is none, `proof` is the start of the file, so that the
+/// error can say what it is instead.
+pub(crate) fn read_evidence(path: &Path) -> anyhow::Result<EvidenceBundle> {
+    let mut bundle = EvidenceBundle::default();
+    if let Some(start) = add(&mut bundle, path)? {
+        bundle.proof = start;
+    }
+    Ok(bundle)
 }
 
-impl ProofBundle {
-    fn bare(proof: Vec<u8>) -> Self {
-        Self { proof, ..Self::default() }
+/// Reads several files, each of which must have a proof.
+pub(super) fn read_together(paths: &[&Path]) -> anyhow::Result<EvidenceBundle> {
+    let mut bundle = EvidenceBundle::default();
+    for path in paths {
+        if let Some(Err(error)) =
+            add(&mut bundle, path)?.map(|start| Proof::parse(&start).map_err(|error| no_proof(&start, error)))
+        {
+            return Err(error.context(shown(path)));
+        }
     }
+    Ok(bundle)
 }
 
-/// Reads the proof from a file or standard input: bare, in a delivery certificate, or attached to a saved mail as
-/// either.
-pub(crate) fn read_evidence(path: &Path) -> anyhow::Result<ProofBundle> {
-    let (mut input, mut bytes) = (open(path)?, Vec::new());
-    let limit = proof::MAX_BYTES as u64 + 1;
-    input.by_ref().take(limit).read_to_end(&mut bytes).with_context(|| shown(path))?;
-    // `pdfdetach` takes posting.cbor out with its tag.
-    let untagged = bytes.strip_prefix(delivery_certificate::SELF_DESCRIBED).unwrap_or(&bytes);
-    if FileType::of(untagged) == Some(FileType::Proof) {
-        return Ok(ProofBundle::bare(untagged.to_vec()));
-    }
-    // It is searched twice.
-    let mut file =
-        Spool::of(bytes.as_slice().chain(input.take(file_import::MAX_MAIL))).with_context(|| shown(path))?;
-    let mut found = BTreeSet::new();
-    let searched = file_import::pieces(&mut file, |piece| {
-        if FileType::of(&piece.bytes) == Some(FileType::Proof) {
-            found.insert(piece.bytes.clone());
-        }
-    });
-    if let Err(file_import::Error::Io(error)) = searched {
-        return Err(anyhow::Error::new(error).context(shown(path)));
-    }
-    match (found.pop_first(), found.len()) {
-        (Some(proof), 0) => return Ok(ProofBundle::bare(proof)),
-        (Some(_), others) => {
-            bail!(
-                "{}: expected one proof, found {}: save only the one that you mean",
-                shown(path),
-                others + 1
-            )
-        }
-        (None, _) => {}
-    }
-    file.rewind()?;
-    match delivery_certificate::read_with_pdf(&mut file) {
-        Ok(Some((delivery_certificate::Contents { proof, sealed, posting, opening, .. }, pdf))) => {
-            Ok(ProofBundle { proof, sealed, posting, opening, pdf: Some(pdf) })
-        }
-        Ok(None) | Err(delivery_certificate::ReadError::Mail(_)) => Ok(ProofBundle::bare(bytes)),
+/// Returns the start of the file if it has no proof.
+fn add(bundle: &mut EvidenceBundle, path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
+    let (mut input, mut start) = (open(path)?, Vec::new());
+    input.by_ref().take(proof::MAX_BYTES as u64 + 1).read_to_end(&mut start).with_context(|| shown(path))?;
+    match bundle.add(start.as_slice().chain(input)) {
+        Ok(true) => Ok(None),
+        Ok(false) | Err(ReadError::Mail(_)) => Ok(Some(start)),
         Err(error) => Err(anyhow::Error::new(error).context(shown(path))),
     }
 }
@@ -111,6 +87,9 @@ pub(super) fn no_proof(bytes: &[u8], error: proof::Error) -> anyhow::Error {
          certificate"
     } else if bytes.starts_with(b"\xFF\xFE") {
         "this looks like a proof that was damaged by being redirected as text. Write it again, with --output"
+    } else if SIGNED_ENVELOPES.iter().any(|start| bytes.starts_with(start)) {
+        "this is not a proof. If it is a signed envelope (.p7m), extract its content with your signature software or \
+         with `openssl cms -verify -noverify`, and give that"
     } else if Reader::new(bytes).map().is_err() {
         // All of a proof is in one map, and no text begins like that.
         "this is not a proof. The sealed mail goes after --mail, the trust file after --cluster"

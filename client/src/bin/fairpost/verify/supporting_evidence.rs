@@ -1,15 +1,19 @@
-//! What `fairpost verify` reports besides the proof: the posting, the commitment, the authentication and the seal.
+//! What `fairpost verify` reports besides the proof: the mail, the CAs, the posting, the commitment and the seals.
 
 use std::io::Seek as _;
 
 use fairpost::authentication::Authentication;
+use fairpost::identification::Parties;
 use fairpost::pades::{self, Status, TrustedCas};
 use fairpost::spool::Spool;
 use fairpost::{PostingProof, Trust, content_proof};
 use fairpost_proto::delivery_terms::DeliveryTerms;
+use fairpost_proto::ids::Digest;
 use serde::Serialize;
+use serde_json::Value;
 
-use crate::exit::InvalidPdfOrAttachmentError;
+use super::mail_listing::MailListing;
+use super::reliance;
 use crate::output::{names, table};
 
 /// Further keys of the JSON form; each is null if there was nothing to verify.
@@ -18,7 +22,17 @@ pub(super) struct SupportingEvidenceReport {
     posting: Option<Posting>,
     commitment: Option<Commitment>,
     authentication: Option<Authenticated>,
+    identification: Option<Value>,
+    confirmation: Option<Value>,
+    mail: Option<MailListing>,
+    other_seals: Vec<Seal>,
+    /// The worst one, if there are several PDFs.
     seal: Option<Seal>,
+    #[serde(skip)]
+    parties: Option<Parties>,
+    /// Whether the sealed mail was decrypted.
+    #[serde(skip)]
+    pub(super) is_decrypted: bool,
 }
 
 #[derive(Debug, Serialize)]
@@ -60,7 +74,7 @@ impl SupportingEvidenceReport {
     /// Verifies the seal of a PDF. With `cas`, only a seal from one of them is accepted.
     pub(super) fn add_seal(&mut self, pdf: &[u8], cas: Option<&TrustedCas>) {
         let report = pades::verify(pdf, cas.unwrap_or(&TrustedCas::default()));
-        self.seal = Some(Seal {
+        let seal = Seal {
             status: match report.status {
                 Status::Unsealed => "none",
                 Status::Intact => "intact",
@@ -77,7 +91,23 @@ impl SupportingEvidenceReport {
             timestamp_trusted: report.is_timestamp_trusted,
             revocation_data: report.has_revocation_data,
             is_rejected: report.status == Status::Broken || cas.is_some() && report.status != Status::Trusted,
-        });
+        };
+        if self.seal.as_ref().is_none_or(|worst| seal.weakness() > worst.weakness()) {
+            self.other_seals.extend(self.seal.replace(seal));
+        } else {
+            self.other_seals.push(seal);
+        }
+    }
+
+    pub(super) fn add_parties(&mut self, parties: Option<Parties>) {
+        self.identification = parties.as_ref().map(reliance::identification);
+        self.confirmation = parties.as_ref().and_then(reliance::confirmation);
+        self.parties = parties;
+    }
+
+    pub(super) fn add_mail(&mut self, mail: &mut Spool) -> std::io::Result<()> {
+        self.mail = Some(MailListing::of(mail)?);
+        Ok(())
     }
 
     /// Verifies the proof of posting that came with a proof about `terms`.
@@ -123,17 +153,23 @@ impl SupportingEvidenceReport {
             authentication.map(|found| Authenticated { method: found.method.code(), name: found.name });
     }
 
-    /// Fails if anything here is not valid, although the proof is.
-    pub(super) fn check(&self) -> Result<(), InvalidPdfOrAttachmentError> {
+    /// Fails if anything here is not valid, or if `confirmers` are given and none of them has confirmed.
+    pub(super) fn check(&self, confirmers: &[Digest]) -> Result<(), String> {
         let seal = self.seal.as_ref().filter(|seal| seal.is_rejected).map(|seal| match &seal.problem {
             Some(problem) => format!("the PDF's digital seal is {}: {problem}", seal.status),
             None => "the PDF has no seal (digital signature), which --seal-ca requires".to_owned(),
         });
         let posting = self.posting.as_ref().and_then(|posting| posting.problem.clone());
         let problem = posting.or_else(|| self.commitment.as_ref()?.problem.clone()).or(seal);
-        problem.map_or(Ok(()), |problem| {
-            Err(InvalidPdfOrAttachmentError(format!("the proof itself is valid, but {problem}")))
-        })
+        let unconfirmed = || match self.parties.as_ref().and_then(Parties::confirmed) {
+            _ if confirmers.is_empty() => None,
+            Some(found) if confirmers.contains(&found.ca.fingerprint) => None,
+            Some(_) => {
+                Some("its confirmation is from another provider than --require-confirmer names".to_owned())
+            }
+            None => Some("it has no valid confirmation, which --require-confirmer requires".to_owned()),
+        };
+        problem.or_else(unconfirmed).map_or(Ok(()), Err)
     }
 
     /// Paragraphs to follow the table of the proof.
@@ -141,10 +177,11 @@ impl SupportingEvidenceReport {
         let failed = |problem: &Option<String>| format!("FAILED: {}", problem.as_deref().unwrap_or_default());
         let mut rows = Vec::new();
         rows.extend(self.posting.as_ref().map(|posting| match &posting.posted {
-            Some(time) => ("Posted", format!("by {time}, confirmed by {}", names(&posting.witnesses))),
-            None => ("Posted", failed(&posting.problem)),
+            Some(time) => ("Existed", format!("by {time}, time-stamped by {}", names(&posting.witnesses))),
+            None => ("Posting", failed(&posting.problem)),
         }));
         match &self.commitment {
+Some(Commitment { valid: true, .. }) if self.is_decrypted => {}
             Some(Commitment { bytes: Some(bytes), .. }) => rows.extend([
                 (
                     "Commitment",
@@ -161,16 +198,35 @@ impl SupportingEvidenceReport {
             let name = name.as_ref().map(|name| format!(", as {name:?}")).unwrap_or_default();
             rows.push(("Authenticated", format!("by {method}{name}, says the recipient's CA")));
         }
-        let paragraphs = [rows, self.seal.as_ref().map(Seal::rows).unwrap_or_default()];
+        let mut paragraphs: Vec<_> = self.mail.iter().map(MailListing::rows).collect();
+        paragraphs.extend(self.parties.iter().map(reliance::rows).chain([rows]));
+        paragraphs.extend(self.seal.iter().chain(&self.other_seals).map(Seal::rows));
         paragraphs.iter().filter(|rows| !rows.is_empty()).map(|rows| format!("\n{}", table(rows))).collect()
     }
 
-    pub(super) fn is_posted(&self) -> bool {
-        self.posting.as_ref().is_some_and(|posting| posting.valid)
+    /// Whether the PDFs' pages can be believed, to be shown beside the verdict.
+    pub(super) fn pages(&self) -> Option<String> {
+        let seal = self.seal.as_ref()?;
+        let signer = seal.signer.as_deref().unwrap_or_default();
+        let pages = match seal.status {
+            "trusted" => format!("sealed by {signer:?}"),
+            "intact" => format!("sealed in the name of {signer:?}, which is NOT VERIFIED without --seal-ca"),
+            "none" => "NOT AUTHENTICATED: the PDF has no seal. Rely only on this output".to_owned(),
+            status => format!("NOT AUTHENTICATED: the PDF's seal is {status}. Rely only on this output"),
+        };
+        Some(match self.other_seals.len() {
+            0 => pages,
+            others => format!("{pages} (the worst result of {} PDFs)", others + 1),
+        })
     }
 }
 
 impl Seal {
+    /// Higher is worse.
+    fn weakness(&self) -> (bool, bool) {
+        (self.is_rejected, !matches!(self.status, "trusted" | "intact"))
+    }
+
     fn rows(&self) -> Vec<(&'static str, String)> {
         let meaning = match self.status {
             "none" => "the PDF's printed page is only a summary, which anybody could have written",

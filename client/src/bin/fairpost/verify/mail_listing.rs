@@ -1,0 +1,65 @@
+//! The subject and the attachments of a verified mail, which a reader compares with a certificate's pages.
+
+use std::io;
+
+use fairpost::delivery_certificate::{MAX_SEALED, Summary};
+use fairpost::spool::Spool;
+use serde::Serialize;
+
+/// The JSON key `mail`.
+#[derive(Debug, Default, Serialize)]
+pub(super) struct MailListing {
+    subject: Option<String>,
+    message_id: Option<String>,
+    /// Null if the mail can't be listed.
+    attachments: Option<Vec<Attachment>>,
+}
+
+#[derive(Debug, Serialize)]
+struct Attachment {
+    name: Option<String>,
+    bytes: usize,
+    sha256: String,
+}
+
+impl MailListing {
+    pub(super) fn of(mail: &mut Spool) -> io::Result<Self> {
+        let Some(summary) = Summary::read(mail)? else { return Ok(Self::default()) };
+        let attachments = summary.attachments.into_iter().map(|file| Attachment {
+            name: file.name,
+            bytes: file.bytes,
+            sha256: file.sha256.to_string(),
+        });
+        Ok(Self {
+            subject: summary.subject,
+            message_id: summary.message_id,
+            attachments: Some(attachments.collect()),
+        })
+    }
+
+    pub(super) fn rows(&self) -> Vec<(&'static str, String)> {
+        let Some(attachments) = &self.attachments else {
+            let why = format!(
+                "NOT LISTED: larger than {} MiB, or not a mail. Save it with --output",
+                MAX_SEALED >> 20
+            );
+            return vec![("Mail", why)];
+        };
+        // Quoted and escaped, so that the sender's text can't imitate this output.
+        let quoted = |text: &Option<String>, absent: &str| {
+            text.as_ref().map_or(absent.to_owned(), |text| format!("{text:?}"))
+        };
+        let mut rows = vec![
+            ("Subject", quoted(&self.subject, "none, or more than one")),
+            ("Message-ID", quoted(&self.message_id, "none")),
+        ];
+        for Attachment { name, bytes, sha256 } in attachments {
+            rows.push(("Attachment", format!("{}, {bytes} bytes", quoted(name, "without a name"))));
+            rows.push(("", format!("SHA-256 {sha256}")));
+        }
+        if attachments.is_empty() {
+            rows.push(("Attachments", "none".to_owned()));
+        }
+        rows
+    }
+}

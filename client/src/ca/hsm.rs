@@ -1,0 +1,92 @@
+//! A CA's key in an HSM.
+
+use std::cell::Cell;
+use std::io;
+use std::path::Path;
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use rcgen::{PublicKeyData, SignatureAlgorithm};
+
+use crate::pades::pkcs11::{HsmKey, KeyType};
+
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// A call into a PKCS #11 module can't be cancelled, so an HSM that hangs keeps up to this many threads.
+const MAX_CALLS: usize = 256;
+
+/// A private key behind PKCS #11: Ed25519, P-256, P-384 or RSA.
+///
+/// It connects on first use, and again after a failure. A PIN that the token rejects is not tried again.
+pub struct Pkcs11Key(Arc<HsmKey>);
+
+impl Pkcs11Key {
+    /// The key with the label `key_label` on the token `token_label` of a PKCS #11 module.
+    pub fn new(module: &Path, token_label: &str, key_label: &str, pin: &str) -> Self {
+        Self(Arc::new(HsmKey::new(module, token_label, key_label, pin)))
+    }
+
+    /// Has the HSM generate this key, and returns its subjectPublicKey.
+    pub(super) fn generate(&self) -> io::Result<Vec<u8>> {
+        self.0.generate_p256().map_err(io::Error::other)
+    }
+
+    /// Runs `build` with a signer for this key, whose subjectPublicKey is `public`.
+    pub(super) fn sign_with<T>(
+        &self,
+        public: &[u8],
+        build: impl FnOnce(&Signer<'_>) -> Result<T, rcgen::Error>,
+    ) -> io::Result<T> {
+        // A trust anchor has one of these four types.
+        let (key_type, algorithm) = match public.len() {
+            32 => (KeyType::Ed25519, &rcgen::PKCS_ED25519),
+            65 => (KeyType::P256, &rcgen::PKCS_ECDSA_P256_SHA256),
+            97 => (KeyType::P384, &rcgen::PKCS_ECDSA_P384_SHA384),
+            _ => (KeyType::Rsa, &rcgen::PKCS_RSA_SHA256),
+        };
+        let signer = Signer { key: self, public, key_type, algorithm, failure: Cell::new(None) };
+        build(&signer).map_err(|error| signer.failure.take().unwrap_or_else(|| io::Error::other(error)))
+    }
+
+    fn sign(&self, key_type: KeyType, message: Vec<u8>) -> io::Result<Vec<u8>> {
+        let silent = || io::Error::new(io::ErrorKind::TimedOut, "the HSM does not answer");
+        if Arc::strong_count(&self.0) > MAX_CALLS {
+            return Err(silent());
+        }
+        let (key, (sender, receiver)) = (Arc::clone(&self.0), mpsc::channel());
+        std::thread::Builder::new().spawn(move || {
+            let signature = key.sign(key_type, &message);
+            // The caller may exit at once, and this thread must not be finalizing the module then.
+            drop(key);
+            drop(sender.send(signature));
+        })?;
+        receiver.recv_timeout(TIMEOUT).map_err(|_| silent())?.map_err(io::Error::other)
+    }
+}
+
+pub(super) struct Signer<'k> {
+    key: &'k Pkcs11Key,
+    public: &'k [u8],
+    key_type: KeyType,
+    algorithm: &'static SignatureAlgorithm,
+    /// rcgen's error has no room for the cause.
+    failure: Cell<Option<io::Error>>,
+}
+
+impl PublicKeyData for Signer<'_> {
+    fn der_bytes(&self) -> &[u8] {
+        self.public
+    }
+
+    fn algorithm(&self) -> &'static SignatureAlgorithm {
+        self.algorithm
+    }
+}
+
+impl rcgen::SigningKey for Signer<'_> {
+    fn sign(&self, message: &[u8]) -> Result<Vec<u8>, rcgen::Error> {
+        self.key.sign(self.key_type, message.to_vec()).map_err(|error| {
+            self.failure.set(Some(error));
+            rcgen::Error::RemoteKeyError
+        })
+    }
+}

@@ -1,0 +1,63 @@
+//! Single fields of an X.509 certificate.
+//!
+//! A cluster accepts certificates whose other fields are malformed, which a complete parser would reject.
+
+use super::asn1::{Element, elements};
+use crate::escape_control_characters::printable;
+
+/// The tags of the two lists in NameConstraints.
+pub(crate) const PERMITTED: u8 = 0xA0;
+pub(crate) const EXCLUDED: u8 = 0xA1;
+const RFC822_NAME: u8 = 0x81;
+
+const ALTERNATIVE_NAMES: &[u64] = &[2, 5, 29, 17];
+const NAME_CONSTRAINTS: &[u64] = &[2, 5, 29, 30];
+const EXTENDED_KEY_USAGE: &[u64] = &[2, 5, 29, 37];
+
+/// A field of TBSCertificate, which in version 3 has the key at index 6 and the extensions at 7.
+fn field(certificate: &[u8], index: usize) -> Option<Element<'_>> {
+    elements(certificate).next()?.elements().next()?.elements().nth(index)
+}
+
+/// The subjectPublicKey.
+pub(crate) fn public_key(certificate: &[u8]) -> Option<&[u8]> {
+    field(certificate, 6)?.elements().nth(1)?.content.get(1..)
+}
+
+/// The decoded value of an extension.
+pub(crate) fn extension<'c>(certificate: &'c [u8], oid: &[u64]) -> Option<Element<'c>> {
+    let mut all = field(certificate, 7)?.elements().next()?.elements();
+    let found = all.find(|extension| extension.elements().next().is_some_and(|id| is_oid(&id, oid)))?;
+    elements(found.elements().last()?.content).next()
+}
+
+/// Whether the extended key usage lists exactly this purpose.
+pub(crate) fn has_purpose(certificate: &[u8], oid: &[u64]) -> bool {
+    extension(certificate, EXTENDED_KEY_USAGE).is_some_and(|all| all.elements().any(|id| is_oid(&id, oid)))
+}
+
+/// The first mail address among the alternative names.
+pub(crate) fn first_address(certificate: &[u8]) -> Option<String> {
+    extension(certificate, ALTERNATIVE_NAMES)?.elements().find_map(|name| address(&name))
+}
+
+/// The constraints on mail addresses in the list [`PERMITTED`] or [`EXCLUDED`], in lower case.
+pub(crate) fn address_constraints(certificate: &[u8], list: u8) -> Vec<String> {
+    let lists = extension(certificate, NAME_CONSTRAINTS);
+    let found = lists.and_then(|lists| lists.elements().find(|found| found.whole.starts_with(&[list])));
+    found
+        .iter()
+        .flat_map(|list| list.elements())
+        .filter_map(|tree| address(&tree.elements().next()?))
+        .collect()
+}
+
+fn address(name: &Element<'_>) -> Option<String> {
+    let text = || printable(&String::from_utf8_lossy(name.content)).to_ascii_lowercase();
+    name.whole.starts_with(&[RFC822_NAME]).then(text)
+}
+
+fn is_oid(found: &Element<'_>, arcs: &[u64]) -> bool {
+    found.whole.starts_with(&[0x06])
+        && asn1_rs::Oid::from(arcs).is_ok_and(|oid| oid.as_bytes() == found.content)
+}

@@ -1,0 +1,62 @@
+//! `tests/vectors/reliance.json` and `attachments.json`, against which the verification page is tested too.
+//!
+//! With `FAIRPOST_NEW_RELIANCE_VECTORS` set, the tests first replace these files.
+
+use fairpost::Trust;
+use fairpost::delivery_certificate::Summary;
+use serde_json::{Value, json};
+
+use super::*;
+
+fn generate() -> String {
+    let scene = Scene::new();
+    let confirmations =
+        confirmation::cases(&scene).into_iter().map(|(name, proof, error)| (name, proof, error.is_none()));
+    let impostor = ("intermediate-ca", scene.unconfirmed(ANNA, (BEN.0, IMPOSTOR)), false);
+    let trust = hex::encode(scene.world.trust.to_bytes());
+    let all = confirmations.chain([impostor]).map(|(name, proof, confirmed)| {
+        let ca = scene.parties(&proof).recipient.unwrap().ca.name;
+        let proof = hex::encode(proof.to_bytes());
+        json!({"name": name, "confirmed": confirmed, "recipient_ca": ca, "trust": trust, "proof": proof})
+    });
+    format!("{:#}\n", all.collect::<Value>())
+}
+
+#[test]
+fn vectors_keep_their_meaning() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/vectors/reliance.json");
+    if std::env::var_os("FAIRPOST_NEW_RELIANCE_VECTORS").is_some() {
+        fs::write(path, generate()).unwrap();
+    }
+    for vector in serde_json::from_slice::<Vec<Value>>(&fs::read(path).unwrap()).unwrap() {
+        let bytes = |key: &str| hex::decode(vector[key].as_str().unwrap()).unwrap();
+        let proof = Proof::parse(&bytes("proof")).unwrap();
+        verify::verify(&proof, &Trust::parse(&bytes("trust")).unwrap()).unwrap();
+        let parties = Parties::of_proof(&proof).unwrap();
+        assert_eq!(vector["confirmed"], parties.confirmed().is_some(), "{}", vector["name"]);
+        assert_eq!(vector["recipient_ca"], parties.recipient.unwrap().ca.name, "{}", vector["name"]);
+    }
+}
+
+/// The attachments of the gateway's sample mails, which are as mail programs write them.
+#[test]
+fn attachments_of_sample_mails_stay_the_same() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/vectors/attachments.json");
+    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("gateway/src/pickup_pages/tests/inputs");
+    let vector = |name: &str| {
+        let all = Summary::of(&fs::read(samples.join(name)).unwrap()).unwrap().attachments.into_iter();
+        let all =
+            all.map(|one| json!({"name": one.name, "bytes": one.bytes, "sha256": one.sha256.to_string()}));
+        json!({"name": name, "attachments": all.collect::<Value>()})
+    };
+    if std::env::var_os("FAIRPOST_NEW_RELIANCE_VECTORS").is_some() {
+        let mut names: Vec<_> =
+            fs::read_dir(&samples).unwrap().map(|entry| entry.unwrap().file_name()).collect();
+        names.sort();
+        let all: Value = names.iter().map(|name| vector(name.to_str().unwrap())).collect();
+        fs::write(path, format!("{all:#}\n")).unwrap();
+    }
+    for stored in serde_json::from_slice::<Vec<Value>>(&fs::read(path).unwrap()).unwrap() {
+        assert_eq!(vector(stored["name"].as_str().unwrap()), stored);
+    }
+}
