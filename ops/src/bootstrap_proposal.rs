@@ -8,6 +8,7 @@ use ed25519_dalek::pkcs8::DecodePublicKey as _;
 use ed25519_dalek::{SigningKey, VerifyingKey};
 use fairpost::certificates::CertificateBundle;
 use fairpost::file_import;
+use fairpost::identification::TrustedCa;
 use fairpost_node::keys::atomic_file;
 use fairpost_proto::armor;
 use fairpost_proto::bootstrap_proposal::{self, Proposal, ProposedClusterConfig};
@@ -181,7 +182,8 @@ pub fn describe(approved: &ApprovedProposal) -> String {
         ),
     );
     for anchor in &draft.anchors {
-        line("anchor", format!("{}  SHA-256 {}", anchor.subject(), Digest::of(anchor.der())));
+        let ca = TrustedCa::new(anchor, &draft.anchors);
+        line("anchor", format!("{}  SHA-256 {}  {}", anchor.subject(), ca.fingerprint, ca.scope()));
     }
     for auditor in &draft.auditors {
         line("auditor", key_id(auditor).to_string());

@@ -4,6 +4,7 @@ mod differences;
 
 use std::fmt::Write as _;
 
+use fairpost::identification::TrustedCa;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_config::{self, View};
 use fairpost_proto::config_change::ApprovedChange;
@@ -63,6 +64,11 @@ struct Operator {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 struct Authority {
     subject: String,
+    fingerprint: String,
+    /// Null if it may certify any address.
+    domains: Option<Vec<String>>,
+    #[serde(skip)]
+    scope: String,
     is_new: bool,
 }
 
@@ -98,9 +104,15 @@ impl ReconfigurationSummary {
             |key| Approval { operator: key_id(key).to_string(), approved: approvers.contains(&key_id(key)) };
         let operator =
             |key| Operator { operator: key_id(key).to_string(), is_new: !asked.operators.contains(key) };
-        let authorities = next.draft().anchors.iter().map(|anchor| Authority {
-            subject: anchor.subject().to_string(),
-            is_new: !before.anchors().iter().any(|known| known.der() == anchor.der()),
+        let authorities = next.draft().anchors.iter().map(|anchor| {
+            let ca = TrustedCa::new(anchor, &next.draft().anchors);
+            Authority {
+                subject: anchor.subject().to_string(),
+                fingerprint: ca.fingerprint.to_string(),
+                scope: ca.scope(),
+                domains: ca.domains,
+                is_new: !before.anchors().iter().any(|known| known.der() == anchor.der()),
+            }
         });
         Ok(Self {
             version: 1,
@@ -158,8 +170,8 @@ impl ReconfigurationSummary {
         for Operator { operator, .. } in self.operators.iter().filter(|operator| operator.is_new) {
             line("operator", format!("{operator}  new"));
         }
-        for Authority { subject, is_new } in &self.authorities {
-            line("anchor", format!("{subject}{}", mark(*is_new)));
+        for Authority { subject, scope, is_new, .. } in &self.authorities {
+            line("anchor", format!("{subject}, which {scope}{}", mark(*is_new)));
         }
         for difference in &self.differences {
             line("differs", difference.line());
