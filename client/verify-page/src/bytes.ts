@@ -57,3 +57,14 @@ export function fromBase64(text: string): Bytes | undefined {
     throw error;
   }
 }
+
+/** Like `concat`, for more chunks than a call can have arguments. */
+export function joined(chunks: Bytes[]): Bytes {
+  const all = new Uint8Array(chunks.reduce((sum, { length }) => sum + length, 0));
+  let at = 0;
+  for (const chunk of chunks) {
+    all.set(chunk, at);
+    at += chunk.length;
+  }
+  return all;
+}

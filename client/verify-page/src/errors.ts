@@ -38,6 +38,8 @@ export type Cause =
   | "pdfEncrypted"
   | "pdfEncoding"
   | "pdfWithoutProof"
+  | "pdfNested"
+  | "otherProof"
   | "failure";
 
 /** A rule of the protocol is broken. The message is for experts. */

@@ -3,37 +3,44 @@
 import { ascii, type Bytes, utf8 } from "./bytes.ts";
 import { checking, Rejection } from "./errors.ts";
 import { trustBlocks } from "./files/armor.ts";
+import { attachmentsOf } from "./files/attachments.ts";
+import { combine, type Evidence, MAX_FILES } from "./files/combine.ts";
 import { findContent, findEvidence, findTrust } from "./files/find.ts";
 import { Budget, MAX_FILE } from "./files/limits.ts";
+import { sealOf } from "./files/seal.ts";
 import { verifyMisconduct } from "./protocol/misconduct.ts";
 import { checkOpening, exchangeOf } from "./protocol/opening.ts";
 import { verifyPosting } from "./protocol/posting.ts";
 import { parseTrust, type Trust } from "./protocol/trust.ts";
 import { verifyVerdict } from "./protocol/verdict.ts";
 import { clusterFacts } from "./protocol/view.ts";
-import type { Finding, Report, Request, Slot, VerdictFinding } from "./report.ts";
+import type { Finding, PostingFinding, Report, Request, Slot, VerdictFinding } from "./report.ts";
 
-export async function judge({ files, providerTrust }: Request): Promise<Report> {
-  const report: Report = { trusted: [], outcome: undefined };
+export async function judge({ files, moreEvidence = [], providerTrust }: Request): Promise<Report> {
+  const report: Report = { trusted: [], outcome: undefined, seals: [] };
   let slot: Slot = "trust";
   try {
     const trusted = await loadTrust(files.trust, providerTrust);
     report.trusted = trusted.map(({ newest }) => clusterFacts(newest));
     if (!files.evidence) return report;
     slot = "evidence";
-    const evidence = findEvidence(await read(files.evidence));
-    report.seal = evidence.seal;
+    const evidence = await readTogether([files.evidence, ...moreEvidence]);
     slot = "mail";
     const content = files.mail && findContent(await read(files.mail));
+    report.seals = await Promise.all([...evidence.pdfs, ...(content?.pdfs ?? [])].map(sealOf));
     slot = "evidence";
     const finding = await verify(evidence.proof, trusted, content?.sealed ?? evidence.sealed);
     if (finding.kind === "verdict" && evidence.posting)
       finding.posted = await postedTime(evidence.posting, trusted, finding);
     if (finding.kind !== "misconduct") {
+      for (const other of evidence.others) await checkOther(other, trusted, finding);
       const given = content?.openings.find((one) => exchangeOf(one) === finding.exchange) ?? content?.openings[0];
       const opening = given ?? evidence.opening;
       if (given) slot = "mail";
       if (opening) finding.committed = await checking("commitment", () => checkOpening(opening, finding));
+      const shown =
+        finding.kind === "verdict" && finding.content.state === "shown" ? finding.content : finding.committed;
+      finding.attachments = shown && attachmentsOf(shown.mail);
     }
     report.outcome = finding;
   } catch (error) {
@@ -64,6 +71,23 @@ async function postedTime(posting: Bytes, trusted: Trust[], verdict: VerdictFind
   });
   if (exchange !== verdict.exchange) throw new Rejection("otherPosting", "it is for another exchange");
   return time;
+}
+
+/** A forged proof must not pass along with a valid one. */
+async function checkOther(proof: Bytes, trusted: Trust[], main: VerdictFinding | PostingFinding): Promise<void> {
+  const other = await verify(proof, trusted, undefined).catch((error: unknown) => {
+    throw error instanceof Rejection ? new Rejection("otherProof", error.message) : error;
+  });
+  const contradicts = other.kind === "verdict" && main.kind === "verdict" && other.verdict !== main.verdict;
+  if (other.kind === "misconduct" || other.exchange !== main.exchange || contradicts) throw new Rejection("otherProof");
+}
+
+async function readTogether(files: Blob[]): Promise<Evidence> {
+  if (files.length > MAX_FILES) throw new Rejection("several");
+  const budget = new Budget();
+  const all: Evidence[] = [];
+  for (const file of files) all.push(findEvidence(await read(file), budget));
+  return combine(all);
 }
 
 async function read(file: Blob): Promise<Bytes> {

@@ -13,6 +13,8 @@ export type Slot = (typeof SLOTS)[number];
 
 export interface Request {
   files: Partial<Record<Slot, Blob>>;
+  /** Further certificates or proofs about the same mail. */
+  moreEvidence?: Blob[];
   /** The trust files that a gateway put into the page. They count only while the user gives none. */
   providerTrust: string;
 }
@@ -27,7 +29,7 @@ export interface ClusterFacts {
 export interface MailFacts {
   from: string;
   to: string;
-  senderCa: string;
+  sender: Identification;
   created: number;
   expires: number;
   exchange: string;
@@ -35,6 +37,8 @@ export interface MailFacts {
   commitment: Uint8Array;
   /** The mail from an opening that matches the commitment. */
   committed?: ShownMail;
+  /** Absent unless the mail is shown and can be listed. */
+  attachments?: Attachment[];
 }
 
 export interface ShownMail {
@@ -50,8 +54,31 @@ export interface Authentication {
   name: string | undefined;
 }
 
-/** Of a PDF. The page cannot confirm a seal: see files/seal.ts. */
-export type Seal = "none" | "unchecked" | "broken";
+/** Of a PDF. The signer's name is not verified: see files/seal.ts. */
+export type Seal =
+  { status: "none" | "unsupported" | "broken" } | { status: "intact"; signer: string; fingerprint: string };
+
+export interface Attachment {
+  name: string | undefined;
+  bytes: number;
+  sha256: string;
+}
+
+export interface TrustedCa {
+  name: string;
+  fingerprint: string;
+  /** Absent if it may certify any address. */
+  domains: string[] | undefined;
+  key: string;
+}
+
+export interface Identification {
+  ca: TrustedCa;
+  /** The CA may certify any address, although the cluster has another one for the party's domain. */
+  bypassesDomainCa: boolean;
+}
+
+export type Confirmation = { ca: TrustedCa; time: number } | { problem: string };
 
 export type Content =
   | ({ state: "shown" } & ShownMail)
@@ -68,7 +95,8 @@ export interface VerdictFinding extends MailFacts {
   verdict: Verdict;
   time: number;
   /** Absent if the recipient signed nothing. */
-  recipientCa: string | undefined;
+  recipient: Identification | undefined;
+  confirmation: Confirmation | undefined;
   authentication: Authentication | undefined;
   /** From a proof of posting in the same certificate. */
   posted?: number;
@@ -110,6 +138,6 @@ export interface Report {
   trusted: ClusterFacts[];
   /** Absent while there is nothing to verify. */
   outcome: Finding | Problem | undefined;
-  /** Absent unless the proof was in a PDF. */
-  seal?: Seal;
+  /** One for each PDF. */
+  seals: Seal[];
 }

@@ -1,7 +1,6 @@
 // The page and `fairpost verify` say the same of whole proofs: vectors, released files, and mutations of them.
 
 import assert from "node:assert/strict";
-import { createHash } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";
 import { test } from "node:test";
 
@@ -10,6 +9,7 @@ import {
   armored,
   file,
   findSealed,
+  mutations,
   outcomeOf,
   PDF,
   PEOPLE,
@@ -63,18 +63,6 @@ for (const release of readdirSync(`${ROOT}tests/released`)) {
   });
 }
 
-/** Bit flips, deletions, insertions and truncations, the same in every run. MUTATIONS asks for more. */
-function* mutations(bytes: Buffer): Generator<[string, Buffer]> {
-  for (let round = 0; round < Number(process.env.MUTATIONS ?? 12); round++) {
-    const random = createHash("sha256").update(bytes).update(String(round)).digest();
-    const at = random.readUInt32BE() % bytes.length;
-    const [before, after] = [bytes.subarray(0, at), bytes.subarray(at + 1)];
-    const flipped = [before, Buffer.of(bytes.readUInt8(at) ^ (1 << (random.readUInt8(4) % 8))), after];
-    const others = [[before, after], [before, random.subarray(5, 6), bytes.subarray(at)], [before]];
-    yield [`round ${round}, byte ${at}`, Buffer.concat(others[round % 12] ?? flipped)];
-  }
-}
-
 test("agrees on mutated proofs, and accepts none", async () => {
   const originals = [
     { trust: TRUST, evidence: PROOF, mail: SEALED_MAIL },
@@ -101,7 +89,8 @@ test("a mutated PDF never proves anything else", async () => {
   for (const [name, evidence] of mutations(PDF)) {
     const outcome = await outcomeOf({ trust: TRUST, evidence });
     if (outcome.kind === "problem") continue;
-    const expected = summary(outcome) === "absent" ? { ...original, content: { state: "absent" } } : original;
+    const expected =
+      summary(outcome) === "absent" ? { ...original, content: { state: "absent" }, attachments: undefined } : original;
     assert.deepEqual(outcome, expected, name);
   }
 });

@@ -98,12 +98,13 @@ describe("in Chromium", () => {
     const misconduct = vector("misconduct", "two-verdicts").bytes("misconduct");
     const outcomes: Record<string, given.Files> = {
       "unchecked: A trust file is needed": { evidence: PDF },
-      "delivered: Delivered": { trust: TRUST, evidence: PDF },
+      "delivered: Delivered": { trust: TRUST, evidence: PROOF, mail: given.SEALED_MAIL },
       "caution: Accepted; content not checked": { trust: TRUST, evidence: PROOF },
-      "proved: Refused": released("gateway-refused.pdf"),
-      "proved: Withdrawn": released("e1-withdrawn.pdf"),
-      "proved: Not accepted in time": released("e0-expired.pdf"),
-      "proved: Posted": released("e0-open-1.posting"),
+      "proved: Refused": released("e0-refused.proof"),
+      "caution: Refused": released("gateway-refused.pdf"),
+      "caution: Withdrawn": released("e1-withdrawn.pdf"),
+      "caution: Not accepted in time": released("e0-expired.pdf"),
+      "proved: Signed and time-stamped": released("e0-open-1.posting"),
       "caution: Fraud by the sender": ofVector("fraud-cmp2"),
       "invalid: The claim of fraud is false": ofVector("no-fraud-cmp2"),
       "unchecked: The sealed mail is needed": ofVector("fraud-unseen"),
@@ -131,13 +132,13 @@ describe("in Chromium", () => {
       await drop(page, "h1", TRUST);
       assert.equal(await banner(page), "unchecked: This is a trust file");
       await drop(page, "#trust h2", TRUST);
-      await drop(page, "h1", PDF, PROOF);
+      await drop(page, "h1", PDF, file(`${PEOPLE}/proofs/e0-refused.proof`));
       assert.equal(await banner(page), "unchecked: There is more than one");
-      await drop(page, "h1", PDF);
+      await drop(page, "h1", PROOF, PDF);
       assert.deepEqual([await row(page, "From"), await row(page, "To")], ["anna@example.org", "ben@example.net"]);
       assert.match(await row(page, "Accepted"), /^Saturday,? 26 December 2026 at 01:35:07 UTC$/);
       assert.equal(await row(page, "Source of trust"), "Your trust file dropped");
-      assert.match(await page.innerText("#result .note"), /visible page and any seal on it were not checked/);
+      assert.match(await row(page, "Recipient identified by"), /could have signed.*any address.*SHA-256/s);
       const [download] = await Promise.all([page.waitForEvent("download"), page.click("a[download]")]);
       assert.deepEqual(readFileSync(await download.path()), given.ORIGINAL);
     });
@@ -148,16 +149,38 @@ describe("in Chromium", () => {
     await withPage({ viewport: { width: 800, height: 700 } }, async (page) => {
       await give(page, { trust, evidence });
       assert.equal(await banner(page), "proved: Not accepted in time");
-      assert.match(await row(page, "Posted no later than"), /2026/);
+      assert.match(await row(page, "Existed no later than"), /2026/);
       assert.equal(await row(page, "Subject"), "Kündigung <script>alert(1)</script> { $to }");
-      assert.match(await page.innerText("#result ul"), /^that the mail arrived;\s+that the sealed mail would have/);
+      assert.match(await page.innerText("#result ul"), /^that the mail was sent.*that the sealed mail would have/s);
+      assert.match(await page.innerText(".banner + .note"), /sealed in the name of: \S.*not verified/s);
       const [download] = await Promise.all([page.waitForEvent("download"), page.click("a[download]")]);
       assert.match(readFileSync(await download.path(), "latin1"), /^From: .*Your lease ends/s);
       await picture(page, "unanswered");
       await page.click("nav [lang=it]");
       await give(page, { trust, evidence: Buffer.concat([evidence, given.binary("% changed")]) });
-      assert.match(await banner(page), /^invalid: Il PDF è stato modificato/);
+      assert.match(await page.innerText(".caution + .invalid h2"), /^Il PDF è stato modificato/);
       await picture(page, "broken-seal");
+    });
+  });
+
+  test("edited pages are never green", async () => {
+    await withPage({ viewport: { width: 800, height: 700 } }, async (page) => {
+      await give(page, { trust: given.input("court.trust"), evidence: given.input("edited.pdf") });
+      assert.match(await page.innerText(".caution + .invalid"), /not authenticated.*has no seal/s);
+      assert.match(await row(page, "Attachment"), /^invoice.pdf \([\d,]+ bytes\)\s+SHA-256 [0-9a-f]{64}$/);
+      await picture(page, "edited");
+    });
+  });
+
+  test("names only a confirmer that counts", async () => {
+    await withPage({ viewport: { width: 800, height: 700 } }, async (page) => {
+      for (const one of given
+        .vectors("reliance", "client/tests")
+        .filter(({ name }) => /^(accepted|customer)$/.test(name))) {
+        await give(page, { trust: given.armored(one.bytes("trust")), evidence: one.bytes("proof") });
+        assert.equal((await page.innerText(".banner")).includes("Confirmed by: Second Post"), one.fields.confirmed);
+        await picture(page, one.name);
+      }
     });
   });
 
@@ -167,7 +190,7 @@ describe("in Chromium", () => {
     const phone = { viewport: { width: 320, height: 640 }, isMobile: true, hasTouch: true };
     await withPage({ ...phone, locale: "de-AT", colorScheme: "dark" }, async (page) => {
       await give(page, { trust, evidence }, "<i>\u202efdp.exe");
-      assert.equal(await banner(page), "delivered: Zugestellt");
+      assert.equal(await banner(page), "caution: Zugestellt");
       assert.equal(await row(page, "Betreff"), "<script>alert(1)</script> <b>Notice</b> [U+202E]fdp.exe[U+000A]");
       assert.equal(await row(page, "Datei"), "<i>[U+202E]fdp.exe");
       assert.match(await page.innerText("#trusted"), /<img src=x onerror=alert\(1\)>\[U\+202E\]tsurt/);
@@ -175,7 +198,7 @@ describe("in Chromium", () => {
       assert.equal(await page.evaluate(() => document.documentElement.scrollWidth), 320);
       await picture(page, "phone");
       await page.click("nav [lang=en]");
-      assert.deepEqual([await banner(page), await page.getAttribute("html", "lang")], ["delivered: Delivered", "en"]);
+      assert.deepEqual([await banner(page), await page.getAttribute("html", "lang")], ["caution: Delivered", "en"]);
     });
   });
 
@@ -186,7 +209,7 @@ describe("in Chromium", () => {
     const use = async (page: Page): Promise<void> => {
       assert.match(await page.innerText("#trusted"), /released-2a01ecd.*The provider.*a trust file of your own/s);
       await give(page, { evidence: PDF });
-      assert.equal(await banner(page), "delivered: Delivered");
+      assert.equal(await banner(page), "caution: Delivered");
       assert.match(await row(page, "Source of trust"), /^The provider/);
       await picture(page, "provider");
     };

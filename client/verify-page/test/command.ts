@@ -6,7 +6,7 @@ import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "no
 import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 
-import type { Finding, Problem } from "../src/report.ts";
+import type { Finding, Identification, PostingFinding, Problem, TrustedCa, VerdictFinding } from "../src/report.ts";
 import { type Files, outcomeOf, ROOT, summary } from "./support.ts";
 
 const FAIRPOST = resolve(
@@ -19,6 +19,8 @@ interface Sheet {
   finding?: Record<string, unknown>;
   posting?: { posted: string } | null;
   seal?: { status: string } | null;
+  mail?: { attachments: unknown[] | null } | null;
+  confirmation?: { ca: unknown } | null;
   [field: string]: unknown;
 }
 
@@ -89,12 +91,28 @@ export async function agreed(name: string, files: Files): Promise<Finding | Prob
     const stated = outcome.authentication && { ...outcome.authentication, name: outcome.authentication.name ?? null };
     assert.deepEqual(stated ?? null, sheet.authentication, name);
   }
+  if (outcome.kind !== "misconduct") agreeOnDetails(outcome, sheet, name);
   if (outcome.kind === "misconduct") {
     const { culprit } = outcome;
     const expected = typeof culprit === "string" ? `${culprit} (identity` : `at least ${culprit} members`;
     assert.ok(String(sheet.culprit).startsWith(expected), name);
   }
   return outcome;
+}
+
+function agreeOnDetails(finding: VerdictFinding | PostingFinding, sheet: Sheet, message: string): void {
+  const { recipient, confirmation } = finding.kind === "verdict" ? finding : {};
+  const ca = ({ name, fingerprint, domains }: TrustedCa): object => ({ name, fingerprint, domains: domains ?? null });
+  const party = (one: Identification): object => ({ ca: ca(one.ca), bypasses_domain_ca: one.bypassesDomainCa });
+  const parties = { sender: party(finding.sender), recipient: recipient ? party(recipient) : null };
+  assert.deepEqual({ ...parties, same_ca: finding.sender.ca.key === recipient?.ca.key }, sheet.identification, message);
+  assert.deepEqual(
+    confirmation && ("ca" in confirmation ? ca(confirmation.ca) : null),
+    sheet.confirmation?.ca,
+    message,
+  );
+  const attachments = finding.attachments?.map((file) => ({ ...file, name: file.name ?? null }));
+  assert.deepEqual(attachments ?? [], sheet.mail?.attachments ?? [], message);
 }
 
 /** A finding in the terms of the command's JSON. */

@@ -58,15 +58,15 @@ test("agrees on edited certificates", async () => {
 
 test("notices the same changes after sealing", async () => {
   const pdf = SEALED.evidence;
-  for (const [evidence, ours, theirs] of [
-    [pdf, "unchecked", "intact"],
-    [Buffer.concat([binary("\r\n"), pdf, binary("\r\n")]), "unchecked", "intact"],
-    [edited(pdf, "Fairpost", "Fairpast"), "broken", "broken"],
-    [Buffer.concat([pdf, binary("\n% a later change\n")]), "broken", "broken"],
-    [POSTED.evidence, "none", "none"],
+  for (const [evidence, status] of [
+    [pdf, "intact"],
+    [Buffer.concat([binary("\r\n"), pdf, binary("\r\n")]), "intact"],
+    [edited(pdf, "Fairpost", "Fairpast"), "broken"],
+    [Buffer.concat([pdf, binary("\n% a later change\n")]), "broken"],
+    [POSTED.evidence, "none"],
   ] as const) {
-    const { seal } = await judge({ files: { evidence: new Blob([new Uint8Array(evidence)]) }, providerTrust: "" });
-    assert.deepEqual([seal, fairpostVerify({ ...SEALED, evidence }).sheet.seal?.status], [ours, theirs]);
+    const { seals } = await judge({ files: { evidence: new Blob([new Uint8Array(evidence)]) }, providerTrust: "" });
+    assert.deepEqual([seals[0]?.status, fairpostVerify({ ...SEALED, evidence }).sheet.seal?.status], [status, status]);
   }
 });
 

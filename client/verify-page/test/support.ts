@@ -1,7 +1,7 @@
 // Fixtures, and the page's verifier called as the worker calls it.
 
 import assert from "node:assert/strict";
-import { webcrypto } from "node:crypto";
+import { createHash, webcrypto } from "node:crypto";
 import { readFileSync } from "node:fs";
 import { fileURLToPath } from "node:url";
 
@@ -53,8 +53,8 @@ export class Vector {
   }
 }
 
-export function vectors(name: string): Vector[] {
-  const all = JSON.parse(file(`proto/vectors/${name}.json`).toString()) as Record<string, unknown>[];
+export function vectors(name: string, directory = "proto"): Vector[] {
+  const all = JSON.parse(file(`${directory}/vectors/${name}.json`).toString()) as Record<string, unknown>[];
   assert.ok(all.length > 0);
   return all.map((fields) => new Vector(fields));
 }
@@ -101,3 +101,15 @@ export const multipart = (...parts: string[]): Buffer =>
 
 export const attachment = (bytes: Uint8Array): string =>
   `Content-Type: application/octet-stream\r\nContent-Transfer-Encoding: base64\r\n\r\n${base64(bytes)}`;
+
+/** Bit flips, deletions, insertions and truncations, the same in every run. MUTATIONS asks for more. */
+export function* mutations(bytes: Buffer, rounds = 12): Generator<[string, Buffer]> {
+  for (let round = 0; round < Number(process.env.MUTATIONS ?? rounds); round++) {
+    const random = createHash("sha256").update(bytes).update(String(round)).digest();
+    const at = random.readUInt32BE() % bytes.length;
+    const [before, after] = [bytes.subarray(0, at), bytes.subarray(at + 1)];
+    const flipped = [before, Buffer.of(bytes.readUInt8(at) ^ (1 << (random.readUInt8(4) % 8))), after];
+    const others = [[before, after], [before, random.subarray(5, 6), bytes.subarray(at)], [before]];
+    yield [`round ${round}, byte ${at}`, Buffer.concat(others[round % 12] ?? flipped)];
+  }
+}

@@ -1,9 +1,9 @@
 // Finds the proof, the sealed mail or the trust file in whatever the user saved, or names why there is none.
 
-import { ascii, type Bytes, equal } from "../bytes.ts";
+import { ascii, type Bytes } from "../bytes.ts";
 import { type Cause, Rejection } from "../errors.ts";
-import type { Seal } from "../report.ts";
 import { trustBlocks } from "./armor.ts";
+import { canCombine, combine, type Evidence, single } from "./combine.ts";
 import { HEAD, isClosed, kindOf } from "./kind.ts";
 import { Budget, MAX_ARMOR, MAX_PROOF } from "./limits.ts";
 import { pieces } from "./mail.ts";
@@ -13,40 +13,40 @@ import { normalize } from "./text.ts";
 /** A proof's format tag, as it is and in base64. */
 const PROOF_AS_TEXT = /fairpost\/(proof|fraud|posted|misconduct)\/v|ZmFpcnBvc3Qv(cHJvb2Yv|ZnJhdWQv|cG9zdGVk|bWlzY29u)/;
 
-export interface Evidence {
-  proof: Bytes;
-  /** What else is inside a delivery certificate. */
-  sealed: Bytes | undefined;
-  posting: Bytes | undefined;
-  opening: Bytes | undefined;
-  /** Absent unless the proof was in a PDF. */
-  seal: Seal | undefined;
-}
-
 export function findEvidence(file: Bytes, budget = new Budget()): Evidence {
   const all = [...pieces(file, budget)];
-  const bare = kindOf(file) === "posting" ? untagged(file) : single(ofKind(all, "proof"));
-  const { files, seal, problem }: InPdfs = bare ? { files: [bare] } : inPdfs(all, budget);
-  const proof = single(ofKind(files, "proof"));
-  if (!proof) throw problem ?? new Rejection(whyNoProof(file, all));
-  const posting = single(ofKind(files, "posting").map(untagged));
-  if (Math.max(proof.length, posting?.length ?? 0) > MAX_PROOF) throw new Rejection("tooLarge");
-  return { proof, posting, sealed: single(ofKind(files, "sealed")), opening: single(ofKind(files, "opening")), seal };
+  const bare = (kindOf(file) === "posting" ? [untagged(file)] : ofKind(all, "proof")).map((proof) =>
+    evidenceIn([proof], []),
+  );
+  const { certificates, problem } = inPdfs(all, budget);
+  // An attached proof says which mail is meant, whatever other documents come with it.
+  const found = [...bare, ...certificates.filter(({ proof }) => !bare[0] || canCombine(bare[0].proof, proof))];
+  if (found.length === 0) throw problem ?? new Rejection(whyNoProof(file, all));
+  return combine(found);
+}
+
+function evidenceIn(files: Bytes[], pdfs: Evidence["pdfs"]): Evidence {
+  const [proof = new Uint8Array(), tagged, sealed, opening] = ["proof", "posting", "sealed", "opening"].map((kind) =>
+    single(ofKind(files, kind)),
+  );
+  if (Math.max(proof.length, tagged?.length ?? 0) > MAX_PROOF) throw new Rejection("tooLarge");
+  return { proof, posting: tagged && untagged(tagged), sealed, opening, others: [], pdfs };
 }
 
 const untagged = (posting: Bytes): Bytes => posting.subarray(3);
 
 /** The sealed mail, or else openings: bare, attached, or inside a certificate. */
-export function findContent(file: Bytes): { sealed?: Bytes; openings: Bytes[] } {
+export function findContent(file: Bytes): { sealed?: Bytes; openings: Bytes[]; pdfs?: Evidence["pdfs"] } {
   const budget = new Budget();
   const all = [...pieces(file, budget)];
   const attached = ofKind(all, "opening");
   if (attached.length > 0) return { openings: attached };
   const sealed = single(ofKind(all, "sealed"));
   if (sealed) return { sealed, openings: [] };
-  const openings = ofKind(inPdfs(all, budget).files, "opening");
+  const { certificates } = inPdfs(all, budget);
+  const openings = certificates.flatMap(({ opening }) => opening ?? []);
   if (openings.length === 0) throw new Rejection(all.map(kindOf).find(isClosed) ?? "noSealed");
-  return { openings };
+  return { openings, pdfs: certificates.flatMap(({ pdfs }) => pdfs) };
 }
 
 export function findTrust(file: Bytes): Bytes {
@@ -54,7 +54,8 @@ export function findTrust(file: Bytes): Bytes {
   const budget = new Budget();
   const all = [...pieces(file, budget)];
   // Whoever presents a proof must not also choose the cluster by which it is judged.
-  if (ofKind(all, "proof").length > 0 || inPdfs(all, budget).files.length > 0) throw new Rejection("trustWithProof");
+  if (ofKind(all, "proof").length > 0 || inPdfs(all, budget).certificates.length > 0)
+    throw new Rejection("trustWithProof");
   const blocks = all.filter((piece) => !kindOf(piece)).flatMap((piece) => trustBlocks(piece, budget));
   const trust = single(blocks.filter((block) => block !== undefined));
   if (!trust) throw new Rejection(blocks.length > 0 ? "damagedTrust" : (all.map(kindOf).find(isClosed) ?? "notTrust"));
@@ -62,21 +63,19 @@ export function findTrust(file: Bytes): Bytes {
 }
 
 interface InPdfs {
-  files: Bytes[];
-  seal?: Seal;
+  certificates: Evidence[];
   problem?: Rejection;
 }
 
 /** A mail may carry other PDFs beside the certificate, so their problems count only if there is none. */
 function inPdfs(all: Bytes[], budget: Budget): InPdfs {
-  const found: InPdfs = { files: [] };
+  const found: InPdfs = { certificates: [] };
   for (const pdf of ofKind(all, "pdf")) {
     try {
-      const { files, seal } = embeddedFiles(pdf, budget);
-      found.files = found.files.concat(files);
-      if (found.seal !== "broken") found.seal = seal;
+      const { files, ranges } = embeddedFiles(pdf, budget);
+      found.certificates.push(evidenceIn(files, [{ file: pdf, ranges }]));
     } catch (error) {
-      if (!(error instanceof Rejection) || error.reason === "tooComplex") throw error;
+      if (!(error instanceof Rejection) || ["tooComplex", "several"].includes(error.reason)) throw error;
       found.problem ??= error;
     }
   }
@@ -94,9 +93,3 @@ function whyNoProof(file: Bytes, all: Bytes[]): Cause {
 }
 
 const ofKind = (all: Bytes[], kind: string): Bytes[] => all.filter((piece) => kindOf(piece) === kind);
-
-/** Copies count as one. Among different ones the page does not choose. */
-function single([first, ...others]: Bytes[]): Bytes | undefined {
-  if (first && others.some((other) => !equal(other, first))) throw new Rejection("several");
-  return first;
-}

@@ -23,6 +23,7 @@ export function kindOf(bytes: Bytes): Kind | undefined {
   if (start.startsWith("d0cf11e0a1b11ae1")) return "outlook";
   if (start.startsWith("504b0304")) return "zip";
   if (start.startsWith("789f3e22") || CMS.test(start) || text.includes("-----BEGIN PGP MESSAGE")) return "wrapped";
+  if (/^-----BEGIN (PKCS7|CMS)-/.test(text)) return "wrapped";
   return undefined;
 }
 

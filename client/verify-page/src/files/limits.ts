@@ -11,6 +11,7 @@ export const MAX_ARMOR = 12 * MIB;
 
 const ALLOWANCE = {
   lines: 3_000_000,
+  chunks: 300_000,
   parts: 2_000,
   decodedBytes: 2 * MAX_FILE,
   pdfKeywords: 300_000,

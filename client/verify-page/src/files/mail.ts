@@ -2,6 +2,7 @@
 // quoted, forwarded or lost its header still gives up its attachments. Everything found is verified afterwards.
 
 import { ascii, type Bytes, fromBase64 } from "../bytes.ts";
+import { unwrapped } from "./envelope.ts";
 import { HEAD, kindOf } from "./kind.ts";
 import type { Budget } from "./limits.ts";
 import { normalize } from "./text.ts";
@@ -19,7 +20,7 @@ const HEX_DIGITS = Int8Array.from({ length: 256 }, (_, byte) =>
 export function* pieces(bytes: Bytes, budget: Budget, depth = 0): Generator<Bytes> {
   budget.spend("parts");
   budget.spend("decodedBytes", bytes.length);
-  yield bytes;
+  yield unwrapped(bytes, budget);
   if (kindOf(bytes) || depth === MAX_DEPTH) return;
   for (const part of encodedParts(new Lines(normalize(bytes), budget))) yield* pieces(part, budget, depth + 1);
 }
@@ -103,8 +104,8 @@ function base64Run(lines: Lines): Bytes {
   return fromBase64(digits.length % 4 === 1 ? digits.slice(0, -1) : digits) ?? new Uint8Array();
 }
 
-/** RFC 2045 §6.7. A hard line break is CRLF. */
-export function fromQuotedPrintable(encoded: Bytes): Bytes {
+/** RFC 2045 §6.7. A hard line break becomes CRLF, or else LF. */
+export function fromQuotedPrintable(encoded: Bytes, isCrlf = true): Bytes {
   const digit = (at: number): number => HEX_DIGITS[encoded[at] ?? 0] ?? -1;
   const decoded = new Uint8Array(2 * encoded.length);
   let length = 0;
@@ -116,7 +117,7 @@ export function fromQuotedPrintable(encoded: Bytes): Bytes {
     } else if (byte === 0x3d && digit(at + 1) >= 0 && digit(at + 2) >= 0) {
       decoded[length++] = 16 * digit(++at) + digit(++at);
     } else if (byte !== 0x0d) {
-      if (byte === 0x0a) decoded[length++] = 0x0d;
+      if (byte === 0x0a && isCrlf) decoded[length++] = 0x0d;
       decoded[length++] = byte;
     }
   }

@@ -7,12 +7,10 @@
 
 import { Unzlib } from "fflate";
 
-import { ascii, type Bytes } from "../bytes.ts";
+import { ascii, type Bytes, joined } from "../bytes.ts";
 import { Rejection } from "../errors.ts";
-import type { Seal } from "../report.ts";
 import { HEAD, kindOf } from "./kind.ts";
 import { type Budget, MAX_PDF } from "./limits.ts";
-import { sealOf } from "./seal.ts";
 
 /** Compressed bytes per step. Deflate expands them about a thousandfold at most. */
 const STEP = 8192;
@@ -24,11 +22,12 @@ interface Stream {
 }
 
 /** The evidence in all revisions of the document. At least one is a proof. */
-export function embeddedFiles(bytes: Bytes, budget: Budget): { files: Bytes[]; seal: Seal } {
+export function embeddedFiles(bytes: Bytes, budget: Budget): { files: Bytes[]; ranges: number[][] } {
   if (bytes.length > MAX_PDF) throw new Rejection("tooLarge");
   const { streams, ranges, isEncrypted } = scan(ascii(bytes), budget);
   if (isEncrypted) throw new Rejection("pdfEncrypted");
   const files: Bytes[] = [];
+  let hasPdf = false;
   for (const { dictionary, start, end } of streams) {
     let content = bytes.subarray(start, end);
     if (/\/Filter\b(?!\s*\[\s*\])/.test(dictionary)) {
@@ -39,9 +38,11 @@ export function embeddedFiles(bytes: Bytes, budget: Budget): { files: Bytes[]; s
       content = inflate(content, budget);
     }
     if (isWanted(content)) files.push(content);
+    else hasPdf ||= ascii(content.subarray(0, 128)).includes("%PDF-");
   }
-  if (!files.some((file) => kindOf(file) === "proof")) throw new Rejection("pdfWithoutProof");
-  return { files, seal: sealOf(bytes, ranges) };
+  // An attached certificate is not unpacked: its seal would seem to cover the pages of the outer document.
+  if (!files.some((file) => kindOf(file) === "proof")) throw new Rejection(hasPdf ? "pdfNested" : "pdfWithoutProof");
+  return { files, ranges };
 }
 
 const isWanted = (content: Bytes): boolean =>
@@ -120,17 +121,7 @@ function inflate(compressed: Bytes, budget: Budget): Bytes {
       }
       return length - before;
     });
-    if (before < HEAD && length >= HEAD && !isWanted(joined(chunks, length))) break;
+    if (before < HEAD && length >= HEAD && !isWanted(joined(chunks))) break;
   }
-  return joined(chunks, length);
-}
-
-function joined(chunks: Bytes[], length: number): Bytes {
-  const all = new Uint8Array(length);
-  let at = 0;
-  for (const chunk of chunks) {
-    all.set(chunk, at);
-    at += chunk.length;
-  }
-  return all;
+  return joined(chunks);
 }

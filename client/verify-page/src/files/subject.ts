@@ -19,7 +19,7 @@ export function subjectOf(mail: Bytes): string | undefined {
   return decodeWords(field.slice(field.indexOf(":") + 1).trim());
 }
 
-function decodeWords(text: string): string {
+export function decodeWords(text: string): string {
   // Adjacent words of one charset are decoded together, since some programs split a character between them.
   const runs: (string | { charset: string; bytes: Bytes; raw: string })[] = [];
   let at = 0;

@@ -40,3 +40,8 @@ export function find<E extends Element>(selector: string, type: new () => E): E 
   if (!(found instanceof type)) throw new Error(`the page lacks ${selector}`);
   return found;
 }
+
+export function moment(time: number, locale: string): HTMLElement {
+  const text = new Date(time).toLocaleString(locale, { dateStyle: "full", timeStyle: "long", timeZone: "UTC" });
+  return Object.assign(element("time", {}, text), { dateTime: new Date(time).toISOString() });
+}

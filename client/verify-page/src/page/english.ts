@@ -1,8 +1,6 @@
 import type { Texts } from "./texts.ts";
 
-const WHO =
-  "who used the recipient's key, which a mail provider may hold on the recipient's behalf. " +
-  "The authority named above vouches that it belongs to the address.";
+const WHO = "which person answered, or who held the signing key: a CA certifies only an address.";
 const SENT = "that the mail was sent, or that it arrived.";
 const UNSEEN = "what the mail says.";
 const AGAIN = "Ask for the file again, and choose it exactly as it arrived.";
@@ -25,7 +23,9 @@ export const ENGLISH: Texts = {
       "A trust file (cluster.trust) identifies the cluster, the group of servers that decides on deliveries. " +
       "Get it from their operators, not from whoever gave you the certificate.",
     evidenceTitle: "2. The certificate or proof",
-    evidenceHelp: "A PDF certificate, a proof file, or the saved e-mail that has one attached.",
+    evidenceHelp:
+      "A PDF certificate, a proof file, or the saved e-mail that has one attached. Choose all files about the " +
+      "mail at once, such as certificate.pdf and posting.pdf.",
     mailTitle: "3. The sealed mail or its opening (optional)",
     mailHelp: "Needed only to check the content, if the certificate or proof does not include the mail.",
   },
@@ -41,19 +41,23 @@ export const ENGLISH: Texts = {
     user: (file) => `Your trust file ${file}`,
     provider: (host) =>
       host ? `The provider that serves this page, ${host}` : "The provider from which this copy of the page was saved",
-    providerAdvice: "To be independent of this provider, choose a trust file of your own.",
+    providerAdvice: "To avoid relying on this provider, choose a trust file of your own.",
   },
   status: { valid: "The proof is valid", invalid: "The proof is not valid", unchecked: "Not verified" },
   outcomes: {
     released: {
       heading: "Delivered",
-      sentence: (from, to) => `${to} accepted this mail from ${from} before the deadline, and signed a receipt for it.`,
+      sentence: (from, to) =>
+        `${to} accepted this mail from ${from} before the deadline, according to a receipt signed in the recipient's ` +
+        "name.",
       time: "Accepted",
       notProved: ["that anybody read the mail, or agrees with it;", WHO],
     },
     refused: {
       heading: "Refused",
-      sentence: (from, to) => `${to} declined this mail from ${from}, and signed the refusal.`,
+      sentence: (from, to) =>
+        `${to} declined this mail from ${from}, according to a refusal signed in the recipient's name. The cluster ` +
+        "will not release its key.",
       time: "Refused",
       notProved: ["that the recipient knew what the mail says;", WHO],
     },
@@ -78,15 +82,15 @@ export const ENGLISH: Texts = {
       notProved: ["that any content reached the recipient;", "whether the sender did this on purpose."],
     },
     posting: {
-      heading: "Posted",
-      sentence: (from, to) => `The servers confirm that they were shown this signed mail from ${from} to ${to}.`,
-      time: "Posted no later than",
-      notProved: ["that the mail arrived, or was accepted;", UNSEEN],
+      heading: "Signed and time-stamped",
+      sentence: (from, to) =>
+        `This signed mail from ${from} to ${to} existed at the time below. That does not prove that it was sent.`,
+      time: "Existed no later than",
+      notProved: [SENT, UNSEEN],
     },
   },
   notProved: {
-    sent: SENT,
-    arrived: "that the mail arrived.",
+    owners: "that the servers and CAs have different owners.",
     content: UNSEEN,
     opened: "that the sealed mail would have opened to this content.",
   },
@@ -102,9 +106,9 @@ export const ENGLISH: Texts = {
     committed: "Checked with the opening: this is exactly the mail that the sender signed.",
     absent: "Not checked. Choose the sealed mail in step 3 to see what was delivered.",
     locked: "Not checked: this proof does not open the mail. Either party can supply one that does.",
-    shut: "Nobody can open this mail.",
+    shut: "Not shown. To see what the sender signed, choose posting.pdf or message.opening in step 3.",
     fraud: "The sealed mail does not open to what the sender signed.",
-    posted: "The sealed mail is the one that was posted. A proof of posting does not open it.",
+    posted: "The sealed mail is the one that was time-stamped. A proof of posting does not open it.",
     postedUnseen: "A proof of posting does not show the content.",
   },
   misconduct: {
@@ -123,9 +127,9 @@ export const ENGLISH: Texts = {
     sealed: "Sealed, by the sender's clock",
     senderCa: "Sender identified by",
     recipientCa: "Recipient identified by",
-    method: "Authenticated, says that authority, by",
-    verifiedName: "Name, says that authority",
-    servers: "Confirmed by",
+    method: "Authenticated, says the recipient's CA, by",
+    verifiedName: "Name, says that CA",
+    servers: "Signed by",
     cluster: "Trusted cluster",
     clusterId: "Cluster ID",
     trustSource: "Source of trust",
@@ -143,16 +147,40 @@ export const ENGLISH: Texts = {
     details: "Technical details",
     download: "Save the mail (.eml)",
   },
-  nobody: "nobody: the recipient signed nothing",
+  nobody: "nobody: this proof has no signature of the recipient",
   servers: (signed, all) => `${signed} of ${all} servers:`,
   bytes: (count) => `${count} bytes`,
-  pdfNote:
-    "This result comes from the proof inside the PDF. The PDF's visible page and any seal on it were not checked. " +
-    "If the page says something else, rely on this result.",
-  brokenSeal: {
-    status: "The seal is broken",
-    heading: "The PDF was changed after it was sealed",
-    sentence: "Do not rely on its visible pages. The proof inside is still valid, as shown below.",
+  noSubject: "none, or more than one",
+  attachments: {
+    label: "Attachment",
+    none: "none",
+    unnamed: "without a name",
+    unlisted: "This page cannot list them. Save the mail, and open it in a mail program.",
+  },
+  seal: {
+    unauthenticated: "The visible pages are not authenticated",
+    none: "The PDF has no seal",
+    unsupported: "The PDF's seal cannot be checked here",
+    broken: "The PDF was changed after it was sealed",
+    advice: "Anybody could have edited its pages. Rely only on what is shown here, which comes from the proof inside.",
+    intact: "The PDF's pages are unchanged since they were sealed in the name of:",
+    unverified:
+      "This name is not verified: anybody can make a seal in any name. Check the seal in a PDF reader. If the " +
+      "pages differ from what is shown here, rely on this result.",
+  },
+  reliance: {
+    heading: "The certificate authorities (CAs) that this proof relies on",
+    couldSign: (address) => `Its operator could have signed in the name of ${address}.`,
+    any: "It may certify any address.",
+    only: (domains) => `It may certify only ${domains}.`,
+    caution: "Caution",
+    bypassed: (domain) => `The cluster has a CA specifically for ${domain}, which was not used.`,
+    same: "One CA identified both parties. Its operator could have made this proof alone.",
+    confirmer: "Confirmed by",
+    confirmed: "This second provider states that it checked the recipient's mailbox and got the same answer on",
+    revocation: "Whether its certificate was revoked is not checked.",
+    unconfirmed: "No second provider has confirmed this.",
+    invalid: "The proof contains a confirmation that does not count:",
   },
   causes: {
     trust: ["The deciding servers are unknown", `The proof does not say who the cluster's members were. ${NOTHING}`],
@@ -235,7 +263,11 @@ export const ENGLISH: Texts = {
     ],
     outlook: ["This is an Outlook or Office file", ATTACHMENT],
     zip: ["This is a zip archive", "Unpack it, and choose the file inside."],
-    wrapped: ["The mail is encrypted or packed", `It uses S/MIME, PGP or Outlook's winmail.dat. ${ATTACHMENT}`],
+    wrapped: [
+      "The mail is encrypted or packed",
+      `It uses S/MIME, PGP or Outlook's winmail.dat. ${ATTACHMENT} ` +
+        "Extract a .p7m file with your signature software.",
+    ],
     pdfDamaged: ["The PDF is damaged, or its end is missing", AGAIN],
     pdfEncrypted: ["The PDF is encrypted", `It was saved with a password or with restrictions. ${AGAIN}`],
     pdfEncoding: [
@@ -247,6 +279,11 @@ export const ENGLISH: Texts = {
       "It is another document, or a certificate that was printed, scanned or exported. " +
         `Its page proves nothing. ${AGAIN}`,
     ],
+    pdfNested: [
+      "Another PDF is attached to this one",
+      "Open it in a PDF reader, save the attached certificate, and choose that.",
+    ],
+    otherProof: ["One of the proofs is not valid", "Check the files one at a time to find out which."],
     failure: [
       "The check could not be completed",
       "This says nothing about the proof. Try a current browser, or the command fairpost verify.",

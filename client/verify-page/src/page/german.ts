@@ -1,8 +1,7 @@
 import type { Texts } from "./texts.ts";
 
 const WHO =
-  "wer den Schlüssel des Empfängers benutzt hat; ihn kann auch ein E-Mail-Anbieter verwahren. " +
-  "Die oben genannte Stelle bürgt dafür, dass er zur Adresse gehört.";
+  "welche Person geantwortet hat oder wer den Signaturschlüssel besaß: Eine CA zertifiziert nur eine " + "Adresse.";
 const SENT = "dass die E-Mail abgeschickt wurde oder ankam.";
 const UNSEEN = "was in der E-Mail steht.";
 const AGAIN = "Lassen Sie sich die Datei erneut geben, und wählen Sie sie unverändert aus.";
@@ -26,7 +25,9 @@ export const GERMAN: Texts = {
       "Eine Vertrauensdatei (cluster.trust) bezeichnet den Cluster, also die Server, die über Zustellungen " +
       "entscheiden. Holen Sie sie bei deren Betreibern, nicht bei dem, der Ihnen den Nachweis gab.",
     evidenceTitle: "2. Der Nachweis oder Beweis",
-    evidenceHelp: "Ein PDF-Nachweis, eine Beweisdatei oder die gespeicherte E-Mail, an der eines davon hängt.",
+    evidenceHelp:
+      "Ein PDF-Nachweis, eine Beweisdatei oder die gespeicherte E-Mail, an der eines davon hängt. Wählen Sie " +
+      "alle Dateien zu der E-Mail auf einmal, etwa certificate.pdf und posting.pdf.",
     mailTitle: "3. Die versiegelte E-Mail oder ihre Offenlegung (optional)",
     mailHelp: "Nur nötig, um den Inhalt zu prüfen, wenn der Nachweis oder Beweis die E-Mail nicht enthält.",
   },
@@ -42,21 +43,23 @@ export const GERMAN: Texts = {
     user: (file) => `Ihre Vertrauensdatei ${file}`,
     provider: (host) =>
       host ? `Der Anbieter dieser Seite, ${host}` : "Der Anbieter, bei dem diese Kopie der Seite gespeichert wurde",
-    providerAdvice: "Um von diesem Anbieter unabhängig zu sein, wählen Sie eine eigene Vertrauensdatei.",
+    providerAdvice: "Um sich nicht auf diesen Anbieter zu verlassen, wählen Sie eine eigene Vertrauensdatei.",
   },
   status: { valid: "Der Beweis ist gültig", invalid: "Der Beweis ist ungültig", unchecked: "Nicht geprüft" },
   outcomes: {
     released: {
       heading: "Zugestellt",
       sentence: (from, to) =>
-        `${to} hat diese E-Mail von ${from} vor Ablauf der Frist angenommen und den ` +
-        "Empfang mit einer Signatur bestätigt.",
+        `${to} hat diese E-Mail von ${from} fristgerecht angenommen, laut einer im Namen des Empfängers signierten ` +
+        "Empfangsbestätigung.",
       time: "Angenommen",
       notProved: ["dass jemand die E-Mail gelesen hat oder ihr zustimmt;", WHO],
     },
     refused: {
       heading: "Annahme verweigert",
-      sentence: (from, to) => `${to} hat diese E-Mail von ${from} abgelehnt und die Ablehnung signiert.`,
+      sentence: (from, to) =>
+        `${to} hat diese E-Mail von ${from} abgelehnt, laut einer im Namen des Empfängers signierten Erklärung. Der ` +
+        "Cluster gibt ihren Schlüssel nicht frei.",
       time: "Abgelehnt",
       notProved: ["dass der Empfänger den Inhalt kannte;", WHO],
     },
@@ -83,16 +86,16 @@ export const GERMAN: Texts = {
       notProved: ["dass ein Inhalt den Empfänger erreicht hat;", "ob der Absender mit Absicht gehandelt hat."],
     },
     posting: {
-      heading: "Eingeliefert",
+      heading: "Signiert und zeitgestempelt",
       sentence: (from, to) =>
-        `Die Server bestätigen, dass ihnen diese signierte E-Mail von ${from} an ${to} vorgelegt wurde.`,
-      time: "Eingeliefert spätestens",
-      notProved: ["dass die E-Mail ankam oder angenommen wurde;", UNSEEN],
+        `Diese signierte E-Mail von ${from} an ${to} lag zur unten genannten Zeit vor. Das beweist nicht, dass sie ` +
+        "versandt wurde.",
+      time: "Lag spätestens vor am",
+      notProved: [SENT, UNSEEN],
     },
   },
   notProved: {
-    sent: SENT,
-    arrived: "dass die E-Mail ankam.",
+    owners: "dass die Server und CAs verschiedene Eigentümer haben.",
     content: UNSEEN,
     opened: "dass sich die versiegelte E-Mail zu diesem Inhalt geöffnet hätte.",
   },
@@ -109,9 +112,11 @@ export const GERMAN: Texts = {
     absent: "Nicht geprüft. Wählen Sie in Schritt 3 die versiegelte E-Mail, um zu sehen, was zugestellt wurde.",
     locked:
       "Nicht geprüft: Dieser Beweis öffnet die E-Mail nicht. Beide Parteien können einen liefern, der sie öffnet.",
-    shut: "Niemand kann diese E-Mail öffnen.",
+    shut:
+      "Nicht gezeigt. Um zu sehen, was der Absender signiert hat, wählen Sie in Schritt 3 posting.pdf oder " +
+      "message.opening.",
     fraud: "Die versiegelte E-Mail enthält nicht das, was der Absender signiert hat.",
-    posted: "Die versiegelte E-Mail ist die eingelieferte. Ein Einlieferungsbeweis öffnet sie nicht.",
+    posted: "Die versiegelte E-Mail ist die mit dem Zeitstempel. Ein Einlieferungsbeweis öffnet sie nicht.",
     postedUnseen: "Ein Einlieferungsbeweis zeigt den Inhalt nicht.",
   },
   misconduct: {
@@ -129,11 +134,11 @@ export const GERMAN: Texts = {
     content: "Inhalt",
     deadline: "Frist",
     sealed: "Versiegelt, nach der Uhr des Absenders",
-    senderCa: "Absender bestätigt von",
-    recipientCa: "Empfänger bestätigt von",
-    method: "Laut dieser Stelle authentifiziert durch",
-    verifiedName: "Name laut dieser Stelle",
-    servers: "Bezeugt von",
+    senderCa: "Absender identifiziert von",
+    recipientCa: "Empfänger identifiziert von",
+    method: "Laut der CA des Empfängers authentifiziert durch",
+    verifiedName: "Name laut dieser CA",
+    servers: "Signiert von",
     cluster: "Cluster, dem vertraut wird",
     clusterId: "Cluster-ID",
     trustSource: "Quelle des Vertrauens",
@@ -151,16 +156,44 @@ export const GERMAN: Texts = {
     details: "Technische Einzelheiten (englisch)",
     download: "E-Mail speichern (.eml)",
   },
-  nobody: "niemandem: Der Empfänger hat nichts signiert",
+  nobody: "niemandem: Dieser Beweis enthält keine Signatur des Empfängers",
   servers: (signed, all) => `${signed} von ${all} Servern:`,
   bytes: (count) => `${count} Bytes`,
-  pdfNote:
-    "Dieses Ergebnis stammt aus dem Beweis im PDF. Die sichtbare Seite des PDF und ein etwaiges Siegel wurden nicht " +
-    "geprüft. Sagt die Seite etwas anderes, gilt dieses Ergebnis.",
-  brokenSeal: {
-    status: "Das Siegel ist gebrochen",
-    heading: "Das PDF wurde nach dem Siegeln verändert",
-    sentence: "Verlassen Sie sich nicht auf seine sichtbaren Seiten. Der Beweis darin gilt weiter, siehe unten.",
+  noSubject: "keiner oder mehrere",
+  attachments: {
+    label: "Anhang",
+    none: "keine",
+    unnamed: "ohne Namen",
+    unlisted: "Diese Seite kann sie nicht auflisten. Speichern Sie die E-Mail, und öffnen Sie sie im E-Mail-Programm.",
+  },
+  seal: {
+    unauthenticated: "Die sichtbaren Seiten sind nicht authentifiziert",
+    none: "Das PDF hat kein Siegel",
+    unsupported: "Das Siegel des PDF lässt sich hier nicht prüfen",
+    broken: "Das PDF wurde nach dem Siegeln verändert",
+    advice:
+      "Jeder könnte seine Seiten geändert haben. Verlassen Sie sich nur auf die Angaben hier, die aus dem " +
+      "Beweis darin stammen.",
+    intact: "Die Seiten des PDF sind unverändert, seit sie unter diesem Namen gesiegelt wurden:",
+    unverified:
+      "Dieser Name ist nicht geprüft: Jeder kann unter jedem Namen siegeln. Prüfen Sie das Siegel in einem " +
+      "PDF-Programm. Weichen die Seiten von den Angaben hier ab, gilt dieses Ergebnis.",
+  },
+  reliance: {
+    heading: "Die Zertifizierungsstellen (CAs), auf denen dieser Beweis beruht",
+    couldSign: (address) => `Ihr Betreiber hätte im Namen von ${address} signieren können.`,
+    any: "Sie darf jede Adresse zertifizieren.",
+    only: (domains) => `Sie darf nur ${domains} zertifizieren.`,
+    caution: "Achtung",
+    bypassed: (domain) => `Der Cluster hat eine CA eigens für ${domain}, die nicht verwendet wurde.`,
+    same: "Dieselbe CA hat beide Parteien identifiziert. Ihr Betreiber hätte diesen Beweis allein erzeugen können.",
+    confirmer: "Bestätigt von",
+    confirmed:
+      "Dieser zweite Anbieter hat nach eigener Angabe das Postfach des Empfängers geprüft und dieselbe Antwort " +
+      "erhalten am",
+    revocation: "Ob sein Zertifikat widerrufen wurde, wird nicht geprüft.",
+    unconfirmed: "Kein zweiter Anbieter hat das bestätigt.",
+    invalid: "Der Beweis enthält eine Bestätigung, die nicht zählt:",
   },
   causes: {
     trust: ["Die entscheidenden Server sind unbekannt", `Die damaligen Mitglieder des Clusters fehlen. ${NOTHING}`],
@@ -267,7 +300,8 @@ export const GERMAN: Texts = {
     zip: ["Das ist ein ZIP-Archiv", "Entpacken Sie es, und wählen Sie die Datei darin."],
     wrapped: [
       "Die E-Mail ist verschlüsselt oder verpackt",
-      `Sie verwendet S/MIME, PGP oder Outlooks winmail.dat. ${ATTACHMENT}`,
+      `Sie verwendet S/MIME, PGP oder Outlooks winmail.dat. ${ATTACHMENT} ` +
+        "Eine .p7m-Datei entpacken Sie mit Ihrem Signaturprogramm.",
     ],
     pdfDamaged: ["Das PDF ist beschädigt, oder sein Ende fehlt", AGAIN],
     pdfEncrypted: ["Das PDF ist verschlüsselt", `Es wurde mit Passwort oder Einschränkungen gespeichert. ${AGAIN}`],
@@ -280,6 +314,11 @@ export const GERMAN: Texts = {
       "Es ist ein anderes Dokument oder ein gedruckter, gescannter oder exportierter Nachweis. " +
         `Seine Seite beweist nichts. ${AGAIN}`,
     ],
+    pdfNested: [
+      "An diesem PDF hängt ein weiteres",
+      "Öffnen Sie es in einem PDF-Programm, speichern Sie den angehängten Nachweis, und wählen Sie diesen.",
+    ],
+    otherProof: ["Einer der Beweise ist ungültig", "Prüfen Sie die Dateien einzeln, um zu sehen, welcher."],
     failure: [
       "Die Prüfung konnte nicht beendet werden",
       "Über den Beweis sagt das nichts. Versuchen Sie einen aktuellen Browser oder den Befehl fairpost verify.",

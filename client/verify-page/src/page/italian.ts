@@ -2,9 +2,7 @@
 
 import type { Texts } from "./texts.ts";
 
-const WHO =
-  "chi abbia usato la chiave del destinatario, che un fornitore di posta può custodire per suo conto. " +
-  "L'autorità indicata sopra garantisce che appartiene all'indirizzo.";
+const WHO = "quale persona abbia risposto o chi avesse la chiave di firma: una CA certifica solo un indirizzo.";
 const SENT = "che l'e-mail sia stata spedita o sia arrivata.";
 const UNSEEN = "che cosa dica l'e-mail.";
 const AGAIN = "Richieda di nuovo il file e lo scelga così com'è arrivato.";
@@ -28,7 +26,9 @@ export const ITALIAN: Texts = {
       "Un file di fiducia (cluster.trust) identifica il cluster, cioè i server che decidono sulle consegne. " +
       "Lo chieda ai loro gestori, non a chi le ha dato il certificato.",
     evidenceTitle: "2. Il certificato o la prova",
-    evidenceHelp: "Un certificato PDF, un file di prova o l'e-mail salvata a cui è allegato.",
+    evidenceHelp:
+      "Un certificato PDF, un file di prova o l'e-mail salvata a cui è allegato. Scelga insieme tutti i file " +
+      "relativi all'e-mail, come certificate.pdf e posting.pdf.",
     mailTitle: "3. L'e-mail sigillata o la sua apertura (facoltativo)",
     mailHelp: "Serve solo per verificare il contenuto, se il certificato o la prova non includono l'e-mail.",
   },
@@ -51,13 +51,16 @@ export const ITALIAN: Texts = {
     released: {
       heading: "Consegnata",
       sentence: (from, to) =>
-        `${to} ha accettato questa e-mail di ${from} prima della scadenza e ne ha firmato la ricevuta.`,
+        `${to} ha accettato questa e-mail di ${from} prima della scadenza, secondo una ricevuta firmata a nome del ` +
+        "destinatario.",
       time: "Accettata",
       notProved: ["che qualcuno abbia letto l'e-mail o ne condivida il contenuto;", WHO],
     },
     refused: {
       heading: "Rifiutata",
-      sentence: (from, to) => `${to} ha rifiutato questa e-mail di ${from} e ha firmato il rifiuto.`,
+      sentence: (from, to) =>
+        `${to} ha rifiutato questa e-mail di ${from}, secondo un rifiuto firmato a nome del destinatario. Il cluster ` +
+        "non ne rilascerà la chiave.",
       time: "Rifiutata",
       notProved: ["che il destinatario conoscesse il contenuto;", WHO],
     },
@@ -83,15 +86,16 @@ export const ITALIAN: Texts = {
       notProved: ["che un contenuto abbia raggiunto il destinatario;", "se il mittente lo abbia fatto di proposito."],
     },
     posting: {
-      heading: "Depositata",
-      sentence: (from, to) => `I server confermano di aver visto questa e-mail firmata da ${from} a ${to}.`,
-      time: "Depositata entro",
-      notProved: ["che l'e-mail sia arrivata o sia stata accettata;", UNSEEN],
+      heading: "Firmata e marcata temporalmente",
+      sentence: (from, to) =>
+        `Questa e-mail firmata da ${from} per ${to} esisteva all'ora indicata sotto. Ciò non prova che sia stata ` +
+        "spedita.",
+      time: "Esisteva al più tardi",
+      notProved: [SENT, UNSEEN],
     },
   },
   notProved: {
-    sent: SENT,
-    arrived: "che l'e-mail sia arrivata.",
+    owners: "che i server e le CA abbiano proprietari diversi.",
     content: UNSEEN,
     opened: "che l'e-mail sigillata, una volta aperta, avrebbe avuto questo contenuto.",
   },
@@ -101,9 +105,10 @@ export const ITALIAN: Texts = {
     committed: "Verificato con l'apertura: questa è esattamente l'e-mail firmata dal mittente.",
     absent: "Non verificato. Scelga l'e-mail sigillata al passo 3 per vedere che cosa è stato consegnato.",
     locked: "Non verificato: questa prova non apre l'e-mail. Entrambe le parti possono fornirne una che la apre.",
-    shut: "Nessuno può aprire questa e-mail.",
+    shut:
+      "Non mostrato. Per vedere che cosa ha firmato il mittente, scelga posting.pdf o message.opening al passo " + "3.",
     fraud: "L'e-mail sigillata non contiene ciò che il mittente ha firmato.",
-    posted: "L'e-mail sigillata è quella depositata. Una prova di deposito non la apre.",
+    posted: "L'e-mail sigillata è quella con la marca temporale. Una prova di deposito non la apre.",
     postedUnseen: "Una prova di deposito non mostra il contenuto.",
   },
   methods: {
@@ -128,9 +133,9 @@ export const ITALIAN: Texts = {
     sealed: "Sigillata, secondo l'orologio del mittente",
     senderCa: "Mittente identificato da",
     recipientCa: "Destinatario identificato da",
-    method: "Autenticato, secondo tale autorità, con",
-    verifiedName: "Nome, secondo tale autorità",
-    servers: "Confermato da",
+    method: "Autenticato, secondo la CA del destinatario, con",
+    verifiedName: "Nome, secondo tale CA",
+    servers: "Firmato da",
     cluster: "Cluster fidato",
     clusterId: "ID del cluster",
     trustSource: "Fonte della fiducia",
@@ -148,16 +153,45 @@ export const ITALIAN: Texts = {
     details: "Dettagli tecnici",
     download: "Salva l'e-mail (.eml)",
   },
-  nobody: "nessuno: il destinatario non ha firmato nulla",
+  nobody: "nessuno: questa prova non contiene firme del destinatario",
   servers: (signed, all) => `${signed} server su ${all}:`,
   bytes: (count) => `${count} byte`,
-  pdfNote:
-    "Questo risultato deriva dalla prova contenuta nel PDF. La pagina visibile e l'eventuale sigillo non sono " +
-    "stati verificati. Se la pagina dice altro, si affidi a questo risultato.",
-  brokenSeal: {
-    status: "Il sigillo è rotto",
-    heading: "Il PDF è stato modificato dopo l'apposizione del sigillo",
-    sentence: "Non si affidi alle sue pagine visibili. La prova contenuta resta valida, come mostrato qui sotto.",
+  noSubject: "nessuno, o più di uno",
+  attachments: {
+    label: "Allegato",
+    none: "nessuno",
+    unnamed: "senza nome",
+    unlisted: "Questa pagina non può elencarli. Salvi l'e-mail e la apra in un programma di posta.",
+  },
+  seal: {
+    unauthenticated: "Le pagine visibili non sono autenticate",
+    none: "Il PDF non ha un sigillo",
+    unsupported: "Il sigillo del PDF non può essere verificato qui",
+    broken: "Il PDF è stato modificato dopo l'apposizione del sigillo",
+    advice:
+      "Chiunque potrebbe averne modificato le pagine. Si affidi solo a quanto mostrato qui, che deriva dalla " +
+      "prova contenuta.",
+    intact: "Le pagine del PDF sono invariate da quando sono state sigillate a nome di:",
+    unverified:
+      "Questo nome non è verificato: chiunque può creare un sigillo con qualsiasi nome. Verifichi il sigillo in" +
+      " un lettore PDF. Se le pagine dicono altro, si affidi a questo risultato.",
+  },
+  reliance: {
+    heading: "Le autorità di certificazione (CA) su cui si basa questa prova",
+    couldSign: (address) => `Il suo gestore avrebbe potuto firmare a nome di ${address}.`,
+    any: "Può certificare qualsiasi indirizzo.",
+    only: (domains) => `Può certificare solo ${domains}.`,
+    caution: "Attenzione",
+    bypassed: (domain) => `Il cluster ha una CA specifica per ${domain}, che non è stata usata.`,
+    same:
+      "Una sola CA ha identificato entrambe le parti. Il suo gestore avrebbe potuto creare questa prova da " + "solo.",
+    confirmer: "Confermato da",
+    confirmed:
+      "Questo secondo fornitore dichiara di aver verificato la casella del destinatario e ricevuto la stessa " +
+      "risposta",
+    revocation: "Non viene verificato se il suo certificato sia stato revocato.",
+    unconfirmed: "Nessun secondo fornitore lo ha confermato.",
+    invalid: "La prova contiene una conferma che non è valida:",
   },
   causes: {
     trust: ["I server che hanno deciso sono sconosciuti", `La prova non indica i membri del cluster. ${NOTHING}`],
@@ -255,7 +289,11 @@ export const ITALIAN: Texts = {
     ],
     outlook: ["Questo è un file di Outlook o Office", ATTACHMENT],
     zip: ["Questo è un archivio zip", "Lo estragga e scelga il file che contiene."],
-    wrapped: ["L'e-mail è cifrata o impacchettata", `Il file usa S/MIME, PGP o winmail.dat di Outlook. ${ATTACHMENT}`],
+    wrapped: [
+      "L'e-mail è cifrata o impacchettata",
+      `Il file usa S/MIME, PGP o winmail.dat di Outlook. ${ATTACHMENT} ` +
+        "Estragga un file .p7m con il programma di firma.",
+    ],
     pdfDamaged: ["Il PDF è danneggiato o ne manca la fine", AGAIN],
     pdfEncrypted: ["Il PDF è cifrato", `È stato salvato con una password o con restrizioni. ${AGAIN}`],
     pdfEncoding: [
@@ -267,6 +305,11 @@ export const ITALIAN: Texts = {
       "È un altro documento, o un certificato stampato, scansionato o esportato. " +
         `La sua pagina non prova nulla. ${AGAIN}`,
     ],
+    pdfNested: [
+      "A questo PDF ne è allegato un altro",
+      "Lo apra in un lettore PDF, salvi il certificato allegato e scelga quello.",
+    ],
+    otherProof: ["Una delle prove non è valida", "Verifichi i file uno alla volta per sapere quale."],
     failure: [
       "Impossibile completare la verifica",
       "Questo non dice nulla sulla prova. Provi un browser recente o il comando fairpost verify.",

@@ -21,6 +21,7 @@ const result = find("#result", HTMLElement);
 const wanted = [new URLSearchParams(location.search).get("lang"), ...navigator.languages.map((tag) => tag.slice(0, 2))];
 let language = wanted.find(isLanguage) ?? "en";
 const files: Partial<Record<Slot, File>> = {};
+let moreEvidence: File[] = [];
 /** Absent while the worker runs. */
 let report: Report | undefined;
 let worker: Worker | undefined;
@@ -28,8 +29,10 @@ let worker: Worker | undefined;
 function choose(slot: Slot, chosen: File[]): void {
   // The sealed mail belongs to the proof that is being replaced.
   if (slot === "evidence" && files.evidence) files.mail = undefined;
-  files[slot] = chosen.length === 1 ? chosen[0] : undefined;
-  if (chosen.length > 1) fail("several", slot, "");
+  if (slot === "evidence") moreEvidence = chosen.slice(1);
+  const isAmbiguous = slot !== "evidence" && chosen.length > 1;
+  files[slot] = isAmbiguous ? undefined : chosen[0];
+  if (isAmbiguous) fail("several", slot, "");
   else verify();
 }
 
@@ -43,7 +46,7 @@ function verify(): void {
     worker.onerror = ({ message }) => {
       fail("failure", "evidence", message);
     };
-    worker.postMessage({ files, providerTrust } satisfies Request);
+    worker.postMessage({ files, moreEvidence, providerTrust } satisfies Request);
   } catch (error) {
     fail("failure", "evidence", String(error));
   }
@@ -51,7 +54,7 @@ function verify(): void {
 
 function fail(cause: Cause, slot: Slot, detail: string): void {
   const trusted = slot === "trust" ? [] : (report?.trusted ?? []);
-  finish({ trusted, outcome: { kind: "problem", cause, slot, detail } });
+  finish({ trusted, seals: [], outcome: { kind: "problem", cause, slot, detail } });
 }
 
 function finish(newest: Report | undefined): void {
@@ -67,6 +70,11 @@ function finish(newest: Report | undefined): void {
   }
 }
 
+function namesIn(slot: Slot): string | undefined {
+  const first = files[slot];
+  return first && [first, ...(slot === "evidence" ? moreEvidence : [])].map(({ name }) => name).join(", ");
+}
+
 function render(): void {
   const texts = LANGUAGES[language];
   document.documentElement.lang = language;
@@ -79,8 +87,8 @@ function render(): void {
   }
   for (const slot of SLOTS) {
     fill(find(`#${slot} label`, HTMLElement), texts.choose[slot]);
-    const file = files[slot];
-    fill(find(`#${slot} button`, HTMLElement), file && texts.remove(file.name)).hidden = !file;
+    const file = namesIn(slot);
+    fill(find(`#${slot} button`, HTMLElement), file && texts.remove(file)).hidden = !file;
   }
 
   const trustSource = files.trust ? texts.trust.user(files.trust.name) : texts.trust.provider(location.host);
@@ -93,8 +101,8 @@ function render(): void {
   );
 
   const outcome = report?.outcome;
-  const file = files[outcome?.kind === "problem" ? outcome.slot : "evidence"]?.name;
-  fill(result, ...(outcome ? describe(outcome, { texts, trustSource, seal: report?.seal, file }) : []));
+  const file = namesIn(outcome?.kind === "problem" ? outcome.slot : "evidence");
+  fill(result, ...(outcome ? describe(outcome, { texts, trustSource, seals: report?.seals ?? [], file }) : []));
   result.setAttribute("aria-busy", String(!report));
   const heading = [...result.querySelectorAll("h2")].map(({ textContent }) => textContent);
   fill(find("#progress", HTMLElement), ...heading, !report && texts.working).classList.toggle("unseen", !!report);

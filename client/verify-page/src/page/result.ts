@@ -1,8 +1,10 @@
-// Puts a finding or a problem into words. Green is reserved for a delivery whose content was checked.
+// Puts a finding or a problem into words. Green is reserved for a delivery whose content was checked, and that
+// did not come with unauthenticated pages.
 
 import type { Cause } from "../errors.ts";
 import { subjectOf } from "../files/subject.ts";
 import type {
+  Attachment,
   ClusterFacts,
   Finding,
   MisconductFinding,
@@ -11,13 +13,14 @@ import type {
   Seal,
   VerdictFinding,
 } from "../report.ts";
-import { type Child, code, element, foreign, type Row, table } from "./dom.ts";
+import { type Child, code, element, foreign, moment, type Row, table } from "./dom.ts";
+import { relianceNote, relianceSection } from "./reliance.ts";
 import type { Texts } from "./texts.ts";
 
 export interface Context {
   texts: Texts;
   trustSource: string;
-  seal: Seal | undefined;
+  seals: Seal[];
   /** The name of the file that the outcome is about. */
   file: string | undefined;
 }
@@ -41,13 +44,31 @@ const SYMBOLS: Record<Tone, string> = { delivered: "✓", proved: "✓", caution
 
 export function describe(outcome: Finding | Problem, context: Context): Child[] {
   if (outcome.kind === "problem") return problem(outcome, context);
-  const parts = outcome.kind === "misconduct" ? misconduct(outcome, context) : mail(outcome, context);
-  const {
-    brokenSeal: { status, heading, sentence },
-    pdfNote,
-  } = context.texts;
-  if (context.seal === "broken") return [banner("invalid", status, heading, sentence), ...parts];
-  return [...parts, context.seal !== undefined && element("p", { className: "note" }, pdfNote)];
+  const [verdict, ...rest] = outcome.kind === "misconduct" ? misconduct(outcome, context) : mail(outcome, context);
+  const distinct = new Map(context.seals.map((seal) => [JSON.stringify(seal), seal]));
+  return [verdict, ...[...distinct.values()].map((seal) => pages(seal, context.texts)), ...rest];
+}
+
+/** Whoever edits a PDF can remove its seal, so a missing seal looks no better than a broken one. */
+function pages(seal: Seal, { seal: words }: Texts): HTMLElement {
+  if (seal.status !== "intact") return banner("invalid", words.unauthenticated, words[seal.status], words.advice);
+  const signer = element("p", {}, `${words.intact} `, element("strong", {}, foreign(seal.signer)));
+  return element(
+    "div",
+    { className: "note" },
+    signer,
+    element("p", {}, words.unverified),
+    code(`SHA-256 ${seal.fingerprint}`),
+  );
+}
+
+function attachmentRows(attachments: Attachment[] | undefined, { attachments: words, bytes, locale }: Texts): Row[] {
+  if (!attachments?.length) return [[words.label, attachments ? words.none : words.unlisted]];
+  return attachments.map((file) => [
+    words.label,
+    element("div", {}, foreign(file.name ?? words.unnamed), ` (${bytes(file.bytes.toLocaleString(locale))})`),
+    code(`SHA-256 ${file.sha256}`),
+  ]);
 }
 
 export const clusterRows = ({ name, id }: ClusterFacts, { labels }: Texts): Row[] => [
@@ -78,34 +99,31 @@ function mail(finding: VerdictFinding | PostingFinding, context: Context): Child
   const subject = shown && subjectOf(shown.mail);
   const { posted, authentication } = isVerdict ? finding : {};
   const isUnopened = state === "absent" || state === "locked";
-  const isDoubtful = isUnopened || state === "fraud" || context.seal === "broken";
+  const isDoubtful = isUnopened || state === "fraud" || context.seals.some(({ status }) => status !== "intact");
   const tone = isDoubtful ? "caution" : opened ? "delivered" : "proved";
   const heading = isUnopened ? texts.accepted : outcome.heading;
-  const { sent, arrived, content, opened: notOpened } = texts.notProved;
-  const limits = outcome.notProved.map((item) => (item === sent && posted !== undefined ? arrived : item));
+  const { owners, content, opened: notOpened } = texts.notProved;
+  const limits = [...outcome.notProved, owners];
   const servers = [...finding.servers].sort().flatMap((name, place) => [place > 0 ? ", " : " ", foreign(name)]);
   return [
-    banner(tone, texts.status.valid, heading, outcome.sentence(finding.from, finding.to)),
+    banner(tone, texts.status.valid, heading, outcome.sentence(finding.from, finding.to), relianceNote(finding, texts)),
     table(
       [labels.from, finding.from],
       [labels.to, finding.to],
-      posted !== undefined && [texts.outcomes.posting.time, moment(posted, texts)],
-      [outcome.time, moment(finding.time, texts)],
-      [labels.deadline, moment(finding.expires, texts)],
-      subject !== undefined && [labels.subject, foreign(subject)],
+      posted !== undefined && [texts.outcomes.posting.time, moment(posted, texts.locale)],
+      [outcome.time, moment(finding.time, texts.locale)],
+      [labels.deadline, moment(finding.expires, texts.locale)],
+      shown && [labels.subject, subject === undefined ? texts.noSubject : foreign(subject)],
+      ...(shown ? attachmentRows(finding.attachments, texts) : []),
       [labels.content, texts.content[committed ? "committed" : state]],
     ),
     shown && download(shown.mail, `mail-${finding.exchange.slice(0, 12)}.eml`, labels.download),
+    ...relianceSection(finding, texts),
     ...basis(finding, context, [
       [labels.servers, texts.servers(finding.servers.length, finding.cluster.size), ...servers],
-      [labels.senderCa, foreign(finding.senderCa)],
-      isVerdict && [
-        labels.recipientCa,
-        finding.recipientCa === undefined ? texts.nobody : foreign(finding.recipientCa),
-      ],
       authentication && [labels.method, texts.methods[authentication.method]],
       authentication?.name !== undefined && [labels.verifiedName, foreign(authentication.name)],
-      [labels.sealed, moment(finding.created, texts)],
+      [labels.sealed, moment(finding.created, texts.locale)],
       [labels.exchange, code(finding.exchange)],
       shown && [labels.size, texts.bytes(shown.mail.length.toLocaleString(texts.locale))],
       shown && [labels.sha256, code(shown.sha256)],
@@ -130,11 +148,11 @@ function misconduct(finding: MisconductFinding, context: Context): Child[] {
   ];
 }
 
-function banner(tone: Tone, status: string, heading: string, sentence: string): HTMLElement {
+function banner(tone: Tone, status: string, heading: string, sentence: string, note?: Child): HTMLElement {
   const symbol = element("span", { className: "symbol" }, SYMBOLS[tone]);
   symbol.setAttribute("aria-hidden", "true");
   const parts = [element("p", { className: "status" }, symbol, status), element("h2", {}, heading)];
-  return element("div", { className: `banner ${tone}` }, ...parts, element("p", {}, sentence));
+  return element("div", { className: `banner ${tone}` }, ...parts, element("p", {}, sentence), note);
 }
 
 function basis({ cluster }: Finding, { texts, trustSource, file }: Context, rows: Row[]): Child[] {
@@ -151,11 +169,6 @@ const notProved = (items: string[], { labels }: Texts): Child[] => [
     ...items.map((item, place) => element("li", {}, item.slice(0, -1) + (place < items.length - 1 ? ";" : "."))),
   ),
 ];
-
-function moment(time: number, { locale }: Texts): HTMLElement {
-  const text = new Date(time).toLocaleString(locale, { dateStyle: "full", timeStyle: "long", timeZone: "UTC" });
-  return Object.assign(element("time", {}, text), { dateTime: new Date(time).toISOString() });
-}
 
 let offered: string | undefined;
 

@@ -1,7 +1,7 @@
 // What every language has to say. The terms are those of the delivery certificate.
 
 import type { Cause } from "../errors.ts";
-import type { Authentication, Slot, Verdict } from "../report.ts";
+import type { Authentication, Seal, Slot, Verdict } from "../report.ts";
 
 export interface Outcome {
   heading: string;
@@ -29,8 +29,8 @@ export interface Texts {
   };
   status: { valid: string; invalid: string; unchecked: string };
   outcomes: Record<Verdict | "fraud" | "posting", Outcome>;
-  /** With a posting, `arrived` replaces `sent`. With an opening, `opened` replaces `content`. */
-  notProved: Record<"sent" | "arrived" | "content" | "opened", string>;
+  /** With an opening, `opened` replaces `content`. */
+  notProved: Record<"owners" | "content" | "opened", string>;
   methods: Record<Authentication["method"], string>;
   /** Released, but the content was not checked. */
   accepted: string;
@@ -69,8 +69,14 @@ export interface Texts {
   nobody: string;
   servers: (signed: number, all: number) => string;
   bytes: (count: string) => string;
-  pdfNote: string;
-  brokenSeal: Record<"status" | "heading" | "sentence", string>;
+  noSubject: string;
+  attachments: Record<"label" | "none" | "unnamed" | "unlisted", string>;
+  seal: Record<Seal["status"] | "unauthenticated" | "advice" | "unverified", string>;
+  reliance: Record<
+    "heading" | "any" | "caution" | "same" | "confirmer" | "confirmed" | "revocation" | "unconfirmed" | "invalid",
+    string
+  > &
+    Record<"only" | "couldSign" | "bypassed", (value: string) => string>;
   /** Heading, and what it means or what to do. */
   causes: Record<Cause, [string, string]>;
 }

@@ -3,16 +3,17 @@
 import { type Bytes, equal, hex } from "../bytes.ts";
 import { keyId } from "../crypto/ed25519.ts";
 import { ensure } from "../errors.ts";
-import { type Authentication, type MailFacts, METHODS, type Verdict } from "../report.ts";
+import { type Authentication, type Identification, type MailFacts, METHODS, type Verdict } from "../report.ts";
 import { type Chain, verifyChain } from "../x509/chain.ts";
-import { attribute, displayName } from "../x509/names.ts";
+import { attribute } from "../x509/names.ts";
 import { parseByPerson, type Signed } from "./cose.ts";
+import { identify } from "./identification.ts";
 import { type Party, parseTerms, type Terms } from "./terms.ts";
 import type { View } from "./view.ts";
 
 /** `sealed` is the digest of the sealed mail's body. */
-export type Nro = Signed<{ terms: Terms; sealed: Bytes }, Chain>;
-export type Answer = Signed<unknown, Chain>;
+export type Nro = Signed<{ terms: Terms; sealed: Bytes }, Chain> & { identified: Identification };
+export type Answer = Signed<unknown, Chain> & { identified: Identification };
 
 const ANSWERS = { released: "nrr", withdrawn: "withdrawal", refused: "refusal" };
 
@@ -28,8 +29,9 @@ export async function checkNro(view: View, bytes: Bytes, at: number): Promise<Nr
   const lifetime = expires - created;
   ensure(view.shortest <= lifetime && lifetime <= view.longest, "the cluster does not allow this deadline");
   ensure(created <= at + view.skew, "the terms were created after the recorded time");
-  await checkSigner(view, nro, sender, at < expires ? [expires, at] : [expires]);
-  return nro;
+  const identified = await checkSigner(view, nro, sender, expires);
+  if (at < expires) await verifyChain(nro.signer, view.anchors, sender.address, at);
+  return { ...nro, identified };
 }
 
 /** The answer on which this verdict rests; an expiry has none. */
@@ -53,12 +55,8 @@ export async function checkAnswer(
   const { exchange, sender, recipient } = nro.payload.terms;
   ensure(equal(answer.payload.exchange, exchange), "it is for another exchange");
   ensure(equal(answer.payload.nro, nro.digest), "it answers another NRO");
-  await checkSigner(view, answer, verdict === "withdrawn" ? sender : recipient, [at]);
-  return answer;
+  return { ...answer, identified: await checkSigner(view, answer, verdict === "withdrawn" ? sender : recipient, at) };
 }
-
-/** The name of the CA that certified the signer. */
-export const issuerOf = ({ signer: chain }: Answer): string => displayName(chain.signer.issuer);
 
 /** The subject's attributes `description` and `name` (docs/evidence.md). */
 export function authenticationOf({ signer: { signer } }: Answer): Authentication | undefined {
@@ -70,12 +68,18 @@ export function authenticationOf({ signer: { signer } }: Answer): Authentication
 export function mailFacts(nro: Nro): MailFacts {
   const { sender, recipient, created, expires, exchange, content } = nro.payload.terms;
   const [from, to] = [sender.address, recipient.address];
-  return { from, to, senderCa: issuerOf(nro), created, expires, exchange: hex(exchange), commitment: content };
+  return { from, to, sender: nro.identified, created, expires, exchange: hex(exchange), commitment: content };
 }
 
-async function checkSigner(view: View, signed: Answer, party: Party, times: number[]): Promise<void> {
+async function checkSigner(
+  view: View,
+  signed: Signed<unknown, Chain>,
+  party: Party,
+  at: number,
+): Promise<Identification> {
   const chain = signed.signer;
   ensure(!party.keyId || equal(party.keyId, keyId(chain.key)), "it is signed by another key than the terms name");
-  for (const at of times) await verifyChain(chain, view.anchors, party.address, at);
+  const anchor = await verifyChain(chain, view.anchors, party.address, at);
   signed.verify(chain.key);
+  return identify(party.address, anchor, view.anchors);
 }

@@ -6,7 +6,8 @@ import { parseToken, type Token, verdictMessage, verifyToken } from "../crypto/t
 import { checking, ensure, Rejection } from "../errors.ts";
 import type { Content, VerdictFinding } from "../report.ts";
 import { Reader } from "./cbor.ts";
-import { type Answer, authenticationOf, checkAnswer, checkNro, issuerOf, mailFacts, type Nro } from "./evidence.ts";
+import { confirmationOf } from "./confirmation.ts";
+import { type Answer, authenticationOf, checkAnswer, checkNro, mailFacts, type Nro } from "./evidence.ts";
 import { parseAge, signedBody } from "./sealed.ts";
 import { parseEmbeddedTrust, type Trust, viewOf } from "./trust.ts";
 import { unseal } from "./unseal.ts";
@@ -39,7 +40,11 @@ export async function verifyVerdict(bytes: Bytes, trusted: Trust[], sealed?: Byt
   });
   const content = await checking("opening", () => open(proof, nro, sealed));
   const signed = verdict === "withdrawn" ? undefined : answer;
-  const recipient = { recipientCa: signed && issuerOf(signed), authentication: signed && authenticationOf(signed) };
+  const recipient = {
+    recipient: signed?.identified,
+    confirmation: signed && (await confirmationOf(view, leaf, nro, signed)),
+    authentication: signed && authenticationOf(signed),
+  };
   const cluster = clusterFacts(view);
   return { kind: "verdict", ...mailFacts(nro), verdict, time, ...recipient, cluster, servers, content };
 }

@@ -35,7 +35,9 @@ export interface Certificate {
   isCa: boolean;
   pathLength: number;
   keyUsage: number;
-  isForMail: boolean;
+  /** The extended key usage. OIDs are in hexadecimal. */
+  purposes: string[] | undefined;
+  extensions: Map<string, Bytes>;
   names: der.Value[];
   nameConstraints: Bytes | undefined;
 }
@@ -65,7 +67,8 @@ export function parseCertificate(bytes: Bytes): Certificate {
     ...{ der: bytes, signed, algorithm: hex(algorithm), signature, issuer, subject, spki, notBefore, notAfter },
     ...basicConstraints(extensions.get(EXTENSION.basicConstraints)),
     keyUsage: keyUsage(extensions.get(EXTENSION.keyUsage)),
-    isForMail: isForMail(extensions.get(EXTENSION.purposes)),
+    extensions,
+    purposes: purposes(extensions.get(EXTENSION.purposes)),
     names: alternativeNames(extensions.get(EXTENSION.alternativeNames)),
     nameConstraints: extensions.get(EXTENSION.nameConstraints),
   };
@@ -80,7 +83,7 @@ export function checkRole(certificate: Certificate, role: "signer" | "CA"): void
   ensure(certificate.isCa === (role === "CA"), `not the certificate of a ${role}`);
   const usage = role === "CA" ? SIGNS_CERTIFICATES : SIGNS_DATA;
   ensure((certificate.keyUsage & usage) !== 0, `the key usage does not suit a ${role}`);
-  ensure(certificate.isForMail, "a certificate is not for e-mail");
+  ensure(certificate.purposes?.some((oid) => MAIL_PURPOSES.includes(oid)) ?? true, "a certificate is not for e-mail");
 }
 
 function time({ tag, content }: der.Value): number {
@@ -127,10 +130,10 @@ function keyUsage(extension: Bytes | undefined): number {
   return flags & (0xff00 >> Math.min(bits, 8));
 }
 
-function isForMail(extension: Bytes | undefined): boolean {
-  if (!extension) return true;
-  return new der.Sequence(extension).rest.some(
-    ({ tag, content }) => tag === der.OID && MAIL_PURPOSES.includes(hex(content)),
+function purposes(extension: Bytes | undefined): string[] | undefined {
+  return (
+    extension &&
+    new der.Sequence(extension).rest.filter(({ tag }) => tag === der.OID).map(({ content }) => hex(content))
   );
 }
 

@@ -36,8 +36,13 @@ export async function parseAnchor(bytes: Bytes): Promise<Certificate> {
   return anchor;
 }
 
-/** Requires that an anchor certified the signer's key for `address` at this time. */
-export async function verifyChain(chain: Chain, anchors: Certificate[], address: string, at: number): Promise<void> {
+/** Requires that an anchor certified the signer's key for `address` at this time, and returns that anchor. */
+export async function verifyChain(
+  chain: Chain,
+  anchors: Certificate[],
+  address: string,
+  at: number,
+): Promise<Certificate> {
   const addresses = chain.signer.names.filter(({ tag }) => tag === NAME.address);
   const isForAddress = addresses.some(({ content }) => lowerAscii(ascii(content)) === lowerAscii(address));
   ensure(isForAddress, `the certificate is not for ${address}`);
@@ -53,7 +58,7 @@ export async function verifyChain(chain: Chain, anchors: Certificate[], address:
     if (!top || !equal(top.issuer, anchor.subject)) continue;
     try {
       await checkPath(path, anchor, at);
-      return;
+      return anchor;
     } catch (error) {
       if (!(error instanceof Invalid)) throw error;
       failure = error;

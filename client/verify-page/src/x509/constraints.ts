@@ -1,7 +1,7 @@
 // NameConstraints (RFC 5280 §4.2.1.10), as docs/protocol.md evaluates them.
 
 import { ascii, type Bytes } from "../bytes.ts";
-import { ensure } from "../errors.ts";
+import { ensure, Invalid } from "../errors.ts";
 import { type Certificate, NAME } from "./certificate.ts";
 import * as der from "./der.ts";
 import { isWithin as isDirectoryWithin, lowerAscii } from "./names.ts";
@@ -24,6 +24,22 @@ export function checkConstraints({ nameConstraints }: Certificate, below: Certif
   }
 }
 
+/** The constraints on mail addresses, in lower case. */
+export function addressConstraints({ nameConstraints }: Certificate): Record<"permitted" | "excluded", string[]> {
+  const addresses = (list: der.Value | undefined): string[] =>
+    subtrees(list)
+      .filter(({ tag }) => tag === NAME.address)
+      .map(({ content }) => lowerAscii(ascii(content)));
+  try {
+    const fields = nameConstraints && new der.Sequence(nameConstraints);
+    return { permitted: addresses(fields?.optional(0xa0)), excluded: addresses(fields?.optional(0xa1)) };
+  } catch (error) {
+    // One anchor's malformed constraints must not refute proofs under the others.
+    if (error instanceof Invalid) return { permitted: [], excluded: [] };
+    throw error;
+  }
+}
+
 function subtrees(list: der.Value | undefined): der.Value[] {
   return (list ? der.values(list.content) : []).map(({ whole }) => {
     const [name, ...distances] = new der.Sequence(whole).rest;
@@ -42,7 +58,7 @@ function isWithin(tag: number, name: Bytes, tree: Bytes, excludes: boolean): boo
   return excludes;
 }
 
-function isAddressWithin(address: string, tree: string, excludes: boolean): boolean {
+export function isAddressWithin(address: string, tree: string, excludes: boolean): boolean {
   if (!address.includes("@")) return excludes;
   const host = address.slice(address.lastIndexOf("@") + 1);
   if (tree === "") return true;

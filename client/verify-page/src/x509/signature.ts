@@ -39,7 +39,7 @@ export const isKnownAlgorithm = (algorithm: string): boolean =>
   algorithm === ED25519 || ECDSA.has(algorithm) || RSA.has(algorithm);
 
 /** The key of a CA, which must be of a supported kind and size. */
-export function issuerKey({ spki }: Certificate): { kind: string; key: Bytes } {
+export function issuerKey({ spki }: Pick<Certificate, "spki">): { kind: string; key: Bytes } {
   const fields = new der.Sequence(spki);
   const kind = hex(fields.next(der.SEQUENCE).content);
   const key = der.wholeBytes(fields.next(der.BIT_STRING));
@@ -54,7 +54,10 @@ export function issuerKey({ spki }: Certificate): { kind: string; key: Bytes } {
   return { kind, key };
 }
 
-export async function checkIssued(certificate: Certificate, issuer: Certificate): Promise<void> {
+export async function checkIssued(
+  certificate: Pick<Certificate, "algorithm" | "signed" | "signature">,
+  issuer: Pick<Certificate, "spki">,
+): Promise<void> {
   const { algorithm, signed, signature } = certificate;
   const { kind, key } = issuerKey(issuer);
   const [curve, hash, rsa] = [CURVES.get(kind), ECDSA.get(algorithm), RSA.get(algorithm)];
