@@ -86,7 +86,7 @@ impl ClusterPool {
     /// When a trust file can't be read, or two clusters have one name.
     pub fn open(settings: &[Settings], data: &Path) -> anyhow::Result<Self> {
         let mut names = HashSet::new();
-        let clusters = settings.iter().map(|Settings { name, trust, weight }| {
+        let clusters = settings.iter().map(|Settings { name, trust, weight, .. }| {
             ensure!(names.insert(name), "two clusters are called {name:?}: give each a unique name");
             let trust = trust::load(trust)
                 .with_context(|| format!("cannot load the trust file of the cluster {name:?}"))?;
@@ -206,8 +206,13 @@ mod tests {
     #[tokio::test]
     async fn new_mails_go_by_weight() {
         let provider = Provider::new();
-        let cluster =
-            |name: &str, weight| Settings { name: name.to_owned(), trust: provider.trust_file(), weight };
+        let cluster = |name: &str, weight| Settings {
+            operators: None,
+            published_at: None,
+            name: name.to_owned(),
+            trust: provider.trust_file(),
+            weight,
+        };
         let data = tempfile::tempdir().unwrap();
         let open = |clusters: &[Settings]| ClusterPool::open(clusters, data.path());
         let clusters = open(&[cluster("a", 1), cluster("drained", 0), cluster("b", 3)]).unwrap();

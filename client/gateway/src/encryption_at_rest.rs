@@ -102,6 +102,11 @@ impl StorageCipher {
         reader.read_to_end(&mut secret)?;
         Ok(secret)
     }
+
+    /// Decrypts a customer's or a recipient's keys.
+    pub(crate) fn decrypt_identity(&self, encrypted: &[u8]) -> anyhow::Result<fairpost::Identity> {
+        Ok(fairpost::Identity::from_secret_text(std::str::from_utf8(&self.decrypt(encrypted)?)?)?)
+    }
 }
 
 /// Generates a key in `age-keygen`'s format, and returns it with its public key.

@@ -10,6 +10,7 @@ use tokio::sync::watch;
 use crate::brand::{Brand, Brands};
 use crate::clusters::ClusterPool;
 use crate::config::Config;
+use crate::confirmers::Confirmer;
 use crate::customers::Customers;
 use crate::encryption_at_rest::StorageCipher;
 use crate::i18n::{Catalog, LocalizedTexts};
@@ -48,6 +49,8 @@ pub struct Gateway {
     pub sms: Option<SmsService>,
     /// OpenID providers, by name.
     pub oidc: BTreeMap<String, OpenIdProvider>,
+    /// The providers that confirm recipients' answers, by name.
+    pub confirmers: BTreeMap<String, Confirmer>,
     is_stopping: watch::Sender<bool>,
 }
 
@@ -67,6 +70,10 @@ impl Gateway {
             Ok((name.clone(), OpenIdProvider::open(settings).with_context(|| format!("[oidc.{name}]"))?))
         });
         let oidc = oidc.collect::<anyhow::Result<_>>()?;
+        let confirmers = config.confirmers.iter().map(|(name, settings)| {
+            Ok((name.clone(), Confirmer::open(settings).with_context(|| format!("[confirmers.{name}]"))?))
+        });
+        let confirmers = confirmers.collect::<anyhow::Result<_>>()?;
         let store = Store::open(&config.database(), &config.files(), vault.clone()).await?;
         let clusters = Arc::new(ClusterPool::open(&config.clusters, &config.data).context("clusters")?);
         check_days(&config, &clusters)?;
@@ -91,6 +98,7 @@ impl Gateway {
             seal,
             sms,
             oidc,
+            confirmers,
             is_stopping,
         }))
     }

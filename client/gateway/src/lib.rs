@@ -20,7 +20,7 @@
 //! | [`certify_mail`], [`evidence`] | seals and stores a mail; writes its delivery certificates |
 //! | [`gateway`] | the shared context |
 //! | [`smtp`], [`webhooks`], [`recipient_keys`], [`customers`], [`clusters`] | outgoing adapters |
-//! | [`user_certificate_ca`], [`pdf_seal`], [`sms`], [`oidc`] | more outgoing adapters |
+//! | [`user_certificate_ca`], [`pdf_seal`], [`sms`], [`oidc`], [`confirmers`] | more outgoing adapters |
 //! | [`brand`], `message` | names and logos; the layout of the gateway's own mails |
 //! | [`store`], [`files`], [`encryption_at_rest`] | all SQL; directories and buckets; encryption |
 //! | [`config`], [`model`], [`i18n`], [`metrics`], `dsn`, `mime` | the bottom layer |
@@ -41,6 +41,7 @@ pub mod check;
 mod circuit_breaker;
 pub mod clusters;
 pub mod config;
+pub mod confirmers;
 pub mod customers;
 pub mod demo;
 mod dsn;

@@ -93,7 +93,7 @@ pub fn sealed(is_sealed: bool) {
     gauge!("fairpost_gateway_seal_failing").set(u8::from(!is_sealed));
 }
 
-/// The SMS service or an OpenID provider was called, and answered or failed.
+/// The SMS service, an OpenID provider or a confirming provider was called, and answered or failed.
 pub fn factor_service_called(service: &'static str, is_answered: bool) {
     factor_calls(service, is_answered).increment(1);
 }
@@ -209,7 +209,9 @@ fn describe() {
         webhooks(is_taken).increment(0);
         relays(is_taken).increment(0);
         seals(is_taken).increment(0);
-        ["sms", "oidc"].into_iter().for_each(|service| factor_calls(service, is_taken).increment(0));
+        ["sms", "oidc", "confirmer"]
+            .into_iter()
+            .for_each(|service| factor_calls(service, is_taken).increment(0));
     });
     gauge!("fairpost_gateway_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1);
     gauge!("fairpost_gateway_start_time_seconds").set(seconds(fairpost::now()));

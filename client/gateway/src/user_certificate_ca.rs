@@ -1,11 +1,18 @@
 //! The provider's CAs, which certify that an address belongs to a key.
 
+mod directory;
+
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
-use fairpost::{Address, Identity, Span, Timestamp, Trust, ca};
+use fairpost::ca::{self, Ca, Role};
+use fairpost::identification::TrustedCa;
+use fairpost::{Address, Identity, Span, Timestamp, Trust};
+use fairpost_proto::cluster_config::View;
 
 use crate::Config;
+pub use directory::{HsmToken, create};
+pub(crate) use directory::{copy, hsm_key, issue};
 
 /// Longer than any certificate is valid. A request for this many days fails with the CA's own expiry date.
 const TOO_MANY_DAYS: u32 = 400 * 365;
@@ -50,7 +57,7 @@ pub fn all(config: &Config) -> impl Iterator<Item = (CertifiedUserGroup, &Path)>
 /// When its files can't be read, or do not match.
 pub fn end(config: &Config, folder: &Path, now: Timestamp) -> anyhow::Result<Timestamp> {
     let somebody = somebody(config.customers.first().context("`customers` in the configuration is empty")?)?;
-    match ca::issue_for_key(folder, somebody.address(), &somebody.verifying_key(), TOO_MANY_DAYS, now) {
+    match issue(folder, &somebody, Role::User, TOO_MANY_DAYS, now) {
         Err(ca::Error::Days { not_after, .. }) => Ok(not_after),
         Err(error) => Err(error.into()),
         Ok(_) => Ok(now.plus(Span::from_seconds(u64::from(TOO_MANY_DAYS) * 86_400))),
@@ -64,12 +71,17 @@ pub fn end(config: &Config, folder: &Path, now: Timestamp) -> anyhow::Result<Tim
 /// When the CA can't certify anybody now, or the cluster would not trust it.
 pub fn is_believed(domain: &str, folder: &Path, cluster: &Trust, now: Timestamp) -> anyhow::Result<()> {
     let mut somebody = somebody(domain)?;
-    let certificate = ca::issue_for_key(folder, somebody.address(), &somebody.verifying_key(), 1, now)?;
+    let certificate = issue(folder, &somebody, Role::User, 1, now)?;
     somebody.install(&certificate, now)?;
     match somebody.standing(Some(cluster), now).problem {
         None => Ok(()),
         Some(problem) => bail!("{}", problem.found),
     }
+}
+
+/// The CA in this directory, as verifiers of the view's proofs see it if it is a trust anchor.
+pub(crate) fn describe(folder: &Path, view: &View) -> anyhow::Result<TrustedCa> {
+    Ok(TrustedCa::new(&Ca { folder, hsm: None }.anchor()?, view.anchors()))
 }
 
 /// Somebody at this domain who is nobody.

@@ -35,6 +35,7 @@ label-to = An
 label-copy = Kopie an
 label-sent = Gesendet
 label-until = Annehmen können Sie es bis
+label-number = Sendungsnummer
 label-languages = Sprache
 label-help = Hilfe
 label-privacy = Datenschutz
@@ -69,8 +70,7 @@ reminder-earlier = Öffnen Sie unsere frühere E-Mail „{ $subject }“, um zu 
 code-mail-subject = Ihr Code für die E-Mail von { $sender }
 code-mail-code = Ihr Code:
 code-mail-where = Geben Sie ihn auf der Seite ein, die danach gefragt hat:
-code-mail-validity =
-    Er gilt 15 Minuten und stellt sicher, dass das Einschreiben von { $sender } Sie erreicht und niemanden sonst.
+code-mail-validity = Der Code gilt 15 Minuten lang für das E-Mail-Einschreiben von { $sender }.
 code-mail-warning =
     Sie haben keinen Code verlangt? Dann müssen Sie nichts tun. Geben Sie den Code niemandem: Damit könnte jemand die
     E-Mail in Ihrem Namen annehmen.
@@ -186,6 +186,41 @@ factor-login-invalid =
 factor-login-other-person =
     Das angemeldete Konto ist nicht das, das { $sender } genannt hat. Es wurde nichts unterschrieben. Nehmen Sie das
     Konto des Empfängers, oder bitten Sie { $sender }, die Angaben zu prüfen.
+confirm-notice = Ein zweiter Anbieter, { $provider }, bittet Sie danach per E-Mail, Ihre Antwort zu bestätigen.
+confirm-title = Bestätigen Sie Ihre Antwort
+confirm-waiting =
+    Ihre Antwort ist noch nicht bestätigt. { $provider } hat eine E-Mail an { $recipient } gesendet. Öffnen Sie den Link
+    darin und bestätigen Sie dort Ihre Antwort. Schließen Sie den Vorgang danach auf dieser Seite ab.
+confirm-again = E-Mail erneut senden
+confirm-unavailable =
+    { $provider } kann Ihre Antwort zurzeit nicht bestätigen; sie wurde daher nicht verzeichnet. Bitte versuchen Sie es
+    später erneut. Endet die Frist bald, wenden Sie sich an { $sender }.
+confirm-differs-declined =
+    Laut { $provider } haben Sie diese E-Mail abgelehnt; sie kann hier daher nicht angenommen werden. Wenn Sie sie lesen
+    möchten, bitten Sie { $sender }, sie erneut zu senden.
+confirm-differs-accepted =
+    Laut { $provider } haben Sie diese E-Mail angenommen; sie kann hier daher nicht abgelehnt werden. Sie können sie
+    annehmen oder die Frist verstreichen lassen.
+confirm-mail-subject = Bestätigen Sie Ihre Antwort auf das E-Mail-Einschreiben von { $sender }
+confirm-why =
+    Der Anbieter von { $sender } hat uns, { $provider }, gebeten zu bestätigen, ob Sie dieses E-Mail-Einschreiben
+    annehmen oder ablehnen. Sein Inhalt liegt uns nicht vor.
+confirm-mail-where = Geben Sie den Code auf dieser Seite ein:
+confirm-mail-warning =
+    Der Code gilt 15 Minuten. Geben Sie Link und Code nicht weiter, auch nicht an den Anbieter des Absenders. Wenn Sie
+    dieses Einschreiben nicht soeben beantwortet haben, ignorieren Sie diese Nachricht.
+confirm-final = Ihre Antwort wird Teil des Nachweises für den Absender und kann nicht geändert werden.
+confirm-code-label = Code aus der E-Mail von { $provider }
+confirm-code-old =
+    Dieser Code ist abgelaufen. Fordern Sie auf der Seite, auf der Sie das Einschreiben beantwortet haben, eine neue
+    E-Mail an.
+confirm-accept = E-Mail annehmen
+confirm-done-title = Noch ein Schritt
+confirm-done-accepted = Wir haben bestätigt, dass Sie diese E-Mail annehmen.
+confirm-done-declined = Wir haben bestätigt, dass Sie diese E-Mail ablehnen.
+confirm-done-next =
+    Kehren Sie zu der Seite zurück, auf der Sie zuerst geantwortet haben, und schließen Sie den Vorgang dort vor
+    Fristende ab. Falls sie geschlossen ist, nutzen Sie den Link in der Einladung von { $sender }.
 
 ## The opened mail
 
@@ -302,31 +337,35 @@ outcome-problem = Zustellproblem
 notify-sent = Ihr E-Mail-Einschreiben an { $recipient } ist versiegelt und unterwegs.
 notify-sent-until = Es kann bis { $until } angenommen werden. Sie erfahren, wenn das geschieht oder ausbleibt.
 notify-accepted = { $recipient } hat Ihr E-Mail-Einschreiben angenommen: { $decided }.
-notify-refused = { $recipient } hat Ihr E-Mail-Einschreiben abgelehnt: { $decided }. Niemand kann es mehr öffnen.
+notify-refused = { $recipient } hat Ihr E-Mail-Einschreiben abgelehnt: { $decided }. Es ist nicht mehr abrufbar.
 notify-expired =
-    { $recipient } hat Ihr E-Mail-Einschreiben nicht rechtzeitig angenommen. Die Frist endete: { $until }. Niemand kann
-    es mehr öffnen; Sie können es noch einmal schicken.
+    Für Ihr E-Mail-Einschreiben an { $recipient } wurde keine rechtzeitige Annahme verzeichnet. Die Frist endete:
+    { $until }. Sie können es noch einmal schicken.
 notify-withdrawn =
-    Ihr E-Mail-Einschreiben an { $recipient } wurde zurückgezogen: { $decided }. Niemand kann es mehr öffnen.
+    Ihr E-Mail-Einschreiben an { $recipient } wurde zurückgezogen: { $decided }. Es ist nicht mehr abrufbar.
 notify-undeliverable =
-    Ihr E-Mail-Einschreiben an { $recipient } konnte nicht zugestellt werden und wurde zurückgezogen. Niemand kann es
-    mehr öffnen.
+    Ihr E-Mail-Einschreiben an { $recipient } konnte nicht zugestellt werden und wurde zurückgezogen.
+    Es ist nicht mehr abrufbar.
 notify-reason = Der Mailserver sagte: { $reason }
 notify-check-address = Prüfen Sie die Adresse, und schicken Sie die E-Mail noch einmal.
 notify-certificate-accepted =
-    Der Anhang certificate.pdf beweist es jedem. Bewahren Sie ihn auf. Ihre E-Mail steckt darin: Wer die Datei hat,
+    Der Anhang certificate.pdf ist Ihr Nachweis. Bewahren Sie ihn auf. Ihre E-Mail steckt darin: Wer die Datei hat,
     kann sie lesen.
 notify-certificate-expired =
-    Der Anhang certificate.pdf beweist jedem, dass die E-Mail nicht angenommen wurde. Den Grund beweist er nicht.
-notify-certificate = Der Anhang certificate.pdf beweist es jedem.
+    Der Anhang certificate.pdf beweist, dass keine Annahme verzeichnet wurde. Er beweist weder den Grund noch Versand
+    oder Zugang.
+notify-certificate = Der Anhang certificate.pdf ist Ihr Nachweis.
 notify-certificate-without-mail =
-    Der Anhang certificate.pdf beweist es jedem. Ihre E-Mail steckt nicht darin: Die Datei wäre zu groß für eine
+    Der Anhang certificate.pdf ist Ihr Nachweis. Ihre E-Mail steckt nicht darin: Die Datei wäre zu groß für eine
     E-Mail. Den vollständigen Nachweis bekommen Sie von { $domain }: Fragen Sie nach dem zum Vorgang { $exchange }.
 notify-footer = Diese E-Mail hat eine Maschine geschrieben. Antworten darauf liest niemand.
 notify-subject = { $outcome }: { $subject }
 notify-posting =
-    Der Anhang posting.pdf beweist, wann Sie Ihre E-Mail an { $recipient } eingeliefert haben, auch wenn nie jemand
-    antwortet. Bewahren Sie ihn auf.
+    Der Anhang posting.pdf beweist, wann Ihre signierte E-Mail an { $recipient } spätestens vorlag, auch wenn niemand
+    antwortet. Der Versand ist unsere eigene Angabe. Bewahren Sie die Datei auf.
+notify-content-in-posting =
+    Um den Inhalt zu beweisen, legen Sie ihn zusammen mit posting.pdf oder message.opening aus unserer ersten Nachricht
+    vor.
 notify-posting-later = Der Einlieferungsbeleg verzögert sich und folgt in einer eigenen E-Mail.
 notify-opening-inside =
     Ihre E-Mail steckt in dieser Datei, die damit auch beweist, was Sie geschrieben haben. Wer die Datei hat, kann die
@@ -371,3 +410,6 @@ report-never-arrived = Die Einladung ist nicht angekommen.
 report-may-not-have-arrived = Vielleicht ist die Einladung nie angekommen.
 report-could-not-answer =
     Der Empfänger wollte antworten und konnte es nicht: Ein Zertifikat war widerrufen oder ungültig.
+report-confirmer-failed =
+    { $recipient } wollte Ihr E-Mail-Einschreiben beantworten, aber wir haben die Bestätigung des zweiten Anbieters
+    nicht erhalten. Bleibt es dabei, senden Sie es erneut ohne Bestätigung.

@@ -35,6 +35,7 @@ label-to = To
 label-copy = Copy to
 label-sent = Sent
 label-until = Can be accepted until
+label-number = Mail number
 label-languages = Language
 label-help = Help
 label-privacy = Privacy
@@ -67,8 +68,7 @@ reminder-earlier = Open our earlier mail "{ $subject }" to answer it.
 code-mail-subject = Your code for the mail from { $sender }
 code-mail-code = Your code:
 code-mail-where = Type it on the page that has asked for it:
-code-mail-validity =
-    It is good for 15 minutes, and shows that the certified mail from { $sender } reaches you and nobody else.
+code-mail-validity = The code is valid for 15 minutes, for the certified mail from { $sender }.
 code-mail-warning =
     You did not ask for a code? Then do nothing. Give the code to nobody: with it somebody could accept the mail in
     your name.
@@ -161,6 +161,42 @@ factor-login-invalid =
 factor-login-other-person =
     The account that signed in is not the one that { $sender } named. Nothing was signed. Use the recipient's own
     account, or ask { $sender } to check the details.
+
+## Confirmation by a second provider
+
+confirm-notice = A second provider, { $provider }, will e-mail you to confirm your answer.
+confirm-title = Confirm your answer
+confirm-waiting =
+    Your answer is not confirmed yet. { $provider } has sent an e-mail to { $recipient }. Open the link in it and
+    confirm your answer there. Then return to this page and finish below.
+confirm-again = Send the e-mail again
+confirm-unavailable =
+    { $provider } cannot confirm your answer at the moment, so it has not been recorded. Please try again later. If the
+    deadline is near, contact { $sender }.
+confirm-differs-declined =
+    According to { $provider }, you declined this mail, so it cannot be accepted here. If you want to read it, ask
+    { $sender } to send it again.
+confirm-differs-accepted =
+    According to { $provider }, you accepted this mail, so it cannot be declined here. You can accept it, or let it
+    expire.
+confirm-mail-subject = Confirm your answer to the certified mail from { $sender }
+confirm-why =
+    The provider of { $sender } has asked us, { $provider }, to confirm whether you accept or decline this certified
+    mail. We do not have its content.
+confirm-mail-where = Enter the code on this page:
+confirm-mail-warning =
+    The code is valid for 15 minutes. Do not share the link or the code, even with the sender's provider. If you have
+    not just answered this certified mail, ignore this message.
+confirm-final = Your answer becomes part of the sender's evidence, and cannot be changed.
+confirm-code-label = Code in the e-mail from { $provider }
+confirm-code-old = This code has expired. Request a new e-mail on the page where you answered the certified mail.
+confirm-accept = Accept the mail
+confirm-done-title = One step remains
+confirm-done-accepted = We have confirmed that you accept this mail.
+confirm-done-declined = We have confirmed that you decline this mail.
+confirm-done-next =
+    Return to the page where you first answered, and finish there before the deadline. If you have closed it, use the
+    link in the invitation from { $sender }.
 
 ## The opened mail
 
@@ -266,29 +302,32 @@ outcome-problem = Delivery problem
 notify-sent = Your certified mail to { $recipient } is sealed and on its way.
 notify-sent-until = It can be accepted until { $until }. You will be told when that happens, or that it did not.
 notify-accepted = { $recipient } accepted your certified mail: { $decided }.
-notify-refused = { $recipient } declined your certified mail: { $decided }. Nobody can open it any more.
+notify-refused = { $recipient } declined your certified mail: { $decided }. It can no longer be accepted.
 notify-expired =
-    { $recipient } did not accept your certified mail in time. The deadline was { $until }. Nobody can open the mail
-    any more; you can send it again.
-notify-withdrawn = Your certified mail to { $recipient } was withdrawn: { $decided }. Nobody can open it any more.
+    No acceptance of your certified mail to { $recipient } was recorded in time. The deadline was { $until }. You can
+    send it again.
+notify-withdrawn = Your certified mail to { $recipient } was withdrawn: { $decided }. It can no longer be accepted.
 notify-undeliverable =
-    Your certified mail to { $recipient } could not be delivered, and was withdrawn. Nobody can open it any more.
+    Your certified mail to { $recipient } could not be delivered, and was withdrawn. It can no longer be accepted.
 notify-reason = The mail server said: { $reason }
 notify-check-address = Check the address, and send the mail again.
 notify-certificate-accepted =
-    The attached certificate.pdf proves it to anybody. Keep it. Your mail is inside: whoever has the file can read the
-    mail.
+    The attached certificate.pdf is your evidence of this. Keep it. Your mail is inside: whoever has the file can read
+    the mail.
 notify-certificate-expired =
-    The attached certificate.pdf proves to anybody that the mail was not accepted. It does not prove why.
-notify-certificate = The attached certificate.pdf proves it to anybody.
+    The attached certificate.pdf proves that no acceptance was recorded. It does not prove why, or that the mail was
+    sent or arrived.
+notify-certificate = The attached certificate.pdf is your evidence of this.
 notify-certificate-without-mail =
-    The attached certificate.pdf proves it to anybody. Your mail is not inside, since the file would be too large for a
-    mail. You get the whole certificate from { $domain }: ask for that of exchange { $exchange }.
+    The attached certificate.pdf is your evidence of this. Your mail is not inside, since the file would be too large
+    for a mail. You get the whole certificate from { $domain }: ask for that of exchange { $exchange }.
 notify-footer = This mail was written by a machine. Nobody reads answers to it.
 notify-subject = { $outcome }: { $subject }
 notify-posting =
-    The attached posting.pdf proves when you posted your mail to { $recipient }, even if nobody ever answers it. Keep
-    it.
+    The attached posting.pdf proves by when your signed mail to { $recipient } existed, even if nobody answers it. That
+    we sent it is our own statement. Keep the file.
+notify-content-in-posting =
+    To prove what you wrote, present it together with posting.pdf or message.opening from our first notification.
 notify-posting-later = The proof of posting is delayed, and follows in a mail of its own.
 notify-opening-inside =
     Your mail is inside that file, so it also proves what you wrote. Whoever has the file can read the mail.
@@ -327,3 +366,6 @@ report-still-open = Your mail stays open, and can be accepted until { $until }.
 report-never-arrived = The invitation did not arrive.
 report-may-not-have-arrived = The invitation may never have arrived.
 report-could-not-answer = The recipient tried to answer, and could not: a certificate was revoked or no longer valid.
+report-confirmer-failed =
+    { $recipient } tried to answer your certified mail, but we could not obtain the second provider's confirmation. If
+    this continues, send the mail again without a confirmation.

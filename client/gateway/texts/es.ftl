@@ -35,6 +35,7 @@ label-to = Para
 label-copy = Copia a
 label-sent = Enviado
 label-until = Se puede aceptar hasta
+label-number = Número de envío
 label-languages = Idioma
 label-help = Ayuda
 label-privacy = Privacidad
@@ -66,8 +67,7 @@ reminder-earlier = Para responder, abra nuestro mensaje anterior «{ $subject }�
 code-mail-subject = Su código para el correo de { $sender }
 code-mail-code = Su código:
 code-mail-where = Escríbalo en la página que lo ha pedido:
-code-mail-validity =
-    Es válido durante 15 minutos y demuestra que el correo certificado de { $sender } le llega a usted y a nadie más.
+code-mail-validity = El código es válido durante 15 minutos, para el correo certificado de { $sender }.
 code-mail-warning =
     ¿No ha pedido un código? Entonces no haga nada. No se lo dé a nadie: con él alguien podría aceptar el correo en su
     nombre.
@@ -160,6 +160,40 @@ factor-login-invalid =
 factor-login-other-person =
     La cuenta utilizada no es la que indicó { $sender }. No se ha firmado nada. Use la cuenta del destinatario o pida a
     { $sender } que revise los datos.
+confirm-notice = Un segundo proveedor, { $provider }, le pedirá por correo que confirme su respuesta.
+confirm-title = Confirme su respuesta
+confirm-waiting =
+    Su respuesta aún no está confirmada. { $provider } ha enviado un correo a { $recipient }. Abra el enlace que
+    contiene y confirme allí su respuesta. Después vuelva a esta página para terminar.
+confirm-again = Reenviar el correo
+confirm-unavailable =
+    { $provider } no puede confirmar su respuesta en este momento, por lo que no se ha registrado. Inténtelo más tarde.
+    Si el plazo está por vencer, contacte con { $sender }.
+confirm-differs-declined =
+    Según { $provider }, usted rechazó este correo, por lo que no puede aceptarse aquí. Si desea leerlo, pida a
+    { $sender } que lo envíe de nuevo.
+confirm-differs-accepted =
+    Según { $provider }, usted aceptó este correo, por lo que no puede rechazarse aquí. Puede aceptarlo o dejar que
+    venza.
+confirm-mail-subject = Confirme su respuesta al correo certificado de { $sender }
+confirm-why =
+    El proveedor de { $sender } nos ha pedido a nosotros, { $provider }, que confirmemos si usted acepta o rechaza este
+    correo certificado. No tenemos su contenido.
+confirm-mail-where = Introduzca el código en esta página:
+confirm-mail-warning =
+    El código es válido durante 15 minutos. No comparta el enlace ni el código, ni siquiera con el proveedor del
+    remitente. Si no acaba de responder a este correo certificado, ignore este mensaje.
+confirm-final = Su respuesta formará parte de la prueba del remitente y no podrá modificarse.
+confirm-code-label = Código del correo de { $provider }
+confirm-code-old =
+    Este código ha caducado. Solicite un nuevo correo en la página en la que respondió al correo certificado.
+confirm-accept = Aceptar el correo
+confirm-done-title = Queda un paso
+confirm-done-accepted = Hemos confirmado que usted acepta este correo.
+confirm-done-declined = Hemos confirmado que usted rechaza este correo.
+confirm-done-next =
+    Vuelva a la página en la que respondió primero y termine allí antes del plazo. Si la ha cerrado, use el enlace de la
+    invitación de { $sender }.
 
 ## The opened mail
 
@@ -264,28 +298,32 @@ outcome-problem = Problema de entrega
 notify-sent = Su correo certificado a { $recipient } está sellado y en camino.
 notify-sent-until = Se puede aceptar hasta el { $until }. Le avisaremos cuando ocurra, o si no ocurre.
 notify-accepted = { $recipient } ha aceptado su correo certificado: { $decided }.
-notify-refused = { $recipient } ha rechazado su correo certificado: { $decided }. Ya nadie puede abrirlo.
+notify-refused = { $recipient } ha rechazado su correo certificado: { $decided }. Ya no puede aceptarse.
 notify-expired =
-    { $recipient } no aceptó a tiempo su correo certificado. El plazo terminó el { $until }. Ya nadie puede abrirlo;
-    puede enviarlo de nuevo.
-notify-withdrawn = Su correo certificado a { $recipient } fue retirado: { $decided }. Ya nadie puede abrirlo.
+    No se registró a tiempo ninguna aceptación de su correo certificado a { $recipient }. El plazo terminó el
+    { $until }. Puede enviarlo de nuevo.
+notify-withdrawn = Su correo certificado a { $recipient } fue retirado: { $decided }. Ya no puede aceptarse.
 notify-undeliverable =
-    Su correo certificado a { $recipient } no se pudo entregar y fue retirado. Ya nadie puede abrirlo.
+    Su correo certificado a { $recipient } no se pudo entregar y fue retirado. Ya no puede aceptarse.
 notify-reason = El servidor de correo respondió: { $reason }
 notify-check-address = Compruebe la dirección y envíe el correo de nuevo.
 notify-certificate-accepted =
-    El adjunto certificate.pdf lo prueba ante cualquiera. Consérvelo. Contiene su correo: quien tenga el archivo puede
+    El adjunto certificate.pdf lo acredita. Consérvelo. Contiene su correo: quien tenga el archivo puede
     leerlo.
 notify-certificate-expired =
-    El adjunto certificate.pdf prueba ante cualquiera que el correo no fue aceptado. No prueba el motivo.
-notify-certificate = El adjunto certificate.pdf lo prueba ante cualquiera.
+    El adjunto certificate.pdf prueba que no se registró ninguna aceptación. No prueba el motivo, ni el envío o la
+    llegada.
+notify-certificate = El adjunto certificate.pdf lo acredita.
 notify-certificate-without-mail =
-    El adjunto certificate.pdf lo prueba ante cualquiera. No contiene su correo, porque el archivo sería demasiado
+    El adjunto certificate.pdf lo acredita. No contiene su correo, porque el archivo sería demasiado
     grande. Puede obtener el certificado completo de { $domain }: pida el del intercambio { $exchange }.
 notify-footer = Este mensaje lo ha escrito una máquina. Nadie lee las respuestas.
 notify-subject = { $outcome }: { $subject }
 notify-posting =
-    El adjunto posting.pdf prueba cuándo envió su correo a { $recipient }, aunque nadie llegue a responder. Consérvelo.
+    El adjunto posting.pdf prueba en qué fecha existía su correo firmado a { $recipient }, aunque nadie responda. El
+    envío es una declaración nuestra. Conserve el archivo.
+notify-content-in-posting =
+    Para probar el contenido, preséntelo junto con posting.pdf o message.opening de nuestra primera notificación.
 notify-posting-later = La prueba de envío se ha retrasado y llegará en otro mensaje.
 notify-opening-inside =
     El archivo contiene su correo, de modo que también prueba lo que escribió. Quien tenga el archivo puede leerlo.
@@ -327,3 +365,6 @@ report-never-arrived = La invitación no llegó.
 report-may-not-have-arrived = Puede que la invitación no llegara nunca.
 report-could-not-answer =
     El destinatario intentó responder y no pudo: un certificado estaba revocado o ya no era válido.
+report-confirmer-failed =
+    { $recipient } intentó responder a su correo certificado, pero no obtuvimos la confirmación del segundo proveedor.
+    Si el problema continúa, envíelo de nuevo sin confirmación.

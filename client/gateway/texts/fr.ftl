@@ -35,6 +35,7 @@ label-to = À
 label-copy = Copie à
 label-sent = Envoyé le
 label-until = À accepter avant le
+label-number = Numéro de l'envoi
 label-languages = Langue
 label-help = Aide
 label-privacy = Confidentialité
@@ -69,7 +70,7 @@ reminder-earlier = Pour y répondre, ouvrez notre message précédent « { $sub
 code-mail-subject = Votre code pour le courrier de { $sender }
 code-mail-code = Votre code :
 code-mail-where = Saisissez-le sur la page qui l'a demandé :
-code-mail-validity = Il est valable 15 minutes et montre que le recommandé de { $sender } vous parvient, à vous seul.
+code-mail-validity = Le code est valable 15 minutes, pour le recommandé de { $sender }.
 code-mail-warning =
     Vous n'avez pas demandé de code ? Ne faites rien. Ne le donnez à personne : il permettrait d'accepter le courrier
     en votre nom.
@@ -168,6 +169,39 @@ factor-login-invalid =
 factor-login-other-person =
     Le compte utilisé n'est pas celui indiqué par { $sender }. Rien n'a été signé. Utilisez le compte du destinataire,
     ou demandez à { $sender } de vérifier les informations.
+confirm-notice = Un second prestataire, { $provider }, vous demandera par e-mail de confirmer votre réponse.
+confirm-title = Confirmez votre réponse
+confirm-waiting =
+    Votre réponse n'est pas encore confirmée. { $provider } a envoyé un e-mail à { $recipient }. Ouvrez le lien qu'il
+    contient et confirmez-y votre réponse. Revenez ensuite sur cette page pour terminer.
+confirm-again = Renvoyer l'e-mail
+confirm-unavailable =
+    { $provider } ne peut pas confirmer votre réponse pour le moment ; elle n'a donc pas été enregistrée. Veuillez
+    réessayer plus tard. Si l'échéance est proche, contactez { $sender }.
+confirm-differs-declined =
+    Selon { $provider }, vous avez refusé ce courrier ; il ne peut donc pas être accepté ici. Pour le lire, demandez à
+    { $sender } de le renvoyer.
+confirm-differs-accepted =
+    Selon { $provider }, vous avez accepté ce courrier ; il ne peut donc pas être refusé ici. Vous pouvez l'accepter ou
+    le laisser expirer.
+confirm-mail-subject = Confirmez votre réponse au recommandé de { $sender }
+confirm-why =
+    Le prestataire de { $sender } nous a demandé, à nous { $provider }, de confirmer si vous acceptez ou refusez ce
+    recommandé. Nous n'en avons pas le contenu.
+confirm-mail-where = Saisissez le code sur cette page :
+confirm-mail-warning =
+    Le code est valable 15 minutes. Ne communiquez ni le lien ni le code, même au prestataire de l'expéditeur. Si vous
+    ne venez pas de répondre à ce recommandé, ignorez ce message.
+confirm-final = Votre réponse fera partie de la preuve de l'expéditeur et ne pourra pas être modifiée.
+confirm-code-label = Code figurant dans l'e-mail de { $provider }
+confirm-code-old = Ce code a expiré. Demandez un nouvel e-mail sur la page où vous avez répondu au recommandé.
+confirm-accept = Accepter le courrier
+confirm-done-title = Il reste une étape
+confirm-done-accepted = Nous avons confirmé que vous acceptez ce courrier.
+confirm-done-declined = Nous avons confirmé que vous refusez ce courrier.
+confirm-done-next =
+    Retournez sur la page où vous avez d'abord répondu et terminez-y avant l'échéance. Si vous l'avez fermée, utilisez
+    le lien de l'invitation de { $sender }.
 
 ## The opened mail
 
@@ -280,31 +314,33 @@ notify-sent = Votre recommandé pour { $recipient } est scellé et en route.
 notify-sent-until =
     Il peut être accepté jusqu'au { $until }. Vous serez informé de son acceptation, ou de l'absence d'acceptation.
 notify-accepted = { $recipient } a accepté votre recommandé : { $decided }.
-notify-refused = { $recipient } a refusé votre recommandé : { $decided }. Personne ne peut plus l'ouvrir.
+notify-refused = { $recipient } a refusé votre recommandé : { $decided }. Il ne peut plus être accepté.
 notify-expired =
-    { $recipient } n'a pas accepté votre recommandé à temps. Le délai a pris fin le { $until }. Personne ne peut plus
-    l'ouvrir ; vous pouvez le renvoyer.
-notify-withdrawn = Votre recommandé pour { $recipient } a été retiré : { $decided }. Personne ne peut plus l'ouvrir.
+    Aucune acceptation de votre recommandé pour { $recipient } n'a été enregistrée à temps. Le délai a pris fin le
+    { $until }. Vous pouvez le renvoyer.
+notify-withdrawn = Votre recommandé pour { $recipient } a été retiré : { $decided }. Il ne peut plus être accepté.
 notify-undeliverable =
-    Votre recommandé pour { $recipient } n'a pas pu être distribué et a été retiré. Personne ne peut plus l'ouvrir.
+    Votre recommandé pour { $recipient } n'a pas pu être distribué et a été retiré. Il ne peut plus être accepté.
 notify-reason = Le serveur de messagerie a répondu : { $reason }
 notify-check-address = Vérifiez l'adresse et renvoyez le courrier.
 notify-certificate-accepted =
-    La pièce jointe certificate.pdf le prouve à quiconque. Conservez-la. Elle contient votre courrier : quiconque
+    La pièce jointe certificate.pdf l'atteste. Conservez-la. Elle contient votre courrier : quiconque
     possède le fichier peut le lire.
 notify-certificate-expired =
-    La pièce jointe certificate.pdf prouve à quiconque que le courrier n'a pas été accepté. Elle n'en prouve pas la
-    raison.
-notify-certificate = La pièce jointe certificate.pdf le prouve à quiconque.
+    La pièce jointe certificate.pdf prouve qu'aucune acceptation n'a été enregistrée. Elle ne prouve ni le motif, ni
+    l'envoi, ni l'arrivée.
+notify-certificate = La pièce jointe certificate.pdf l'atteste.
 notify-certificate-without-mail =
-    La pièce jointe certificate.pdf le prouve à quiconque. Elle ne contient pas votre courrier, car le fichier serait
+    La pièce jointe certificate.pdf l'atteste. Elle ne contient pas votre courrier, car le fichier serait
     trop volumineux. Vous obtenez l'attestation complète auprès de { $domain } : demandez celle de l'échange
     { $exchange }.
 notify-footer = Ce message a été écrit par une machine. Personne ne lit les réponses.
 notify-subject = { $outcome } : { $subject }
 notify-posting =
-    La pièce jointe posting.pdf prouve quand vous avez déposé votre courrier pour { $recipient }, même si personne n'y
-    répond. Conservez-la.
+    La pièce jointe posting.pdf prouve à quelle date votre courrier signé pour { $recipient } existait, même si personne
+    n'y répond. Son envoi relève de notre propre déclaration. Conservez le fichier.
+notify-content-in-posting =
+    Pour prouver le contenu, présentez-la avec posting.pdf ou message.opening de notre première notification.
 notify-posting-later = La preuve de dépôt est retardée et suivra dans un autre message.
 notify-opening-inside =
     Ce fichier contient votre courrier et prouve donc aussi ce que vous avez écrit. Quiconque possède le fichier peut
@@ -348,3 +384,6 @@ report-never-arrived = L'invitation n'est pas arrivée.
 report-may-not-have-arrived = L'invitation n'est peut-être jamais arrivée.
 report-could-not-answer =
     Le destinataire a tenté de répondre, sans succès : un certificat était révoqué ou n'était plus valable.
+report-confirmer-failed =
+    { $recipient } a tenté de répondre à votre recommandé, mais nous n'avons pas obtenu la confirmation du second
+    prestataire. Si cela persiste, renvoyez-le sans confirmation.

@@ -35,6 +35,7 @@ label-to = A
 label-copy = Copia a
 label-sent = Inviata
 label-until = Si può accettare fino al
+label-number = Numero dell'invio
 label-languages = Lingua
 label-help = Assistenza
 label-privacy = Privacy
@@ -67,8 +68,7 @@ reminder-earlier = Per rispondere, apra la nostra e-mail precedente «{ $subject
 code-mail-subject = Il Suo codice per il messaggio di { $sender }
 code-mail-code = Il Suo codice:
 code-mail-where = Lo inserisca nella pagina che lo ha chiesto:
-code-mail-validity =
-    Vale 15 minuti e garantisce che la raccomandata elettronica di { $sender } raggiunga Lei e nessun altro.
+code-mail-validity = Il codice è valido per 15 minuti, per l'e-mail raccomandata di { $sender }.
 code-mail-warning =
     Non ha chiesto un codice? Allora non deve fare nulla. Non dia il codice a nessuno: con questo qualcuno potrebbe
     accettare il messaggio a Suo nome.
@@ -170,6 +170,39 @@ factor-login-invalid =
 factor-login-other-person =
     L'account usato non è quello indicato da { $sender }. Nulla è stato firmato. Usi l'account del destinatario, oppure
     chieda a { $sender } di controllare i dati.
+confirm-notice = Un secondo fornitore, { $provider }, Le chiederà per e-mail di confermare la risposta.
+confirm-title = Confermi la Sua risposta
+confirm-waiting =
+    La Sua risposta non è ancora confermata. { $provider } ha inviato un'e-mail a { $recipient }. Apra il link che
+    contiene e confermi lì la risposta. Poi torni su questa pagina per concludere.
+confirm-again = Invia di nuovo l'e-mail
+confirm-unavailable =
+    Al momento { $provider } non può confermare la Sua risposta, che quindi non è stata registrata. Riprovi più tardi.
+    Se la scadenza è vicina, contatti { $sender }.
+confirm-differs-declined =
+    Secondo { $provider } Lei ha rifiutato questa e-mail, che quindi non può essere accettata qui. Se desidera leggerla,
+    chieda a { $sender } di inviarla di nuovo.
+confirm-differs-accepted =
+    Secondo { $provider } Lei ha accettato questa e-mail, che quindi non può essere rifiutata qui. Può accettarla o
+    lasciarla scadere.
+confirm-mail-subject = Confermi la risposta all'e-mail raccomandata di { $sender }
+confirm-why =
+    Il fornitore di { $sender } ha chiesto a noi, { $provider }, di confermare se Lei accetta o rifiuta questa e-mail
+    raccomandata. Non ne abbiamo il contenuto.
+confirm-mail-where = Inserisca il codice su questa pagina:
+confirm-mail-warning =
+    Il codice è valido per 15 minuti. Non comunichi il link o il codice, nemmeno al fornitore del mittente. Se non ha
+    appena risposto a questa raccomandata, ignori questo messaggio.
+confirm-final = La Sua risposta farà parte della prova del mittente e non potrà essere modificata.
+confirm-code-label = Codice nell'e-mail di { $provider }
+confirm-code-old = Questo codice è scaduto. Richieda una nuova e-mail sulla pagina in cui ha risposto alla raccomandata.
+confirm-accept = Accetta l'e-mail
+confirm-done-title = Manca un ultimo passo
+confirm-done-accepted = Abbiamo confermato che Lei accetta questa e-mail.
+confirm-done-declined = Abbiamo confermato che Lei rifiuta questa e-mail.
+confirm-done-next =
+    Torni alla pagina in cui ha risposto la prima volta e concluda lì prima della scadenza. Se l'ha chiusa, usi il link
+    nell'invito di { $sender }.
 
 ## The opened mail
 
@@ -274,29 +307,32 @@ outcome-problem = Problema di consegna
 notify-sent = La Sua e-mail raccomandata a { $recipient } è sigillata e in viaggio.
 notify-sent-until = Può essere accettata fino a { $until }. Riceverà un avviso quando accadrà, o se non accadrà.
 notify-accepted = { $recipient } ha accettato la Sua e-mail raccomandata: { $decided }.
-notify-refused = { $recipient } ha rifiutato la Sua e-mail raccomandata: { $decided }. Nessuno può più aprirla.
+notify-refused = { $recipient } ha rifiutato la Sua e-mail raccomandata: { $decided }. Non è più accettabile.
 notify-expired =
-    { $recipient } non ha accettato in tempo la Sua e-mail raccomandata. La scadenza era { $until }. Nessuno può più
-    aprirla; può inviarla di nuovo.
-notify-withdrawn = La Sua e-mail raccomandata a { $recipient } è stata ritirata: { $decided }. Nessuno può più aprirla.
+    Non è stata registrata in tempo alcuna accettazione della Sua e-mail raccomandata a { $recipient }. La scadenza era
+    { $until }. Può inviarla di nuovo.
+notify-withdrawn = La Sua e-mail raccomandata a { $recipient } è stata ritirata: { $decided }. Non è più accettabile.
 notify-undeliverable =
-    Non è stato possibile consegnare la Sua e-mail raccomandata a { $recipient }, che è stata ritirata. Nessuno può più
-    aprirla.
+    Non è stato possibile consegnare la Sua e-mail raccomandata a { $recipient }, che è stata ritirata.
+    Non è più accettabile.
 notify-reason = Il server di posta ha detto: { $reason }
 notify-check-address = Controlli l'indirizzo e invii di nuovo l'e-mail.
 notify-certificate-accepted =
-    L'allegato certificate.pdf lo prova a chiunque. Lo conservi. Contiene la Sua e-mail: chi ha il file può leggerla.
+    L'allegato certificate.pdf lo documenta. Lo conservi. Contiene la Sua e-mail: chi ha il file può leggerla.
 notify-certificate-expired =
-    L'allegato certificate.pdf prova a chiunque che l'e-mail non è stata accettata. Non ne prova il motivo.
-notify-certificate = L'allegato certificate.pdf lo prova a chiunque.
+    L'allegato certificate.pdf prova che non è stata registrata alcuna accettazione. Non prova il motivo, né la
+    spedizione o l'arrivo.
+notify-certificate = L'allegato certificate.pdf lo documenta.
 notify-certificate-without-mail =
-    L'allegato certificate.pdf lo prova a chiunque. Non contiene la Sua e-mail, perché il file sarebbe troppo grande
+    L'allegato certificate.pdf lo documenta. Non contiene la Sua e-mail, perché il file sarebbe troppo grande
     per una e-mail. Il certificato completo si riceve da { $domain }: chieda quello dello scambio { $exchange }.
 notify-footer = Questa e-mail è stata scritta da una macchina. Nessuno legge le risposte.
 notify-subject = { $outcome }: { $subject }
 notify-posting =
-    L'allegato posting.pdf prova quando ha inviato la Sua e-mail a { $recipient }, anche se nessuno risponderà. Lo
-    conservi.
+    L'allegato posting.pdf prova entro quando esisteva la Sua e-mail firmata per { $recipient }, anche se nessuno
+    risponde. La spedizione è una nostra dichiarazione. Conservi il file.
+notify-content-in-posting =
+    Per provare il contenuto, lo presenti insieme a posting.pdf o message.opening della nostra prima notifica.
 notify-posting-later = La prova di invio è in ritardo e seguirà in un'altra e-mail.
 notify-opening-inside =
     Il file contiene la Sua e-mail e prova quindi anche che cosa ha scritto. Chi ha il file può leggerla.
@@ -338,3 +374,6 @@ report-never-arrived = L'invito non è arrivato.
 report-may-not-have-arrived = L'invito potrebbe non essere mai arrivato.
 report-could-not-answer =
     Il destinatario ha provato a rispondere senza riuscirci: un certificato era revocato o non valido.
+report-confirmer-failed =
+    { $recipient } ha provato a rispondere alla Sua e-mail raccomandata, ma non abbiamo ottenuto la conferma del secondo
+    fornitore. Se il problema persiste, la invii di nuovo senza conferma.

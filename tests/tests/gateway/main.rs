@@ -12,6 +12,7 @@
 mod answered;
 mod browser;
 mod checked;
+mod confirmed;
 mod customers;
 mod evidence;
 mod gateway;

@@ -83,6 +83,10 @@ pub(super) struct NewMail {
     /// A second factor.
     #[schema(value_type = SecondFactorRequest, required = false)]
     factor: Option<SecondFactorRequest>,
+    /// The name of a second provider that has to confirm the recipient's answer, or `none`. For `waive`, it counts as
+    /// a second factor.
+    #[schema(example = "none")]
+    confirmer: Option<String>,
     /// What to give up if the mail has a second factor and the recipient has a card (a public key): `card` or `factor`.
     /// Without this, such a mail is refused.
     #[schema(value_type = Option<String>, example = "card")]
@@ -136,6 +140,7 @@ impl NewMail {
             days: self.days,
             reminders: self.reminders.take(),
             factor: self.factor.take().map(SecondFactorRequest::into_factor).transpose()?,
+            confirmer: self.confirmer.take(),
             waive: self.waive,
             notify: self.notify,
             reference: self.reference.take(),

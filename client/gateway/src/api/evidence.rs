@@ -76,7 +76,7 @@ pub(super) async fn sealed(
 
 /// Fetch the proof of posting
 ///
-/// The cluster's proof of when the mail was posted, whatever its verdict. It is available once `posted` is set, usually
+/// The cluster's proof of when the mail existed, whatever its verdict. It is available once `posted` is set, usually
 /// within a second.
 #[utoipa::path(get, path = "/v1/mails/{id}/posting", operation_id = "get_posting", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),

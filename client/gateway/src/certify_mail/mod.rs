@@ -10,8 +10,10 @@
 //!   identical mails that were sent on purpose remain two.
 //! - When a mail is returned, its sealed part, its opening, its link and its tasks are stored and synced.
 //! - Header fields with options, which may hold a passphrase, are in neither the sealed mail nor the opening.
-//! - The terms of a mail with a second factor name a one-time key, so no other certificate for the address can sign.
+//! - The terms of a mail with a second factor or a confirmer name a one-time key, so no other certificate for the
+//!   address can sign.
 
+mod confirmation;
 pub(crate) mod mail_header;
 mod rejection;
 mod sender_options;
@@ -127,6 +129,8 @@ struct Plan {
     lifetime: Span,
     options: MailOptions,
     card: Option<Card>,
+    /// `None` if any will do.
+    cluster: Option<String>,
 }
 
 async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, SubmissionRejection> {
@@ -139,7 +143,7 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, S
         reply_to: examined.reply_to.as_ref().map(Address::to_string),
         ..resolved.options
     };
-    let needs_factor = options.factor.is_some() || resolved.missing_factor.is_some();
+    let needs_factor = options.needs_one_time_key() || resolved.missing_factor.is_some();
     let card = match resolved.waive {
         Some(WaivedAuthFactor::Card) if needs_factor => None,
         _ => {
@@ -147,18 +151,27 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, S
         }
     };
     match (&card, resolved.waive, resolved.missing_factor) {
-        (Some(_), Some(WaivedAuthFactor::Factor), _) => options.factor = None,
+        (Some(_), Some(WaivedAuthFactor::Factor), _) => (options.factor, options.confirmer) = (None, None),
         (Some(_), ..) if needs_factor => {
+            let check = if options.confirmer.is_some() {
+                "confirmation and any second factor"
+            } else {
+                "second factor"
+            };
             return Err(sender_options::WAIVE.refuse(format!(
-                "{recipient} has their own key, and could accept the mail without the second factor that you \
-                 require. Set this option to `card` to ignore that key and require the second factor on \
-                 our web page, or to `factor` to drop the second factor and encrypt the mail to that key"
+                "{recipient} has their own key, and could accept the mail without the {check} that you \
+                 require. Set this option to `card` to ignore that key and require the {check} on \
+                 our web page, or to `factor` to drop the {check} and encrypt the mail to that key"
             )));
         }
         (None, _, Some(refusal)) => return Err(refusal),
         _ => {}
     }
-    Ok(Plan { lifetime: resolved.lifetime, options, card })
+    let cluster = match &options.confirmer {
+        Some(name) => Some(confirmation::cluster(gateway, name, &examined.sender, recipient).await?),
+        None => None,
+    };
+    Ok(Plan { lifetime: resolved.lifetime, options, card, cluster })
 }
 
 /// The recipient's card, if a cluster trusts it; `None` if the recipient has none.
@@ -193,7 +206,7 @@ async fn signer(
     trust: &Trust,
 ) -> anyhow::Result<(Signer, Option<Vec<u8>>)> {
     let encrypted = |identity: &Identity| gateway.vault.encrypt(identity.to_secret_text()?.as_bytes());
-    if plan.options.factor.is_some() {
+    if plan.options.needs_one_time_key() {
         let identity = Identity::generate(recipient.clone());
         return Ok((Signer::OneTimeKey(identity.key_id()), Some(encrypted(&identity)?)));
     }
@@ -217,7 +230,8 @@ async fn seal(
     plan: Plan,
 ) -> Result<(Mail, Option<Vec<u8>>), SubmissionRejection> {
     let ValidatedMail { sender, recipient, draft, language, subject, message_id, fingerprint, .. } = examined;
-    let cluster = gateway.clusters.choose()?;
+    let cluster =
+        plan.cluster.as_ref().map_or_else(|| gateway.clusters.choose(), |name| gateway.clusters.get(name))?;
     let identity =
         gateway.customers.identity(&sender).await.context("cannot get the sender's key and certificate")?;
     // As it stands in the identity, which may have other capital letters.

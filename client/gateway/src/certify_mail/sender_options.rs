@@ -30,6 +30,8 @@ pub struct RequestedOptions {
     pub reminders: Option<Vec<DelayAfterSubmission>>,
     /// The second factor. If the passphrase is empty, the gateway generates one.
     pub factor: Option<SecondFactor>,
+    /// The name of the confirming provider, or `none`.
+    pub confirmer: Option<String>,
     /// Which to give up if the mail has a second factor and its recipient has a card.
     pub waive: Option<WaivedAuthFactor>,
     /// Whether the sender gets notifications by mail.
@@ -46,7 +48,7 @@ pub struct RequestedOptions {
 pub enum WaivedAuthFactor {
     /// The mail is sealed to a one-time key, and opens on this gateway's pages.
     Card,
-    /// The mail is sealed to the card, without a second factor.
+    /// The mail is sealed to the card, without a second factor or a confirmation.
     Factor,
 }
 
@@ -66,10 +68,13 @@ const PASSPHRASE: MailOptionName =
 const SMS: MailOptionName = MailOptionName { header: "Fairpost-SMS", field: "factor.sms" };
 const OIDC: MailOptionName = MailOptionName { header: "Fairpost-OIDC", field: "factor.oidc" };
 pub(super) const WAIVE: MailOptionName = MailOptionName { header: "Fairpost-Waive", field: "waive" };
+pub(super) const CONFIRMER: MailOptionName =
+    MailOptionName { header: "Fairpost-Confirmer", field: "confirmer" };
 const NOTIFY: MailOptionName = MailOptionName { header: "Fairpost-Notify", field: "notify" };
 const REFERENCE: MailOptionName = MailOptionName { header: "Fairpost-Reference", field: "reference" };
 const METADATA: MailOptionName = MailOptionName { header: "metadata", field: "metadata" };
-const HEADERS: [MailOptionName; 8] = [DAYS, REMINDERS, PASSPHRASE, SMS, OIDC, WAIVE, NOTIFY, REFERENCE];
+const HEADERS: [MailOptionName; 9] =
+    [DAYS, REMINDERS, PASSPHRASE, SMS, OIDC, WAIVE, NOTIFY, REFERENCE, CONFIRMER];
 
 impl MailOptionName {
     /// The problem goes back to the sender and into Postfix's log, so it never quotes a secret.
@@ -143,6 +148,7 @@ impl RequestedOptions {
                     .ok_or("write the value as NAME; claim=value; claim=value")?;
                 self.factor.get_or_insert(SecondFactor::Oidc { provider, claims });
             }
+            (CONFIRMER, _) => _ = self.confirmer.get_or_insert_with(|| value.to_owned()),
             (WAIVE, "card") => _ = self.waive.get_or_insert(WaivedAuthFactor::Card),
             (WAIVE, "factor") => _ = self.waive.get_or_insert(WaivedAuthFactor::Factor),
             (WAIVE, _) => {
@@ -215,11 +221,32 @@ impl RequestedOptions {
                  with values of at most {MAX_METADATA_VALUE_CHARS}"
             )));
         }
+        let confirmer =
+            self.confirmer.or_else(|| config.setting(sender, |profile| profile.confirmer.clone()));
+        let confirmer = confirmer.filter(|name| !name.eq_ignore_ascii_case("none"));
+        let confirmer = confirmer.map(|name| check_confirmer(&name, config)).transpose()?;
         let (reference, metadata) = (self.reference, self.metadata);
-        let options =
-            MailOptions { reminders, factor, is_silent, reference, metadata, ..MailOptions::default() };
+        let options = MailOptions {
+            reminders,
+            factor,
+            confirmer,
+            is_silent,
+            reference,
+            metadata,
+            ..MailOptions::default()
+        };
         Ok(ResolvedMailOptions { lifetime, waive: self.waive, options, missing_factor })
     }
+}
+
+fn check_confirmer(name: &str, config: &Config) -> Result<String, SubmissionRejection> {
+    if config.pickup_url().is_none() {
+        return Err(CONFIRMER.refuse("a confirmation requires pickup pages, and this provider has none"));
+    }
+    config.confirmers.keys().find(|known| known.eq_ignore_ascii_case(name)).cloned().ok_or_else(|| {
+        let known = config.confirmers.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
+        CONFIRMER.refuse(format!("the value must be none, or one of the confirming providers: [{known}]"))
+    })
 }
 
 fn default_factor(config: &Config, sender: &Address) -> Option<SecondFactor> {

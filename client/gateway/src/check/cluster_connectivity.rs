@@ -16,7 +16,7 @@ use crate::user_certificate_ca::{self, CertifiedUserGroup};
 const ELSEWHERE: &str = "elsewhere.invalid";
 
 pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
-    let mut checks = Vec::new();
+    let (mut checks, mut trusts) = (Vec::new(), Vec::new());
     for cluster in &config.clusters {
         let check = Check { name: "cluster", subject: &cluster.name };
         let trust = match trust::load(&cluster.trust) {
@@ -33,7 +33,9 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
             user_certificate_ca::all(config)
                 .map(|(certified, folder)| believes(config, &cluster.name, &trust, certified, folder)),
         );
+        trusts.push(trust);
     }
+    checks.extend(super::confirmation::look(config, &trusts, patience).await);
     checks
 }
 
@@ -77,6 +79,9 @@ fn believes(
     let at = |domain: &str| user_certificate_ca::is_believed(domain, folder, trust, fairpost::now());
     let refused = config.customers.iter().find_map(|domain| at(domain).err());
     match (certified, refused, at(ELSEWHERE).is_ok()) {
+        (_, Some(error), _) if error.is::<fairpost::ca::Error>() => {
+            check.fails(format!("{key}: {error}"), "this CA can't issue certificates: check its directory, or its HSM")
+        }
         (_, Some(error), _) => check.fails(
             format!("{key}: {error:#}"),
             "the cluster trusts only its own list of CAs, each for its domains: ask its operators to add this CA \

@@ -19,6 +19,7 @@
 
 mod bucket;
 mod cluster_connectivity;
+mod confirmation;
 mod database;
 mod files;
 mod milters;

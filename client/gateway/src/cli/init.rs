@@ -6,11 +6,12 @@ use clap::Args;
 use fairpost_gateway::init::{self, InitOptions};
 
 use super::Exit;
+use super::ca::HsmArgs;
 use super::output::print;
 
 /// Create keys and a configuration for a domain, and print the Postfix lines and DNS records.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  fairpost-gateway init --trust cluster.trust --ca ca example.org\n\n\
+#[command(after_help = "Example:\n  fairpost-gateway init --trust cluster.trust example.org\n\n\
                         It overwrites nothing, and leaves Postfix as it is: it writes a script, install.sh, that \
                         configures Postfix.")]
 pub(super) struct Init {
@@ -19,9 +20,15 @@ pub(super) struct Init {
     /// The cluster's trust file.
     #[arg(long, value_name = "FILE")]
     trust: PathBuf,
-    /// The directory of a CA that the cluster trusts [default: a new CA, which its operators have to add].
+    /// The directory of the CA for customers, which the cluster trusts [default: a new CA that is restricted to the
+    /// domain, and that the cluster's operators have to add].
     #[arg(long, value_name = "DIR")]
     ca: Option<PathBuf>,
+    /// The directory of the CA for recipients [default: that of --ca, or else a second new CA].
+    #[arg(long, value_name = "DIR")]
+    recipient_ca: Option<PathBuf>,
+    #[command(flatten)]
+    hsm: HsmArgs,
     /// Where keys and configuration go.
     #[arg(long, value_name = "DIR", default_value = "/etc/fairpost-gateway")]
     dir: PathBuf,
@@ -35,11 +42,13 @@ pub(super) struct Init {
 
 impl Init {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        let Self { domain, trust, ca, dir, data, recovery_out } = self;
+        let Self { domain, trust, ca, recipient_ca, hsm, dir, data, recovery_out } = self;
         print(&init::run(&InitOptions {
             domain,
             trust,
             ca,
+            recipient_ca,
+            hsm: hsm.token(),
             directory: dir,
             data,
             recovery_key: recovery_out,

@@ -2,6 +2,7 @@
 
 mod api_key;
 mod backup;
+mod ca;
 mod check;
 mod completions_and_man;
 mod customer;
@@ -45,6 +46,7 @@ pub(crate) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     Init(init::Init),
+    Ca(ca::NewCa),
     Run(run::Run),
     Check(check::Check),
     Demo(demo::Demo),
@@ -110,6 +112,7 @@ pub(crate) fn main() -> ExitCode {
     };
     let exit = match arguments.command {
         Command::Init(verb) => verb.run(),
+        Command::Ca(verb) => verb.run(),
         Command::Run(verb) => verb.run(),
         Command::Check(verb) => verb.run(),
         Command::Demo(verb) => verb.run(),

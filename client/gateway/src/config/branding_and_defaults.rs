@@ -29,6 +29,8 @@ pub struct BrandingAndMailDefaults {
     pub reminders: Option<Vec<DelayAfterSubmission>>,
     /// The second factor of mails that name none: `passphrase`, `sms`, `oidc:NAME` or `none`.
     pub factor: Option<String>,
+    /// The confirming provider of mails that name none: a name in `[confirmers]`, or `none`.
+    pub confirmer: Option<String>,
     /// Whether senders get notifications by mail.
     pub notify: Option<bool>,
     /// Whether a mail's opening is kept after the first notification. For a customer domain only.

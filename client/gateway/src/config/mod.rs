@@ -20,7 +20,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{MAX_REMINDERS, domain};
 pub use branding_and_defaults::BrandingAndMailDefaults;
-pub use services::{DeliveryEvidenceConfig, Oidc, PdfSigningConfig, Pkcs11, Sms};
+pub use services::{
+    ConfirmerConfig, DeliveryEvidenceConfig, Oidc, PdfSigningConfig, Pkcs11, ServedProvider, Sms,
+};
 pub use toml_sections::{
     Api, Cluster, KeyDirectoryConfig, MAX_BYTES, NotificationMailLimits, PickupPagesConfig,
     RecipientKeySources, Relay, Submission,
@@ -125,6 +127,12 @@ pub struct Config {
     /// OpenID providers, by the name that senders use.
     #[serde(default)]
     pub oidc: BTreeMap<String, Oidc>,
+    /// Other providers that confirm recipients' answers, by the name that senders use.
+    #[serde(default)]
+    pub confirmers: BTreeMap<String, ConfirmerConfig>,
+    /// Other providers for which this one confirms.
+    #[serde(default)]
+    pub confirm_for: BTreeMap<String, ServedProvider>,
 }
 
 fn default_language() -> String {
@@ -222,6 +230,11 @@ impl Config {
         Some(url.trim_end_matches('/'))
     }
 
+    /// What recipients are told a confirming provider is called.
+    pub(crate) fn confirmer_label<'c>(&'c self, name: &'c str) -> &'c str {
+        self.confirmers.get(name).map_or(name, |confirmer| &confirmer.label)
+    }
+
     /// The public URL of the verification page.
     pub fn verification_page(&self) -> Option<String> {
         self.pickup_url().map(|url| format!("{url}/verify"))
@@ -250,6 +263,8 @@ impl Config {
         paths.extend(self.domains.values_mut().flat_map(|profile| &mut profile.logo));
         paths.extend(self.sms.iter_mut().flat_map(|sms| &mut sms.token_file));
         paths.extend(self.oidc.values_mut().map(|oidc| &mut oidc.client_secret_file));
+        paths.extend(self.confirmers.values_mut().map(|confirmer| &mut confirmer.token_file));
+        paths.extend(self.confirm_for.values_mut().map(|provider| &mut provider.token_file));
         if let Some(seal) = &mut self.seal {
             paths.extend(seal.key.iter_mut().chain([&mut seal.certificate]));
             paths.extend(seal.pkcs11.iter_mut().flat_map(|hsm| [&mut hsm.module, &mut hsm.pin_file]));
@@ -272,6 +287,9 @@ impl Config {
             |name: &str| self.customers.iter().any(|customer| customer.eq_ignore_ascii_case(name));
         if let Some(name) = self.domains.keys().find(|name| !is_customer(name)) {
             return Some(format!("[domains.{name:?}] is for a domain that is not in `customers`"));
+        }
+        if !self.confirm_for.is_empty() && self.pickup_url().is_none() {
+            return Some("[confirm_for] needs the table [pickup], whose pages take the answers".to_owned());
         }
         if self.provider.keep_content {
             return Some(
@@ -300,6 +318,11 @@ impl Config {
     fn profile_conflict(&self, profile: &BrandingAndMailDefaults) -> Option<String> {
         if profile.reminders.as_ref().is_some_and(|reminders| reminders.len() > MAX_REMINDERS) {
             return Some(format!("the setting `reminders` has more than {MAX_REMINDERS} entries"));
+        }
+        if let Some(name) =
+            profile.confirmer.as_ref().filter(|name| *name != "none" && !self.confirmers.contains_key(*name))
+        {
+            return Some(format!("confirmer needs the table [confirmers.{name}]"));
         }
         let factor = profile.factor.as_deref()?;
         match (factor, factor.strip_prefix("oidc:")) {

@@ -77,3 +77,25 @@ pub struct Oidc {
 fn default_scopes() -> Vec<String> {
     vec!["email".to_owned(), "profile".to_owned()]
 }
+
+/// A table `[confirmers.NAME]`: another provider that confirms recipients' answers.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct ConfirmerConfig {
+    /// Its `pickup.url`.
+    pub url: String,
+    /// Its name as shown to recipients.
+    pub label: String,
+    /// The SHA-256 fingerprints of its CA for customers; two while that is being replaced.
+    pub fingerprints: Vec<String>,
+    /// A file with the secret that both providers share; mode 0600.
+    pub token_file: PathBuf,
+}
+
+/// A table `[confirm_for.NAME]`: another provider for which this one confirms.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct ServedProvider {
+    /// A file with the secret that both providers share; mode 0600.
+    pub token_file: PathBuf,
+}

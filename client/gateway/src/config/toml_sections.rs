@@ -17,6 +17,10 @@ pub struct Cluster {
     /// Its share of new mails. At 0 it gets none, but its existing mails are still completed.
     #[serde(default = "default_weight")]
     pub weight: u32,
+    /// Who runs its servers, for delivery certificates.
+    pub operators: Option<String>,
+    /// Where its operators publish its ID, for delivery certificates.
+    pub published_at: Option<String>,
 }
 
 const fn default_weight() -> u32 {

@@ -9,6 +9,7 @@ use fairpost_proto::cert_chain::{Anchor, Chain};
 
 use crate::config::Config;
 use crate::encryption_at_rest::StorageCipher;
+use crate::user_certificate_ca;
 
 const DAY: Span = Span::from_seconds(86_400);
 /// A certificate is valid for this many days beyond the longest deadline of a mail.
@@ -31,6 +32,10 @@ impl IdentityIssuer {
 
     /// Checks that the CA can certify each customer domain, with a throwaway key.
     pub(super) fn check(&self, config: &Config, now: Timestamp) -> anyhow::Result<()> {
+        // The gateway starts while an HSM is down. Restarting with a wrong PIN would soon lock the token.
+        if user_certificate_ca::hsm_key(&self.authority)?.is_some() {
+            return Ok(());
+        }
         for domain in &config.customers {
             let address = address::read(&format!("nobody@{domain}"));
             let address = address.with_context(|| format!("{domain:?} is not a valid mail domain"))?;
@@ -70,7 +75,7 @@ impl IdentityIssuer {
     }
 
     pub(super) fn decrypt(&self, encrypted: &[u8]) -> anyhow::Result<Identity> {
-        Ok(Identity::from_secret_text(std::str::from_utf8(&self.vault.decrypt(encrypted)?)?)?)
+        self.vault.decrypt_identity(encrypted)
     }
 
     /// Issues a new certificate, unless the identity has a long-lived one from this CA. Returns `false` if it is
@@ -89,7 +94,7 @@ impl IdentityIssuer {
         }
 
         let wanted = days(self.longest) + YEAR;
-        let issue = |days| ca::issue_for_key(&self.authority, &address, &identity.verifying_key(), days, now);
+        let issue = |days| user_certificate_ca::issue(&self.authority, identity, ca::Role::User, days, now);
         let issued = match issue(wanted) {
             // The authority ends earlier, and nothing that it issues can last longer.
             Err(ca::Error::Days { not_after, .. }) => {

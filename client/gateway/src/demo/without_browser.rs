@@ -15,7 +15,7 @@ const SUBJECT: &str = "Notice of termination";
 const SECRET: &str = "The lease ends in June.";
 
 /// What is told of the judgment: it is longer.
-const TOLD: [&str; 6] = ["Verdict", "Posted", "Recorded", "From", "To", "Seal "];
+const TOLD: [&str; 6] = ["Verdict", "Existed", "Recorded", "From", "To", "Seal "];
 
 /// Runs the script, with the cluster's files in `folder`. An error says which step failed.
 pub(super) async fn play(folder: &Path, desk: &PageState, tell: &impl Fn(&str)) -> anyhow::Result<()> {

@@ -7,12 +7,12 @@ use std::thread::available_parallelism;
 
 use anyhow::Context as _;
 use fairpost::authentication::Method;
-use fairpost::delivery_certificate::{self, Certificate, Event, EventKind};
+use fairpost::delivery_certificate::{self, Certificate, Event, EventKind, Statement};
 use fairpost::{Address, PostingProof, Proof, Timestamp};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::spawn_blocking;
 
-use super::Origin;
+use super::{Origin, statements};
 use crate::Gateway;
 use crate::files::SpooledBuffer;
 use crate::model::{Mail, MailForPickup, Stage, TimelineEntry, TimelineEventKind};
@@ -45,6 +45,8 @@ pub(super) struct DeliveryCertificateInputs {
     pub(super) posting: Option<PostingProof>,
     pub(super) sealed: Option<SpooledBuffer>,
     pub(super) opening: Option<SpooledBuffer>,
+    pub(super) subject: Option<String>,
+    pub(super) stated: Vec<Statement>,
 }
 
 impl<'c> CertifiedMailDetails<'c> {
@@ -74,7 +76,7 @@ pub(super) async fn write(
         tracing::error!(exchange = case.exchange, %error, "the delivery certificate (PDF) cannot be created");
         Ok(None)
     };
-    let DeliveryCertificateInputs { proof, posting, sealed, opening } = parts;
+    let DeliveryCertificateInputs { proof, posting, sealed, opening, subject, mut stated } = parts;
     let encoded =
         proof.as_ref().map(Proof::to_bytes).or_else(|| posting.as_ref().map(PostingProof::to_bytes));
     let encoded = encoded.unwrap_or_default();
@@ -82,6 +84,13 @@ pub(super) async fn write(
         Ok(trust) => trust,
         Err(error) => return give_up(&error),
     };
+    stated.extend(case.submission.map(|_| Statement::HeldSenderKey));
+    if let Some(proof) = &proof
+        && Box::pin(statements::holds_recipient_key(gateway, proof)).await?
+    {
+        stated.push(Statement::HeldRecipientKey);
+    }
+    stated.extend(statements::cluster(gateway, &trust));
     let size = |file: &Option<SpooledBuffer>| file.as_ref().map_or(Ok(0), SpooledBuffer::size);
     // Each file, its encoding, and the PDF with it.
     let _reserved = reserve(3 * (size(&sealed)? + size(&opening)?)).await?;
@@ -108,7 +117,8 @@ pub(super) async fn write(
             ),
         };
         certificate = certificate.texts(texts.certificate()).events(&events).provider(&provider);
-        certificate = certificate.time_zone(&brand.certificate_zone).describe_mail();
+        certificate = certificate.time_zone(&brand.certificate_zone).describe_mail().statements(&stated);
+        certificate = subject.as_deref().into_iter().fold(certificate, Certificate::subject);
         if let Some(mut opening) = opening {
             opening.read_to_end(&mut opening_bytes)?;
             certificate = certificate.opening(&opening_bytes);

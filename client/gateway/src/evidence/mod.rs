@@ -14,6 +14,7 @@
 
 mod certificate_pdf;
 mod origin;
+mod statements;
 
 use std::io::Read as _;
 
@@ -41,15 +42,9 @@ pub(crate) async fn take_posting(
     header: &SealedMail,
 ) -> anyhow::Result<()> {
     let answer = cluster.ask_guarded(Box::pin(cluster.client.post(sender, header))).await;
-    let posting = match answer
-        .context("cannot get the proof of posting (of when the mail was sent) from the cluster")?
-    {
+    let posting = match answer.context("cannot get the proof of posting from the cluster")? {
         Err(client::Error::Rejected(rejection)) if rejection.reason == client::Reason::Certificate => {
-            tracing::warn!(
-                mail = mail.id,
-                "the cluster returned no proof of posting (of when the mail was sent): {}",
-                rejection.message
-            );
+            tracing::warn!(mail = mail.id, "the cluster returned no proof of posting: {}", rejection.message);
             return Ok(());
         }
         answer => answer?,
@@ -96,6 +91,12 @@ pub(crate) async fn certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Resul
     let Some(mut parts) = proofs(gateway, mail).await? else { return Ok(None) };
     if mail.stage != Stage::Accepted && gateway.config.keeps_content(&mail.sender) {
         parts.opening = small_opening(gateway, mail).await?;
+    }
+    // The recipient of an accepted mail gets this file too, and it has the mail itself.
+    if mail.stage != Stage::Accepted {
+        parts.subject =
+            Some(mail.subject.clone()).filter(|subject| parts.opening.is_none() && !subject.is_empty());
+        parts.stated = statements::letter(mail, parts.opening.is_some());
     }
     parts.sealed = files.read(&mail.sealed_file()).await?;
     write_and_store(gateway, &CertifiedMailDetails::of_mail(mail), parts, &name).await

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context as _, ensure};
-use fairpost::{address, ca, trust};
+use fairpost::{address, trust};
 
 use crate::model::domain;
 use crate::{encryption_at_rest, user_certificate_ca};
@@ -22,14 +22,20 @@ const POSTFIX: [(&str, &str); 4] = [
     ("opendkim.conf", include_str!("../../../../ops/postfix/opendkim.conf")),
 ];
 
+const RECIPIENT_CA: &str = "recipient-ca";
+
 /// The inputs for setting up a new gateway.
 pub struct InitOptions {
     /// The customers' mail domain.
     pub domain: String,
     /// The cluster's trust file.
     pub trust: PathBuf,
-    /// The directory of a CA that the cluster trusts; without it, a new CA is created.
+    /// The directory of a CA for customers that the cluster trusts; without it, a name-constrained one is created.
     pub ca: Option<PathBuf>,
+    /// The same for recipients; without it, `ca` serves both, or a second CA is created.
+    pub recipient_ca: Option<PathBuf>,
+    /// Where the keys of new CAs are generated.
+    pub hsm: Option<user_certificate_ca::HsmToken>,
     /// Where the configuration goes.
     pub directory: PathBuf,
     /// Where the gateway keeps its data.
@@ -50,11 +56,12 @@ pub fn run(setup: &InitOptions) -> anyhow::Result<String> {
         domain(&postmaster.with_context(|| format!("{:?} is not a valid mail domain", setup.domain))?)
             .to_owned();
     let cluster = trust::load(&setup.trust).with_context(|| setup.trust.display().to_string())?;
-    if let Some(ca) = &setup.ca {
+    ensure!(setup.hsm.is_none() || setup.ca.is_none(), "--pkcs11-module is for new CAs: leave out --ca");
+    for ca in setup.ca.iter().chain(&setup.recipient_ca) {
         user_certificate_ca::is_believed(&domain, ca, &cluster, now)
             .with_context(|| format!("the CA in {} can't be used with this cluster", ca.display()))?;
     }
-    let own = ["gateway.toml", "gateway.key", "cluster.trust", "ca", "postfix", "install.sh"]
+    let own = ["gateway.toml", "gateway.key", "cluster.trust", "ca", RECIPIENT_CA, "postfix", "install.sh"]
         .map(|name| directory.join(name));
     for path in own.iter().chain([&setup.recovery_key]) {
         ensure!(
@@ -69,23 +76,16 @@ pub fn run(setup: &InitOptions) -> anyhow::Result<String> {
         .create(directory)
         .with_context(|| directory.display().to_string())?;
 
+    let (recipient_ca, new_ca) = set_up_cas(setup, &domain)?;
     let (recovery_secret, recovery) = encryption_at_rest::generate_key();
     create(&setup.recovery_key, 0o600, recovery_secret.as_bytes())?;
     create(&directory.join("gateway.key"), 0o600, encryption_at_rest::generate_key().0.as_bytes())?;
     trust::save(&directory.join("cluster.trust"), &cluster)?;
-    match &setup.ca {
-        Some(source) => {
-            fs::create_dir(directory.join("ca"))?;
-            for (name, mode) in [(ca::CERTIFICATE, 0o644), (ca::KEY, 0o600)] {
-                create(&directory.join("ca").join(name), mode, &fs::read(source.join(name))?)?;
-            }
-        }
-        None => drop(ca::init(&directory.join("ca"), &format!("Certified mail of {domain}"), now)?),
-    }
     let for_domain = |template: &str| template.replace("example.org", &domain);
     let data = toml::Value::from(std::path::absolute(&setup.data)?.display().to_string());
     let config = for_domain(include_str!("gateway.toml"))
         .replace("RECOVERY", &recovery)
+        .replace("RECIPIENT_CA", recipient_ca)
         .replace("\"DATA\"", &data.to_string());
     create(&directory.join("gateway.toml"), 0o644, config.as_bytes())?;
     fs::create_dir(directory.join("postfix"))?;
@@ -100,15 +100,6 @@ pub fn run(setup: &InitOptions) -> anyhow::Result<String> {
             template.lines().filter(|line| !line.trim().is_empty() && !line.trim_start().starts_with('#'));
         lines.map(|line| format!("    {}\n", for_domain(line))).collect::<String>()
     };
-    let new_ca = match setup.ca {
-        Some(_) => String::new(),
-        None => format!(
-            "Send {}/ca/ca.crt to the cluster's operators. No mail can be certified until they have added it, and \
-             you have \
-             replaced cluster.trust with their new one.\n\n",
-            directory.display()
-        ),
-    };
     Ok(format!(
         include_str!("next-steps.txt"),
         directory = directory.display(),
@@ -120,6 +111,31 @@ pub fn run(setup: &InitOptions) -> anyhow::Result<String> {
         dkim = dkim_record(&directory.join("postfix"))
             .unwrap_or_else(|| "(install.sh makes the key and prints this value)".to_owned()),
     ))
+}
+
+/// Creates or copies the CAs. Returns the directory of the one for recipients, and what the administrator must know.
+fn set_up_cas(setup: &InitOptions, domain: &str) -> anyhow::Result<(&'static str, String)> {
+    let set_up = |source: &Option<PathBuf>, folder: &str, name: String, domains: &[String]| {
+        let folder = setup.directory.join(folder);
+        match source {
+            Some(source) => user_certificate_ca::copy(source, &folder).map(|()| String::new()),
+            None => user_certificate_ca::create(&folder, &name, domains, setup.hsm.as_ref()),
+        }
+    };
+    let mut created = set_up(&setup.ca, "ca", format!("Certified mail of {domain}"), &[domain.to_owned()])?;
+    if setup.ca.is_some() && setup.recipient_ca.is_none() {
+        let note = "One CA will identify both senders and recipients, and delivery certificates will say so.\n\
+                    For production, create two with `fairpost-gateway ca`.\n\n";
+        return Ok(("ca", note.to_owned()));
+    }
+    created += &set_up(&setup.recipient_ca, RECIPIENT_CA, format!("Pickup service of {domain}"), &[])?;
+    if !created.is_empty() {
+        created = format!(
+            "Send the new CA certificates to the cluster's operators. No mail can be certified until they have added\n\
+             them, and you have replaced cluster.trust with their new one.\n\n{created}\n"
+        );
+    }
+    Ok((RECIPIENT_CA, created))
 }
 
 /// Has OpenDKIM make its key, and returns the TXT record's value. None if it is not installed.
@@ -150,6 +166,8 @@ mod tests {
             domain: "Bank.Example.".to_owned(),
             trust: provider.trust_file(),
             ca: Some(ca.folder.path().join("ca")),
+            recipient_ca: None,
+            hsm: None,
             directory: path("etc"),
             data: path("a \"quoted\" name"),
             recovery_key: path("recovery.key"),
@@ -178,6 +196,20 @@ mod tests {
         let recovered = Gateway::open(Config { keys: setup.recovery_key.clone(), ..config }).await.unwrap();
         assert_eq!(recovered.store.mail(&mail.id).await.unwrap().unwrap().subject, "Notice");
         assert!(run(&setup).unwrap_err().to_string().contains("exists already"));
+    }
+
+    #[test]
+    fn new_cas_are_separate_and_constrained() {
+        let provider = Provider::new();
+        let setup = InitOptions { ca: None, ..setup(&provider, &provider) };
+        let (steps, trust) = (run(&setup).unwrap(), trust::load(&setup.trust).unwrap());
+        let config = Config::read(&setup.directory.join("gateway.toml")).unwrap();
+        let scopes = user_certificate_ca::all(&config).map(|(_, folder)| {
+            let ca = user_certificate_ca::describe(folder, trust.view()).unwrap();
+            assert!(steps.contains(&ca.fingerprint.to_string()), "{steps}");
+            ca.scope()
+        });
+        assert_eq!(scopes.collect::<Vec<_>>(), ["may certify only bank.example", "may certify any address"]);
     }
 
     #[test]

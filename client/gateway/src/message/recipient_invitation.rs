@@ -69,7 +69,7 @@ impl RecipientInvitationMail<'_> {
     fn envelope(&self, subject: &str, title: &str, blocks: Vec<TextBlock>) -> Message {
         let mut fields = vec![(MARK, self.config.domain.clone())];
         fields.extend(self.options.reply_to.iter().map(|address| ("Reply-To", format!("<{address}>"))));
-        fields.extend(self.options.factor.iter().map(|_| (PICKUP_AT_SENDER, "sender".to_owned())));
+        fields.extend(self.options.needs_one_time_key().then(|| (PICKUP_AT_SENDER, "sender".to_owned())));
         Message {
             trace: Vec::new(),
             from: (self.options.sender_name.clone(), self.sender.to_string()),
@@ -104,6 +104,11 @@ impl RecipientInvitationMail<'_> {
                     TextBlock::Paragraph(factor_notice(self.config, texts, self.sender, factor))
                 }),
             );
+            blocks.extend(self.options.confirmer.as_ref().map(|name| {
+                TextBlock::Paragraph(
+                    texts.format("confirm-notice", &[("provider", self.config.confirmer_label(name))]),
+                )
+            }));
             blocks.push(TextBlock::Paragraph(format!(
                 "{} {}",
                 texts.get("invitation-looking"),

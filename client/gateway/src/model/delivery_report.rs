@@ -24,6 +24,8 @@ pub enum DeliveryReport {
     Unknown,
     /// The recipient answered, but the cluster rejected the sender's or the recipient's certificate.
     CertificateRejected,
+    /// The recipient answered, but the second provider did not supply a valid confirmation.
+    ConfirmerFailed,
 }
 
 impl DeliveryReport {
@@ -36,6 +38,7 @@ impl DeliveryReport {
             Self::AutoReply => "auto_reply",
             Self::Unknown => "unknown",
             Self::CertificateRejected => "certificate_rejected",
+            Self::ConfirmerFailed => "confirmer_failed",
         }
     }
 

@@ -42,14 +42,14 @@ pub(crate) struct MailObject {
     /// Why it could not be delivered, in the words of a mail server; null if there was no failure.
     #[schema(required, example = "552 5.2.2 mailbox full")]
     detail: Option<String>,
-    /// `CMP2`: nobody but sender and recipient can read it. `CMP1`: the recipient had no card (public key), and reads
+    /// `CMP2`: only the two parties' keys open it. `CMP1`: the recipient had no card (public key), and reads
     /// on the provider's page.
     #[schema(example = "CMP2")]
     protocol: String,
     /// The id of the exchange that the cluster decides on, as it appears in the proof and the delivery certificate.
     #[schema(example = "9f2b7c0d5e8a41f6b3c2d1e0f9a8b7c6d5e4f3a2b1c0d9e8f7a6b5c4d3e2f1a0")]
     exchange: String,
-    /// By when it was posted, as the cluster has confirmed; null until then.
+    /// By when the signed mail existed, according to its proof of posting; null until then.
     #[schema(required, format = DateTime, example = "2026-03-02T09:30:01Z")]
     posted: Option<String>,
     /// When reminders are due, unless the mail has a verdict by then.
@@ -58,6 +58,9 @@ pub(crate) struct MailObject {
     /// The second factor: `passphrase`, `sms` or `oidc`; null if the mailbox is enough.
     #[schema(required, example = "sms")]
     factor: Option<&'static str>,
+    /// The second provider that has to confirm the recipient's answer; null if there is none.
+    #[schema(required, example = "second-post")]
+    confirmer: Option<String>,
     /// Where replies go; null: to the sender.
     #[schema(required, format = Email, example = "claims@example.org")]
     reply_to: Option<String>,
@@ -100,6 +103,7 @@ impl MailObject {
                 .map(|delay| mail.created.plus(delay.span()).to_string())
                 .collect(),
             factor: mail.options.factor.as_ref().map(SecondFactor::name),
+            confirmer: mail.options.confirmer.clone(),
             reply_to: mail.options.reply_to.clone(),
             reference: mail.options.reference.clone(),
             metadata: mail.options.metadata.clone(),

@@ -27,12 +27,22 @@ pub struct MailOptions {
     pub reminders: Vec<DelayAfterSubmission>,
     /// The second factor that the recipient needs in addition to mailbox access.
     pub factor: Option<SecondFactor>,
+    /// The name of the second provider that has to confirm the recipient's answer.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub confirmer: Option<String>,
     /// Whether the sender gets no notifications by mail.
     pub is_silent: bool,
     /// The sender's own reference.
     pub reference: Option<String>,
     /// The sender's own keys and values.
     pub metadata: BTreeMap<String, String>,
+}
+
+impl MailOptions {
+    /// Whether the mail can be answered only on this gateway's pages, which enforce these options.
+    pub(crate) const fn needs_one_time_key(&self) -> bool {
+        self.factor.is_some() || self.confirmer.is_some()
+    }
 }
 
 /// A second factor.

@@ -10,12 +10,13 @@ use maud::html;
 use serde::Deserialize;
 
 use super::cluster_and_smtp_calls::{RecipientRequest, ReinjectionRoute};
+use super::confirmation::obtain::{self, Obtained};
 use super::landing::{self, FormError};
 use super::one_time_codes::{CodeCheck, IssueResult, OneTimeCodes};
 use super::read_mail::note;
 use super::request_context::{MailPageContext, MailState, no_mail};
 use super::second_factor::{self, SecondFactorResult};
-use super::sign_receipt_or_refusal::{self, AcceptOrDeclineResult};
+use super::sign_receipt_or_refusal::{self, AcceptOrDeclineResult, Credentials};
 use super::{layout, one_time_code_mail, sessions};
 use crate::metrics;
 use crate::model::{SecondFactor, TimelineEventKind};
@@ -28,10 +29,10 @@ pub(super) struct DecisionForm {
     pub(super) code: String,
     /// The passphrase, the code from the SMS, or the ticket of a login.
     pub(super) factor: String,
-    /// `yes` if the recipient wants a new SMS.
+    /// `yes` if the recipient wants a new SMS, or a new mail from the confirming provider.
     pub(super) resend: String,
     /// `yes` once the recipient has confirmed declining.
-    sure: String,
+    pub(super) sure: String,
 }
 
 type Typed = Result<Form<DecisionForm>, FormRejection>;
@@ -121,22 +122,18 @@ async fn decide(
     if request == RecipientRequest::Decline && typed.sure != "yes" {
         return Ok(ask_again(visit, typed));
     }
+    let mut credentials =
+        Credentials { authentication, confirmation: None, needs_confirmation: visit.confirmer().is_some() };
     if standing == MailState::Open {
-        let factor = visit.factor().map_or("", SecondFactor::name);
-        visit
-            .pickup
-            .gateway
-            .store
-            .record(&visit.delivery.exchange, TimelineEventKind::Authenticated, factor)
-            .await?;
+        record_login(visit).await?;
+        match Box::pin(obtain::check(visit, typed, request)).await? {
+            Obtained::Ready(confirmation) => credentials.confirmation = confirmation,
+            Obtained::Pending(page) => return Ok(page),
+        }
     }
-    let answered = sign_receipt_or_refusal::answer(
-        visit.pickup.clone(),
-        visit.delivery.clone(),
-        request,
-        authentication,
-    )
-    .await?;
+    let answered =
+        sign_receipt_or_refusal::answer(visit.pickup.clone(), visit.delivery.clone(), request, credentials)
+            .await?;
     let dead_end = |id| Ok(note(visit, StatusCode::CONFLICT, id, &html! {}));
     let (status, id) = match answered {
         AcceptOrDeclineResult::Verdict(Verdict::Released) => return begin_reading(visit).await,
@@ -156,6 +153,16 @@ async fn decide(
     let mut response = note(visit, status, id, &retry);
     response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("30"));
     Ok(response)
+}
+
+async fn record_login(visit: &MailPageContext) -> anyhow::Result<()> {
+    let (store, exchange, step) =
+        (&visit.pickup.gateway.store, &visit.delivery.exchange, TimelineEventKind::Authenticated);
+    // While the recipient waits for a confirmation, every press of the button comes here.
+    if visit.confirmer().is_none() || store.timeline(exchange).await?.iter().all(|entry| entry.step != step) {
+        store.record(exchange, step, visit.factor().map_or("", SecondFactor::name)).await?;
+    }
+    Ok(())
 }
 
 /// The answer to a code that is not the right one; none if it is. A wrong code is counted, but not logged.

@@ -109,6 +109,9 @@ pub(super) fn summary(visit: &MailPageContext) -> Markup {
             MailState::Open => {
                 h2 { (visit.say("look-meaning")) }
                 ul { @for id in ["look-you-read", "look-sender-proves", "look-otherwise"] { li { (visit.say(id)) } } }
+                @if let Some(name) = visit.confirmer().map(|name| visit.pickup.gateway.config.confirmer_label(name)) {
+                    p { (texts.format("confirm-notice", &[("provider", name)])) }
+                }
             }
         }
     }

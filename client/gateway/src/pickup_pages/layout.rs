@@ -65,7 +65,8 @@ pub(super) fn failure(reader: &LanguageAndBranding, error: &anyhow::Error) -> Re
     fault(reader, StatusCode::INTERNAL_SERVER_ERROR, "fault-ours")
 }
 
-fn document(
+/// Renders a page. The language links point to `address`.
+pub(super) fn document(
     reader: &LanguageAndBranding,
     status: StatusCode,
     title: &str,

@@ -11,6 +11,7 @@
 //! | `GET /m/LINK/certificate` | the recipient's copy of the delivery certificate |
 //! | `GET /m/LINK/mail` | the opened mail, for an hour after a code; subpaths: text, attachments, `.eml` file |
 //! | `POST /m/LINK/deliver`, `/leave` | sends the mail to the recipient's mailbox; ends the session |
+//! | `POST /confirmations`; `/c/LINK` | confirms recipients' answers for other providers |
 //! | `GET /verify` | the verification page, which checks certificates in the browser |
 //!
 //! # Guarantees
@@ -23,6 +24,7 @@
 
 mod accept_or_decline;
 mod cluster_and_smtp_calls;
+mod confirmation;
 mod delivery_certificate;
 mod fraud_evidence;
 mod idle_timeout;
@@ -42,16 +44,17 @@ mod sign_receipt_or_refusal;
 mod tests;
 mod verify;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::{Context as _, ensure};
 use axum::Router;
-use axum::routing::get;
-
+use axum::routing::{get, post};
+use fairpost_proto::ids::Digest;
 use tokio::net::TcpListener;
 
-use crate::Gateway;
 use crate::config::PickupPagesConfig as Settings;
+use crate::{Gateway, confirmers};
 use cluster_and_smtp_calls::ClusterAndSmtpClient;
 
 /// Serves the pages until the gateway shuts down.
@@ -73,6 +76,7 @@ struct Pickup {
     /// The path in the public address, without a slash at its end: where pages lie behind a proxy.
     base: String,
     outside: Box<dyn ClusterAndSmtpClient>,
+    served_providers: BTreeMap<Digest, String>,
 }
 
 impl Pickup {
@@ -86,7 +90,8 @@ impl Pickup {
             !base.contains(['{', '}', '*', '?', '#', '"', ';']),
             "pickup.url has unsupported characters in its path"
         );
-        Ok(Arc::new(Self { gateway, settings, base, outside }))
+        let served_providers = confirmers::served_providers(&gateway.config)?;
+        Ok(Arc::new(Self { gateway, settings, base, outside, served_providers }))
     }
 
     fn is_https(&self) -> bool {
@@ -110,6 +115,8 @@ fn router(pickup: Arc<Pickup>) -> Router {
         .route("/m/{link}/leave", get(landing::back).post(read_mail::leave))
         .route("/m/{link}/certificate", get(delivery_certificate::show))
         .route(login::CALLBACK, get(login::callback))
+        .route(confirmers::PATH, post(confirmation::request::answer))
+        .route("/c/{link}", get(confirmation::page::serve).post(confirmation::page::serve))
         .route("/verify", get(verify::show));
     // A proxy may pass the path of the public address on, or take it off.
     let router = if pickup.base.is_empty() { pages } else { pages.clone().nest(&pickup.base, pages) };

@@ -101,6 +101,10 @@ impl MailPageContext {
         self.mail.as_ref()?.options.factor.as_ref()
     }
 
+    pub(super) fn confirmer(&self) -> Option<&str> {
+        self.mail.as_ref()?.options.confirmer.as_deref()
+    }
+
     /// The translated text with this id, which may mention sender, recipient and deadline.
     pub(super) fn say(&self, id: &str) -> String {
         let (texts, MailForPickup { sender, recipient, expires, .. }) = (&self.reader.texts, &self.delivery);

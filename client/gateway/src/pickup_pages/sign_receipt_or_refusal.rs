@@ -20,7 +20,7 @@ use anyhow::Context as _;
 use fairpost::authentication::Authentication;
 use fairpost::client::{self, Reason};
 use fairpost::spool::Spool;
-use fairpost::{Identity, Proof, Protocol, SealedMail, Span, Verdict, ca};
+use fairpost::{Identity, Proof, Protocol, SealedMail, Span, Verdict, ca, confirmation};
 use fairpost_proto::mail_sealing;
 use fairpost_proto::threshold_signing::Token;
 use tokio::task::spawn_blocking;
@@ -30,11 +30,21 @@ use super::cluster_and_smtp_calls::{ClusterRequestError, RecipientRequest};
 use crate::metrics::{self, RecipientPageEvent};
 use crate::model::DeliveryReport;
 use crate::model::MailForPickup;
+use crate::user_certificate_ca;
 
 /// How long a recipient's certificate outlasts the deadline: time to ask the cluster again after a failure, and more
 /// than any grace.
 const CERTIFICATE_MARGIN: Span = Span::from_seconds(30 * DAY);
 const DAY: u64 = 86_400;
+
+/// What the recipient's certificate records.
+#[derive(Clone)]
+pub(super) struct Credentials {
+    pub(super) authentication: Authentication,
+    /// A second provider's verified confirmation of the same answer.
+    pub(super) confirmation: Option<Vec<u8>>,
+    pub(super) needs_confirmation: bool,
+}
 
 /// The result of accepting or declining.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,17 +81,17 @@ pub(super) async fn answer(
     pickup: Arc<Pickup>,
     delivery: MailForPickup,
     request: RecipientRequest,
-    authentication: Authentication,
+    credentials: Credentials,
 ) -> anyhow::Result<AcceptOrDeclineResult> {
     // A task of its own: it goes on if the browser does not wait.
-    tokio::spawn(async move { Box::pin(decide(&pickup, &delivery, request, authentication)).await }).await?
+    tokio::spawn(async move { Box::pin(decide(&pickup, &delivery, request, credentials)).await }).await?
 }
 
 async fn decide(
     pickup: &Pickup,
     delivery: &MailForPickup,
     request: RecipientRequest,
-    authentication: Authentication,
+    credentials: Credentials,
 ) -> anyhow::Result<AcceptOrDeclineResult> {
     let now = fairpost::now();
     let Some(part) = pickup.gateway.store.files().read(&delivery.sealed_file()).await? else {
@@ -90,9 +100,16 @@ async fn decide(
     let mail =
         spawn_blocking(|| SealedMail::read(part)).await?.context("cannot parse a stored encrypted mail")?;
     let request = if now >= delivery.expires { RecipientRequest::Ask } else { request };
-    let Some(identity) = identity(pickup, delivery, &mail, Some(authentication)).await? else {
+    let Some(identity) = identity(pickup, delivery, &mail, Some(credentials.clone())).await? else {
         return Ok(AcceptOrDeclineResult::ForeignKey);
     };
+    // Another request may have had the key certified first, with another confirmation or none.
+    let embedded = confirmation::embedded_in(identity.chain()?);
+    let is_confirmed =
+        embedded.is_some() && credentials.confirmation.as_deref().is_none_or(|own| Some(own) == embedded);
+    if credentials.needs_confirmation && request != RecipientRequest::Ask && !is_confirmed {
+        return Ok(AcceptOrDeclineResult::Undecided);
+    }
     let outcome = match pickup.outside.request(&delivery.cluster, request, &identity, &mail).await {
         Ok(Some(outcome)) => outcome,
         Ok(None) => return undecided(pickup, delivery, AcceptOrDeclineResult::Undecided).await,
@@ -149,19 +166,16 @@ async fn undecided(
 }
 
 /// The identity with which this mail is answered and opened; none if it is sealed for a key that is not here. One that
-/// has no certificate yet gets it only with an `authentication`.
+/// has no certificate yet gets it only with `credentials`.
 async fn identity(
     pickup: &Pickup,
     delivery: &MailForPickup,
     mail: &SealedMail,
-    authentication: Option<Authentication>,
+    credentials: Option<Credentials>,
 ) -> anyhow::Result<Option<Arc<Identity>>> {
     let (gateway, now) = (&pickup.gateway, fairpost::now());
     let decrypt = |encrypted: &[u8]| {
-        let text = gateway.vault.decrypt(encrypted).context("cannot decrypt a recipient's stored keys")?;
-        anyhow::Ok(Identity::from_secret_text(
-            std::str::from_utf8(&text).context("a recipient's stored keys are not valid UTF-8")?,
-        )?)
+        gateway.vault.decrypt_identity(encrypted).context("cannot decrypt a recipient's stored keys")
     };
     let mut identity = match (&delivery.identity, mail.terms().recipient.key) {
         (Some(kept), _) => decrypt(kept)?,
@@ -171,20 +185,19 @@ async fn identity(
     if identity.chain().is_ok() {
         return Ok(Some(Arc::new(identity)));
     }
-    let Some(authentication) = authentication else { return Ok(None) };
+    let Some(credentials) = credentials else { return Ok(None) };
     let (authority, until) = (pickup.settings.authority.clone(), delivery.expires.plus(CERTIFICATE_MARGIN));
     let days =
         u32::try_from(until.millis().saturating_sub(now.millis()).div_ceil(DAY * 1000)).unwrap_or(u32::MAX);
     let certified = spawn_blocking(move || {
-        let key = identity.verifying_key();
+        let role = ca::Role::Recipient(&credentials.authentication, credentials.confirmation.as_deref());
         let certificate =
-            ca::issue_authenticated(&authority, identity.address(), &key, &authentication, days, now)
-                .with_context(|| {
-                    format!(
-                        "cannot issue the recipient's certificate with the pickup CA in {}",
-                        authority.display()
-                    )
-                })?;
+            user_certificate_ca::issue(&authority, &identity, role, days, now).with_context(|| {
+                format!(
+                    "cannot issue the recipient's certificate with the pickup CA in {}",
+                    authority.display()
+                )
+            })?;
         identity.install(&certificate, now)?;
         anyhow::Ok(identity)
     });

@@ -81,7 +81,7 @@ impl<'g> MailOutcomeQuery<'g> {
         {
             tracing::warn!(
                 mail = mail.id,
-                "cannot get the proof of when the mail was sent, so the delivery certificate (PDF) will lack \
+                "cannot get the proof of posting, so the delivery certificate (PDF) will lack \
                  it: {error:#}"
             );
         }

@@ -10,6 +10,7 @@
 //! | `customers`, `retired_identities` | a customer's identity, and those that it has replaced |
 //! | `pickup_codes`, `pickup_sessions` | the code for a link, and the browsers that have typed it |
 //! | `api_keys`, `api_requests`, `api_webhooks`, `api_calls` | keys, idempotent answers, endpoints, pending events |
+//! | `confirmations` | another provider's request for a confirmation, and the recipient's answer |
 //! | `pickup_logins` | an OpenID Connect login that is in progress or finished |
 //! | `api_events`, `usage_counts` | that a mail reached a stage; a part of a sender's monthly counts |
 //! | `directories` | when another provider's card directory last answered |
@@ -23,6 +24,7 @@
 //! - Files, subjects, options, postings, tokens and reports are encrypted by the [`StorageCipher`].
 
 mod api_keys;
+mod confirmations;
 pub mod customers;
 mod database;
 mod delivery_reports;

@@ -10,13 +10,14 @@ use sqlx::{AnyConnection, Executor as _, Row as _};
 use super::Database;
 
 /// In the SQL that SQLite and PostgreSQL share; `{bytes}` stands for the binary type.
-const MIGRATIONS: [&str; 6] = [
+const MIGRATIONS: [&str; 7] = [
     include_str!("migrations/1_initial.sql"),
     include_str!("migrations/2_encryption.sql"),
     include_str!("migrations/3_reports.sql"),
     include_str!("migrations/4_customers.sql"),
     include_str!("migrations/5_evidence.sql"),
     include_str!("migrations/6_options.sql"),
+    include_str!("migrations/7_confirmations.sql"),
 ];
 /// The schema version that this program uses.
 pub const CURRENT: usize = MIGRATIONS.len();

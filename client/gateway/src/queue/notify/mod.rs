@@ -81,10 +81,7 @@ async fn sent<'n>(gateway: &'n Gateway, mail: &'n Mail, is_small: bool) -> anyho
     let certificate =
         if is_small { Ok(None) } else { evidence::posting_certificate(gateway, mail, true).await };
     let certificate = certificate.unwrap_or_else(|error| {
-        tracing::warn!(
-            mail = mail.id,
-            "cannot create the PDF certificate of posting (of when the mail was sent) yet: {error:#}"
-        );
+        tracing::warn!(mail = mail.id, "cannot create the PDF certificate of posting yet: {error:#}");
         None
     });
     let has_opening = certificate.as_ref().is_some_and(|certificate| certificate.has_opening);
@@ -176,6 +173,8 @@ async fn end<'n>(
     }
     if is_first {
         attach_opening(gateway, mail, &mut notification, is_small).await?;
+    } else if stage != Stage::Accepted {
+        notification.say("notify-content-in-posting");
     }
     Ok(notification)
 }
@@ -206,6 +205,7 @@ fn explain_expiry(notification: &mut Notification<'_>, report: &DeliveryReport) 
             ("report-may-not-have-arrived", reason)
         }
         DeliveryReport::CertificateRejected => return notification.say("report-could-not-answer"),
+        DeliveryReport::ConfirmerFailed => return notification.say("report-confirmer-failed"),
         DeliveryReport::AutoReply | DeliveryReport::Unknown => return,
     };
     notification.say(text);
@@ -226,6 +226,7 @@ pub(super) async fn report(gateway: &Gateway, mail: Mail, id: &str) -> anyhow::R
             ("outcome-problem", "report-branch-failed", address.as_str(), Some(reason))
         }
         DeliveryReport::AutoReply => ("outcome-reply", "report-auto-reply", "", None),
+        DeliveryReport::ConfirmerFailed => ("outcome-problem", "report-confirmer-failed", "", None),
         DeliveryReport::Unknown => ("outcome-problem", "report-unknown", "", None),
         DeliveryReport::CertificateRejected => ("outcome-problem", "report-certificate-rejected", "", None),
     };

@@ -1,3 +1,4 @@
+mod confirmations;
 mod encryption;
 mod erasure;
 mod evidence;

@@ -1,0 +1,147 @@
+//! The other providers that confirm recipients' answers for this one.
+//!
+//! # Specification
+//!
+//! `POST URL/confirmations?lang=CODE&resend=BOOL`, with a bearer token and the mail's NRO as the body. It can be
+//! repeated: the recipient gets a new mail only with `resend`, or if the last one's code has expired.
+//!
+//! | status | meaning |
+//! |---|---|
+//! | 200 | the body is the signed [`confirmation`] |
+//! | 202 | the recipient has been mailed, and has not answered |
+//! | 204 | the body was empty, and the token is right |
+//! | 401, 422 | the token is wrong; the NRO is invalid, expired or for another cluster |
+//! | 429, 502 | too many mails or wrong codes; the recipient can't be mailed |
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use fairpost::confirmation::{self, Confirmation, Confirmed};
+use fairpost::identification::TrustedCa;
+use fairpost::{Timestamp, secret_file};
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::cose::{Payload as _, Signed};
+use fairpost_proto::evidence::Nro;
+use fairpost_proto::ids::Digest;
+use reqwest::{Client, StatusCode, Url, redirect};
+use zeroize::Zeroizing;
+
+use crate::config::{Config, ConfirmerConfig};
+
+pub(crate) const PATH: &str = "/confirmations";
+const TIMEOUT: Duration = Duration::from_secs(10);
+const MIN_TOKEN_BYTES: usize = 32;
+
+/// The provider that a table `[confirmers.NAME]` names.
+pub struct Confirmer {
+    client: Client,
+    url: Url,
+    token: Zeroizing<String>,
+    fingerprints: Vec<Digest>,
+}
+
+impl Confirmer {
+    /// Checks the settings and reads the token. Opens no connection yet.
+    ///
+    /// # Errors
+    ///
+    /// Names the key that is wrong.
+    pub fn open(settings: &ConfirmerConfig) -> anyhow::Result<Self> {
+        let url = Url::parse(&format!("{}{PATH}", settings.url.trim_end_matches('/'))).ok();
+        let fingerprints = settings.fingerprints.iter().map(|text| confirmation::parse_fingerprint(text));
+        Ok(Self {
+            client: Client::builder().timeout(TIMEOUT).redirect(redirect::Policy::none()).build()?,
+            url: url
+                .filter(|url| matches!(url.scheme(), "https" | "http"))
+                .context("url must begin with https:// or http://")?,
+            token: read_token(&settings.token_file)?,
+            fingerprints: fingerprints
+                .collect::<Result<_, _>>()
+                .map_err(anyhow::Error::msg)
+                .context("fingerprints")?,
+        })
+    }
+
+    /// Those of its CAs that the cluster trusts.
+    pub(crate) fn cas(&self, view: &View) -> Vec<TrustedCa> {
+        let own =
+            view.anchors().iter().filter(|anchor| self.fingerprints.contains(&Digest::of(anchor.der())));
+        own.map(|anchor| TrustedCa::new(anchor, view.anchors())).collect()
+    }
+
+    /// Whether it answers, and accepts the token.
+    pub(crate) async fn check(&self) -> anyhow::Result<()> {
+        let status = self.request().body("").send().await?.status();
+        ensure!(status == StatusCode::NO_CONTENT, "the confirming provider answered {status}");
+        Ok(())
+    }
+
+    /// The unverified confirmation; `None` while the recipient has not answered.
+    pub(crate) async fn ask(
+        &self,
+        nro: &Signed<Nro>,
+        language: &str,
+        resend: bool,
+    ) -> anyhow::Result<Option<Vec<u8>>> {
+        let request = self.request().query(&[("lang", language), ("resend", &resend.to_string())]);
+        let mut response = request.body(nro.bytes().to_vec()).send().await?;
+        match response.status() {
+            StatusCode::OK => {}
+            StatusCode::ACCEPTED => return Ok(None),
+            status => bail!("the confirming provider answered {status}"),
+        }
+        let mut body = Vec::new();
+        while let Some(chunk) = response.chunk().await? {
+            body.extend(chunk);
+            ensure!(body.len() <= Confirmation::MAX_BYTES, "the confirming provider's answer is too long");
+        }
+        Ok(Some(body))
+    }
+
+    /// Checks that a confirmation is this provider's, and will count whenever the cluster records the answer.
+    pub(crate) fn verify(
+        &self,
+        bytes: &[u8],
+        nro: &Signed<Nro>,
+        recipient_ca: &TrustedCa,
+        view: &View,
+    ) -> anyhow::Result<Confirmed> {
+        let (terms, skew, now) = (&nro.payload().terms, view.parameters().skew, fairpost::now());
+        let verify = |at| confirmation::verify(bytes, nro, recipient_ca, view.anchors(), at);
+        verify(terms.expires.plus(view.parameters().grace))?;
+        let confirmed =
+            verify(Timestamp::from_millis(now.millis().saturating_sub(skew.millis())).unwrap_or(now))?;
+        let Confirmed { ca, time, .. } = &confirmed;
+        ensure!(self.fingerprints.contains(&ca.fingerprint), "the confirmation is from the CA {:?}", ca.name);
+        ensure!(
+            terms.created <= time.plus(skew) && *time <= now.plus(skew),
+            "the confirmation is dated {time}"
+        );
+        Ok(confirmed)
+    }
+
+    fn request(&self) -> reqwest::RequestBuilder {
+        self.client.post(self.url.clone()).bearer_auth(self.token.as_str())
+    }
+}
+
+/// The names of the providers in `[confirm_for]`, by the digests of their tokens.
+pub(crate) fn served_providers(config: &Config) -> anyhow::Result<BTreeMap<Digest, String>> {
+    let all = config.confirm_for.iter().map(|(name, settings)| {
+        let token = read_token(&settings.token_file).with_context(|| format!("[confirm_for.{name}]"))?;
+        Ok((Digest::of(token.as_bytes()), name.clone()))
+    });
+    all.collect()
+}
+
+fn read_token(path: &Path) -> anyhow::Result<Zeroizing<String>> {
+    let text = secret_file::read(path).context("token_file")?;
+    let token = text.trim();
+    ensure!(
+        token.len() >= MIN_TOKEN_BYTES && token.bytes().all(|byte| byte.is_ascii_graphic()),
+        "token_file must have one word of at least {MIN_TOKEN_BYTES} ASCII characters: use `openssl rand -hex 32`"
+    );
+    Ok(Zeroizing::new(token.to_owned()))
+}

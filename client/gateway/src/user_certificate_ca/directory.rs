@@ -1,0 +1,134 @@
+//! A CA's directory: `ca.crt`, and either `ca.key` or `pkcs11.toml`, which names a key in an HSM.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf, absolute};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use anyhow::{Context as _, ensure};
+use fairpost::ca::{self, Ca, Pkcs11Key, Role};
+use fairpost::identification::TrustedCa;
+use fairpost::{Identity, Timestamp, address, armor, secret_file};
+
+use crate::config::Pkcs11;
+use crate::model::{domain, random_id};
+
+const HSM_SETTINGS: &str = "pkcs11.toml";
+
+/// By directory. A key keeps its session, and remembers a rejected PIN, until the process ends.
+static HSM_KEYS: Mutex<BTreeMap<PathBuf, Arc<Pkcs11Key>>> = Mutex::new(BTreeMap::new());
+
+/// The token on which new keys are generated.
+pub struct HsmToken {
+    pub module: PathBuf,
+    pub label: String,
+    pub pin_file: PathBuf,
+}
+
+/// Creates a CA for these domains, or for any address. Returns a description for the administrator.
+///
+/// # Errors
+///
+/// When a domain is invalid, the directory has a CA already, or the HSM fails.
+pub fn create(
+    folder: &Path,
+    name: &str,
+    domains: &[String],
+    hsm: Option<&HsmToken>,
+) -> anyhow::Result<String> {
+    let domains = domains.iter().map(|typed| {
+        let address = address::read(&format!("postmaster@{typed}"));
+        Ok(domain(&address.with_context(|| format!("{typed:?} is not a valid mail domain"))?).to_owned())
+    });
+    let domains = domains.collect::<anyhow::Result<Vec<_>>>()?;
+    let settings = hsm.map(|hsm| {
+        let (module, pin_file) = (absolute(&hsm.module)?, absolute(&hsm.pin_file)?);
+        anyhow::Ok(Pkcs11 {
+            module,
+            token: hsm.label.clone(),
+            key: format!("fairpost-ca-{}", random_id()),
+            pin_file,
+        })
+    });
+    let settings = settings.transpose()?;
+    let key = settings.as_ref().map(open).transpose()?;
+    let ca = Ca { folder, hsm: key.as_ref() };
+    // An empty directory would keep `init` from trying again.
+    ca.init(name, &domains, fairpost::now()).inspect_err(|_| drop(fs::remove_dir(folder)))?;
+    settings.iter().try_for_each(|settings| write_settings(folder, settings))?;
+    let created = TrustedCa::new(&ca.anchor()?, &[]);
+    Ok(format!(
+        "{} {}\n    SHA-256 {}\n",
+        folder.join(ca::CERTIFICATE).display(),
+        created.scope(),
+        created.fingerprint
+    ))
+}
+
+/// Copies a CA into a new directory.
+pub(crate) fn copy(source: &Path, folder: &Path) -> anyhow::Result<()> {
+    fs::create_dir(folder)?;
+    fs::copy(source.join(ca::CERTIFICATE), folder.join(ca::CERTIFICATE))?;
+    if let Some(settings) = read_settings(source)? {
+        return write_settings(folder, &settings);
+    }
+    fs::copy(source.join(ca::KEY), folder.join(ca::KEY))?;
+    Ok(fs::set_permissions(folder.join(ca::KEY), fs::Permissions::from_mode(0o600))?)
+}
+
+/// Issues a certificate in PEM. This call blocks.
+pub(crate) fn issue(
+    folder: &Path,
+    owner: &Identity,
+    role: Role<'_>,
+    days: u32,
+    now: Timestamp,
+) -> Result<String, ca::Error> {
+    let unusable = |error| ca::Error::Io {
+        path: folder.to_owned(),
+        source: std::io::Error::other(format!("{error:#}")),
+    };
+    let hsm = hsm_key(folder).map_err(unusable)?;
+    Ca { folder, hsm: hsm.as_deref() }.issue(owner.address(), &owner.verifying_key(), role, days, now)
+}
+
+/// `None` if the key is in a file. It does not contact the HSM.
+pub(crate) fn hsm_key(folder: &Path) -> anyhow::Result<Option<Arc<Pkcs11Key>>> {
+    let mut keys = HSM_KEYS.lock().unwrap_or_else(PoisonError::into_inner);
+    if !keys.contains_key(folder)
+        && let Some(settings) = read_settings(folder)?
+    {
+        keys.insert(folder.to_owned(), Arc::new(open(&settings)?));
+    }
+    Ok(keys.get(folder).cloned())
+}
+
+fn open(settings: &Pkcs11) -> anyhow::Result<Pkcs11Key> {
+    let pin = secret_file::read(&settings.pin_file).context("cannot read the HSM's PIN")?;
+    Ok(Pkcs11Key::new(&settings.module, &settings.token, &settings.key, pin.trim()))
+}
+
+fn read_settings(folder: &Path) -> anyhow::Result<Option<Pkcs11>> {
+    let path = folder.join(HSM_SETTINGS);
+    if !path.exists() {
+        return Ok(None);
+    }
+    let key = folder.join(ca::KEY);
+    ensure!(
+        !key.exists(),
+        "{HSM_SETTINGS} names a key in an HSM, but {} is still on this disk",
+        key.display()
+    );
+    let read = || anyhow::Ok(toml::from_str::<Pkcs11>(&armor::text(&fs::read(&path)?))?);
+    let (settings, base) = (read().with_context(|| path.display().to_string())?, absolute(folder)?);
+    Ok(Some(Pkcs11 {
+        module: base.join(&settings.module),
+        pin_file: base.join(&settings.pin_file),
+        ..settings
+    }))
+}
+
+fn write_settings(folder: &Path, settings: &Pkcs11) -> anyhow::Result<()> {
+    Ok(fs::write(folder.join(HSM_SETTINGS), toml::to_string(settings)?)?)
+}

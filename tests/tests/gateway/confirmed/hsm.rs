@@ -1,0 +1,39 @@
+//! CAs whose keys are in SoftHSM2: two that it generated, and one that was imported.
+
+use std::fs;
+
+use super::obstacles::restart;
+use super::providers::{CONTENT, Providers};
+
+pub(super) const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
+
+pub(super) async fn keys_stay_in_the_token(providers: &Providers) {
+    let path = |name| providers.path(name);
+    providers
+        .succeed("softhsm2-util", "--import second/ca/ca.key --token post --label moved --id 01 --pin 1234");
+    let settings =
+        format!("module = '{SOFTHSM}'\r\ntoken = 'post'\r\nkey = 'moved'\r\npin_file = '../../pin'\r\n");
+    fs::write(path("second/ca/pkcs11.toml"), settings).unwrap();
+    fs::remove_file(path("second/ca/ca.key")).unwrap();
+    assert!(
+        !fs::exists(path("hsm/ca/ca.key")).unwrap() && !fs::exists(path("hsm/recipient-ca/ca.key")).unwrap()
+    );
+    restart(&providers.second).await;
+    providers.first.kill();
+    providers.with_hsm.launch();
+
+    let recipient = "hugo@example.net";
+    let (link, login) = providers.log_in(recipient, "").await;
+    let accept = |status, expected| providers.post(&format!("{link}/accept"), &login, status, expected);
+    accept(200, "not confirmed yet");
+    let (page, code) = providers.second_mail(recipient).await;
+    providers.post(&page, &format!("code={code}&choice=accept"), 200, "that you accept");
+
+    // All of the gateway's files, even the PIN, certify nobody without the token. Its return needs no restart.
+    fs::rename(path("tokens"), path("away")).unwrap();
+    restart(&providers.with_hsm).await;
+    accept(500, "not lost");
+    fs::rename(path("away"), path("tokens")).unwrap();
+    accept(200, CONTENT);
+    providers.assert_confirmed(&providers.certificate(recipient).await, "released").await;
+}

@@ -1,0 +1,70 @@
+//! Two providers on one cluster: the first sends, and the second confirms what recipients answer.
+
+#[path = "../../page/browser.rs"]
+#[allow(dead_code, reason = "the status page's tests use the rest")]
+mod chromium;
+mod forgery;
+mod hsm;
+mod obstacles;
+mod providers;
+
+use fairpost_tests::release::Release;
+
+use chromium::{Browser, Scripts};
+use providers::{CONTENT, Providers};
+
+/// One cluster serves all of these, because adding the providers' CAs to it takes a reconfiguration.
+#[tokio::test(flavor = "multi_thread")]
+async fn second_provider_confirms_only_real_answers() {
+    let providers = Box::pin(Providers::start()).await;
+    Box::pin(accepted_in_chromium(&providers)).await;
+    Box::pin(obstacles::codes_and_scanners(&providers)).await;
+    Box::pin(obstacles::crashes_and_lies(&providers)).await;
+    Box::pin(obstacles::unconfirmable_mail_bounces(&providers)).await;
+    Box::pin(forgery::neither_gateway_suffices(&providers)).await;
+    Box::pin(forgery::requests_are_guarded(&providers)).await;
+    Box::pin(hsm::keys_stay_in_the_token(&providers)).await;
+}
+
+/// Fills in the code, if there is one, and presses the page's first button.
+async fn press(browser: &Browser, code: &str, expected: &str, picture: &str) {
+    let fill = format!("document.querySelector('#code')?.setAttribute('value', '{code}');");
+    browser.run(&(fill + "document.querySelector('button').click()")).await;
+    browser.shows(&[expected]).await;
+    browser.picture(picture).await;
+}
+
+async fn accepted_in_chromium(providers: &Providers) {
+    let recipient = "ben@example.net";
+    let link = providers.send(recipient, "").await;
+    let (first, second) = tokio::join!(Browser::start(Scripts::On), Browser::start(Scripts::On));
+    first.go(&link).await;
+    first.shows(&["Second Post"]).await;
+    press(&first, "", recipient, "landing").await;
+    let code = providers.first_code(recipient).await;
+    first.go(&link).await;
+    press(&first, &code, "not confirmed yet", "waiting").await;
+
+    let (link, code) = providers.second_mail(recipient).await;
+    second.screen(375, 800, "light").await;
+    second.go(&link).await;
+    second.shows(&["anna@example.org", recipient]).await;
+    second.picture("confirm").await;
+    press(&second, &code, "that you accept", "confirmed").await;
+    press(&first, "", CONTENT, "read").await;
+
+    let certificate = providers.certificate(recipient).await;
+    providers.assert_confirmed(&certificate, "released").await;
+    let words = providers.words(&certificate);
+    for part in [
+        "Confirmed by “Certified mail of example.com”",
+        "Recipient's key held by the provider",
+        "Four Notaries",
+    ] {
+        assert!(words.contains(part), "{part}: {words}");
+    }
+    let released = Release::of("a84b2e0").unwrap().unwrap().program("fairpost");
+    let arguments = ["verify", "--cluster", &providers.path("first/cluster.trust")];
+    let verified = fairpost_tests::run(released.to_str().unwrap(), arguments, &certificate).await.unwrap();
+    assert_eq!(verified.code, Some(0), "{verified:?}");
+}

@@ -1,0 +1,243 @@
+//! The fixture: a cluster, a mail server, and gateways that `fairpost-gateway init` has set up.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::{Command, Output};
+
+use fairpost::ca::Ca;
+use fairpost::{delivery_certificate, file_import};
+use fairpost_proto::ids::Digest;
+use fairpost_tests::postfix::MailServer;
+use fairpost_tests::{Cluster, Settings, binary, eventually, run};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use super::hsm::SOFTHSM;
+use crate::gateway::Gateway;
+
+pub(super) const SENDER: &str = "anna@example.org";
+pub(super) const CONTENT: &str = "The lease ends.";
+pub(super) const TOKEN: &str = "0123456789abcdef0123456789abcdef";
+
+pub(super) struct Providers {
+    pub(super) first: Gateway,
+    pub(super) second: Gateway,
+    /// Can replace the first, and has its CAs in an HSM.
+    pub(super) with_hsm: Gateway,
+    pub(super) cluster: Cluster,
+    pub(super) mails: MailServer,
+    folder: TempDir,
+}
+
+impl Providers {
+    pub(super) async fn start() -> Self {
+        let cluster = Cluster::start(Settings { skew_millis: 5000, ..Settings::default() }).await.unwrap();
+        let (mails, folder) = (MailServer::start().await.unwrap(), tempfile::tempdir().unwrap());
+        let [first, second, with_hsm] = [("first", 0), ("second", 2), ("hsm", 0)].map(|(name, port)| {
+            let environment = vec![("SOFTHSM2_CONF".into(), folder.path().join("softhsm2.conf").into())];
+            Gateway::new(
+                &folder.path().join(name).join("gateway.toml"),
+                mails.ports.others[port],
+                environment,
+            )
+        });
+        let mut providers = Self { first, second, with_hsm, cluster, mails, folder };
+        providers.init();
+        providers.add_cas().await;
+        providers.configure();
+        for gateway in [&providers.first, &providers.second] {
+            gateway.launch();
+            gateway.ready().await;
+        }
+        providers
+    }
+
+    fn init(&self) {
+        for (name, secret) in [("token", format!("\u{FEFF}{TOKEN}\r\n")), ("pin", "1234\n".to_owned())] {
+            fs::write(self.path(name), secret).unwrap();
+            fs::set_permissions(self.path(name), fs::Permissions::from_mode(0o600)).unwrap();
+        }
+        fs::create_dir(self.path("tokens")).unwrap();
+        fs::write(self.path("softhsm2.conf"), format!("directories.tokendir = {}\n", self.path("tokens")))
+            .unwrap();
+        self.succeed("softhsm2-util", "--init-token --free --label post --pin 1234 --so-pin 5678");
+        let hsm = format!("example.org --pkcs11-module {SOFTHSM} --pkcs11-token post --pkcs11-pin-file pin");
+        let trust = self.cluster.path().join("cluster.trust");
+        for (name, rest) in [("first", "example.org"), ("second", "example.com"), ("hsm", &hsm)] {
+            let places = format!("--dir {name} --data {name}/data --recovery-out {name}.key");
+            self.succeed(
+                binary("fairpost-gateway"),
+                &format!("init --trust {} {places} {rest}", trust.display()),
+            );
+        }
+    }
+
+    async fn add_cas(&mut self) {
+        let read = |name| {
+            ["ca", "recipient-ca"].map(|ca| fs::read(self.path(&format!("{name}/{ca}/ca.crt"))).unwrap())
+        };
+        let cas = self.path("cas.pem");
+        fs::write(&cas, ["first", "second", "hsm"].map(read).concat().concat()).unwrap();
+        let (ctl, directory) = (binary("fairpostctl"), format!("--dir {}", self.cluster.path().display()));
+        fs::write(self.path("change"), self.succeed(&ctl, &format!("authority add {directory} {cas}")))
+            .unwrap();
+        let shown = self.succeed(&ctl, &format!("change show {directory} change"));
+        for scope in [
+            "mail of example.org, which may certify only example.org",
+            "of example.org, which may certify any",
+        ] {
+            assert!(shown.contains(scope), "{shown}");
+        }
+        Box::pin(self.cluster.change(&["authority", "add", &cas])).await.unwrap();
+        self.cluster.epoch_begun(1).await.unwrap();
+    }
+
+    fn configure(&self) {
+        let ports = self.mails.ports;
+        let sending = format!(
+            "[domains.'example.org']\nconfirmer = 'second'\n[confirmers.second]\nurl = 'http://{}'\n\
+             label = 'Second Post'\nfingerprints = ['{}']\ntoken_file = '../token'\n",
+            ports.others[3],
+            self.confirmer()
+        );
+        for (name, port, submission, more) in [
+            ("first", 0, ports.submission, sending.as_str()),
+            ("hsm", 0, ports.submission, &sending),
+            ("second", 2, ports.inbound, "[confirm_for.first]\ntoken_file = '../token'\n"),
+        ] {
+            let (path, pickup) = (self.path(&format!("{name}/gateway.toml")), ports.others[port + 1]);
+            let written = fs::read_to_string(&path)
+                .unwrap()
+                .replace("127.0.0.1:7600\"", &format!("{}\"", ports.others[port]))
+                .replace("127.0.0.1:10025", &submission.to_string())
+                .replace("127.0.0.1:10080", &pickup.to_string())
+                .replace("https://pickup.example.org", &format!("http://{pickup}"))
+                .replace("https://pickup.example.com", &format!("http://{pickup}"))
+                .replace("name = \"post\"", "name = 'post', operators = 'Four Notaries'");
+            let local = format!("[relay]\naddress = '{}'\n[cards]\nask_providers = false\n", ports.sealed);
+            fs::write(path, written + &local + more).unwrap();
+            fairpost::trust::save(self.path(&format!("{name}/cluster.trust")).as_ref(), &self.cluster.trust)
+                .unwrap();
+        }
+    }
+
+    pub(super) fn path(&self, name: &str) -> String {
+        self.folder.path().join(name).display().to_string()
+    }
+
+    /// The fingerprint of the second provider's CA.
+    pub(super) fn confirmer(&self) -> String {
+        Digest::of(Ca { folder: self.path("second/ca").as_ref(), hsm: None }.anchor().unwrap().der())
+            .to_string()
+    }
+
+    fn command(&self, program: &Path, arguments: &[&str]) -> Output {
+        let mut command = Command::new(program);
+        command.args(arguments).current_dir(&self.folder).env("SOFTHSM2_CONF", self.path("softhsm2.conf"));
+        tokio::task::block_in_place(|| command.output()).unwrap()
+    }
+
+    pub(super) fn succeed(&self, program: impl AsRef<Path>, line: &str) -> String {
+        let output = self.command(program.as_ref(), &line.split(' ').collect::<Vec<_>>());
+        assert!(output.status.success(), "{line}: {output:?}");
+        String::from_utf8(output.stdout).unwrap()
+    }
+
+    /// The status and the body of the response, after redirects.
+    pub(super) fn curl(&self, arguments: &[&str]) -> (u16, Vec<u8>) {
+        let usual = ["-sL", "--max-time", "120", "-b", "", "-w", "%{stderr}%{http_code}"];
+        let output = self.command("curl".as_ref(), &[&usual, arguments].concat());
+        (String::from_utf8(output.stderr).unwrap().parse().unwrap(), output.stdout)
+    }
+
+    #[track_caller]
+    pub(super) fn post(&self, url: &str, form: &str, status: u16, expected: &str) {
+        let (found, page) = self.curl(&["--data", form, url]);
+        let page = String::from_utf8(page).unwrap();
+        assert!(found == status && page.contains(expected), "{found}: {:?}", page.split("<main>").last());
+    }
+
+    /// Asks the second provider for a confirmation, as the first one does.
+    pub(super) fn request(&self, token: &str, nro: &[u8]) -> (u16, Vec<u8>) {
+        fs::write(self.path("nro"), nro).unwrap();
+        let url = format!("http://{}/confirmations", self.mails.ports.others[3]);
+        self.curl(&["-H", &format!("Authorization: Bearer {token}"), "--data-binary", "@nro", &url])
+    }
+
+    pub(super) async fn submit(&self, recipient: &str, fields: &str) {
+        let mail =
+            format!("From: {SENDER}\r\nTo: {recipient}\r\n{fields}Subject: Lease\r\n\r\n{CONTENT}\r\n");
+        self.mails.submit(SENDER, &[recipient], &mail).await.unwrap();
+    }
+
+    /// Sends a mail, and returns the link in its invitation.
+    pub(super) async fn send(&self, recipient: &str, fields: &str) -> String {
+        self.submit(recipient, fields).await;
+        word(&self.mail(recipient, &["/m/"]).await, |word| word.contains("/m/"))
+    }
+
+    /// Sends a mail, and returns its link and the form with the first provider's code.
+    pub(super) async fn log_in(&self, recipient: &str, fields: &str) -> (String, String) {
+        let link = self.send(recipient, fields).await;
+        self.post(&format!("{link}/code"), "", 200, "");
+        (link, format!("code={}", self.first_code(recipient).await))
+    }
+
+    /// Waits for a mail whose text has all these parts.
+    pub(super) async fn mail(&self, mailbox: &str, parts: &[&str]) -> String {
+        let fits = |mail: &String| parts.iter().all(|part| text(mail).contains(part));
+        eventually(parts[0], async || self.mails.mailbox(mailbox).into_iter().find(fits)).await.unwrap()
+    }
+
+    pub(super) async fn first_code(&self, recipient: &str) -> String {
+        word(&self.mail(recipient, &["Your code", "/m/"]).await, is_code)
+    }
+
+    /// The second provider's link and code.
+    pub(super) async fn second_mail(&self, recipient: &str) -> (String, String) {
+        let mail = self.mail(recipient, &["/c/", SENDER]).await;
+        (word(&mail, |word| word.contains("/c/")), word(&mail, is_code))
+    }
+
+    /// The sender's delivery certificate.
+    pub(super) async fn certificate(&self, recipient: &str) -> Vec<u8> {
+        let mail = self.mail(SENDER, &["certificate.pdf", recipient]).await;
+        let (_, pdf) = delivery_certificate::read_with_pdf(mail.as_bytes()).unwrap().unwrap();
+        if let Some(directory) = std::env::var_os("FAIRPOST_KEEP_PDFS") {
+            fs::write(Path::new(&directory).join(format!("{recipient}.pdf")), &pdf).unwrap();
+        }
+        pdf
+    }
+
+    pub(super) fn words(&self, pdf: &[u8]) -> String {
+        fs::write(self.path("words.pdf"), pdf).unwrap();
+        self.succeed("pdftotext", "-raw words.pdf -").split_whitespace().collect::<Vec<_>>().join(" ")
+    }
+
+    pub(super) async fn assert_confirmed(&self, certificate: &[u8], verdict: &str) {
+        let (trust, confirmer) = (self.path("first/cluster.trust"), self.confirmer());
+        let arguments = ["verify", "-o", "json", "--cluster", &trust, "--require-confirmer", &confirmer];
+        let verified = run("fairpost", arguments, certificate).await.unwrap();
+        assert_eq!(verified.code, Some(0), "{verified:?}");
+        assert_eq!(serde_json::from_slice::<Value>(&verified.out).unwrap()["finding"]["verdict"], verdict);
+    }
+}
+
+/// A mail's plain text, on one line.
+fn text(mail: &str) -> String {
+    let mut text = String::new();
+    let add = |piece: &file_import::DecodedPart| {
+        text.extend((piece.media_type.as_deref() == Some("text/plain")).then(|| piece.text()))
+    };
+    file_import::pieces(mail.as_bytes(), add).unwrap();
+    text.split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn word(mail: &str, is_wanted: fn(&str) -> bool) -> String {
+    text(mail).split(' ').find(|word| is_wanted(word)).unwrap().to_owned()
+}
+
+fn is_code(word: &str) -> bool {
+    word.len() == 6 && word.bytes().all(|byte| byte.is_ascii_digit())
+}
