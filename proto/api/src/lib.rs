@@ -55,6 +55,7 @@ mod tests {
                 "History",
                 "Peer",
                 "Revocations",
+                "Storage",
                 "Tokens"
             ]
         );
