@@ -57,14 +57,7 @@ pub(super) fn outcome(
         }
         // The token alone proves the verdict.
         (_, None) if given.evidence_dropped_millis > 0 => {
-            // It is kept for so long after the verdict, which is later. This machine's clock may be slow.
-            let kept = terms.created.plus(trust.view().parameters().retention);
-            if now.plus(WINDOW) < kept {
-                return Err(format!(
-                    "the server claims to have deleted the mail's evidence, which it must keep until {kept} (the time \
-                     is {now})"
-                ));
-            }
+            check_erasure(trust, terms.created, now)?;
             None
         }
         (verdict, None) => {
@@ -89,6 +82,20 @@ pub(super) fn outcome(
         _ => evidence,
     };
     Ok(CheckedResponse::Proven(Outcome { verdict, token, evidence }))
+}
+
+/// Checks a server's claim that it has erased the evidence of a mail, against the creation time that the sender signed.
+pub(super) fn check_erasure(trust: &Trust, created: Timestamp, now: Timestamp) -> Result<(), String> {
+    // It is kept for so long after the verdict, which is later, and may be from any epoch.
+    let views = (0..=trust.view().epoch()).filter_map(|epoch| trust.view_of(epoch));
+    let kept = views.map(|view| created.plus(view.parameters().retention)).min().unwrap_or(created);
+    // This machine's clock may be slow.
+    if now.plus(WINDOW) < kept {
+        return Err(format!(
+            "the server claims to have deleted the mail's evidence, which it must keep until {kept} (the time is {now})"
+        ));
+    }
+    Ok(())
 }
 
 /// Assembles a proof and verifies it. The error says why it is invalid. In CMP2 `lock` is disclosed if the mail was

@@ -25,7 +25,7 @@ use super::error::{Error, FailureKind, Rejection};
 use super::hedging_schedule::HedgingSchedule;
 use super::nodes::Node;
 use super::rejection_reason::Reason;
-use super::response::CheckedResponse;
+use super::response::{CheckedResponse, check_erasure};
 use super::response_quorum::{AgreedResponse, ResponseTally, UnverifiableResponse};
 use super::signature_shares::FromCombinedSignature;
 use super::{Client, FRESH, collect_signature_shares};
@@ -197,17 +197,18 @@ impl Client {
                         self.roster.took(method, asked.elapsed());
                         UnverifiableResponse::Undecided
                     }
-                    Err(lie) => {
-                        self.lied(place, &lie);
-                        UnverifiableResponse::Failed(
-                            FailureKind::Lied,
-                            format!("the server's answer does not verify: {lie}"),
-                        )
-                    }
+                    Err(lie) => self.disbelieve(place, &lie),
                 },
                 Ok(Err(status)) => {
                     told = retry_delay(&status);
-                    interpret(&status)
+                    match interpret(&status) {
+                        said @ UnverifiableResponse::Rejected(Rejection {
+                            reason: Reason::EvidenceDropped,
+                            ..
+                        }) => check_erasure(&self.trust, mail.terms().created, crate::now())
+                            .map_or_else(|lie| self.disbelieve(place, &lie), |()| said),
+                        said => said,
+                    }
                 }
                 Err(limit) => silent(limit),
             };
@@ -242,6 +243,11 @@ impl Client {
                 None => {}
             }
         }
+    }
+
+    fn disbelieve(&self, place: usize, lie: &str) -> UnverifiableResponse {
+        self.lied(place, lie);
+        UnverifiableResponse::Failed(FailureKind::Lied, format!("the server's answer does not verify: {lie}"))
     }
 
     /// The server to ask now, if any. Unless the call `is_hasty`, no hedged request goes where it would add to an

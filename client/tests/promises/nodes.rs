@@ -141,6 +141,17 @@ async fn no_node_withholds_the_receipt_from_the_sender_or_gives_another() {
 }
 
 #[tokio::test]
+async fn no_proof_is_given_up_before_its_time() {
+    let world = World::new();
+    let _nodes = world.serve([Withholding, Withholding, Honest, Honest]);
+    let mail = world.sealed_mail(Protocol::Cmp2);
+    client(&world, Options { first: Some(2), ..unhurried() }).redeem(&world.recipient, &mail).await.unwrap();
+    let (_, report) =
+        client(&world, unhurried()).proof(&world.sender, &mail, ContentDisclosure::Content).await.unwrap();
+    assert_eq!(report.verdict, Verdict::Released);
+}
+
+#[tokio::test]
 async fn a_recipient_gets_the_verdict_without_evidence_that_is_for_another_mail_with_the_same_terms() {
     let world = World::new();
     // Honest nodes say the same if the sender has signed two.

@@ -61,9 +61,8 @@ impl Verifier<'_> {
     /// Looks for exchanges that are decided twice. All leaves of one exchange must come in the same call.
     pub fn check_once(&mut self, mut seen: Vec<MailOutcomeSummary>) {
         let vouched = self.verified.vouched.map_or(0, |vouched| vouched.size);
-        let is_unproven = |seen: &&MailOutcomeSummary| {
-            seen.dropped && !seen.certified && !seen.token && seen.index >= vouched
-        };
+        let is_unproven =
+            |seen: &&MailOutcomeSummary| seen.dropped && !seen.certified && seen.index >= vouched;
         self.verified.counts.unproven += seen.iter().filter(is_unproven).count() as u64;
         seen.sort_unstable_by_key(|seen| (seen.exchange, seen.index));
         seen.chunk_by(|one, other| one.exchange == other.exchange).for_each(|leaves| self.exchange(leaves));

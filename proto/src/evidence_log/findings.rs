@@ -111,8 +111,8 @@ pub struct RecordCounts {
     pub evidence: u64,
     /// Leaves whose signed statements were dropped.
     pub dropped: u64,
-    /// Of those, the leaves after the last checkpoint that have neither the votes of a quorum nor a token, so that no
-    /// signature supports them.
+    /// Of those, the leaves after the last checkpoint that lack the votes of a quorum. No signature covers the time
+    /// that justifies their erasure, not even a token.
     pub unproven: u64,
     /// Tokens.
     pub tokens: u64,

@@ -88,6 +88,8 @@ impl VerdictRecord {
     /// Verifies all but the token against the view of its epoch, at the verifier's time `now`. Returns the token and
     /// its message, for [`verify_batch`](crate::threshold_signing::PublicKey::verify_batch).
     ///
+    /// Without a quorum certificate nobody has signed the record's epoch and time, so an erasure in it proves nothing.
+    ///
     /// # Errors
     ///
     /// A message that describes the failed check.

@@ -120,7 +120,7 @@ fn statements_that_are_yet_to_be_dropped_are_missing() {
 #[test]
 fn leaves_for_which_nothing_signed_speaks_are_counted() {
     // A leaf in the last entry, and one that the later entries' votes vouch for.
-    for (number, place, token, expected) in [(2, 4, false, 1), (2, 4, true, 0), (0, 0, false, 0)] {
+    for (number, place, token, expected) in [(2, 4, false, 1), (2, 4, true, 1), (0, 0, false, 0)] {
         let mut records = logbook().records;
         let due = entry(&mut records, number).time.plus(world().genesis.parameters().retention);
         entry(&mut records, number).votes.clear();

@@ -247,6 +247,9 @@ impl ExchangeService for Node {
     }
 
     async fn get_proof(&self, request: Request<PartyRequest>) -> Given<ProofParts> {
+        if self.behaviour == Behaviour::Withholding {
+            return Err(precondition("EVIDENCE_DROPPED", "erased"));
+        }
         self.misbehave(Method::Proof, request.get_ref()).await?;
         let nro = self.admit(Method::Proof, request.get_ref())?;
         self.expire(&nro);
