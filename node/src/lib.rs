@@ -21,6 +21,7 @@ pub mod members;
 pub mod messages;
 pub mod reconfiguration;
 pub mod recovery;
+pub mod scrub;
 pub mod server;
 pub mod signing;
 pub mod state_machine;

@@ -103,8 +103,8 @@ fn run(config: PathBuf, log: &str, format: LogFormat) -> anyhow::Result<()> {
             manager.status("restarting after the disk was full");
             start_again().into()
         }
-        Ok(server::StopReason::ReplaceHistory) => {
-            manager.status("the history database is damaged: restarting with an empty one");
+        Ok(server::StopReason::ReplaceDatabase) => {
+            manager.status("a database is damaged: restarting to set it aside");
             start_again().into()
         }
         Err(error) => error,

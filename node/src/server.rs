@@ -54,8 +54,8 @@ pub enum StopReason {
     TruncateFork,
     /// Its disk was full. It restarts at once, using its reserved space or space that has been freed since.
     DiskWasFull,
-    /// Its history store is damaged. It starts again at once with an empty one, and fetches the content.
-    ReplaceHistory,
+    /// A database is damaged. It restarts at once, and sets that database aside.
+    ReplaceDatabase,
 }
 
 impl StopReason {
@@ -131,6 +131,7 @@ fn describe_metrics() {
     telemetry::health::describe();
     telemetry::sampled_gauges::describe();
     disk_space::metrics::describe();
+    crate::scrub::describe();
 }
 
 #[cfg(test)]

@@ -12,6 +12,7 @@
 //! | `Audit` | operators only | [`audit`] |
 //! | `Admin` | operators; members for reading; this server's own identity for its key share and TLS key | [`admin`] |
 //! | `Conditions` | operators and members | [`conditions`] |
+//! | `Storage` | operators; members for reading; this server's own identity | [`storage`] |
 //! | `Ceremony` | operators and members of the proposal | [`service`](crate::key_ceremony::service) |
 //!
 //! [`epoch_routing`] routes a call to its epoch. [`admission`] decides whether a request is served, queued or shed.
@@ -38,6 +39,7 @@ pub mod reconfiguration;
 mod revocation;
 pub mod revocation_status;
 pub mod signature_replication;
+pub mod storage;
 pub mod watch;
 
 pub use crate::coordinator::{self, leader_progress_probes};

@@ -7,7 +7,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::sleep_until;
 use tracing::{info, warn};
 
-use super::{Error, HistoryReplicator, remove};
+use super::{Error, HistoryReplicator};
 use crate::host::{background_work, clock, ticker};
 use crate::reconfiguration::{directory_layout, gradual_file_deletion};
 use crate::recovery::evidence_retention;
@@ -24,7 +24,12 @@ impl HistoryReplicator {
             let (trust, mut pause) = (self.trust(), RETENTION_EVERY);
             let has_room = self.check_room().is_ok();
             let linked = self.store().map(|store| store.linked_epochs()).unwrap_or_default();
-            for view in linked.into_iter().filter_map(|epoch| trust.view_of(epoch)) {
+            // Rewriting damaged files would fail.
+            for view in linked
+                .into_iter()
+                .filter(|epoch| !self.store().is_some_and(|it| it.has_damaged_ledger(*epoch)))
+                .filter_map(|epoch| trust.view_of(epoch))
+            {
                 if let Err(error) = self.retain_in_linked_ledger(view, has_room).await {
                     error.downcast_ref::<store::Error>().inspect(|error| self.note_failure(error));
                     warn!(%error, epoch = view.epoch(), "failed to enforce the retention period in an archived ledger");
@@ -76,7 +81,7 @@ impl HistoryReplicator {
             let unused = store.unused_ledgers();
             for path in &unused {
                 directory_layout::delete_databases(path, &data)?;
-                remove(path)?;
+                directory_layout::remove(path)?;
                 info!(path = %path.display(), "deleted the unused database of an earlier cluster configuration");
             }
             Ok::<_, Error>(!unused.is_empty())

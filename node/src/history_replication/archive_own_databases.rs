@@ -5,7 +5,7 @@
 //! its size (e2e test `a_reconfiguration_copies_no_stored_mail`).
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{io, iter};
 
@@ -15,6 +15,7 @@ use fairpost_proto::ids::Timestamp;
 use tracing::{error, info};
 
 use super::{Error, HistoryReplicator, fetch_plan};
+use crate::consensus::RaftHandle;
 use crate::host::background_work;
 use crate::ledger::AppliedEntryRecord;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
@@ -22,7 +23,8 @@ use crate::reconfiguration::handover::EpochHandover;
 use crate::signing::vote_tally::Tally;
 use crate::signing::{self, signature_replication};
 use crate::store::{
-    self, AppendPolicy, ArchivedLogEntry, EpochImportStatus, Ledger, LegacyArchive, StoredVerdictRecord,
+    self, AppendPolicy, ArchivedLogEntry, Database, DatabaseKind, EpochImportStatus, Ledger, LegacyArchive,
+    StoredVerdictRecord,
 };
 
 /// How many entries, leaves or records are written at once, about.
@@ -33,6 +35,10 @@ pub struct OpenDatabases {
     pub name: String,
     pub view: Arc<View>,
     pub ledger: Ledger,
+    pub log: Database,
+    pub raft: RaftHandle,
+    /// The last entry on which this member had voted when the engine started.
+    pub voted_at_start: u64,
     pub witness: signing::SigningHandle,
     pub copies: signature_replication::ReplicationHandle,
     pub hand_over: EpochHandover,
@@ -61,6 +67,16 @@ pub(crate) fn kept_of(
 }
 
 impl OpenDatabases {
+    /// The epoch's data directory.
+    pub fn directory(&self) -> &Path {
+        self.log.path().parent().unwrap_or(Path::new("."))
+    }
+
+    /// Where the Raft log, the ledger and the witness database are.
+    pub fn database_paths(&self) -> [PathBuf; 3] {
+        [self.log.path().to_owned(), self.ledger.path(), self.directory().join(DatabaseKind::Witness.name())]
+    }
+
     /// Whether the epoch decides nothing any more.
     pub(super) fn is_over(&self) -> bool {
         self.files.is_settled() || self.files.is_retired()
@@ -68,8 +84,10 @@ impl OpenDatabases {
 
     /// Whether the ledger is complete. One that lacks entries on which this member has voted was lost and is not
     /// restored yet.
-    pub(super) fn has_whole_ledger(&self) -> bool {
-        !self.witness.has_lost_store() && self.witness.voted().is_ok_and(|voted| voted <= self.ledger.last())
+    pub(crate) fn has_whole_ledger(&self) -> bool {
+        !self.ledger.is_damaged()
+            && !self.witness.has_lost_store()
+            && self.witness.voted().is_ok_and(|voted| voted <= self.ledger.last())
     }
 
     /// Ends the epoch for a member that has missed the hand-over, or whose epoch had no quorum for it.
@@ -138,7 +156,10 @@ impl HistoryReplicator {
         let (epoch, is_whole) = (local.view.epoch(), local.has_whole_ledger());
         local.copies.check_all().await?;
         self.check_room()?;
-        if is_whole && !local.witness.is_rolled_back() && store.state(epoch).origin.is_none() {
+        // A link that was damaged has shared its files with this ledger.
+        let was_damaged = self.0.set_aside.lock().iter().any(|copy| copy.epoch == Some(epoch));
+        if is_whole && !was_damaged && !local.witness.is_rolled_back() && store.state(epoch).origin.is_none()
+        {
             link_ledger(&store, local).await?;
         }
         let (last, before) = (local.ledger.last(), store.state(epoch));
@@ -194,6 +215,7 @@ impl HistoryReplicator {
             Ok::<_, Error>(())
         };
         if let Err(problem) = add() {
+            self.0.unread_archives.lock().insert(data.to_owned());
             error!(%problem, "cannot read an archive of earlier cluster configurations (epochs); its records will be \
                 fetched from the other members");
         }
@@ -201,7 +223,9 @@ impl HistoryReplicator {
 
     /// Whether an archive in this data directory is still needed.
     pub fn needs_archive(&self, data: &Path) -> bool {
-        self.0.archives.lock().contains_key(data)
+        let is_open = self.0.archives.lock().contains_key(data);
+        let is_unread = self.0.unread_archives.lock().contains(data);
+        is_open || is_unread && !self.missing_epochs(self.trust().view().epoch()).is_empty()
     }
 
     pub(super) async fn import_archives(&self) -> Result<(), Error> {
@@ -226,6 +250,7 @@ impl HistoryReplicator {
                 next = match imported.await? {
                     // It would keep its epochs from being fetched.
                     Err(error @ store::Error::Corrupt { .. }) => {
+                        self.0.unread_archives.lock().insert(data.clone());
                         self.0.archives.lock().remove(&data);
                         return Err(error.into());
                     }

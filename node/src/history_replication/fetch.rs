@@ -6,11 +6,14 @@ use std::time::{Duration, Instant};
 
 use fairpost_api::limits;
 use fairpost_api::v1::history_client::HistoryClient;
-use fairpost_api::v1::{ExportEvidenceResponse, ExportLogRequest, Holding, ListVerdictRecordsRequest};
+use fairpost_api::v1::{
+    ExportEvidenceResponse, ExportLogRequest, Holding, HoldingState, ListVerdictRecordsRequest,
+};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::{
     Entry, Header, PendingSignatures, Record, VerdictRecord, Verifier, split,
 };
+use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::trust::Trust;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use rand::rngs::OsRng;
@@ -86,8 +89,11 @@ impl PastEpochDownload<'_> {
             return Ok(after);
         }
         if self.source.may_replace {
-            let (store, view) = (self.store.clone(), self.view.clone());
-            background_work::spawn_for(self.offer.verdicts, move || store.dissolve_log(&view)).await??;
+            let shorten = || {
+                let (store, view) = (self.store.clone(), self.view.clone());
+                background_work::spawn_for(self.offer.verdicts, move || store.shorten_log(&view))
+            };
+            while shorten().await?? {}
         } else if after == 0 {
             return Ok(0);
         }
@@ -127,10 +133,29 @@ impl PastEpochDownload<'_> {
         Ok(is_same)
     }
 
-    async fn put(&self, origin: Option<String>, entries: Vec<ArchivedLogEntry>) -> Result<bool, Error> {
+    /// Tells whether to ignore a verdict that comes without a quorum certificate, because this member can prove it from
+    /// another epoch. Storing it would hide nothing, but would spread one member's word. It is stored all the same if
+    /// this member would otherwise lag behind the others for ever.
+    fn refuter(&self) -> impl Fn(&ExchangeId) -> bool + Send + use<> {
+        let (history, epoch) = (self.history.clone(), self.view.epoch());
+        let has_all =
+            history.holding(epoch).state() == HoldingState::Archived && !history.expects_more(epoch);
+        move |exchange| has_all && history.is_certified_elsewhere(exchange, epoch).unwrap_or(false)
+    }
+
+    async fn put(&self, origin: Option<String>, mut entries: Vec<ArchivedLogEntry>) -> Result<bool, Error> {
         self.history.check_room()?;
-        let (store, view) = (self.store.clone(), self.view.clone());
+        let (store, view, is_refuted) = (self.store.clone(), self.view.clone(), self.refuter());
         let put = move || {
+            for ArchivedLogEntry { entry, kept } in &mut entries {
+                for (place, (leaf, kept)) in entry.leaves.iter().zip(kept).enumerate() {
+                    let votes = entry
+                        .votes
+                        .iter()
+                        .filter(|it| it.has(place) && it.vote.payload().epoch == view.epoch());
+                    kept.token.take_if(|_| votes.count() < view.quorum().q() && is_refuted(&leaf.exchange));
+                }
+            }
             store.put_entries(&view, origin.as_deref().map_or(AppendPolicy::No, AppendPolicy::From), entries)
         };
         Ok(background_work::spawn_for(self.offer.verdicts, put).await??)
@@ -152,8 +177,7 @@ impl PastEpochDownload<'_> {
             async { verified.await? }
         });
         let (mut verified, mut last) = (verified.try_buffered(threads()).boxed(), None);
-        while let Some(records) = verified.try_next().await? {
-            // So no source can go on without end.
+        while let Some(mut records) = verified.try_next().await? {
             for record in &records {
                 let place = Some((record.leaf.time, record.leaf.exchange));
                 if std::mem::replace(&mut last, place) >= place {
@@ -161,9 +185,12 @@ impl PastEpochDownload<'_> {
                 }
             }
             self.history.check_room()?;
-            let (store, view) = (self.store.clone(), self.view.clone());
-            background_work::spawn_for(self.offer.verdicts, move || store.put_records(&view, records))
-                .await??;
+            let (store, view, is_refuted) = (self.store.clone(), self.view.clone(), self.refuter());
+            let put = move || {
+                records.retain(|record| record.certificate.is_some() || !is_refuted(&record.leaf.exchange));
+                store.put_records(&view, records)
+            };
+            background_work::spawn_for(self.offer.verdicts, put).await??;
         }
         Ok(())
     }

@@ -7,7 +7,10 @@
 //! | ask the other members which epochs they have, and learn the newest view | `peers` |
 //! | archive this member's ledger after the handover, or copy a 0.1.0-2 archive | `archive_own_databases` |
 //! | choose a member with a more complete copy of an epoch | `fetch_plan` |
+//! | limit the time that each of them gets | `fetch_turns` |
 //! | fetch from it, and verify the data | `fetch` |
+//! | find the best record of an exchange | `lookup` |
+//! | replace damaged parts | `repair` |
 //! | enforce retention in the archived ledgers, and bound their number | `archive_cleanup` |
 //! | run these tasks, and delete signed statements after the retention period | `service` |
 //!
@@ -21,7 +24,7 @@
 //! # Details
 //!
 //! - A member that has fewer verdicts fetches the log that more than `f` members have, and then individual verdicts
-//!   from other branches. It switches to another source if one sends invalid or incomplete data.
+//!   from other branches. It switches to another source if one sends invalid or incomplete data, or is slow.
 //! - A member answers requests about past epochs from its history, and forwards those that it cannot answer.
 //! - The retention period is measured by the time of the newest ledger.
 
@@ -29,38 +32,33 @@ mod archive_cleanup;
 mod archive_own_databases;
 mod fetch;
 mod fetch_plan;
+mod fetch_turns;
+mod lookup;
 pub mod metrics;
 mod peers;
+mod repair;
 mod service;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::io;
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
-use std::{fs, io};
 
 use fairpost_api::tls::Credentials;
 use fairpost_api::v1::{Holding, HoldingState, Holdings};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::VerdictRecord;
-use fairpost_proto::ids::{ExchangeId, KeyId, Timestamp};
+use fairpost_proto::ids::{KeyId, Timestamp};
 use fairpost_proto::trust::Trust;
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tracing::{error, info};
 
-use crate::reconfiguration::directory_layout::remove;
-use crate::store::{self, EpochImportStatus, LegacyArchive, MemoryBudget};
+use crate::store::{self, DamagedHistory, EpochImportStatus, LegacyArchive, MemoryBudget, damage};
 pub use archive_own_databases::OpenDatabases;
 pub(crate) use archive_own_databases::{entry_of, kept_of};
 pub use fetch_plan::{completeness, holders};
 pub use peers::Peer;
-
-/// A file in the data directory: the store is set aside at the next start.
-const DAMAGE_MARKER: &str = "history-is-damaged";
-/// Where it stays until everything is fetched again.
-const DAMAGED_STORE: &str = "history.damaged";
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -81,6 +79,7 @@ pub enum Error {
 }
 
 pub struct Options {
+    pub name: String,
     /// The member's first data directory.
     pub data: PathBuf,
     pub memory: MemoryBudget,
@@ -99,9 +98,11 @@ struct Inner {
     store: OnceLock<store::PastEpochStore>,
     /// Held while the store is created. Requests read the store meanwhile, and must not wait for the disk.
     creating: Mutex<()>,
-    is_damaged: AtomicBool,
+    set_aside: Mutex<Vec<DamagedHistory>>,
     /// Archives of 0.1.0-2 that are not imported yet, by their data directory.
     archives: Mutex<BTreeMap<PathBuf, LegacyArchive>>,
+    /// The data directories of those that could not be read.
+    unread_archives: Mutex<BTreeSet<PathBuf>>,
     /// The epochs whose engines run here.
     local: watch::Sender<BTreeMap<u32, Arc<OpenDatabases>>>,
     peers: watch::Sender<Vec<Peer>>,
@@ -120,30 +121,23 @@ struct Progress {
 }
 
 impl HistoryReplicator {
-    /// Opens the store if there is one. Damage does not prevent the start, because the other members have the same
-    /// data.
+    /// Opens the store if there is one. Corruption does not prevent the start, because the other members have the same
+    /// data. Any other error does.
     pub fn open(options: Options) -> Result<Self, Error> {
         let (data, memory) = (&options.data, &options.memory);
-        if data.join(DAMAGE_MARKER).exists() {
-            set_aside(data)?;
-        }
-        let opened =
-            store::PastEpochStore::path(data).exists().then(|| store::PastEpochStore::open(data, memory));
-        let store = match opened.transpose() {
-            Err(problem @ (store::Error::Corrupt { .. } | store::Error::Failed { .. })) => {
-                error!(%problem, "the history store (archive of past mails) is damaged; fetching it again \
-                    from the other members");
-                set_aside(data)?;
-                None
-            }
-            opened => opened?,
-        };
+        let exists = damage::exists(&store::PastEpochStore::path(data))?
+            || !DamagedHistory::all(data, memory)?.is_empty();
+        let store = exists
+            .then(|| store::PastEpochStore::open_or_replace(data, memory, &options.name))
+            .transpose()?;
+        let set_aside = Mutex::new(DamagedHistory::all(data, memory)?);
         Ok(Self(Arc::new(Inner {
             options,
             store: store.map(OnceLock::from).unwrap_or_default(),
             creating: Mutex::default(),
-            is_damaged: AtomicBool::default(),
+            set_aside,
             archives: Mutex::default(),
+            unread_archives: Mutex::default(),
             local: watch::Sender::default(),
             peers: watch::Sender::default(),
             fetching: Mutex::default(),
@@ -158,6 +152,10 @@ impl HistoryReplicator {
 
     pub fn store(&self) -> Option<store::PastEpochStore> {
         self.0.store.get().cloned()
+    }
+
+    fn store_path(&self) -> PathBuf {
+        store::PastEpochStore::path(&self.0.options.data)
     }
 
     fn store_or_create(&self) -> Result<store::PastEpochStore, store::Error> {
@@ -182,6 +180,11 @@ impl HistoryReplicator {
         self.0.local.send_modify(|all| drop(all.remove(&epoch)));
     }
 
+    /// The epochs that run here, the oldest first.
+    pub fn engines(&self) -> Vec<Arc<OpenDatabases>> {
+        self.0.local.borrow().values().cloned().collect()
+    }
+
     fn engine(&self, epoch: u32) -> Option<Arc<OpenDatabases>> {
         self.0.local.borrow().get(&epoch).cloned()
     }
@@ -197,31 +200,6 @@ impl HistoryReplicator {
         local.values().map(|local| local.ledger.state().time).max().unwrap_or(Timestamp::EPOCH)
     }
 
-    /// The verdict on this exchange, if a past epoch has one here.
-    pub fn find(&self, exchange: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
-        let found = self.store().map(|store| store.find(&self.trust(), exchange)).transpose();
-        let mut found = found.inspect_err(|error| self.note_failure(error))?.flatten();
-        let archives: Vec<LegacyArchive> = self.0.archives.lock().values().cloned().collect();
-        for archive in archives {
-            if found.is_none() {
-                found = archive.get(exchange)?;
-            }
-        }
-        let engines: Vec<_> = self.0.local.borrow().values().cloned().collect();
-        for frozen in engines.iter().filter(|local| local.ledger.tenure().is_frozen()) {
-            if found.is_none() {
-                found = frozen.witness.verdict_record(exchange)?;
-            }
-        }
-        Ok(found)
-    }
-
-    /// Whether the store has a token of this exchange.
-    pub fn has(&self, exchange: &ExchangeId) -> Result<bool, store::Error> {
-        let found = self.store().map(|store| store.has(exchange)).transpose();
-        Ok(found.inspect_err(|error| self.note_failure(error))? == Some(true))
-    }
-
     /// Stores a verdict that was verified.
     pub fn put(&self, view: &View, record: VerdictRecord) -> Result<(), store::Error> {
         self.store_or_create()?.put_records(view, vec![record])
@@ -230,7 +208,7 @@ impl HistoryReplicator {
     /// How many verdicts of the epochs before this one are stored; none if the store is damaged.
     pub fn verdicts_before(&self, epoch: u32) -> Option<u64> {
         let verdicts = (0..epoch).map(|earlier| self.state(earlier).verdicts).sum();
-        (!self.0.is_damaged.load(Ordering::Relaxed)).then_some(verdicts)
+        (!(0..epoch).any(|earlier| self.is_damaged(earlier))).then_some(verdicts)
     }
 
     /// Whether the epoch just before `epoch` is not archived here yet, or other members have more verdicts of any
@@ -261,17 +239,6 @@ impl HistoryReplicator {
         self.engine(epoch).is_some_and(|local| local.hand_over.has_complete_closings())
     }
 
-    /// Marks the store as damaged if `error` shows corruption in it. Every reader of the store reports its errors here.
-    pub fn note_failure(&self, error: &store::Error) {
-        let own = store::PastEpochStore::path(&self.0.options.data);
-        if matches!(error, store::Error::Corrupt { path, .. } if path.starts_with(&own))
-            && !self.0.is_damaged.swap(true, Ordering::Relaxed)
-        {
-            error!(%error, "the history store (archive of past mails) is damaged; it will be fetched again \
-                if the other members have a complete copy");
-        }
-    }
-
     /// The summary of its history that this member reports to others.
     pub fn holdings(&self) -> Holdings {
         let newest_epoch = self.trust().view().epoch();
@@ -287,9 +254,7 @@ impl HistoryReplicator {
         let (stored, engine) = (self.state(epoch), self.engine(epoch));
         let fetching = self.0.fetching.lock().filter(|progress| progress.epoch == epoch);
         let state = match (stored.completeness, &engine) {
-            (EpochImportStatus::Complete, _) if !self.0.is_damaged.load(Ordering::Relaxed) => {
-                HoldingState::Archived
-            }
+            (EpochImportStatus::Complete, _) if !self.is_damaged(epoch) => HoldingState::Archived,
             (_, Some(engine)) if !engine.is_over() => HoldingState::HandingOver,
             (_, Some(engine)) if engine.has_whole_ledger() => HoldingState::InLedger,
             _ if fetching.is_some() => HoldingState::Fetching,
@@ -345,15 +310,19 @@ impl HistoryReplicator {
         others.cloned().chain(own).collect()
     }
 
+    fn is_held_by_quorum(&self, epoch: u32) -> bool {
+        let (quorum, holdings) = (self.trust().view().quorum(), self.current_holdings(epoch));
+        holders(&holdings.iter().collect::<Vec<_>>(), quorum.f()).filter(|holds| *holds).count() >= quorum.q()
+    }
+
     /// Whether no other member needs this epoch's engine any more: a quorum holds the epoch, and all current members
     /// have taken over its open exchanges.
     fn is_replicated(&self, epoch: u32) -> bool {
-        let (quorum, holdings) = (self.trust().view().quorum(), self.current_holdings(epoch));
         let has_taken_over = |peer: &Peer| {
             let said = peer.holdings.as_ref();
             said.is_some_and(|said| said.has_taken_over && said.newest_epoch >= peer.epoch)
         };
-        holders(&holdings.iter().collect::<Vec<_>>(), quorum.f()).filter(|holds| *holds).count() >= quorum.q()
+        self.is_held_by_quorum(epoch)
             && self.holdings().has_taken_over
             && self.0.peers.borrow().iter().filter(|peer| peer.is_current).all(has_taken_over)
     }
@@ -379,15 +348,4 @@ impl HistoryReplicator {
         let own = trust.view_of(epoch).and_then(|view| view.member_by_key(self.0.options.key));
         self.store_or_create()?.note_erased(epoch, own.map(|(index, _)| index))
     }
-}
-
-fn set_aside(data: &Path) -> io::Result<()> {
-    let (store, aside) = (store::PastEpochStore::path(data), data.join(DAMAGED_STORE));
-    if store.exists() {
-        remove(&aside)?;
-        fs::rename(&store, &aside)?;
-        info!(path = %aside.display(), "keeping the damaged history database until its contents are fetched again from \
-            the other members");
-    }
-    remove(&data.join(DAMAGE_MARKER))
 }

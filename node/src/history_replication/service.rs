@@ -1,21 +1,23 @@
 //! The background tasks that keep the history complete.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use fairpost_api::v1::{Holding, HoldingState};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::KeyId;
 use metrics::counter;
+use parking_lot::Mutex;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
 use super::fetch::PastEpochDownload;
-use super::{DAMAGE_MARKER, DAMAGED_STORE, Error, HistoryReplicator, Peer, Progress, fetch_plan, remove};
+use super::fetch_plan::{self, DownloadSource};
+use super::fetch_turns::{FIRST_TURN, FetchTurns};
+use super::repair::Salvaged;
+use super::{Error, HistoryReplicator, Peer, Progress};
 use crate::host::{background_work, staggered_start};
-use crate::keys::atomic_file;
-use crate::store::{DiskSpace, EpochImportStatus};
+use crate::store::{DiskSpace, EpochImportStatus, SalvageExtent};
 
 /// Members are asked after a fiftieth of the time since the last news, within these bounds.
 const POLL_SOONEST: Duration = Duration::from_millis(200);
@@ -43,8 +45,25 @@ impl<K: Ord> Backoff<K> {
     }
 }
 
+/// The ended epochs whose ledgers this member has tried to archive.
+type Attempted = Mutex<BTreeSet<u32>>;
+
+/// A member that offers more of an epoch than this one has.
+struct Candidate {
+    peer: Peer,
+    offer: Holding,
+    source: DownloadSource,
+    turn: Duration,
+}
+
+struct Fetches<'a> {
+    attempted: &'a Attempted,
+    backoff: Backoff<(u32, KeyId)>,
+    turns: FetchTurns,
+}
+
 impl HistoryReplicator {
-    /// Returns only if the process must restart, to replace a damaged store.
+    /// It never returns.
     pub async fn run(self) {
         self.list_peers();
         // A member of the first epoch has no history.
@@ -60,9 +79,11 @@ impl HistoryReplicator {
             // All members are about to create their stores and connect to each other.
             self.await_turn(&first.view).await;
         }
+        let attempted = Attempted::default();
         tokio::select! {
             () = Box::pin(self.poll()) => {}
-            () = Box::pin(self.import()) => {}
+            () = Box::pin(self.archive(&attempted)) => {}
+            () = Box::pin(self.fetch_and_repair(&attempted)) => {}
             () = Box::pin(self.retain()) => {}
             () = Box::pin(self.retain_in_linked_ledgers()) => {}
         }
@@ -84,12 +105,6 @@ impl HistoryReplicator {
             }
             if has_news | (std::mem::replace(&mut own, self.holdings()) != own) {
                 news = Instant::now();
-            }
-            if self.0.is_damaged.load(Ordering::Relaxed) && self.others_hold_everything() {
-                match atomic_file::write(&self.0.options.data.join(DAMAGE_MARKER), b"") {
-                    Ok(()) => return,
-                    Err(error) => warn!(%error, "failed to move the damaged history database aside"),
-                }
             }
             tokio::select! {
                 () = sleep((news.elapsed() / 50).clamp(POLL_SOONEST, POLL_LATEST)) => {}
@@ -114,45 +129,18 @@ impl HistoryReplicator {
         Ok(())
     }
 
-    fn others_hold_everything(&self) -> bool {
-        let (peers, trust) = (self.peers(), self.trust());
-        (0..trust.view().epoch()).all(|epoch| {
-            let (own, offers) = (self.state(epoch), offers(&peers, epoch));
-            let has_all =
-                |offer: &Holding| offer.state() == HoldingState::Archived && offer.verdicts >= own.verdicts;
-            own.verdicts == 0
-                || offers.iter().filter(|(_, offer)| has_all(offer)).count() > trust.view().quorum().f()
-        })
-    }
-
-    async fn import(&self) {
+    /// Archives this member's own data. It never waits for a fetch.
+    async fn archive(&self, attempted: &Attempted) {
         let mut polled = self.0.peers.subscribe();
-        let (mut copies, mut fetches) = (Backoff(BTreeMap::new()), Backoff(BTreeMap::new()));
-        let mut shrinks = Backoff(BTreeMap::new());
+        let (mut copies, mut shrinks) = (Backoff(BTreeMap::new()), Backoff(BTreeMap::new()));
         loop {
             if let Err(error) = self.import_archives().await {
                 self.warn_of(&error, "failed to import an archive into the history database");
             }
-            let trust = self.trust();
-            let views: Vec<&View> =
-                (0..trust.view().epoch()).rev().filter_map(|epoch| trust.view_of(epoch)).collect();
-            for view in &views {
-                self.copy_if_due(view.epoch(), &mut copies).await;
+            for epoch in (0..self.trust().view().epoch()).rev() {
+                self.copy_if_due(epoch, &mut copies).await;
             }
-            // One at a time, so that a long catch-up does not keep an own ledger from being copied for longer.
-            let mut has_fetched = false;
-            // An epoch may have ended since the loop above, and linking its ledger is far cheaper than fetching it.
-            let awaits_link = |epoch| {
-                self.engine(epoch).is_some()
-                    && self.state(epoch).origin.is_none()
-                    && !copies.0.contains_key(&epoch)
-            };
-            for view in views.into_iter().filter(|view| !awaits_link(view.epoch())) {
-                has_fetched = has_fetched || Box::pin(self.fetch_if_behind(view, &mut fetches)).await;
-            }
-            if has_fetched {
-                continue;
-            }
+            attempted.lock().extend(copies.0.keys());
             if shrinks.is_due(&()) {
                 match self.shrink_linked_ledgers().await {
                     Ok(true) => continue,
@@ -162,9 +150,6 @@ impl HistoryReplicator {
                         self.warn_of(&error, "failed to merge an archived ledger into the history database");
                     }
                 }
-            }
-            if self.current_engine().is_some() && self.missing_epochs(trust.view().epoch()).is_empty() {
-                let _ = remove(&self.0.options.data.join(DAMAGED_STORE));
             }
             let _ = polled.changed().await;
         }
@@ -186,27 +171,79 @@ impl HistoryReplicator {
         match self.copy_ledger(&local).await {
             Ok(()) if is_last => drop(self.0.copied_last.lock().insert(epoch)),
             Ok(()) => {}
+            // The epoch still retires only once a complete copy has been fetched.
+            Err(_) if is_last && local.ledger.is_damaged() => drop(self.0.copied_last.lock().insert(epoch)),
             Err(error) => self
                 .warn_of(&error, "failed to archive the records of a previous cluster configuration (epoch)"),
         }
     }
 
-    /// Returns whether it has tried.
-    async fn fetch_if_behind(&self, view: &View, backoff: &mut Backoff<(u32, KeyId)>) -> bool {
-        let epoch = view.epoch();
-        if self.current_engine().is_none() || self.engine(epoch).is_some_and(|local| !local.is_over()) {
-            return false;
+    async fn fetch_and_repair(&self, attempted: &Attempted) {
+        let mut polled = self.0.peers.subscribe();
+        let mut fetches =
+            Fetches { attempted, backoff: Backoff(BTreeMap::new()), turns: FetchTurns::default() };
+        let (mut salvaged, mut repairs) = (Salvaged::new(), Backoff(BTreeMap::new()));
+        while polled.changed().await.is_ok() {
+            loop {
+                self.repair_if_due(SalvageExtent::UntilDamage, &mut salvaged, &mut repairs).await;
+                let Some(next) = self.next_source(&fetches) else { break };
+                Box::pin(self.fetch(next, &mut fetches)).await;
+            }
+            self.repair_if_due(SalvageExtent::Everything, &mut salvaged, &mut repairs).await;
         }
-        let (peers, trust, own) = (self.peers(), self.trust(), self.state(epoch));
-        let offers = offers(&peers, epoch);
-        let sources =
-            fetch_plan::sources(&trust, &own, &offers.iter().map(|(_, offer)| *offer).collect::<Vec<_>>());
-        let key = |peer: &Peer| (epoch, peer.member.key_id());
-        let is_due = |source: &fetch_plan::DownloadSource| {
-            offers.get(source.place).is_some_and(|(peer, _)| backoff.is_due(&key(peer)))
-        };
-        let Some(source) = sources.into_iter().find(is_due) else { return false };
-        let Some(&(peer, offer)) = offers.get(source.place) else { return false };
+    }
+
+    async fn repair_if_due(&self, extent: SalvageExtent, salvaged: &mut Salvaged, backoff: &mut Backoff<()>) {
+        if backoff.is_due(&())
+            && let Err(error) = Box::pin(self.repair(extent, salvaged)).await
+        {
+            backoff.start(());
+            self.warn_of(&error, "failed to repair the history");
+        }
+    }
+
+    /// Among sources with equal turns, the best offer of the newest epoch.
+    fn next_source(&self, fetches: &Fetches<'_>) -> Option<Candidate> {
+        self.current_engine()?;
+        let (peers, trust, mut candidates) = (self.peers(), self.trust(), Vec::new());
+        for epoch in (0..trust.view().epoch()).rev() {
+            let (own, offers) = (self.state(epoch), offers(&peers, epoch));
+            // Archiving what is here is far cheaper than fetching it.
+            let awaits_copy =
+                own.completeness != EpochImportStatus::Complete && !fetches.attempted.lock().contains(&epoch);
+            if self.engine(epoch).is_some_and(|local| !local.is_over() || awaits_copy)
+                || self.is_in_archive(epoch)
+            {
+                continue;
+            }
+            for source in
+                fetch_plan::sources(&trust, &own, &Vec::from_iter(offers.iter().map(|(_, offer)| *offer)))
+            {
+                let &(peer, offer) = offers.get(source.place)?;
+                if fetches.backoff.is_due(&(epoch, peer.member.key_id())) {
+                    let turn = fetches.turns.length(peer.member.key_id());
+                    candidates.push(Candidate { peer: peer.clone(), offer: offer.clone(), source, turn });
+                }
+            }
+        }
+        candidates.into_iter().min_by_key(|candidate| candidate.turn)
+    }
+
+    async fn turn_over(&self, mut turn: Duration, fetches: &Fetches<'_>) {
+        let started = Instant::now();
+        while started.elapsed() < turn {
+            sleep(BACKOFF_FIRST).await;
+            turn = self.next_source(fetches).map_or(turn, |waiting| waiting.turn.min(turn));
+            if self.has_ledger_to_set_aside() {
+                turn = turn.min(FIRST_TURN);
+            }
+        }
+    }
+
+    async fn fetch(&self, candidate: Candidate, fetches: &mut Fetches<'_>) {
+        let Candidate { ref peer, ref offer, source, turn } = candidate;
+        let (epoch, key, trust) = (offer.epoch, peer.member.key_id(), self.trust());
+        let (own, Some(view)) = (self.state(epoch), trust.view_of(epoch)) else { return };
         let (started, member) = (Instant::now(), &peer.member.name);
         info!(
             epoch,
@@ -218,9 +255,26 @@ impl HistoryReplicator {
             Some(Progress { epoch, started, verdicts_before: own.verdicts, expected: offer.verdicts });
         let fetched = async {
             let store = self.store_or_create()?;
-            PastEpochDownload { history: self, store, trust, view, peer, offer, source }.run().await
+            PastEpochDownload { history: self, store, trust: self.trust(), view, peer, offer, source }
+                .run()
+                .await
         };
-        match fetched.await {
+        let fetched = tokio::select! {
+            fetched = fetched => Some(fetched),
+            () = self.turn_over(turn, fetches) => None,
+        };
+        *self.0.fetching.lock() = None;
+        let has_added = !own.covers(&self.state(epoch));
+        match fetched {
+            Some(Ok(())) => fetches.turns.finished(key),
+            _ => fetches.turns.unfinished(key, started.elapsed(), has_added),
+        }
+        if fetched.is_none() && has_added {
+            return;
+        }
+        fetches.backoff.start((epoch, key));
+        match fetched.unwrap_or_else(|| Err(Error::Invalid("it sent no new delivery records in time".into())))
+        {
             Ok(()) => info!(
                 epoch,
                 member,
@@ -234,12 +288,9 @@ impl HistoryReplicator {
                 ),
             ),
         }
-        *self.0.fetching.lock() = None;
-        backoff.start(key(peer));
-        true
     }
 
-    pub(super) fn check_room(&self) -> Result<(), Error> {
+    pub(crate) fn check_room(&self) -> Result<(), Error> {
         let DiskSpace { free, all } = DiskSpace::of(&self.0.options.data)?;
         if free < SPARE_BYTES.min(all / 4) { Err(Error::NoRoom { free_mib: free >> 20 }) } else { Ok(()) }
     }

@@ -38,6 +38,17 @@ pub(super) fn take_large_files(database: &Path, data: &Path) {
     }
 }
 
+/// Deletes a database, or a directory of databases, through the trash in `data`.
+pub(crate) async fn discard(directory: PathBuf, data: PathBuf) -> io::Result<()> {
+    let removed = spawn_blocking(move || {
+        take_large_files(&directory, &data);
+        super::directory_layout::delete_databases(&directory, &data)?;
+        super::directory_layout::remove(&directory).map(|()| data)
+    });
+    tokio::spawn(empty(removed.await??));
+    Ok(())
+}
+
 /// Deletes the files that are now in the trash in `data`.
 pub async fn empty(data: PathBuf) {
     delete_paced(data.join(TRASH), sleep).await;

@@ -1,4 +1,8 @@
 //! The three databases and their writers, opened and closed together.
+//!
+//! A ledger or witness database is set aside for an empty one if it is too corrupt to open, or as [`crate::scrub`]
+//! describes. An empty witness database is not the one that the key share is bound to, so the server then signs
+//! nothing. Any other error stops the start.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,10 +12,9 @@ use fairpost_proto::feature_level::FeatureLevel;
 use tokio::sync::watch;
 
 use super::Error;
+use super::shared_resources::SharedServerResources;
 use crate::config::Config;
-use crate::store::{
-    self, DataDir, DatabaseKind, DiskReserve, Ledger, LedgerOpenOptions, MemoryBudget, Writer,
-};
+use crate::store::{self, DataDir, DatabaseKind, DiskReserve, Ledger, LedgerOpenOptions, Writer, damage};
 use crate::{consensus, disk_space, signing};
 
 pub(super) struct Databases {
@@ -29,10 +32,10 @@ pub(super) struct Databases {
 }
 
 impl Databases {
-    pub(super) fn open(
+    pub(super) async fn open(
         config: &Config,
         view: &View,
-        memory: &MemoryBudget,
+        host: &SharedServerResources,
         fatal: &watch::Sender<Option<String>>,
     ) -> Result<Self, Error> {
         let owner = store::MemberAndClusterId { node: config.name.clone(), cluster: view.cluster() };
@@ -40,6 +43,24 @@ impl Databases {
         if view.level() > FeatureLevel::FIRST {
             folder.raise()?;
         }
+        // A cluster that tolerates no fault may have no other copy.
+        let (memory, is_replaceable) = (&host.memory, view.quorum().f() > 0);
+        for kind in [DatabaseKind::Ledger, DatabaseKind::Witness] {
+            if is_replaceable
+                && folder.is_damaged(kind)?
+                && (kind == DatabaseKind::Witness || host.scrubber.may_rebuild(view).await)
+            {
+                folder.set_aside(kind)?;
+            }
+        }
+        let replace = |kind: DatabaseKind, error: store::Error| {
+            if !is_replaceable || kind == DatabaseKind::Log || !matches!(error, store::Error::Corrupt { .. })
+            {
+                return Err(error);
+            }
+            damage::note(&error);
+            folder.set_aside(kind)
+        };
         let full = Arc::<AtomicBool>::default();
         let (stop, is_full) = (fatal.clone(), Arc::clone(&full));
         let on_fatal = move |error: &store::Error| {
@@ -52,10 +73,12 @@ impl Databases {
             disk_space::DiskSpaceHandle::begin(DiskReserve::new(&config.data, config.disk.reserve_bytes)?)?;
         // First: what is left of a snapshot is removed with it, and may be what fills the disk.
         let home = LedgerOpenOptions::new(Arc::clone(&folder), memory.clone(), on_fatal.clone());
-        let ledger = Ledger::open(home)?;
+        let ledger = Ledger::open(home.clone())
+            .or_else(|error| replace(DatabaseKind::Ledger, error).and_then(|_| Ledger::open(home)))?;
         let mut threads = Vec::new();
         let mut open = |store, columns| -> Result<_, Error> {
-            let database = folder.database(store, columns, memory)?;
+            let open = || folder.database(store, columns, memory);
+            let database = open().or_else(|error| replace(store, error).and_then(|_| open()))?;
             let (writer, thread) = Writer::start(database.clone(), store, on_fatal.clone())?;
             threads.push(thread);
             Ok((database, writer))

@@ -35,7 +35,7 @@ pub(super) struct EpochRuntime {
     verdicts: Verdicts,
     /// Whether probes, metrics and the service manager describe this engine.
     is_current: Arc<AtomicBool>,
-    disks: Databases,
+    pub(super) disks: Databases,
     log: consensus::LogStore,
     tasks: Tasks,
     signals: Signals,
@@ -121,7 +121,7 @@ impl EpochRuntime {
             halt: watch::Sender::default(),
             fatal: signals.fatal.clone(),
         };
-        let disks = Databases::open(&config, view, &host.memory, &signals.fatal)?;
+        let disks = Databases::open(&config, view, host, &signals.fatal).await?;
         let setting =
             Setting { host, config: &config, trust: &trust, index, disks: &disks, signals: &signals };
         let core = Box::pin(start_raft_and_signer::start(&setting, share, &mut tasks)).await?;

@@ -18,6 +18,7 @@ use fairpost_api::v1::handover_server::HandoverServer;
 use fairpost_api::v1::history_server::HistoryServer;
 use fairpost_api::v1::peer_server::PeerServer;
 use fairpost_api::v1::revocations_server::RevocationsServer;
+use fairpost_api::v1::storage_server::StorageServer;
 use fairpost_api::v1::tokens_server::TokensServer;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::trust::Trust;
@@ -45,6 +46,7 @@ use crate::api::mail_requests::epoch_router::RequestRouter;
 use crate::api::mail_requests::shed_before_parsing::EarlyLoadShedder;
 use crate::api::reconfiguration::ReconfigurationService;
 use crate::api::revocation_status::RevocationsService;
+use crate::api::storage::StorageService;
 use crate::config::Config;
 use crate::history_replication;
 use crate::host::conditions::Conditions;
@@ -54,6 +56,7 @@ use crate::keys::{TlsFile, load_credentials};
 use crate::reconfiguration::epoch_files::at_own_epoch;
 use crate::reconfiguration::joining::{self, JoinStage};
 use crate::reconfiguration::next_epoch::StateKeptAcrossEpochs;
+use crate::scrub::{self, Scrubber};
 use crate::store::MemoryBudget;
 use crate::telemetry::{self, health};
 
@@ -70,6 +73,7 @@ pub(super) struct SharedServerResources {
     pub(super) gate: Authenticator,
     pub(super) engines: EpochRoutingTable,
     pub(super) history: history_replication::HistoryReplicator,
+    pub(super) scrubber: Scrubber,
     pub(super) newest: watch::Receiver<Arc<Trust>>,
     pub(super) manager: SystemdNotifier,
     pub(super) shown: telemetry::TelemetryHandle,
@@ -105,12 +109,21 @@ impl SharedServerResources {
         let (learns, newest) = watch::channel(Arc::new(trust));
         let conditions = Conditions::default();
         let history = history_replication::HistoryReplicator::open(history_replication::Options {
+            name: config.name.clone(),
             data: config.data.clone(),
             memory: memory.clone(),
             key: key_id(&identity.verifying_key()),
             credentials: credentials.clone(),
             newest: learns,
         })?;
+        let scrubber = Scrubber::new(scrub::Options {
+            name: config.name.clone(),
+            data: config.data.clone(),
+            memory: memory.clone(),
+            credentials: credentials.clone(),
+            history: history.clone(),
+            conditions: conditions.clone(),
+        });
         let (reporter, health) = health::reporter().await;
         let (listeners, accepted) = mpsc::unbounded_channel();
         let _ = listeners.send(listener);
@@ -127,6 +140,7 @@ impl SharedServerResources {
             gate,
             engines: EpochRoutingTable::default(),
             history,
+            scrubber,
             newest,
             manager,
             shown,
@@ -211,11 +225,14 @@ impl SharedServerResources {
         let revocations = RevocationsService { engines: engines.clone() };
         let audit = AuditService::new(gate.clone(), engines.clone(), history.clone(), halted.clone());
         let history = HistoryService::new(gate.clone(), history.clone(), halted.clone());
+        let own = key_id(&self.succession.identity.verifying_key());
+        let storage = StorageService { gate: gate.clone(), own, scrubber: self.scrubber.clone() };
         routes
             .add_service(ExchangeServer::new(exchange).max_decoding_message_size(limits::PARTY_REQUEST))
             .add_service(ClusterServer::new(cluster).max_decoding_message_size(limits::QUESTION))
             .add_service(RevocationsServer::new(revocations).max_decoding_message_size(limits::QUESTION))
             .add_service(AuditServer::new(audit))
+            .add_service(StorageServer::new(storage).max_decoding_message_size(limits::QUESTION))
             .add_service(HistoryServer::new(history).max_decoding_message_size(limits::QUESTION))
             .add_service(HandoverServer::from_arc(Arc::clone(&epochs)))
             .add_service(

@@ -117,10 +117,11 @@ impl Supervisor {
         self.start_due().await?;
         self.follow_trust();
         self.note_destroyed_shares()?;
+        self.host.scrubber.report().await;
         let (halt, mut tasks) = (watch::Sender::new(false), JoinSet::new());
         let mut serving = tokio::spawn(self.host.serve(&halt.subscribe(), &mut tasks)?);
         tasks.spawn(gradual_file_deletion::empty(self.host.config().data.clone()));
-        let mut history = tokio::spawn(self.host.history.clone().run());
+        let mut storage = tokio::spawn(self.host.scrubber.clone().run());
         let rejoiner = rejoin::Rejoiner {
             succession: Arc::clone(&self.host.succession),
             engines: self.host.engines.clone(),
@@ -141,7 +142,7 @@ impl Supervisor {
                     Ok(Err(error)) => error.into(),
                     _ => Error::Fatal("the gRPC server has ended".into()),
                 }),
-                _ = &mut history => break Ok(StopReason::ReplaceHistory),
+                _ = &mut storage => break Ok(StopReason::ReplaceDatabase),
                 key = self.changed() => Some(key),
                 () = succession.changed.notified() => {
                     self.find_later();
@@ -156,7 +157,7 @@ impl Supervisor {
             }
         };
         self.host.shown.is(Lifecycle::Stopping);
-        history.abort();
+        storage.abort();
         self.engines().for_each(EpochRuntime::halt);
         halt.send_replace(true);
         if !serving.is_finished() && timeout(CLOSE, &mut serving).await.is_err() {
@@ -352,6 +353,9 @@ impl Supervisor {
             name: engine.config.name.clone(),
             view: Arc::clone(&serving.contact.view),
             ledger: serving.contact.ledger.clone(),
+            log: engine.disks.log.clone(),
+            raft: serving.contact.consensus.clone(),
+            voted_at_start: serving.contact.witness.voted().unwrap_or(u64::MAX),
             witness: serving.contact.witness.clone(),
             copies: serving.audit.copies.clone(),
             hand_over: serving.member.hand_over.clone(),

@@ -9,7 +9,7 @@ use fairpost_proto::ids::ClusterId;
 use serde::{Deserialize, Serialize};
 use tracing::info;
 
-use super::{ColumnFamilySpec, Database, DatabaseKind, Error, MemoryBudget};
+use super::{ColumnFamilySpec, Database, DatabaseKind, Error, MemoryBudget, damage};
 
 /// The lock file, held while the directory is in use.
 const LOCK: &str = "lock";
@@ -143,20 +143,48 @@ impl DataDir {
         self.path.join(if generation == 1 { name.to_owned() } else { format!("{name}-{generation}") })
     }
 
-    /// Removes all other generations of the ledger: leftovers of an unfinished snapshot, or of a replaced ledger.
+    /// Removes all other generations of the ledger: leftovers of an unfinished snapshot, or of a replaced ledger. If the
+    /// current one is missing, the file that names it may be wrong, so they are only set aside.
     pub(super) fn remove_other_generations(&self, current: u32) -> Result<(), Error> {
-        let current = self.ledger(current);
-        let fail = |error: io::Error| Error::io(&self.path, &error);
-        for entry in fs::read_dir(&self.path).map_err(fail)? {
-            let path = entry.map_err(fail)?.path();
-            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-            let number = name.strip_prefix("ledger-").is_some_and(|number| number.parse::<u32>().is_ok());
-            if (number || name == DatabaseKind::Ledger.name()) && path != current {
+        let (current, all) = (self.ledger(current), self.generations()?);
+        for path in all.iter().filter(|path| **path != current) {
+            if all.contains(&current) {
                 info!(path = %path.display(), "removing an unused ledger database");
-                fs::remove_dir_all(&path).map_err(|error| Error::io(&path, &error))?;
+                fs::remove_dir_all(path).map_err(|error| Error::io(path, &error))?;
+            } else {
+                damage::set_aside(path, &self.path, DatabaseKind::Ledger.name())?;
             }
         }
         Ok(())
+    }
+
+    fn generations(&self) -> Result<Vec<PathBuf>, Error> {
+        let mut paths = damage::children(&self.path)?;
+        paths.retain(|path| {
+            let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+            name == DatabaseKind::Ledger.name()
+                || name.strip_prefix("ledger-").is_some_and(|number| number.parse::<u32>().is_ok())
+        });
+        Ok(paths)
+    }
+
+    /// Whether damage is on record for this database.
+    pub fn is_damaged(&self, kind: DatabaseKind) -> Result<bool, Error> {
+        damage::recall(&match kind {
+            DatabaseKind::Ledger => self.ledger(self.generation()?),
+            _ => self.path.join(kind.name()),
+        })
+    }
+
+    /// Sets a closed database aside, so that an empty one takes its place. Returns where its directories are now.
+    pub fn set_aside(&self, kind: DatabaseKind) -> Result<Vec<PathBuf>, Error> {
+        let set_aside = |path: &PathBuf| damage::set_aside(path, &self.path, kind.name());
+        if kind != DatabaseKind::Ledger {
+            return Ok(vec![set_aside(&self.path.join(kind.name()))?]);
+        }
+        let copies = self.generations()?.iter().map(set_aside).collect::<Result<_, _>>()?;
+        self.set_generation(1)?;
+        Ok(copies)
     }
 }
 
@@ -309,6 +337,15 @@ mod tests {
         let refused = DataDir::open(&path, &identity("alpha", 1)).unwrap_err();
         assert_eq!(refused, Error::NoIdentity { path: path.clone(), file: IDENTITY });
         assert!(!path.join(IDENTITY).exists());
+    }
+
+    #[test]
+    fn a_lost_generation_number_deletes_no_ledger() {
+        let dir = tempfile::tempdir().unwrap();
+        let folder = DataDir::open(dir.path(), &identity("alpha", 1)).unwrap();
+        fs::create_dir(folder.ledger(2)).unwrap();
+        folder.remove_other_generations(folder.generation().unwrap()).unwrap();
+        assert!(dir.path().join("ledger.damaged").exists());
     }
 
     #[test]

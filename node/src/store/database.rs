@@ -1,5 +1,7 @@
 //! One RocksDB database: named columns, and reads of the current state or of a snapshot.
 
+mod scrub;
+
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,8 +15,9 @@ use rocksdb::{
 use super::block_cache_bypass::{read_options, without_caching};
 use super::options::{BloomFilterPolicy, MemoryBudget};
 use super::write_batch::WriteOp;
-use super::{Durability, Error, WriteBatchSink, WriteOps, torn_writes};
+use super::{Durability, Error, WriteBatchSink, WriteOps, damage, torn_writes};
 use crate::host::background_work::BackgroundThrottle;
+pub use scrub::DatabaseScrub;
 
 pub type KeyValue = (Box<[u8]>, Box<[u8]>);
 
@@ -121,7 +124,19 @@ impl Database {
         columns: &[ColumnFamilySpec],
         memory: &MemoryBudget,
     ) -> Result<Self, Error> {
+        damage::recall(path)?;
+        // RocksDB would create an empty database, and delete the tables as unused.
+        let has_data = |file: &PathBuf| is_table(file) || file.is_dir() || file.ends_with(torn_writes::STAMP);
+        let files = damage::children(path)?;
+        let is_new = !files.iter().any(|file| file.ends_with("CURRENT"));
+        if is_new && files.iter().filter(|file| !file.ends_with("lost+found")).any(has_data) {
+            return Err(Error::Corrupt {
+                path: path.to_owned(),
+                reason: "the file CURRENT is missing".into(),
+            });
+        }
         let mut options = memory.database_options();
+        options.create_if_missing(is_new);
         options.set_wal_recovery_mode(recovery);
         let db = DB::open_cf_descriptors(&options, path, descriptors(columns, memory));
         let db = db.map_err(|error| Error::rocksdb(path, &error))?;
@@ -346,7 +361,11 @@ impl Database {
     /// If there is something at `path`, or the disk fails.
     pub(super) fn copy_to(&self, path: &Path) -> Result<(), Error> {
         let copied = Checkpoint::new(&self.0.db).and_then(|checkpoint| checkpoint.create_checkpoint(path));
-        copied.map_err(|error| self.0.error(&error))
+        copied.map_err(|error| Error::rocksdb(path, &error))?;
+        if let Some(reason) = damage::reason(self.path()) {
+            damage::note(&Error::Corrupt { path: path.to_owned(), reason });
+        }
+        Ok(())
     }
 
     /// Like `copy_to`, but keeps only these columns.
@@ -460,7 +479,9 @@ impl Inner {
     }
 
     fn error(&self, error: &rocksdb::Error) -> Error {
-        Error::rocksdb(&self.path, error)
+        let error = Error::rocksdb(&self.path, error);
+        damage::note(&error);
+        error
     }
 }
 
@@ -490,6 +511,10 @@ impl WriteBatchSink for Database {
     fn flush(&mut self) -> Result<(), Error> {
         self.0.db.flush_wal(true).map_err(|error| self.0.error(&error))
     }
+}
+
+pub(super) fn is_table(file: &Path) -> bool {
+    file.extension().is_some_and(|extension| extension == "sst")
 }
 
 fn descriptors(

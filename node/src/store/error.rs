@@ -94,8 +94,17 @@ impl Error {
     ///
     /// RocksDB reports the system's error only as text, so this matches the messages of `strerror`.
     pub(super) fn rocksdb(path: &Path, error: &rocksdb::Error) -> Self {
-        let (path, reason) = (path.to_owned(), error.to_string());
+        Self::from_message(path.to_owned(), error.to_string())
+    }
+
+    fn from_message(path: PathBuf, reason: String) -> Self {
         let says = |text: &str| reason.contains(text);
+        let lacks_file = says("No such file") && [".sst", "/MANIFEST-", "/CURRENT"].into_iter().any(says);
+        // RocksDB wraps some failed system calls in its status "Corruption".
+        let is_of_system =
+            ["IO error", "Input/output error", "Too many open files", "Cannot allocate memory"]
+                .into_iter()
+                .any(says);
         if says("No space left on device") || says("Disk quota exceeded") {
             Self::DiskFull { path, reason }
         } else if says("Read-only file system") {
@@ -104,10 +113,31 @@ impl Error {
             Self::NotWritable { path, reason }
         } else if says("lock hold by current process") || says("While lock file") {
             Self::InUse { path }
-        } else if error.kind() == rocksdb::ErrorKind::Corruption {
+        } else if lacks_file || reason.starts_with("Corruption") && !is_of_system {
             Self::Corrupt { path, reason }
         } else {
             Self::Failed { path, reason }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use rustix::io::Errno;
+
+    use super::*;
+
+    #[test]
+    fn errors_of_the_system_are_not_corruption() {
+        let is_corrupt =
+            |reason: String| matches!(Error::from_message("db".into(), reason), Error::Corrupt { .. });
+        for status in ["IO error", "Corruption"] {
+            let failed = |errno: Errno| format!("{status}: db/000009.sst: {}", io::Error::from(errno));
+            for errno in [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::IO, Errno::ACCESS, Errno::NOSPC] {
+                assert!(!is_corrupt(failed(errno)), "{}", failed(errno));
+            }
+            assert!(is_corrupt(failed(Errno::NOENT)));
+        }
+        assert!(is_corrupt("Corruption: block checksum mismatch".into()));
     }
 }

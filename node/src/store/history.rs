@@ -22,16 +22,21 @@
 //! - Every write is synced together with the epoch's state, so an import resumes after a crash where it was.
 //! - Copies of a log can be merged in any order, and no verdict is ever dropped (`merging_adds_tokens_and_votes`,
 //!   `a_diverging_log_loses_no_verdict`).
+//! - Of several records of one exchange, the one that proves most is kept and served ([`evidence_rank`];
+//!   `an_uncertified_erasure_displaces_no_evidence`).
 
 mod hard_linked_ledgers;
 mod import;
 mod retention;
+mod salvage;
+mod set_aside;
 #[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::sync::atomic::AtomicU64;
 
 use fairpost_proto::cbor::{self, Reader};
 use fairpost_proto::cose::Signed;
@@ -51,6 +56,8 @@ use super::{
 };
 pub use hard_linked_ledgers::{LinkedLedger, MAX_LINKED_LEDGERS};
 pub use import::AppendPolicy;
+pub use salvage::{Salvage, SalvageExtent};
+pub use set_aside::DamagedHistory;
 
 const ENTRIES: ColumnFamilySpec = ColumnFamilySpec::unfiltered("entries");
 const KEPT: ColumnFamilySpec = ColumnFamilySpec::unfiltered("kept");
@@ -58,6 +65,7 @@ const FRONTIERS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("frontiers");
 const RECORDS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("records");
 const INDEX: ColumnFamilySpec = ColumnFamilySpec::new("index");
 const EPOCHS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("epochs");
+const COLUMNS: [ColumnFamilySpec; 6] = [ENTRIES, KEPT, FRONTIERS, RECORDS, INDEX, EPOCHS];
 
 /// A frontier has up to a kilobyte, so only some are stored, and the others computed from the leaves since.
 const FRONTIER_EVERY: u64 = 256;
@@ -144,6 +152,12 @@ impl StoredVerdictRecord {
     }
 }
 
+/// Orders the records of one exchange by what they prove. A token covers neither the time nor the epoch, so without a
+/// quorum certificate both are one member's word, and so is an erasure that rests on them.
+pub const fn evidence_rank(record: &VerdictRecord) -> (bool, bool) {
+    (record.certificate.is_some(), record.nro.is_some())
+}
+
 /// How much of an epoch is here.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
@@ -191,6 +205,11 @@ impl ArchivedEpochMetadata {
             (entry.sequence, entry.log_size, *entry.log_root.as_bytes());
     }
 
+    /// Whether it has at least as many verdicts and proofs.
+    pub const fn covers(&self, other: &Self) -> bool {
+        self.verdicts >= other.verdicts && self.proofs >= other.proofs
+    }
+
     pub fn log_root(&self) -> Digest {
         if self.log_size == 0 { MerkleFrontier::new().root() } else { Digest::new(self.log_root) }
     }
@@ -218,6 +237,10 @@ impl Location {
     /// The value of an exchange in the index.
     fn encode_all(locations: Vec<Self>) -> Vec<u8> {
         locations.into_iter().flat_map(Self::to_bytes).collect()
+    }
+
+    fn parse_all(bytes: &[u8]) -> Vec<Self> {
+        bytes.as_chunks().0.iter().map(Self::parse).collect()
     }
 
     const fn parse(&[e0, e1, e2, e3, flag, p0, p1, ref position @ ..]: &[u8; Self::BYTES]) -> Self {
@@ -258,6 +281,8 @@ struct Inner {
     /// The linked ledgers that are open, by epoch.
     linked: Mutex<BTreeMap<u32, Arc<LinkedLedger>>>,
     memory: MemoryBudget,
+    /// The time that retention has reached, in milliseconds.
+    retention_time: AtomicU64,
 }
 
 impl PastEpochStore {
@@ -268,12 +293,19 @@ impl PastEpochStore {
 
     /// Opens it, or creates it.
     pub fn open(data: &Path, memory: &MemoryBudget) -> Result<Self, Error> {
-        let columns = [ENTRIES, KEPT, FRONTIERS, RECORDS, INDEX, EPOCHS];
-        let database = Database::open(&Self::path(data), &columns, memory)?;
-        let (epochs, writing, last_frontier) =
-            (RwLock::default(), Mutex::default(), Mutex::new(MerkleFrontier::new()));
-        let (linked, memory) = (Mutex::default(), memory.clone());
-        let store = Self(Arc::new(Inner { database, epochs, writing, last_frontier, linked, memory }));
+        Self::load(Database::open(&Self::path(data), &COLUMNS, memory)?, memory)
+    }
+
+    fn load(database: Database, memory: &MemoryBudget) -> Result<Self, Error> {
+        let store = Self(Arc::new(Inner {
+            database,
+            epochs: RwLock::default(),
+            writing: Mutex::default(),
+            last_frontier: Mutex::new(MerkleFrontier::new()),
+            linked: Mutex::default(),
+            memory: memory.clone(),
+            retention_time: AtomicU64::default(),
+        }));
         for stored in store.0.database.range(EPOCHS, &[], None, ScanOrder::Ascending)? {
             let (epoch, state) = stored?;
             let epoch = <[u8; 4]>::try_from(&*epoch).map_err(|error| store.corrupt(error))?;
@@ -287,11 +319,24 @@ impl PastEpochStore {
         self.0.epochs.read().get(&epoch).cloned().unwrap_or_default()
     }
 
-    /// The verdict on this exchange, with a quorum certificate if there is one.
+    /// The [best](evidence_rank) record of this exchange. An unreadable epoch does not keep another from answering.
     pub fn find(&self, trust: &Trust, exchange: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
-        let best = self.locations(exchange)?.into_iter().max_by_key(|location| location.has_certificate);
-        let Some(Location { epoch, place, position, .. }) = best else { return Ok(None) };
-        let Some(view) = trust.view_of(epoch) else { return Ok(None) };
+        let (mut records, (locations, failure)) = (Vec::new(), self.readable_locations(exchange)?);
+        for location in locations {
+            let Some(view) = trust.view_of(location.epoch) else { continue };
+            records.extend(self.record_at(location, exchange, view.quorum().q())?);
+        }
+        let best = records.into_iter().max_by_key(evidence_rank);
+        let is_certified = best.as_ref().is_some_and(|best| best.certificate.is_some());
+        failure.filter(|_| !is_certified).map_or(Ok(best), Err)
+    }
+
+    fn record_at(
+        &self,
+        Location { epoch, place, position, .. }: Location,
+        exchange: &ExchangeId,
+        quorum: usize,
+    ) -> Result<Option<VerdictRecord>, Error> {
         let Some(place) = place else {
             let bytes = self.0.database.get(RECORDS, record_key(epoch, position, exchange))?;
             return bytes.map(|bytes| self.parse_record(&bytes)).transpose();
@@ -299,13 +344,14 @@ impl PastEpochStore {
         // The log may have been replaced since the index was read.
         let Some(entry) = self.entry(epoch, position)? else { return Ok(None) };
         let kept = self.kept(epoch, &entry, place.into())?;
-        let record = kept.and_then(|kept| kept.into_record(epoch, &entry, place.into(), view.quorum().q()));
+        let record = kept.and_then(|kept| kept.into_record(epoch, &entry, place.into(), quorum));
         Ok(record.filter(|record| record.leaf.exchange == *exchange))
     }
 
     /// Whether a token of this exchange is here.
     pub fn has(&self, exchange: &ExchangeId) -> Result<bool, Error> {
-        Ok(!self.locations(exchange)?.is_empty())
+        let (locations, failure) = self.readable_locations(exchange)?;
+        failure.filter(|_| locations.is_empty()).map_or(Ok(!locations.is_empty()), Err)
     }
 
     /// The exchanges that have a token here, and those in linked ledgers, from `from` on.
@@ -333,7 +379,7 @@ impl PastEpochStore {
 
     /// The entry of this epoch's log that has the exchange's verdict, and the leaf's place in it.
     pub fn entry_with(&self, exchange: &ExchangeId, epoch: u32) -> Result<Option<(Entry, usize)>, Error> {
-        let found = self.locations(exchange)?.into_iter().find(|location| location.epoch == epoch);
+        let found = self.locations(exchange, epoch)?.into_iter().find(|location| location.epoch == epoch);
         let Some(Location { place: Some(place), position, .. }) = found else { return Ok(None) };
         Ok(self.entry(epoch, position)?.map(|entry| (entry, place.into())))
     }
@@ -359,7 +405,11 @@ impl PastEpochStore {
     }
 
     fn logged(&self, epoch: u32, sequence: u64) -> Result<ArchivedLogEntry, Error> {
-        let missing = || self.corrupt(format!("a part of entry {sequence} of epoch {epoch} is missing"));
+        let missing = || {
+            let is_linked = sequence <= self.state(epoch).linked_until;
+            let path = if is_linked { self.ledger_path(epoch) } else { self.0.database.path().to_owned() };
+            Error::Corrupt { path, reason: format!("a part of entry {sequence} of epoch {epoch} is missing") }
+        };
         let entry = self.entry(epoch, sequence)?.ok_or_else(missing)?;
         let kept = (0..entry.leaves.len()).map(|place| self.kept(epoch, &entry, place)?.ok_or_else(missing));
         Ok(ArchivedLogEntry { kept: kept.collect::<Result<_, _>>()?, entry })
@@ -440,17 +490,35 @@ impl PastEpochStore {
         Ok(result)
     }
 
-    /// One for each epoch that has a token for the exchange: nearly always one at most.
-    fn locations(&self, exchange: &ExchangeId) -> Result<Vec<Location>, Error> {
-        let linked = self.linked_logs()?;
+    /// One for each epoch that has a token for the exchange, nearly always one at most; and the error of a linked ledger
+    /// that could not be searched.
+    fn readable_locations(&self, exchange: &ExchangeId) -> Result<(Vec<Location>, Option<Error>), Error> {
+        self.search(exchange, self.linked_epochs())
+    }
+
+    /// What the index has for the exchange, and this epoch's linked ledger.
+    fn locations(&self, exchange: &ExchangeId, epoch: u32) -> Result<Vec<Location>, Error> {
+        let (locations, failure) = self.search(exchange, vec![epoch])?;
+        failure.map_or(Ok(locations), Err)
+    }
+
+    fn search(
+        &self,
+        exchange: &ExchangeId,
+        linked: Vec<u32>,
+    ) -> Result<(Vec<Location>, Option<Error>), Error> {
+        let linked: Vec<_> =
+            linked.into_iter().filter_map(|epoch| self.linked_log(epoch).transpose()).collect();
         let bytes = self.0.database.get(INDEX, exchange.as_bytes())?.unwrap_or_default();
-        let mut locations: Vec<Location> = bytes.as_chunks().0.iter().map(Location::parse).collect();
+        let (mut locations, mut failure) = (Location::parse_all(&bytes), None);
         for log in linked {
-            if locations.iter().all(|location| location.epoch != log.epoch) {
-                locations.extend(log.location(exchange)?);
+            let is_indexed = |epoch| locations.iter().any(|location| location.epoch == epoch);
+            match log.and_then(|log| if is_indexed(log.epoch) { Ok(None) } else { log.location(exchange) }) {
+                Ok(found) => locations.extend(found),
+                Err(error) => failure = Some(error),
             }
         }
-        Ok(locations)
+        Ok((locations, failure))
     }
 
     fn parse_record(&self, bytes: &[u8]) -> Result<VerdictRecord, Error> {

@@ -9,7 +9,7 @@ use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::threshold_signing::Token;
 
 use super::ledger::records::{CERTIFICATES, EXCHANGES, exchange};
-use super::{ColumnFamilySpec, Database, Error, MemoryBudget, ScanOrder};
+use super::{ColumnFamilySpec, Database, Error, MemoryBudget, ScanOrder, damage};
 use crate::ledger::DecidedMailRecord;
 
 /// By exchange: its epoch, its quorum certificate and its token.
@@ -29,7 +29,7 @@ impl LegacyArchive {
     /// The archive in this data directory, if there is one.
     pub fn open(data: &Path, memory: &MemoryBudget) -> Result<Option<Self>, Error> {
         let (path, columns) = (Self::path(data), [EXCHANGES, CERTIFICATES, PROOFS, EPOCHS]);
-        path.exists().then(|| Database::open(&path, &columns, memory).map(Self)).transpose()
+        damage::exists(&path)?.then(|| Database::open(&path, &columns, memory).map(Self)).transpose()
     }
 
     pub fn get(&self, id: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {

@@ -31,12 +31,14 @@
 //! - A directory that belongs to another member, cluster or process is not modified ([`DataDir::open`]).
 //! - On a full disk the databases open in reserved space ([`DiskReserve`]), and inessential writes are skipped
 //!   ([`Ledger::has_room`]).
+//! - Corruption that any read or write meets is remembered ([`damage`]).
 //! - Block cache and write buffers are bounded, whatever the size of the data ([`MemoryBudget`]).
 
 mod block_cache_bypass;
 mod compact_mail_record;
 #[cfg(test)]
 mod compatibility;
+pub mod damage;
 mod data_dir;
 mod database;
 mod disk_reserve;
@@ -63,12 +65,14 @@ pub use block_cache_bypass::without_caching;
 #[cfg(test)]
 pub(crate) use compact_mail_record::pack;
 pub use data_dir::{DataDir, MemberAndClusterId};
-pub use database::{ColumnFamilySpec, Database, KeyValue, KeyValueIterator, ReadSnapshot, ScanOrder};
+pub use database::{
+    ColumnFamilySpec, Database, DatabaseScrub, KeyValue, KeyValueIterator, ReadSnapshot, ScanOrder,
+};
 pub use disk_reserve::{DiskReserve, DiskSpace, LowDiskWritePolicy};
 pub use error::Error;
 pub use history::{
-    AppendPolicy, ArchivedEpochMetadata, ArchivedLogEntry, EpochImportStatus, LinkedLedger,
-    MAX_LINKED_LEDGERS, PastEpochStore, StoredVerdictRecord,
+    AppendPolicy, ArchivedEpochMetadata, ArchivedLogEntry, DamagedHistory, EpochImportStatus, LinkedLedger,
+    MAX_LINKED_LEDGERS, PastEpochStore, Salvage, SalvageExtent, StoredVerdictRecord, evidence_rank,
 };
 pub use id_pagination::IdPage;
 pub use ledger::{Ledger, LedgerReadView, RetentionProgress, SnapshotRecord, VerifiedThresholdSignature};

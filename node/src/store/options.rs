@@ -25,17 +25,31 @@ pub struct MemoryBudget {
     bytes: usize,
     /// For each database.
     open_files: i32,
+    /// Whether a database opens although some of its files do not.
+    is_for_salvage: bool,
 }
 
 impl MemoryBudget {
     /// About `bytes` in all.
     pub fn new(bytes: usize) -> Self {
-        Self { cache: Cache::new_lru_cache(bytes), bytes, open_files: 256 }
+        Self { cache: Cache::new_lru_cache(bytes), bytes, open_files: 256, is_for_salvage: false }
     }
 
     /// The same memory, for one of many databases that are rarely read.
     pub(super) fn with_few_open_files(&self) -> Self {
         Self { open_files: 32, ..self.clone() }
+    }
+
+    /// The same memory, for reading what is left of a damaged database. Checksums are still verified.
+    pub(super) fn for_salvage(&self) -> Self {
+        Self { is_for_salvage: true, ..self.with_few_open_files() }
+    }
+
+    /// Empties the block cache, so that every block is read from its file again.
+    pub fn evict_blocks(&self) {
+        let mut cache = self.cache.clone();
+        cache.set_capacity(0);
+        cache.set_capacity(self.bytes);
     }
 
     /// The bytes in use.
@@ -45,6 +59,7 @@ impl MemoryBudget {
 
     pub(super) fn database_options(&self) -> Options {
         let mut options = self.column_options(BloomFilterPolicy::Files);
+        options.set_paranoid_checks(!self.is_for_salvage);
         // Not shared: a manager only flushes the database that is being written. If others had used up its limit, that
         // one would flush after every write. Charged to the cache, so that one number bounds both.
         let (bytes, cache) = (self.bytes / BUFFER_SHARES, self.cache.clone());

@@ -11,7 +11,7 @@ use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId};
 use fairpost_proto::voting_round::QuorumCertificateAck;
 
-use super::{ColumnFamilySpec, Database, Error, MemoryBudget};
+use super::{ColumnFamilySpec, Database, DatabaseScrub, Error, MemoryBudget};
 use crate::ledger::AppliedEntryRecord;
 
 /// By [`certificate_key`]: the votes on an entry.
@@ -73,6 +73,11 @@ pub struct StoredVotes(Database);
 impl StoredVotes {
     pub(crate) const fn new(witness: Database) -> Self {
         Self(witness)
+    }
+
+    /// A scrub of the whole database that they are in.
+    pub fn scrub(&self) -> DatabaseScrub {
+        self.0.scrub()
     }
 
     /// Makes a copy that shares the files. It leaves out the other columns, some of which have personal data.

@@ -97,7 +97,7 @@ pub(super) fn details(
     id: &ExchangeId,
     addresses: bool,
 ) -> Result<Option<ExchangeDetails>, Status> {
-    let Some(record) = history.find(id).map_err(internal)? else { return Ok(None) };
+    let Some(record) = history.find_best(id).map_err(internal)? else { return Ok(None) };
     let (leaf, trust) = (record.leaf, history.trust());
     let certificate = record.certificate.as_deref().and_then(|bytes| QuorumCertificate::parse(bytes).ok());
     let mut round = ExchangeRound {

@@ -43,7 +43,7 @@ use crate::store::ledger::records::state_at;
 use crate::store::proved_mail_count::{ProofSummary, next_irregular};
 use crate::store::{
     DataDir, DatabaseKind, Error, Ledger, LedgerOpenOptions, MemberAndClusterId, MemoryBudget, ScanOrder,
-    StoredVotes, WriteOps,
+    StoredVotes, WriteOps, damage,
 };
 
 pub const MAX_LINKED_LEDGERS: usize = 16;
@@ -58,7 +58,7 @@ const DIRECTORY_PREFIX: &str = "epoch-";
 /// The ledger and the votes of a past epoch. Only retention writes to it.
 pub struct LinkedLedger {
     pub ledger: Ledger,
-    votes: StoredVotes,
+    pub(super) votes: StoredVotes,
     /// Set if it was opened on a full disk, or a write has failed since.
     is_read_only: Arc<AtomicBool>,
 }
@@ -85,19 +85,24 @@ impl LinkedLedger {
     }
 
     /// Every lookup needs every linked ledger, so a full disk must not keep one from opening.
-    fn open(path: &Path, memory: &MemoryBudget) -> Result<Self, Error> {
+    pub(super) fn open(path: &Path, memory: &MemoryBudget) -> Result<Self, Error> {
         match Self::open_as(path, memory, false) {
             Err(Error::DiskFull { .. } | Error::ReadOnly { .. }) => Self::open_as(path, memory, true),
             opened => opened,
         }
     }
 
-    fn open_as(path: &Path, memory: &MemoryBudget, read_only: bool) -> Result<Self, Error> {
+    pub(super) fn open_as(path: &Path, memory: &MemoryBudget, read_only: bool) -> Result<Self, Error> {
         let [ledger, votes] =
             [DatabaseKind::Ledger, DatabaseKind::Witness].map(|kind| path.join(kind.name()));
         // RocksDB would create an empty one.
-        if let Some(path) = [ledger, votes.clone()].into_iter().find(|path| !path.join("CURRENT").exists()) {
-            return Err(Error::Corrupt { path, reason: "the database is missing".into() });
+        for database in [&ledger, &votes] {
+            if !damage::exists(&database.join("CURRENT"))? {
+                return Err(Error::Corrupt {
+                    path: path.to_owned(),
+                    reason: format!("{} is missing", database.display()),
+                });
+            }
         }
         let (memory, is_read_only) = (memory.with_few_open_files(), Arc::new(AtomicBool::new(read_only)));
         let has_failed = Arc::clone(&is_read_only);
@@ -111,7 +116,7 @@ impl LinkedLedger {
         })
     }
 
-    fn summary(&self) -> Result<ProofSummary, Error> {
+    pub(super) fn summary(&self) -> Result<ProofSummary, Error> {
         ProofSummary::read(&self.ledger.generation().database)
     }
 }
@@ -127,7 +132,21 @@ fn surplus(epochs: &BTreeMap<u32, ArchivedEpochMetadata>) -> Option<u32> {
 
 /// Uses a placeholder owner: the enclosing data directory records the real one.
 fn data_dir(path: &Path) -> Result<DataDir, Error> {
-    DataDir::open(path, &MemberAndClusterId { node: "history".into(), cluster: ClusterId::new([0; 32]) })
+    let owner = MemberAndClusterId { node: "history".into(), cluster: ClusterId::new([0; 32]) };
+    DataDir::open(path, &owner).map_err(|error| match error {
+        Error::NoIdentity { .. } | Error::OtherNode { .. } | Error::OtherCluster { .. } => {
+            Error::Corrupt { path: path.to_owned(), reason: error.to_string() }
+        }
+        other => other,
+    })
+}
+
+pub(super) fn directory_name(epoch: u32) -> String {
+    format!("{DIRECTORY_PREFIX}{epoch}")
+}
+
+pub(super) fn epoch_of(directory: &Path) -> Option<u32> {
+    directory.file_name()?.to_str()?.strip_prefix(DIRECTORY_PREFIX)?.parse().ok()
 }
 
 /// The part of an epoch's log that a linked ledger supplies.
@@ -194,15 +213,19 @@ impl PastEpochStore {
         ledger: &Ledger,
         votes: &StoredVotes,
     ) -> Result<(), Error> {
-        let state = self.state(epoch);
-        if state.origin.is_some()
-            || state.records > MAX_RECORDS
-            || ledger.state().log.size() == 0
-            || self.0.linked.lock().contains_key(&epoch)
-        {
+        if !self.may_link(epoch) || ledger.state().log.size() == 0 {
             return Ok(());
         }
-        let source = Arc::new(LinkedLedger::create(&self.ledger_path(epoch), ledger, votes, &self.0.memory)?);
+        let source = LinkedLedger::create(&self.ledger_path(epoch), ledger, votes, &self.0.memory)?;
+        self.attach(epoch, origin, Arc::new(source))
+    }
+
+    pub(super) fn may_link(&self, epoch: u32) -> bool {
+        let state = self.state(epoch);
+        state.origin.is_none() && state.records <= MAX_RECORDS && !self.0.linked.lock().contains_key(&epoch)
+    }
+
+    pub(super) fn attach(&self, epoch: u32, origin: &str, source: Arc<LinkedLedger>) -> Result<(), Error> {
         let summary = source.summary()?;
         let log = LinkedLog { epoch, until: summary.until, source };
         let Some(last) = log.entry(summary.until)? else { return Ok(()) };
@@ -235,7 +258,7 @@ impl PastEpochStore {
             let record = self.parse_record(&bytes)?;
             let exchange = record.leaf.exchange;
             if log.location(&exchange)?.is_some() {
-                let mut locations = self.locations(&exchange)?;
+                let mut locations = self.locations(&exchange, log.epoch)?;
                 locations.retain(|location| location.epoch != log.epoch);
                 ops.put(INDEX, exchange.as_bytes(), Location::encode_all(locations)).delete(RECORDS, key);
                 state.verdicts -= 1;
@@ -274,17 +297,14 @@ impl PastEpochStore {
         if let Some(source) = open.get(&epoch) {
             return Ok(Some(LinkedLog { epoch, until, source: Arc::clone(source) }));
         }
-        let source = match LinkedLedger::open(&self.ledger_path(epoch), &self.0.memory) {
-            // Other failures, such as too many open files, are no reason to fetch the history again.
-            Err(Error::Failed { reason, .. }) if reason.contains("No such file") => {
-                return Err(self.corrupt(reason));
+        let path = self.ledger_path(epoch);
+        let opened = LinkedLedger::open(&path, &self.0.memory).and_then(|source| {
+            if source.summary()?.until < until {
+                return Err(Error::Corrupt { path, reason: format!("the ledger ends before entry {until}") });
             }
-            Err(error @ Error::NoIdentity { .. }) => return Err(self.corrupt(error)),
-            opened => Arc::new(opened?),
-        };
-        if source.summary()?.until < until {
-            return Err(self.corrupt(format!("the ledger of epoch {epoch} ends before entry {until}")));
-        }
+            Ok(Arc::new(source))
+        });
+        let source = opened.inspect_err(damage::note)?;
         open.insert(epoch, Arc::clone(&source));
         Ok(Some(LinkedLog { epoch, until, source }))
     }
@@ -312,6 +332,7 @@ impl PastEpochStore {
     /// Copies the next entries of a linked ledger into the store's columns, and removes the link after the last one.
     pub fn copy_linked_entries(&self, epoch: u32) -> Result<(), Error> {
         self.update(epoch, |state, ops| {
+            self.check_undamaged(epoch)?;
             let Some(log) = self.linked_log(epoch)? else { return Ok(()) };
             let mut size = 0;
             while state.copied_until < log.until && size < STEP {
@@ -325,7 +346,7 @@ impl PastEpochStore {
                 }
                 for ((leaf, kept), index) in entry.leaves.iter().zip(kept).zip(entry.first()..) {
                     ops.put(KEPT, key(epoch, index), kept.to_bytes(index));
-                    let locations = self.locations(&leaf.exchange)?;
+                    let locations = self.locations(&leaf.exchange, epoch)?;
                     if !locations.is_empty() {
                         ops.put(INDEX, leaf.exchange.as_bytes(), Location::encode_all(locations));
                     }
@@ -344,15 +365,13 @@ impl PastEpochStore {
     pub fn unused_ledgers(&self) -> Vec<PathBuf> {
         let (mut open, linked) = (self.0.linked.lock(), self.linked_epochs());
         open.retain(|epoch, ledger| linked.contains(epoch) || Arc::strong_count(ledger) > 1);
-        let epochs =
-            fs::read_dir(self.0.database.path()).into_iter().flatten().flatten().filter_map(|entry| {
-                entry.file_name().to_str()?.strip_prefix(DIRECTORY_PREFIX)?.parse::<u32>().ok()
-            });
+        let directories = damage::children(self.0.database.path()).unwrap_or_default();
+        let epochs = directories.iter().filter_map(|directory| epoch_of(directory));
         let unused = epochs.filter(|epoch| !linked.contains(epoch) && !open.contains_key(epoch));
         unused.map(|epoch| self.ledger_path(epoch)).collect()
     }
 
-    fn ledger_path(&self, epoch: u32) -> PathBuf {
-        self.0.database.path().join(format!("{DIRECTORY_PREFIX}{epoch}"))
+    pub fn ledger_path(&self, epoch: u32) -> PathBuf {
+        self.0.database.path().join(directory_name(epoch))
     }
 }

@@ -1,10 +1,11 @@
 //! Merging copies of an epoch into the history store.
 
 use std::collections::HashMap;
+use std::sync::atomic::Ordering;
 
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::VerdictRecord;
-use fairpost_proto::ids::ExchangeId;
+use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
 
 use super::{
     ArchivedEpochMetadata, ArchivedLogEntry, ENTRIES, EpochImportStatus, FRONTIER_EVERY, FRONTIERS, INDEX,
@@ -29,6 +30,7 @@ struct Import<'a> {
     store: &'a PastEpochStore,
     epoch: u32,
     quorum: usize,
+    retention: Span,
     state: &'a mut ArchivedEpochMetadata,
     ops: &'a mut WriteOps,
     /// What this write puts into the index.
@@ -52,6 +54,7 @@ impl PastEpochStore {
             for mut logged in entries {
                 // A vote of another epoch would spoil the quorum certificate.
                 logged.entry.votes.retain(|ballot| ballot.vote.payload().epoch == view.epoch());
+                import.prepare(&mut logged)?;
                 let is_next = logged.entry.sequence == import.state.sequence + 1;
                 let left = if is_next && matches!(append, AppendPolicy::From(_)) {
                     import.append(logged)?
@@ -69,16 +72,18 @@ impl PastEpochStore {
 
     /// Keeps those of these verdicts that are not here yet, or have no quorum certificate here.
     pub fn put_records(&self, view: &View, records: Vec<VerdictRecord>) -> Result<(), Error> {
-        self.import(view, |import| records.iter().try_for_each(|record| import.put_record(record)))
+        self.import(view, |import| records.into_iter().try_for_each(|record| import.put_record(record)))
     }
 
-    /// Removes the epoch's log, so that another can take its place. Its verdicts stay, as records.
-    pub fn dissolve_log(&self, view: &View) -> Result<(), Error> {
-        // From the end, so that what a crash leaves is a shorter log.
-        while self.state(view.epoch()).origin.is_some() {
-            self.import(view, |import| import.truncate())?;
-        }
-        Ok(())
+    /// Removes the end of the epoch's log, so that another can take its place. Its verdicts stay, as records. Returns
+    /// whether a part of the log is left.
+    pub fn shorten_log(&self, view: &View) -> Result<bool, Error> {
+        self.import(view, |import| {
+            if import.state.origin.is_some() {
+                import.truncate()?;
+            }
+            Ok(import.state.origin.is_some())
+        })
     }
 
     fn import<T>(
@@ -86,9 +91,11 @@ impl PastEpochStore {
         view: &View,
         work: impl FnOnce(&mut Import<'_>) -> Result<T, Error>,
     ) -> Result<T, Error> {
-        let (epoch, quorum) = (view.epoch(), view.quorum().q());
+        let (epoch, quorum, retention) = (view.epoch(), view.quorum().q(), view.parameters().retention);
         self.update(epoch, |state, ops| {
-            let mut import = Import { store: self, epoch, quorum, state, ops, indexed: HashMap::new() };
+            self.check_undamaged(epoch)?;
+            let mut import =
+                Import { store: self, epoch, quorum, retention, state, ops, indexed: HashMap::new() };
             let result = work(&mut import)?;
             for (exchange, locations) in import.indexed {
                 import.ops.put(INDEX, exchange.as_bytes(), Location::encode_all(locations));
@@ -99,6 +106,33 @@ impl PastEpochStore {
 }
 
 impl Import<'_> {
+    /// The time of erasure, if the retention period of a verdict from `time` has ended.
+    fn erasure_of(&self, time: Timestamp) -> Option<Timestamp> {
+        let now = Timestamp::from_millis(self.store.0.retention_time.load(Ordering::Relaxed));
+        now.filter(|now| time.plus(self.retention) <= *now)
+    }
+
+    /// Strips the statements that are past their retention, and gives certified leaves the tokens that the store has
+    /// elsewhere. Nobody makes a token twice, so one that came without its certificate would otherwise cost the proof.
+    fn prepare(&self, ArchivedLogEntry { entry, kept }: &mut ArchivedLogEntry) -> Result<(), Error> {
+        for (place, (leaf, kept)) in entry.leaves.iter().zip(kept).enumerate() {
+            if let Some(now) = self.erasure_of(leaf.time) {
+                (kept.nro, kept.evidence, kept.dropped) = (None, None, kept.dropped.or(Some(now)));
+            }
+            if kept.token.is_some()
+                || entry.votes.iter().filter(|ballot| ballot.has(place)).count() < self.quorum
+            {
+                continue;
+            }
+            for location in self.locations(&leaf.exchange)?.into_iter().filter(|it| !it.has_certificate) {
+                let other = self.store.record_at(location, &leaf.exchange, self.quorum)?;
+                kept.token =
+                    kept.token.or(other.filter(|it| it.leaf.verdict == leaf.verdict).map(|it| it.token));
+            }
+        }
+        Ok(())
+    }
+
     /// Appends the entry, or returns it if it does not continue the stored log.
     fn append(&mut self, logged: ArchivedLogEntry) -> Result<Option<ArchivedLogEntry>, Error> {
         let mut frontier = self.store.0.last_frontier.lock();
@@ -167,7 +201,8 @@ impl Import<'_> {
             is_proved &= has_certificate && kept.token.is_some();
             if kept.token.is_some() {
                 let (epoch, position) = (self.epoch, entry.sequence);
-                self.index(leaf.exchange, Location { epoch, has_certificate, place: Some(place), position })?;
+                let location = Location { epoch, has_certificate, place: Some(place), position };
+                self.index(leaf.exchange, location, kept.nro.is_some())?;
             }
         }
         if is_proved && entry.sequence == self.state.proved_until + 1 {
@@ -179,31 +214,43 @@ impl Import<'_> {
     fn put_as_records(&mut self, ArchivedLogEntry { entry, kept }: ArchivedLogEntry) -> Result<(), Error> {
         for (place, kept) in kept.into_iter().enumerate() {
             if let Some(record) = kept.into_record(self.epoch, &entry, place, self.quorum) {
-                self.put_record(&record)?;
+                self.put_record(record)?;
             }
         }
         Ok(())
     }
 
-    fn put_record(&mut self, record: &VerdictRecord) -> Result<(), Error> {
+    fn put_record(&mut self, mut record: VerdictRecord) -> Result<(), Error> {
+        if let Some(now) = self.erasure_of(record.leaf.time) {
+            (record.nro, record.evidence, record.dropped) = (None, None, record.dropped.or(Some(now)));
+        }
         let (epoch, exchange, position) = (self.epoch, record.leaf.exchange, record.leaf.time.millis());
         let has_certificate = record.certificate.is_some();
-        if self.index(exchange, Location { epoch, has_certificate, place: None, position })? {
+        if self.index(
+            exchange,
+            Location { epoch, has_certificate, place: None, position },
+            record.nro.is_some(),
+        )? {
             self.ops.put(RECORDS, record_key(epoch, position, &exchange), record.to_bytes());
             self.state.retention.rewind_records(position);
         }
         Ok(())
     }
 
-    /// Points the index at `new` if that is better: with a certificate, or else in the log. Returns whether it is.
-    fn index(&mut self, exchange: ExchangeId, new: Location) -> Result<bool, Error> {
-        let rank = |location: Location| (location.has_certificate, location.place.is_some());
+    /// Points the index at `new` if that is better: with a certificate, or else with the statements, or else in the log.
+    /// Returns whether it is.
+    fn index(&mut self, exchange: ExchangeId, new: Location, has_statements: bool) -> Result<bool, Error> {
+        // With a certificate, statements are missing only if they had to be erased.
+        let rank = |it: Location, has_statements: bool| {
+            (it.has_certificate, it.has_certificate || has_statements, it.place.is_some())
+        };
         let mut locations = self.locations(&exchange)?;
-        let old = locations.iter().copied().find(|old| old.epoch == self.epoch);
-        if old.is_some_and(|old| rank(old) >= rank(new)) {
-            return Ok(false);
-        }
-        if let Some(old) = old {
+        if let Some(old) = locations.iter().copied().find(|old| old.epoch == self.epoch) {
+            let had_statements = old.has_certificate
+                || self.store.record_at(old, &exchange, self.quorum)?.is_none_or(|old| old.nro.is_some());
+            if rank(old, had_statements) >= rank(new, has_statements) {
+                return Ok(false);
+            }
             self.unindex(exchange, old, &mut locations);
         }
         self.state.verdicts += 1;
@@ -225,7 +272,7 @@ impl Import<'_> {
     }
 
     fn locations(&self, exchange: &ExchangeId) -> Result<Vec<Location>, Error> {
-        self.indexed.get(exchange).cloned().map_or_else(|| self.store.locations(exchange), Ok)
+        self.indexed.get(exchange).cloned().map_or_else(|| self.store.locations(exchange, self.epoch), Ok)
     }
 
     /// Turns the last entries into records.

@@ -1,5 +1,7 @@
 //! Deletes the parties' signed statements from the history store when their epoch's retention period is over.
 
+use std::sync::atomic::Ordering;
+
 use fairpost_proto::ids::{Span, Timestamp};
 use serde::{Deserialize, Serialize};
 
@@ -38,6 +40,7 @@ impl PastEpochStore {
     /// Drops a batch of this epoch's statements that are due at `now`. Returns the number of exchanges affected, or
     /// `None` if nothing more is due.
     pub fn drop_due(&self, epoch: u32, retention: Span, now: Timestamp) -> Result<Option<u64>, Error> {
+        self.0.retention_time.fetch_max(now.millis(), Ordering::Relaxed);
         let is_due = |time: Timestamp| time.plus(retention) <= now;
         self.update(epoch, |state, ops| {
             let before = state.retention;

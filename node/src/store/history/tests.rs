@@ -81,7 +81,7 @@ fn a_diverging_log_loses_no_verdict() {
     assert!(put(&[1, 2]));
     assert!(!put(&[1, 3, 4]));
     assert_eq!(counts(&history), (4, 4, 2));
-    history.dissolve_log(&world.view).unwrap();
+    while history.shorten_log(&world.view).unwrap() {}
     assert_eq!(counts(&history), (4, 4, 4));
     assert!(put(&[1, 3, 4]));
     assert_eq!(counts(&history), (4, 4, 1));
@@ -130,4 +130,59 @@ fn retention_removes_statements_from_the_files() {
     assert_eq!([100, 101, 102].map(drop_at), [(0, true), (1, true), (2, false)]);
     let record = history.find(&world.trust(), &world.exchange(3)).unwrap().unwrap();
     assert_eq!((record.nro, record.dropped, counts(&history)), (None, Some(after(102)), (3, 3, 1)));
+}
+
+/// The verdict of the first mail without a certificate, backdated and marked as erased.
+fn false_erasure(world: &World) -> VerdictRecord {
+    let ArchivedLogEntry { entry, mut kept } = log(world, &[1], &[], true).remove(0);
+    let genuine = kept.remove(0).into_record(0, &entry, 0, 3).unwrap();
+    let leaf = Leaf { time: Timestamp::EPOCH, ..genuine.leaf };
+    VerdictRecord { leaf, nro: None, dropped: Some(after(0)), ..genuine }
+}
+
+#[test]
+fn an_uncertified_erasure_displaces_no_evidence() {
+    let world = World::new();
+    let trust = world.trust_after_a_change();
+    for (view, is_first) in
+        [(&world.view, true), (&world.view, false), (trust.view(), true), (trust.view(), false)]
+    {
+        let directory = tempfile::tempdir().unwrap();
+        let history = open(&directory);
+        for is_forged in [is_first, !is_first] {
+            if is_forged {
+                history
+                    .put_records(view, vec![VerdictRecord { epoch: view.epoch(), ..false_erasure(&world) }])
+                    .unwrap();
+            } else {
+                history.put_entries(&world.view, AppendPolicy::No, log(&world, &[1], &[], true)).unwrap();
+            }
+        }
+        assert!(history.find(&trust, &world.exchange(1)).unwrap().unwrap().nro.is_some());
+    }
+}
+
+#[test]
+fn a_bare_token_completes_a_certified_leaf() {
+    let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
+    let history = open(&directory);
+    history.put_records(&world.view, vec![false_erasure(&world)]).unwrap();
+    history.put_entries(&world.view, AppendPolicy::From("n1"), log(&world, &[1], &[0, 1, 2], false)).unwrap();
+    let found = history.find(&world.trust(), &world.exchange(1)).unwrap().unwrap();
+    assert_eq!((evidence_rank(&found), counts(&history)), ((true, true), (1, 1, 0)));
+}
+
+#[test]
+fn imports_strip_evidence_after_its_retention() {
+    let world = World::new();
+    let retention = world.view.parameters().retention;
+    for append in [AppendPolicy::From("n1"), AppendPolicy::No] {
+        let directory = tempfile::tempdir().unwrap();
+        let history = open(&directory);
+        history.drop_due(0, retention, after(1).plus(retention)).unwrap();
+        history.put_entries(&world.view, append, log(&world, &[1, 2], &[0, 1, 2], true)).unwrap();
+        let is_kept =
+            |number| history.find(&world.trust(), &world.exchange(number)).unwrap().unwrap().nro.is_some();
+        assert_eq!([1, 2].map(is_kept), [false, true]);
+    }
 }

@@ -41,6 +41,7 @@ const APART: &[&str] = &[
     consensus_server::SERVICE_NAME,
     fairpost_api::v1::history_server::SERVICE_NAME,
     peer_server::SERVICE_NAME,
+    fairpost_api::v1::storage_server::SERVICE_NAME,
 ];
 fn is_apart(path: &str) -> bool {
     let service = path.trim_start_matches('/').split('/').next();

@@ -8,7 +8,10 @@ use fairpost_proto::ids::{Digest, Span, Verdict};
 use super::*;
 use crate::ledger::{AppliedEntry, DecidedMailRecord, LedgerState};
 use crate::store::stored_votes::{ACKNOWLEDGEMENTS, CERTIFICATES, certificate_key, round_key};
-use crate::store::{AppendPolicy, ColumnFamilySpec, Database, Durability, IdPage, WriteBatchSink as _};
+use crate::store::{
+    AppendPolicy, ColumnFamilySpec, DamagedHistory, Database, Durability, IdPage, Salvage, SalvageExtent,
+    WriteBatchSink as _,
+};
 use crate::testing::{World, after};
 
 const RECEIPTS: ColumnFamilySpec = ColumnFamilySpec::new("receipts");
@@ -227,7 +230,7 @@ async fn dissolving_a_linked_log_keeps_its_verdicts() {
     epoch.archive(&linked).await;
     let reader = linked.linked_ledger(0).unwrap().unwrap();
     for history in [&linked, &copied] {
-        history.dissolve_log(&epoch.world.view).unwrap();
+        while history.shorten_log(&epoch.world.view).unwrap() {}
     }
     assert_eq!(linked.state(0).records, 8);
     epoch.assert_same(&linked, &copied);
@@ -367,4 +370,52 @@ async fn a_truncated_ledger_is_summarized_again() {
     let history = epoch.history("linked");
     epoch.link(&history, 0).await;
     assert_eq!((history.state(0).proofs, history.state(0).proved_until), (3, 2));
+}
+
+fn salvage(copy: &DamagedHistory, history: &PastEpochStore, world: &World) {
+    let mut salvage =
+        Salvage::begin(copy, history.clone(), world.view.clone(), SalvageExtent::Everything).unwrap();
+    while salvage.step().unwrap() {}
+}
+
+#[tokio::test]
+async fn a_damaged_ledger_costs_only_its_epoch() {
+    let (epoch, mut later) = (Epoch::mixed().await, Epoch::new());
+    let history = epoch.history("linked");
+    epoch.archive(&history).await;
+    later.append(&[(100, 1)], 3, true).await;
+    later.link(&history, 1).await;
+    let current = history.ledger_path(0).join("witness/CURRENT");
+    drop(history);
+    fs::rename(&current, current.with_extension("lost")).unwrap();
+
+    let (history, id) = (epoch.history("linked"), later.world.exchange(100));
+    assert_eq!(history.has(&id), Ok(true));
+    assert_eq!([0, 1].map(|epoch| history.has_damaged_ledger(epoch)), [true, false]);
+    let copy = history.set_ledger_aside(&epoch.world.view).unwrap();
+    assert_eq!(
+        (history.linked_epochs(), history.has(&id), copy.contents[&0].verdicts),
+        (vec![1], Ok(true), 8)
+    );
+
+    fs::rename(copy.path.join("witness/CURRENT.lost"), copy.path.join("witness/CURRENT")).unwrap();
+    salvage(&copy, &history, &epoch.world);
+    epoch.assert_same(&history, &epoch.copied());
+}
+
+#[tokio::test]
+async fn a_replaced_store_keeps_what_is_readable() {
+    let epoch = Epoch::mixed().await;
+    epoch.archive(&epoch.history("linked")).await;
+    epoch.history("marked").put_entries(&epoch.world.view, OWN, epoch.log.clone()).unwrap();
+    let (memory, [linked, marked]) =
+        (MemoryBudget::default(), ["linked", "marked"].map(|name| epoch.directory.path().join(name)));
+    fs::remove_file(linked.join("history/CURRENT")).unwrap();
+    damage::note(&Error::Corrupt { path: marked.join("history"), reason: "checksum".into() });
+    for (data, linked_epochs) in [(linked, vec![0]), (marked, vec![])] {
+        let history = PastEpochStore::open_or_replace(&data, &memory, "n1").unwrap();
+        assert_eq!(history.linked_epochs(), linked_epochs);
+        salvage(&DamagedHistory::all(&data, &memory).unwrap()[0], &history, &epoch.world);
+        epoch.assert_same(&history, &epoch.copied());
+    }
 }

@@ -1,0 +1,36 @@
+//! The gRPC service for [scrubs](crate::scrub).
+
+use fairpost_api::v1::storage_server::Storage;
+use fairpost_api::v1::{GetStorageStatusRequest, StartScrubRequest, StartScrubResponse, StorageStatus};
+use fairpost_proto::ids::KeyId;
+use tonic::{Request, Response};
+
+use super::auth::Authenticator;
+use super::error::GrpcResult;
+use crate::scrub::Scrubber;
+
+pub struct StorageService {
+    pub gate: Authenticator,
+    /// This server's identity.
+    pub own: KeyId,
+    pub scrubber: Scrubber,
+}
+
+#[tonic::async_trait]
+impl Storage for StorageService {
+    async fn start_scrub(&self, request: Request<StartScrubRequest>) -> GrpcResult<StartScrubResponse> {
+        // Another member could keep every scrub from ending.
+        if self.gate.caller(&request)? != self.own {
+            self.gate.operator_alone(&request)?;
+        }
+        Ok(Response::new(StartScrubResponse { started_millis: self.scrubber.start().millis() }))
+    }
+
+    async fn get_storage_status(
+        &self,
+        request: Request<GetStorageStatusRequest>,
+    ) -> GrpcResult<StorageStatus> {
+        self.gate.operator(&request)?;
+        Ok(Response::new(self.scrubber.status()))
+    }
+}

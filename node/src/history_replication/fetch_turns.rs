@@ -1,0 +1,53 @@
+//! Shares the time for fetching among the sources, so that one that stalls, trickles or never ends delays the others
+//! only by its own turn. Pure.
+//!
+//! The source that has used the least time without finishing goes next. Turns grow with that time, so a long fetch that
+//! cannot resume completes in the end.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use fairpost_proto::ids::KeyId;
+
+pub(super) const FIRST_TURN: Duration = Duration::from_secs(15);
+/// A turn that brought no verdict or proof counts this many times.
+const FRUITLESS: u32 = 8;
+
+#[derive(Default)]
+pub(super) struct FetchTurns(BTreeMap<KeyId, Duration>);
+
+impl FetchTurns {
+    /// The turn of a source. The shortest goes first, and also ends any longer one that is under way.
+    pub(super) fn length(&self, source: KeyId) -> Duration {
+        // In whole turns, so that a quick failure does not override the ranking of the offers.
+        let used = self.0.get(&source).map_or(0, Duration::as_secs);
+        FIRST_TURN + Duration::from_secs(used - used % FIRST_TURN.as_secs())
+    }
+
+    pub(super) fn unfinished(&mut self, source: KeyId, time: Duration, has_added: bool) {
+        *self.0.entry(source).or_default() += if has_added { time } else { time * FRUITLESS };
+    }
+
+    pub(super) fn finished(&mut self, source: KeyId) {
+        self.0.remove(&source);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::World;
+
+    #[test]
+    fn a_trickling_source_gets_only_its_share() {
+        let (world, mut turns) = (World::new(), FetchTurns::default());
+        let mut used = [Duration::ZERO; 2];
+        while used[1] < Duration::from_secs(86_400) {
+            let next = (0..2).min_by_key(|source| turns.length(world.key(*source))).unwrap();
+            let turn = turns.length(world.key(next));
+            turns.unfinished(world.key(next), turn, true);
+            used[next] += turn;
+            assert!(used[0] <= 2 * used[1] + FIRST_TURN, "{used:?}");
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! Finds the record of an exchange that proves most, wherever this member has it.
+//!
+//! Whoever knows a token can write a record without a quorum certificate, with any epoch and time, and mark its
+//! evidence as erased. Such a record establishes the verdict, and hides nothing that this member has elsewhere (test
+//! `false_erasures_cost_no_proof` of the adversary suite).
+
+use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::ids::ExchangeId;
+
+use super::{Error, HistoryReplicator, OpenDatabases};
+use crate::ledger::DecidedMailRecord;
+use crate::store::{self, LegacyArchive, damage, evidence_rank};
+
+fn better(found: Option<VerdictRecord>, other: Option<VerdictRecord>) -> Option<VerdictRecord> {
+    other.into_iter().chain(found).max_by_key(evidence_rank)
+}
+
+fn is_proof(found: Option<&VerdictRecord>) -> bool {
+    found.is_some_and(|found| found.certificate.is_some() && found.nro.is_some())
+}
+
+impl OpenDatabases {
+    /// This epoch's record of the exchange. A token that is `known` from elsewhere completes a certified verdict.
+    fn record(
+        &self,
+        exchange: &ExchangeId,
+        known: Option<&VerdictRecord>,
+    ) -> Result<Option<VerdictRecord>, Error> {
+        let own = self.witness.verdict_record(exchange)?;
+        let Some(known) = known.filter(|_| own.is_none()) else { return Ok(own) };
+        let decided =
+            self.ledger.exchange(exchange)?.filter(|decided| decided.leaf.verdict == known.leaf.verdict);
+        let Some(decided) = decided else { return Ok(None) };
+        let Some(certificate) = self.witness.certificate(&decided)? else { return Ok(None) };
+        let DecidedMailRecord { nro, evidence, dropped, .. } = decided;
+        Ok(Some(VerdictRecord {
+            epoch: self.view.epoch(),
+            leaf: *certificate.leaf(),
+            nro: dropped.is_none().then_some(nro),
+            evidence,
+            dropped,
+            certificate: Some(certificate.to_bytes()),
+            token: known.token,
+        }))
+    }
+}
+
+impl HistoryReplicator {
+    /// The verdict on this exchange, if a past epoch has one here.
+    pub fn find(&self, exchange: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
+        let found = self.store().map(|store| store.find(&self.trust(), exchange)).transpose();
+        let mut found = found.inspect_err(|error| self.note_failure(error))?.flatten();
+        let archives: Vec<LegacyArchive> = self.0.archives.lock().values().cloned().collect();
+        for archive in archives {
+            if !is_proof(found.as_ref()) {
+                found = better(found, archive.get(exchange)?);
+            }
+        }
+        self.improve(exchange, found, true)
+    }
+
+    /// Like `find`, but a verdict of a past epoch yields to a better record in an epoch that still decides.
+    pub fn find_best(&self, exchange: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
+        self.find(exchange)?.map_or(Ok(None), |found| self.improve(exchange, Some(found), false))
+    }
+
+    /// Whether an epoch other than this one has a quorum certificate for the exchange's verdict.
+    pub(super) fn is_certified_elsewhere(&self, exchange: &ExchangeId, epoch: u32) -> Result<bool, Error> {
+        let best = self.improve(exchange, self.find(exchange)?, false)?;
+        Ok(best.is_some_and(|best| best.epoch != epoch && best.certificate.is_some()))
+    }
+
+    /// Searches the engines that are frozen, or those that are not.
+    fn improve(
+        &self,
+        exchange: &ExchangeId,
+        mut found: Option<VerdictRecord>,
+        is_frozen: bool,
+    ) -> Result<Option<VerdictRecord>, Error> {
+        for engine in self.engines().iter().filter(|engine| engine.ledger.tenure().is_frozen() == is_frozen) {
+            if !is_proof(found.as_ref()) {
+                let other = engine.record(exchange, found.as_ref())?;
+                found = better(found, other);
+            }
+        }
+        Ok(found)
+    }
+
+    /// Whether the store has a token of this exchange. It fails if the token may be in a part that was set aside.
+    pub fn has(&self, exchange: &ExchangeId) -> Result<bool, store::Error> {
+        let found = self.store().map(|store| store.has(exchange)).transpose();
+        let has = found.inspect_err(|error| self.note_failure(error))? == Some(true);
+        if !has && (0..self.trust().view().epoch()).any(|epoch| self.has_lost_verdicts(epoch)) {
+            let (path, reason) = (self.store_path(), "the history is being repaired".into());
+            return Err(store::Error::Failed { path, reason });
+        }
+        Ok(has)
+    }
+
+    /// Records `error` if it shows corruption in the store. Readers report their errors here, because the database
+    /// itself notices only wrong checksums.
+    pub fn note_failure(&self, error: &store::Error) {
+        if matches!(error, store::Error::Corrupt { path, .. } if path.starts_with(self.store_path())) {
+            damage::note(error);
+        }
+    }
+}

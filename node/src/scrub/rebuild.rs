@@ -1,0 +1,99 @@
+//! Decides when a damaged database of a running epoch is set aside, and when that copy is deleted.
+//!
+//! A damaged ledger still answers for most mails, and a cluster stalls if half of its members lose theirs at once. So a
+//! ledger is rebuilt only if a quorum of other members reports intact databases. A member stops reporting
+//! that before it asks, so of two that are damaged at once, at least one learns of the other.
+
+use std::time::Duration;
+
+use fairpost_api::limits;
+use fairpost_api::v1::GetStorageStatusRequest;
+use fairpost_api::v1::storage_client::StorageClient;
+use fairpost_proto::cluster_config::{Member, View};
+use futures::future::join_all;
+use tracing::info;
+
+use super::Scrubber;
+use crate::history_replication::{Error, OpenDatabases};
+use crate::members::grpc_clients::{answered, connect};
+use crate::reconfiguration::epoch_files::EpochFilePaths;
+use crate::reconfiguration::gradual_file_deletion;
+use crate::store::{DatabaseKind, damage};
+
+const TIMEOUT: Duration = Duration::from_secs(3);
+
+impl Scrubber {
+    /// Whether the other members of this view can do without this one's ledger.
+    pub async fn may_rebuild(&self, view: &View) -> bool {
+        self.0.status.lock().intact_epochs.retain(|epoch| *epoch != view.epoch());
+        let others = view.members().iter().filter(|member| member.name != self.0.options.name);
+        let asked: Vec<_> = others.map(|member| self.is_intact(member, view.epoch())).collect();
+        let intact = join_all(asked).await.into_iter().filter(|is_intact| *is_intact).count();
+        intact >= view.quorum().q() && self.0.options.history.check_room().is_ok()
+    }
+
+    async fn is_intact(&self, member: &Member, epoch: u32) -> bool {
+        let Ok(channel) = connect(member, &self.0.options.credentials) else { return false };
+        let mut client = StorageClient::new(channel).max_decoding_message_size(limits::STATUS);
+        let status = answered(TIMEOUT, client.get_storage_status(GetStorageStatusRequest {})).await;
+        status.is_ok_and(|status| status.intact_epochs.contains(&epoch))
+    }
+
+    /// Whether the next start will set a database aside.
+    pub(super) async fn needs_new_database(&self) -> bool {
+        for engine in self.0.options.history.engines() {
+            let [_, ledger, witness] = engine.database_paths();
+            // A cluster that tolerates no fault could never give the member a new share.
+            if engine.view.quorum().f() > 0 && damage::reason(&witness).is_some() {
+                if damage::persist(&witness) {
+                    return true;
+                }
+                if !engine.witness.is_closed() {
+                    let _ = engine.witness.close_share();
+                }
+            }
+            // An epoch that has ended is fetched into the history instead.
+            if damage::persist(&ledger)
+                && !engine.ledger.tenure().is_frozen()
+                && self.may_rebuild(&engine.view).await
+            {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Nothing replaces a witness database or a Raft log before its epoch retires.
+    pub(super) async fn delete_replaced_copies(&self) -> Result<(), Error> {
+        let (data, mut replaced) = (&self.0.options.data, Vec::new());
+        if self.0.status.lock().problems.is_empty() {
+            return Ok(());
+        }
+        for engine in self.0.options.history.engines() {
+            let mut copies = damage::copies_in(engine.directory())?;
+            copies.retain(|(name, _)| name == DatabaseKind::Ledger.name());
+            if !copies.is_empty() && has_caught_up(&engine)? {
+                replaced.extend(copies);
+            }
+        }
+        // Later epochs have directories of their own, which go as a whole.
+        if EpochFilePaths::new(data).is_archived() {
+            let copies = damage::copies_in(data)?.into_iter();
+            replaced
+                .extend(copies.filter(|(name, _)| DatabaseKind::ALL.iter().any(|kind| kind.name() == name)));
+        }
+        for (_, path) in replaced {
+            gradual_file_deletion::discard(path.clone(), data.clone()).await?;
+            info!(path = %path.display(), "deleted a damaged database that has been replaced");
+        }
+        Ok(())
+    }
+}
+
+/// Whether the member is back in its Raft group, and can prove every verdict that it had voted on when it started.
+fn has_caught_up(engine: &OpenDatabases) -> Result<bool, Error> {
+    Ok(engine.has_whole_ledger()
+        && engine.raft.recovering().is_none()
+        && engine.raft.leader().is_some()
+        && engine.ledger.proved_from()?.1 > engine.voted_at_start)
+}

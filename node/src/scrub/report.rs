@@ -1,0 +1,129 @@
+//! Tells operators what is damaged: as conditions, in the storage status, and in metrics.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::path::Path;
+
+use fairpost_api::v1::StorageStatus;
+use metrics::{counter, describe_counter, describe_gauge, gauge};
+use tokio::task::spawn_blocking;
+use tracing::warn;
+
+use super::{Options, Scrubber};
+use crate::host::clock;
+use crate::host::conditions::ConditionKind;
+use crate::keys::atomic_file;
+use crate::store::{DatabaseKind, Error, damage};
+
+pub(super) const SCRUBS: &str = "fairpost_scrubs_total";
+pub(super) const BYTES: &str = "fairpost_scrub_read_bytes_total";
+const LAST_DAMAGE: &str = "fairpost_last_damage_timestamp_seconds";
+/// In the first data directory. A repair can be over before anybody looks, but the disk still needs attention.
+const LAST_DAMAGE_FILE: &str = "last-damage.json";
+
+pub fn describe() {
+    describe_counter!(SCRUBS, "Completed scrubs, each of which reads all of the server's databases.");
+    describe_counter!(BYTES, "Bytes of keys and values that scrubs have read.");
+    describe_gauge!(
+        LAST_DAMAGE,
+        "When this server last found a damaged database, even if it is repaired; 0 if never."
+    );
+    [SCRUBS, BYTES].into_iter().for_each(|name| counter!(name).increment(0));
+    gauge!(LAST_DAMAGE).increment(0);
+}
+
+pub(super) fn stored_status(data: &Path) -> StorageStatus {
+    let stored = fs::read(data.join(LAST_DAMAGE_FILE)).unwrap_or_default();
+    let (last_damage_millis, last_damage) = serde_json::from_slice(&stored).unwrap_or_default();
+    StorageStatus { last_damage_millis, last_damage, ..StorageStatus::default() }
+}
+
+impl Scrubber {
+    /// Brings conditions, status and metrics up to date.
+    pub async fn report(&self) {
+        let own = self.clone();
+        if let Ok(Err(error)) = spawn_blocking(move || own.report_blocking()).await {
+            warn!(%error, "failed to list the damaged databases");
+        }
+    }
+
+    fn report_blocking(&self) -> Result<(), Error> {
+        let (Options { conditions, history, .. }, mut reported) = (&self.0.options, self.0.reported.lock());
+        self.record_latest();
+        let problems = self.problems()?;
+        for subject in reported.keys().filter(|subject| !problems.contains_key(*subject)) {
+            conditions.clear(ConditionKind::Damage, subject);
+        }
+        for (subject, text) in &problems {
+            conditions.set(ConditionKind::Damage, subject, text.clone());
+        }
+        let (engines, mut rebuilding) = (history.engines(), Vec::new());
+        for engine in &engines {
+            let has_copy = damage::copies_in(engine.directory())?
+                .iter()
+                .any(|(name, _)| name == DatabaseKind::Ledger.name() || name == DatabaseKind::Log.name());
+            rebuilding.extend((has_copy || engine.raft.recovering().is_some()).then(|| engine.view.epoch()));
+        }
+        let is_all_read = self.0.unreadable.lock().is_empty();
+        let mut status = self.0.status.lock();
+        let intact = engines.iter().filter(|engine| {
+            is_all_read
+                && status.scrubbed_millis > 0
+                && !rebuilding.contains(&engine.view.epoch())
+                && !engine.witness.has_lost_store()
+                && engine.database_paths().iter().all(|path| damage::reason(path).is_none())
+        });
+        status.intact_epochs = intact.map(|engine| engine.view.epoch()).collect();
+        (status.rebuilding_epochs, status.problems) = (rebuilding, problems.values().cloned().collect());
+        gauge!(LAST_DAMAGE).set(status.last_damage_millis as f64 / 1000.0);
+        *reported = problems;
+        Ok(())
+    }
+
+    fn record_latest(&self) {
+        let Some(found) = damage::take_latest() else { return };
+        let (latest, path) = ((clock::now().millis(), found), self.0.options.data.join(LAST_DAMAGE_FILE));
+        if let Err(error) = atomic_file::write_with(&path, |file| Ok(serde_json::to_writer(file, &latest)?)) {
+            warn!(%error, "failed to record when damage was found");
+        }
+        let mut status = self.0.status.lock();
+        (status.last_damage_millis, status.last_damage) = latest;
+    }
+
+    /// The texts, by subject.
+    fn problems(&self) -> Result<BTreeMap<String, String>, Error> {
+        let (Options { data, history, .. }, mut problems) = (&self.0.options, BTreeMap::new());
+        let mut add = |path: &Path, text: String| {
+            problems.insert(path.display().to_string(), format!("{} {text}", path.display()));
+        };
+        let engines = history.engines();
+        let running =
+            engines.iter().flat_map(|engine| engine.database_paths()).flat_map(|path| damage::below(&path));
+        for (path, reason) in running.chain(history.store().map(|store| store.damage()).unwrap_or_default()) {
+            let is_log = path.ends_with(DatabaseKind::Log.name());
+            let remedy = if is_log { ", and `fairpostctl key refresh` replaces it" } else { "" };
+            add(&path, format!("is damaged{remedy}: {reason}"));
+        }
+        let directories: BTreeSet<&Path> =
+            engines.iter().map(|engine| engine.directory()).chain([&**data]).collect();
+        for directory in directories {
+            for (name, path) in damage::copies_in(directory)? {
+                let until = if name == DatabaseKind::Witness.name() {
+                    "; this server cannot sign until `fairpostctl key refresh` has given it a new key share"
+                } else if name == DatabaseKind::Log.name() {
+                    "; this server cannot vote in elections until the next `fairpostctl key refresh`"
+                } else if name == DatabaseKind::Ledger.name() {
+                    ", and is kept until it is rebuilt from the other members"
+                } else {
+                    ", and is kept until its records are back from another member or from `fairpostctl backup restore`"
+                };
+                add(&path, format!("was set aside as damaged{until}"));
+            }
+        }
+        let unreadable = self.0.unreadable.lock();
+        problems.extend(
+            unreadable.iter().map(|error| (error.to_string(), format!("a database is unreadable: {error}"))),
+        );
+        Ok(problems)
+    }
+}

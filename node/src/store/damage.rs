@@ -1,0 +1,145 @@
+//! Remembers which databases are damaged, and sets damaged ones aside.
+//!
+//! Every [`Database`](super::Database) reports corruption here, whoever was reading it. The finding is kept in memory,
+//! since the disk may accept no write, and in a file in the database's directory, so that it survives a restart.
+//!
+//! # Guarantees
+//!
+//! - Only [`Error::Corrupt`] counts as damage (`errors_of_the_system_are_not_corruption`).
+//! - A copy that is set aside never replaces an earlier one (`copies_set_aside_are_never_overwritten`).
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+
+use parking_lot::Mutex;
+use tracing::{error, warn};
+
+use super::Error;
+use super::data_dir::{read_file, write_file};
+
+const MARKER: &str = "damage.json";
+const SET_ASIDE: &str = "damaged";
+
+/// The reasons, by path. Like a database's lock, a finding belongs to its directory and outlives any handle.
+static KNOWN: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
+static LATEST: Mutex<Option<String>> = Mutex::new(None);
+
+/// Records `error` if it shows corruption.
+pub fn note(error: &Error) {
+    let Error::Corrupt { path, reason } = error else { return };
+    // A database is at most two levels below what was set aside.
+    let is_set_aside = path.ancestors().take(3).any(|directory| original_name(directory).is_some());
+    if is_set_aside || KNOWN.lock().insert(path.clone(), reason.clone()).is_some() {
+        return;
+    }
+    error!(path = %path.display(), reason, "found damage in a database");
+    *LATEST.lock() = Some(format!("{}: {reason}", path.display()));
+    if let Err(error) = write_file(path, MARKER, reason) {
+        warn!(%error, "failed to record the damage on disk");
+    }
+}
+
+/// Whether the next start will know that this database is damaged.
+pub fn persist(path: &Path) -> bool {
+    reason(path).is_some_and(|reason| path.join(MARKER).exists() || write_file(path, MARKER, &reason).is_ok())
+}
+
+/// Loads what an earlier process has recorded. Returns whether the database is damaged.
+pub fn recall(path: &Path) -> Result<bool, Error> {
+    if let Some(bytes) = read_file(&path.join(MARKER))? {
+        KNOWN.lock().insert(path.to_owned(), serde_json::from_slice(&bytes).unwrap_or_default());
+    }
+    Ok(reason(path).is_some())
+}
+
+pub fn reason(path: &Path) -> Option<String> {
+    KNOWN.lock().get(path).cloned()
+}
+
+/// The damaged databases in or at this directory, with the reasons.
+pub fn below(directory: &Path) -> Vec<(PathBuf, String)> {
+    let known = KNOWN.lock();
+    let inside = known.iter().filter(|(path, _)| path.starts_with(directory));
+    inside.map(|(path, reason)| (path.clone(), reason.clone())).collect()
+}
+
+/// The latest finding since the last call, even if it is already repaired.
+pub fn take_latest() -> Option<String> {
+    LATEST.lock().take()
+}
+
+/// Moves a directory to an unused name that begins with `name`, in `parent`. Returns its new path.
+pub fn set_aside(path: &Path, parent: &Path, name: &str) -> Result<PathBuf, Error> {
+    let (mut aside, mut number) = (parent.join(format!("{name}.{SET_ASIDE}")), 1);
+    while exists(&aside)? {
+        number += 1;
+        aside = parent.join(format!("{name}.{SET_ASIDE}-{number}"));
+    }
+    let moved = fs::rename(path, &aside).and_then(|()| File::open(parent)?.sync_all());
+    moved.map_err(|error| Error::io(path, &error))?;
+    KNOWN.lock().retain(|damaged, _| !damaged.starts_with(path));
+    warn!(from = %path.display(), to = %aside.display(), "set a database aside until it is replaced");
+    Ok(aside)
+}
+
+/// The copies that were set aside in `parent`, each with the name that [`set_aside`] was given.
+pub fn copies_in(parent: &Path) -> Result<Vec<(String, PathBuf)>, Error> {
+    let named = |path: PathBuf| Some((original_name(&path)?.to_owned(), path));
+    Ok(children(parent)?.into_iter().filter_map(named).collect())
+}
+
+fn original_name(path: &Path) -> Option<&str> {
+    let number = path.extension()?.to_str()?.strip_prefix(SET_ASIDE)?;
+    let is_ours = number.is_empty() || number.strip_prefix('-')?.parse::<u32>().is_ok();
+    path.file_stem()?.to_str().filter(|_| is_ours)
+}
+
+/// Unlike [`Path::exists`], it does not take an error for "no".
+pub(crate) fn exists(path: &Path) -> Result<bool, Error> {
+    path.try_exists().map_err(|error| Error::io(path, &error))
+}
+
+/// What is in a directory, sorted; nothing if it does not exist.
+pub(super) fn children(directory: &Path) -> Result<Vec<PathBuf>, Error> {
+    let listed = fs::read_dir(directory).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
+    let mut paths = match listed {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        listed => listed.map_err(|error| Error::io(directory, &error))?,
+    };
+    paths.sort();
+    Ok(paths)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn copies_set_aside_are_never_overwritten() {
+        let data = tempfile::tempdir().unwrap();
+        let path = data.path().join("history");
+        for content in ["first", "second"] {
+            fs::create_dir(&path).unwrap();
+            fs::write(path.join("file"), content).unwrap();
+            set_aside(&path, data.path(), "history").unwrap();
+        }
+        let read = |(_, copy): (String, PathBuf)| fs::read_to_string(copy.join("file")).unwrap();
+        assert_eq!(
+            Vec::from_iter(copies_in(data.path()).unwrap().into_iter().map(read)),
+            ["first", "second"]
+        );
+    }
+
+    #[test]
+    fn damage_is_known_after_a_restart() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path().to_owned();
+        note(&Error::Failed { path: path.clone(), reason: "Input/output error".into() });
+        assert_eq!(recall(&path), Ok(false));
+        note(&Error::Corrupt { path: path.clone(), reason: "checksum".into() });
+        KNOWN.lock().remove(&path);
+        assert_eq!((recall(&path), reason(&path)), (Ok(true), Some("checksum".into())));
+    }
+}

@@ -1,0 +1,158 @@
+//! Reads a whole database in small steps, so that RocksDB verifies the checksum of every data and index block.
+//!
+//! A step holds no iterator or file beyond its end, and fills no cache. Blocks that are already cached are not read
+//! again, so the caller [empties the cache](crate::store::MemoryBudget::evict_blocks) first. RocksDB verifies its other
+//! metadata and its write-ahead log when it opens them.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Weak};
+use std::{fs, io};
+
+use super::{Database, Inner};
+use crate::store::{Error, Ledger, damage};
+
+const STEP_BYTES: usize = 1 << 20;
+
+/// A pass over one database. It does not keep the database open.
+pub struct DatabaseScrub {
+    database: Weak<Inner>,
+    path: PathBuf,
+    column: usize,
+    from: Vec<u8>,
+}
+
+impl Ledger {
+    pub fn scrub(&self) -> DatabaseScrub {
+        self.generation().database.scrub()
+    }
+
+    pub fn path(&self) -> PathBuf {
+        self.generation().database.path().to_owned()
+    }
+
+    pub fn is_damaged(&self) -> bool {
+        damage::reason(self.generation().database.path()).is_some()
+    }
+}
+
+impl Database {
+    pub fn scrub(&self) -> DatabaseScrub {
+        DatabaseScrub {
+            database: Arc::downgrade(&self.0),
+            path: self.0.path.clone(),
+            column: 0,
+            from: Vec::new(),
+        }
+    }
+
+    /// A deleted file stays readable for as long as it is open.
+    fn check_files(&self) -> Result<(), Error> {
+        let live = || self.0.db.live_files().map_err(|error| self.0.error(&error));
+        for file in live()? {
+            let path = self.path().join(file.name.trim_start_matches('/'));
+            let size = match fs::metadata(&path) {
+                Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
+                metadata => metadata.map_err(|error| Error::io(&path, &error))?.len(),
+            };
+            // A compaction may have replaced it meanwhile.
+            if size < file.size as u64 && live()?.iter().any(|still| still.name == file.name) {
+                let reason = format!("{} is missing or truncated", path.display());
+                return Err(Error::Corrupt { path: self.path().to_owned(), reason });
+            }
+        }
+        Ok(())
+    }
+}
+
+impl DatabaseScrub {
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Reads the next part, and returns its size. `None` at the end, or once the database is closed. It blocks.
+    pub fn step(&mut self) -> Result<Option<usize>, Error> {
+        let Some(database) = self.database.upgrade().map(Database) else { return Ok(None) };
+        let mut bytes = 0;
+        while let Some(column) = database.0.columns.get(self.column) {
+            for stored in database.scan(*column, &self.from)? {
+                let (key, value) = stored?;
+                if bytes >= STEP_BYTES {
+                    self.from = key.into_vec();
+                    return Ok(Some(bytes));
+                }
+                bytes += key.len() + value.len();
+            }
+            (self.column, self.from) = (self.column + 1, Vec::new());
+        }
+        self.database = Weak::new();
+        if damage::exists(&self.path)? {
+            database.check_files().inspect_err(damage::note)?;
+        }
+        Ok(Some(bytes))
+    }
+
+    /// Reads the rest without a pause, and returns its size.
+    pub(in crate::store) fn finish(mut self) -> Result<usize, Error> {
+        std::iter::from_fn(|| self.step().transpose()).sum()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::unix::fs::FileExt as _;
+
+    use super::super::is_table;
+    use super::*;
+    use crate::store::{ColumnFamilySpec, Durability, MemoryBudget, WriteBatchSink as _, WriteOps};
+
+    const COLUMNS: [ColumnFamilySpec; 2] = [ColumnFamilySpec::new("a"), ColumnFamilySpec::new("b")];
+
+    /// A database of several steps, and its table file.
+    fn filled(path: &Path, memory: &MemoryBudget) -> (Database, PathBuf) {
+        let (mut database, mut ops) = (Database::open(path, &COLUMNS, memory).unwrap(), WriteOps::new());
+        for key in 0..3000_u32 {
+            ops.put(COLUMNS[1], key.to_be_bytes(), rand::random::<[u8; 32]>().repeat(32));
+        }
+        database.write(&mut [&ops].into_iter(), Durability::Buffered).unwrap();
+        database.flush_all().unwrap();
+        (database, damage::children(path).unwrap().into_iter().find(|file| is_table(file)).unwrap())
+    }
+
+    #[test]
+    fn a_scrub_finds_damage_behind_the_cache() {
+        let (directory, memory) = (tempfile::tempdir().unwrap(), MemoryBudget::default());
+        let (database, table) = filled(directory.path(), &memory);
+        let before = memory.used();
+        assert_eq!(database.scrub().finish(), Ok(3000 * 1028));
+        assert!(memory.used() < before + STEP_BYTES);
+
+        (0..3000_u32).for_each(|key| drop(database.get(COLUMNS[1], key.to_be_bytes()).unwrap()));
+        let file = fs::File::options().write(true).open(&table).unwrap();
+        file.write_all_at(b"damage", file.metadata().unwrap().len() * 3 / 4).unwrap();
+        memory.evict_blocks();
+        assert!(matches!(database.scrub().finish(), Err(Error::Corrupt { .. })));
+        assert!(damage::reason(directory.path()).unwrap().contains("checksum"));
+    }
+
+    #[test]
+    fn a_scrub_notices_a_deleted_open_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let (database, table) = filled(directory.path(), &MemoryBudget::default());
+        fs::remove_file(table).unwrap();
+        assert!(matches!(database.scrub().finish(), Err(Error::Corrupt { .. })));
+    }
+
+    #[test]
+    fn a_database_without_current_is_not_emptied() {
+        let (directory, memory) = (tempfile::tempdir().unwrap(), MemoryBudget::default());
+        let table = filled(directory.path(), &memory).1;
+        fs::remove_file(directory.path().join("CURRENT")).unwrap();
+        for _ in 0..2 {
+            assert!(matches!(
+                Database::open(directory.path(), &COLUMNS, &memory),
+                Err(Error::Corrupt { .. })
+            ));
+        }
+        assert!(table.exists());
+    }
+}

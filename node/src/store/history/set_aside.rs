@@ -1,0 +1,266 @@
+//! Takes damaged parts out of the history store, without deleting anything.
+//!
+//! | damaged | moves to | what stays in the store |
+//! |---|---|---|
+//! | the linked ledger of epoch N | `history-epoch-N.damaged` | all other epochs, and what its columns have of epoch N |
+//! | the store's own database | `history.damaged`, before it is opened | the intact linked ledgers |
+//!
+//! What is still readable returns through [`Salvage`](super::Salvage).
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::ids::ExchangeId;
+use fairpost_proto::trust::Trust;
+
+use super::hard_linked_ledgers::{directory_name, epoch_of};
+use super::{
+    ArchivedEpochMetadata, COLUMNS, ENTRIES, FRONTIERS, INDEX, KEPT, LinkedLedger, Location, PastEpochStore,
+    RECORDS, key, record_key,
+};
+use crate::store::data_dir::{read_file, write_file};
+use crate::store::database::is_table;
+use crate::store::{Database, DatabaseKind, DatabaseScrub, Error, MemoryBudget, damage};
+
+const NAME: &str = "history";
+/// In a linked ledger that was set aside: what the store had of its epoch.
+const CONTENTS: &str = "contents.json";
+/// How many exchanges of the index are examined for one write.
+const STEP: usize = 4096;
+
+/// A part of the history that was set aside.
+#[derive(Clone, Debug)]
+pub struct DamagedHistory {
+    pub path: PathBuf,
+    /// The epoch of a linked ledger; none for a whole store.
+    pub epoch: Option<u32>,
+    /// What it had, by epoch; nothing if that is unreadable.
+    pub contents: BTreeMap<u32, ArchivedEpochMetadata>,
+}
+
+/// `None` for what is corrupt. Any other error may pass, so it must not be taken for a loss.
+pub(super) fn readable<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
+    match read {
+        Err(Error::Corrupt { .. }) => Ok(None),
+        read => read.map(Some),
+    }
+}
+
+impl DamagedHistory {
+    /// All in this data directory.
+    pub fn all(data: &Path, memory: &MemoryBudget) -> Result<Vec<Self>, Error> {
+        let mut all = Vec::new();
+        for (name, path) in damage::copies_in(data)? {
+            let Some(part) = name.strip_prefix(NAME) else { continue };
+            let epoch = part.strip_prefix('-').and_then(|directory| epoch_of(Path::new(directory)));
+            let mut copy = Self { path, epoch, contents: BTreeMap::new() };
+            if let Some(store) = copy.open_store(memory)? {
+                copy.contents = store.0.epochs.read().clone();
+            } else if let Some(bytes) = read_file(&copy.path.join(CONTENTS))? {
+                copy.contents = serde_json::from_slice(&bytes).unwrap_or_default();
+            }
+            all.push(copy);
+        }
+        Ok(all)
+    }
+
+    pub fn concerns(&self, epoch: u32) -> bool {
+        self.contents.contains_key(&epoch)
+            || self.contents.is_empty() && self.epoch.is_none_or(|own| own == epoch)
+    }
+
+    pub(super) fn open_store(&self, memory: &MemoryBudget) -> Result<Option<PastEpochStore>, Error> {
+        if self.epoch.is_some() {
+            return Ok(None);
+        }
+        let database = Database::open_read_only(&self.path, &COLUMNS, &memory.for_salvage());
+        readable(database.and_then(|database| PastEpochStore::load(database, memory)))
+    }
+}
+
+impl PastEpochStore {
+    /// Opens or creates it, after setting it aside if it is damaged. `member` is this server's name.
+    pub fn open_or_replace(data: &Path, memory: &MemoryBudget, member: &str) -> Result<Self, Error> {
+        let path = Self::path(data);
+        let opened = if damage::recall(&path)? {
+            None
+        } else {
+            readable(Self::open(data, memory).inspect_err(damage::note))?
+        };
+        let store = match opened {
+            Some(store) => store,
+            None => damage::set_aside(&path, data, NAME).and_then(|_| Self::open(data, memory))?,
+        };
+        for copy in DamagedHistory::all(data, memory)? {
+            for directory in damage::children(&copy.path)? {
+                let Some(epoch) = epoch_of(&directory) else { continue };
+                let origin = copy.contents.get(&epoch).and_then(|had| had.origin.as_deref());
+                readable(store.adopt(&directory, epoch, origin.unwrap_or(member)))?;
+            }
+        }
+        for epoch in store.linked_epochs() {
+            recall_ledger(&store.ledger_path(epoch))?;
+        }
+        Ok(store)
+    }
+
+    /// For a stopped server: reads the whole store, and returns it without its damaged parts.
+    pub fn open_scrubbed(
+        data: &Path,
+        memory: &MemoryBudget,
+        member: &str,
+        trust: &Trust,
+    ) -> Result<Self, Error> {
+        let mut store = Self::open_or_replace(data, memory, member)?;
+        if readable(store.scrub().finish())?.is_none() {
+            drop(store);
+            store = Self::open_or_replace(data, memory, member)?;
+        }
+        for view in store.linked_epochs().into_iter().filter_map(|epoch| trust.view_of(epoch)) {
+            for scrub in readable(store.scrub_linked_ledger(view.epoch()))?.unwrap_or_default() {
+                readable(scrub.finish())?;
+            }
+            if store.has_damaged_ledger(view.epoch()) {
+                store.set_ledger_aside(view)?;
+            }
+        }
+        Ok(store)
+    }
+
+    /// Sets a closed store aside with its linked ledgers, for files that the disk cannot read at all.
+    pub fn set_all_aside(data: &Path) -> Result<PathBuf, Error> {
+        for path in damage::children(&Self::path(data))?.into_iter().filter(|path| epoch_of(path).is_some()) {
+            damage::note(&Error::Corrupt { path, reason: "an operator has asked for a rebuild".into() });
+        }
+        damage::set_aside(&Self::path(data), data, NAME)
+    }
+
+    /// Links a ledger of a store that was set aside.
+    fn adopt(&self, directory: &Path, epoch: u32, origin: &str) -> Result<(), Error> {
+        if !self.may_link(epoch) || recall_ledger(directory)? {
+            return Ok(());
+        }
+        let path = self.ledger_path(epoch);
+        link_tree(directory, &path).map_err(|error| Error::io(&path, &error))?;
+        self.attach(epoch, origin, Arc::new(LinkedLedger::open(&path, &self.0.memory)?))
+    }
+
+    /// A scrub of its own database.
+    pub fn scrub(&self) -> DatabaseScrub {
+        self.0.database.scrub()
+    }
+
+    pub fn scrub_linked_ledger(&self, epoch: u32) -> Result<Vec<DatabaseScrub>, Error> {
+        let linked = self.linked_ledger(epoch)?;
+        Ok(linked.iter().flat_map(|linked| [linked.ledger.scrub(), linked.votes.scrub()]).collect())
+    }
+
+    /// Whether its own database is damaged.
+    pub fn is_damaged(&self) -> bool {
+        damage::reason(self.0.database.path()).is_some()
+    }
+
+    pub fn has_damaged_ledger(&self, epoch: u32) -> bool {
+        self.0.epochs.read().get(&epoch).is_some_and(|state| state.linked_until > 0)
+            && !damage::below(&self.ledger_path(epoch)).is_empty()
+    }
+
+    pub(super) fn check_undamaged(&self, epoch: u32) -> Result<(), Error> {
+        if self.has_damaged_ledger(epoch) {
+            let reason = "the archived ledger is damaged, and is not set aside yet".into();
+            return Err(Error::Failed { path: self.ledger_path(epoch), reason });
+        }
+        Ok(())
+    }
+
+    /// The damage in the databases that it uses, with the reasons.
+    pub fn damage(&self) -> Vec<(PathBuf, String)> {
+        let own = self.0.database.path();
+        let linked =
+            self.linked_epochs().into_iter().flat_map(|epoch| damage::below(&self.ledger_path(epoch)));
+        linked.chain(damage::reason(own).map(|reason| (own.to_owned(), reason))).collect()
+    }
+
+    /// Removes the log of an epoch whose linked ledger is damaged. It blocks, and can be repeated after a crash.
+    pub fn set_ledger_aside(&self, view: &View) -> Result<DamagedHistory, Error> {
+        let (epoch, data) = (view.epoch(), self.0.database.path().parent().unwrap_or(Path::new(".")));
+        let (path, contents) = (self.ledger_path(epoch), BTreeMap::from([(epoch, self.state(epoch))]));
+        fs::create_dir_all(&path).map_err(|error| Error::io(&path, &error))?;
+        write_file(&path, CONTENTS, &contents)?;
+        // No import changes a damaged epoch, so the counts stay valid between the writes.
+        let (mut left, mut next) = (ArchivedEpochMetadata::default(), Some(Vec::new()));
+        while let Some(from) = next {
+            next = self.keep_as_records(view, &from, &mut left)?;
+        }
+        let path = self.update(epoch, |state, ops| {
+            for column in [ENTRIES, KEPT, FRONTIERS] {
+                ops.delete_range(column, key(epoch, 0), key(epoch, u64::MAX));
+            }
+            *state = ArchivedEpochMetadata { erased: std::mem::take(&mut state.erased), ..left };
+            damage::set_aside(&path, data, &format!("{NAME}-{}", directory_name(epoch)))
+        })?;
+        self.0.linked.lock().remove(&epoch);
+        Ok(DamagedHistory { path, epoch: Some(epoch), contents })
+    }
+
+    /// Turns the epoch's verdicts in a part of the index into records, and counts them. Returns where to continue.
+    fn keep_as_records(
+        &self,
+        view: &View,
+        from: &[u8],
+        left: &mut ArchivedEpochMetadata,
+    ) -> Result<Option<Vec<u8>>, Error> {
+        let epoch = view.epoch();
+        self.update(epoch, |_, ops| {
+            let mut index = self.0.database.scan(INDEX, from)?;
+            for stored in index.by_ref().take(STEP) {
+                let (id, bytes) = stored?;
+                let (own, mut locations): (Vec<_>, Vec<_>) =
+                    Location::parse_all(&bytes).into_iter().partition(|location| location.epoch == epoch);
+                let Some((own, exchange)) = own.first().zip(ExchangeId::from_slice(&id)) else { continue };
+                if let Some(record) = readable(self.record_at(*own, &exchange, view.quorum().q()))?.flatten()
+                {
+                    let (position, has_certificate) =
+                        (record.leaf.time.millis(), record.certificate.is_some());
+                    ops.put(RECORDS, record_key(epoch, position, &exchange), record.to_bytes());
+                    locations.push(Location { epoch, has_certificate, place: None, position });
+                    left.verdicts += 1;
+                    left.records += 1;
+                    left.proofs += u64::from(has_certificate);
+                }
+                ops.put(INDEX, id, Location::encode_all(locations));
+            }
+            Ok(index.next().transpose()?.map(|(id, _)| id.into_vec()))
+        })
+    }
+}
+
+/// Whether a linked ledger is known to be damaged.
+fn recall_ledger(directory: &Path) -> Result<bool, Error> {
+    let [ledger, votes] =
+        [DatabaseKind::Ledger, DatabaseKind::Witness].map(|kind| directory.join(kind.name()));
+    Ok(damage::recall(directory)? || damage::recall(&ledger)? || damage::recall(&votes)?)
+}
+
+/// Durably copies closed databases. Table files never change, so they are shared.
+fn link_tree(from: &Path, to: &Path) -> io::Result<()> {
+    if to.try_exists()? {
+        fs::remove_dir_all(to)?;
+    }
+    fs::create_dir(to)?;
+    for entry in fs::read_dir(from)? {
+        let entry = entry?;
+        let (from, to) = (entry.path(), to.join(entry.file_name()));
+        if entry.file_type()?.is_dir() {
+            link_tree(&from, &to)?;
+        } else if !is_table(&from) || fs::hard_link(&from, &to).is_err() {
+            fs::copy(&from, &to)?;
+            File::open(&to)?.sync_all()?;
+        }
+    }
+    to.ancestors().take(2).try_for_each(|directory| File::open(directory)?.sync_all())
+}
