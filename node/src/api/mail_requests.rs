@@ -4,6 +4,7 @@ mod compare_peer_responses;
 pub mod epoch_router;
 mod request_forwarding;
 pub mod shed_before_parsing;
+mod verify_peer_responses;
 
 use std::pin::pin;
 use std::sync::Arc;

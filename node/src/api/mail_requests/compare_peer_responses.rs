@@ -11,30 +11,48 @@ use std::sync::Arc;
 use fairpost_api::DENIAL_REASONS;
 use fairpost_api::v1::{Outcome, ProofParts, State};
 use fairpost_proto::cluster_config::View;
+use fairpost_proto::delivery_terms::DeliveryTerms;
 use fairpost_proto::ids::KeyId;
 use fairpost_proto::trust::Trust;
 use tonic::{Code, Streaming};
 use tonic_types::StatusExt as _;
 
+use super::verify_peer_responses::{is_valid_outcome, is_valid_proof};
 use crate::api::error::GrpcResult;
 
 /// The successful response to a call that can be forwarded.
-pub(super) trait ForwardedResponse {
+pub(super) trait ForwardedResponse: Send + 'static {
+    /// Whether all in it that can be verified is valid for the mail with these terms.
+    fn is_valid(&self, trust: &Trust, terms: &DeliveryTerms) -> bool;
+
     fn is_undecided(&self) -> bool {
         false
     }
 }
 
 impl ForwardedResponse for Outcome {
+    fn is_valid(&self, trust: &Trust, terms: &DeliveryTerms) -> bool {
+        is_valid_outcome(trust, terms, self)
+    }
+
     fn is_undecided(&self) -> bool {
         self.state() == State::Undecided
     }
 }
 
-impl ForwardedResponse for ProofParts {}
+impl ForwardedResponse for ProofParts {
+    fn is_valid(&self, trust: &Trust, terms: &DeliveryTerms) -> bool {
+        is_valid_proof(trust, terms, self)
+    }
+}
 
 /// A watch does not end with "undecided": a lagging member sends the verdict when it has caught up.
-impl ForwardedResponse for Streaming<Outcome> {}
+impl ForwardedResponse for Streaming<Outcome> {
+    /// Its messages are verified as they arrive.
+    fn is_valid(&self, _: &Trust, _: &DeliveryTerms) -> bool {
+        true
+    }
+}
 
 /// The part of an unverifiable answer that a client compares across servers.
 #[derive(Clone, PartialEq, Eq)]
@@ -64,7 +82,7 @@ impl ResponseComparisonKey {
 }
 
 pub(super) struct ResponseTally {
-    trust: Arc<Trust>,
+    pub(super) trust: Arc<Trust>,
     /// The epochs that may own the exchange.
     epochs: Range<u32>,
     /// By key, because a member may be asked at several addresses.

@@ -32,7 +32,8 @@ use tonic::{Request, Response, Status};
 
 use super::compare_peer_responses::ResponseComparisonKey;
 use super::request_forwarding::{RequestForwarder, TargetEpoch, is_from_legacy_server, watched};
-use super::{dropped_by_policy, request_timeout, state};
+use super::verify_peer_responses::{is_valid_outcome, may_be_erased};
+use super::{claimed_terms, dropped_by_policy, request_timeout, state};
 use crate::api::admission::{Admission, Client};
 use crate::api::epoch_routing::{EpochRoutingTable, GrpcServicesOfEpoch, not_begun};
 use crate::api::error::{self, GrpcResult};
@@ -98,10 +99,13 @@ impl RequestRouter {
         let (mut oldest, mut is_decided, mut is_consulted) = (newest, false, false);
         loop {
             // Another member may be able to read what this one can't.
-            let stored = self.history.find(&exchange).ok().flatten();
+            let stored = self.history.find_best(&exchange).ok().flatten();
             is_decided |= stored.is_some();
-            let is_enough = |it: &VerdictRecord| {
-                method != Method::Proof || it.certificate.is_some() || it.dropped.is_some()
+            let is_enough = |it: &VerdictRecord| match (&it.certificate, it.dropped) {
+                (Some(_), _) => true,
+                // No quorum has signed the record's time.
+                (None, Some(_)) => may_be_erased(&self.history.trust(), created),
+                (None, None) => method != Method::Proof,
             };
             if let Some(record) = stored.filter(is_enough) {
                 return self.admit(method, request, record).await;
@@ -240,8 +244,12 @@ impl Service for RequestRouter {
                 let call = async |mut client: super::request_forwarding::Client, request| {
                     client.watch(request).await
                 };
+                let (trust, terms) = (self.history.trust(), claimed_terms(request.get_ref()));
+                let is_valid = move |it: &Outcome| {
+                    terms.as_ref().is_some_and(|terms| is_valid_outcome(&trust, terms, it))
+                };
                 let watching = Box::pin(forwarding.ask(request.into_inner(), WATCHED, true, call)).await?;
-                Ok(watching.map(|outcomes| watched(outcomes).boxed()))
+                Ok(watching.map(|outcomes| watched(outcomes, is_valid).boxed()))
             }
         }
     }

@@ -3,24 +3,30 @@
 //! A forwarded request is not forwarded again. Version 0.1.0-2 instead passes requests from one epoch to the next;
 //! those continue in the same direction, which prevents loops.
 //!
+//! A verdict or a proof is [verified](super::verify_peer_responses) before it is passed on.
+//!
 //! An answer that the client cannot verify is passed on only if [enough members](super::compare_peer_responses) give
 //! it. Version 0.1.0-2 passes on the first answer, so the member that it asks collects the denials instead
 //! ([`RequestForwarder::confirming`]).
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_api::v1::{HoldingState, Outcome, PartyRequest};
 use fairpost_api::{FOR_EPOCH, limits};
 use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::trust::Trust;
 use futures::stream::{FuturesUnordered, Stream, StreamExt as _, TryStreamExt as _};
 use rand::seq::SliceRandom as _;
+use tokio::task::spawn_blocking;
 use tokio::time::Instant;
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt as _;
 use tracing::debug;
 
+use super::claimed_terms;
 use super::compare_peer_responses::{ForwardedResponse, ResponseComparisonKey, ResponseTally};
 use crate::api::epoch_routing::GrpcServicesOfEpoch;
 use crate::api::error;
@@ -136,7 +142,7 @@ impl RequestForwarder {
             let Some((member, answer)) = pending.next().await else {
                 return Err(overloaded.unwrap_or(otherwise));
             };
-            match answer {
+            match verified(answer, Arc::clone(&tally.trust), &request).await {
                 Err(status) if status.code() == Code::ResourceExhausted => overloaded = Some(status),
                 Err(status) if lacks_it(&status) => {
                     debug!(%status, "a member could not answer a forwarded request")
@@ -150,6 +156,21 @@ impl RequestForwarder {
             }
         }
     }
+}
+
+/// An invalid response counts as none.
+async fn verified<T: ForwardedResponse>(
+    answer: Result<Response<T>, Status>,
+    trust: Arc<Trust>,
+    request: &PartyRequest,
+) -> Result<Response<T>, Status> {
+    let (response, terms) = (answer?, claimed_terms(request));
+    let valid = spawn_blocking(move || response.get_ref().is_valid(&trust, &terms?).then_some(response));
+    valid.await.ok().flatten().ok_or_else(invalid_answer)
+}
+
+fn invalid_answer() -> Status {
+    Status::unavailable("the other member's answer does not verify")
 }
 
 /// Puts the members with the most past epochs first, in random order. A Byzantine member can claim no more than all of
@@ -167,8 +188,10 @@ fn order_by_history(peers: &mut [Peer], current_epoch: u32) {
 /// server's own rejection.
 pub(super) fn watched(
     outcomes: impl Stream<Item = Result<Outcome, Status>>,
+    is_valid: impl Fn(&Outcome) -> bool,
 ) -> impl Stream<Item = Result<Outcome, Status>> {
-    outcomes.map_err(|status| {
+    let verified = outcomes.map(move |outcome| Some(outcome?).filter(&is_valid).ok_or_else(invalid_answer));
+    verified.map_err(|status| {
         debug!(%status, "a forwarded watch failed");
         error::unavailable("the watch request was forwarded to another member, and that stream failed: retry")
     })
@@ -189,10 +212,9 @@ fn lacks_it(status: &Status) -> bool {
 mod tests {
     use std::collections::BTreeSet;
     use std::future::pending;
-    use std::sync::Arc;
 
     use fairpost_api::v1::{Holding, Holdings, State};
-    use fairpost_proto::ids::Timestamp;
+    use fairpost_proto::ids::{Timestamp, Verdict};
     use parking_lot::Mutex;
     use tonic::transport::Endpoint;
 
@@ -226,14 +248,21 @@ mod tests {
             otherwise: error::unavailable("retry"),
         };
         let scripts = Mutex::new(members.iter());
+        let released = Outcome {
+            token: world.token(&world.exchange(1), Verdict::Released).to_bytes().to_vec(),
+            evidence: world.command(1, Verdict::Released).evidence.unwrap(),
+            ..Outcome::default()
+        };
         let call = |_, _| {
+            let released = released.clone();
             let script = scripts.lock().next().unwrap().1.clone();
             async move {
                 let Some(state) = script else { return pending().await };
-                Ok(Response::new(Outcome { state: state?.into(), ..Outcome::default() }))
+                Ok(Response::new(Outcome { state: state?.into(), ..released }))
             }
         };
-        let answer = forwarder.ask(PartyRequest::default(), Duration::from_secs(60), false, call).await;
+        let request = PartyRequest { nro: world.nro(1).bytes().to_vec(), ..PartyRequest::default() };
+        let answer = forwarder.ask(request, Duration::from_secs(60), false, call).await;
         let answer = answer.map(|response| response.get_ref().state()).map_err(|status| status.code());
         (answer, members.len() - scripts.lock().len())
     }
@@ -302,8 +331,16 @@ mod tests {
     async fn a_forwarded_watch_passes_on_no_rejection() {
         let sent = [Ok(Outcome::default()), Err(error::too_late(Timestamp::EPOCH, Timestamp::EPOCH))];
         let passed: Vec<_> =
-            watched(futures::stream::iter(sent)).map_err(|status| status.code()).collect().await;
+            watched(futures::stream::iter(sent), |_| true).map_err(|status| status.code()).collect().await;
         assert_eq!(passed, [Ok(Outcome::default()), Err(Code::Unavailable)]);
+    }
+
+    #[tokio::test]
+    async fn an_invalid_verdict_is_not_passed_on() {
+        assert_eq!(
+            forward(&[(0, Some(Ok(State::Withdrawn))), (1, RELEASED)]).await,
+            (Ok(State::Released), 2)
+        );
     }
 
     #[tokio::test]
