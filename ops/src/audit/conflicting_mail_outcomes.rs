@@ -1,11 +1,7 @@
 //! Finds exchanges that have tokens for two verdicts, across all epochs and files.
 
 use std::collections::{HashMap, HashSet};
-use std::fs::File;
-use std::io::BufReader;
-use std::path::Path;
 
-use fairpost_proto::evidence_log::{EncodedToken, Reader, Record};
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::misconduct::{Equivocation, VerdictSignature};
@@ -14,7 +10,7 @@ use fairpost_proto::trust::Trust;
 use fairpost_proto::verify::check_token;
 
 use super::AuditInput;
-use crate::backup::mail_outcomes_file;
+use crate::backup::verdict_scan::{ScannedVerdict, each_verdict};
 
 #[derive(Default)]
 pub(super) struct ConflictingVerdictDetector {
@@ -44,12 +40,12 @@ impl ConflictingVerdictDetector {
         }
         let (cluster, key) = (trust.cluster(), trust.public_key());
         let (mut found, mut both) = (HashMap::<ExchangeId, VerdictSignature>::new(), None);
-        let mut take = |Leaf { exchange, verdict, .. }: Leaf, token: EncodedToken| {
+        let mut take = |ScannedVerdict { leaf: Leaf { exchange, verdict, .. }, token, .. }| {
             let held = found.get(&exchange).copied();
             if both.is_none()
                 && self.twice.contains(&exchange)
                 && held.is_none_or(|held| held.verdict != verdict)
-                && let Ok(token) = Token::parse(&token)
+                && let Some(Ok(token)) = token.map(|token| Token::parse(&token))
                 && check_token(&key, cluster, verdict, exchange, &token).is_ok()
             {
                 let signature = VerdictSignature { exchange, verdict, token };
@@ -57,29 +53,7 @@ impl ConflictingVerdictDetector {
                 found.insert(exchange, signature);
             }
         };
-        sources.for_each(|source| each_token(&source.path, &mut take));
+        sources.for_each(|source| each_verdict(&source.path, &mut take));
         both.map(|both| Equivocation::Tokens(Box::new(both)))
-    }
-}
-
-/// Calls `take` for each token in the file. Stops silently at a read error, which has already been reported.
-fn each_token(path: &Path, take: &mut impl FnMut(Leaf, EncodedToken)) {
-    if mail_outcomes_file::is_named_so(path) {
-        let Ok(mut reader) = mail_outcomes_file::Reader::open(path) else { return };
-        while let Ok(Some(record)) = reader.next() {
-            take(record.leaf, record.token);
-        }
-        return;
-    }
-    let Ok(file) = File::open(path) else { return };
-    let (mut reader, mut leaves) = (Reader::new(BufReader::new(file)), Vec::new().into_iter());
-    while let Ok(Some(record)) = reader.next_encoded() {
-        match record {
-            Record::Entry(entry) => leaves = entry.leaves.into_iter(),
-            Record::Kept(kept) => {
-                leaves.next().zip(kept.token).into_iter().for_each(|(leaf, token)| take(leaf, token))
-            }
-            Record::Header(_) | Record::End(_) => {}
-        }
     }
 }

@@ -10,7 +10,8 @@
 //! - Signing two roots for one size, two leaves for one exchange in one round, or (as a cluster) two tokens for one
 //!   exchange yields a proof of misconduct, which is verified before it is reported.
 //!
-//! Verdict records are verified one by one. The search for conflicting tokens covers all epochs and files.
+//! Verdict records are verified one by one. The searches for conflicting tokens and for false erasures cover all epochs
+//! and files.
 //!
 //! Accusations between servers are reported as unverified claims; only a proof convicts.
 //!
@@ -57,6 +58,7 @@ pub use fetch::{FetchedLogs, LogDirectory, fetch};
 pub use render::table;
 pub use report::{AuditResult, AuditedEpoch, AuditedLog, MissingLog, RecordFileResult, Report};
 
+use crate::backup::false_erasures::FalseErasures;
 use crate::backup::mail_outcomes_file;
 use crate::evidence::IncompleteEpoch;
 use compare::{LogComparator, LogComparison};
@@ -153,10 +155,38 @@ fn audit_epochs(
         gaps.extend(epoch.gap(trust, fetched));
         audited.push(epoch);
     }
+    mark_false_erasures(trust, epochs, &mut audited);
     let two_tokens = decided.find_two(trust, epochs.iter().flat_map(|fetched| &fetched.sources));
     let proof = two_tokens.map(|act| Misconduct::new(trust.clone(), act));
     convicted.extend(proof.and_then(|proof| ProvenMisconduct::of(trust, &proof, "the logs")));
     Ok(Report::new(trust, audited, gaps, convicted))
+}
+
+/// Makes each file invalid that marks evidence as erased which had to be kept.
+fn mark_false_erasures(trust: &Trust, epochs: &[FetchedLogs], audited: &mut [AuditedEpoch]) {
+    let (mut suspects, mut problems) = (Vec::new(), Vec::new());
+    for (fetched, epoch) in epochs.iter().zip(audited.iter_mut()) {
+        let paths = fetched.sources.iter().map(|source| source.path.as_path());
+        let (records, logs): (Vec<_>, Vec<_>) = paths.partition(|path| mail_outcomes_file::is_named_so(path));
+        for (path, result) in records.into_iter().zip(&mut epoch.records) {
+            suspects.push((path, 0));
+            problems.push(&mut result.problem);
+        }
+        for (path, AuditedLog { verification, .. }) in logs.into_iter().zip(&mut epoch.logs) {
+            if let Some(log) = verification.log.as_ref().filter(|log| log.unproven > 0) {
+                suspects.push((path, log.vouched.as_ref().map_or(0, |vouched| vouched.size)));
+                problems.push(&mut verification.problem);
+            }
+        }
+    }
+    let all = epochs.iter().flat_map(|fetched| &fetched.sources).map(|source| source.path.as_path());
+    let found = FalseErasures::find(trust, &suspects, &Vec::from_iter(all));
+    for ((path, _), problem) in suspects.into_iter().zip(problems) {
+        *problem = problem.take().or_else(|| found.problems.get(path).cloned());
+    }
+    for log in audited.iter_mut().flat_map(|epoch| &mut epoch.logs) {
+        log.verification.valid &= log.verification.problem.is_none();
+    }
 }
 
 fn compare_logs(

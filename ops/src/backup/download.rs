@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use fairpost_proto::cluster_config::Member;
 
 use super::completeness::ProvedMailFlags;
+use super::false_erasures::FalseErasures;
 use super::segments::{LogSegment, file_name, name, parts};
 use super::summary::RecordCounts;
 use super::{Error, mail_outcomes_file};
 use crate::cluster::Cluster;
-use crate::evidence::Error::{Lacks, Other, Unreached};
+use crate::evidence::Error::{Broken, Lacks, Log, Other, Unreached};
 use crate::evidence::{self, Options, Progress, StoredEpochSize, export_from};
 use crate::operator::now;
 
@@ -108,12 +109,23 @@ impl<'a> EpochFiles<'a> {
     }
 
     /// For a running epoch: downloads the log after the last part, starting earlier if recent leaves of that part lack
-    /// tokens or votes. Uses the first of `members` that answers.
+    /// tokens or votes. Uses the first of `members` that sends all of it.
     pub(super) async fn continue_log(&mut self, members: &[&Member]) -> Result<(), Error> {
         let last = self.parts.iter().max_by_key(|part| part.header.size);
         let mut coverage = ProvedMailFlags::new(last.map_or(0, LogSegment::from), self.quorum, now());
         last.map(|last| coverage.add(last)).transpose()?;
-        let (node, part) = self.download(members, coverage.first_recent_lacking()).await?;
+        let mut members = members.to_vec();
+        let (node, part) = loop {
+            let downloaded = self.download(&members, coverage.first_recent_lacking()).await;
+            let failed = match &downloaded {
+                Err(Error::Export(Broken { node, .. } | Log { node, .. })) if members.len() > 1 => {
+                    members.iter().position(|member| member.name == *node)
+                }
+                _ => None,
+            };
+            let Some(failed) = failed else { break downloaded? };
+            members.remove(failed);
+        };
         if coverage.add(&part)? || self.parts.is_empty() {
             self.coverage = None;
             self.add_part(node, part)
@@ -155,7 +167,13 @@ impl<'a> EpochFiles<'a> {
             return Err(evidence::Error::Log { node, reason }.into());
         }
         let path = self.unused(&mail_outcomes_file::name(self.epoch));
-        self.add(&next, &path, node, None)?;
+        fs::rename(&next, &path).map_err(io(&path))?;
+        let forged = FalseErasures::in_backup(trust, self.folder, Some(&path))?;
+        if forged.mails() > 0 {
+            mail_outcomes_file::copy_without(&path, &next, |record| forged.contains(record))?;
+            fs::rename(&next, &path).map_err(io(&path))?;
+        }
+        self.added(&path, node, None)?;
         self.records.push(path);
         Ok(())
     }
@@ -214,14 +232,14 @@ impl<'a> EpochFiles<'a> {
             Some(empty) => self.parts.remove(empty).path,
             None => self.unused(&name(self.epoch, part.from())),
         };
-        self.add(&part.path, &path, node, Some(leaves))?;
+        fs::rename(&part.path, &path).map_err(io(&path))?;
+        self.added(&path, node, Some(leaves))?;
         self.parts.push(LogSegment { path, ..part });
         self.parts.sort_by_key(LogSegment::order);
         Ok(())
     }
 
-    fn add(&mut self, next: &Path, path: &Path, node: String, leaves: Option<u64>) -> Result<(), Error> {
-        fs::rename(next, path).map_err(io(path))?;
+    fn added(&mut self, path: &Path, node: String, leaves: Option<u64>) -> Result<(), Error> {
         File::open(self.folder).and_then(|folder| folder.sync_all()).map_err(io(self.folder))?;
         let bytes = fs::metadata(path).map_err(io(path))?.len();
         self.new.push(DownloadedFile { path: path.to_owned(), bytes, node, leaves });

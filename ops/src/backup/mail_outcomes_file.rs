@@ -7,6 +7,7 @@ mod verify;
 
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 
 use fairpost_proto::cbor;
@@ -99,6 +100,20 @@ pub(super) fn read(
         each(record)?;
     }
     Ok(())
+}
+
+/// Writes a new file with the records that are not unwanted.
+pub(super) fn copy_without(
+    from: &Path,
+    to: &Path,
+    is_unwanted: impl Fn(&VerdictRecord) -> bool,
+) -> Result<(), Error> {
+    let failed = |source| Error::Io { path: to.to_owned(), source };
+    let file = File::options().write(true).create_new(true).mode(0o600).open(to).map_err(failed)?;
+    let mut writer = Writer::new(io::BufWriter::new(&file), Reader::open(from)?.header).map_err(failed)?;
+    read(from, |record| if is_unwanted(&record) { Ok(()) } else { writer.put(&record).map_err(failed) })?;
+    writer.finish().map_err(failed)?;
+    file.sync_all().map_err(failed)
 }
 
 /// Reads a file, record by record.

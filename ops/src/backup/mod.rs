@@ -26,6 +26,7 @@
 
 mod completeness;
 mod download;
+pub(crate) mod false_erasures;
 pub(crate) mod mail_outcomes_file;
 mod render;
 mod restore;
@@ -33,6 +34,7 @@ mod revocations;
 mod save;
 mod segments;
 mod summary;
+pub(crate) mod verdict_scan;
 mod verify;
 
 use std::io;

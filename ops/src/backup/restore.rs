@@ -17,6 +17,7 @@ use fairpost_proto::evidence_log::{Entry, Record};
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
 
+use super::false_erasures::FalseErasures;
 use super::segments::{LogSegment, TRUST, parts};
 use super::{Error, mail_outcomes_file, revocations, verify};
 use crate::evidence::Progress;
@@ -34,6 +35,8 @@ pub struct RestoreSummary {
     pub exchanges: u64,
     /// How many leaves had no token when they were saved.
     pub open: u64,
+    /// For how many mails a forged record of erasure was skipped.
+    pub forged: u64,
     /// How many bytes were read.
     pub bytes: u64,
     /// How many certificates the backup revokes; `None` if it is from before version 0.3.0.
@@ -41,7 +44,7 @@ pub struct RestoreSummary {
 }
 
 /// Merges the past epochs of the backup in this directory into the history of the member with this configuration. The
-/// member must be stopped.
+/// member must be stopped. Damaged parts of its history are set aside first.
 ///
 /// # Errors
 ///
@@ -67,10 +70,13 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
         return Err(Error::Nothing { epoch });
     }
     let _stopped = take_folder(&newest, &trust)?;
-    let history = PastEpochStore::open(&first.data, &MemoryBudget::default())?;
+    let history = PastEpochStore::open_scrubbed(&first.data, &MemoryBudget::default(), &first.name, &trust)?;
+    let forged = FalseErasures::in_backup(&trust, folder, None)?;
     let revocations = revocations::restore(folder, &newest.data)?;
-    let (mut restored, mut epochs) =
-        (RestoreSummary { exchanges: 0, open: 0, bytes: 0, revocations }, BTreeMap::new());
+    let (mut restored, mut epochs) = (
+        RestoreSummary { exchanges: 0, open: 0, forged: forged.mails(), bytes: 0, revocations },
+        BTreeMap::new(),
+    );
     for (view, part) in &parts {
         restored.open += put_part(&history, view, part)?;
         restored.bytes += part.bytes;
@@ -79,7 +85,7 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
         *known = completeness(&trust, view.epoch(), part.header.size).max(*known);
     }
     for (view, path) in &files {
-        put_records(&history, view, path)?;
+        put_records(&history, view, path, &forged)?;
         if mail_outcomes_file::Reader::open(path)?.header.replaces_log {
             epochs.insert(view.epoch(), EpochImportStatus::Complete);
         }
@@ -92,7 +98,7 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
 }
 
 fn check(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<(), Error> {
-    let report = verify(folder, trust, progress)?;
+    let report = verify::verify_files(folder, trust, progress)?;
     let mut all = report.epochs.iter().flat_map(|epoch| &epoch.parts);
     match all.find_map(|part| Some(format!("{}: {}", part.file, part.problem.as_ref()?))) {
         None if report.valid => Ok(()),
@@ -172,10 +178,15 @@ fn put_skipped(history: &PastEpochStore, view: &View, part: &LogSegment) -> Resu
     Ok(())
 }
 
-fn put_records(history: &PastEpochStore, view: &View, path: &Path) -> Result<(), Error> {
+fn put_records(
+    history: &PastEpochStore,
+    view: &View,
+    path: &Path,
+    forged: &FalseErasures,
+) -> Result<(), Error> {
     let mut batch = Vec::new();
     mail_outcomes_file::read(path, |record| {
-        batch.push(record);
+        batch.extend(Some(record).filter(|record| !forged.contains(record)));
         if batch.len() >= BATCH {
             history.put_records(view, std::mem::take(&mut batch))?;
         }

@@ -8,6 +8,7 @@ use fairpost_proto::merkle::MerkleFrontier;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
+use super::false_erasures::FalseErasures;
 use super::revocations::{self, VerifiedRevocations};
 use super::segments::{LogSegment, file_name, parts};
 use super::summary::CachedEpochSummary;
@@ -76,6 +77,21 @@ pub struct VerifiedFile {
 ///
 /// If a file cannot be read, or there are no files. Problems with the contents go into the report instead.
 pub fn verify(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Report, Error> {
+    let mut report = verify_files(folder, trust, progress)?;
+    for (path, problem) in
+        FalseErasures::in_backup(&evidence::newer_trust(trust, folder), folder, None)?.problems
+    {
+        let files = report.epochs.iter_mut().flat_map(|epoch| &mut epoch.parts);
+        for file in files.filter(|file| file.file == file_name(&path)) {
+            file.problem.get_or_insert_with(|| format!("{problem}. `backup restore` skips such records"));
+        }
+        report.valid = false;
+    }
+    Ok(report)
+}
+
+/// All but the search for false erasures, with which one member could otherwise prevent a restore.
+pub(super) fn verify_files(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Report, Error> {
     let (parts, record_files) = (parts(folder)?, mail_outcomes_file::files(folder)?);
     if parts.is_empty() && record_files.is_empty() {
         return Err(Error::Empty { path: folder.to_owned() });

@@ -61,7 +61,7 @@ pub(crate) enum Backup {
     #[command(
         after_help = "Example:\n  fairpostctl backup restore --config /etc/fairpost/n1/fairpostd.toml /backup/post\n\n\
             Run it on the server's machine, as the server's user, while the server is stopped. The backup is \
-            verified first.\n\n\
+            verified first, and replaces the damaged parts of the server's history.\n\n\
             Exit codes: 0 restored, 1 error, 64 wrong usage."
     )]
     Restore {
@@ -170,8 +170,12 @@ pub(super) fn answers_for(restored: &RestoreSummary) -> String {
             format!("; {open} mails had no signed outcome at the time of the backup, and remain undecided")
         }
     };
+    let forged = match restored.forged {
+        0 => String::new(),
+        mails => format!("skipped forged records that mark the evidence of {mails} mails as erased\n"),
+    };
     format!(
-        "once started, the server serves {} exchanges (mails) from earlier cluster configurations{open}\n",
+        "{forged}once started, the server serves {} exchanges (mails) from earlier cluster configurations{open}\n",
         restored.exchanges
     )
 }
