@@ -24,6 +24,7 @@
 //! - [`settings`]: each configuration value and its source.
 //! - [`key_share`]: encrypts, locks and unlocks a key share.
 //! - [`status`]: the status of every member, and the cluster's health.
+//! - [`storage`]: scrubs and rebuilds databases.
 //! - [`support_bundle`]: the redacted support bundle.
 //! - [`upgrade`]: rolling upgrades and the feature level.
 //!
@@ -54,6 +55,7 @@ pub mod retire_epoch;
 pub mod revocation;
 pub mod settings;
 pub mod status;
+pub mod storage;
 pub mod support_bundle;
 mod table;
 pub mod upgrade;

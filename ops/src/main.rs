@@ -23,6 +23,7 @@ const VERBS: &[Entry] = &[
     verb::<commands::change::ReconfigurationCommand>("change"),
     verb::<commands::member::Member>("member"),
     verb::<commands::doctor::Doctor>("doctor"),
+    verb::<commands::storage::Storage>("storage"),
     verb::<commands::upgrade::Upgrade>("upgrade"),
     verb::<commands::share::KeyShareCommand>("share"),
     verb::<commands::cert::Cert>("cert"),
@@ -46,7 +47,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Bootstrap a cluster", &["init", "node", "operator", "proposal", "key", "ca"]),
     (
         "Monitor and troubleshoot",
-        &["status", "health", "alarm", "doctor", "config", "debug", "refusals", "bench"],
+        &["status", "health", "alarm", "doctor", "storage", "config", "debug", "refusals", "bench"],
     ),
     ("Reconfigure and upgrade", &["member", "change", "upgrade"]),
     ("Manage key shares and certificates", &["share", "cert", "authority"]),

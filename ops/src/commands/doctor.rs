@@ -5,9 +5,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Parser};
-use fairpost_ops::cluster::Cluster;
-use fairpost_ops::doctor::{self, CheckTargets, Severity};
-use fairpost_ops::operator;
+use fairpost_ops::cluster::{Cluster, newest_trust};
+use fairpost_ops::doctor::{self, CheckTargets, Finding, Report, Severity};
+use fairpost_ops::{operator, storage};
+use futures::future::join_all;
 
 use crate::RunCommand;
 use crate::cli::{ClusterFileArgs, DEGRADED, ExitError, OutputArgs, block_on};
@@ -16,7 +17,7 @@ use crate::cli::{ClusterFileArgs, DEGRADED, ExitError, OutputArgs, block_on};
 #[derive(Debug, Parser)]
 #[command(after_help = "Examples:\n  fairpostctl doctor --config /etc/fairpost/n1/fairpostd.toml\n  \
         fairpostctl doctor --dir demo --all\n\n\
-        Nothing is changed.\n\n\
+        Nothing is changed, except that servers repair the damage that --scrub finds.\n\n\
         Exit codes: 0 no problems, 1 error, 2 problems found, 64 wrong usage.")]
 pub(crate) struct Doctor {
     #[command(flatten)]
@@ -24,6 +25,9 @@ pub(crate) struct Doctor {
     /// Also show the checks that passed.
     #[arg(long)]
     all: bool,
+    /// Also have the running servers read all of their databases, and wait for the result.
+    #[arg(long)]
+    scrub: bool,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -43,10 +47,27 @@ pub(crate) struct CheckTargetArgs {
 
 impl RunCommand for Doctor {
     fn run(self) -> anyhow::Result<ExitCode> {
-        let report = block_on(doctor::run(&self.patient.subject()?, operator::now()))?;
+        let subject = self.patient.subject()?;
+        let scrubbed = if self.scrub { block_on(scrub(&subject))? } else { Vec::new() };
+        let report =
+            Report::new([block_on(doctor::run(&subject, operator::now()))?.checks, scrubbed].concat());
         self.output.show(&report, |report| doctor::render(report, self.all))?;
         Ok(if report.worst > Severity::Note { DEGRADED.into() } else { ExitCode::SUCCESS })
     }
+}
+
+/// Without an operator's key, only the servers on this machine can be told to scrub.
+async fn scrub(subject: &CheckTargets) -> Vec<Finding> {
+    let members = match &subject.cluster {
+        Some(cluster) => {
+            let trust = newest_trust(cluster.trust.clone(), subject.patience).await;
+            storage::scrub(cluster, trust.view().members()).await.members
+        }
+        None => join_all(subject.configs.iter().map(|path| storage::scrub_local(path, subject.patience)))
+            .await
+            .concat(),
+    };
+    members.iter().map(storage::MemberStorage::finding).collect()
 }
 
 impl CheckTargetArgs {

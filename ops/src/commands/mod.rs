@@ -27,4 +27,5 @@ pub(crate) mod proposal;
 pub(crate) mod refusals;
 pub(crate) mod share;
 pub(crate) mod status;
+pub(crate) mod storage;
 pub(crate) mod upgrade;

@@ -262,6 +262,7 @@ fn before_the_key_ceremony_every_command_says_that_it_is_next() {
         "audit",
         "blame list",
         "refusals",
+        "storage scrub",
         "exchange list",
         "cert expiry",
         "bench",

@@ -1,0 +1,119 @@
+//! `fairpostctl storage`: check the databases for damage, and rebuild one.
+
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Parser;
+use fairpost_ops::member;
+use fairpost_ops::storage::{self, MemberStorage, Rebuild, RebuildError, Rebuildable, Report};
+
+use crate::RunCommand;
+use crate::cli::{ClusterArgs, DEGRADED, ERROR, ExitError, OutputArgs, TEMPORARY_FAILURE, block_on, print};
+
+/// Check the servers' databases for damage, or rebuild one.
+#[derive(Debug, Parser)]
+pub(crate) enum Storage {
+    /// Have the servers read all of their databases now, and wait for the result.
+    #[command(after_help = "Example:\n  fairpostctl storage scrub --dir demo\n\n\
+        Servers also scrub after each start and once a day, and repair what they can. A scrub continues if this \
+        command is interrupted.\n\n\
+        Exit codes: 0 no damage, 1 error, 2 damage was found or a server was not checked, 64 wrong usage, 75 no server \
+        answered.")]
+    Scrub {
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        /// Scrub only this server [default: all].
+        #[arg(long, value_name = "NAME")]
+        node: Option<String>,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Show each server's last scrub, and the damage that it knows of.
+    #[command(after_help = "Example:\n  fairpostctl storage status --dir demo\n\n\
+        Exit codes: 0 no damage, 1 error, 2 a server is damaged or was not checked, 64 wrong usage, 75 no server \
+        answered.")]
+    Status {
+        #[command(flatten)]
+        cluster: ClusterArgs,
+        #[command(flatten)]
+        output: OutputArgs,
+    },
+    /// Set a database of a stopped server aside, so that the server rebuilds it at its next start.
+    #[command(
+        after_help = "Example:\n  fairpostctl storage rebuild --config /etc/fairpost/n1/fairpostd.toml ledger\n\n\
+        Run it on the server's machine, as the server's user. The server deletes the old copy once it is replaced. A \
+        witness database cannot be rebuilt.\n\n\
+        Exit codes: 0 done, 1 error, 64 wrong usage, 75 too few other members are known to have the data."
+    )]
+    Rebuild {
+        /// The configuration file that the member's systemd unit uses.
+        #[arg(long, value_name = "FILE")]
+        config: PathBuf,
+        /// Delete the ledger at once, to free disk space.
+        #[arg(long, conflicts_with = "force")]
+        delete: bool,
+        /// Do not ask the other members. A cluster stalls if half of its members rebuild at once.
+        #[arg(long)]
+        force: bool,
+        /// How many seconds to wait for a member.
+        #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=300))]
+        timeout: u64,
+        /// The database to rebuild.
+        database: Rebuildable,
+    },
+}
+
+impl RunCommand for Storage {
+    fn run(self) -> anyhow::Result<ExitCode> {
+        match self {
+            Self::Scrub { cluster, node, output } => {
+                let cluster = cluster.open()?;
+                let members = match node {
+                    Some(name) => {
+                        std::slice::from_ref(member::find(cluster.view(), &name).map_err(ExitError::usage)?)
+                    }
+                    None => cluster.view().members(),
+                };
+                // Tells a rejected key from an outage.
+                block_on(storage::status(&cluster))??;
+                show(&block_on(storage::scrub(&cluster, members))?, &output)
+            }
+            Self::Status { cluster, output } => show(&block_on(storage::status(&cluster.open()?))??, &output),
+            Self::Rebuild { delete: true, database: Rebuildable::History | Rebuildable::Log, .. } => {
+                Err(ExitError::usage("--delete applies only to the ledger").into())
+            }
+            Self::Rebuild { config, delete, force, timeout, database } => {
+                let plan = Rebuild {
+                    config: &config,
+                    database,
+                    delete,
+                    force,
+                    patience: Duration::from_secs(timeout),
+                };
+                let kept = block_on(storage::rebuild(&plan))?.map_err(|error| {
+                    ExitError::new(
+                        if matches!(error, RebuildError::Unsafe(_)) { TEMPORARY_FAILURE } else { ERROR },
+                        error,
+                    )
+                })?;
+                for path in kept {
+                    print(&format!("the old copy is in {} until it is replaced\n", path.display()))?;
+                }
+                print("start the server to rebuild the database\n")?;
+                Ok(ExitCode::SUCCESS)
+            }
+        }
+    }
+}
+
+fn show(report: &Report, output: &OutputArgs) -> anyhow::Result<ExitCode> {
+    output.show(report, storage::render)?;
+    Ok(if report.members.iter().all(MemberStorage::is_intact) {
+        ExitCode::SUCCESS
+    } else if report.members.iter().all(|member| member.error.is_some()) {
+        TEMPORARY_FAILURE.into()
+    } else {
+        DEGRADED.into()
+    })
+}

@@ -1,0 +1,268 @@
+//! Scrubs the members' databases, and has a stopped server rebuild one.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+use std::{fs, io};
+
+use fairpost_api::v1::storage_client::StorageClient;
+use fairpost_api::v1::{GetStorageStatusRequest, StartScrubRequest, StorageStatus};
+use fairpost_node::config::Config;
+use fairpost_node::store::{self, DatabaseKind, PastEpochStore};
+use fairpost_proto::cluster_config::Member;
+use fairpost_proto::ids::Timestamp;
+use futures::future::join_all;
+use serde::Serialize;
+use tokio::time::{sleep, timeout};
+use tonic::transport::Channel;
+use tonic::{Code, Response, Status};
+
+use crate::backup::{self, take_folder};
+use crate::cluster::{Cluster, OperatorKeyRejected};
+use crate::doctor::{Finding, Severity};
+use crate::misbehavior::printable;
+use crate::status::explain;
+use crate::{local_servers, settings};
+
+const POLL: Duration = Duration::from_millis(250);
+
+/// Serialised, the JSON form of `fairpostctl storage scrub` and `storage status`.
+#[derive(Clone, Debug, Serialize)]
+pub struct Report {
+    /// Version of the JSON schema: 1.
+    pub version: u32,
+    pub members: Vec<MemberStorage>,
+}
+
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct MemberStorage {
+    pub name: String,
+    /// Why there is no result; null if there is one.
+    pub error: Option<String>,
+    /// When the last complete scrub began; null if none has ended since the server started.
+    pub scrubbed_at: Option<String>,
+    /// What the running scrub has read, or else the last one.
+    pub scrubbed_bytes: u64,
+    /// What is damaged, unreadable or set aside.
+    pub problems: Vec<String>,
+    /// When the server last found damage, and what; null if it never has.
+    pub last_damage: Option<String>,
+}
+
+impl MemberStorage {
+    fn new(name: String, status: Result<StorageStatus, String>) -> Self {
+        let time = |millis| Some(Timestamp::from_millis(millis).filter(|_| millis > 0)?.to_string());
+        match status {
+            Err(error) => Self { name, error: Some(error), ..Self::default() },
+            Ok(status) => Self {
+                name,
+                error: None,
+                scrubbed_at: time(status.scrubbed_millis),
+                scrubbed_bytes: status.scrubbed_bytes,
+                problems: status.problems.iter().map(|problem| printable(problem)).collect(),
+                last_damage: time(status.last_damage_millis)
+                    .map(|time| format!("{time}: {}", printable(&status.last_damage))),
+            },
+        }
+    }
+
+    pub const fn is_intact(&self) -> bool {
+        self.scrubbed_at.is_some() && self.problems.is_empty()
+    }
+
+    fn summary(&self) -> String {
+        let megabytes = self.scrubbed_bytes as f64 / 1e6;
+        match (&self.error, &self.scrubbed_at) {
+            (Some(error), _) => format!("not checked: {error}"),
+            _ if !self.problems.is_empty() => format!("DAMAGED: {}", self.problems.join("; ")),
+            (_, Some(time)) => format!("no damage (scrubbed at {time}, {megabytes:.1} MB)"),
+            (_, None) => format!("the first scrub since its start is running ({megabytes:.1} MB so far)"),
+        }
+    }
+
+    /// The result as a check of `doctor`.
+    pub fn finding(&self) -> Finding {
+        if self.is_intact() {
+            return Finding::ok("scrub", &self.name, self.summary());
+        }
+        let advice = match self.error {
+            Some(_) => "run it again when the server answers",
+            None => "check the disk, and see docs/runbooks-storage.md#data-is-damaged",
+        };
+        Finding::new(Severity::Warning, "scrub", &self.name, self.summary(), advice)
+    }
+}
+
+pub fn render(report: &Report) -> String {
+    let lines = |member: &MemberStorage| {
+        let earlier =
+            member.last_damage.as_ref().map(|damage| format!("    last damage found at {damage}\n"));
+        format!("{}: {}\n{}", member.name, member.summary(), earlier.unwrap_or_default())
+    };
+    report.members.iter().map(lines).collect()
+}
+
+fn client(cluster: &Cluster, member: &Member) -> Result<StorageClient<Channel>, String> {
+    cluster.untimed(member).map(StorageClient::new)
+}
+
+async fn answer<T>(
+    cluster: &Cluster,
+    call: impl Future<Output = Result<Response<T>, Status>>,
+) -> Result<T, String> {
+    match timeout(cluster.patience, call).await {
+        Ok(Ok(response)) => Ok(response.into_inner()),
+        Ok(Err(status)) if status.code() == Code::Unimplemented => Err("its version has no scrub".into()),
+        Ok(Err(status)) => Err(explain(&status)),
+        Err(_) => Err(format!("no answer within {:?}", cluster.patience)),
+    }
+}
+
+async fn ask_all(
+    cluster: &Cluster,
+) -> Result<Vec<(String, Result<StorageStatus, String>)>, OperatorKeyRejected> {
+    let ask = async |mut client: StorageClient<Channel>| {
+        Ok(client.get_storage_status(GetStorageStatusRequest {}).await?.into_inner())
+    };
+    cluster.each_with(|member| client(cluster, member), ask).await
+}
+
+/// What the members already know.
+///
+/// # Errors
+///
+/// If the members refuse the operator's key.
+pub async fn status(cluster: &Cluster) -> Result<Report, OperatorKeyRejected> {
+    let members = ask_all(cluster).await?.into_iter().map(|(name, status)| MemberStorage::new(name, status));
+    Ok(Report { version: 1, members: members.collect() })
+}
+
+/// Starts a scrub on these members, and waits for its end.
+pub async fn scrub(cluster: &Cluster, members: &[Member]) -> Report {
+    let scrubs = members.iter().map(|member| async move {
+        MemberStorage::new(member.name.clone(), scrub_one(cluster, member).await)
+    });
+    Report { version: 1, members: join_all(scrubs).await }
+}
+
+async fn scrub_one(cluster: &Cluster, member: &Member) -> Result<StorageStatus, String> {
+    let mut client = client(cluster, member)?;
+    let started = answer(cluster, client.start_scrub(StartScrubRequest {})).await?.started_millis;
+    let mut answered = Instant::now();
+    loop {
+        sleep(POLL).await;
+        match answer(cluster, client.get_storage_status(GetStorageStatusRequest {})).await {
+            Ok(mut status) if status.scrubbed_millis >= started => {
+                if status.problems.is_empty() && status.last_damage_millis >= started {
+                    status.problems.push("the server found damage, and has repaired it".into());
+                }
+                return Ok(status);
+            }
+            Ok(_) => answered = Instant::now(),
+            // A server may restart to repair what it has found, and then scrubs again.
+            Err(_) if answered.elapsed() < cluster.silence() => {}
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+/// Scrubs the running server with this configuration, on the authority of its own identity key.
+pub async fn scrub_local(config: &Path, patience: Duration) -> Vec<MemberStorage> {
+    match as_member(config, patience) {
+        Ok((config, cluster)) => {
+            let own = cluster.view().member_by_name(&config.name).map(|(_, member)| member.clone());
+            scrub(&cluster, own.as_slice()).await.members
+        }
+        Err(error) => vec![MemberStorage::new(config.display().to_string(), Err(error.to_string()))],
+    }
+}
+
+/// The configuration of the server's newest epoch, and that epoch's cluster as the server calls it.
+fn as_member(config: &Path, patience: Duration) -> Result<(Config, Cluster), settings::Error> {
+    let config = Config::load_from_outside(&local_servers::newest(config)?)?;
+    let cluster = Cluster::open(&config.trust, &config.identity, patience)?;
+    let trust = settings::own_trust(&config)?;
+    Ok((config, Cluster { trust, ..cluster }))
+}
+
+/// The databases that the other members can supply again. The witness database is not one of them.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub enum Rebuildable {
+    /// The state machine of the current epoch.
+    Ledger,
+    /// The Raft log of the current epoch. The server then cannot vote in elections until the next reconfiguration.
+    Log,
+    /// The records of past epochs.
+    History,
+}
+
+#[derive(Debug, thiserror::Error)]
+pub enum RebuildError {
+    #[error(transparent)]
+    Settings(#[from] settings::Error),
+    #[error(transparent)]
+    Folder(#[from] backup::Error),
+    #[error(transparent)]
+    Store(#[from] store::Error),
+    #[error(transparent)]
+    Rejected(#[from] OperatorKeyRejected),
+    #[error("cannot delete {path}: {source}")]
+    Delete { path: PathBuf, source: io::Error },
+    #[error("{0}; nothing was changed")]
+    Unsafe(String),
+}
+
+pub struct Rebuild<'a> {
+    pub config: &'a Path,
+    pub database: Rebuildable,
+    /// Whether to delete the ledger instead of keeping it until it is replaced.
+    pub delete: bool,
+    /// Whether to skip asking the other members.
+    pub force: bool,
+    pub patience: Duration,
+}
+
+/// Sets a database of a stopped server aside. Returns where it is kept.
+///
+/// # Errors
+///
+/// If the server is running, or the other members may be unable to supply the data.
+pub async fn rebuild(plan: &Rebuild<'_>) -> Result<Vec<PathBuf>, RebuildError> {
+    let (config, cluster) = as_member(plan.config, plan.patience)?;
+    let folder = take_folder(&config, &cluster.trust)?;
+    let kind = match plan.database {
+        Rebuildable::Ledger => DatabaseKind::Ledger,
+        Rebuildable::Log => DatabaseKind::Log,
+        // The server merges back all that is readable, so this needs no other member.
+        Rebuildable::History => {
+            let data = Config::load_from_outside(plan.config).map_err(settings::Error::from)?.data;
+            return Ok(vec![PastEpochStore::set_all_aside(&data)?]);
+        }
+    };
+    if !plan.force {
+        check_others(&cluster, &config.name).await?;
+    }
+    let mut copies = folder.set_aside(kind)?;
+    if plan.delete {
+        for path in copies.drain(..) {
+            fs::remove_dir_all(&path).map_err(|source| RebuildError::Delete { path, source })?;
+        }
+    }
+    Ok(copies)
+}
+
+async fn check_others(cluster: &Cluster, own: &str) -> Result<(), RebuildError> {
+    let (epoch, quorum, answers) = (cluster.view().epoch(), cluster.view().quorum(), ask_all(cluster).await?);
+    let others =
+        || answers.iter().filter(|(name, _)| name != own).filter_map(|(_, status)| status.as_ref().ok());
+    let running = others().filter(|status| !status.rebuilding_epochs.contains(&epoch)).count();
+    let intact = others().filter(|status| status.intact_epochs.contains(&epoch)).count();
+    if running < quorum.majority() || intact <= quorum.f() {
+        return Err(RebuildError::Unsafe(format!(
+            "this copy may be needed: {running} other members answer and are not rebuilding ({} required), and \
+             {intact} have passed a scrub ({} required)",
+            quorum.majority(),
+            quorum.f() + 1
+        )));
+    }
+    Ok(())
+}
