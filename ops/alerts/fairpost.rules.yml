@@ -255,6 +255,26 @@ groups:
           description: "`fairpostctl status` says which database is damaged, and whether the server can repair it."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostdatadamaged"
 
+      - alert: FairpostDamageFound
+        expr: time() - max by (job, instance) (fairpost_last_damage_timestamp_seconds) < 86400
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has found damaged data"
+          description: "The server may have repaired it, but its disk may be failing. `fairpostctl storage status` shows what was found."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostdamagefound"
+
+      - alert: FairpostScrubOverdue
+        expr: max by (job, instance) (increase(fairpost_scrubs_total[2d])) == 0
+        for: 5d
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} has completed no scrub for days"
+          description: "Damage in its databases could go unnoticed."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostscruboverdue"
+
       - alert: FairpostLinkDown
         expr: >-
           max by (job, instance, member) (fairpost_peer_unreachable) > 0
