@@ -72,6 +72,7 @@ struct Inner {
     columns: Vec<ColumnFamilySpec>,
     /// The marker with which each write batch begins.
     stamp: torn_writes::WalRecordMarker,
+    is_read_only: bool,
 }
 
 impl fmt::Debug for Database {
@@ -144,7 +145,13 @@ impl Database {
             Some(stamp) => stamp,
             None => torn_writes::make_stamp(path)?,
         };
-        Ok(Self(Arc::new(Inner { path: path.to_owned(), db, columns: columns.to_vec(), stamp })))
+        Ok(Self(Arc::new(Inner {
+            path: path.to_owned(),
+            db,
+            columns: columns.to_vec(),
+            stamp,
+            is_read_only: false,
+        })))
     }
 
     /// Opens an existing database without writing anything, so also on a full disk. Every write to it fails.
@@ -165,6 +172,7 @@ impl Database {
             db,
             columns: columns.to_vec(),
             stamp: Default::default(),
+            is_read_only: true,
         })))
     }
 
@@ -509,6 +517,9 @@ impl WriteBatchSink for Database {
     }
 
     fn flush(&mut self) -> Result<(), Error> {
+        if self.0.is_read_only {
+            return Ok(());
+        }
         self.0.db.flush_wal(true).map_err(|error| self.0.error(&error))
     }
 }
