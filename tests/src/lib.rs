@@ -7,6 +7,7 @@
 pub mod chaos;
 mod cluster;
 mod command;
+pub mod damage;
 pub mod dealer;
 pub mod fault_injection;
 mod fill;

@@ -1,4 +1,4 @@
-//! Measures how background work reduces client throughput: creating missing tokens, a backup, and retention.
+//! Measures how background work reduces client throughput: creating missing tokens, a backup, a scrub, and retention.
 
 use std::fmt::Write as _;
 use std::process::Stdio;
@@ -21,6 +21,7 @@ enum Work {
     Nothing,
     Tokens,
     Backup,
+    Scrub,
     Retention,
 }
 
@@ -40,12 +41,13 @@ pub(super) async fn section(exchanges: usize) -> anyhow::Result<String> {
         (Work::Nothing, "none", Vec::new()),
         (Work::Tokens, "making missing tokens", Vec::new()),
         (Work::Backup, "`backup save` on the same machine", Vec::new()),
+        (Work::Scrub, "a scrub on every member", Vec::new()),
         (Work::Retention, "dropping evidence after the retention period", Vec::new()),
     ];
     for _ in 0..TURNS {
         for (work, _, rates) in &mut rows {
             let cluster = match work {
-                Work::Nothing | Work::Backup => &mut complete,
+                Work::Nothing | Work::Backup | Work::Scrub => &mut complete,
                 Work::Tokens => &mut lacking,
                 Work::Retention => &mut expiring,
             };
@@ -70,9 +72,14 @@ pub(super) async fn section(exchanges: usize) -> anyhow::Result<String> {
 /// The cluster runs only for its turn: its background work would slow the others. None if it did no such work.
 async fn rate_beside(cluster: &mut Cluster, work: Work) -> anyhow::Result<Option<f64>> {
     launch(cluster).await?;
+    // Every start begins a scrub, which must not count as the usual rate.
+    if matches!(work, Work::Nothing | Work::Backup) {
+        scrub(cluster).await?;
+    }
     let rate = tokio::select! {
         rate = foreground_rate(cluster, LOAD_SECONDS) => rate?,
         failed = save_backups(cluster), if work == Work::Backup => return failed.map(Some),
+        failed = keep_scrubbing(cluster), if work == Work::Scrub => return failed.map(Some),
     };
     let metrics = try_join_all((0..4).map(|member| cluster.metrics(member))).await?.concat();
     let sum = |name: &str| -> f64 {
@@ -82,13 +89,28 @@ async fn rate_beside(cluster: &mut Cluster, work: Work) -> anyhow::Result<Option
     let done = match work {
         Work::Tokens => sum("fairpost_token_batch_size_sum") - sum("fairpost_verdicts_total"),
         Work::Retention => sum("fairpost_evidence_dropped_total"),
-        Work::Nothing | Work::Backup => 1.0,
+        Work::Nothing | Work::Backup | Work::Scrub => 1.0,
     };
     eprintln!("{work:?}: {rate:.0} verdicts/s beside {done} pieces of work");
     for member in 0..4 {
         cluster.stop(member).await?;
     }
     Ok((done > 0.0).then_some(rate))
+}
+
+async fn scrub(cluster: &Cluster) -> anyhow::Result<()> {
+    let mut scrub = Command::new(binary("fairpostctl"));
+    scrub.args(["storage", "scrub", "--timeout", "20", "--dir"]).arg(cluster.path());
+    let status = scrub.stdout(Stdio::null()).kill_on_drop(true).status().await?;
+    ensure!(status.success(), "storage scrub: {status}");
+    Ok(())
+}
+
+/// Returns only if a scrub fails.
+async fn keep_scrubbing(cluster: &Cluster) -> anyhow::Result<f64> {
+    loop {
+        scrub(cluster).await?;
+    }
 }
 
 /// Saves one full backup after the other. Returns only if one fails.

@@ -15,6 +15,7 @@
 
 mod cell;
 mod denials;
+mod erasures;
 mod false_answers;
 mod favourites;
 mod flood;

@@ -71,6 +71,9 @@
 //!   `who_sends_wrong_shares_is_asked_last_until_it_is_cleared`.
 //! - A new member detects forged data when it fetches the records of past mails.
 //!   `a_byzantine_source_cannot_spoil_history`.
+//! - A member cannot take a proof away by marking its evidence as erased. `false_erasures_cost_no_proof`,
+//!   `closings_and_forwarded_answers_erase_nothing`, `no_proof_is_given_up_before_its_time`.
+//! - A member that sends its history without end keeps nobody from catching up. `an_endless_source_blocks_no_catch_up`.
 //! - A member that hides receipts or lies during a reconfiguration cannot change a mail's outcome, or make the cluster
 //!   sign a second one. `no_mail_is_decided_on_both_sides`, `closings_keep_what_claims_have_kept`,
 //!   `a_withheld_closing_loses_no_verdict`, `a_false_closing_changes_no_verdict`.

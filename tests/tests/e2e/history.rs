@@ -16,10 +16,12 @@ use fairpost_api::v1::{
 };
 use fairpost_node::config::Config;
 use fairpost_node::keys::read_private;
+use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
+use fairpost_tests::damage::false_erasure;
 use fairpost_tests::{
-    Cluster, FillOptions, Parties, Settings, begun, disk_usage, eventually, fill_with_tokens, mail,
-    member_channel, open, prove,
+    Cluster, FillOptions, Parties, Settings, begun, disk_usage, eventually, fill_with_tokens, get_proof,
+    has_archived, mail, member_channel, open, prove,
 };
 use futures::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use tokio::sync::mpsc::{UnboundedSender, unbounded_channel};
@@ -183,6 +185,8 @@ enum Fault {
     Forges,
     /// Falls silent after some megabytes of a whole log, and reports behind which entry each request begins.
     Stalls(UnboundedSender<u64>),
+    /// Sends this record without end, each time with a later date, and reports each page.
+    Repeats(Box<VerdictRecord>, UnboundedSender<()>),
 }
 
 impl ByzantineSource {
@@ -209,6 +213,9 @@ impl History for ByzantineSource {
     async fn get_holdings(&self, _: Request<GetHoldingsRequest>) -> Result<Response<Holdings>, Status> {
         let mut holdings = self.honest.clone().get_holdings(GetHoldingsRequest {}).await?.into_inner();
         holdings.epochs.iter_mut().for_each(|holding| holding.verdicts += 100);
+        if let Fault::Repeats(..) = self.fault {
+            holdings.epochs.iter_mut().for_each(|holding| holding.records += 100);
+        }
         Ok(Response::new(holdings))
     }
 
@@ -227,6 +234,9 @@ impl History for ByzantineSource {
                 answer => break answer?.into_inner(),
             }
         };
+        if let Fault::Repeats(..) = self.fault {
+            return Ok(Response::new(log.boxed()));
+        }
         if let Fault::Stalls(requests) = &self.fault {
             let _ = requests.send(after);
             let stalled =
@@ -245,9 +255,19 @@ impl History for ByzantineSource {
 
     async fn list_verdict_records(
         &self,
-        _: Request<ListVerdictRecordsRequest>,
+        asked: Request<ListVerdictRecordsRequest>,
     ) -> Result<Response<ListVerdictRecordsResponse>, Status> {
-        Ok(Response::new(ListVerdictRecordsResponse::default()))
+        let Fault::Repeats(record, pages) = &self.fault else {
+            return Ok(Response::new(ListVerdictRecordsResponse::default()));
+        };
+        let _ = pages.send(());
+        // It is slow too, but well within the time for one page.
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let (page, mut record) =
+            (asked.into_inner().cursor.try_into().map_or(0, u64::from_be_bytes), record.clone());
+        record.leaf.time = record.leaf.time.plus(Span::from_seconds(page));
+        let cursor = (page + 1).to_be_bytes().to_vec();
+        Ok(Response::new(ListVerdictRecordsResponse { records: vec![record.to_bytes()], cursor }))
     }
 }
 
@@ -307,4 +327,20 @@ async fn a_catch_up_resumes_after_a_crash() {
         .await
         .unwrap();
     serving.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_endless_source_blocks_no_catch_up() {
+    let (mut cluster, people, mut sealed) = with_a_past_epoch().await;
+    let proof =
+        get_proof(&cluster.channel(0).unwrap(), cluster.trust.cluster(), &people.sender, sealed.nro()).await;
+    let (record, (pages, mut paged)) = (false_erasure(&proof.unwrap()).unwrap(), unbounded_channel());
+    let serving = ByzantineSource::serve(&mut cluster, Fault::Repeats(Box::new(record), pages)).await;
+    cluster.stop(0).await.unwrap();
+    fs::remove_dir_all(cluster.data(0).join("history")).unwrap();
+    cluster.launch(0).unwrap();
+    eventually("a page from the endless source", async || paged.try_recv().ok()).await.unwrap();
+    has_archived(&cluster, 0).await.unwrap();
+    serving.abort();
+    proves_alone(&mut cluster, 0, &people, &mut sealed).await;
 }

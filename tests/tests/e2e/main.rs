@@ -15,6 +15,7 @@ mod bench;
 mod blame;
 mod ceremony;
 mod cli;
+mod damage;
 mod decade;
 mod demo;
 mod epochs;

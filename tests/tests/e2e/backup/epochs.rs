@@ -4,9 +4,9 @@ use std::fs::{self, File};
 use std::path::Path;
 
 use fairpost_node::config::Config;
-use fairpost_proto::cbor;
-use fairpost_proto::evidence_log::{Reader, Record, VerdictRecord, Writer, frame};
-use fairpost_proto::ids::{Digest, ExchangeId, Protocol};
+use fairpost_proto::evidence_log::{Reader, Record, VerdictRecord, Writer};
+use fairpost_proto::ids::{ExchangeId, Protocol};
+use fairpost_tests::damage::verdict_file;
 use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, has_archived, has_proofs, open};
 use serde_json::{Value, json};
 
@@ -227,13 +227,7 @@ fn as_records(log: &Path) -> Vec<u8> {
         }
     }
     records.sort_by_key(|record| (record.leaf.time, record.leaf.exchange));
-    let mut header = cbor::Writer::new();
-    header.map(4).uint(0).text("fairpost/verdict-file/v1").uint(1).bytes(cluster.as_bytes());
-    let mut file = frame(&header.uint(2).uint(0).uint(3).uint(1).finish());
-    file.extend(records.iter().flat_map(|record| frame(&record.to_bytes())));
-    let end =
-        cbor::Writer::new().array(2).uint(records.len() as u64).bytes(Digest::of(&file).as_bytes()).finish();
-    [file, frame(&end)].concat()
+    verdict_file(cluster, true, &records)
 }
 
 async fn records_stand_in_for_a_log(cluster: &mut Cluster, desk: &Desk) {

@@ -211,11 +211,18 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
         edit(&mut parsed);
         told.records[exchange].1 = parsed.to_bytes();
     };
-    let lies: [(&str, &str, Lie<'_>); 8] = [
+    let lies: [(&str, &str, Lie<'_>); 9] = [
         ("another NRO", "evidence", &|told| edit_exchange(told, &|exchange| exchange.nro.push(0))),
         ("no evidence", "deletion is allowed only", &|told| {
             let now = told.state.time;
             edit_exchange(told, &|exchange| *exchange = exchange.clone().drop_bytes(now));
+        }),
+        ("a backdated erasure", "has the Merkle leaf", &|told| {
+            let now = told.state.time;
+            edit_exchange(told, &|exchange| {
+                exchange.leaf.time = fairpost_proto::ids::Timestamp::EPOCH;
+                *exchange = exchange.clone().drop_bytes(now);
+            });
         }),
         ("a missing exchange", "but has no record", &|told| _ = told.records.remove(exchange)),
         ("a missing block", "expected", &|told| _ = told.records.remove(block)),
@@ -294,7 +301,7 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
     assert!(data.join("ledger").is_dir() && !data.join("ledger-2").exists(), "what was refused is gone");
     let text = cluster.metrics(0).await.unwrap();
     let refused = text.lines().find(|line| line.starts_with("fairpost_snapshots_refused_total")).unwrap();
-    assert!(refused.ends_with(" 13"), "{refused}");
+    assert!(refused.ends_with(" 14"), "{refused}");
 }
 
 /// Elects leaders until all are beyond a term: members that really granted its votes would be.

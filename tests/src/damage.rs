@@ -1,0 +1,58 @@
+//! Damages a server's databases, and forges records.
+
+use std::fs::{self, File};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+
+use anyhow::Context as _;
+use fairpost_api::v1::ProofParts;
+use fairpost_proto::cbor::Writer;
+use fairpost_proto::evidence_log::{VerdictRecord, frame};
+use fairpost_proto::evidence_log_leaf::Leaf;
+use fairpost_proto::ids::{ClusterId, Digest, Timestamp};
+use fairpost_proto::vote::QuorumCertificate;
+
+/// The largest table file of a database. A database has tables once its server has been restarted.
+pub fn largest_table(database: &Path) -> anyhow::Result<PathBuf> {
+    let files = fs::read_dir(database).with_context(|| database.display().to_string())?.flatten();
+    let tables = files.filter(|file| file.path().extension().is_some_and(|extension| extension == "sst"));
+    let largest = tables.max_by_key(|file| file.metadata().map_or(0, |metadata| metadata.len()));
+    Ok(largest.with_context(|| format!("{} has no table", database.display()))?.path())
+}
+
+/// Flips one bit of a database's largest table, so many thousandths into the file.
+pub fn flip_bit(database: &Path, per_mille: u64) -> anyhow::Result<()> {
+    let file = File::options().read(true).write(true).open(largest_table(database)?)?;
+    let (offset, mut byte) = (file.metadata()?.len() * per_mille / 1000, [0]);
+    file.read_exact_at(&mut byte, offset)?;
+    Ok(file.write_all_at(&byte.map(|byte| byte ^ 1), offset)?)
+}
+
+/// What anybody can make of a proof without a key: a record of epoch 0 that is 1000 days old, and was erased yesterday.
+pub fn false_erasure(proof: &ProofParts) -> anyhow::Result<VerdictRecord> {
+    let days_ago = |days: u64| Timestamp::from_millis(fairpost::now().millis() - days * 86_400_000);
+    let leaf = Leaf {
+        time: days_ago(1000).context("a time")?,
+        ..*QuorumCertificate::parse(&proof.certificate)?.leaf()
+    };
+    let token = proof.token.as_slice().try_into()?;
+    Ok(VerdictRecord {
+        epoch: 0,
+        leaf,
+        nro: None,
+        evidence: None,
+        dropped: days_ago(1),
+        certificate: None,
+        token,
+    })
+}
+
+/// A backup's file with these sorted records of epoch 0.
+pub fn verdict_file(cluster: ClusterId, replaces_log: bool, records: &[VerdictRecord]) -> Vec<u8> {
+    let mut header = Writer::new();
+    header.map(4).uint(0).text("fairpost/verdict-file/v1").uint(1).bytes(cluster.as_bytes());
+    let mut file = frame(&header.uint(2).uint(0).uint(3).uint(replaces_log.into()).finish());
+    file.extend(records.iter().flat_map(|record| frame(&record.to_bytes())));
+    let end = Writer::new().array(2).uint(records.len() as u64).bytes(Digest::of(&file).as_bytes()).finish();
+    [file, frame(&end)].concat()
+}

@@ -1,0 +1,71 @@
+//! Makes system calls fail while servers open their databases. It needs `strace` and `prlimit`.
+
+use std::fs;
+
+use super::{ARCHIVED, Site};
+
+impl Site {
+    /// From its next start on, these calls fail on the files of a database whose names contain one of the `parts`.
+    fn inject(&mut self, node: usize, database: &str, (error, calls, parts): (&str, &str, &[&str])) {
+        let strace = format!("strace -Dfqq -o /dev/null -e trace={calls} -e inject={calls}:error={error}");
+        let files = fs::read_dir(self.path(node, database)).unwrap().map(Result::unwrap);
+        let files =
+            files.filter(|file| parts.iter().any(|part| file.file_name().to_string_lossy().contains(part)));
+        let paths = files.map(|file| format!("--trace-path={}", file.path().display()));
+        self.cluster.nodes[node].run_under(strace.split(' ').map(str::to_owned).chain(paths), Vec::new());
+    }
+
+    async fn all_fail_twice(&mut self, cause: &str) {
+        for _ in 0..2 {
+            let before = [0, 1, 2, 3].map(|node| self.cluster.log(node).len());
+            (0..4).for_each(|node| self.cluster.launch(node).unwrap());
+            for (node, before) in before.into_iter().enumerate() {
+                let (ended, log) = (self.cluster.ended(node).await, self.cluster.log(node).split_off(before));
+                assert!(
+                    ended.is_ok_and(|ended| ended.code() == Some(1)) && log.contains(cause),
+                    "{cause}: {log}"
+                );
+            }
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn errors_at_the_start_delete_nothing() {
+    const FAULTS: [(&str, (&str, &str, &[&str])); 3] = [
+        ("Too many open files", ("EMFILE", "openat", &["MANIFEST"])),
+        ("Cannot allocate memory", ("ENOMEM", "openat", &[".sst"])),
+        ("Input/output error", ("EIO", "read,pread64", &[".sst", "MANIFEST"])),
+    ];
+    let mut site = Site::new().await;
+    site.open_mails().await;
+    site.stop(0..4).await;
+    site.start(0..4).await;
+    site.stop(0..4).await;
+    site.cluster.nodes.iter_mut().for_each(|node| node.run_under(["prlimit", "--nofile=16"], Vec::new()));
+    site.all_fail_twice(FAULTS[0].0).await;
+    for database in ["history", "epochs/1/data/ledger", "epochs/1/data/log", "epochs/1/data/witness"] {
+        for (cause, fault) in FAULTS {
+            (0..4).for_each(|node| site.inject(node, database, fault));
+            site.all_fail_twice(cause).await;
+        }
+    }
+    // Archived ledgers are opened after the start.
+    for (node, (_, fault)) in FAULTS.into_iter().enumerate() {
+        site.inject(node, ARCHIVED, fault);
+    }
+    site.inject(3, "history/epoch-0/witness", FAULTS[0].1);
+    site.start(0..4).await;
+    for node in 0..4 {
+        site.alarm(node, FAULTS[node % 3].0).await;
+    }
+    for node in 0..4 {
+        site.cluster.kill(node).unwrap();
+        site.cluster.nodes[node].run_under([""; 0], Vec::new());
+    }
+    site.start(0..4).await;
+    site.repaired().await;
+    for log in (0..4).map(|node| site.cluster.log(node)) {
+        assert!(!log.contains("found damage") && !log.contains("set a database aside"), "{log}");
+    }
+}
