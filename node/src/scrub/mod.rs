@@ -146,8 +146,10 @@ impl Scrubber {
         let is_all_read = unreadable.is_empty();
         *self.0.unreadable.lock() = unreadable;
         self.report().await;
-        let mut status = self.0.status.lock();
-        status.scrubbed_millis = began.millis();
+        self.0.status.lock().scrubbed_millis = began.millis();
+        // The findings had to be visible before the scrub's end, and only that end makes an epoch count as intact.
+        self.report().await;
+        let status = self.status();
         counter!(report::SCRUBS).increment(1);
         info!(bytes = status.scrubbed_bytes, problems = status.problems.len(), "scrubbed the databases");
         is_all_read

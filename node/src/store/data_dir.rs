@@ -143,8 +143,8 @@ impl DataDir {
         self.path.join(if generation == 1 { name.to_owned() } else { format!("{name}-{generation}") })
     }
 
-    /// Removes all other generations of the ledger: leftovers of an unfinished snapshot, or of a replaced ledger. If the
-    /// current one is missing, the file that names it may be wrong, so they are only set aside.
+    /// Removes all other generations of the ledger: leftovers of an unfinished snapshot, or of a replaced ledger. If
+    /// the current one is missing, the file that names it may be wrong, so they are only set aside.
     pub(super) fn remove_other_generations(&self, current: u32) -> Result<(), Error> {
         let (current, all) = (self.ledger(current), self.generations()?);
         for path in all.iter().filter(|path| **path != current) {

@@ -490,8 +490,8 @@ impl PastEpochStore {
         Ok(result)
     }
 
-    /// One for each epoch that has a token for the exchange, nearly always one at most; and the error of a linked ledger
-    /// that could not be searched.
+    /// One for each epoch that has a token for the exchange, nearly always one at most; and the error of a linked
+    /// ledger that could not be searched.
     fn readable_locations(&self, exchange: &ExchangeId) -> Result<(Vec<Location>, Option<Error>), Error> {
         self.search(exchange, self.linked_epochs())
     }

@@ -1,5 +1,5 @@
-//! Tests that a Byzantine member cannot take a proof away with a record that marks its evidence as erased: by a restore,
-//! history replication, a hand-over or a forwarded answer. `e2e/snapshots/hostile.rs` tries it with a snapshot.
+//! Tests that a Byzantine member cannot take a proof away with a record that marks its evidence as erased: by a
+//! restore, history replication, a hand-over or a forwarded answer. `e2e/snapshots/hostile.rs` tries a snapshot.
 
 use std::fs;
 use std::sync::Arc;

@@ -237,8 +237,8 @@ impl Import<'_> {
         Ok(())
     }
 
-    /// Points the index at `new` if that is better: with a certificate, or else with the statements, or else in the log.
-    /// Returns whether it is.
+    /// Points the index at `new` if that is better: with a certificate, or else with the statements, or else in the
+    /// log. Returns whether it is.
     fn index(&mut self, exchange: ExchangeId, new: Location, has_statements: bool) -> Result<bool, Error> {
         // With a certificate, statements are missing only if they had to be erased.
         let rank = |it: Location, has_statements: bool| {

@@ -2,7 +2,7 @@
 //!
 //! | damaged | moves to | what stays in the store |
 //! |---|---|---|
-//! | the linked ledger of epoch N | `history-epoch-N.damaged` | all other epochs, and what its columns have of epoch N |
+//! | the linked ledger of epoch N | `history-epoch-N.damaged` | other epochs, and what its columns have of epoch N |
 //! | the store's own database | `history.damaged`, before it is opened | the intact linked ledgers |
 //!
 //! What is still readable returns through [`Salvage`](super::Salvage).
