@@ -19,7 +19,7 @@ use crate::signing::store::MailIndex;
 use crate::store::IdPage;
 
 /// The old members normally answer within this time, and then nobody else is asked.
-const HEAD_START: Duration = Duration::from_millis(200);
+const HEAD_START: Duration = Duration::from_millis(500);
 /// The first byte of a cursor names the part of the list, and an exchange's ID follows.
 const PENDING: u8 = 0;
 const DECIDED: u8 = 1;
@@ -35,12 +35,6 @@ impl StateImporter {
         let request =
             GetClosingRequest { epoch: self.before.epoch(), exchange: exchange.as_bytes().to_vec() };
         let mut answers = Answers { are_relayed: true, ..Answers::default() };
-        if let Some(own) = self.own.and_then(|own| self.members.get(own)) {
-            answers.own = match answered(client(own).get_closing(request.clone())).await {
-                Err(status) if is_transient(&status) => return Err(status.into()),
-                closing => closing.ok(),
-            };
-        }
         let mut asked = FuturesUnordered::new();
         for peer in &self.peers {
             let (mut peer, request) = (peer_client(peer), request.clone());
@@ -53,6 +47,14 @@ impl StateImporter {
             let Ok(answer) = answer else { continue };
             answers.all.push(answer);
             if answers.all.len() > self.trust.view().quorum().f() {
+                if let Some(own) = self.own.and_then(|own| self.members.get(own))
+                    && answers.own.is_none()
+                {
+                    answers.own = match answered(client(own).get_closing(request.clone())).await {
+                        Err(status) if is_transient(&status) => return Err(status.into()),
+                        closing => closing.ok(),
+                    };
+                }
                 found = self.conclude(exchange, answers.clone()).await;
             }
         }
