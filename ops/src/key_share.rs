@@ -183,7 +183,9 @@ impl LocalServerKeyShare {
     ///
     /// As [`ServerAdminAccess::open`].
     pub async fn open_old(&self, passphrase: &Passphrase) -> Result<(), Error> {
-        let options = ChannelOptions { connect_timeout: self.door.patience, ..ChannelOptions::default() };
+        let (connect_timeout, usual) = (self.door.patience, ChannelOptions::default());
+        let request_timeout = usual.request_timeout.max(Some(self.door.patience));
+        let options = ChannelOptions { connect_timeout, request_timeout, ..usual };
         let channel = self.door.operator.channel(&self.door.member, options)?;
         let passphrase = passphrase.reveal().as_bytes().to_vec();
         let opened = EpochsClient::new(channel).open_old_share(OpenOldShareRequest { passphrase }).await;
