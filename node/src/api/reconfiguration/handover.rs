@@ -17,7 +17,8 @@ use tonic::{Request, Response, Status};
 use super::{ReconfigurationService, malformed, not_now, off};
 use crate::api::epoch_routing::GrpcServicesOfEpoch;
 use crate::api::error::{self, GrpcResult};
-use crate::keys::{KeyShareAvailability, KeyShareProvider as _};
+use crate::config::Config;
+use crate::keys::{KeyShareAvailability, KeyShareFile, KeyShareProvider as _};
 use crate::reconfiguration::joining::{self, JoiningServer};
 use crate::reconfiguration::revocations::{self, collector};
 use crate::reconfiguration::state_transfer::StateImporter;
@@ -55,16 +56,22 @@ fn old_share(
         (Some(joining), _) if joining.has_old_share() => OldShare::Usable,
         (None, Some(ending)) => {
             let own = &ending.member.successor;
-            match joining::old_share(&own.config.share, &own.trust, &own.succession.identity)? {
-                None => OldShare::Missing,
-                Some(share) if share.held() != KeyShareAvailability::Locked => OldShare::Usable,
-                Some(_) if is_locked => OldShare::Locked,
-                Some(_) if own.config.passphrase.is_some() => OldShare::Usable,
-                Some(_) => OldShare::Encrypted,
-            }
+            let share = joining::old_share(&own.config.share, &own.trust, &own.succession.identity)?;
+            of_file(share, &own.config, is_locked)
         }
         _ => OldShare::Missing,
     })
+}
+
+/// `is_locked` says that the running epoch cannot use the share either.
+fn of_file(share: Option<KeyShareFile>, config: &Config, is_locked: bool) -> OldShare {
+    match share {
+        None => OldShare::Missing,
+        Some(share) if share.held() != KeyShareAvailability::Locked => OldShare::Usable,
+        Some(_) if is_locked => OldShare::Locked,
+        Some(_) if config.passphrase.is_some() => OldShare::Usable,
+        Some(_) => OldShare::Encrypted,
+    }
 }
 
 #[tonic::async_trait]
@@ -172,8 +179,18 @@ impl Handover for ReconfigurationService {
                     format!("it runs epoch {own}, and cannot join the one that ends: replace it");
             }
         }
+        let is_unprepared = joining.is_none() && self.engines.newest().is_none();
+        let (succession, trust) = (Arc::clone(&self.succession), self.history.trust());
         off(move || {
-            match old_share(ending.as_deref(), joining.as_ref()) {
+            // A server that was set up with a restored share may not have been given the change yet.
+            let (config, identity) = (&succession.config, &succession.identity);
+            let share = match config.joins.as_ref().and_then(|joins| joins.share.as_ref()) {
+                Some(path) if is_unprepared => {
+                    joining::old_share(path, &trust, identity).map(|share| of_file(share, config, false))
+                }
+                _ => old_share(ending.as_deref(), joining.as_ref()),
+            };
+            match share {
                 Ok(share) => answer.set_old_share(share),
                 Err(problem) => answer.obstacle = problem.to_string(),
             }

@@ -9,7 +9,7 @@
 //! 3. A revocation counts if the operators or CAs of either epoch have authorized it, or if `f + 1` members list it. So
 //!    it outlives its signers, whose keys revoke nothing after their removal.
 //! 4. A member submits and votes for nothing that relies on an inherited revocation
-//!    ([`crate::ledger::InheritedRevocations`]). The ledger's rules do not change, so this holds at every feature level.
+//!    ([`crate::ledger::InheritedRevocations`]). The ledger's rules do not change, so this holds at every level.
 //! 5. After the hand-over the leader copies them into the log, for servers that are downgraded (`copy_to_log`).
 //!
 //! After a disaster recovery there are no old members. The new ones pool what was restored from backups

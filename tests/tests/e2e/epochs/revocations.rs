@@ -139,7 +139,11 @@ async fn a_recovery_keeps_the_revocations() {
     let names = copies.iter().map(|(name, copy)| (*name, Some(copy.as_path()))).chain([("n5", None)]);
     let mut next = lost.after_loss(&names.collect::<Vec<_>>(), &passphrase).await.unwrap();
     ctl(0, &["backup", "restore", "--config", &text(&next.nodes[3].config), &backup]).await;
+    fs::remove_file(next.path().join("n1/cluster.change")).unwrap();
     (0..4).for_each(|node| next.launch(node).unwrap());
+    let dry_run = ["change", "apply", "--dry-run", "--dir", &dir, &text(&next.path().join("cluster.change"))];
+    let is_ready = async || (run("fairpostctl", dry_run, b"").await.ok()?.code == Some(0)).then_some(());
+    eventually("servers that are ready for the change", is_ready).await.unwrap();
     begun(&lost.apply(&mut next).await.unwrap()).await;
     for node in 0..4 {
         is_rejected(&next, node, &people).await;
