@@ -156,7 +156,8 @@ impl RevocationImporter {
             } else if started.elapsed() > ALARM {
                 let epoch = if is_abandoned { view.epoch() } else { before.epoch() };
                 let text = format!(
-                    "it does not vote until it has the earlier certificate revocations: start the members of epoch {epoch}"
+                    "it does not vote until it has the earlier certificate revocations: start the members of \
+                     epoch {epoch}"
                 );
                 self.conditions.set(ConditionKind::Epoch, &self.subject(), text);
             }
