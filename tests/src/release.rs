@@ -2,16 +2,18 @@
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Command;
 
 use anyhow::ensure;
 
 use crate::{Cluster, CommandOutput, Settings, binary, eventually, run};
 
-/// The commit of the release that tests upgrade from and downgrade to.
-pub const RELEASED: &str = "8b220a6";
-/// Like [`RELEASED`], for version 0.1.0-2, which runs one process per epoch.
+/// The commit of version 0.1.0.
+pub const OLDEST: &str = "8b220a6";
+/// The commit of version 0.1.0-2, which runs one process per epoch.
 pub const RELEASED_WITH_EPOCHS: &str = "2a01ecd";
+/// The commit of the latest release.
+pub const LATEST: &str = "a84b2e0";
 
 /// The directory with one version's binaries.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,17 +25,16 @@ impl Release {
         Self(binary("fairpostd").with_file_name(""))
     }
 
-    /// Returns the binaries of a released commit, and builds them on first use. If this clone lacks the commit, prints
-    /// a notice and returns `None`.
-    pub fn of(commit: &str) -> anyhow::Result<Option<Self>> {
+    /// Returns the binaries of a released commit, and builds them on first use. Fails if they can't be built.
+    pub fn of(commit: &str) -> anyhow::Result<Self> {
         let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tools/released");
-        let asked = Command::new(script).arg(commit).stderr(Stdio::inherit()).output()?;
-        if asked.status.code() == Some(3) {
-            println!("NOT TRIED: this clone does not have {commit}");
-            return Ok(None);
-        }
-        ensure!(asked.status.success(), "tools/released {commit}: {}", asked.status);
-        Ok(Some(Self(String::from_utf8(asked.stdout)?.trim_end().into())))
+        let built = Command::new(script).arg(commit).output()?;
+        ensure!(
+            built.status.success(),
+            "release {commit} can't be built, so nothing was tested with it:\n{}",
+            String::from_utf8_lossy(&built.stderr)
+        );
+        Ok(Self(String::from_utf8(built.stdout)?.trim_end().into()))
     }
 
     /// Returns the path of one of the binaries.

@@ -5,8 +5,8 @@ use std::fs::{self, File};
 use std::path::Path;
 use std::time::Instant;
 
-use anyhow::{Context as _, ensure};
-use fairpost_tests::release::{RELEASED, Release};
+use anyhow::ensure;
+use fairpost_tests::release::{OLDEST, Release};
 use fairpost_tests::{Cluster, Settings, bytes_in, has_archived, run};
 
 use super::changes::{rolling_restart, under_load};
@@ -21,7 +21,7 @@ pub(super) async fn section(exchanges: usize) -> anyhow::Result<String> {
 
 /// Upgrades the servers of the released version one after the other, and then restarts them in the same way.
 async fn upgrades() -> anyhow::Result<String> {
-    let old = Release::of(RELEASED)?.context("this clone does not have the released commit")?;
+    let old = Release::of(OLDEST)?;
     let today = Release::today();
     let mut pauses = [const { Vec::new() }; 2];
     for _ in 0..TURNS {

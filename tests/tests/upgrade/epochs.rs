@@ -2,10 +2,11 @@
 
 use std::fs;
 
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_tests::release::{RELEASED_WITH_EPOCHS, Release};
 use fairpost_tests::{Settings, begun, eventually};
 
-use super::{End, Site, ctl};
+use crate::site::{End, Site, ctl};
 
 /// Runs the `fairpostctl` of this release on the cluster's directory, which must succeed. Gives its output.
 async fn succeeds(site: &Site, release: &Release, line: &str) -> Vec<u8> {
@@ -17,7 +18,7 @@ async fn succeeds(site: &Site, release: &Release, line: &str) -> Vec<u8> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_epochs_upgrade_and_downgrade_under_load() {
-    let Some(old) = Release::of(RELEASED_WITH_EPOCHS).unwrap() else { return };
+    let old = Release::of(RELEASED_WITH_EPOCHS).unwrap();
     let mut site =
         Box::pin(Site::begin(old.clone(), Settings { skew_millis: 10_000, ..Settings::default() })).await;
     let (new, waiting) = (site.new.clone(), site.desk.seal(&old).await);
@@ -55,7 +56,7 @@ async fn two_epochs_upgrade_and_downgrade_under_load() {
     // The first border is by claims, and the next two by closings.
     site.cluster.change(&["key", "refresh"]).await.unwrap();
     begun(&site.cluster.change(&["key", "refresh"]).await.unwrap()).await;
-    assert_eq!(site.cluster.trust.view().parameters().feature_level, 4);
+    assert_eq!(site.cluster.trust.view().parameters().feature_level, FeatureLevel::NEWEST.get());
     for node in 0..4 {
         site.cluster.retired(node).await.unwrap();
     }

@@ -1,0 +1,68 @@
+//! Tests the rolling upgrade from version 0.1.0, and the downgrade to it. CI has no time to compile that version, so
+//! only `make test-long` runs this.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    reason = "a test that fails panics; clippy excuses only the functions marked as tests themselves"
+)]
+
+#[allow(dead_code, reason = "shared with the other upgrade tests")]
+#[path = "upgrade/desk.rs"]
+mod desk;
+#[path = "upgrade/scenarios.rs"]
+mod scenarios;
+#[path = "upgrade/site.rs"]
+mod site;
+
+use fairpost_tests::eventually;
+use fairpost_tests::release::{OLDEST, Release};
+
+use site::{Site, ctl, validate};
+
+impl Site {
+    /// Today's `fairpostctl` has a leader of the released version make room, and says what that one can't do.
+    async fn step_down(&self) {
+        // On a busy machine another may lead by the time that it is asked, or nobody be elected in time.
+        let chosen = async || {
+            let leader = self.cluster.leader().await.ok()?;
+            let line = format!("member step-down --to {}", self.cluster.nodes[(leader + 1) % 4].name);
+            let chosen = ctl(&self.cluster, &self.new, &line).await;
+            assert_ne!(chosen.code, Some(0), "{chosen:?}");
+            chosen
+                .err
+                .contains("runs a version that can't transfer leadership to a specific member")
+                .then_some(())
+        };
+        eventually("the word that nobody can be chosen", chosen).await.unwrap();
+        let stepped =
+            async || (ctl(&self.cluster, &self.new, "member step-down").await.code == Some(0)).then_some(());
+        eventually("another leader", stepped).await.unwrap();
+    }
+
+    /// The released version refuses keys of a configuration that it does not know, and names them.
+    async fn is_refused(&mut self, node: usize, section: &str) {
+        let config = self.cluster.nodes[node].config.clone();
+        let before = std::fs::read(&config).unwrap();
+        self.cluster.configure(node, &format!("\n{section}\n")).unwrap();
+        assert_eq!(validate(&self.new, &config).await.code, Some(0));
+        let refused = validate(&self.old, &config).await;
+        assert!(refused.code == Some(1) && refused.err.contains("disk"), "{refused:?}");
+        std::fs::write(&config, before).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn servers_change_their_version_under_load() {
+    let old = Release::of(OLDEST).unwrap();
+    let mut site =
+        Box::pin(scenarios::versions_change_under_load(old, async |site| site.step_down().await)).await;
+    site.is_refused(0, "[disk]\nreserve_bytes = 0").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn released_clients_outlive_their_servers() {
+    Box::pin(scenarios::clients_outlive_their_servers(Release::of(OLDEST).unwrap(), async |_| {})).await;
+}
