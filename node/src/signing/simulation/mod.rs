@@ -249,7 +249,9 @@ impl<'s> Run<'s> {
                 collects.iter().for_each(|other| self.members[**other].note(*member, &statement));
                 NewVotingRoundReply { statement, evidence: self.members[*member].evidence(&exchange) }
             };
-            collected.add(&world.view, exchange, next, answer).unwrap();
+            collected
+                .add(&world.view, exchange, next, answer)
+                .expect("an honest member stated an invalid certificate");
         }
         let now = self.time();
         if let Some((opening, _)) =
@@ -399,6 +401,9 @@ impl<'s> Run<'s> {
     }
 
     fn check(&self) {
+        // First, so that a failure names the cause and not its effect.
+        let honest = |member: usize| !self.lies(member);
+        self.post.check_signatures(honest);
         for exchange in &self.stage.exchanges {
             let certified = self.certified(exchange);
             let rounds: BTreeSet<VotingRound> = certified.iter().map(|leaf| leaf.round).collect();
@@ -406,8 +411,6 @@ impl<'s> Run<'s> {
             let tokens = self.tokens(exchange);
             assert!(tokens.len() <= 1, "two tokens for one exchange: {tokens:?}");
         }
-        let honest = |member: usize| !self.lies(member);
-        self.post.check_signatures(honest);
     }
 
     /// That every exchange of the one log has its token.

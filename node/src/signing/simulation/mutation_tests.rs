@@ -9,8 +9,8 @@ use super::{FEW, Run, Stage, Trouble, first_seed};
 /// How many runs it may take until a missing rule is found.
 const MOST: u64 = 50_000;
 
-/// Runs without a rule until that is found.
-fn is_found(mutant: DisabledSafetyRule, liar: bool, fork: bool) {
+/// Runs without a rule until a run fails, which it must do with this `violation`.
+fn is_found(mutant: DisabledSafetyRule, liar: bool, fork: bool, violation: &str) {
     let (stage, began) = (Stage::new(FEW), Instant::now());
     let trouble = Trouble { liar, fork, mutant: Some(mutant) };
     for seed in first_seed()..first_seed() + MOST {
@@ -19,7 +19,12 @@ fn is_found(mutant: DisabledSafetyRule, liar: bool, fork: bool) {
             run.play(400);
             run.check();
         });
-        if catch_unwind(run).is_err() {
+        if let Err(panic) = catch_unwind(run) {
+            let message = fairpost_hostile::panic_message(panic.as_ref());
+            assert!(
+                message.contains(violation),
+                "{mutant:?}, seed {seed}: expected {violation:?}: {message}"
+            );
             println!("{mutant:?} is found after {} runs in {:?}", seed - first_seed() + 1, began.elapsed());
             return;
         }
@@ -29,40 +34,40 @@ fn is_found(mutant: DisabledSafetyRule, liar: bool, fork: bool) {
 
 #[test]
 fn forgotten_votes_are_found() {
-    is_found(DisabledSafetyRule::Votes, true, true);
+    is_found(DisabledSafetyRule::Votes, true, true, "voted twice");
 }
 
 #[test]
 fn second_statements_are_found() {
-    is_found(DisabledSafetyRule::Statements, true, false);
+    is_found(DisabledSafetyRule::Statements, true, false, "stated two things for one round");
 }
 
 #[test]
 fn signatures_before_the_disk_are_found() {
-    is_found(DisabledSafetyRule::Sync, false, true);
+    is_found(DisabledSafetyRule::Sync, false, true, "used a number twice");
 }
 
 #[test]
 fn two_logs_of_one_size_are_found() {
-    is_found(DisabledSafetyRule::Log, false, true);
+    is_found(DisabledSafetyRule::Log, false, true, "signed two logs of one size");
 }
 
 #[test]
 fn signing_after_a_set_back_is_found() {
-    is_found(DisabledSafetyRule::SetBack, false, false);
+    is_found(DisabledSafetyRule::SetBack, false, false, "used a number twice");
 }
 
 #[test]
 fn tallies_of_another_ledger_are_found() {
-    is_found(DisabledSafetyRule::Edition, true, true);
+    is_found(DisabledSafetyRule::Edition, true, true, "stated an invalid certificate");
 }
 
 #[test]
 fn votes_against_a_receipt_are_found() {
-    is_found(DisabledSafetyRule::Receipts, false, false);
+    is_found(DisabledSafetyRule::Receipts, false, false, "a vote against a receipt in hand");
 }
 
 #[test]
 fn votes_for_late_entries_are_found() {
-    is_found(DisabledSafetyRule::Skew, false, false);
+    is_found(DisabledSafetyRule::Skew, false, false, "a vote for what was seen late");
 }
