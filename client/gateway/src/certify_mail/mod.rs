@@ -14,6 +14,8 @@
 //!   address can sign.
 
 mod confirmation;
+#[cfg(test)]
+mod fuzzing;
 pub(crate) mod mail_header;
 mod rejection;
 mod sender_options;

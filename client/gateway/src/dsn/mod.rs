@@ -18,6 +18,8 @@ mod bounce_parts;
 mod bounce_phrases;
 mod failure_details;
 mod free_text_classifier;
+#[cfg(test)]
+mod fuzzing;
 mod mailer_daemon_detection;
 mod status;
 #[cfg(test)]

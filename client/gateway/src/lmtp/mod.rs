@@ -22,6 +22,8 @@
 //! - Memory does not grow with a mail (`session`).
 
 mod bounce;
+#[cfg(test)]
+mod fuzzing;
 mod reply;
 
 mod inbound;

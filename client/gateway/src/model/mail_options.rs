@@ -134,9 +134,9 @@ impl FromStr for DelayAfterSubmission {
             lower.strip_suffix(unit)?.trim().parse::<u32>().ok()?.checked_mul(minutes)
         };
         let minutes = Self::UNITS.into_iter().find_map(read).filter(|minutes| *minutes > 0);
-        minutes
-            .map(|minutes| Self { minutes })
-            .ok_or_else(|| format!("{text:?} is not a duration such as 3d, 12h or 30m"))
+        minutes.map(|minutes| Self { minutes }).ok_or_else(|| {
+            format!("{:?} is not a duration such as 3d, 12h or 30m", super::display_line(text, 40))
+        })
     }
 }
 

@@ -6,12 +6,15 @@ use std::time::Duration;
 
 use smtp_proto::response::parser::ResponseReceiver;
 use smtp_proto::{EXT_8BIT_MIME, EXT_PIPELINING, EXT_SIZE, EXT_SMTP_UTF8, EhloResponse, Response};
-use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::io::{
+    AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
+};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::Error;
 use crate::files::SpooledBuffer;
+use crate::model::display_line;
 
 /// How many bytes of a mail are sent at a time.
 const CHUNK: usize = 64 << 10;
@@ -20,6 +23,8 @@ const STEPS: [(TransactionStage, u16); 3] =
     [(TransactionStage::Sender, 2), (TransactionStage::Recipient, 2), (TransactionStage::Data, 3)];
 /// The longest answer that is read.
 const MAX_ANSWER: usize = 64 << 10;
+/// How many characters of it go into logs, notifications and certificates.
+const MAX_QUOTED: usize = 900;
 
 /// A mail with its SMTP envelope.
 #[derive(Debug)]
@@ -54,8 +59,8 @@ pub(super) enum SmtpFailure {
 
 /// A connection that has completed the greeting and EHLO.
 #[derive(Debug)]
-pub(super) struct Connection {
-    stream: BufReader<TcpStream>,
+pub(super) struct Connection<S = TcpStream> {
+    stream: BufReader<S>,
     features: EhloResponse<String>,
     patience: Duration,
 }
@@ -63,16 +68,22 @@ pub(super) struct Connection {
 impl Connection {
     pub(super) async fn open(address: SocketAddr, patience: Duration) -> Result<Self, Error> {
         let name = |error| Error::Temporary(format!("Postfix at {address}: {error}"));
-        Self::greet(address, patience).await.map_err(name)
+        Self::connect(address, patience).await.map_err(name)
     }
 
-    async fn greet(address: SocketAddr, patience: Duration) -> io::Result<Self> {
+    async fn connect(address: SocketAddr, patience: Duration) -> io::Result<Self> {
         let stream = timeout(patience, TcpStream::connect(address)).await??;
         stream.set_nodelay(true)?;
         let own = match stream.local_addr()?.ip() {
             IpAddr::V4(ip) => format!("[{ip}]"),
             IpAddr::V6(ip) => format!("[IPv6:{ip}]"),
         };
+        Self::greet(stream, &own, patience).await
+    }
+}
+
+impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+    pub(super) async fn greet(stream: S, own: &str, patience: Duration) -> io::Result<Self> {
         let (stream, features) = (BufReader::new(stream), EhloResponse::default());
         let mut connection = Self { stream, features, patience };
         let greeting = connection.answer().await?;
@@ -221,8 +232,7 @@ fn is_about_mail(step: TransactionStage, answer: &Response<String>) -> bool {
 fn shown(answer: &Response<String>) -> String {
     let [class, subject, detail] = answer.esc;
     let status = if class == 0 { String::new() } else { format!("{class}.{subject}.{detail} ") };
-    let words: Vec<&str> = answer.message.split_whitespace().collect();
-    format!("{} {status}{}", answer.code, words.join(" "))
+    format!("{} {status}{}", answer.code, display_line(&answer.message, MAX_QUOTED))
 }
 
 fn has_8bit(mail: &mut SpooledBuffer) -> io::Result<bool> {

@@ -7,6 +7,8 @@
 //! - No address or text can inject an SMTP command or a line (`connection`).
 
 mod connection;
+#[cfg(test)]
+mod fuzzing;
 mod return_path;
 
 use std::net::SocketAddr;

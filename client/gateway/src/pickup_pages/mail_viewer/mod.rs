@@ -19,6 +19,8 @@
 pub(super) mod attachment_names;
 pub(super) mod calendar;
 mod data_urls;
+#[cfg(test)]
+mod fuzzing;
 mod html;
 mod images_and_links;
 mod mime_walk;
