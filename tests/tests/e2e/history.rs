@@ -200,8 +200,10 @@ impl ByzantineSource {
         let credentials = Credentials::from_pem(&read_private(&config.tls).unwrap()).unwrap();
         let (listener, tls) =
             (tokio::net::TcpListener::bind(config.listen).await, server_config(&credentials));
-        let incoming =
-            Incoming::new(listener.unwrap(), Arc::new(tls.unwrap().into()), IncomingOptions::default());
+        // Nothing here tells the listener of requests, so by default it would hang up after ten seconds.
+        let options =
+            IncomingOptions { first_request: Duration::from_secs(3600), ..IncomingOptions::default() };
+        let incoming = Incoming::new(listener.unwrap(), Arc::new(tls.unwrap().into()), options);
         tokio::spawn(Server::builder().serve_with_incoming(HistoryServer::new(source), incoming))
     }
 }
