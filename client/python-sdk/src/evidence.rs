@@ -1,77 +1,43 @@
 //! Verifying proofs and writing delivery certificates, offline.
 
-use std::collections::BTreeSet;
 use std::io::{self, BufReader, BufWriter, Read as _, Seek as _};
 use std::path::PathBuf;
 
 use fairpost::delivery_certificate::{self, Brand, Certificate, Language, TimeZone};
-use fairpost::file_import::{self, FileType};
+use fairpost::evidence_bundle::EvidenceBundle;
+use fairpost::file_import::FileType;
+use fairpost::identification::Parties;
 use fairpost::pades::{self, Status, TrustedCas};
 use fairpost::secret_file::OutputPath;
 use fairpost::spool::Spool;
 use fairpost::verify::{self, ContentCheck};
 use fairpost::{PostingProof, Proof, Trust, content_proof, mail};
-use fairpost_proto::proof::{self, Claim};
+use fairpost_proto::proof::Claim;
 use pyo3::prelude::*;
 
 use crate::error::{Error, Result};
+use crate::identification::Reliance;
 use crate::job::CancellationSignal;
 use crate::mail::MailMetadata;
 use crate::stream::{self, CancellableReader, InputSource};
 
-/// A proof, and what a certificate embeds with it.
-#[derive(Default)]
-struct Evidence {
-    proof: Vec<u8>,
-    sealed: Option<Vec<u8>>,
-    posting: Option<Vec<u8>>,
-    opening: Option<Vec<u8>>,
-}
-
-impl Evidence {
-    /// Reads a proof, a certificate, or a saved mail with either.
-    fn read(source: InputSource, cancel: &CancellationSignal) -> Result<Self> {
-        let (mut input, mut head) = (source.open_until(cancel)?, Vec::new());
-        input.by_ref().take(proof::MAX_BYTES as u64 + 1).read_to_end(&mut head)?;
-        let untagged = head.strip_prefix(delivery_certificate::SELF_DESCRIBED).unwrap_or(&head);
-        if FileType::of(untagged) == Some(FileType::Proof) {
-            return Ok(Self { proof: untagged.to_vec(), ..Self::default() });
-        }
-        let mut file = Spool::of(head.as_slice().chain(input.take(file_import::MAX_MAIL)))?;
-        let mut attached = BTreeSet::new();
-        // Its other errors mean that this is no mail, and it may still be a PDF.
-        if let Err(file_import::Error::Io(error)) =
-            file_import::pieces(CancellableReader(&mut file, cancel), |piece| {
-                attached.extend(
-                    (FileType::of(&piece.bytes) == Some(FileType::Proof)).then(|| piece.bytes.clone()),
-                );
-            })
-        {
-            return Err(error.into());
-        }
-        if attached.len() > 1 {
-            return Err(Error::invalid("PROOF", format!("expected one proof, found {}", attached.len())));
-        }
-        if let Some(proof) = attached.pop_first() {
-            return Ok(Self { proof, ..Self::default() });
-        }
-        file.rewind()?;
-        let Some((contents, pdf)) = delivery_certificate::read_with_pdf(CancellableReader(file, cancel))?
-        else {
-            let found = FileType::of(&head).map(|kind| format!(", and this is {kind}")).unwrap_or_default();
-            return Err(Error::invalid(
-                "PROOF",
-                format!("expected a proof or a delivery certificate{found}"),
-            ));
-        };
+/// Reads a proof, a certificate, or a saved mail with any of these.
+fn read_evidence(source: InputSource, cancel: &CancellationSignal) -> Result<EvidenceBundle> {
+    let (mut input, mut head, mut bundle) =
+        (source.open_until(cancel)?, Vec::new(), EvidenceBundle::default());
+    input.by_ref().take(1024).read_to_end(&mut head)?;
+    if !bundle.add(head.as_slice().chain(input))? {
+        let found = FileType::of(&head).map(|kind| format!(", and this is {kind}")).unwrap_or_default();
+        return Err(Error::invalid("PROOF", format!("expected a proof or a delivery certificate{found}")));
+    }
+    for pdf in std::mem::take(&mut bundle.pdfs) {
         let seal = pades::verify(&pdf, &TrustedCas::default());
         if seal.status == Status::Broken {
             let problem = seal.problem.unwrap_or_default();
             return Err(Error::invalid("PROOF", format!("the certificate's seal is broken: {problem}")));
         }
-        let delivery_certificate::Contents { proof, sealed, posting, opening, .. } = contents;
-        Ok(Self { proof, sealed, posting, opening })
     }
+    Ok(bundle)
 }
 
 fn sealed_part(mail: InputSource, cancel: &CancellationSignal) -> Result<Spool> {
@@ -88,6 +54,7 @@ pub(crate) struct Report {
     decided: Option<u64>,
     posted: Option<u64>,
     content_verified: bool,
+    reliance: Option<Reliance>,
 }
 
 pub(crate) fn verify(
@@ -99,7 +66,7 @@ pub(crate) fn verify(
     cancel: &CancellationSignal,
 ) -> Result<(Report, Option<stream::Spool>)> {
     let file = output.as_deref().map(OutputPath::find).transpose()?;
-    let evidence = Evidence::read(proof, cancel)?;
+    let evidence = read_evidence(proof, cancel)?;
     let part = match mail {
         Some(mail) => Some(sealed_part(mail, cancel)?),
         None => evidence.sealed.as_deref().map(Spool::of).transpose()?,
@@ -107,11 +74,11 @@ pub(crate) fn verify(
     let part = part.map(|part| CancellableReader(BufReader::new(part), cancel));
     let mut content = wants_content.then(Spool::new).transpose()?;
 
-    let (terms, decision, mut posted) = if PostingProof::is(&evidence.proof) {
+    let (terms, decision, mut posted, parties) = if PostingProof::is(&evidence.proof) {
         let proof = PostingProof::parse_for(&evidence.proof, trust.cluster())?;
         let posted = proof.verify(trust)?;
         part.map(|part| proof.check_mail(part)).transpose()?;
-        (posted.terms, None, Some(posted.time))
+        (posted.terms, None, Some(posted.time), Parties::of_posting(&proof, trust))
     } else {
         let proof = Proof::parse_for(&evidence.proof, trust.cluster())?;
         let report = match (part, &mut content) {
@@ -126,8 +93,9 @@ pub(crate) fn verify(
         if let ContentCheck::Fraud(garbage) = &report.opening {
             return Err(Error::fraud(garbage));
         }
-        (report.terms.clone(), Some(report), None)
+        (report.terms.clone(), Some(report), None, Parties::of_proof(&proof))
     };
+    evidence.verify_other_proofs(trust).map_err(|problem| Error::invalid("PROOF", problem))?;
     if let Some(bytes) = &evidence.posting {
         let posting = PostingProof::parse_for(bytes, trust.cluster())?.verify(trust)?;
         if posting.exchange != terms.exchange() {
@@ -160,6 +128,7 @@ pub(crate) fn verify(
         decided: decision.map(|report| report.time.millis()),
         posted: posted.map(fairpost::Timestamp::millis),
         content_verified,
+        reliance: parties.as_ref().map(Reliance::of),
     };
     Ok((report, content.map(|content| stream::deliver(content, file, cancel)).transpose()?.flatten()))
 }
@@ -184,7 +153,7 @@ impl Pdf {
         })?;
         let zone = TimeZone::new(&self.time_zone).map_err(|error| Error::Value(error.to_string()))?;
         let provider = self.provider.map(Brand::new);
-        let bytes = Evidence::read(self.proof, cancel)?.proof;
+        let bytes = read_evidence(self.proof, cancel)?.proof;
         let (proof, posting, embedded);
         let mut certificate = if PostingProof::is(&bytes) {
             posting = PostingProof::parse_for(&bytes, trust.cluster())?;
@@ -195,7 +164,8 @@ impl Pdf {
         };
         certificate = certificate.language(language).time_zone(&zone).describe_mail();
         if let Some(source) = self.posting {
-            embedded = PostingProof::parse_for(&Evidence::read(source, cancel)?.proof, trust.cluster())?;
+            let found = read_evidence(source, cancel)?;
+            embedded = PostingProof::parse_for(&found.posting.unwrap_or(found.proof), trust.cluster())?;
             certificate = certificate.posting(&embedded);
         }
         if let Some(subject) = &self.subject {

@@ -10,6 +10,7 @@ mod client;
 mod error;
 mod evidence;
 mod fork_safe_runtime;
+mod identification;
 mod identity;
 mod job;
 mod mail;

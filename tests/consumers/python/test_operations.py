@@ -30,6 +30,9 @@ def test_mail_goes_from_sealing_to_proof(client, anna, ben):
     report = client.verify(proof, "sealed.eml", output=shown)
     assert (report.verdict, report.exchange, report.content_verified) == (Verdict.RELEASED, mail.exchange, True)
     assert shown.getvalue() == LETTER and mail.created <= report.decided < mail.expires and report.posted is None
+    assert report.sender_ca is not None
+    assert (report.sender_ca.domains, len(report.sender_ca.fingerprint)) == (None, 64)
+    assert (report.recipient_ca, report.same_ca, report.confirmed_by) == (report.sender_ca, True, None)
     assert not client.verify(proof).content_verified
 
 

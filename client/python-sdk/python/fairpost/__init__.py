@@ -15,7 +15,7 @@ from ._errors import (
     UndecidedError,
 )
 from ._identity import Card, Identity
-from ._results import Mail, Report, Terms, Verdict
+from ._results import Mail, Report, Terms, TrustedCa, Verdict
 from ._streams import Output, Source
 
 __version__: str = _native.VERSION
@@ -35,6 +35,7 @@ __all__ = [
     "Report",
     "Source",
     "Terms",
+    "TrustedCa",
     "UnavailableError",
     "UndecidedError",
     "Verdict",

@@ -121,7 +121,7 @@ def withdraw(self: BaseClient, sender: Identity, mail: Mail | Source) -> Steps[V
 
 
 def post(self: BaseClient, sender: Identity, mail: Mail | Source) -> Steps[bytes]:
-    """Returns a proof that the mail was posted by now. Store it: the cluster does not."""
+    """Returns a proof that the signed mail existed by now. Store it: the cluster does not."""
     return (yield self._native.post(keys(sender), (yield from _header(self, mail))))
 
 

@@ -48,6 +48,19 @@ class Mail(Terms):
 
 
 @dataclass(frozen=True)
+class TrustedCa:
+    """A trust anchor of the cluster. Its operator can sign in the name of any address that it may certify."""
+
+    name: str
+    fingerprint: str
+    """The SHA-256 of its certificate. Unlike the name, it is unique."""
+    domains: tuple[str, ...] | None
+    """The domains and mailboxes to which it is restricted; None if it may certify any address."""
+    bypasses_domain_ca: bool
+    """Whether it is unrestricted, although the cluster has another CA specifically for this party's domain."""
+
+
+@dataclass(frozen=True)
 class Report(Terms):
     """What a valid proof proves."""
 
@@ -56,9 +69,17 @@ class Report(Terms):
     decided: datetime | None
     """When the verdict was recorded."""
     posted: datetime | None
-    """By when the mail was posted, if there is a proof of posting."""
+    """By when the signed mail existed, if there is a proof of posting. That does not prove that it was sent."""
     content_verified: bool
     """Whether the sealed mail or an embedded opening showed what the sender signed. Only `verdict` proves delivery."""
+    sender_ca: TrustedCa | None = field(default=None, compare=False)
+    """Who identified the sender."""
+    recipient_ca: TrustedCa | None = field(default=None, compare=False)
+    """Who identified the recipient; None without a receipt or a refusal."""
+    same_ca: bool = field(default=False, compare=False)
+    """Whether one CA identified both, so that its operator could have made the proof alone."""
+    confirmed_by: TrustedCa | None = field(default=None, compare=False)
+    """The CA of a second provider that confirmed the recipient's answer. Revocation is not checked."""
 
 
 def time(milliseconds: int) -> datetime:
@@ -77,11 +98,23 @@ def mail(native: dict[str, Any]) -> Mail:
     return Mail(**_terms(native["terms"]), header=native["header"], warnings=tuple(native["warnings"]))
 
 
+def _ca(native: dict[str, Any] | None) -> TrustedCa | None:
+    if native is None:
+        return None
+    domains = None if native["domains"] is None else tuple(native["domains"])
+    return TrustedCa(native["name"], native["fingerprint"], domains, native["bypasses_domain_ca"])
+
+
 def report(native: dict[str, Any]) -> Report:
+    reliance = native["reliance"]
     return Report(
         **_terms(native["terms"]),
         verdict=native["verdict"] and verdict(native["verdict"]),
         decided=native["decided"] and time(native["decided"]),
         posted=native["posted"] and time(native["posted"]),
         content_verified=native["content_verified"],
+        sender_ca=_ca(reliance["sender_ca"]),
+        recipient_ca=_ca(reliance["recipient_ca"]),
+        same_ca=reliance["same_ca"],
+        confirmed_by=_ca(reliance["confirmed_by"]),
     )
