@@ -93,10 +93,26 @@ impl Attachment {
             Encoding::None => None,
         };
         let content = decoded.map_or(Cow::Borrowed(raw), Cow::Owned);
-        Self {
-            name: part.attachment_name().map(str::to_owned),
-            bytes: content.len(),
-            sha256: Digest::of(&content),
-        }
+        Self { name: file_name(part, mail), bytes: content.len(), sha256: Digest::of(&content) }
     }
+}
+
+/// The parser decodes each section of a long name (RFC 2231) separately, which garbles a character that is split
+/// between two. Such a name is parsed again with its sections joined.
+fn file_name(part: &MessagePart<'_>, mail: &[u8]) -> Option<String> {
+    fn continuation(parameter: &str) -> Option<&str> {
+        let (key, value) = parameter.split_once("*=")?;
+        (key.rsplit_once('*')?.1.parse::<u32>().ok()? > 0).then_some(value)
+    }
+    let rejoined = || {
+        let header = mail.get(part.raw_header_offset() as usize..part.raw_body_offset() as usize)?;
+        let (header, mut joined) = (String::from_utf8_lossy(header), String::new());
+        for parameter in header.split(';') {
+            joined.extend(continuation(parameter).map_or([";", parameter], |value| ["", value]));
+        }
+        let parsed = MessageParser::default().parse_headers(joined.strip_prefix(';')?.as_bytes())?;
+        parsed.parts.first()?.attachment_name().map(str::to_owned)
+    };
+    let name = part.attachment_name()?;
+    name.contains('\u{FFFD}').then(rejoined).flatten().or_else(|| Some(name.to_owned()))
 }

@@ -15,6 +15,7 @@ import {
   armored,
   attachment,
   binary,
+  file as read,
   input,
   multipart,
   mutations,
@@ -54,6 +55,13 @@ test("lists the true attachment of edited pages", async () => {
     outcome.attachments?.map(({ name }) => name),
     ["invoice.pdf"],
   );
+});
+
+test("agrees on the attachments of sample mails", () => {
+  for (const { name, fields } of vectors("attachments", "client/tests")) {
+    const found = attachmentsOf(read(`client/gateway/src/pickup_pages/tests/inputs/${name}`));
+    assert.deepEqual({ name, attachments: found?.map((one) => ({ ...one, name: one.name ?? null })) }, fields);
+  }
 });
 
 test("verifies files about one mail together", async () => {
