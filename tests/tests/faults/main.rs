@@ -13,6 +13,7 @@ mod away;
 mod clocks;
 mod disks;
 mod links;
+mod mixed;
 mod nemesis;
 mod network;
 mod processes;
