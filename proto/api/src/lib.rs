@@ -48,6 +48,7 @@ mod tests {
                 "Audit",
                 "Ceremony",
                 "Cluster",
+                "Conditions",
                 "Consensus",
                 "Epochs",
                 "Exchange",

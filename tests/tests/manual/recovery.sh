@@ -37,7 +37,7 @@ after() {
     sed -i "s|/var/lib/fairpost/n2/before.share.toml|$left|" /etc/fairpost/n2/fairpostd.toml
     systemctl restart fairpostd@n2
     until grep "^alarm .*n2: an old key share .*$left" <(fairpostctl status "${operator[@]}"); do sleep 1; done
-    until grep -x 'fairpost_share_to_erase 1' <(curl -s http://n2.example.org:7500/metrics); do sleep 1; done
+    until grep -x 'fairpost_share_to_erase 1' <(curl -s http://127.0.0.2:7500/metrics); do sleep 1; done
     shred -u $left
     fairpostctl health "${operator[@]}" --wait 240
 
