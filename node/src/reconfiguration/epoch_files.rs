@@ -104,6 +104,11 @@ pub struct EpochFilePaths {
     forgone: PathBuf,
 }
 
+/// For a marker that forbids signing, which an I/O error must not lift.
+fn may_exist(marker: &Path) -> bool {
+    marker.try_exists().unwrap_or(true)
+}
+
 impl EpochFilePaths {
     pub fn new(data: &Path) -> Self {
         let file = |name| data.join(name);
@@ -224,7 +229,7 @@ impl EpochFilePaths {
 
     /// Whether this server has stopped voting and giving signature shares in this epoch.
     pub fn is_frozen(&self) -> bool {
-        self.frozen.exists()
+        may_exist(&self.frozen)
     }
 
     pub fn put_frozen(&self) -> Result<(), Error> {
@@ -311,7 +316,7 @@ impl EpochFilePaths {
     /// Whether this server has yet to inherit the revocations. An epoch that began before version 0.3.0 has them in its
     /// log, and no such marker.
     pub fn awaits_revocations(&self) -> bool {
-        self.awaits_revocations.exists()
+        may_exist(&self.awaits_revocations)
     }
 
     pub fn set_awaits_revocations(&self, awaits: bool) -> Result<(), Error> {
@@ -325,7 +330,7 @@ impl EpochFilePaths {
 
     /// Whether this server has entered the epoch late, without whatever it may once have stored of it.
     pub fn is_rejoined(&self) -> bool {
-        self.rejoined.exists()
+        may_exist(&self.rejoined)
     }
 
     pub fn put_rejoined(&self) -> Result<(), Error> {
