@@ -208,7 +208,9 @@ impl HistoryReplicator {
     /// How many verdicts of the epochs before this one are stored; none if the store is damaged.
     pub fn verdicts_before(&self, epoch: u32) -> Option<u64> {
         let verdicts = (0..epoch).map(|earlier| self.state(earlier).verdicts).sum();
-        (!(0..epoch).any(|earlier| self.is_damaged(earlier))).then_some(verdicts)
+        // What an unreadable copy had is not known.
+        let is_unknown = self.0.set_aside.lock().iter().any(|copy| copy.contents.is_empty());
+        (!is_unknown && !(0..epoch).any(|earlier| self.is_damaged(earlier))).then_some(verdicts)
     }
 
     /// Whether the epoch just before `epoch` is not archived here yet, or other members have more verdicts of any

@@ -229,6 +229,11 @@ impl EpochFilePaths {
 
     /// Whether this server has stopped voting and giving signature shares in this epoch.
     pub fn is_frozen(&self) -> bool {
+        self.frozen.exists()
+    }
+
+    /// Also true if that can't be told, which forbids votes, but permits no closings.
+    pub fn may_be_frozen(&self) -> bool {
         may_exist(&self.frozen)
     }
 

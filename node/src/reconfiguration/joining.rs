@@ -459,6 +459,8 @@ impl JoiningServer {
             }
             (Some(share), None) => KeyShareFile::create(&config.share, view, &config.name, &share)?,
             (None, _) => {
+                // An old disk image looks the same, and its server may have voted in this epoch.
+                files.put_rejoined()?;
                 warn!("the key resharing finished without this server: it has no key share and cannot sign")
             }
         }

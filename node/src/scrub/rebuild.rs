@@ -29,7 +29,8 @@ impl Scrubber {
         let others = view.members().iter().filter(|member| member.name != self.0.options.name);
         let asked: Vec<_> = others.map(|member| self.is_intact(member, view.epoch())).collect();
         let intact = join_all(asked).await.into_iter().filter(|is_intact| *is_intact).count();
-        intact >= view.quorum().q() && self.0.options.history.check_room().is_ok()
+        // Without fault tolerance, the next start sets nothing aside.
+        view.quorum().f() > 0 && intact >= view.quorum().q() && self.0.options.history.check_room().is_ok()
     }
 
     async fn is_intact(&self, member: &Member, epoch: u32) -> bool {

@@ -14,6 +14,7 @@ use tokio::sync::watch;
 use super::Error;
 use super::shared_resources::SharedServerResources;
 use crate::config::Config;
+use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::store::{self, DataDir, DatabaseKind, DiskReserve, Ledger, LedgerOpenOptions, Writer, damage};
 use crate::{consensus, disk_space, signing};
 
@@ -45,10 +46,12 @@ impl Databases {
         }
         // A cluster that tolerates no fault may have no other copy.
         let (memory, is_replaceable) = (&host.memory, view.quorum().f() > 0);
+        // The ledger of a frozen epoch still serves the hand-over, and may never be rebuilt.
+        let is_running = !EpochFilePaths::new(&config.data).may_be_frozen();
         for kind in [DatabaseKind::Ledger, DatabaseKind::Witness] {
             if is_replaceable
                 && folder.is_damaged(kind)?
-                && (kind == DatabaseKind::Witness || host.scrubber.may_rebuild(view).await)
+                && (kind == DatabaseKind::Witness || is_running && host.scrubber.may_rebuild(view).await)
             {
                 folder.set_aside(kind)?;
             }

@@ -107,7 +107,7 @@ impl RevocationImporter {
                 Ok(has_changed) => has_changed,
                 // A server before version 0.3.0 submits its revocations to the next epoch's log instead.
                 Err(status) if status.code() == Code::Unimplemented => collector
-                    .put(source, Listing { is_complete: true, has_ended: true, ..Listing::default() }),
+                    .put(source, Listing { is_complete: !is_current, has_ended: true, ..Listing::default() }),
                 Err(status) => {
                     debug!(member = server.name, %status, "failed to fetch a member's certificate revocations");
                     false

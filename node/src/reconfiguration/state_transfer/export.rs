@@ -258,7 +258,8 @@ impl StateExporter {
 /// A member that lacks the epoch before its own says so once nobody will tell it any more: that epoch is given up, or
 /// the member has inherited all of it, and has lost its history since.
 fn unknown_until(inheritance: &StateImporter, has_given_up: bool) -> Option<Timestamp> {
-    (has_given_up || inheritance.are_complete()).then_some(inheritance.begins)
+    let is_under_repair = inheritance.history.verdicts_before(inheritance.epoch()).is_none();
+    (has_given_up || inheritance.are_complete() && !is_under_repair).then_some(inheritance.begins)
 }
 
 fn not_inherited() -> Status {

@@ -175,7 +175,7 @@ fn restore_tenure(
     files.check_markers()?;
     let (own, next) = (files.own(trust)?, files.next(trust)?);
     driver::end_epoch(tenure, files.successor(trust)?.as_ref(), next.as_ref());
-    if files.is_frozen() {
+    if files.may_be_frozen() {
         tenure.reach(EpochHandoverStage::Frozen);
     }
     if let Some(claims) = files.claims()? {
