@@ -12,14 +12,16 @@ imagePullSecrets: []
 # Required: a Secret with gateway.key, ca.crt and ca.key. It is mounted at /etc/fairpost-gateway/keys, and may have more
 # files: s3.credentials, or those that `config` names, such as {seal: {key: /etc/fairpost-gateway/keys/seal.key}}.
 secretName: ""
-# A Secret with ca.crt and ca.key of the CA that certifies recipients. Default: secretName.
+# A Secret with ca.crt and ca.key of the CA that certifies recipients. Default: secretName, which works only if that CA
+# is not restricted to the customers' domains, as the one from `fairpost-gateway init` is.
 pickupSecretName: ""
 # A Secret whose key "url" is postgres://…. Default: SQLite on the volume.
 databaseSecretName: ""
 # More than one requires databaseSecretName, and a bucket in config.files.
 replicas: 1
 
-# Required: the clusters by name, as in --set-file clusters.post.trust=cluster.trust. Each may have a `weight`.
+# Required: the clusters by name, as in --set-file clusters.post.trust=cluster.trust. Each may have a `weight`,
+# `operators` and `published_at`.
 clusters: {}
 # gateway.toml, without what the chart sets: listeners, clusters, and the paths of data, keys and CAs.
 config:

@@ -1,7 +1,8 @@
 {{- $clusters := list }}
 {{- range $name, $cluster := .Values.clusters }}
   {{- $weight := int64 (dig "weight" 1 $cluster) }}
-  {{- $clusters = append $clusters (dict "name" $name "trust" (printf "%s.trust" $name) "weight" $weight) }}
+  {{- $entry := dict "name" $name "trust" (printf "%s.trust" $name) "weight" $weight }}
+  {{- $clusters = append $clusters (merge $entry (pick $cluster "operators" "published_at")) }}
 {{- end }}
 {{- $own := dict
   "clusters" $clusters
