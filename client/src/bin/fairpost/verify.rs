@@ -230,8 +230,12 @@ impl VerifyArgs {
         };
         let part = self.sealed_part(evidence)?;
         self.output.as_deref().map(OutputPath::find).transpose()?;
-        let mut opened = Spool::new()?;
-        let (report, judgement) = judge(&proof, trust, part, &mut opened);
+        let mut opened = part.as_ref().map(|_| Spool::new()).transpose()?;
+        let (report, judgement) = match &mut opened {
+            Some(mail) => judge(&proof, trust, part, mail),
+            // A bare proof needs no temporary directory.
+            None => judge(&proof, trust, part, std::io::sink()),
+        };
         let judgement = match judgement {
             // A full disk says nothing of the proof.
             Err(verify::Error::Sealed(
@@ -250,7 +254,7 @@ impl VerifyArgs {
             let committed = self.committed_mail(evidence, &report.terms, annex)?;
             annex.is_decrypted = matches!(report.opening, ContentCheck::Shown { .. });
             let mail = match report.opening {
-                ContentCheck::Shown { .. } => Some(opened),
+                ContentCheck::Shown { .. } => opened,
                 ContentCheck::NotShown => committed,
                 ContentCheck::Fraud(_) => None,
             };

@@ -128,6 +128,7 @@ certificate-not-who =
 certificate-not-confirmer = dass das Zertifikat des bestätigenden Anbieters nicht widerrufen war
 certificate-not-owners = dass die Server und CAs verschiedene Eigentümer haben
 certificate-not-sent = dass die E-Mail abgeschickt wurde oder ankam
+certificate-not-arrived = dass die E-Mail im Postfach des Empfängers ankam
 certificate-not-why = wer die E-Mail zurückgezogen hat und warum: Das ist die Angabe des Anbieters
 certificate-not-opened =
     dass sich die versiegelte E-Mail zu diesem Inhalt geöffnet hätte: Die Offenlegung beweist nur, dass sich der

@@ -123,6 +123,8 @@ certificate-not-who = which person answered, or who held the signing key: a CA c
 certificate-not-confirmer = that the confirming provider's certificate had not been revoked
 certificate-not-owners = that the servers and CAs have different owners
 certificate-not-sent = that the mail was sent, or that it arrived
+# Unused, but providers' overrides may name it.
+certificate-not-arrived = that the mail arrived in the recipient's mailbox
 certificate-not-why = who withdrew the mail, and why: that is the provider's statement
 certificate-not-opened =
     that the sealed mail would have opened to this content: the opening proves only that the sender committed to it

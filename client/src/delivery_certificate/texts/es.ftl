@@ -123,6 +123,7 @@ certificate-not-who = qué persona respondió ni quién tenía la clave de firma
 certificate-not-confirmer = que el certificado del proveedor que confirma no estuviera revocado
 certificate-not-owners = que los servidores y las AC tengan propietarios distintos
 certificate-not-sent = que el correo se enviara o llegara
+certificate-not-arrived = que el correo llegara al buzón del destinatario
 certificate-not-why = quién retiró el correo y por qué: es una declaración del proveedor
 certificate-not-opened =
     que el correo sellado habría mostrado este contenido: la apertura solo prueba que el remitente se comprometió con él

@@ -124,6 +124,7 @@ certificate-not-who = quelle personne a répondu, ni qui détenait la clé de si
 certificate-not-confirmer = que le certificat du prestataire qui confirme n'était pas révoqué
 certificate-not-owners = que les serveurs et les AC ont des propriétaires distincts
 certificate-not-sent = que l'e-mail a été envoyé ou qu'il est arrivé
+certificate-not-arrived = que l'e-mail est arrivé dans la boîte du destinataire
 certificate-not-why = qui a retiré l'e-mail et pourquoi : c'est une déclaration du prestataire
 certificate-not-opened =
     que l'e-mail scellé aurait révélé ce contenu : l'ouverture prouve seulement que l'expéditeur s'y est engagé

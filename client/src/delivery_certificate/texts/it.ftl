@@ -126,6 +126,7 @@ certificate-not-who = quale persona abbia risposto o chi avesse la chiave di fir
 certificate-not-confirmer = che il certificato del fornitore che conferma non fosse revocato
 certificate-not-owners = che i server e le CA abbiano proprietari diversi
 certificate-not-sent = che l'e-mail sia stata spedita o sia arrivata
+certificate-not-arrived = che l'e-mail sia arrivata nella casella del destinatario
 certificate-not-why = chi abbia ritirato l'e-mail e perché: è una dichiarazione del fornitore
 certificate-not-opened =
     che l'e-mail sigillata, una volta aperta, avrebbe avuto questo contenuto: l'apertura prova solo che il mittente vi
