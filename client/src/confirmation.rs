@@ -65,7 +65,9 @@ pub enum Error {
     #[error("the sender and the recipient have the same CA")]
     SameCa,
     /// The confirmer's CA could have acted as a party.
-    #[error("the confirming provider's CA may also certify the sender or the recipient")]
+    #[error(
+        "the confirming provider's CA may also certify the sender or the recipient, or a domain of the sender's CA"
+    )]
     CoversParty,
 }
 
@@ -182,14 +184,18 @@ pub fn verify(
 ///
 /// # Errors
 ///
-/// Unless there are three different CAs, the sender's has name constraints, and the confirmer's covers neither party.
+/// Unless there are three different CAs, the sender's has name constraints, and the confirmer's covers neither party
+/// and has no domain of the sender's CA.
 pub fn check_roles(
     (sender, sender_ca): (&Address, &TrustedCa),
     (recipient, recipient_ca): (&Address, &TrustedCa),
     confirmer: &TrustedCa,
 ) -> Result<(), Error> {
+    // Two CAs for one domain may be one provider's, which has replaced the first to add a domain.
+    let is_senders = |name| sender_ca.domains.iter().flatten().any(|own| own == name);
+    let shares_domain = confirmer.domains.iter().flatten().any(is_senders);
     // A party's own CA covers that party, and an unconstrained one covers both.
-    if confirmer.covers(sender) || confirmer.covers(recipient) {
+    if shares_domain || confirmer.covers(sender) || confirmer.covers(recipient) {
         Err(Error::CoversParty)
     } else if sender_ca.domains.is_none() {
         Err(Error::SenderCaUnconstrained)

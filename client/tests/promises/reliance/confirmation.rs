@@ -139,3 +139,21 @@ fn hostile_confirmations_and_bundles_are_survived() {
             .memory(24, 2 << 20),
     ]);
 }
+
+#[test]
+fn a_replaced_ca_confirms_nothing_for_its_successor() {
+    let trusted = |domains: &[&str]| {
+        let folder = tempfile::tempdir().unwrap();
+        let domains: Vec<String> = domains.iter().map(ToString::to_string).collect();
+        ca::init_for_domains(folder.path(), "Post", &domains, fairpost::now()).unwrap();
+        let anchors = [Ca { folder: folder.path(), hsm: None }.anchor().unwrap()];
+        fairpost::identification::TrustedCa::new(&anchors[0], &anchors)
+    };
+    let [sender, recipient] =
+        ["anna@example.com", "ben@example.net"].map(|text| Address::parse(text).unwrap());
+    let (successor, pickup) = (trusted(&["example.org", "example.com"]), trusted(&["example.net"]));
+    let roles =
+        |domain| confirmation::check_roles((&sender, &successor), (&recipient, &pickup), &trusted(&[domain]));
+    assert!(matches!(roles("example.org"), Err(Error::CoversParty)));
+    assert!(roles("second.example").is_ok());
+}

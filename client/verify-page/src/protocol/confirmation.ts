@@ -54,6 +54,8 @@ export async function confirmationOf(
     const ca = trustedCa(await verifyChain(chain, view.anchors, ascii(address.content), leaf.time), view.anchors);
     ensure(recipient.keyId !== undefined, "the terms do not name the recipient's key");
     ensure(!covers(ca, sender.address) && !covers(ca, recipient.address), "its CA may also certify a party");
+    const sharesDomain = ca.domains?.some((name) => nro.identified.ca.domains?.includes(name));
+    ensure(!sharesDomain, "its CA and the sender's may certify the same domain");
     ensure(nro.identified.ca.domains !== undefined, "the sender's CA may certify any address");
     ensure(nro.identified.ca.key !== answer.identified.ca.key, "the sender and the recipient have the same CA");
     return { ca, time: payload.time };
