@@ -350,6 +350,15 @@ pub(super) struct Cluster {
     pub(super) stop: watch::Sender<bool>,
 }
 
+/// The members and the network refer to each other, which would keep their databases' files open.
+impl Drop for Cluster {
+    fn drop(&mut self) {
+        self.net.handles.lock().clear();
+        self.net.copies.lock().clear();
+        self.net.machines.lock().clear();
+    }
+}
+
 impl Cluster {
     pub(super) async fn start() -> Self {
         Self::of(World::new(), |_| {}).await
