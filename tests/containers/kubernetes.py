@@ -170,6 +170,8 @@ def check(runtime, directory):
     for pod in [*pods.values(), gateway]:
         pod.wait_for("readinessProbe")
 
+    assert "backup is stale for n2" in pods["n1"].execute(f"fairpostctl doctor {CONFIG}", codes=[2])
+    pods["n2"].execute(f"fairpostctl share copy {CONFIG} --for-operators")
     for name in ["n1", "n5"]:
         check_report(pods[name], f"fairpostctl doctor {CONFIG}", about_the_test=["disk"])
     check_report(gateway, "fairpost-gateway check", about_the_test=["recovery", "name"])
