@@ -173,7 +173,7 @@ impl HistoryReplicator {
             Ok(()) => {}
             // The epoch still retires only once a complete copy has been fetched.
             Err(_) if is_last && local.ledger.is_damaged() && self.check_room().is_ok() => {
-                drop(self.0.copied_last.lock().insert(epoch))
+                self.0.copied_last.lock().insert(epoch);
             }
             Err(error) => self
                 .warn_of(&error, "failed to archive the records of a previous cluster configuration (epoch)"),

@@ -32,7 +32,8 @@ impl Site {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn errors_at_the_start_delete_nothing() {
-    const FAULTS: [(&str, (&str, &str, &[&str])); 3] = [
+    type Injection = (&'static str, &'static str, &'static [&'static str]);
+    const FAULTS: [(&str, Injection); 3] = [
         ("Too many open files", ("EMFILE", "openat", &["MANIFEST"])),
         ("Cannot allocate memory", ("ENOMEM", "openat", &[".sst"])),
         ("Input/output error", ("EIO", "read,pread64", &[".sst", "MANIFEST"])),
