@@ -112,7 +112,14 @@ async fn serve(
     }
     complete(&config, &made)?;
     let host = SharedServerResources::open(config, manager, shown, started).await?;
-    Box::pin(Supervisor::new(host).run(stop)).await
+    match Box::pin(Supervisor::new(host).run(stop)).await {
+        // A read has met the damage before the scrub. Only a start can set that database aside.
+        Err(error) if store::damage::take_is_new() => {
+            tracing::error!(%error, "restarting to repair a damaged database");
+            Ok(StopReason::ReplaceDatabase)
+        }
+        ended => ended,
+    }
 }
 
 /// Describes all metrics, and sets the initial values of those that have one.

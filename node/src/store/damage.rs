@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tracing::{error, warn};
@@ -25,6 +26,7 @@ const SET_ASIDE: &str = "damaged";
 /// The reasons, by path. Like a database's lock, a finding belongs to its directory and outlives any handle.
 static KNOWN: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
 static LATEST: Mutex<Option<String>> = Mutex::new(None);
+static HAS_NEW_MARKER: AtomicBool = AtomicBool::new(false);
 
 /// Records `error` if it shows corruption.
 pub fn note(error: &Error) {
@@ -36,9 +38,17 @@ pub fn note(error: &Error) {
     }
     error!(path = %path.display(), reason, "found damage in a database");
     *LATEST.lock() = Some(format!("{}: {reason}", path.display()));
-    if let Err(error) = write_file(path, MARKER, reason) {
-        warn!(%error, "failed to record the damage on disk");
+    let is_new = exists(&path.join(MARKER)) == Ok(false);
+    match write_file(path, MARKER, reason) {
+        Ok(()) if is_new => HAS_NEW_MARKER.store(true, Ordering::Relaxed),
+        Ok(()) => {}
+        Err(error) => warn!(%error, "failed to record the damage on disk"),
     }
+}
+
+/// Whether damage was recorded since the last call that no earlier start knew of.
+pub fn take_is_new() -> bool {
+    HAS_NEW_MARKER.swap(false, Ordering::Relaxed)
 }
 
 /// Whether the next start will know that this database is damaged.

@@ -38,6 +38,12 @@ async fn start(world: &mut FaultCluster, node: usize) -> anyhow::Result<()> {
     eventually("a server that answers", async || world.status(node).await.map(drop)).await
 }
 
+async fn repaired(world: &FaultCluster) -> anyhow::Result<()> {
+    let is_intact =
+        async || world.cluster.ctl("storage status").await.ok().filter(|ended| ended.code == Some(0));
+    eventually("the repairs", is_intact).await.map(drop)
+}
+
 async fn strike(
     world: &mut FaultCluster,
     fault: Fault,
@@ -50,8 +56,15 @@ async fn strike(
             world.kill(victim)?;
             start(world, victim).await?;
             world.kill(victim)?;
+            // A ledger is rebuilt only while all other members answer.
+            if database == "ledger" {
+                world.network.set_all(Link::CLEAR);
+            }
             flip_bit(&world.cluster.data(victim).join(database), random.gen_range(0..200))?;
             start(world, victim).await?;
+            if database == "ledger" {
+                repaired(world).await?;
+            }
         }
         Fault::FailedStart => {
             let program = binary("fairpostd").display().to_string();
@@ -110,9 +123,7 @@ scenario!(mixed_faults_cost_no_proof, async {
             world.cluster.retired(node).await?;
         }
     }
-    let is_intact =
-        async || world.cluster.ctl("storage scrub").await.ok().filter(|ended| ended.code == Some(0));
-    eventually("the repairs", is_intact).await?;
+    repaired(&world).await?;
     world.cluster.replicated().await?;
     for node in 0..4 {
         let channel = world.cluster.channel(node)?;
