@@ -312,17 +312,24 @@ impl HistoryReplicator {
                 }
                 work.push((epoch, retention, erases));
             }
-            let dropping = background_work::spawn(move || {
-                work.into_iter().try_for_each(|(epoch, retention, erases)| {
-                    while let Some(dropped) = store.drop_due(epoch, retention, now)? {
+            let dropping = async {
+                for (epoch, retention, erases) in work {
+                    let step = || {
+                        let store = store.clone();
+                        background_work::spawn(move || match store.drop_due(epoch, retention, now) {
+                            Ok(None) if erases => store.erase_dropped(epoch).map(|()| None),
+                            dropped => dropped,
+                        })
+                    };
+                    while let Some(dropped) = step().await?? {
                         counter!("fairpost_evidence_dropped_total").increment(dropped);
                     }
-                    if erases { store.erase_dropped(epoch) } else { Ok(()) }
-                })
-            });
-            if let Ok(Err(error)) = dropping.await {
+                }
+                Ok::<_, Error>(())
+            };
+            if let Err(error) = dropping.await {
                 self.warn_of(
-                    &error.into(),
+                    &error,
                     "failed to delete senders' and recipients' signed evidence whose retention period has ended",
                 );
             }

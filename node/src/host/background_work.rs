@@ -4,8 +4,6 @@ use std::cell::Cell;
 use std::io;
 use std::time::{Duration, Instant};
 
-use tokio::sync::oneshot;
-
 /// Such a thread gets about 3 % of a core that an ordinary thread wants too, and all of an idle one.
 const NICENESS: i32 = 15;
 
@@ -24,6 +22,7 @@ pub(crate) fn is_current_thread() -> bool {
 }
 
 /// Starts `work` at once on a thread of low priority. A pooled thread could not get its priority back.
+/// A server that stops waits for `work`, so split a long job into steps.
 pub(crate) fn spawn<T, F>(work: F) -> impl Future<Output = io::Result<T>> + Send + use<T, F>
 where
     T: Send + 'static,
@@ -42,8 +41,7 @@ where
     T: Send + 'static,
     F: FnOnce() -> T + Send + 'static,
 {
-    let (done, result) = oneshot::channel();
-    let thread = std::thread::Builder::new().name("background".into()).spawn(move || {
+    let body = move || {
         IS_BACKGROUND.set(true);
         // Only on Linux is the priority that of one thread.
         if cfg!(target_os = "linux") {
@@ -51,12 +49,15 @@ where
             let own = rustix::process::getpriority_process(None).unwrap_or_default();
             let _ = rustix::process::setpriority_process(None, niceness.max(own));
         }
-        let _ = done.send(work());
+        work()
+    };
+    // The runtime's shutdown waits for its pool, and so for this thread. A process that exits while a thread is in
+    // RocksDB crashes, because the library's static objects are destroyed.
+    let joined = tokio::task::spawn_blocking(move || {
+        let thread = std::thread::Builder::new().name("background".into()).spawn(body)?;
+        thread.join().map_err(|_| io::Error::other("a background thread panicked"))
     });
-    async move {
-        thread?;
-        result.await.map_err(|_| io::Error::other("a background thread panicked"))
-    }
+    async move { joined.await? }
 }
 
 /// For each verdict during a step, background work rests for this multiple of the step's duration, up to a total
@@ -113,6 +114,8 @@ fn rest(step: Duration, verdicts: u64) -> Duration {
 
 #[cfg(test)]
 mod tests {
+    use std::sync::mpsc;
+
     use super::*;
 
     #[cfg(target_os = "linux")]
@@ -122,6 +125,23 @@ mod tests {
         let own = niceness();
         assert_eq!(spawn_for(SHORT_JOB, niceness).await.unwrap(), own.max(SHORT_NICENESS));
         assert_eq!(spawn(niceness).await.unwrap(), own.max(NICENESS));
+    }
+
+    #[test]
+    fn a_runtime_outlives_its_background_work() {
+        let runtime = tokio::runtime::Runtime::new().unwrap();
+        let ((begin, begun), (stop, stopped)) = (mpsc::channel(), mpsc::channel::<()>());
+        let (finish, finished) = mpsc::channel();
+        let work = move || {
+            begin.send(()).unwrap();
+            // The timeout is the right outcome: the runtime can't stop before this returns.
+            finish.send(stopped.recv_timeout(Duration::from_millis(500))).unwrap();
+        };
+        runtime.block_on(async { drop(spawn(work)) });
+        begun.recv().unwrap();
+        drop(runtime);
+        drop(stop);
+        assert_eq!(finished.recv().unwrap(), Err(mpsc::RecvTimeoutError::Timeout));
     }
 
     #[test]

@@ -185,8 +185,8 @@ mod tests {
         assert!(scanned < 1 << 20, "{scanned} bytes");
         let in_background = grown(&|key| {
             let db = db.clone();
-            let read =
-                crate::host::background_work::spawn_for(0, move || db.get(A, key.to_be_bytes()).unwrap());
+            let get = move || db.get(A, key.to_be_bytes()).unwrap();
+            let read = async { crate::host::background_work::spawn_for(0, get).await };
             tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(read).unwrap()
         });
         assert!(in_background < 1 << 20, "{in_background} bytes");
