@@ -9,13 +9,14 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use futures::future::{BoxFuture, FutureExt as _};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use hyper_util::rt::TokioIo;
 use rustls::{CertificateError, ClientConfig};
 use rustls_pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 use tonic::Status;
@@ -23,6 +24,7 @@ use tonic::codegen::http::Uri;
 use tonic::transport::{Channel, Endpoint};
 use tower::service_fn;
 
+use super::http_proxy::HttpProxy;
 use super::peer;
 
 /// Why a server address cannot be parsed.
@@ -45,7 +47,7 @@ pub struct Target {
     name: ServerName<'static>,
     host: String,
     port: u16,
-    uri: Uri,
+    pub(super) uri: Uri,
 }
 
 impl Target {
@@ -122,7 +124,7 @@ pub struct ChannelOptions {
 }
 
 /// The delay before the next address is tried in parallel (RFC 8305, section 5).
-const HEAD_START: Duration = Duration::from_millis(250);
+pub(super) const HEAD_START: Duration = Duration::from_millis(250);
 
 /// Whether the system gives up a connection on which nothing is acknowledged.
 const GIVES_UP: bool = cfg!(target_os = "linux");
@@ -178,7 +180,19 @@ pub enum ConnectError {
 
 /// A channel to `target`. It connects when it is first used, and again after a connection was lost; meanwhile calls
 /// fail with UNAVAILABLE, and [`connect_error`] finds out why. Must be called in a Tokio runtime.
+///
+/// If the direct connection fails or is slow, it tries the [proxy](HttpProxy) that the environment names.
 pub fn channel(target: &Target, config: Arc<ClientConfig>, options: ChannelOptions) -> Channel {
+    channel_through(HttpProxy::for_grpc(target), target, config, options)
+}
+
+/// Like [`channel()`], with this proxy or none, whatever the environment says.
+pub fn channel_through(
+    proxy: Option<HttpProxy>,
+    target: &Target,
+    config: Arc<ClientConfig>,
+    options: ChannelOptions,
+) -> Channel {
     // To tonic this is plain HTTP/2, as it does not see our TLS; to the server it is https.
     let mut endpoint = Endpoint::from(Uri::from_static("http://fairpost.invalid"))
         .origin(target.uri.clone())
@@ -190,18 +204,13 @@ pub fn channel(target: &Target, config: Arc<ClientConfig>, options: ChannelOptio
         endpoint = endpoint
             .http2_keep_alive_interval(interval)
             .keep_alive_timeout(options.keepalive_timeout)
-            .keep_alive_while_idle(options.keepalive_idle || !GIVES_UP);
+            .keep_alive_while_idle(options.keepalive_idle || !GIVES_UP || proxy.is_some());
     }
     let silence = options.keepalive.map(|interval| interval + options.keepalive_timeout);
     let (target, limit) = (target.clone(), options.connect_timeout);
     endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| {
-        let (target, config) = (target.clone(), Arc::clone(&config));
-        async move {
-            match timeout(limit, connect(&target, config, silence)).await {
-                Ok(connected) => connected.map(TokioIo::new),
-                Err(_elapsed) => Err(ConnectError::Timeout { target: target.to_string(), limit }),
-            }
-        }
+        let (target, config, proxy) = (target.clone(), Arc::clone(&config), proxy.clone());
+        async move { connect(&target, proxy, config, silence, limit).await.map(TokioIo::new) }
     }))
 }
 
@@ -219,12 +228,46 @@ pub fn connect_error(status: &Status) -> Option<&ConnectError> {
 
 async fn connect(
     target: &Target,
+    proxy: Option<HttpProxy>,
     config: Arc<ClientConfig>,
     silence: Option<Duration>,
+    limit: Duration,
 ) -> Result<TlsStream<TcpStream>, ConnectError> {
-    let socket = dial(target, silence)
-        .await
-        .map_err(|source| ConnectError::Tcp { target: target.to_string(), source })?;
+    let begun = Instant::now();
+    let attempt = |socket| {
+        async {
+            let connecting = shake_hands(target, Arc::clone(&config), socket);
+            let late = |_| Err(ConnectError::Timeout { target: target.to_string(), limit });
+            timeout(limit.saturating_sub(begun.elapsed()), connecting).await.unwrap_or_else(late)
+        }
+        .boxed()
+    };
+    let direct = attempt(dial(target, silence).boxed());
+    let Some(proxy) = &proxy else { return direct.await };
+    let connected = proxy.race(direct, attempt(proxy.tunnel(target).boxed())).await;
+    connected.map_err(|errors| match errors {
+        (Some(refused @ ConnectError::Refused { .. }), _) => refused,
+        (direct, tunnelled) => {
+            let cause = |error| match error {
+                ConnectError::Tcp { source, .. } => source,
+                other => io::Error::other(other),
+            };
+            let (direct, tunnelled) = (direct.map(cause), format!("through {proxy}: {}", cause(tunnelled)));
+            let source = match direct {
+                Some(direct) => io::Error::new(direct.kind(), format!("{direct}; {tunnelled}")),
+                None => io::Error::other(tunnelled),
+            };
+            ConnectError::Tcp { target: target.to_string(), source }
+        }
+    })
+}
+
+async fn shake_hands(
+    target: &Target,
+    config: Arc<ClientConfig>,
+    socket: BoxFuture<'_, io::Result<TcpStream>>,
+) -> Result<TlsStream<TcpStream>, ConnectError> {
+    let socket = socket.await.map_err(|source| ConnectError::Tcp { target: target.to_string(), source })?;
     let shaken = TlsConnector::from(config).connect(target.name.clone(), socket).await;
     shaken.map_err(|source| match refusal(&source) {
         Some(source) => ConnectError::Refused { target: target.to_string(), source },
@@ -233,7 +276,7 @@ async fn connect(
 }
 
 /// A TCP connection that ends when what was sent on it is not acknowledged within `silence`.
-async fn dial(target: &Target, silence: Option<Duration>) -> io::Result<TcpStream> {
+pub(super) async fn dial(target: &Target, silence: Option<Duration>) -> io::Result<TcpStream> {
     let socket = first_of(look_up(target).await?).await?;
     socket.set_nodelay(true)?;
     #[cfg(target_os = "linux")]

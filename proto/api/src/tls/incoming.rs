@@ -25,7 +25,9 @@ use super::concurrency::{ClientIpPrefix, ConcurrencyLimit, ConnectionCounts, Con
 use super::connection::Connection;
 use super::io_batching::BatchingStream;
 use super::load_shedding::{LoadShedder, SheddingStream};
+use super::log_throttle::LogThrottle;
 use super::peer::{Error, PeerCertificate};
+use super::proxy_protocol::{self, TrustedProxies};
 use super::task_yielding_reader::TaskYieldingReader;
 
 /// How long to wait when the system has no file or no memory for a connection: none of them tells when it has.
@@ -85,7 +87,7 @@ pub type IsKnownPeer = Arc<dyn Fn(&PeerCertificate) -> bool + Send + Sync>;
 /// Information about the client. A service gets it with `request.extensions().get::<ConnectInfo>()`.
 #[derive(Clone, Debug)]
 pub struct ConnectInfo {
-    /// The address that the connection comes from.
+    /// The address that the connection comes from, or that a trusted proxy reports.
     pub remote_addr: SocketAddr,
     /// The client's certificate, if it presented one. The client holds its TLS key, but the caller must still check
     /// that the identity in the binding is known and has signed it: [`PeerCertificate::speaks_for`].
@@ -127,7 +129,18 @@ impl Incoming {
         options: IncomingOptions,
         known: IsKnownPeer,
     ) -> Self {
-        Self::accepting(listeners.map(|listener| (listener, false)), config, options, known)
+        Self::behind_proxies(listeners, config, options, known, TrustedProxies::default())
+    }
+
+    /// As `of_listeners`, and accepts the PROXY protocol from `proxies`. All limits then apply to the clients' addresses.
+    pub fn behind_proxies(
+        listeners: impl Stream<Item = TcpListener> + Send + 'static,
+        config: Arc<ArcSwap<ServerConfig>>,
+        options: IncomingOptions,
+        known: IsKnownPeer,
+        proxies: TrustedProxies,
+    ) -> Self {
+        Self::accepting(listeners.map(|listener| (listener, false)), config, options, known, proxies)
     }
 
     /// As `knowing`, and also accepts connections from `former`, where it ignores the clients' certificates.
@@ -140,7 +153,7 @@ impl Incoming {
         known: IsKnownPeer,
     ) -> Self {
         let listeners = former.into_iter().map(|former| (former, true)).chain([(listener, false)]);
-        Self::accepting(stream::iter(listeners), config, options, known)
+        Self::accepting(stream::iter(listeners), config, options, known, TrustedProxies::default())
     }
 
     fn accepting(
@@ -148,6 +161,7 @@ impl Incoming {
         config: Arc<ArcSwap<ServerConfig>>,
         options: IncomingOptions,
         known: IsKnownPeer,
+        proxies: TrustedProxies,
     ) -> Self {
         let connections = ConnectionCounts {
             strangers: ConcurrencyLimit::new(options.max_connections_per_source, options.max_connections),
@@ -163,7 +177,8 @@ impl Incoming {
         let acceptor = Acceptor {
             sockets: sockets.boxed(),
             config,
-            seating: Seating { options, known, connections: connections.clone() },
+            seating: Seating { options, known, connections: connections.clone(), warnings: Arc::default() },
+            proxies,
             handshakes: JoinSet::new(),
             unfinished: VecDeque::new(),
         };
@@ -206,10 +221,28 @@ struct Acceptor {
     sockets: BoxStream<'static, Accepted>,
     config: Arc<ArcSwap<ServerConfig>>,
     seating: Seating,
+    proxies: TrustedProxies,
     /// Each in a task of its own, so that none waits for another.
-    handshakes: JoinSet<Option<TlsStream>>,
+    handshakes: JoinSet<Option<Progress>>,
     /// Oldest first. Some may have finished since.
     unfinished: VecDeque<(ClientIpPrefix, AbortHandle)>,
+}
+
+/// How far a new connection has come.
+enum Progress {
+    /// A trusted proxy has named the client, and TLS is next.
+    Identified {
+        socket: TcpStream,
+        client: SocketAddr,
+        is_former: bool,
+    },
+    Ready(Box<TlsStream>),
+}
+
+#[derive(Default)]
+struct Warnings {
+    connection_limit: LogThrottle,
+    proxy_header: LogThrottle,
 }
 
 /// Who may sit down.
@@ -218,6 +251,7 @@ struct Seating {
     options: IncomingOptions,
     known: IsKnownPeer,
     connections: ConnectionCounts,
+    warnings: Arc<Warnings>,
 }
 
 impl Seating {
@@ -229,6 +263,13 @@ impl Seating {
         };
         if seat.is_none() {
             self.connections.refused.fetch_add(1, Ordering::Relaxed);
+            if key.is_none() && self.warnings.connection_limit.is_due() {
+                tracing::warn!(
+                    %source,
+                    "refusing connections: limits.connections_per_source or limits.connections is reached. If this \
+                     source is a load balancer, have it send the PROXY protocol, and list it in proxy_protocol_from"
+                );
+            }
         }
         seat
     }
@@ -238,12 +279,15 @@ impl Acceptor {
     async fn next(&mut self) -> TlsStream {
         loop {
             tokio::select! {
-                Some(handshake) = self.handshakes.join_next() => {
-                    if let Ok(Some(stream)) = handshake {
-                        return stream;
+                Some(handshake) = self.handshakes.join_next() => match handshake {
+                    Ok(Some(Progress::Ready(stream))) => return *stream,
+                    Ok(Some(Progress::Identified { socket, client, is_former })) => {
+                        self.begin(socket, client, is_former);
                     }
-                }
+                    Ok(None) | Err(_) => {}
+                },
                 Some((accepted, is_former)) = self.sockets.next() => match accepted {
+                    Ok((socket, proxy)) if self.proxies.contains(proxy.ip()) => self.identify(socket, proxy, is_former),
                     Ok((socket, remote_addr)) => self.begin(socket, remote_addr, is_former),
                     Err(error) if of_one_connection(&error) => {}
                     Err(error) => {
@@ -255,15 +299,42 @@ impl Acceptor {
         }
     }
 
+    /// Asks a trusted proxy's connection for its client. It speaks for many, so no limit per source applies yet.
+    fn identify(&mut self, mut socket: TcpStream, proxy: SocketAddr, is_former: bool) {
+        let warnings = Arc::clone(&self.seating.warnings);
+        self.spawn(proxy, usize::MAX, async move {
+            let client = proxy_protocol::read_client(&mut socket).await.inspect_err(|error| {
+                if error.kind() == io::ErrorKind::InvalidData && warnings.proxy_header.is_due() {
+                    tracing::warn!(%proxy, %error, "refusing a load balancer's connection");
+                }
+            })?;
+            Ok(Progress::Identified { socket, client: client.unwrap_or(proxy), is_former })
+        });
+    }
+
     fn begin(&mut self, socket: TcpStream, remote_addr: SocketAddr, is_former: bool) {
+        let (config, seating) = (self.config.load_full(), self.seating.clone());
+        self.spawn(remote_addr, seating.options.max_handshakes_per_source, async move {
+            let stream = shake_hands(socket, remote_addr, is_former, config, seating).await?;
+            Ok(Progress::Ready(Box::new(stream)))
+        });
+    }
+
+    /// Runs a step of a new connection within the limits for handshakes.
+    fn spawn(
+        &mut self,
+        remote_addr: SocketAddr,
+        per_source: usize,
+        step: impl Future<Output = io::Result<Progress>> + Send + 'static,
+    ) {
         let source = ClientIpPrefix::from(remote_addr.ip());
-        self.make_room(source);
-        let (config, limit) = (self.config.load_full(), self.seating.options.handshake_timeout);
-        let (seating, under_way) = (self.seating.clone(), Handshake::new(&self.seating.connections));
+        self.make_room(source, per_source);
+        let (limit, under_way) =
+            (self.seating.options.handshake_timeout, Handshake::new(&self.seating.connections));
         let handshake = self.handshakes.spawn(async move {
             let _under_way = under_way;
-            match timeout(limit, shake_hands(socket, remote_addr, is_former, config, seating)).await {
-                Ok(Ok(stream)) => Some(stream),
+            match timeout(limit, step).await {
+                Ok(Ok(progress)) => Some(progress),
                 Ok(Err(error)) => {
                     tracing::debug!(%remote_addr, %error, "TLS handshake failed");
                     None
@@ -280,9 +351,8 @@ impl Acceptor {
     /// Ends the oldest handshake of the source, or of the busiest source, if there are too many.
     ///
     /// Who comes is known only at a handshake's end. So nobody is turned away before it: members would be too.
-    fn make_room(&mut self, source: ClientIpPrefix) {
-        let options = &self.seating.options;
-        let (each, all) = (options.max_handshakes_per_source.max(1), options.max_handshakes.max(1));
+    fn make_room(&mut self, source: ClientIpPrefix, per_source: usize) {
+        let (each, all) = (per_source.max(1), self.seating.options.max_handshakes.max(1));
         if self.unfinished.len() < each.min(all) {
             return;
         }
@@ -334,6 +404,9 @@ async fn shake_hands(
     let port = socket.local_addr()?.port();
     #[cfg(target_os = "linux")]
     rustix::net::sockopt::set_tcp_user_timeout(&socket, SILENCE)?;
+    if proxy_protocol::has_header(&socket).await? && seating.warnings.proxy_header.is_due() {
+        tracing::warn!(%remote_addr, "refusing the PROXY protocol from an address that is not in proxy_protocol_from");
+    }
     let stream = TlsAcceptor::from(config).accept(socket).await?;
     let presented = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
     let peer = presented

@@ -36,20 +36,27 @@ mod concurrency;
 mod config;
 mod connection;
 mod credentials;
+mod http_proxy;
 mod incoming;
 mod io_batching;
 mod load_shedding;
+mod log_throttle;
 mod peer;
+mod proxy_protocol;
 mod task_yielding_reader;
 
-pub use channel::{ChannelOptions, ConnectError, Target, TargetError, channel, connect_error};
+pub use channel::{
+    ChannelOptions, ConnectError, Target, TargetError, channel, channel_through, connect_error,
+};
 pub use concurrency::{ClientIpPrefix, ConcurrencyLimit, ConcurrencyPermit, ConnectionCounts};
 pub use config::{ExpectedPeer, client_config, server_config};
 pub use connection::{Connection, InFlightRequestGuard};
 pub use credentials::{Credentials, CredentialsError};
+pub use http_proxy::HttpProxy;
 pub use incoming::{ConnectInfo, Incoming, IncomingOptions, IsKnownPeer, TlsStream};
 pub use load_shedding::{EncodedGrpcError, LoadShedder};
 pub use peer::{Error, PeerCertificate};
+pub use proxy_protocol::TrustedProxies;
 
 // The names of version 0.1.0.
 #[doc(hidden)]

@@ -8,6 +8,8 @@
     reason = "a test stops at the first surprise"
 )]
 
+mod proxies;
+
 use std::sync::Arc;
 use std::time::Duration;
 

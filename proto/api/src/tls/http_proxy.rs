@@ -1,0 +1,135 @@
+//! Outgoing connections through an HTTP proxy (`CONNECT`). TLS runs inside the tunnel, so the proxy is not trusted.
+//!
+//! The proxy variables are often set for other programs, in networks where the proxy does not lead to the cluster. So
+//! the direct connection gets a head start, unless `FAIRPOST_PROXY_ONLY` is set (tests in `tests/pinned/proxies.rs`).
+
+use std::error::Error as _;
+use std::pin::pin;
+use std::{fmt, io};
+
+use futures::future::{Either, select};
+use hyper_util::client::legacy::connect::proxy::Tunnel;
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
+use hyper_util::rt::TokioIo;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tower::{ServiceExt as _, service_fn};
+
+use super::channel::{HEAD_START, Target, dial};
+
+/// The first of these that is set names the proxy.
+const PROXY: [&str; 4] = ["HTTPS_PROXY", "https_proxy", "ALL_PROXY", "all_proxy"];
+const EXCEPTIONS: [&str; 2] = ["NO_PROXY", "no_proxy"];
+const ONLY: &str = "FAIRPOST_PROXY_ONLY";
+
+/// The HTTP proxy for one server. It is displayed without its password.
+#[derive(Clone, Debug)]
+pub struct HttpProxy {
+    variable: &'static str,
+    /// `None` if the variable has no `http://` URL.
+    url: Option<Intercept>,
+    is_only_route: bool,
+}
+
+impl HttpProxy {
+    /// The proxy that `HTTPS_PROXY` or `ALL_PROXY` names, unless `NO_PROXY` lists `target`.
+    pub fn from_environment(target: &Target) -> Option<Self> {
+        Self::from_variables(target, |name| std::env::var(name).ok())
+    }
+
+    /// Like [`HttpProxy::from_environment`], with `variable` in place of the environment.
+    pub fn from_variables(target: &Target, variable: impl Fn(&str) -> Option<String>) -> Option<Self> {
+        Self::select(target, &PROXY, &EXCEPTIONS, variable)
+    }
+
+    /// For gRPC, whose own variables take precedence.
+    pub(super) fn for_grpc(target: &Target) -> Option<Self> {
+        let (proxy, exceptions) =
+            ([&["grpc_proxy"][..], &PROXY].concat(), [&["no_grpc_proxy"][..], &EXCEPTIONS].concat());
+        Self::select(target, &proxy, &exceptions, |name| std::env::var(name).ok())
+    }
+
+    fn select(
+        target: &Target,
+        proxy: &[&'static str],
+        exceptions: &[&'static str],
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Option<Self> {
+        let first = |names: &[&'static str]| {
+            let mut values = names.iter().filter_map(|name| Some((*name, variable(name)?.trim().to_owned())));
+            values.find(|(_, value)| !value.is_empty())
+        };
+        let ((variable, url), (_, exceptions)) = (first(proxy)?, first(exceptions).unwrap_or_default());
+        let find =
+            |exceptions: &str| Matcher::builder().all(&url).no(exceptions).build().intercept(&target.uri);
+        let url = find("");
+        // The matcher applies `*` to names only.
+        if exceptions == "*" || url.is_some() && find(&exceptions).is_none() {
+            return None;
+        }
+        Some(Self {
+            variable,
+            url: url.filter(|url| url.uri().scheme_str() == Some("http")),
+            is_only_route: first(&[ONLY]).is_some_and(|(_, value)| !matches!(&*value, "0" | "false")),
+        })
+    }
+
+    /// Opens a tunnel to `target`. If that has a name, the proxy resolves it.
+    pub async fn tunnel(&self, target: &Target) -> io::Result<TcpStream> {
+        let invalid = || io::Error::other("expected a URL such as http://proxy.example.org:3128");
+        let url = self.url.as_ref().ok_or_else(invalid)?;
+        let host = url.uri().host().unwrap_or_default().trim_matches(['[', ']']);
+        let address = Target::new(host, url.uri().port_u16().unwrap_or(80)).map_err(|_| invalid())?;
+        let connect = service_fn(move |_| {
+            let address = address.clone();
+            async move { dial(&address, None).await.map(TokioIo::new) }
+        });
+        let mut tunnel = Tunnel::new(url.uri().clone(), connect);
+        if let Some(credentials) = url.basic_auth() {
+            tunnel = tunnel.with_auth(credentials.clone());
+        }
+        tunnel.oneshot(target.uri.clone()).await.map(TokioIo::into_inner).map_err(|error| {
+            io::Error::other(match error.source() {
+                Some(cause) => format!("the proxy is unreachable: {cause}"),
+                None => format!("{error} (the proxy must allow CONNECT to port {})", target.port()),
+            })
+        })
+    }
+
+    /// Returns the connection that is ready first. Both futures should include the TLS handshake, because a firewall
+    /// may accept a TCP connection that it does not pass on.
+    ///
+    /// # Errors
+    ///
+    /// That of `direct`, if it was tried, and that of `tunnelled`.
+    pub async fn race<T, E>(
+        &self,
+        direct: impl Future<Output = Result<T, E>>,
+        tunnelled: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, (Option<E>, E)> {
+        let (mut direct, mut tunnelled) = (pin!(direct), pin!(tunnelled));
+        if self.is_only_route {
+            return tunnelled.await.map_err(|error| (None, error));
+        }
+        let direct = match timeout(HEAD_START, &mut direct).await {
+            Ok(result) => result,
+            Err(_elapsed) => match select(direct, &mut tunnelled).await {
+                Either::Left((result, _)) => result,
+                Either::Right((Ok(connection), _)) => return Ok(connection),
+                Either::Right((Err(error), direct)) => {
+                    return direct.await.map_err(|direct| (Some(direct), error));
+                }
+            },
+        };
+        match direct {
+            Ok(connection) => Ok(connection),
+            Err(direct) => tunnelled.await.map_err(|error| (Some(direct), error)),
+        }
+    }
+}
+
+impl fmt::Display for HttpProxy {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the proxy in {}", self.variable)
+    }
+}
