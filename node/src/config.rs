@@ -13,7 +13,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use fairpost_api::container_environment;
+use fairpost_api::tls::TrustedProxies;
 use fairpost_proto::armor;
+use fairpost_proto::ids::KeyId;
 use figment::Figment;
 use figment::providers::{Env, Format, Toml};
 use serde::de::{self, DeserializeOwned};
@@ -87,6 +89,12 @@ pub struct Config {
     /// The addresses of the member's retired servers. Clients with old trust files are served there as well.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub former_listen: Vec<SocketAddr>,
+    /// The load balancers, as IP addresses or networks, that may report a client's address with the PROXY protocol.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub proxy_protocol_from: Vec<String>,
+    /// The key IDs of the auditors that may read personal data here, as backups and audits do.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub evidence_readers: Vec<String>,
     /// Where it serves metrics, probes and the status page over plain HTTP. `None` disables this listener.
     #[serde(default)]
     pub metrics_listen: Option<SocketAddr>,
@@ -311,6 +319,11 @@ impl Limits {
     }
 }
 
+/// Parses a key ID as the commands print it.
+pub fn parse_key_id(text: &str) -> Option<KeyId> {
+    KeyId::from_slice(&hex::decode(text).ok()?)
+}
+
 fn default_data() -> PathBuf {
     "data".into()
 }
@@ -399,7 +412,16 @@ impl Config {
         toml::to_string_pretty(self)
     }
 
+    pub(crate) fn trusted_proxies(&self) -> Result<TrustedProxies, String> {
+        TrustedProxies::parse(&self.proxy_protocol_from)
+            .map_err(|problem| format!("proxy_protocol_from: {problem}"))
+    }
+
     fn check(&self) -> Result<(), String> {
+        self.trusted_proxies()?;
+        if let Some(reader) = self.evidence_readers.iter().find(|reader| parse_key_id(reader).is_none()) {
+            return Err(format!("evidence_readers: {reader:?} is not a key ID of 64 hexadecimal digits"));
+        }
         let is_remote = |address: &SocketAddr| !address.ip().is_loopback();
         if let Some(address) = self.metrics_listen.filter(is_remote).filter(|_| !self.metrics_remote) {
             return Err(format!(
@@ -544,6 +566,8 @@ mod tests {
         let node = "name = 'n1'\nlisten = '127.0.0.1:1'\n";
         for (more, words) in [
             ("[raft]\nheartbeat_millis = 400", ["400", "600"]),
+            ("proxy_protocol_from = ['lb.example']", ["proxy_protocol_from", "lb.example"]),
+            ("evidence_readers = ['backup.pub']", ["evidence_readers", "key ID"]),
             ("metrics_listen = '0.0.0.0:2'", ["metrics_listen", "loopback"]),
             ("[telemetry]\notlp = '192.0.2.1:4317'", ["telemetry.otlp is 192.0.2.1:4317", "loopback"]),
             ("[telemetry]\ntrace_one_in = 0", ["telemetry.trace_one_in is 0", "1 or more"]),

@@ -174,6 +174,8 @@ impl Settings {
             .collect();
         let unset = [
             ("metrics_listen", config.metrics_listen.is_none()),
+            ("evidence_readers", config.evidence_readers.is_empty()),
+            ("proxy_protocol_from", config.proxy_protocol_from.is_empty()),
             ("passphrase", config.passphrase.is_none()),
             ("share_escrow", config.share_escrow.is_none()),
             ("telemetry.otlp", config.telemetry.otlp.is_none()),

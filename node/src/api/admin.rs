@@ -20,7 +20,7 @@ use tracing::{info, warn};
 use zeroize::Zeroizing;
 
 use super::admission::Admission;
-use super::auth::Authenticator;
+use super::auth::{Authenticator, Reads};
 use super::error::GrpcResult;
 use super::{alarms, error, feature_level, misbehavior, revocation};
 use crate::consensus::LeaderTransferError;
@@ -46,18 +46,20 @@ pub struct AdminService {
 #[tonic::async_trait]
 impl Admin for AdminService {
     async fn get_node_status(&self, request: Request<GetNodeStatusRequest>) -> GrpcResult<NodeStatus> {
-        self.gate.operator(&request)?;
+        self.gate.reader(&request, Reads::Status)?;
         let status = self.own.status().map_err(error::internal)?;
         Ok(Response::new(status))
     }
 
     async fn get_metrics(&self, request: Request<GetMetricsRequest>) -> GrpcResult<Metrics> {
-        self.gate.operator(&request)?;
+        self.gate.reader(&request, Reads::Status)?;
         Ok(Response::new(Metrics { prometheus: self.metrics.render() }))
     }
 
     async fn get_blames(&self, request: Request<GetBlamesRequest>) -> GrpcResult<Blames> {
-        self.gate.operator(&request)?;
+        // With a member's name, the response includes what that member sent.
+        let reads = if request.get_ref().member.is_empty() { Reads::Status } else { Reads::PersonalData };
+        self.gate.reader(&request, reads)?;
         let GetBlamesRequest { member } = request.into_inner();
         let view = &self.own.contact.view;
         let only = if member.is_empty() { None } else { Some(misbehavior::member(view, &member)?) };
@@ -74,7 +76,7 @@ impl Admin for AdminService {
     }
 
     async fn get_refusals(&self, request: Request<GetRefusalsRequest>) -> GrpcResult<Refusals> {
-        self.gate.operator(&request)?;
+        self.gate.reader(&request, Reads::PersonalData)?;
         let refusals = self.own.contact.witness.refusals();
         Ok(Response::new(Refusals { refusals: refusals.iter().map(misbehavior::refusal).collect() }))
     }
@@ -192,7 +194,7 @@ impl Admin for AdminService {
         &self,
         request: Request<ListRevocationsRequest>,
     ) -> GrpcResult<ListRevocationsResponse> {
-        self.gate.operator(&request)?;
+        self.gate.reader(&request, Reads::PersonalData)?;
         let revocations = self.own.contact.ledger.revocations().map_err(error::internal)?;
         Ok(Response::new(ListRevocationsResponse { revocations }))
     }

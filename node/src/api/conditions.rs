@@ -4,7 +4,7 @@ use fairpost_api::v1::conditions_server::Conditions;
 use fairpost_api::v1::{GetConditionsRequest, NodeConditions};
 use tonic::{Request, Response};
 
-use super::auth::Authenticator;
+use super::auth::{Authenticator, Reads};
 use super::error::GrpcResult;
 use crate::telemetry::LocalStatus;
 
@@ -16,7 +16,7 @@ pub struct ConditionsService {
 #[tonic::async_trait]
 impl Conditions for ConditionsService {
     async fn get_conditions(&self, request: Request<GetConditionsRequest>) -> GrpcResult<NodeConditions> {
-        self.gate.operator(&request)?;
+        self.gate.reader(&request, Reads::Status)?;
         Ok(Response::new(self.own.node_conditions()))
     }
 }

@@ -18,7 +18,7 @@ use tracing::info;
 
 use super::audit::export::{self, PIECE};
 use super::audit::past_epochs::PastEpochLogExport;
-use super::auth::Authenticator;
+use super::auth::{Authenticator, Reads};
 use super::error::{self, GrpcResult};
 use crate::history_replication;
 use crate::host::fair_semaphore::off_thread;
@@ -44,12 +44,12 @@ impl HistoryService {
         Self { gate, history, exports: ConcurrencyLimit::new(EXPORTS.0, EXPORTS.1), halted }
     }
 
-    /// Personal data goes to the newest view's members and operators only.
+    /// Personal data goes to the newest view's members, operators and evidence readers only.
     fn enter<T>(
         &self,
         request: &Request<T>,
     ) -> Result<(KeyId, fairpost_api::tls::ConcurrencyPermit<KeyId>), Status> {
-        let caller = Authenticator::new(self.history.trust().view()).caller(request)?;
+        let caller = self.gate.for_view(self.history.trust().view()).reader(request, Reads::PersonalData)?;
         let place = self.exports.take(caller);
         Ok((caller, place.ok_or_else(|| error::overloaded("too many concurrent exports", RETRY))?))
     }
@@ -58,7 +58,7 @@ impl HistoryService {
 #[tonic::async_trait]
 impl History for HistoryService {
     async fn get_holdings(&self, request: Request<GetHoldingsRequest>) -> GrpcResult<Holdings> {
-        self.gate.operator(&request)?;
+        self.gate.reader(&request, Reads::Status)?;
         Ok(Response::new(self.history.holdings()))
     }
 

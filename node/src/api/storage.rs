@@ -5,7 +5,7 @@ use fairpost_api::v1::{GetStorageStatusRequest, StartScrubRequest, StartScrubRes
 use fairpost_proto::ids::KeyId;
 use tonic::{Request, Response};
 
-use super::auth::Authenticator;
+use super::auth::{Authenticator, Reads};
 use super::error::GrpcResult;
 use crate::scrub::Scrubber;
 
@@ -30,7 +30,7 @@ impl Storage for StorageService {
         &self,
         request: Request<GetStorageStatusRequest>,
     ) -> GrpcResult<StorageStatus> {
-        self.gate.operator(&request)?;
+        self.gate.reader(&request, Reads::Status)?;
         Ok(Response::new(self.scrubber.status()))
     }
 }

@@ -1,4 +1,4 @@
-//! Authenticates callers: maps a TLS client certificate to a member or operator of the view.
+//! Authenticates callers: maps a TLS client certificate to a member, operator or auditor of the view.
 //!
 //! # Relies on
 //!
@@ -9,6 +9,9 @@
 //! A certificate is accepted for a member or operator only if that identity key signed its binding:
 //! [`Authenticator::member`], [`Authenticator::operator`], [`Authenticator::caller`],
 //! [`Authenticator::operator_alone`].
+//!
+//! An auditor changes nothing, and reads personal data only with the consent of this server's owner:
+//! [`Authenticator::auditor`] (test `an_auditor_key_only_reads`).
 
 use std::sync::Arc;
 
@@ -24,21 +27,55 @@ use tonic::{Request, Status};
 
 /// Identifies members and operators by their TLS client certificates.
 #[derive(Clone)]
-pub struct Authenticator(Arc<ArcSwap<Roster>>);
+pub struct Authenticator {
+    roster: Arc<ArcSwap<Roster>>,
+    /// The auditors that may read personal data.
+    evidence_readers: Arc<[KeyId]>,
+}
+
+/// What a call that changes nothing reveals.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Reads {
+    Status,
+    /// Addresses, or signed messages and certificates that can contain them.
+    PersonalData,
+}
 
 struct Roster {
     members: Vec<(KeyId, VerifyingKey)>,
     operators: Vec<(KeyId, VerifyingKey)>,
+    auditors: Vec<(KeyId, VerifyingKey)>,
     named_in: String,
 }
 
 impl Roster {
-    fn new(members: &[Member], operators: &[VerifyingKey], named_in: String) -> Arc<ArcSwap<Self>> {
-        Arc::new(ArcSwap::from_pointee(Self {
+    fn new(members: &[Member], operators: &[VerifyingKey], named_in: String) -> Self {
+        Self {
             members: members.iter().map(|member| (member.key_id(), member.identity)).collect(),
             operators: operators.iter().map(|key| (cert_chain::key_id(key), *key)).collect(),
+            auditors: Vec::new(),
             named_in,
-        }))
+        }
+    }
+
+    fn of_view(members: &[Member], view: &View) -> Self {
+        let config = view.constitution();
+        let mut roster = Self::new(members, &config.operators, format!("epoch {}", view.epoch()));
+        // A key that has another role too keeps that role's rights.
+        let auditors = config.auditors.iter().map(|key| (cert_chain::key_id(key), *key));
+        roster.auditors = auditors
+            .filter(|(id, _)| roster.operator(*id).is_none() && roster.member(*id).is_none())
+            .collect();
+        roster
+    }
+
+    fn auditor(&self, found: KeyId) -> Option<VerifyingKey> {
+        self.auditors.iter().find(|(key, _)| *key == found).map(|(_, identity)| *identity)
+    }
+
+    /// What to add to a refusal of this key.
+    fn hint(&self, key: KeyId) -> &'static str {
+        if self.auditor(key).is_some() { ": it is an auditor's key, which is read-only" } else { "" }
     }
 
     fn member(&self, found: KeyId) -> Option<(u16, VerifyingKey)> {
@@ -53,57 +90,72 @@ impl Roster {
 
 impl Authenticator {
     pub fn new(view: &View) -> Self {
-        let operators = &view.constitution().operators;
-        Self(Roster::new(view.members(), operators, format!("epoch {}", view.epoch())))
+        Self::of(Roster::of_view(view.members(), view))
+    }
+
+    fn of(roster: Roster) -> Self {
+        Self { roster: Arc::new(ArcSwap::from_pointee(roster)), evidence_readers: Arc::default() }
+    }
+
+    /// Lets the auditors with these key IDs read personal data.
+    pub fn with_evidence_readers(self, readers: &[String]) -> Self {
+        Self {
+            evidence_readers: readers.iter().filter_map(|id| crate::config::parse_key_id(id)).collect(),
+            ..self
+        }
+    }
+
+    /// A separate authenticator for `view`, with the same evidence readers.
+    pub fn for_view(&self, view: &View) -> Self {
+        Self { evidence_readers: Arc::clone(&self.evidence_readers), ..Self::new(view) }
     }
 
     /// Authenticates the members and operators that a cluster proposal names, before any view exists.
     pub fn of_proposal(proposal: &Proposal) -> Self {
-        Self(Roster::new(proposal.members(), &proposal.draft().operators, "the cluster proposal".into()))
+        Self::of(Roster::new(proposal.members(), &proposal.draft().operators, "the cluster proposal".into()))
     }
 
     /// Authenticates callers during a reconfiguration: the next epoch's members, and both old and new operators.
     pub fn of_change(view: &View, next: &Proposal) -> Self {
         let before = &view.constitution().operators;
         let operators = [&before[..], &next.draft().operators[..]].concat();
-        Self(Roster::new(next.members(), &operators, "the reconfiguration".into()))
+        Self::of(Roster::new(next.members(), &operators, "the reconfiguration".into()))
     }
 
-    /// Makes this authenticator and its clones accept only `members` and the operators of the `newest` view.
+    /// Makes this authenticator and its clones accept only `members` and the other keys of the `newest` view.
     pub fn admit(&self, members: &[Member], newest: &View) {
-        let roster =
-            Roster::new(members, &newest.constitution().operators, format!("epoch {}", newest.epoch()));
-        self.0.store(roster.load_full());
+        self.roster.store(Arc::new(Roster::of_view(members, newest)));
     }
 
     /// Requires the caller to be a member, and returns its index.
     pub fn member<T>(&self, request: &Request<T>) -> Result<u16, Status> {
         let certificate = certificate(request)?;
         let key = certificate.identity_key_id();
-        let (index, identity) = self.0.load().member(key).ok_or_else(|| {
+        let (index, identity) = self.roster.load().member(key).ok_or_else(|| {
             refuse(format!(
                 "only members may call this method, and {key} is not a member in {}",
-                self.0.load().named_in
+                self.roster.load().named_in
             ))
         })?;
         certificate.speaks_for(&identity).map_err(|error| refuse(error.to_string()))?;
         Ok(index)
     }
 
-    /// Requires the caller to be an operator or a member. Works before the request body is read.
+    /// Requires the caller to be an operator, a member or an auditor. Works before the request body is read.
     pub fn known(&self, extensions: &http::Extensions) -> Result<(), Status> {
         let mut request = Request::new(());
         if let Some(info) = extensions.get::<ConnectInfo>() {
             request.extensions_mut().insert(info.clone());
         }
-        self.operator(&request).map(|_| ())
+        self.reader(&request, Reads::Status).map(|_| ())
     }
 
-    /// Whether this is the certificate of a member or an operator.
+    /// Whether this is the certificate of a member, an operator or an auditor.
     pub fn knows(&self, certificate: &PeerCertificate) -> bool {
         let key = certificate.identity_key_id();
-        let member = self.0.load().member(key).map(|(_, identity)| identity);
-        let known = member.or_else(|| self.0.load().operator(key));
+        let member = self.roster.load().member(key).map(|(_, identity)| identity);
+        let known =
+            member.or_else(|| self.roster.load().operator(key)).or_else(|| self.roster.load().auditor(key));
         known.is_some_and(|identity| certificate.speaks_for(&identity).is_ok())
     }
 
@@ -111,10 +163,11 @@ impl Authenticator {
     pub fn operator_alone<T>(&self, request: &Request<T>) -> Result<KeyId, Status> {
         let certificate = certificate(request)?;
         let key = certificate.identity_key_id();
-        let operator = self.0.load().operator(key).ok_or_else(|| {
+        let operator = self.roster.load().operator(key).ok_or_else(|| {
             refuse(format!(
-                "only operators may call this method, and {key} is not an operator in {}",
-                self.0.load().named_in
+                "only operators may call this method, and {key} is not an operator in {}{}",
+                self.roster.load().named_in,
+                self.roster.load().hint(key)
             ))
         })?;
         certificate.speaks_for(&operator).map_err(|error| refuse(error.to_string()))?;
@@ -124,7 +177,7 @@ impl Authenticator {
     /// Requires the caller to be an operator, or the member with index `own`.
     pub fn operator_or<T>(&self, request: &Request<T>, own: u16) -> Result<(), Status> {
         let key = certificate(request)?.identity_key_id();
-        match self.0.load().member(key) {
+        match self.roster.load().member(key) {
             Some((index, _)) if index == own => self.member(request).map(|_| ()),
             _ => self.operator_alone(request).map(|_| ()),
         }
@@ -134,14 +187,15 @@ impl Authenticator {
     pub fn operator<T>(&self, request: &Request<T>) -> Result<Option<u16>, Status> {
         let certificate = certificate(request)?;
         let key = certificate.identity_key_id();
-        match self.0.load().operator(key) {
+        match self.roster.load().operator(key) {
             Some(operator) => {
                 certificate.speaks_for(&operator).map_err(|error| refuse(error.to_string())).map(|()| None)
             }
-            None if self.0.load().member(key).is_some() => self.member(request).map(Some),
+            None if self.roster.load().member(key).is_some() => self.member(request).map(Some),
             None => Err(refuse(format!(
-                "only operators and members may call this method, and {key} is neither in {}",
-                self.0.load().named_in
+                "only operators and members may call this method, and {key} is neither in {}{}",
+                self.roster.load().named_in,
+                self.roster.load().hint(key)
             ))),
         }
     }
@@ -150,6 +204,25 @@ impl Authenticator {
     pub fn caller<T>(&self, request: &Request<T>) -> Result<KeyId, Status> {
         self.operator(request)?;
         Ok(certificate(request)?.identity_key_id())
+    }
+
+    /// Like `caller`, but also admits an auditor that may read this.
+    pub fn reader<T>(&self, request: &Request<T>, reads: Reads) -> Result<KeyId, Status> {
+        self.auditor(request, reads)?.map_or_else(|| self.caller(request), Ok)
+    }
+
+    /// The caller's key if it is an auditor, and an error if that auditor may not read this.
+    pub fn auditor<T>(&self, request: &Request<T>, reads: Reads) -> Result<Option<KeyId>, Status> {
+        let certificate = certificate(request)?;
+        let key = certificate.identity_key_id();
+        let Some(auditor) = self.roster.load().auditor(key) else { return Ok(None) };
+        certificate.speaks_for(&auditor).map_err(|error| refuse(error.to_string()))?;
+        if reads == Reads::PersonalData && !self.evidence_readers.contains(&key) {
+            return Err(Status::permission_denied(format!(
+                "this auditor may not read addresses: fairpostd.toml needs evidence_readers = [\"{key}\"]"
+            )));
+        }
+        Ok(Some(key))
     }
 }
 

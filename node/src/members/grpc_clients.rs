@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
 use fairpost_api::tls::{
-    ChannelOptions, Credentials, ExpectedPeer, Target, TargetError, channel, client_config,
+    ChannelOptions, Credentials, ExpectedPeer, Target, TargetError, channel_through, client_config,
 };
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::conditions_client::ConditionsClient;
@@ -234,7 +234,7 @@ pub(crate) fn connect(member: &cluster_config::Member, credentials: &Credentials
         // to, and for a snapshot for as long as it goes on.
         request_timeout: None,
     };
-    Ok(channel(&target, config, options))
+    Ok(channel_through(None, &target, config, options))
 }
 
 pub(crate) fn consensus_client(channel: Channel) -> ConsensusClient<Channel> {

@@ -100,7 +100,7 @@ pub(super) async fn run(
     });
 
     let gate = Authenticator::of_proposal(&proposal);
-    let incoming = incoming(futures::stream::iter([listener]), &credentials, &config.limits, &gate)?;
+    let incoming = incoming(futures::stream::iter([listener]), &credentials, config, &gate)?;
     let arrivals = InFlightRequestLimiter::new(Admission::new(&config.limits), gate.clone(), &config.limits);
     let (_, health) = crate::telemetry::health::reporter().await;
     let router = server(&config.limits)

@@ -28,16 +28,17 @@ const RESETS: usize = 256;
 pub(super) fn incoming(
     listeners: impl futures::Stream<Item = tokio::net::TcpListener> + Send + 'static,
     credentials: &Credentials,
-    limits: &Limits,
+    config: &Config,
     gate: &Authenticator,
 ) -> Result<Incoming, Error> {
     let tls = server_config(credentials).map_err(|error| Error::Tls(error.to_string()))?;
     let (tls, gate) = (Arc::new(ArcSwap::new(tls)), gate.clone());
-    Ok(Incoming::of_listeners(
+    Ok(Incoming::behind_proxies(
         listeners,
         tls,
-        incoming_options(limits),
+        incoming_options(&config.limits),
         Arc::new(move |peer| gate.knows(peer)),
+        config.trusted_proxies().map_err(Error::Fatal)?,
     ))
 }
 

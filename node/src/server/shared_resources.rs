@@ -105,7 +105,8 @@ impl SharedServerResources {
         };
         let credentials = load_credentials(&config.tls, &config.name, &identity.verifying_key())?;
         let listener = bind(config.listen)?;
-        let (gate, memory) = (Authenticator::new(trust.view()), MemoryBudget::default());
+        let gate = Authenticator::new(trust.view()).with_evidence_readers(&config.evidence_readers);
+        let memory = MemoryBudget::default();
         let (learns, newest) = watch::channel(Arc::new(trust));
         let conditions = Conditions::default();
         let history = history_replication::HistoryReplicator::open(history_replication::Options {
@@ -176,7 +177,7 @@ impl SharedServerResources {
             self.unserved.take().ok_or_else(|| Error::Fatal("the gRPC server is already running".into()))?;
         let limits = &self.config().limits;
         let incoming =
-            incoming(UnboundedReceiverStream::new(listeners), &self.credentials, limits, &self.gate)?;
+            incoming(UnboundedReceiverStream::new(listeners), &self.credentials, self.config(), &self.gate)?;
         let arrivals = InFlightRequestLimiter::new(Arc::clone(&self.admission), self.gate.clone(), limits);
         tasks.spawn(self.tls.clone().reload_on_hangup());
         tasks.spawn(crate::api::metrics::sample(

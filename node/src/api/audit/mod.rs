@@ -2,8 +2,8 @@
 //!
 //! # Guarantees
 //!
-//! - Only operators may call it, not members ([`Authenticator::operator_alone`]): the parties' addresses are personal
-//!   data.
+//! - Only operators and [auditors](Authenticator::auditor) may call it, not members: the parties' addresses are
+//!   personal data.
 //! - Every export of the log and every look-up of addresses is logged by this server.
 //! - The cost of a call is bounded: a response scans a limited number of leaves, a stream reads only as fast as its
 //!   client, and each operator has a concurrency limit ([`ConcurrencyLimit`]). All reads run on background threads.
@@ -31,7 +31,7 @@ use tokio::time::timeout;
 use tonic::{Request, Response, Status};
 use tracing::{info, warn};
 
-use super::auth::Authenticator;
+use super::auth::{Authenticator, Reads};
 use super::epoch_routing::{EpochRoutingTable, named_epoch};
 use super::error::{self, GrpcResult};
 use crate::history_replication;
@@ -82,9 +82,11 @@ impl AuditService {
     fn enter<T>(
         &self,
         request: &Request<T>,
+        reads: Reads,
         places: &Arc<ConcurrencyLimit<KeyId>>,
     ) -> Result<(KeyId, ConcurrencyPermit<KeyId>), Status> {
-        let operator = self.gate.operator_alone(request)?;
+        let operator =
+            self.gate.auditor(request, reads)?.map_or_else(|| self.gate.operator_alone(request), Ok)?;
         let full = || error::overloaded("too many concurrent audit requests", RETRY);
         Ok((operator, places.take(operator).ok_or_else(full)?))
     }
@@ -93,7 +95,8 @@ impl AuditService {
 #[tonic::async_trait]
 impl Audit for AuditService {
     async fn get_exchange(&self, request: Request<GetExchangeRequest>) -> GrpcResult<ExchangeDetails> {
-        let (operator, place) = self.enter(&request, &self.calls)?;
+        let reads = if request.get_ref().addresses { Reads::PersonalData } else { Reads::Status };
+        let (operator, place) = self.enter(&request, reads, &self.calls)?;
         let GetExchangeRequest { exchange, addresses } = request.into_inner();
         let exchange = wire_format::exchange(&exchange)?;
         if addresses {
@@ -108,7 +111,7 @@ impl Audit for AuditService {
         &self,
         request: Request<ListExchangesRequest>,
     ) -> GrpcResult<ListExchangesResponse> {
-        let (_, place) = self.enter(&request, &self.calls)?;
+        let (_, place) = self.enter(&request, Reads::Status, &self.calls)?;
         let source = self.engines.of(&request)?.audit.clone();
         let asked = mail_list::ListQuery::parse(&request.into_inner())?;
         let reading = off_thread(place, move || mail_list::page(&source, &asked));
@@ -121,7 +124,7 @@ impl Audit for AuditService {
         &self,
         request: Request<ExportEvidenceRequest>,
     ) -> GrpcResult<Self::ExportEvidenceStream> {
-        let (operator, place) = self.enter(&request, &self.exports)?;
+        let (operator, place) = self.enter(&request, Reads::PersonalData, &self.exports)?;
         let (epoch, asked) = (named_epoch(request.metadata().as_ref())?, *request.get_ref());
         info!(%operator, epoch, from = asked.from_index, after = asked.after_sequence, "an operator is exporting the \
             evidence log");

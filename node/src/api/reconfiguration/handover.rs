@@ -15,6 +15,7 @@ use prost::Message as _;
 use tonic::{Request, Response, Status};
 
 use super::{ReconfigurationService, malformed, not_now, off};
+use crate::api::auth::Reads;
 use crate::api::epoch_routing::GrpcServicesOfEpoch;
 use crate::api::error::{self, GrpcResult};
 use crate::config::Config;
@@ -77,7 +78,7 @@ fn of_file(share: Option<KeyShareFile>, config: &Config, is_locked: bool) -> Old
 #[tonic::async_trait]
 impl Handover for ReconfigurationService {
     async fn list_revoked(&self, request: Request<ListRevokedRequest>) -> GrpcResult<ListRevokedResponse> {
-        self.gate.operator(&request)?;
+        self.gate.reader(&request, Reads::Status)?;
         let ListRevokedRequest { epoch, only_inherited, known } = request.into_inner();
         let Some(engine) = self.engines.get(epoch) else {
             return Ok(Response::new(ListRevokedResponse::default()));
@@ -105,7 +106,7 @@ impl Handover for ReconfigurationService {
         &self,
         request: Request<GetRevocationsRequest>,
     ) -> GrpcResult<GetRevocationsResponse> {
-        self.gate.operator(&request)?;
+        self.gate.reader(&request, Reads::PersonalData)?;
         let GetRevocationsRequest { epoch, certificates } = request.into_inner();
         let certificates = certificates.iter().map(|it| Digest::from_slice(it)).collect::<Option<Vec<_>>>();
         let certificates = (certificates.filter(|all| all.len() <= collector::BATCH))

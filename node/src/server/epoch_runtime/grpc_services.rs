@@ -86,7 +86,7 @@ pub(super) fn start(
     };
     tasks.spawn(spacing.run(tasks.halted()));
 
-    let gate = Authenticator::new(&contact.view);
+    let gate = host.gate.for_view(&contact.view);
     let exchange = MailRequestService::new(
         contact.clone(),
         Arc::clone(&host.admission),
