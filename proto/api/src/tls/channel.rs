@@ -214,6 +214,19 @@ pub fn channel_through(
     }))
 }
 
+/// Connects as a [`channel()`] does, and returns the certificate (DER) that `config` has accepted.
+pub async fn server_certificate(
+    target: &Target,
+    config: Arc<ClientConfig>,
+    limit: Duration,
+) -> Result<Vec<u8>, ConnectError> {
+    let stream = Box::pin(connect(target, HttpProxy::for_grpc(target), config, None, limit)).await?;
+    let shown = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let missing =
+        || ConnectError::Tls { target: target.to_string(), source: io::ErrorKind::InvalidData.into() };
+    shown.map(|certificate| certificate.to_vec()).ok_or_else(missing)
+}
+
 /// Why the channel could not connect, if that is what `status` is about.
 pub fn connect_error(status: &Status) -> Option<&ConnectError> {
     let mut error = status.source();
