@@ -9,12 +9,13 @@ use ed25519_dalek::{SigningKey, VerifyingKey};
 use fairpost::certificates::CertificateBundle;
 use fairpost::file_import;
 use fairpost::identification::TrustedCa;
+use fairpost_node::config::parse_key_id;
 use fairpost_node::keys::atomic_file;
 use fairpost_proto::armor;
 use fairpost_proto::bootstrap_proposal::{self, Proposal, ProposedClusterConfig};
 use fairpost_proto::cert_chain::{Anchor, key_id};
 use fairpost_proto::cluster_config::Parameters;
-use fairpost_proto::ids::Digest;
+use fairpost_proto::ids::{Digest, KeyId};
 use fairpost_proto::proposal_approval::{self, ApprovedProposal};
 
 use crate::init;
@@ -171,7 +172,7 @@ pub fn describe(approved: &ApprovedProposal) -> String {
     let approvers: Vec<_> = approved.approvers().collect();
     for operator in &draft.operators {
         let key = key_id(operator);
-        line("operator", format!("{key}{}", if approvers.contains(&key) { "  has approved" } else { "" }));
+        line("operator", format!("{key}  {}", approval_state(approvers.contains(&key))));
     }
     let (found, needed) = (approvers.len(), draft.agreeing);
     line(
@@ -197,7 +198,30 @@ pub fn describe(approved: &ApprovedProposal) -> String {
              retention {retention}, feature level {feature_level}"
         ),
     );
+    if let Some(warning) = lost_key_warning(draft) {
+        line("warning", warning);
+    }
     text
+}
+
+pub(crate) const fn approval_state(has_approved: bool) -> &'static str {
+    if has_approved { "has approved" } else { "has not approved" }
+}
+
+/// A warning if every operator has to approve.
+pub fn lost_key_warning(draft: &ProposedClusterConfig) -> Option<String> {
+    let operators = draft.operators.len() as u64;
+    (operators > 0 && draft.agreeing >= operators).then(|| {
+        format!(
+            "{operators} of {operators} operators must approve: if one operator key is lost, the cluster can never \
+             be reconfigured or recovered. Have more operators than --agreeing, such as 2 of 3"
+        )
+    })
+}
+
+/// Takes a key ID, or the path of a public key.
+pub fn read_key_id(given: &str) -> Result<KeyId, Error> {
+    parse_key_id(given).map_or_else(|| Ok(key_id(&read_public_key(Path::new(given))?)), Ok)
 }
 
 /// Reads an Ed25519 public key: SubjectPublicKeyInfo in PEM (RFC 8410), as `openssl pkey -pubout` writes it.

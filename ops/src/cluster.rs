@@ -9,7 +9,7 @@ use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::audit_client::AuditClient;
 use fairpost_api::v1::cluster_client::ClusterClient;
 use fairpost_api::v1::history_client::HistoryClient;
-use fairpost_api::v1::{GetNodeRequest, GetTrustRequest};
+use fairpost_api::v1::{GetNodeRequest, GetRefusalsRequest, GetTrustRequest};
 use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::trust::{self, Trust};
 use futures::future::join_all;
@@ -117,6 +117,11 @@ impl Cluster {
     /// The idle timeout of an open stream. It allows for a chunk being read while the previous one is written.
     pub(crate) fn silence(&self) -> Duration {
         self.patience.max(Duration::from_secs(10)).saturating_mul(3)
+    }
+
+    /// Fails if the members refuse personal data to this key, which must not look like an outage.
+    pub async fn check_evidence_access(&self) -> Result<(), OperatorKeyRejected> {
+        self.each(async |mut admin| admin.get_refusals(GetRefusalsRequest {}).await).await.map(drop)
     }
 
     /// Makes one call to the admin service of every member, concurrently.

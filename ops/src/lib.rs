@@ -57,5 +57,6 @@ pub mod settings;
 pub mod status;
 pub mod storage;
 pub mod support_bundle;
+pub mod system_service;
 mod table;
 pub mod upgrade;

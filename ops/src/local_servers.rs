@@ -2,12 +2,14 @@
 //! systemd unit uses, and commands find the [directories](directory_layout) of later epochs from there.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use fairpost_node::config::Config;
 use fairpost_node::reconfiguration::epoch_files::EpochFilePaths;
 use fairpost_node::reconfiguration::{directory_layout, joining};
 
-use crate::settings::Error;
+use crate::cluster::Cluster;
+use crate::settings::{self, Error};
 
 /// A server's stage in its lifecycle.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -75,4 +77,16 @@ pub fn serving(config: &Path) -> Result<Vec<PathBuf>, Error> {
 /// As [`running`].
 pub fn newest(config: &Path) -> Result<PathBuf, Error> {
     Ok(serving(config)?.pop().unwrap_or_else(|| config.to_owned()))
+}
+
+/// The configuration of the server's newest epoch, and that epoch's cluster as the server calls it.
+///
+/// # Errors
+///
+/// If the server's files can't be read.
+pub fn as_member(config: &Path, patience: Duration) -> Result<(Config, Cluster), Error> {
+    let config = Config::load_from_outside(&newest(config)?)?;
+    let cluster = Cluster::open(&config.trust, &config.identity, patience)?;
+    let trust = settings::own_trust(&config)?;
+    Ok((config, Cluster { trust, ..cluster }))
 }

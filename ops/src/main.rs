@@ -14,6 +14,7 @@ const VERBS: &[Entry] = &[
     verb::<commands::init::Init>("init"),
     verb::<commands::node::Node>("node"),
     verb::<commands::operator::OperatorKeyCommand>("operator"),
+    verb::<commands::auditor::AuditorKeyCommand>("auditor"),
     verb::<commands::proposal::ClusterProposalCommand>("proposal"),
     verb::<commands::key::ClusterKeyCommand>("key"),
     verb::<commands::ca::Ca>("ca"),
@@ -44,7 +45,7 @@ const VERBS: &[Entry] = &[
 /// The headings of `--help`, and the subcommands under each. A heading needs several words: scripts that parse the
 /// help take a single word for the end of `Commands:`.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Bootstrap a cluster", &["init", "node", "operator", "proposal", "key", "ca"]),
+    ("Bootstrap a cluster", &["init", "node", "operator", "auditor", "proposal", "key", "ca"]),
     (
         "Monitor and troubleshoot",
         &["status", "health", "alarm", "doctor", "storage", "config", "debug", "refusals", "bench"],

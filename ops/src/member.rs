@@ -264,6 +264,18 @@ async fn can_spare(cluster: &Cluster, name: &str) -> Result<(), Error> {
     }
 }
 
+/// A warning if the cluster has no quorum without this member, or if that can't be ruled out.
+pub async fn quorum_warning(cluster: &Cluster, name: &str) -> Option<String> {
+    let report = status::report(cluster).await.ok()?;
+    let (left, needed) = (left_without(name, &report.nodes), report.quorum.quorum);
+    (left < needed).then(|| {
+        format!(
+            "without {name}, only {left} members are known to be ready to sign, but the quorum is {needed}: no new \
+             mail can be opened until enough of them are back"
+        )
+    })
+}
+
 /// How many others a verdict can count on. One that is drained still signs, and may be stopped at any time.
 fn left_without(name: &str, nodes: &[MemberStatus]) -> usize {
     MemberStatus::count_connected(nodes.iter().filter(|node| node.name != name))

@@ -69,6 +69,8 @@ pub struct InitOptions {
     pub listen: Option<SocketAddr>,
     /// The directory for the files that the server writes itself, if different from `folder`; it need not exist.
     pub state: Option<PathBuf>,
+    /// The key IDs of the auditors that may read personal data on this server.
+    pub evidence_readers: Vec<String>,
 }
 
 /// How a new server joins an existing cluster.
@@ -110,7 +112,7 @@ pub fn init_joining(options: &InitOptions, joins: &JoinMode, now: Timestamp) -> 
 }
 
 fn make(options: &InitOptions, joins: Option<&JoinMode>, now: Timestamp) -> Result<Member, Error> {
-    let InitOptions { folder, name, address, listen, state } = options;
+    let InitOptions { folder, name, address, listen, state, evidence_readers } = options;
     // As members and clients will read it.
     let _reachable: Target =
         address.parse().map_err(|source| Error::Address { address: address.clone(), source })?;
@@ -143,7 +145,16 @@ fn make(options: &InitOptions, joins: Option<&JoinMode>, now: Timestamp) -> Resu
     };
     let joins = joins.map(FilesForJoiningCluster::read).transpose()?;
     let mut files = CreatedFiles::in_empty(folder)?;
-    let new = NewServerSettings { name, address, listen, metrics, names: &[host], own: Some(own), joins };
+    let new = NewServerSettings {
+        name,
+        address,
+        listen,
+        metrics,
+        names: &[host],
+        own: Some(own),
+        joins,
+        evidence_readers,
+    };
     let member = write(&mut files, folder, &new, now)?;
     files.keep();
     Ok(member)
@@ -162,6 +173,7 @@ pub(crate) struct NewServerSettings<'a> {
     pub(crate) own: Option<ServerPaths>,
     /// The state of the cluster that it joins, if any.
     pub(crate) joins: Option<FilesForJoiningCluster>,
+    pub(crate) evidence_readers: &'a [String],
 }
 
 /// What a joining server has from the epoch before the change.
@@ -290,6 +302,8 @@ struct Configuration<'a> {
     share: Option<&'a Path>,
     #[serde(skip_serializing_if = "Option::is_none")]
     data: Option<&'a Path>,
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    evidence_readers: &'a [String],
     #[serde(skip_serializing_if = "Option::is_none")]
     joins: Option<config::ClusterJoinFiles>,
 }
@@ -307,6 +321,7 @@ fn configuration(
         trust: own.map(|own| own.trust.as_path()),
         share: own.and_then(|own| own.share.as_deref()),
         data: own.and_then(|own| own.data.as_deref()),
+        evidence_readers: new.evidence_readers,
         joins,
     };
     let text = toml::to_string(&values)
@@ -344,6 +359,7 @@ mod tests {
             address: "athens.example.org:7401".into(),
             listen: None,
             state: None,
+            evidence_readers: Vec::new(),
         };
         let member = init(&options, fairpost::now()).unwrap();
         let card = std::fs::read_to_string(node.join(CARD)).unwrap();

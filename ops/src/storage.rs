@@ -7,7 +7,7 @@ use std::{fs, io};
 use fairpost_api::v1::storage_client::StorageClient;
 use fairpost_api::v1::{GetStorageStatusRequest, StartScrubRequest, StorageStatus};
 use fairpost_node::config::Config;
-use fairpost_node::store::{self, DatabaseKind, PastEpochStore};
+use fairpost_node::store::{self, DatabaseKind, PastEpochStore, damage};
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::ids::Timestamp;
 use futures::future::join_all;
@@ -19,6 +19,7 @@ use tonic::{Code, Response, Status};
 use crate::backup::{self, take_folder};
 use crate::cluster::{Cluster, OperatorKeyRejected};
 use crate::doctor::{Finding, Severity};
+use crate::local_servers::as_member;
 use crate::misbehavior::printable;
 use crate::status::explain;
 use crate::{local_servers, settings};
@@ -176,12 +177,20 @@ pub async fn scrub_local(config: &Path, patience: Duration) -> Vec<MemberStorage
     }
 }
 
-/// The configuration of the server's newest epoch, and that epoch's cluster as the server calls it.
-fn as_member(config: &Path, patience: Duration) -> Result<(Config, Cluster), settings::Error> {
-    let config = Config::load_from_outside(&local_servers::newest(config)?)?;
-    let cluster = Cluster::open(&config.trust, &config.identity, patience)?;
-    let trust = settings::own_trust(&config)?;
-    Ok((config, Cluster { trust, ..cluster }))
+/// Where the server with this configuration keeps its files in the current epoch.
+///
+/// # Errors
+///
+/// If the configuration can't be read.
+pub fn paths(config: &Path) -> Result<[(&'static str, PathBuf); 4], settings::Error> {
+    let first = Config::load_from_outside(config)?;
+    let Config { share, trust, data, .. } = Config::load_from_outside(&local_servers::newest(config)?)?;
+    Ok([
+        ("share", share),
+        ("trust", trust),
+        ("databases", data),
+        ("history", PastEpochStore::path(&first.data)),
+    ])
 }
 
 /// The databases that the other members can supply again. The witness database is not one of them.
@@ -207,6 +216,8 @@ pub enum RebuildError {
     Rejected(#[from] OperatorKeyRejected),
     #[error("cannot delete {path}: {source}")]
     Delete { path: PathBuf, source: io::Error },
+    #[error("cannot rename {path}: {source}")]
+    Rename { path: PathBuf, source: io::Error },
     #[error("{0}; nothing was changed")]
     Unsafe(String),
 }
@@ -235,7 +246,8 @@ pub async fn rebuild(plan: &Rebuild<'_>) -> Result<Vec<PathBuf>, RebuildError> {
         // The server merges back all that is readable, so this needs no other member.
         Rebuildable::History => {
             let data = Config::load_from_outside(plan.config).map_err(settings::Error::from)?.data;
-            return Ok(vec![PastEpochStore::set_all_aside(&data)?]);
+            let aside = PastEpochStore::path(&data).exists().then(|| PastEpochStore::set_all_aside(&data));
+            return Ok(aside.transpose()?.into_iter().collect());
         }
     };
     if !plan.force {
@@ -248,6 +260,26 @@ pub async fn rebuild(plan: &Rebuild<'_>) -> Result<Vec<PathBuf>, RebuildError> {
         }
     }
     Ok(copies)
+}
+
+/// Renames the damaged parts of a stopped server's history, so that it no longer waits for their records. Returns
+/// their new paths.
+///
+/// # Errors
+///
+/// If the server is running.
+pub fn abandon_history(config: &Path) -> Result<Vec<PathBuf>, RebuildError> {
+    let (newest, cluster) = as_member(config, Duration::ZERO)?;
+    let _lock = take_folder(&newest, &cluster.trust)?;
+    let data = Config::load_from_outside(config).map_err(settings::Error::from)?.data;
+    let copies = damage::copies_in(&data)?.into_iter().filter(|(name, _)| name.starts_with("history"));
+    let rename = |(_, path): (String, PathBuf)| {
+        let mut kept = path.clone().into_os_string();
+        kept.push(format!(".abandoned-{}", crate::operator::now().seconds()));
+        fs::rename(&path, &kept).map_err(|source| RebuildError::Rename { path, source })?;
+        Ok(kept.into())
+    };
+    copies.map(rename).collect()
 }
 
 async fn check_others(cluster: &Cluster, own: &str) -> Result<(), RebuildError> {

@@ -17,7 +17,7 @@ secretName: ""
 # cluster's trust file. Keep it in every upgrade.
 proposal: ""
 joins: ""
-# Further keys of fairpostd.toml, such as {raft: {heartbeat_millis: 300}}.
+# Further keys of fairpostd.toml, such as {evidence_readers: [KEY_ID], raft: {heartbeat_millis: 300}}.
 config: {}
 # An empty filter is the program's default.
 log: {filter: "", format: json}

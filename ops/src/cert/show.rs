@@ -4,18 +4,15 @@
 //! signed the certificate's key. A library that can't check this uses the certificate, verified here, as its only root.
 
 use std::io;
-use std::net::{TcpStream, ToSocketAddrs as _};
 use std::path::Path;
-use std::sync::{Arc, mpsc};
-use std::thread;
 use std::time::Duration;
 
-use fairpost_api::tls::{CredentialsError, ExpectedPeer, Target, TargetError, client_config};
+use fairpost_api::tls::{
+    ConnectError, CredentialsError, ExpectedPeer, Target, TargetError, client_config, server_certificate,
+};
 use fairpost_node::config::Config;
 use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::{armor, tls_key_binding};
-use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, ClientConnection};
 
 use crate::settings;
 
@@ -70,27 +67,28 @@ pub enum ShowError {
 /// # Errors
 ///
 /// [`ShowError::Silent`] after `patience` at the latest.
-pub fn ask(view: &View, name: &str, patience: Duration) -> Result<String, ShowError> {
+pub async fn ask(view: &View, name: &str, patience: Duration) -> Result<String, ShowError> {
     let member = named(view, name)?;
     let target: Target =
         member.address.parse().map_err(|source| ShowError::Address { name: name.to_owned(), source })?;
     let config =
         client_config(ExpectedPeer::Identity(member.identity), None).map_err(CredentialsError::Key)?;
-    let (answer, answered) = mpsc::channel();
-    let address = target.to_string();
-    // To look a name up can't be broken off. Nobody waits for this thread when the time is over.
-    thread::spawn(move || {
-        let _ = answer.send(shake_hands(&target, config, patience));
-    });
-    let silent = |problem| ShowError::Silent { name: name.to_owned(), address: address.clone(), problem };
-    match answered.recv_timeout(patience) {
-        Ok(Ok(certificate)) => Ok(armor::encode("CERTIFICATE", &certificate)),
-        Ok(Err(error)) if error.kind() == io::ErrorKind::InvalidData => {
-            Err(ShowError::Other { name: name.to_owned(), address, problem: error.to_string() })
+    let (name, address) = (name.to_owned(), target.to_string());
+    let certificate = server_certificate(&target, config, patience).await.map_err(|error| match error {
+        ConnectError::Refused { source, .. } => {
+            ShowError::Other { name, address, problem: source.to_string() }
         }
-        Ok(Err(error)) => Err(silent(error.to_string())),
-        Err(_late) => Err(silent(format!("no answer within {patience:?}"))),
-    }
+        ConnectError::Tls { source, .. } if source.kind() == io::ErrorKind::InvalidData => {
+            ShowError::Other { name, address, problem: source.to_string() }
+        }
+        ConnectError::Tcp { source, .. } | ConnectError::Tls { source, .. } => {
+            ShowError::Silent { name, address, problem: source.to_string() }
+        }
+        ConnectError::Timeout { .. } => {
+            ShowError::Silent { name, address, problem: format!("no answer within {patience:?}") }
+        }
+    })?;
+    Ok(armor::encode("CERTIFICATE", &certificate))
 }
 
 /// Reads the certificate (PEM) of the local node with this configuration, and verifies it against the node's trust
@@ -118,30 +116,4 @@ fn named<'v>(view: &'v View, name: &str) -> Result<&'v Member, ShowError> {
         name: name.to_owned(),
         members: members.iter().map(|member| member.name.clone()).collect(),
     })
-}
-
-/// Performs a TLS handshake and returns the server's certificate (DER). The handshake proves that the server has the
-/// private key, and `config` verifies its identity.
-fn shake_hands(target: &Target, config: Arc<ClientConfig>, patience: Duration) -> io::Result<Vec<u8>> {
-    let name = ServerName::try_from(target.host().to_owned()).map_err(io::Error::other)?;
-    let mut socket = connect(target, patience)?;
-    socket.set_read_timeout(Some(patience))?;
-    socket.set_write_timeout(Some(patience))?;
-    let mut connection = ClientConnection::new(config, name).map_err(io::Error::other)?;
-    while connection.is_handshaking() {
-        connection.complete_io(&mut socket)?;
-    }
-    let shown = connection.peer_certificates().and_then(<[_]>::first);
-    shown.map(|certificate| certificate.to_vec()).ok_or_else(|| io::ErrorKind::InvalidData.into())
-}
-
-fn connect(target: &Target, patience: Duration) -> io::Result<TcpStream> {
-    let mut failure = io::Error::new(io::ErrorKind::NotFound, "the server's host name does not resolve");
-    for address in (target.host(), target.port()).to_socket_addrs()? {
-        match TcpStream::connect_timeout(&address, patience) {
-            Ok(socket) => return Ok(socket),
-            Err(error) => failure = error,
-        }
-    }
-    Err(failure)
 }

@@ -55,7 +55,7 @@ pub(crate) struct ClusterFileArgs {
     /// The cluster's trust file, which lists its members and public keys [env: FAIRPOSTCTL_CLUSTER].
     #[arg(long, value_name = "FILE")]
     pub(crate) cluster: Option<PathBuf>,
-    /// The operator's private key file [env: FAIRPOSTCTL_OPERATOR].
+    /// The operator's private key file, or an auditor's for commands that only read [env: FAIRPOSTCTL_OPERATOR].
     #[arg(long, value_name = "FILE")]
     pub(crate) operator: Option<PathBuf>,
 }

@@ -59,6 +59,10 @@ pub(crate) fn tell(problem: impl Display) {
     let _ = writeln!(io::stderr(), "fairpostctl: {problem}");
 }
 
+pub(crate) fn warn(risk: impl Display) {
+    tell(format_args!("warning: {risk}"));
+}
+
 /// A progress bar on standard error, drawn only if that is a terminal.
 pub(crate) struct ProgressBar {
     shows: bool,

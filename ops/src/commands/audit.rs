@@ -62,6 +62,9 @@ impl RunCommand for Audit {
                 ExitError::usage("specify an operator key with --operator, or exported logs with --evidence")
             })?;
             let cluster = files.open(Duration::from_secs(self.timeout))?;
+            if !cluster.view().constitution().auditors.is_empty() {
+                block_on(cluster.check_evidence_access())??;
+            }
             let folder = LogDirectory::new(self.keep.as_deref())
                 .map_err(|error| anyhow!("can't create a directory for the logs: {error}"))?;
             (fetched(&cluster, &folder, self.epoch)?, Some(folder))

@@ -27,6 +27,9 @@ pub(crate) enum TrustedCaCommand {
         proposing: ReconfigurationArgs,
         /// The CA's certificate.
         certificate: PathBuf,
+        /// The certificate of a CA to add in the same change.
+        #[arg(long, value_name = "FILE")]
+        with: Option<PathBuf>,
     },
 }
 
@@ -34,9 +37,8 @@ impl RunCommand for TrustedCaCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Add { proposing, certificate } => proposing.propose(&ConfigEdit::AddAuthority(certificate)),
-            Self::Remove { proposing, certificate } => {
-                proposing.propose(&ConfigEdit::RemoveAuthority(certificate))
-            }
+            Self::Remove { proposing, certificate, with } => proposing
+                .propose_with(ConfigEdit::RemoveAuthority(certificate), with.map(ConfigEdit::AddAuthority)),
         }
     }
 }

@@ -132,8 +132,7 @@ impl RunCommand for Cert {
             Self::Revoke { files, only_approve, parts } => revoke(&files, only_approve, &parts),
             Self::Revocations { cluster, output } => {
                 let cluster = cluster.open()?;
-                // A key that is no operator's is not a temporary failure.
-                block_on(status::probe(&cluster))??;
+                block_on(cluster.check_evidence_access())??;
                 let found = block_on(revocation::fetch(&cluster, Default::default()))?
                     .map_err(|error| ExitError::new(TEMPORARY_FAILURE, error))?;
                 output.show(&RevocationReport::new(&cluster, &found), RevocationReport::table)?;
@@ -144,7 +143,7 @@ impl RunCommand for Cert {
                     (Some(config), ..) => cert::of_node(&config),
                     (None, Some(cluster), Some(node)) => {
                         let trust = block_on(newest_trust(settings::read_trust(&cluster)?, DEFAULT_TIMEOUT))?;
-                        cert::ask(trust.view(), &node, Duration::from_secs(timeout))
+                        block_on(cert::ask(trust.view(), &node, Duration::from_secs(timeout)))?
                     }
                     _ => return Err(ExitError::usage("specify --cluster and a member, or --config").into()),
                 };

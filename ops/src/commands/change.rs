@@ -10,7 +10,8 @@ use clap::{Args, Parser};
 use fairpost_node::keys::atomic_file;
 use fairpost_ops::operator::{self, OperatorCredentials};
 use fairpost_ops::reconfiguration::{
-    self, ApplyError, ApplyOptions, ConfigEdit, FaultAndApprovalThresholds, Options, ReconfigurationSummary,
+    self, ApplyError, ApplyOptions, ConfigEdit, FaultAndApprovalThresholds, Options, ReconfigurationResult,
+    ReconfigurationSummary,
 };
 use fairpost_ops::{cluster, evidence, settings};
 use fairpost_proto::armor;
@@ -20,8 +21,10 @@ use fairpost_proto::trust::Trust;
 
 use crate::RunCommand;
 use crate::cli::{
-    ClusterFileArgs, DEFAULT_TIMEOUT, ERROR, ExitError, OutputArgs, TEMPORARY_FAILURE, USAGE, block_on, print,
+    ClusterFileArgs, DEFAULT_TIMEOUT, ERROR, ExitError, OutputArgs, TEMPORARY_FAILURE, USAGE, block_on,
+    print, warn,
 };
+use crate::commands::health;
 
 /// Reconfigure the cluster: its members, parameters or key shares. The cluster keeps its key and id, and all proofs
 /// remain valid.
@@ -94,9 +97,10 @@ pub(crate) enum ReconfigurationCommand {
     #[command(
         after_help = "Example:\n  fairpostctl change apply --cluster cluster.trust --operator ada.key \
         cluster.change\n\n\
-        The new members and a quorum of the current ones must be running. The cluster stays available throughout. \
+        All members of the new configuration must be running. The cluster stays available throughout. \
         The command waits until the remaining members store enough copies of past epochs. If interrupted, rerun it \
-        to resume. Exit codes: 0 done, 1 it can't be applied, 64 wrong usage, 75 waiting for a server."
+        to resume. Exit codes: 0 done, 1 it can't be applied, 2 applied but not healthy within --wait, \
+        64 wrong usage, 75 waiting for a server."
     )]
     Apply {
         #[command(flatten)]
@@ -113,8 +117,13 @@ pub(crate) enum ReconfigurationCommand {
         /// How long to wait for servers, in seconds.
         #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..=86_400))]
         timeout: u64,
-        /// The change file.
-        file: PathBuf,
+        /// Afterwards, wait up to this many seconds until the cluster is healthy, so that departed members can be shut
+        /// down.
+        #[arg(long, value_name = "SECONDS", conflicts_with = "dry_run", value_parser = clap::value_parser!(u64).range(1..=86_400))]
+        wait: Option<u64>,
+        /// The change file, or several copies of it with different approvals.
+        #[arg(value_name = "FILE", required = true)]
+        copies: Vec<PathBuf>,
     },
     /// Replace your trust file with the cluster's newest one, after verifying that it has the same cluster key.
     #[command(after_help = "Example:\n  fairpostctl change fetch --cluster cluster.trust\n\n\
@@ -144,6 +153,12 @@ pub(crate) enum ReconfigurationCommand {
 pub(crate) struct ReconfigurationArgs {
     #[command(flatten)]
     files: ClusterFileArgs,
+    /// Also replace this member with the server that has this card, for example because it is down.
+    #[arg(long, value_name = "NAME=CARD", value_parser = replacement)]
+    replace_member: Vec<ConfigEdit>,
+    /// Also remove this member, for example because it is down.
+    #[arg(long, value_name = "NAME")]
+    remove_member: Vec<String>,
     /// Number of Byzantine servers to tolerate after the change [default: unchanged, or the maximum if the cluster size
     /// changes].
     #[arg(long)]
@@ -156,6 +171,11 @@ pub(crate) struct ReconfigurationArgs {
     days: u64,
 }
 
+fn replacement(text: &str) -> Result<ConfigEdit, &'static str> {
+    let (name, card) = text.split_once('=').ok_or("expected a member and a card, such as n4=n5.card")?;
+    Ok(ConfigEdit::Replace(name.to_owned(), card.into()))
+}
+
 /// Help text shared by all subcommands that propose a change.
 pub(crate) const PROPOSE_HELP: &str = "This only writes the proposed reconfiguration (a change file) to standard output. \
     Operators approve it with `fairpostctl change approve`, and `fairpostctl change apply` carries it out while the \
@@ -164,11 +184,22 @@ pub(crate) const PROPOSE_HELP: &str = "This only writes the proposed reconfigura
 impl ReconfigurationArgs {
     /// Writes a change file for `edit` to standard output, and its summary to standard error.
     pub(crate) fn propose(&self, edit: &ConfigEdit) -> anyhow::Result<ExitCode> {
+        self.propose_with(edit.clone(), None)
+    }
+
+    /// Like `propose`, with a second edit in the same change.
+    pub(crate) fn propose_with(
+        &self,
+        edit: ConfigEdit,
+        second: Option<ConfigEdit>,
+    ) -> anyhow::Result<ExitCode> {
+        let mut edits = vec![edit, ConfigEdit::Remove(self.remove_member.clone())];
+        edits.extend(second.into_iter().chain(self.replace_member.clone()));
         let files = self.files.or_exported();
         let (trust, operator) = (files.newest_trust()?, OperatorCredentials::open(&files.operator()?)?);
         let until = operator::now().plus(Span::from_seconds(self.days * 86_400));
         let numbers = FaultAndApprovalThresholds { faults: self.faults, agreeing: self.agreeing };
-        let made = block_on(Box::pin(reconfiguration::edit(&trust, &operator, edit, numbers, until)))?;
+        let made = block_on(Box::pin(reconfiguration::edit(&trust, &operator, &edits, numbers, until)))?;
         let made = made.map_err(failure)?;
         let _ = write!(io::stderr(), "{}", ReconfigurationSummary::new(&made, &trust)?.table());
         print(&reconfiguration::text(&made))?;
@@ -180,7 +211,7 @@ fn failure(error: reconfiguration::Error) -> anyhow::Error {
     let code = match &error {
         reconfiguration::Error::Change(_)
         | reconfiguration::Error::NoMember { .. }
-        | reconfiguration::Error::NoOperator { .. } => USAGE,
+        | reconfiguration::Error::NoKey { .. } => USAGE,
         reconfiguration::Error::NoCard { .. } => TEMPORARY_FAILURE,
         _ => return error.into(),
     };
@@ -203,6 +234,7 @@ impl RunCommand for ReconfigurationCommand {
                 let trust = files.newest_trust()?;
                 let level = block_on(cluster::level(trust.view(), DEFAULT_TIMEOUT))?;
                 let made = reconfiguration::new(&trust, level, &options, until).map_err(failure)?;
+                ReconfigurationSummary::new(&made, &trust)?.warnings.into_iter().for_each(warn);
                 reconfiguration::text(&made)
             }
             Self::Show { files, output, file } => {
@@ -219,12 +251,12 @@ impl RunCommand for ReconfigurationCommand {
             Self::Merge { copies } => reconfiguration::text(&reconfiguration::merge(&copies)?),
             Self::Fetch { files } => fetch(&files.or_exported().trust()?)?,
             Self::Cancel { files, file } => return cancel(&files, &file),
-            Self::Apply { files, out, dry_run, force, timeout, file } => {
+            Self::Apply { files, out, dry_run, force, timeout, wait, copies } => {
                 let timeout = Duration::from_secs(timeout);
                 if dry_run {
-                    return look(&files, timeout, force, &file);
+                    return look(&files, timeout, force, &copies);
                 }
-                apply(&files, out, timeout, force, &file)?
+                return apply(&files, out, timeout, force, wait, &copies);
             }
         })?;
         Ok(ExitCode::SUCCESS)
@@ -297,11 +329,24 @@ fn cancel(files: &ClusterFileArgs, file: &Path) -> anyhow::Result<ExitCode> {
     .into())
 }
 
+/// The change with the approvals of all copies, and the path of its resharing transcript.
+fn read_copies(copies: &[PathBuf]) -> anyhow::Result<(ApprovedChange, PathBuf)> {
+    let logs = || copies.iter().map(|copy| copy.with_extension("resharing"));
+    // A rerun may name the copies in another order.
+    let log = logs().filter(|log| log.exists()).min().or_else(|| logs().min());
+    Ok((reconfiguration::merge(copies)?, log.unwrap_or_default()))
+}
+
 /// Says who is there for a change.
-fn look(files: &ClusterFileArgs, timeout: Duration, force: bool, file: &Path) -> anyhow::Result<ExitCode> {
+fn look(
+    files: &ClusterFileArgs,
+    timeout: Duration,
+    force: bool,
+    copies: &[PathBuf],
+) -> anyhow::Result<ExitCode> {
     let files = files.or_exported();
     let (trust, operator) = (files.newest_trust()?, OperatorCredentials::open(&files.operator()?)?);
-    let (change, log) = (reconfiguration::read(file)?, file.with_extension("resharing"));
+    let (change, log) = read_copies(copies)?;
     let plan = ApplyOptions { trust: &trust, change: &change, log: &log, timeout, force };
     let (lines, is_ready) = block_on(Box::pin(reconfiguration::check(&plan, &operator)))??;
     print(
@@ -316,13 +361,19 @@ fn apply(
     out: Option<PathBuf>,
     timeout: Duration,
     force: bool,
-    file: &Path,
-) -> anyhow::Result<String> {
+    wait: Option<u64>,
+    copies: &[PathBuf],
+) -> anyhow::Result<ExitCode> {
     let files = files.or_exported();
     let out = out.map_or_else(|| files.trust(), Ok)?;
-    let (change, log) = (reconfiguration::read(file)?, file.with_extension("resharing"));
+    let (change, log) = read_copies(copies)?;
     let (trust, key) = (trust_for(&files, &change)?, files.operator()?);
     let (key, operator) = (operator::read_key(&key)?, OperatorCredentials::open(&key)?);
+    if wait.is_some() && !change.change().next().draft().operators.contains(&key.verifying_key()) {
+        return Err(
+            ExitError::usage("--wait needs the key of an operator who remains after the change").into()
+        );
+    }
     let plan = ApplyOptions { trust: &trust, change: &change, log: &log, timeout, force };
     let tell = |line: &str| drop(writeln!(io::stderr(), "{line}"));
     let applied = block_on(Box::pin(reconfiguration::apply(&plan, &operator, &key, tell)))?;
@@ -331,8 +382,16 @@ fn apply(
         other => anyhow::Error::from(other),
     })?;
     write_trust(&out, &applied.trust)?;
+    print(&next_steps(&change, &applied, &out))?;
+    let Some(seconds) = wait else { return Ok(ExitCode::SUCCESS) };
+    let (line, code) = health::wait_after_change(applied.trust, operator, seconds)?;
+    print(&line)?;
+    Ok(code)
+}
+
+fn next_steps(change: &ApprovedChange, applied: &ReconfigurationResult, out: &Path) -> String {
     let (view, from) = (applied.trust.view(), applied.from);
-    let (next, before) = (view.epoch(), trust.view().epoch());
+    let (next, before) = (view.epoch(), view.epoch() - 1);
     let names: Vec<&str> = view.members().iter().map(|member| member.name.as_str()).collect();
     let backups = format!(
         "All backups of key shares are now stale. The owners of {} must make new ones with `fairpostctl share copy`, \
@@ -340,16 +399,16 @@ fn apply(
         names.join(", ")
     );
     if change.change().loss().is_some() {
-        return Ok(format!(
+        return format!(
             "Mails sealed from {from} on are handled by the servers of epoch {next}. No server of epoch {before} may \
              run again: `fairpostctl backup restore` on one member restores the earlier verdicts.\nThe new trust \
              file is {}; the old one remains valid.\n{backups}\n",
             out.display()
-        ));
+        );
     }
-    Ok(format!(
+    format!(
         "Mails sealed from {from} on are handled by the servers of epoch {next}. Members that have left can be shut \
          down once `fairpostctl health` says fine.\nThe new trust file is {}; the old one remains valid.\n{backups}\n",
         out.display()
-    ))
+    )
 }

@@ -4,10 +4,13 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use fairpost_ops::status::{self, Report};
+use fairpost_ops::cluster::Cluster;
+use fairpost_ops::operator::OperatorCredentials;
+use fairpost_ops::status;
+use fairpost_proto::trust::Trust;
 use tokio::time::{Instant, sleep};
 
-use crate::cli::{ClusterArgs, block_on, print};
+use crate::cli::{ClusterArgs, DEFAULT_TIMEOUT, DEGRADED, block_on, print, tell};
 use crate::{HEALTH_EXIT_CODES, RunCommand};
 
 /// How often it is looked while it is waited for.
@@ -32,25 +35,40 @@ pub(crate) struct Health {
 
 impl RunCommand for Health {
     fn run(self) -> anyhow::Result<ExitCode> {
-        let cluster = self.cluster.glance()?;
-        let asking = async {
-            let until = self.wait.map(|seconds| Instant::now() + Duration::from_secs(seconds));
-            loop {
-                let report = status::survey(&cluster).await?;
-                if self.code(&report) == 0 || until.is_none_or(|until| Instant::now() >= until) {
-                    return Ok::<_, anyhow::Error>(report);
-                }
-                sleep(EVERY).await;
-            }
-        };
-        let report = block_on(asking)??;
-        print(&format!("{}\n", status::line(&report)))?;
-        Ok(self.code(&report).into())
+        let (line, code) = check(&self.cluster.glance()?, self.acknowledged, self.wait.unwrap_or_default())?;
+        print(&line)?;
+        Ok(code.into())
     }
 }
 
-impl Health {
-    fn code(&self, report: &Report) -> u8 {
-        if self.acknowledged && report.is_acknowledged() { 0 } else { report.state.exit_code() }
+/// Polls for up to `seconds` until the exit code is 0. Returns the last line, and its code.
+fn check(cluster: &Cluster, acknowledged: bool, seconds: u64) -> anyhow::Result<(String, u8)> {
+    block_on(async {
+        let until = Instant::now() + Duration::from_secs(seconds);
+        loop {
+            let report = status::survey(cluster).await?;
+            let code = if acknowledged && report.is_acknowledged() { 0 } else { report.state.exit_code() };
+            if code == 0 || Instant::now() >= until {
+                return Ok((format!("{}\n", status::line(&report)), code));
+            }
+            sleep(EVERY).await;
+        }
+    })?
+}
+
+/// The `--wait` of a command that has just created the newest epoch in `trust`.
+pub(crate) fn wait_after_change(
+    trust: Trust,
+    operator: OperatorCredentials,
+    seconds: u64,
+) -> anyhow::Result<(String, ExitCode)> {
+    tell("waiting until the cluster is healthy; `fairpostctl status` shows the progress");
+    let (line, code) = check(&Cluster { trust, operator, patience: DEFAULT_TIMEOUT }, false, seconds)?;
+    if code == 0 {
+        return Ok((line, ExitCode::SUCCESS));
     }
+    tell(
+        "done, but the cluster is not healthy yet: keep all servers running, and use `fairpostctl health --wait`",
+    );
+    Ok((line, DEGRADED.into()))
 }

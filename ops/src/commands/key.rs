@@ -19,6 +19,7 @@ use crate::cli::{
     ClusterFileArgs, ERROR, ExitError, INVALID, OutputArgs, TEMPORARY_FAILURE, USAGE, block_on, print,
 };
 use crate::commands::change::{PROPOSE_HELP, ReconfigurationArgs};
+use crate::commands::health;
 
 /// How long one node may take for an answer.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -31,13 +32,13 @@ pub(crate) enum ClusterKeyCommand {
         after_help = "Example:\n  fairpostctl key ceremony --dir demo\n  \
             fairpostctl key ceremony --proposal cluster.proposal --operator ada.key --out cluster.trust\n\n\
             All servers must be running. If interrupted, rerun the command to resume. Exit codes: 0 the key is \
-            generated, 1 the attempt failed, 64 wrong usage, 75 waiting for a server.",
+            generated, 1 the attempt failed, 2 not healthy within --wait, 64 wrong usage, 75 waiting for a server.",
         mut_arg("format", |format| format.help("Output format. The JSON format is stable and versioned"))
     )]
     Ceremony {
         #[command(flatten)]
         about: ClusterProposalArgs,
-        /// Where to write the trust file [default: cluster.trust in --dir].
+        /// Where to write the trust file [default: cluster.trust in --dir, or else $FAIRPOSTCTL_CLUSTER].
         #[arg(long, value_name = "FILE")]
         out: Option<PathBuf>,
         /// Exclude this member from the attempt: it gets no key share, and can't sign.
@@ -50,6 +51,9 @@ pub(crate) enum ClusterKeyCommand {
         /// How long to wait for the key, in seconds.
         #[arg(long, value_name = "SECONDS", default_value_t = 300, value_parser = clap::value_parser!(u64).range(1..=86_400))]
         timeout: u64,
+        /// Afterwards, wait up to this many seconds until the cluster is healthy.
+        #[arg(long, value_name = "SECONDS", value_parser = clap::value_parser!(u64).range(1..=86_400))]
+        wait: Option<u64>,
         #[command(flatten)]
         output: OutputArgs,
     },
@@ -96,12 +100,14 @@ impl RunCommand for ClusterKeyCommand {
                 without,
                 again,
                 timeout,
+                wait,
                 output,
             } => {
                 let files = ClusterFileArgs { dir, cluster: None, operator }.or_exported();
                 let proposal = files.file("--proposal", proposal.as_ref(), "cluster.proposal")?;
                 let key = files.operator()?;
-                let out = files.file("--out", out.as_ref(), "cluster.trust")?;
+                let out = files.file("--out", out.as_ref(), "cluster.trust");
+                let out = out.or_else(|unset| files.cluster.clone().ok_or(unset))?;
                 let approved = bootstrap_proposal::read(&proposal)?;
                 let agreed = approved.agreed()?;
                 let (key, operator) = (read_key(&key)?, OperatorCredentials::open(&key)?);
@@ -118,6 +124,13 @@ impl RunCommand for ClusterKeyCommand {
                 })?;
                 write_trust(&out, &made)?;
                 output.show(&made, |made| words(made, &out))?;
+                if let Some(seconds) = wait {
+                    let (line, code) = health::wait_after_change(made.trust, operator, seconds)?;
+                    if output.is_for_people() {
+                        print(&line)?;
+                    }
+                    return Ok(code);
+                }
             }
             Self::Refresh { proposing } => return proposing.propose(&ConfigEdit::Refresh),
             Self::Verify { cluster, file } => print(&verify(cluster.as_deref(), &file)?)?,

@@ -3,6 +3,7 @@
 
 pub(crate) mod alarm;
 pub(crate) mod audit;
+pub(crate) mod auditor;
 pub(crate) mod authority;
 pub(crate) mod backup;
 pub(crate) mod bench;

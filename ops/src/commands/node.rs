@@ -7,29 +7,39 @@ use std::process::ExitCode;
 
 use anyhow::anyhow;
 use clap::Parser;
+use fairpost_ops::bootstrap_proposal::read_key_id;
 use fairpost_ops::node::{self, InitOptions, JoinMode};
 use fairpost_ops::operator;
 use fairpost_ops::retire_epoch::{self, RetirementOptions};
+use fairpost_ops::system_service::SystemService;
 
 use crate::RunCommand;
 use crate::cli::{ERROR, ExitError, ProgressBar, TEMPORARY_FAILURE, print, whole};
 use crate::commands::backup::answers_for;
 
-/// Set up a new server, or retire an old epoch on one.
+/// Set up and start a new server, or retire an old epoch on one.
 #[derive(Debug, Parser)]
+#[allow(clippy::large_enum_variant, reason = "a run has one value")]
 pub(crate) enum Node {
     /// Create a server's keys and configuration, and print its card (name, address and public key).
-    #[command(after_help = "Example:\n  fairpostctl node init --dir /etc/fairpost/n1 --name n1 --address \
+    #[command(after_help = "Example:\n  fairpostctl node init --system --name n1 --address \
         n1.example.org:7400 > n1.card\n\n\
-        No private key leaves the directory. Send the card to whoever writes the proposal, and put the approved \
-        proposal into the directory as cluster.proposal.\n\n\
+        No private key leaves the directory. Send the card to whoever writes the proposal, and pass the approved \
+        proposal to `fairpostctl node start`, or put it into the directory as cluster.proposal.\n\n\
         To join an existing cluster, pass its trust file with --joins, or an existing member's current configuration \
         with --after. `fairpostctl change apply` then sends the approved change to the running server. In a \
-        disaster recovery, put it into the directory yourself, as cluster.change.")]
+        disaster recovery, install it like a proposal, as cluster.change.")]
     Init {
         /// The output directory; it must be empty or not exist.
-        #[arg(long, value_name = "DIR")]
-        dir: PathBuf,
+        #[arg(long, value_name = "DIR", required_unless_present = "system")]
+        dir: Option<PathBuf>,
+        /// Set the server up for the systemd unit fairpostd@NAME, in /etc/fairpost/NAME and /var/lib/fairpost/NAME.
+        /// Requires root.
+        #[arg(long, conflicts_with = "dir")]
+        system: bool,
+        /// Let this auditor read addresses, as backups and audits do: its public key file, or its ID.
+        #[arg(long, value_name = "KEY")]
+        evidence_reader: Vec<String>,
         /// The server's name in the cluster.
         #[arg(long)]
         name: String,
@@ -59,6 +69,15 @@ pub(crate) enum Node {
         /// operator.
         #[arg(long, value_name = "FILE", requires = "copy", group = "copy_key")]
         key_part: Vec<PathBuf>,
+    },
+    /// Validate the files of a server from `node init --system`, and enable and start its systemd unit.
+    #[command(after_help = "Example:\n  fairpostctl node start n1 cluster.proposal\n\n\
+        Requires root. Exit codes: 0 started, 1 error, 64 wrong usage.")]
+    Start {
+        /// The server's name.
+        name: String,
+        /// The approved proposal to install first, or the approved change in a disaster recovery.
+        file: Option<PathBuf>,
     },
     /// Normally not needed: epochs retire automatically. With --force, abandon an epoch that has no quorum to transfer
     /// its pending mails.
@@ -95,7 +114,9 @@ impl RunCommand for Node {
     fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Init {
-                dir: folder,
+                dir,
+                system,
+                evidence_reader,
                 name,
                 address,
                 listen,
@@ -115,7 +136,19 @@ impl RunCommand for Node {
                     }),
                     (joins, _) => joins.map(JoinMode::New).or(after.map(JoinMode::Stays)),
                 };
-                init(&InitOptions { folder, name, address, listen, state }, joins.as_ref())?;
+                let readers = evidence_reader.iter().map(|key| Ok(read_key_id(key)?.to_string()));
+                let (folder, evidence_readers) =
+                    (dir.unwrap_or_default(), readers.collect::<anyhow::Result<_>>()?);
+                let options = InitOptions { folder, name, address, listen, state, evidence_readers };
+                if system {
+                    init_service(options, joins.as_ref())?;
+                } else {
+                    init(&options, joins.as_ref())?;
+                }
+            }
+            Self::Start { name, file } => {
+                SystemService::new(&name)?.start(file.as_deref())?;
+                print(&format!("{name} is running\n"))?;
             }
             Self::Retire { config, epoch, force, even_so, dry_run, backup } => {
                 let force = force || even_so;
@@ -132,6 +165,14 @@ impl RunCommand for Node {
     }
 }
 
+fn init_service(options: InitOptions, joins: Option<&JoinMode>) -> anyhow::Result<()> {
+    let service = SystemService::new(&options.name)?;
+    let state = options.state.unwrap_or_else(|| service.state.clone());
+    service.create_directories(&state)?;
+    init(&InitOptions { folder: service.directory.clone(), state: Some(state), ..options }, joins)?;
+    service.hand_over()
+}
+
 fn init(options: &InitOptions, joins: Option<&JoinMode>) -> anyhow::Result<()> {
     let made = whole(|| match joins {
         Some(joins) => node::init_joining(options, joins, operator::now()),
@@ -141,6 +182,9 @@ fn init(options: &InitOptions, joins: Option<&JoinMode>) -> anyhow::Result<()> {
     let card = options.folder.join(node::CARD);
     print(&std::fs::read_to_string(&card).map_err(|error| anyhow!("{}: {error}", card.display()))?)?;
     let _ = writeln!(io::stderr(), "{} at {}, key {}", member.name, member.address, member.key_id());
+    for reader in &options.evidence_readers {
+        let _ = writeln!(io::stderr(), "evidence reader {reader}");
+    }
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! `fairpostctl operator`: operators' keys.
 
 use std::io::{self, Write as _};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::bail;
@@ -42,25 +42,34 @@ pub(crate) enum OperatorKeyCommand {
     Remove {
         #[command(flatten)]
         proposing: ReconfigurationArgs,
-        /// The key's id, as shown by `fairpostctl operator new` and `fairpostctl change show`.
+        /// The operator's public key file, or its ID, as shown by `fairpostctl change show`.
         key: String,
+        /// The public key of an operator to add in the same change.
+        #[arg(long, value_name = "FILE")]
+        with: Option<PathBuf>,
     },
 }
 
 impl RunCommand for OperatorKeyCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
-        let out = match self {
-            Self::New { out } => out,
-            Self::Add { proposing, key } => return proposing.propose(&ConfigEdit::AddOperator(key)),
-            Self::Remove { proposing, key } => return proposing.propose(&ConfigEdit::RemoveOperator(key)),
-        };
-        if out.exists() {
-            bail!("{} already exists, and was not changed; choose another file", out.display());
+        match self {
+            Self::New { out } => create_key(&out),
+            Self::Add { proposing, key } => proposing.propose(&ConfigEdit::AddOperator(key)),
+            Self::Remove { proposing, key, with } => {
+                proposing.propose_with(ConfigEdit::RemoveOperator(key), with.map(ConfigEdit::AddOperator))
+            }
         }
-        let key = SigningKey::generate(&mut OsRng);
-        operator::write_key(&out, &key)?;
-        print(&key.verifying_key().to_public_key_pem(LineEnding::LF)?)?;
-        let _ = writeln!(io::stderr(), "key {}", key_id(&key.verifying_key()));
-        Ok(ExitCode::SUCCESS)
     }
+}
+
+/// Writes a new private key to `out`, its public key to standard output, and its ID to standard error.
+pub(crate) fn create_key(out: &Path) -> anyhow::Result<ExitCode> {
+    if out.exists() {
+        bail!("{} already exists, and was not changed; choose another file", out.display());
+    }
+    let key = SigningKey::generate(&mut OsRng);
+    operator::write_key(out, &key)?;
+    print(&key.verifying_key().to_public_key_pem(LineEnding::LF)?)?;
+    let _ = writeln!(io::stderr(), "key {}", key_id(&key.verifying_key()));
+    Ok(ExitCode::SUCCESS)
 }

@@ -11,7 +11,7 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Span;
 
 use crate::RunCommand;
-use crate::cli::{ExitError, print};
+use crate::cli::{ExitError, print, warn};
 
 /// Create and approve a proposal: the members and parameters of a new cluster.
 #[derive(Debug, Parser)]
@@ -19,7 +19,7 @@ pub(crate) enum ClusterProposalCommand {
     /// Write an unapproved proposal to standard output.
     #[command(
         after_help = "Example:\n  fairpostctl proposal new --name post --card n1.card --card n2.card --card n3.card \
-        --card n4.card --operator ada.pub --operator ben.pub --anchor ca.crt > cluster.proposal"
+        --card n4.card --operator ada.pub --operator ben.pub --operator cleo.pub --anchor ca.crt > cluster.proposal"
     )]
     New {
         /// The cluster's name.
@@ -40,7 +40,7 @@ pub(crate) enum ClusterProposalCommand {
         /// The certificates of the CAs to trust for user certificates, PEM. Every certificate in the file is used.
         #[arg(long = "anchor", value_name = "FILE", required = true)]
         anchors: Vec<PathBuf>,
-        /// The public key of each auditor, PEM.
+        /// The public key of each auditor, PEM: a read-only key from `fairpostctl auditor new`.
         #[arg(long = "auditor", value_name = "FILE")]
         auditors: Vec<PathBuf>,
         #[command(flatten)]
@@ -113,10 +113,12 @@ impl RunCommand for ClusterProposalCommand {
                 let parameters = rules.parameters();
                 let options =
                     Options { name, cards, faults, operators, agreeing, anchors, auditors, parameters };
-                bootstrap_proposal::text(&bootstrap_proposal::new(&options).map_err(|error| match error {
+                let made = bootstrap_proposal::new(&options).map_err(|error| match error {
                     Error::Proposal(_) => ExitError::usage(error).into(),
                     other => anyhow::Error::from(other),
-                })?)
+                })?;
+                bootstrap_proposal::lost_key_warning(made.proposal().draft()).into_iter().for_each(warn);
+                bootstrap_proposal::text(&made)
             }
             Self::Show { file } => bootstrap_proposal::describe(&bootstrap_proposal::read(&file)?),
             Self::Approve { operator, file } => bootstrap_proposal::describe(&bootstrap_proposal::approve(

@@ -13,12 +13,14 @@ use fairpost::interrupt;
 use fairpost_node::config::Config;
 use fairpost_node::keys::{BackupKey, Passphrase, backup_record, read_passphrase};
 use fairpost_ops::key_share::{self, LocalServerKeyShare, ServerAdminAccess};
-use fairpost_ops::{local_servers, operator};
+use fairpost_ops::{local_servers, member, operator};
 use rustix::termios::{OptionalActions, tcgetattr, tcsetattr};
 use zeroize::Zeroizing;
 
 use crate::RunCommand;
-use crate::cli::{ClusterFileArgs, ExitError, INTERRUPTED, ServerArgs, block_on, print, runtime};
+use crate::cli::{
+    ClusterFileArgs, DEFAULT_TIMEOUT, ExitError, INTERRUPTED, ServerArgs, block_on, print, runtime, warn,
+};
 
 /// The longest passphrase that is read, with the end of its line.
 const PASSPHRASE: u64 = 1026;
@@ -51,6 +53,7 @@ pub(crate) enum KeyShareCommand {
             A server whose share is locked still serves evidence and metrics, but does not sign. Remote use only \
             clears the share from the\nserver's memory. With --keep-open the file is encrypted, and the server keeps \
             signing until it is stopped.\n\n\
+            If locking costs the cluster its quorum, the command warns, and on a terminal it asks first.\n\n\
             Exit codes: 0 locked, 1 error, 64 wrong usage, 75 the server does not answer."
     )]
     Close {
@@ -59,6 +62,9 @@ pub(crate) enum KeyShareCommand {
         /// Only encrypt the file; leave the share unlocked.
         #[arg(long, requires = "config", conflicts_with = "member")]
         keep_open: bool,
+        /// Do not check whether the cluster keeps its quorum.
+        #[arg(long)]
+        force: bool,
     },
     /// Write an encrypted backup of a server's key share and identity key. Store it off the machine: if the disk fails,
     /// the next reconfiguration can use it.
@@ -140,7 +146,12 @@ impl RunCommand for KeyShareCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Open { which, decrypt_file } => open(&which, decrypt_file)?,
-            Self::Close { which, keep_open } => close(&which, keep_open)?,
+            Self::Close { which, keep_open, force } => {
+                if !keep_open && !force {
+                    guard_quorum(&which.node)?;
+                }
+                close(&which, keep_open)?;
+            }
             Self::Copy { config, passphrase_file, for_operators } => {
                 let here = LocalServerKeyShare::open(&local_servers::newest(&config)?, Duration::ZERO)?;
                 let is_new = !here.is_encrypted()?;
@@ -238,6 +249,29 @@ fn open(which: &KeyShareArgs, decrypt_file: bool) -> anyhow::Result<()> {
         }
         opened(&here.door, passphrase)
     })
+}
+
+/// Only a person is asked: a script that locks the shares after an intrusion must get through.
+fn guard_quorum(server: &ServerArgs) -> anyhow::Result<()> {
+    let opened = match &server.config {
+        Some(config) => {
+            local_servers::as_member(config, DEFAULT_TIMEOUT).ok().map(|(own, cluster)| (own.name, cluster))
+        }
+        None => server.member.clone().zip(server.files.open(DEFAULT_TIMEOUT).ok()),
+    };
+    // Locking reports what is wrong with the files.
+    let Some((name, cluster)) = opened else { return Ok(()) };
+    let Some(warning) = block_on(member::quorum_warning(&cluster, &name))? else { return Ok(()) };
+    warn(warning);
+    if io::stdin().is_terminal() && io::stderr().is_terminal() {
+        let mut answer = String::new();
+        write!(io::stderr(), "Lock the key share anyway? [y/N] ")?;
+        io::stdin().read_line(&mut answer)?;
+        if !matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
+            bail!("nothing was done");
+        }
+    }
+    Ok(())
 }
 
 fn close(which: &KeyShareArgs, keep_open: bool) -> anyhow::Result<()> {

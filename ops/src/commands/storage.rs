@@ -62,6 +62,24 @@ pub(crate) enum Storage {
         /// The database to rebuild.
         database: Rebuildable,
     },
+    /// Show where a server keeps its key share and databases, which move with every reconfiguration.
+    #[command(after_help = "Example:\n  fairpostctl storage paths --config /etc/fairpost/n1/fairpostd.toml")]
+    Paths {
+        /// The configuration file that the member's systemd unit uses.
+        #[arg(long, value_name = "FILE")]
+        config: PathBuf,
+    },
+    /// Have a stopped server give up on damaged records of past epochs that no member and no backup has.
+    #[command(
+        after_help = "Example:\n  fairpostctl storage abandon --config /etc/fairpost/n1/fairpostd.toml\n\n\
+        Run it on the server's machine, as the server's user. The damaged files are renamed, not deleted.\n\n\
+        Exit codes: 0 done, 1 error, 64 wrong usage."
+    )]
+    Abandon {
+        /// The configuration file that the member's systemd unit uses.
+        #[arg(long, value_name = "FILE")]
+        config: PathBuf,
+    },
 }
 
 impl RunCommand for Storage {
@@ -80,6 +98,24 @@ impl RunCommand for Storage {
                 show(&block_on(storage::scrub(&cluster, members))?, &output)
             }
             Self::Status { cluster, output } => show(&block_on(storage::status(&cluster.open()?))??, &output),
+            Self::Paths { config } => {
+                for (what, path) in storage::paths(&config)? {
+                    let state =
+                        if matches!(path.try_exists(), Ok(false)) { "  (does not exist)" } else { "" };
+                    print(&format!("{what:<11}{}{state}\n", path.display()))?;
+                }
+                Ok(ExitCode::SUCCESS)
+            }
+            Self::Abandon { config } => {
+                let kept = storage::abandon_history(&config)?;
+                if kept.is_empty() {
+                    print("no part of the history is set aside: nothing was changed\n")?;
+                }
+                for path in kept {
+                    print(&format!("the server now ignores {}\n", path.display()))?;
+                }
+                Ok(ExitCode::SUCCESS)
+            }
             Self::Rebuild { delete: true, database: Rebuildable::History | Rebuildable::Log, .. } => {
                 Err(ExitError::usage("--delete applies only to the ledger").into())
             }

@@ -275,6 +275,7 @@ fn make(
             names: &names,
             own: None,
             joins: None,
+            evidence_readers: &[],
         };
         members.push(node::write(files, &folder, &new, now)?);
     }

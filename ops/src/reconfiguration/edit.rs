@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use ed25519_dalek::VerifyingKey;
 use fairpost_api::tls::ChannelOptions;
 use fairpost_api::v1::GetNextCardRequest;
 use fairpost_api::v1::epochs_client::EpochsClient;
+use fairpost_proto::bootstrap_proposal::ProposedClusterConfig;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::config_change::{ApprovedChange, Change};
@@ -17,7 +19,7 @@ use futures::future::join_all;
 use tonic::Request;
 
 use super::Error;
-use crate::bootstrap_proposal::{self, read_anchors, read_public_key};
+use crate::bootstrap_proposal::{self, read_anchors, read_key_id, read_public_key};
 use crate::node::read_card;
 use crate::operator::OperatorCredentials;
 use crate::status::explain;
@@ -38,8 +40,12 @@ pub enum ConfigEdit {
     Remove(Vec<String>),
     /// Adds the operator with this public key (PEM).
     AddOperator(PathBuf),
-    /// Removes the operator whose key has this id.
+    /// Removes the operator with this key ID, or public key file.
     RemoveOperator(String),
+    /// Adds the auditor with this public key (PEM).
+    AddAuditor(PathBuf),
+    /// Removes the auditor with this key ID, or public key file.
+    RemoveAuditor(String),
     /// Trusts the CA with this certificate to issue user certificates.
     AddAuthority(PathBuf),
     /// Stops trusting the CA with this certificate.
@@ -56,7 +62,7 @@ pub struct FaultAndApprovalThresholds {
     pub agreeing: Option<u64>,
 }
 
-/// Builds an unapproved change that applies `edit` to the cluster's newest view. Each member that stays is asked for
+/// Builds an unapproved change that applies `edits` to the cluster's newest view. Each member that stays is asked for
 /// the card of its next server.
 ///
 /// # Errors
@@ -65,70 +71,81 @@ pub struct FaultAndApprovalThresholds {
 pub async fn edit(
     trust: &Trust,
     operator: &OperatorCredentials,
-    edit: &ConfigEdit,
+    edits: &[ConfigEdit],
     numbers: FaultAndApprovalThresholds,
     until: Timestamp,
 ) -> Result<ApprovedChange, Error> {
     let mut draft = trust.view().constitution().draft();
     // No change may lower the level, which can have been raised since the view was signed.
     draft.parameters.feature_level = crate::cluster::level(trust.view(), Duration::from_secs(3)).await;
-    let card = |path: &PathBuf| read_card(path).map_err(bootstrap_proposal::Error::from);
-    let place = |members: &[Member], name: &String| {
-        let names = || members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
-        let found = members.iter().position(|member| member.name == *name);
-        found.ok_or_else(|| Error::NoMember { name: name.clone(), members: names() })
-    };
-    // Those of the next epoch, and for whom a card was given.
-    let mut members: Vec<(Member, bool)> =
-        draft.members.iter().map(|member| (member.clone(), false)).collect();
-    match edit {
-        ConfigEdit::Refresh => {}
-        ConfigEdit::Replace(name, path) => {
-            let place = place(&draft.members, name)?;
-            if let Some(member) = members.get_mut(place) {
-                *member = (card(path)?, true);
-            }
-        }
-        ConfigEdit::Add(paths) => {
-            for path in paths {
-                members.push((card(path)?, true));
-            }
-        }
-        ConfigEdit::Remove(names) => {
-            for name in names {
-                place(&draft.members, name)?;
-            }
-            members.retain(|(member, _)| !names.contains(&member.name));
-        }
-        ConfigEdit::AddOperator(path) => draft.operators.push(read_public_key(path)?),
-        ConfigEdit::RemoveOperator(key) => {
-            let before = draft.operators.len();
-            draft.operators.retain(|operator| key_id(operator).to_string() != key.to_ascii_lowercase());
-            if draft.operators.len() == before {
-                return Err(Error::NoOperator { key: key.clone() });
-            }
-            draft.agreeing = draft.agreeing.min(draft.operators.len() as u64);
-        }
-        ConfigEdit::AddAuthority(path) => draft.anchors.extend(read_anchors(path)?),
-        ConfigEdit::RemoveAuthority(path) => {
-            let gone = read_anchors(path)?;
-            let before = draft.anchors.len();
-            draft.anchors.retain(|anchor| !gone.iter().any(|gone| gone.der() == anchor.der()));
-            if draft.anchors.len() == before {
-                return Err(Error::NoAuthority { path: path.clone() });
-            }
-        }
+    for edit in edits {
+        edit.apply(&mut draft)?;
     }
-    let asked = members.into_iter().map(|(member, is_new)| async move {
-        if is_new { Ok(member) } else { next_card(operator, &member).await }
+    let before = trust.view().members();
+    let asked = draft.members.into_iter().map(|member| async move {
+        if before.contains(&member) { next_card(operator, &member).await } else { Ok(member) }
     });
     draft.members = join_all(asked).await.into_iter().collect::<Result<_, _>>()?;
-    draft.faults = numbers.faults.unwrap_or_else(|| match edit {
-        ConfigEdit::Add(_) | ConfigEdit::Remove(_) => Quorum::most_faults(draft.members.len()),
-        _ => draft.faults,
-    });
-    draft.agreeing = numbers.agreeing.unwrap_or(draft.agreeing);
+    if draft.members.len() != before.len() {
+        draft.faults = Quorum::most_faults(draft.members.len());
+    }
+    draft.faults = numbers.faults.unwrap_or(draft.faults);
+    draft.agreeing = numbers.agreeing.unwrap_or(draft.agreeing.min(draft.operators.len() as u64));
     Ok(ApprovedChange::new(Change::new(trust, draft, until)?))
+}
+
+impl ConfigEdit {
+    fn apply(&self, draft: &mut ProposedClusterConfig) -> Result<(), Error> {
+        let card = |path: &PathBuf| read_card(path).map_err(bootstrap_proposal::Error::from);
+        match self {
+            Self::Refresh => {}
+            Self::Replace(name, path) => {
+                let member = find(&mut draft.members, name)?;
+                *member = card(path)?;
+            }
+            Self::Add(paths) => {
+                for path in paths {
+                    draft.members.push(card(path)?);
+                }
+            }
+            Self::Remove(names) => {
+                for name in names {
+                    find(&mut draft.members, name)?;
+                }
+                draft.members.retain(|member| !names.contains(&member.name));
+            }
+            Self::AddOperator(path) => draft.operators.push(read_public_key(path)?),
+            Self::RemoveOperator(key) => remove_key(&mut draft.operators, key, "operator")?,
+            Self::AddAuditor(path) => draft.auditors.push(read_public_key(path)?),
+            Self::RemoveAuditor(key) => remove_key(&mut draft.auditors, key, "auditor")?,
+            Self::AddAuthority(path) => draft.anchors.extend(read_anchors(path)?),
+            Self::RemoveAuthority(path) => {
+                let gone = read_anchors(path)?;
+                let before = draft.anchors.len();
+                draft.anchors.retain(|anchor| !gone.iter().any(|gone| gone.der() == anchor.der()));
+                if draft.anchors.len() == before {
+                    return Err(Error::NoAuthority { path: path.clone() });
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+fn find<'a>(members: &'a mut [Member], name: &str) -> Result<&'a mut Member, Error> {
+    let names = members.iter().map(|member| member.name.as_str()).collect::<Vec<_>>().join(", ");
+    let found = members.iter_mut().find(|member| member.name == name);
+    found.ok_or_else(|| Error::NoMember { name: name.to_owned(), members: names })
+}
+
+fn remove_key(keys: &mut Vec<VerifyingKey>, given: &str, role: &'static str) -> Result<(), Error> {
+    let (id, before) = (read_key_id(given).ok(), keys.len());
+    keys.retain(|key| Some(key_id(key)) != id);
+    if keys.len() < before {
+        return Ok(());
+    }
+    let known = keys.iter().map(|key| key_id(key).to_string()).collect();
+    Err(Error::NoKey { key: given.to_owned(), role, known })
 }
 
 /// The next server of a member that stays.

@@ -80,6 +80,7 @@ pub(super) async fn reshare(
             }
         });
         let (mut waiting, mut further, mut is_any_held_up) = (Vec::new(), false, false);
+        let mut is_any_down = false;
         for (server, answer) in servers.iter().zip(join_all(asked).await) {
             match answer.map(tonic::Response::into_inner) {
                 Ok(said) => {
@@ -91,7 +92,10 @@ pub(super) async fn reshare(
                         waiting.push(format!("{}: {}", server.name, said.lost));
                     }
                 }
-                Err(status) => waiting.push(format!("{} {}", server.name, why(&status))),
+                Err(status) => {
+                    is_any_down |= status.code() == Code::Unavailable;
+                    waiting.push(format!("{} {}", server.name, why(&status)));
+                }
             }
         }
         let is_overdue = is_any_held_up && begun.elapsed() > PASSPHRASE_TIME.min(plan.timeout / 2);
@@ -111,7 +115,9 @@ pub(super) async fn reshare(
             last.clone_from(&now);
         }
         if begun.elapsed() > plan.timeout {
-            return Err(Error::Waiting(now));
+            let advice = " (if a member cannot be started, propose the change again without it: the commands that \
+                propose take --replace-member and --remove-member)";
+            return Err(Error::Waiting(now + if is_any_down { advice } else { "" }));
         }
         tokio::time::sleep(RETRY_INTERVAL).await;
     }

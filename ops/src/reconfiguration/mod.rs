@@ -47,12 +47,9 @@ pub enum Error {
         /// The members' names.
         members: String,
     },
-    /// There is no such operator.
-    #[error("{key} is not an operator of this cluster")]
-    NoOperator {
-        /// The id that was given.
-        key: String,
-    },
+    /// There is no such operator or auditor.
+    #[error("{key} is not an {role} of this cluster; give the public key file, or one of these IDs: [{}]", known.join(", "))]
+    NoKey { key: String, role: &'static str, known: Vec<String> },
     /// The cluster does not trust this CA.
     #[error("{path} is not the certificate of a CA that this cluster trusts")]
     NoAuthority {
@@ -62,7 +59,8 @@ pub enum Error {
     /// The card of a member's next server cannot be fetched.
     #[error(
         "can't get the server card (its public key and address) of {name} for the new cluster configuration: \
-         {problem}. Start that server, or replace it first"
+         {problem}. Every member that stays must be running. Start {name}, or take it out in the same change: add \
+         `--replace-member {name}=NEW.card` or `--remove-member {name}` to this command"
     )]
     NoCard { name: String, problem: String },
     /// A card, a key or a certificate is invalid.
@@ -144,9 +142,18 @@ pub fn text(approved: &ApprovedChange) -> String {
 pub fn approve(path: &Path, trust: &Trust, operator: &SigningKey) -> Result<ApprovedChange, Error> {
     let mut approved = read(path)?;
     approved.approve(trust, operator)?;
+    verify_approvals(&approved, trust)?;
     let io = |source| Error::Io { path: path.to_owned(), source };
     atomic_file::write(path, text(&approved).as_bytes()).map_err(io)?;
     Ok(approved)
+}
+
+/// Fails if an approval is not an operator's valid signature. There may be too few.
+fn verify_approvals(approved: &ApprovedChange, trust: &Trust) -> Result<(), Error> {
+    match approved.agreed(trust) {
+        Ok(_) | Err(config_change::Error::TooFew { .. }) => Ok(()),
+        Err(error) => Err(error.into()),
+    }
 }
 
 /// Merges the approvals from several copies of one change.

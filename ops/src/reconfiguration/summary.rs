@@ -12,7 +12,8 @@ use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
 use self::differences::{ConfigDifference, differences};
-use super::Error;
+use super::{Error, verify_approvals};
+use crate::bootstrap_proposal::{approval_state, lost_key_warning};
 
 /// A change, compared with the view before it. Serialised, this is the JSON form of `fairpostctl change show`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -38,6 +39,8 @@ pub struct ReconfigurationSummary {
     authorities: Vec<Authority>,
     /// All differences from the previous view.
     differences: Vec<ConfigDifference>,
+    /// Risks of the configuration after the change.
+    pub warnings: Vec<String>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -90,11 +93,18 @@ impl ReconfigurationSummary {
     ///
     /// # Errors
     ///
-    /// If the change is not for this cluster.
+    /// If the change is not for this cluster, or an approval is forged.
     pub fn new(approved: &ApprovedChange, trust: &Trust) -> Result<Self, Error> {
         let change = approved.change();
         let before: &View = change.check(trust)?;
         let (next, quorum, asked) = (change.next(), change.next().quorum(), before.constitution());
+        verify_approvals(approved, trust)?;
+        let is_weaker = quorum.f() < before.quorum().f();
+        let weaker = is_weaker.then(|| {
+            format!(
+                "the cluster will tolerate {} compromised servers instead of {}, and {} key shares will reveal its key",
+                quorum.f(), before.quorum().f(), quorum.q())
+        });
         let approvers: Vec<_> = approved.approvers().collect();
         let stays = |member: &&cluster_config::Member| {
             next.members().iter().any(|next| next.key_id() == member.key_id())
@@ -131,6 +141,7 @@ impl ReconfigurationSummary {
             operators: next.draft().operators.iter().map(operator).collect(),
             authorities: authorities.collect(),
             differences: differences(before, change),
+            warnings: lost_key_warning(next.draft()).into_iter().chain(weaker).collect(),
         })
     }
 
@@ -165,7 +176,7 @@ impl ReconfigurationSummary {
         let there = self.approvals.iter().filter(|approval| approval.approved).count();
         line("approvals", format!("{there} of {} required", self.approvals_needed));
         for Approval { operator, approved } in &self.approvals {
-            line("approves", format!("{operator}{}", if *approved { "  has approved" } else { "" }));
+            line("operator", format!("{operator}  {}", approval_state(*approved)));
         }
         for Operator { operator, .. } in self.operators.iter().filter(|operator| operator.is_new) {
             line("operator", format!("{operator}  new"));
@@ -181,6 +192,9 @@ impl ReconfigurationSummary {
                 "differs",
                 "no difference from the current configuration: only the key shares are refreshed".to_owned(),
             );
+        }
+        for warning in &self.warnings {
+            line("warning", warning.clone());
         }
         text
     }
