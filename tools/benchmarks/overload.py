@@ -105,12 +105,11 @@ def sealed_mail(cluster: Cluster, binaries: pathlib.Path) -> Command:
     return [fairpost, "open", "--identity", files / "recipient", *trust, files / "sealed"]
 
 
-def sudden(cluster: Cluster, generator: pathlib.Path, clients: int, host: Host, seconds: int) -> Report:
+def sudden(cluster: Cluster, binaries: pathlib.Path, clients: int, host: Host, seconds: int) -> Report:
     """Degrades the host while `clients` clients run. Uses the servers' metrics, as the load generator may give up."""
-    command = Cluster(generator, cluster.directory, cluster.base).ctl
-    load = [*hosts.APART, *command("bench", "--clients", clients, *LOAD, "--exchanges", 3 * clients + 8000)]
+    load = [*hosts.APART, *cluster.ctl("bench", "--clients", clients, *LOAD, "--exchanges", 3 * clients + 8000)]
 
-    opening = sealed_mail(cluster, generator)
+    opening = sealed_mail(cluster, binaries)
 
     def verdicts() -> list[float]:
         name = "fairpost_verdicts_total"
@@ -138,8 +137,8 @@ def sudden(cluster: Cluster, generator: pathlib.Path, clients: int, host: Host, 
     return {"verdicts_per_second": rate, "recovery": recovery, "elections": elections, "eras": eras}
 
 
-def recipes(versions: dict[str, pathlib.Path], directory: pathlib.Path, seconds: int) -> list[Report]:
-    """Runs each scenario on each version in turn. The last version's `fairpostctl` generates the load."""
+def recipes(binaries: pathlib.Path, directory: pathlib.Path, seconds: int) -> list[Report]:
+    """Runs each scenario on a new cluster."""
     cases: list[tuple[str, int, Host]] = [
         ("starved", 32, lambda _: hosts.starved()),
         ("starved", 1000, lambda _: hosts.starved()),
@@ -147,9 +146,8 @@ def recipes(versions: dict[str, pathlib.Path], directory: pathlib.Path, seconds:
     ]
     results: list[Report] = []
     for name, clients, host in cases:
-        for version, binaries in versions.items():
-            say(f"{version}: {name} with {clients} clients")
-            with on_one_core(binaries, directory / f"recipe-{len(results)}") as cluster:
-                result = sudden(cluster, list(versions.values())[-1], clients, host, seconds)
-            results.append(result | {"version": version, "host": name, "clients": clients, "seconds": seconds})
+        say(f"{name} with {clients} clients")
+        with on_one_core(binaries, directory / f"recipe-{len(results)}") as cluster:
+            result = sudden(cluster, binaries, clients, host, seconds)
+        results.append(result | {"host": name, "clients": clients, "seconds": seconds})
     return results

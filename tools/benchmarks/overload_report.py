@@ -48,7 +48,6 @@ def section(sweeps: dict[str, Report], recipes: list[Report]) -> str:
     sudden = [
         [
             f"{result['host']}, {result['clients']} clients",
-            result["version"],
             f"{result['verdicts_per_second']:.1f}",
             "reset" if result["elections"] is None else f"{result['elections']:.0f}",
             f"{result['eras']:.0f}",
@@ -70,4 +69,4 @@ Across all these overload tests, Fairpost held {elections:.0f} leader elections 
 
 For the next table, clients send requests for {recipes[0]["seconds"]} s to servers that are starved of CPU or repeatedly paused. To simulate a host that keeps freezing (*frozen*), each server process alternately runs for 0.1 s and is suspended for 0.25 to 0.75 s. The benchmark then stops the clients, keeps slowing the servers down, and times one delivery.
 
-{table(["host", "version", "verdicts/s", "elections", "eras", "then a mail opens in (s)"], sudden)}"""
+{table(["host", "verdicts/s", "elections", "eras", "then a mail opens in (s)"], sudden)}"""
