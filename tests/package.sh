@@ -117,11 +117,12 @@ installed() {
     for page in fairpostd-run:FAIRPOSTD_CONFIG fairpost-open:FAIRPOST_IDENTITY fairpostctl-cert-show:FAIRPOSTCTL_CLUSTER fairpost-gateway-run:FAIRPOST_GATEWAY_CONFIG; do
         zgrep -q "${page#*:}" "$root/usr/share/man/man1/${page%:*}.1.gz" || fail "${page%:*}(1) does not name ${page#*:}"
     done
-    for file in $(find docs -type f -printf '%P\n') README.md changelog.gz changelog.Debian.gz copyright libraries.txt; do
+    for file in $(find docs -type f -printf '%P\n') changelog.gz changelog.Debian.gz copyright libraries.txt; do
         there "/usr/share/doc/fairpost/$file" documentation
     done
     there /usr/share/fairpost/examples/four-sites/athens/fairpostd.toml examples
     there /usr/share/fairpost/postfix/master.cf "for the mail gateway"
+    there /usr/share/fairpost/proto/fairpost/v1/exchange.proto "for gRPC clients"
     there /usr/share/fairpost/verify.html "the verification page"
     # The package or its dependencies provide what the units run. systemd looks for a bare name in /usr/bin.
     local program
@@ -139,6 +140,7 @@ installed() {
 
 # Sets up a node as the manual says, and forms a one-node cluster.
 operated() {
+    in_chroot sh -euc 'cd /root/desk; fairpostctl auditor new --out backup.key > backup.pub'
     run_from_manual "run for: n1 n2 n3 n4" "fairpostctl node init"
     in_chroot sh -euc '
         cd /root/desk

@@ -171,6 +171,13 @@ async fn a_backup_repairs_the_last_copies() {
     assert!(eventually("the readable records", has_some).await.unwrap().proofs < MAILS as u64);
     assert!(site.path(1, SET_ASIDE).exists());
 
+    site.stop(1..2).await;
+    let said = ctl(0, &["storage", "abandon", "--config", &site.config(1)]).await;
+    let kept = PathBuf::from(said.split_whitespace().last().unwrap());
+    site.start(1..2).await;
+    assert!(kept.is_dir() && !site.path(1, SET_ASIDE).exists(), "{said}");
+    assert!(site.has_alarm(1, SET_ASIDE).await.is_none());
+
     // This server has not noticed its damage yet.
     let said = ctl(0, &["backup", "restore", "--config", &site.config(0), &backup]).await;
     assert!(said.contains(&format!("serves {MAILS} exchanges")), "{said}");

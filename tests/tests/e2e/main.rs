@@ -10,6 +10,7 @@
 
 mod attack_index;
 mod audit;
+mod auditor_keys;
 mod backup;
 mod bench;
 mod blame;

@@ -124,13 +124,11 @@ async fn after_a_false_alarm_the_manuals_commands_come_to_their_end(cluster: &mu
     let (_, section) = page.split_once("## Clear the blame after a false alarm\n").unwrap();
     let section = section.split("\n## ").next().unwrap();
     let commands = section.lines().filter_map(|line| line.strip_prefix("    "));
-    // It runs already.
-    let commands: Vec<&str> = commands.filter(|line| !line.starts_with("systemctl start")).collect();
     // On a busy machine a member may take longer to answer than they wait by themselves.
     let here = format!("--timeout 20 --dir {}", cluster.path().display());
     let commands = commands
-        .join("\n")
-        .replace("--cluster cluster.trust --operator ada.key", &here)
+        .map(|command| format!("{command} {here}\n"))
+        .collect::<String>()
         .replace(" n3 ", &format!(" {name} "))
         .replace("--cluster-name post", "--cluster-name test");
     assert!(commands.contains("blame clear") && commands.contains("fairpostctl health"), "{commands}");

@@ -35,6 +35,7 @@ pub(crate) async fn run(steps: &[(String, Step)]) -> Result<(), String> {
         .env("HOST", folder.path())
         .env("PROGRAMS", programs)
         .env("OPS", root().join("ops"))
+        .env("HIDDEN", root().join("tests/tests/manual/hidden"))
         .env("SECONDS_FOR_ONE", BLOCK_SECONDS.to_string())
         .stdin(Stdio::null())
         .stdout(Stdio::null())

@@ -18,7 +18,10 @@ user fairpost-gateway 991
 mkdir "$HOST/there" "$HOST/share"
 mount --bind /usr/share "$HOST/there"
 ln -s "$HOST"/there/* "$HOST/share"
-ln -sfn "$OPS" "$HOST/share/fairpost"
+rm -f "$HOST/share/fairpost"
+mkdir "$HOST/share/fairpost"
+ln -s "$OPS"/* "$HOST/share/fairpost"
+ln -s "$OPS/../proto/api" "$HOST/share/fairpost/proto"
 mount --bind "$HOST/share" /usr/share
 # A minimal Postfix configuration, as on a new machine.
 [ -e /etc/postfix/main.cf ] || cat > /etc/postfix/main.cf <<END
@@ -52,4 +55,6 @@ for step in "$HOST"/steps/*.sh; do
         [ -e "$step.looks" ] && [ $code -lt 100 ] && [ $SECONDS -lt $end ] || exit 0
         sleep 0.5
     done
+    # As in the operator's profile.
+    eval "$(grep '^export FAIRPOSTCTL_' "$step.sh")"
 done

@@ -15,7 +15,6 @@ mod layout;
 mod notify;
 mod page;
 mod pages;
-mod recovery;
 mod released_links;
 
 use std::path::{Path, PathBuf};

@@ -11,6 +11,8 @@
 //! | `<!-- no commands -->` | the block contains something other than commands |
 //! | `<!-- run on: a host -->` | `tests/package.sh` runs the block, in a separate system |
 //! | `<!-- run for: n1 n2 … -->` | the block runs once per name, with that name substituted for the first |
+//! | `<!-- run as: ada ben -->` | the block runs once with each operator's key |
+//! | `<!-- test: FUNCTION ARGUMENTS -->` | needs no block: calls a function in `hidden/`, to inject a fault or to check |
 //! | `<!-- ends with: 2 -->` | the block's shell must exit with this code instead of 0 |
 //! | `<!-- prints -->` | the previous block's expected output: `…` matches any text, or any lines if alone on a line |
 //! | `<!-- begins after: PAGE#SECTION -->` | at the top of a page: that section of PAGE, in `docs`, runs first |
@@ -43,6 +45,12 @@ const LOOKS: [&str; 6] = [
 ];
 
 impl Step {
+    /// A call of a function in `hidden/`.
+    pub(crate) fn hidden(line: usize, call: &str) -> Self {
+        let commands = format!("for file in \"$HIDDEN\"/*.sh; do . \"$file\"; done\nset -x\n{call}");
+        Self { line, commands, code: 0, prints: None }
+    }
+
     /// Whether all of its commands are read-only, and so can be retried safely.
     pub(crate) fn only_looks(&self) -> bool {
         self.commands.lines().all(|line| LOOKS.iter().any(|command| line.starts_with(command)))
@@ -76,6 +84,8 @@ impl Page {
                 }
                 if let Some(after) = comment.strip_prefix("begins after: ") {
                     page.after = Some(after.to_owned());
+                } else if let Some(call) = comment.strip_prefix("test: ") {
+                    page.steps.push(Step::hidden(number, call));
                 } else {
                     note = Some((number, comment.to_owned()));
                 }
@@ -135,6 +145,10 @@ impl Page {
                 let first = names.next().ok_or("run for nobody")?;
                 self.steps.push(step(commands.clone(), 0));
                 self.steps.extend(names.map(|name| step(commands.replace(first, name), 0)));
+            }
+            ("run as", names) if !names.is_empty() => {
+                let run = |name| step(format!("FAIRPOSTCTL_OPERATOR={name}.key\n{commands}"), 0);
+                self.steps.extend(names.split_whitespace().map(run));
             }
             ("prints", "") => {
                 let last = self.steps.last_mut().ok_or("nothing was run that prints it")?;

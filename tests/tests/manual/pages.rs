@@ -21,9 +21,14 @@ fn named(name: &str, steps: Vec<Step>) -> impl Iterator<Item = (String, Step)> {
 }
 
 /// The steps of these pages in order, after those of the sections that they begin after. No section runs twice.
-pub(crate) fn steps(names: &[&str]) -> Vec<(String, Step)> {
+/// `test: FUNCTION` in place of a page calls a hidden function.
+fn steps(names: &[&str]) -> Vec<(String, Step)> {
     let mut all = Vec::new();
     for name in names {
+        if let Some(call) = name.strip_prefix("test: ") {
+            all.push(((*name).to_owned(), Step::hidden(0, call)));
+            continue;
+        }
         let before = all.len();
         add_steps(name, None, &mut all);
         assert!(all[before..].iter().any(|(page, _)| page == name), "{name} has no commands");
@@ -64,18 +69,37 @@ pages! {
     operating: [
         "docs/install.md",
         "docs/bootstrap.md",
+        "test: operators_are_warned",
         "docs/operations.md",
         "docs/monitoring.md",
         "docs/upgrade.md",
         "docs/backup.md",
         "docs/security.md",
+        "docs/grpc.md",
+        "docs/proxies.md",
         "docs/reconfiguration.md",
     ],
     runbooks: [
+        "docs/bootstrap.md",
+        "test: deliver_mail",
         "docs/auditing.md",
         "docs/runbooks-availability.md",
         "docs/runbooks-storage.md",
         "docs/runbooks-security.md",
+        "docs/runbooks-keys.md",
+    ],
+    runbooks_after_a_reconfiguration: [
+        "docs/bootstrap.md",
+        "test: deliver_mail",
+        "test: rebuild_log_and_rotate_shares",
+        "test: deliver_mail",
+        "test: rebuild_history",
+        "docs/runbooks-availability.md",
+        "docs/runbooks-storage.md",
+        "docs/runbooks-security.md",
+        "docs/backup.md",
+        "test: auditors_run_their_commands",
+        "docs/recovery.md",
     ],
     guide: ["docs/guide.md"],
     evidence: ["docs/evidence.md"],
@@ -90,7 +114,7 @@ const AT_THE_ROOT: [&str; 5] =
 fn pages_in(folder: &str, found: &mut BTreeSet<String>) {
     for entry in fs::read_dir(root().join(folder)).unwrap() {
         let path = entry.unwrap().path();
-        let name = path.strip_prefix(root()).unwrap().display().to_string();
+        let name = path.strip_prefix(root()).unwrap_or(&path).display().to_string();
         if path.is_dir() {
             pages_in(&name, found);
         } else if Path::new(&name).extension().is_some_and(|extension| extension == "md") {
@@ -111,7 +135,7 @@ fn every_page_with_commands_is_run() {
     let mut left_out = 0;
     for name in &manual() {
         let page = parse(name, &read(name));
-        let tested = TESTED.contains(&name.as_str()) || name == crate::recovery::PAGE;
+        let tested = TESTED.contains(&name.as_str());
         assert!(tested || page.steps.is_empty(), "{name} has commands that nobody runs");
         left_out += page.left_out;
     }
@@ -124,8 +148,23 @@ fn every_link_between_pages_leads_somewhere() {
     for folder in ["ops/examples", "proto/vectors", "client/python"] {
         pages_in(folder, &mut pages);
     }
+    check_links(&pages);
+}
+
+#[test]
+fn the_packaged_manual_has_no_dead_link() {
+    let directory = tempfile::tempdir().unwrap();
+    let copied = std::process::Command::new(root().join("tools/package-docs")).arg(directory.path()).status();
+    assert!(copied.unwrap().success());
+    let mut pages = BTreeSet::new();
+    pages_in(directory.path().to_str().unwrap(), &mut pages);
+    assert!(pages.len() >= manual().len() - AT_THE_ROOT.len());
+    check_links(&pages);
+}
+
+fn check_links(pages: &BTreeSet<String>) {
     let mut wrong = Vec::new();
-    for name in &pages {
+    for name in pages {
         let text = read(name);
         for link in text.split("](").skip(1).filter_map(|rest| rest.split(')').next()) {
             if link.starts_with("http") {

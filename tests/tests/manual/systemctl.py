@@ -95,7 +95,9 @@ def supervise(name, settings):
     if name != GATEWAY:
         # All servers share one machine here, so each listens on its own address.
         address = socket.gethostbyname(f"{name}.example.org")
-        environment |= {"FAIRPOSTD_LISTEN": f"{address}:7400", "FAIRPOSTD_METRICS_LISTEN": f"{address}:7500"}
+        environment["FAIRPOSTD_METRICS_LISTEN"] = f"{address}:7500"
+        if "[::]:7400" in pathlib.Path(settings["AssertPathExists"]).read_text():
+            environment["FAIRPOSTD_LISTEN"] = f"{address}:7400"
     with open(file(name, "log"), "a", encoding="utf8") as log:
         running = subprocess.Popen(
             ["unshare", "--mount", "sh", "-ec", PROTECT, state, "setpriv", f"--reuid={user.pw_uid}",
@@ -175,7 +177,7 @@ def main():
     names = [word.removeprefix("fairpostd@").removesuffix(".service") for word in words if not word.startswith("-")]
     verbs = {
         "start": [start], "enable": [start] if "--now" in words else [], "stop": [stop], "restart": [stop, start],
-        "status": [status], "reload": [reload],
+        "status": [status], "reload": [reload], "disable": [stop] if "--now" in words else [],
     }  # fmt: skip
     if verb not in verbs or not names:
         sys.exit(f"systemctl: this stand-in knows no {verb} {words}")

@@ -1,5 +1,4 @@
-# What happens before and after the steps of docs/recovery.md: see recovery.rs.
-operator=(--cluster cluster.trust --operator ada.key)
+# What happens before and after the disaster recovery of a cluster in epoch 1.
 
 # Waits until all key shares on the host are of this epoch.
 only_shares_of() {
@@ -7,18 +6,13 @@ only_shares_of() {
         xargs grep -h '^epoch = ' | sort -u)" = "epoch = $1" ]; do sleep 1; done
 }
 
-before() {
-    cp cluster.trust first.trust
-    fairpostctl key refresh "${operator[@]}" > refresh.change
-    for key in ada ben; do fairpostctl change approve --cluster cluster.trust --operator $key.key refresh.change; done
-    fairpostctl change apply "${operator[@]}" refresh.change
-    fairpostctl health "${operator[@]}" --wait 240
+lose_three_servers() {
     only_shares_of 1
     install -m 0600 <(echo 'twelve words') copy.passphrase
     for name in n2 n3; do
         fairpostctl share copy --config /etc/fairpost/$name/fairpostd.toml --passphrase-file copy.passphrase > $name.copy
     done
-    fairpostctl backup save "${operator[@]}" post.backup
+    fairpostctl backup save post.backup
     for name in n2 n3 n4; do
         systemctl stop fairpostd@$name
         rm -r /etc/fairpost/$name /var/lib/fairpost/$name
@@ -28,18 +22,20 @@ before() {
     chmod 0700 .
 }
 
-after() {
+no_old_share_is_left() {
     only_shares_of 2
+    proofs_are_served
+    fairpostctl backup save --operator backup.key recovered.backup
 
     # What version 0.2.0 has left in the read-only configuration directory is reported until it is gone.
     left=/etc/fairpost/n2/before.share.toml
     install -o fairpost -m 0600 <(echo 'an old share') $left
     sed -i "s|/var/lib/fairpost/n2/before.share.toml|$left|" /etc/fairpost/n2/fairpostd.toml
     systemctl restart fairpostd@n2
-    until grep "^alarm .*n2: an old key share .*$left" <(fairpostctl status "${operator[@]}"); do sleep 1; done
+    until grep "^alarm .*n2: an old key share .*$left" <(fairpostctl status); do sleep 1; done
     until grep -x 'fairpost_share_to_erase 1' <(curl -s http://127.0.0.2:7500/metrics); do sleep 1; done
     shred -u $left
-    fairpostctl health "${operator[@]}" --wait 240
+    fairpostctl health --wait 240
 
     systemctl stop fairpostd@n{1,2,3,4}
     grep 'your trust file is old' <(fairpostctl change approve --cluster first.trust --operator ben.key cluster.change 2>&1)

@@ -1,0 +1,81 @@
+//! Calls every gRPC method with an auditor's key, so that a new method can't be open to auditors unnoticed.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use ed25519_dalek::SigningKey;
+use ed25519_dalek::pkcs8::EncodePublicKey as _;
+use fairpost_api::v1::admin_client::AdminClient;
+use fairpost_api::v1::audit_client::AuditClient;
+use fairpost_api::v1::{GetBlamesRequest, GetExchangeRequest};
+use fairpost_proto::cert_chain::key_id;
+use fairpost_tests::{Cluster, Settings, about, begun, member_channel};
+use prost::Message as _;
+use prost_types::FileDescriptorSet;
+use tonic::Code;
+use tonic::client::Grpc;
+use tonic::transport::Channel;
+use tonic_prost::ProstCodec;
+
+const STATUS: &str = "Admin/GetBlames Admin/GetMetrics Admin/GetNodeStatus Audit/GetExchange Audit/ListExchanges \
+    Conditions/GetConditions Handover/ListRevoked History/GetHoldings Storage/GetStorageStatus";
+const PERSONAL_DATA: &str = "Admin/GetRefusals Admin/ListRevocations Audit/ExportEvidence Handover/GetRevocations \
+    History/ExportLog History/ListVerdictRecords";
+
+/// The methods, other than the public ones, that do not refuse this caller.
+async fn permitted(cluster: &Cluster, channel: &Channel) -> BTreeSet<String> {
+    let files = FileDescriptorSet::decode(fairpost_api::FILE_DESCRIPTOR_SET).unwrap().file;
+    let mut permitted = BTreeSet::new();
+    let services = files.iter().flat_map(|file| &file.service);
+    for service in services.filter(|it| !["Cluster", "Exchange", "Revocations"].contains(&it.name())) {
+        for method in &service.method {
+            let (name, mut client) =
+                (format!("{}/{}", service.name(), method.name()), Grpc::new(channel.clone()));
+            client.ready().await.unwrap();
+            let (request, path) = (about(cluster.trust.cluster(), ()), format!("/fairpost.v1.{name}"));
+            let answer = client
+                .server_streaming(request, path.parse().unwrap(), ProstCodec::<(), ()>::default())
+                .await;
+            if !answer
+                .is_err_and(|status| matches!(status.code(), Code::PermissionDenied | Code::Unimplemented))
+            {
+                permitted.insert(name);
+            }
+        }
+    }
+    permitted
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_auditor_key_only_reads() {
+    let key = SigningKey::from_bytes(&[9; 32]);
+    let reader = key_id(&key.verifying_key()).to_string();
+    let mut cluster = Cluster::make(Settings { skew_millis: 2000, ..Settings::default() }).unwrap();
+    cluster
+        .adjust(|config| config.evidence_readers.extend((config.name == "n2").then(|| reader.clone())))
+        .unwrap();
+    (0..4).for_each(|node| cluster.launch(node).unwrap());
+    cluster.healthy().await.unwrap();
+    let [plain, opted_in] = [0, 1].map(|node| member_channel(&cluster, &key, node).unwrap());
+    assert_eq!(permitted(&cluster, &opted_in).await, BTreeSet::new(), "an owner alone appoints no auditor");
+
+    let public = cluster.path().join("auditor.pub").display().to_string();
+    fs::write(&public, key.verifying_key().to_public_key_pem(Default::default()).unwrap()).unwrap();
+    begun(&cluster.change(&["auditor", "add", &public]).await.unwrap()).await;
+    for node in 0..4 {
+        cluster.retired(node).await.unwrap();
+    }
+    let names = |list: &str| list.split(' ').map(str::to_owned).collect::<BTreeSet<_>>();
+    assert_eq!(permitted(&cluster, &plain).await, names(STATUS));
+    assert_eq!(permitted(&cluster, &opted_in).await, &names(STATUS) | &names(PERSONAL_DATA));
+    for (channel, refusal) in [(plain, Some(Code::PermissionDenied)), (opted_in.clone(), None)] {
+        let request = GetExchangeRequest { exchange: vec![0; 32], addresses: true };
+        let addresses = AuditClient::new(channel.clone()).get_exchange(request).await.err();
+        let evidence =
+            AdminClient::new(channel).get_blames(GetBlamesRequest { member: "n3".into() }).await.err();
+        assert_eq!([addresses, evidence].map(|status| Some(status?.code())), [refusal; 2]);
+    }
+
+    begun(&cluster.change(&["auditor", "remove", &reader]).await.unwrap()).await;
+    assert_eq!(permitted(&cluster, &opted_in).await, BTreeSet::new());
+}
