@@ -265,9 +265,8 @@ impl Seating {
             self.connections.refused.fetch_add(1, Ordering::Relaxed);
             if key.is_none() && self.warnings.connection_limit.is_due() {
                 tracing::warn!(
-                    %source,
-                    "refusing connections: limits.connections_per_source or limits.connections is reached. If this \
-                     source is a load balancer, have it send the PROXY protocol, and list it in proxy_protocol_from"
+                    "refusing connections: limits.connections_per_source or limits.connections is reached. A load \
+                     balancer counts as one source, unless it sends the PROXY protocol and is in proxy_protocol_from"
                 );
             }
         }
