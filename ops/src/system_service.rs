@@ -64,8 +64,16 @@ impl SystemService {
         if !config.exists() {
             bail!("{} does not exist: run `fairpostctl node init --system` first", config.display());
         }
+        let settings = Config::load_from_outside(&config)?;
+        ensure!(
+            approved.is_some()
+                || settings.joins.is_some()
+                || settings.proposal.exists()
+                || settings.trust.exists(),
+            "this server belongs to no cluster yet: pass the approved proposal after its name"
+        );
         if let Some(file) = approved {
-            let (name, text) = if Config::load_from_outside(&config)?.joins.is_some() {
+            let (name, text) = if settings.joins.is_some() {
                 (CHANGE, reconfiguration::text(&reconfiguration::read(file)?))
             } else {
                 let proposal = bootstrap_proposal::read(file)?;

@@ -384,6 +384,12 @@ fn apply(
     write_trust(&out, &applied.trust)?;
     print(&next_steps(&change, &applied, &out))?;
     let Some(seconds) = wait else { return Ok(ExitCode::SUCCESS) };
+    if change.change().loss().is_some() {
+        // The servers are ready before then, but a mail that is sealed earlier never gets a verdict.
+        std::thread::sleep(Duration::from_millis(
+            applied.from.millis().saturating_sub(operator::now().millis()),
+        ));
+    }
     let (line, code) = health::wait_after_change(applied.trust, operator, seconds)?;
     print(&line)?;
     Ok(code)

@@ -45,7 +45,14 @@ impl RunCommand for Config {
                 for config in local_servers::running(&config)? {
                     let valid = preflight::validate(&config)?;
                     let without = CeremonyFilePaths::new(&valid).is_without_share(&valid);
-                    let without = if without { "; it has no key share, so it will not sign" } else { "" };
+                    let is_joining = valid.joins.is_some() && !valid.trust.exists();
+                    let without = if is_joining {
+                        "; it gets its key share when the change is applied"
+                    } else if without {
+                        "; it has no key share, so it will not sign"
+                    } else {
+                        ""
+                    };
                     print(&format!(
                         "{}: node {} is ready to start{without}\n",
                         config.display(),

@@ -23,6 +23,7 @@ lose_three_servers() {
 }
 
 no_old_share_is_left() {
+    deliver_mail
     only_shares_of 2
     proofs_are_served
     fairpostctl backup save --operator backup.key recovered.backup
