@@ -325,6 +325,7 @@ fault-login =
 ## Notifications to the sender
 
 outcome-sent = Gesendet
+outcome-certificate = Nachweis
 outcome-posted = Einlieferungsbeleg
 outcome-accepted = Angenommen
 outcome-refused = Abgelehnt
@@ -366,6 +367,7 @@ notify-posting =
 notify-content-in-posting =
     Um den Inhalt zu beweisen, legen Sie ihn zusammen mit posting.pdf oder message.opening aus unserer ersten Nachricht
     vor.
+notify-certificate-later = Der Nachweis verzögert sich und folgt in einer eigenen E-Mail.
 notify-posting-later = Der Einlieferungsbeleg verzögert sich und folgt in einer eigenen E-Mail.
 notify-opening-inside =
     Ihre E-Mail steckt in dieser Datei, die damit auch beweist, was Sie geschrieben haben. Wer die Datei hat, kann die

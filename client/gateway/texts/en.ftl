@@ -290,6 +290,7 @@ fault-login =
 ## Notifications to the sender
 
 outcome-sent = Sent
+outcome-certificate = Certificate
 outcome-posted = Proof of posting
 outcome-accepted = Accepted
 outcome-refused = Declined
@@ -328,6 +329,7 @@ notify-posting =
     we sent it is our own statement. Keep the file.
 notify-content-in-posting =
     To prove what you wrote, present it together with posting.pdf or message.opening from our first notification.
+notify-certificate-later = The certificate is delayed, and follows in a separate e-mail.
 notify-posting-later = The proof of posting is delayed, and follows in a mail of its own.
 notify-opening-inside =
     Your mail is inside that file, so it also proves what you wrote. Whoever has the file can read the mail.

@@ -286,6 +286,7 @@ fault-login = Ha caducado o ya se utilizó. No se ha firmado nada. Abra el enlac
 ## Notifications to the sender
 
 outcome-sent = Enviado
+outcome-certificate = Certificado
 outcome-posted = Prueba de envío
 outcome-accepted = Aceptado
 outcome-refused = Rechazado
@@ -324,6 +325,7 @@ notify-posting =
     envío es una declaración nuestra. Conserve el archivo.
 notify-content-in-posting =
     Para probar el contenido, preséntelo junto con posting.pdf o message.opening de nuestra primera notificación.
+notify-certificate-later = El certificado se ha retrasado y llegará en otro mensaje.
 notify-posting-later = La prueba de envío se ha retrasado y llegará en otro mensaje.
 notify-opening-inside =
     El archivo contiene su correo, de modo que también prueba lo que escribió. Quien tenga el archivo puede leerlo.

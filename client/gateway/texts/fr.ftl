@@ -301,6 +301,7 @@ fault-login =
 ## Notifications to the sender
 
 outcome-sent = Envoyé
+outcome-certificate = Attestation
 outcome-posted = Preuve de dépôt
 outcome-accepted = Accepté
 outcome-refused = Refusé
@@ -341,6 +342,7 @@ notify-posting =
     n'y répond. Son envoi relève de notre propre déclaration. Conservez le fichier.
 notify-content-in-posting =
     Pour prouver le contenu, présentez-la avec posting.pdf ou message.opening de notre première notification.
+notify-certificate-later = L'attestation est retardée et suivra dans un autre message.
 notify-posting-later = La preuve de dépôt est retardée et suivra dans un autre message.
 notify-opening-inside =
     Ce fichier contient votre courrier et prouve donc aussi ce que vous avez écrit. Quiconque possède le fichier peut

@@ -295,6 +295,7 @@ fault-login = È scaduto o è già stato usato. Nulla è stato firmato. Apra il 
 ## Notifications to the sender
 
 outcome-sent = Inviata
+outcome-certificate = Certificato
 outcome-posted = Prova di invio
 outcome-accepted = Accettata
 outcome-refused = Rifiutata
@@ -333,6 +334,7 @@ notify-posting =
     risponde. La spedizione è una nostra dichiarazione. Conservi il file.
 notify-content-in-posting =
     Per provare il contenuto, lo presenti insieme a posting.pdf o message.opening della nostra prima notifica.
+notify-certificate-later = Il certificato è in ritardo e seguirà in un'altra e-mail.
 notify-posting-later = La prova di invio è in ritardo e seguirà in un'altra e-mail.
 notify-opening-inside =
     Il file contiene la Sua e-mail e prova quindi anche che cosa ha scritto. Chi ha il file può leggerla.

@@ -3,6 +3,8 @@
 certificate-title = Nachweis zu einem E-Mail-Einschreiben
 certificate-issued-for = Ausgestellt von { $provider } für { $customer }
 certificate-recipient-copy = Ausfertigung für den Empfänger
+certificate-code-points =
+    Zeichen, die in den Schriften fehlen, sind als Unicode-Codepunkte in der Form [U+…] gedruckt.
 certificate-page = Seite { $page } von { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time

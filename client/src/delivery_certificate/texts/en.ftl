@@ -3,6 +3,8 @@
 certificate-title = Certificate for a certified e-mail
 certificate-issued-for = Issued by { $provider } for { $customer }
 certificate-recipient-copy = Recipient's copy
+certificate-code-points =
+    Characters that the fonts lack are printed as their Unicode code points, in the form [U+…].
 certificate-page = Page { $page } of { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time

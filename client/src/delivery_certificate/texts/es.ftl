@@ -3,6 +3,8 @@
 certificate-title = Certificado de un correo electrónico certificado
 certificate-issued-for = Emitido por { $provider } para { $customer }
 certificate-recipient-copy = Copia para el destinatario
+certificate-code-points =
+    Los caracteres que faltan en las fuentes se imprimen como puntos de código Unicode, con la forma [U+…].
 certificate-page = Página { $page } de { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time

@@ -3,6 +3,8 @@
 certificate-title = Attestation d'un e-mail recommandé
 certificate-issued-for = Émise par { $provider } pour { $customer }
 certificate-recipient-copy = Exemplaire du destinataire
+certificate-code-points =
+    Les caractères absents des polices sont imprimés comme points de code Unicode, sous la forme [U+…].
 certificate-page = Page { $page } sur { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time

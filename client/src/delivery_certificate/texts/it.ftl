@@ -3,6 +3,8 @@
 certificate-title = Certificato di una e-mail raccomandata
 certificate-issued-for = Emesso da { $provider } per { $customer }
 certificate-recipient-copy = Copia per il destinatario
+certificate-code-points =
+    I caratteri che mancano nei font sono stampati come punti di codice Unicode, nella forma [U+…].
 certificate-page = Pagina { $page } di { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
