@@ -34,7 +34,7 @@ label-from = Von
 label-to = An
 label-copy = Kopie an
 label-sent = Gesendet
-label-until = Annehmen können Sie es bis
+label-until = Annahme möglich bis
 label-number = Sendungsnummer
 label-languages = Sprache
 label-help = Hilfe
@@ -46,17 +46,16 @@ label-verified = geprüfte Adresse
 ## The invitation, reminders and the code mail
 
 invitation-subject = Einschreiben von { $sender }
-invitation-page = Es öffnet sich auf dieser Seite:
+invitation-page = Sie können es auf dieser Seite abrufen:
 invitation-looking =
-    Wer die Seite nur ansieht, bestätigt nichts. Sie zeigt, wer schreibt und was eine Bestätigung bedeutet; dann
-    entscheiden Sie.
-invitation-decline = Wenn Sie das Einschreiben nicht möchten, können Sie es dort ablehnen oder einfach nichts tun.
+    Mit dem Aufruf der Seite bestätigen Sie den Empfang noch nicht. Sie nennt den Absender und erläutert die Annahme.
+invitation-decline = Sie können das Einschreiben dort auch ablehnen oder die Frist verstreichen lassen.
 invitation-program =
-    Der Dienst Ihres Mail-Anbieters für Einschreiben öffnet es. Wenn Sie selbst das Programm fairpost benutzen,
-    speichern Sie den Anhang und beginnen Sie mit:
-invitation-late = Wer es nur ansieht, bestätigt nichts. Nach dieser Zeit bleibt es verschlossen.
+    Sie können es über den Einschreiben-Dienst Ihres Anbieters öffnen. Wenn Sie das Programm fairpost verwenden,
+    speichern Sie den Anhang und führen Sie Folgendes aus:
+invitation-late = Damit bestätigen Sie den Empfang noch nicht. Nach Ablauf der Frist ist keine Annahme mehr möglich.
 invitation-what =
-    { $sender } hat Ihnen ein Einschreiben per E-Mail geschickt. Sie können es lesen, sobald Sie den Empfang bestätigt
+    { $sender } hat Ihnen ein Einschreiben per E-Mail gesendet. Sie können es lesen, sobald Sie den Empfang bestätigt
     haben.
 invitation-button = Einschreiben ansehen
 invitation-safety = Wir fragen nie nach dem Passwort Ihres Postfachs und verlangen keine Zahlung.
@@ -64,78 +63,68 @@ invitation-attachment =
     Der Anhang message.fairpost ist das Einschreiben selbst, verschlüsselt. Sie müssen ihn nicht öffnen. Bewahren Sie
     ihn auf: Mit ihm lässt sich später prüfen, dass nichts verändert wurde.
 reminder-subject = Erinnerung: Einschreiben von { $sender }
-reminder-title = Ein Einschreiben wartet auf Sie
+reminder-title = Ein Einschreiben liegt für Sie bereit
 reminder-what = Sie haben das Einschreiben von { $sender } noch nicht angenommen oder abgelehnt.
 reminder-earlier = Öffnen Sie unsere frühere E-Mail „{ $subject }“, um zu antworten.
 code-mail-subject = Ihr Code für die E-Mail von { $sender }
 code-mail-code = Ihr Code:
-code-mail-where = Geben Sie ihn auf der Seite ein, die danach gefragt hat:
-code-mail-validity = Der Code gilt 15 Minuten lang für das E-Mail-Einschreiben von { $sender }.
+code-mail-where = Geben Sie den Code auf dieser Seite ein:
+code-mail-validity = Der Code ist 15 Minuten gültig und gilt nur für das Einschreiben von { $sender }.
 code-mail-warning =
-    Sie haben keinen Code verlangt? Dann müssen Sie nichts tun. Geben Sie den Code niemandem: Damit könnte jemand die
-    E-Mail in Ihrem Namen annehmen.
+    Falls Sie keinen Code angefordert haben, können Sie diese Nachricht ignorieren. Geben Sie den Code nicht weiter: Er
+    ermöglicht die Annahme in Ihrem Namen.
 
 ## The recipient's pages
 
 look-title = Sie haben ein Einschreiben
 look-meaning = Was geschieht, wenn Sie es annehmen
 look-you-read = Sie können die E-Mail sofort lesen, speichern oder sich ins Postfach zustellen lassen.
-look-sender-proves =
-    { $sender } erhält einen Beleg, dass Sie sie angenommen haben, mit Datum und Uhrzeit. Das lässt sich nicht
-    zurücknehmen.
-look-nothing-yet =
-    Bisher ist nichts geschehen: Wer diese Seite öffnet, bestätigt damit nichts. Sie können auch ablehnen.
+look-sender-proves = { $sender } erhält einen Nachweis Ihrer Annahme mit Datum und Uhrzeit. Die Annahme ist endgültig.
+look-nothing-yet = Mit dem Aufruf dieser Seite bestätigen Sie den Empfang nicht. Sie können die Annahme auch ablehnen.
 look-otherwise =
-    Wenn Sie die E-Mail bis zum Ende der Frist weder annehmen noch ablehnen, bleibt sie für immer verschlossen, und
-    { $sender } erfährt das.
+    Wenn Sie nicht fristgerecht antworten, kann die E-Mail nicht mehr geöffnet werden, und { $sender } wird
+    benachrichtigt.
 look-accepted = Sie haben diese E‑Mail angenommen
-look-read-again =
-    Sie können sie noch einmal lesen. Damit nur Sie das können, schicken wir Ihnen zuerst einen neuen Code.
-look-late = Die Frist für diese E‑Mail ist vorbei
+look-read-again = Um sie erneut zu lesen, bestätigen Sie bitte Ihre E-Mail-Adresse mit einem Code.
+look-late = Die Frist für diese E‑Mail ist abgelaufen
 look-late-help =
-    Sie konnte bis { $until } angenommen werden. Haben Sie sie vorher angenommen, und es kam keine Antwort? Dann lassen
-    Sie sich einen Code schicken, und wir sehen nach.
-code-first = Zeigen Sie, dass Sie es sind
-code-why = Wir schicken einen Code mit sechs Ziffern an { $recipient }. Damit ist die E-Mail noch nicht angenommen.
-code-send = Code schicken
+    Die Frist endete am { $until }. Falls Sie rechtzeitig angenommen, aber keine Bestätigung erhalten haben, fordern Sie
+    einen Code an, um den Status zu prüfen.
+code-first = Bestätigen Sie Ihre E‑Mail-Adresse
+code-why = Wir senden einen sechsstelligen Code an { $recipient }. Damit ist die E-Mail noch nicht angenommen.
+code-send = Code anfordern
 code-second = Geben Sie den Code ein
 code-label = Code aus der E-Mail (sechs Ziffern)
-code-hint = Wir haben ihn an { $recipient } geschickt. Er gilt bis { $time }.
+code-hint = Wir haben den Code an { $recipient } gesendet. Er ist bis { $time } gültig.
 code-accept = Annehmen und lesen
 code-read = E-Mail lesen
-code-ask = Nachsehen
+code-ask = Status prüfen
 code-decline = Ablehnen
-code-missed =
-    Es kam kein Code? Sehen Sie im Spam-Ordner nach, oder lassen Sie sich einen neuen schicken. Dann gilt nur noch der
-    neue.
-code-again = Neuen Code schicken
-code-missing = Geben Sie die sechs Ziffern ein, die in unserer E-Mail stehen.
-code-wrong =
-    Dieser Code stimmt nicht. Geben Sie den aus unserer neuesten E-Mail ein. Versuche, die noch bleiben: { $left }.
-code-old = Dieser Code gilt nicht mehr. Lassen Sie sich einen neuen schicken.
+code-missed = Die Zustellung kann einige Minuten dauern. Bitte prüfen Sie auch Ihren Spam-Ordner.
+code-again = Code erneut senden
+code-missing = Bitte geben Sie den sechsstelligen Code aus unserer E-Mail ein.
+code-wrong = Der Code ist falsch. Verbleibende Versuche: { $left }.
+code-old = Dieser Code ist abgelaufen. Bitte fordern Sie einen neuen an.
 code-closed =
-    Zehnmal wurde ein falscher Code eingegeben. Zum Schutz Ihrer E-Mail wird bis { $time } kein Code angenommen. Kommen
-    Sie danach auf diese Seite zurück, und lassen Sie sich einen neuen schicken. Waren Sie das nicht? Dann kennt noch
-    jemand den Link zu dieser Seite. Ohne einen Code aus Ihrem Postfach kann niemand die E-Mail lesen oder annehmen.
+    Nach zehn Fehlversuchen ist die Eingabe bis { $time } gesperrt. Bitte fordern Sie danach einen neuen Code an. Falls
+    die Versuche nicht von Ihnen stammen, kennt eine andere Person den Link zu dieser Seite. Ohne einen Code aus Ihrem
+    Postfach kann die E-Mail weder gelesen noch angenommen werden.
 code-too-many =
-    In einer Stunde wurden fünf Codes verschickt. Nehmen Sie den aus unserer neuesten E-Mail, oder lassen Sie sich nach
-    { $time } einen weiteren schicken.
+    Pro Stunde können höchstens fünf Codes angefordert werden. Bitte verwenden Sie den letzten, oder fordern Sie ab
+    { $time } einen weiteren an.
 code-bounced =
-    Die E-Mail mit dem Code konnte nicht an { $recipient } zugestellt werden. Prüfen Sie, ob Ihr Postfach Platz hat und
-    unsere E-Mails annimmt, und lassen Sie sich dann einen neuen Code schicken.
-code-unsent =
-    Der Code konnte gerade nicht verschickt werden. Es ist nichts verloren: Versuchen Sie es in ein paar Minuten noch
-    einmal.
+    Die E-Mail mit dem Code konnte nicht an { $recipient } zugestellt werden. Bitte prüfen Sie, ob Ihr Postfach voll ist
+    oder unsere Nachrichten blockiert, und fordern Sie den Code erneut an.
+code-unsent = Der Code konnte nicht gesendet werden. Bitte versuchen Sie es in einigen Minuten erneut.
 decline-title = Diese E‑Mail endgültig ablehnen?
 decline-meaning =
-    Sie können sie dann nie mehr lesen, und { $sender } erhält einen Beleg, dass Sie abgelehnt haben. Das lässt sich
-    nicht rückgängig machen.
+    Sie können sie danach nicht mehr lesen, und { $sender } erhält einen Nachweis Ihrer Ablehnung. Die Ablehnung ist
+    endgültig.
 decline-sure = Ja, endgültig ablehnen
 decline-back = Nein, zurück
 end-expired-title = Diese E‑Mail lässt sich nicht mehr öffnen
 end-expired =
-    Sie konnte bis { $until } angenommen werden, und das hat niemand getan. Wenn Sie sie brauchen, bitten Sie
-    { $sender }, sie noch einmal zu schicken.
+    Sie wurde bis zum Fristende am { $until } nicht angenommen. Bei Bedarf bitten Sie { $sender }, sie erneut zu senden.
 end-withdrawn-title = Diese E‑Mail wurde zurückgezogen
 end-withdrawn =
     { $sender } hat sie zurückgezogen, bevor sie angenommen wurde. Sie lässt sich nicht mehr öffnen, und Sie müssen
@@ -143,49 +132,61 @@ end-withdrawn =
 end-undeliverable-title = Dieses Einschreiben konnte nicht zugestellt werden
 end-undeliverable =
     Ein Mailserver hat gemeldet, dass die Einladung Sie nicht erreicht hat. Deshalb wurde das Einschreiben automatisch
-    zurückgezogen und lässt sich nicht mehr öffnen. Wenn Sie es brauchen, bitten Sie { $sender }, es noch einmal zu
-    schicken.
+    zurückgezogen und lässt sich nicht mehr öffnen. Wenn Sie es brauchen, bitten Sie { $sender }, es erneut zu
+    senden.
 end-refused-title = Sie haben diese E‑Mail abgelehnt
 end-refused =
-    Sie lässt sich nicht mehr öffnen, und { $sender } hat einen Beleg, dass Sie abgelehnt haben. Wenn Sie sie doch
-    brauchen, bitten Sie { $sender }, sie noch einmal zu schicken.
+    Sie kann nicht mehr geöffnet werden, und { $sender } hat einen Nachweis Ihrer Ablehnung. Bei Bedarf bitten Sie
+    { $sender }, sie erneut zu senden.
 copy-link = Ihren Nachweis herunterladen (PDF)
-copy-help = Er hält fest, was wann mit diesem Einschreiben geschah. Jeder kann ihn prüfen.
+copy-help = Er dokumentiert das Ergebnis mit Datum und Uhrzeit und ist unabhängig prüfbar.
 copy-later-title = Der Nachweis ist noch nicht fertig
-copy-later = Es ist nichts verloren. Versuchen Sie es in ein paar Minuten noch einmal.
+copy-later = Bitte versuchen Sie es in einigen Minuten erneut.
+lost-title = Link erneut anfordern
+lost-help =
+    Wenn Sie die Einladung zu einem Einschreiben nicht mehr finden, geben Sie die Adresse ein, an die sie gesendet
+    wurde.
+lost-label = Ihre E-Mail-Adresse
+lost-send = Link anfordern
+lost-invalid = Bitte geben Sie eine gültige E-Mail-Adresse ein.
+lost-sent-title = Bitte prüfen Sie Ihr Postfach
+lost-sent =
+    Falls für diese Adresse Einschreiben vorliegen, erhalten Sie die Links in wenigen Minuten. Wir senden sie höchstens
+    einmal pro Stunde. Bitte prüfen Sie auch Ihren Spam-Ordner.
+lost-mail-subject = Links zu Ihren Einschreiben
+lost-mail-entry = Von { $sender }, gesendet am { $sent }:
+lost-mail-note = Diese Links wurden für Ihre Adresse angefordert und nur an Sie gesendet.
 
 ## The second factor
 
 factor-title = Bestätigen Sie Ihre Identität
 factor-continue = Weiter
-factor-closed = Es gab zehn Fehlversuche. Zum Schutz Ihrer E-Mail ist der nächste erst ab { $time } möglich.
+factor-closed = Nach zehn Fehlversuchen ist die Eingabe bis { $time } gesperrt.
 factor-passphrase = Sie brauchen außerdem ein Kennwort, das Ihnen { $sender } auf anderem Weg mitteilt.
 factor-passphrase-label = Kennwort
-factor-passphrase-wrong = Dieses Kennwort stimmt nicht. Versuche, die noch bleiben: { $left }.
-factor-sms = Sie brauchen außerdem einen Code, den wir per SMS an Ihre Nummer mit der Endung { $digits } schicken.
+factor-passphrase-wrong = Das Kennwort ist falsch. Verbleibende Versuche: { $left }.
+factor-sms = Sie brauchen außerdem einen Code, den wir per SMS an Ihre Nummer mit der Endung { $digits } senden.
 factor-sms-label = Code aus der SMS (sechs Ziffern)
-factor-sms-again = Neue SMS schicken
+factor-sms-again = SMS erneut senden
 factor-sms-missing = Geben Sie die sechs Ziffern aus der SMS ein.
-factor-sms-wrong =
-    Dieser Code stimmt nicht. Geben Sie den aus unserer neuesten SMS ein. Versuche, die noch bleiben: { $left }.
+factor-sms-wrong = Der Code ist falsch. Verbleibende Versuche: { $left }.
 factor-sms-too-many =
-    In einer Stunde wurden fünf SMS verschickt. Nehmen Sie die neueste, oder lassen Sie sich nach { $time } eine
-    weitere schicken.
-factor-sms-unsent =
-    Die SMS konnte gerade nicht verschickt werden. Es ist nichts verloren: Versuchen Sie es in ein paar Minuten noch
-    einmal.
+    Pro Stunde können höchstens fünf SMS angefordert werden. Bitte verwenden Sie die letzte, oder fordern Sie ab
+    { $time } eine weitere an.
+factor-sms-unsent = Die SMS konnte nicht gesendet werden. Bitte versuchen Sie es in einigen Minuten erneut.
 factor-sms-text = { $code } ist Ihr Code für das Einschreiben von { $sender }. Geben Sie ihn nicht weiter.
 factor-login = Sie müssen sich außerdem mit { $service } anmelden.
 factor-login-button = Mit { $service } anmelden
 factor-login-done = Sie sind als { $name } angemeldet. Damit ist die E-Mail noch nicht angenommen.
-factor-login-unavailable =
-    { $service } ist gerade nicht erreichbar. Es ist nichts verloren: Versuchen Sie es in ein paar Minuten noch einmal.
+factor-login-unavailable = { $service } ist zurzeit nicht erreichbar. Bitte versuchen Sie es in einigen Minuten erneut.
+factor-login-fault =
+    Die Anmeldung mit { $service } ist wegen einer Störung unseres Dienstes nicht möglich. Ihr Konto ist nicht die
+    Ursache. Bitte versuchen Sie es später erneut. Endet die Frist bald, wenden Sie sich an { $sender }.
 factor-login-invalid =
-    Die Anmeldung wurde abgebrochen, ist abgelaufen oder ließ sich nicht prüfen. Es wurde nichts unterschrieben. Bitte
-    melden Sie sich noch einmal an.
+    Die Anmeldung wurde abgebrochen, ist abgelaufen oder konnte nicht geprüft werden. Bitte melden Sie sich erneut an.
 factor-login-other-person =
-    Das angemeldete Konto ist nicht das, das { $sender } genannt hat. Es wurde nichts unterschrieben. Nehmen Sie das
-    Konto des Empfängers, oder bitten Sie { $sender }, die Angaben zu prüfen.
+    Dieses Konto entspricht nicht den Angaben von { $sender }. Bitte verwenden Sie das Konto des Empfängers, oder lassen
+    Sie { $sender } die Angaben prüfen.
 confirm-notice = Ein zweiter Anbieter, { $provider }, bittet Sie danach per E-Mail, Ihre Antwort zu bestätigen.
 confirm-title = Bestätigen Sie Ihre Antwort
 confirm-waiting =
@@ -226,15 +227,15 @@ confirm-done-next =
 
 read-no-subject = (kein Betreff)
 read-text = Text der E-Mail
-read-remote-pictures =
-    Bilder aus dem Internet werden nicht geladen: Der Absender würde sonst erfahren, wann und wo Sie lesen.
-read-alone = Text auf einer eigenen Seite zeigen
+read-remote-pictures = Externe Bilder werden zum Schutz Ihrer Privatsphäre nicht geladen.
+read-alone = Text auf einer eigenen Seite anzeigen
 read-links = Links im Text führen zu:
 read-cut =
-    Der Text ist sehr lang, und nur sein Anfang wird gezeigt. Laden Sie die ganze E-Mail herunter, um alles zu lesen.
+    Der Text ist sehr lang, und nur sein Anfang wird angezeigt. Laden Sie die ganze E-Mail herunter, um alles zu lesen.
 read-empty = Die E-Mail hat keinen Text.
 read-unreadable =
-    Diese E-Mail lässt sich hier nicht zeigen. Laden Sie sie herunter, und öffnen Sie sie mit Ihrem E-Mail-Programm.
+    Diese E-Mail kann hier nicht angezeigt werden. Bitte laden Sie sie herunter und öffnen Sie sie in Ihrem
+    E-Mail-Programm.
 read-files = Anhänge
 read-file = Anhang { $number }
 read-forwarded = Weitergeleitete E-Mail
@@ -242,9 +243,9 @@ read-incomplete = Diese Seite zeigt nicht alles, was in der E-Mail steht.
 read-encrypted =
     Ein Teil des Inhalts ist verschlüsselt (S/MIME oder PGP). Öffnen Sie ihn mit dem E-Mail-Programm, das Ihren
     Schlüssel hat.
-read-wrapper = Ein Teil des Inhalts ist so verpackt, dass er sich hier nicht öffnen ließ.
-read-styles = Ein Teil der Formatierung wird nicht gezeigt. Das kann den Sinn des Textes ändern.
-read-pictures = Manche Bilder lassen sich im Text nicht zeigen. Soweit sie angehängt sind, stehen sie unten.
+read-wrapper = Ein Teil des Inhalts hat ein Format, das hier nicht geöffnet werden kann.
+read-styles = Ein Teil der Formatierung wird nicht angezeigt. Das kann den Sinn des Textes ändern.
+read-pictures = Manche Bilder lassen sich im Text nicht anzeigen. Soweit sie angehängt sind, stehen sie unten.
 read-embedded = Formulare, Videos und andere eingebettete Inhalte funktionieren hier nicht.
 read-text-pictures = Bilder im Text:
 read-sources = Andere Fassungen des Inhalts:
@@ -256,71 +257,69 @@ read-event-end = Ende
 read-event-place = Ort
 read-event-organizer = Organisiert von
 read-event-recurring = Dieser Termin wiederholt sich. Alle Daten stehen in der Kalenderdatei.
-read-keep = E-Mail behalten
+read-keep = E-Mail speichern
 read-whole = Ganze E-Mail herunterladen
-read-whole-help = Als Datei (.eml), die E-Mail-Programme öffnen.
+read-whole-help = Als EML-Datei für Ihr E-Mail-Programm.
 read-deliver = In mein Postfach zustellen
-read-deliver-help = Wir schicken sie als gewöhnliche E-Mail mit allen Anhängen an { $recipient }.
+read-deliver-help = Wir senden sie als gewöhnliche E-Mail mit allen Anhängen an { $recipient }.
 read-delivered-title = Die E‑Mail ist unterwegs
-read-delivered = Sie ist gleich im Postfach von { $recipient }.
-read-undelivered-title = Die E‑Mail konnte nicht verschickt werden
+read-delivered = Sie wurde an { $recipient } gesendet und sollte in Kürze eintreffen.
+read-undelivered-title = Die E‑Mail konnte nicht gesendet werden
 read-undelivered =
-    Sie ist weiterhin hier. Versuchen Sie es in ein paar Minuten noch einmal, oder laden Sie sie herunter.
+    Sie bleibt hier abrufbar. Bitte laden Sie sie herunter, oder versuchen Sie es in einigen Minuten erneut.
 read-leave = E-Mail schließen
-read-leave-help = Benutzt noch jemand diesen Computer? Dann schließen Sie die E-Mail, bevor Sie gehen.
+read-leave-help = Bitte schließen Sie die E-Mail nach dem Lesen, wenn Sie einen gemeinsam genutzten Computer verwenden.
 read-left-title = Die E‑Mail ist geschlossen
-read-left = Um sie noch einmal zu lesen, öffnen Sie den Link aus Ihrer E-Mail.
+read-left = Um sie erneut zu lesen, öffnen Sie den Link aus Ihrer E-Mail.
 read-to-mail = Zurück zur E-Mail
+read-preparing-title = Ihre E‑Mail wird bereitgestellt
+read-preparing =
+    Das Entschlüsseln einer großen E-Mail kann einige Minuten dauern. Diese Seite wird automatisch aktualisiert.
 
 ## Error pages
 
-fault-no-mail-title = Zu diesem Link gibt es keine E‑Mail
+fault-no-mail-title = Dieser Link ist ungültig oder abgelaufen
 fault-no-mail =
-    Vielleicht fehlt ein Stück des Links: Öffnen Sie ihn noch einmal aus der E-Mail, die Sie bekommen haben. E-Mails
-    werden hier nur eine begrenzte Zeit aufbewahrt. Ist Ihre schon alt, dann bitten Sie den Absender, sie noch einmal
-    zu schicken.
-fault-later-title = Das hat noch nicht geklappt. Bitte versuchen Sie es noch einmal
+    Bitte prüfen Sie, ob Sie den vollständigen Link aus Ihrer Einladung verwendet haben. Einschreiben sind nur befristet
+    abrufbar. Bitten Sie gegebenenfalls den Absender, es erneut zu senden.
+fault-later-title = Der Dienst ist vorübergehend nicht verfügbar
 fault-later =
-    Die Server, die Ihre Antwort festhalten, sind gerade nicht erreichbar. Es ist nichts verloren. Sie können ohne
-    Sorge noch einmal drücken: Ihre Antwort zählt nur einmal.
-fault-try-again = Noch einmal versuchen
-fault-undecided-title = Das ist noch nicht entschieden
+    Wir konnten nicht bestätigen, dass Ihre Antwort erfasst wurde. Bitte versuchen Sie es erneut. Sie wird nur einmal
+    gezählt.
+fault-try-again = Erneut versuchen
+fault-undecided-title = Ihre Antwort wird verarbeitet
 fault-undecided =
-    Ihre Antwort kam sehr spät, und die Server stellen noch fest, ob sie zählt. Versuchen Sie es in ein paar Minuten
-    noch einmal.
-fault-identify-title = Bitte zeigen Sie noch einmal, dass Sie es sind
+    Es wird noch geprüft, ob sie fristgerecht eingegangen ist. Bitte versuchen Sie es in einigen Minuten erneut.
+fault-identify-title = Bitte bestätigen Sie Ihre E‑Mail-Adresse erneut
 fault-identify =
-    Nach einem Code wird die E-Mail eine Stunde lang gezeigt. Lassen Sie sich einen neuen schicken. Haben Sie gerade
-    einen eingegeben? Dann speichert Ihr Browser keine Cookies: Erlauben Sie sie für diese Seite.
-fault-elsewhere-title = Es ist nichts geschehen
-fault-elsewhere =
-    Die Anfrage kam von einer anderen Website. Öffnen Sie den Link aus Ihrer E-Mail, und machen Sie dort weiter.
+    Eine Sitzung dauert eine Stunde. Bitte fordern Sie einen neuen Code an. Falls Sie soeben einen eingegeben haben,
+    lassen Sie Cookies für diese Website zu.
+fault-elsewhere-title = Die Anfrage wurde nicht ausgeführt
+fault-elsewhere = Die Anfrage kam von einer anderen Website. Bitte verwenden Sie den Link aus Ihrer Einladung.
 fault-certificate-rejected-title = Dieses Einschreiben lässt sich nicht beantworten
 fault-certificate-rejected =
-    Ein Zertifikat, von dem es abhängt, wurde widerrufen oder gilt nicht mehr. Ihre Antwort wurde deshalb nicht
-    aufgezeichnet. Das liegt nicht an Ihnen, und ein neuer Versuch hilft nicht. Bitten Sie { $sender }, es noch einmal
-    zu schicken.
+    Ein erforderliches Zertifikat wurde widerrufen oder ist nicht mehr gültig. Ihre Antwort kann daher nicht erfasst
+    werden. Bitten Sie { $sender }, das Einschreiben erneut zu senden.
 fault-foreign-key-title = Dieses Einschreiben lässt sich hier nicht öffnen
 fault-foreign-key =
     Es ist für einen Ihrer Schlüssel versiegelt, den dieser Dienst nicht hat. Öffnen Sie den Anhang der Einladung mit
-    dem Programm fairpost, oder bitten Sie { $sender }, es noch einmal zu schicken.
-fault-ours-title = Hier ist etwas schiefgegangen
+    dem Programm fairpost, oder bitten Sie { $sender }, es erneut zu senden.
+fault-ours-title = Ein technischer Fehler ist aufgetreten
 fault-ours =
-    Es liegt nicht an Ihnen, und Ihre E-Mail ist nicht verloren. Versuchen Sie es in ein paar Minuten noch einmal.
-    Bleibt es dabei, sagen Sie dem Betreiber dieses Dienstes Bescheid.
-fault-fraud-title = In dieser E‑Mail steckt nicht, was unterschrieben wurde
+    Bitte versuchen Sie es in einigen Minuten erneut. Besteht das Problem weiterhin, wenden Sie sich an die unten
+    genannte Adresse.
+fault-fraud-title = Der Inhalt dieser E‑Mail entspricht nicht ihrer Signatur
 fault-fraud =
-    { $sender } hat eine E-Mail unterschrieben und eine andere verschlossen. Darum kann sie nicht gezeigt werden. Das
-    liegt nicht an Ihnen, und es lässt sich beweisen. Verlangen Sie von { $sender } eine Erklärung.
+    Der verschlüsselte Inhalt weicht von dem ab, was { $sender } signiert hat, und kann daher nicht angezeigt werden.
+    Bitte wenden Sie sich zur Klärung an { $sender }.
 fault-fraud-proof-title = Den Beweis aufbewahren
 fault-fraud-proof =
-    Speichern Sie beide Dateien. Damit kann jeder prüfen, was { $sender } getan hat, auch ohne diese Seite, mit dem
-    Programm fairpost:
+    Bitte speichern Sie beide Dateien. Sie belegen, was { $sender } gesendet hat, und sind mit dem Programm fairpost
+    unabhängig prüfbar:
 fault-back = Zurück zur E-Mail
 fault-login-title = Diese Anmeldung gilt nicht mehr
 fault-login =
-    Sie ist abgelaufen oder wurde schon benutzt. Es wurde nichts unterschrieben. Öffnen Sie den Link aus Ihrer E-Mail,
-    und machen Sie dort weiter.
+    Sie ist abgelaufen oder wurde bereits verwendet. Bitte beginnen Sie erneut mit dem Link aus Ihrer Einladung.
 
 ## Notifications to the sender
 
@@ -336,30 +335,30 @@ outcome-delayed = Verzögert
 outcome-reply = Automatische Antwort
 outcome-problem = Zustellproblem
 notify-sent = Ihr E-Mail-Einschreiben an { $recipient } ist versiegelt und unterwegs.
-notify-sent-until = Es kann bis { $until } angenommen werden. Sie erfahren, wenn das geschieht oder ausbleibt.
+notify-sent-until = Es kann bis { $until } angenommen werden. Wir benachrichtigen Sie über das Ergebnis.
 notify-accepted = { $recipient } hat Ihr E-Mail-Einschreiben angenommen: { $decided }.
 notify-refused = { $recipient } hat Ihr E-Mail-Einschreiben abgelehnt: { $decided }. Es ist nicht mehr abrufbar.
 notify-expired =
     Für Ihr E-Mail-Einschreiben an { $recipient } wurde keine rechtzeitige Annahme verzeichnet. Die Frist endete:
-    { $until }. Sie können es noch einmal schicken.
+    { $until }. Sie können es erneut senden.
 notify-withdrawn =
     Ihr E-Mail-Einschreiben an { $recipient } wurde zurückgezogen: { $decided }. Es ist nicht mehr abrufbar.
 notify-undeliverable =
     Ihr E-Mail-Einschreiben an { $recipient } konnte nicht zugestellt werden und wurde zurückgezogen.
     Es ist nicht mehr abrufbar.
-notify-reason = Der Mailserver sagte: { $reason }
-notify-check-address = Prüfen Sie die Adresse, und schicken Sie die E-Mail noch einmal.
+notify-reason = Meldung des Mailservers: { $reason }
+notify-check-address = Prüfen Sie die Adresse, und senden Sie die E-Mail erneut.
 notify-certificate-accepted =
-    Der Anhang certificate.pdf ist Ihr Nachweis. Bewahren Sie ihn auf. Ihre E-Mail steckt darin: Wer die Datei hat,
-    kann sie lesen.
+    Der Anhang certificate.pdf ist Ihr Nachweis. Bitte bewahren Sie ihn sicher auf: Er enthält Ihre E-Mail in lesbarer
+    Form.
 notify-certificate-expired =
     Der Anhang certificate.pdf beweist, dass keine Annahme verzeichnet wurde. Er beweist weder den Grund noch Versand
     oder Zugang.
 notify-certificate = Der Anhang certificate.pdf ist Ihr Nachweis.
 notify-certificate-without-mail =
-    Der Anhang certificate.pdf ist Ihr Nachweis. Ihre E-Mail steckt nicht darin: Die Datei wäre zu groß für eine
-    E-Mail. Den vollständigen Nachweis bekommen Sie von { $domain }: Fragen Sie nach dem zum Vorgang { $exchange }.
-notify-footer = Diese E-Mail hat eine Maschine geschrieben. Antworten darauf liest niemand.
+    Der Anhang certificate.pdf ist Ihr Nachweis. Ihre E-Mail ist wegen ihrer Größe nicht enthalten. Den vollständigen
+    Nachweis erhalten Sie von { $domain } unter Angabe des Vorgangs { $exchange }.
+notify-footer = Diese Nachricht wurde automatisch erstellt. Bitte antworten Sie nicht darauf.
 notify-subject = { $outcome }: { $subject }
 notify-posting =
     Der Anhang posting.pdf beweist, wann Ihre signierte E-Mail an { $recipient } spätestens vorlag, auch wenn niemand
@@ -370,12 +369,11 @@ notify-content-in-posting =
 notify-certificate-later = Der Nachweis verzögert sich und folgt in einer eigenen E-Mail.
 notify-posting-later = Der Einlieferungsbeleg verzögert sich und folgt in einer eigenen E-Mail.
 notify-opening-inside =
-    Ihre E-Mail steckt in dieser Datei, die damit auch beweist, was Sie geschrieben haben. Wer die Datei hat, kann die
-    E-Mail lesen.
+    Diese Datei enthält Ihre E-Mail und belegt damit auch den Inhalt. Wer die Datei besitzt, kann die E-Mail lesen.
 notify-opening-file =
     Der Anhang message.opening enthält Ihre E-Mail. Zusammen mit einem Nachweis beweist er, was Sie geschrieben haben.
     Bewahren Sie ihn auf.
-notify-opening-only-copy = Wir behalten keine Kopie davon und können sie nicht noch einmal schicken.
+notify-opening-only-copy = Wir behalten keine Kopie davon und können sie nicht erneut senden.
 notify-opening-refused =
     Die Datei, die beweist, was Sie geschrieben haben, fehlt hier: Der Mailserver hat sie abgelehnt. Nimmt der
     Empfänger an, beweist der Nachweis den Inhalt trotzdem.
@@ -386,10 +384,10 @@ notify-name-dropped =
     Ihr Anzeigename sieht aus wie eine andere E-Mail-Adresse, deshalb sieht der Empfänger nur Ihre Adresse. Sie können
     den Namen in Ihrem Mailprogramm ändern.
 notify-verify-button = Nachweis prüfen
-notify-verify = Jeder kann den Anhang auf dieser Seite prüfen:
+notify-verify = Der Anhang kann auf dieser Seite geprüft werden:
 report-delayed =
-    Die Einladung zu Ihrem E-Mail-Einschreiben an { $recipient } verzögert sich: Sie ist noch nicht angekommen, und ein
-    Mailserver versucht es weiter. Wenn es eilt, erreichen Sie den Empfänger auf anderem Weg.
+    Die Einladung zu Ihrem E-Mail-Einschreiben an { $recipient } verzögert sich. Die Zustellung wird weiter versucht. In
+    dringenden Fällen kontaktieren Sie den Empfänger bitte auf anderem Weg.
 report-failed-late =
     Die Einladung zu Ihrem E-Mail-Einschreiben an { $recipient } konnte nicht zugestellt werden: Ein Mailserver meldet,
     dass sie nicht angekommen ist. Der Vorgang war schon beendet, und sein Nachweis zeigt das nicht.
@@ -398,18 +396,17 @@ report-branch-failed =
     zugestellt werden. Führt { $recipient } auch zu anderen Adressen, kann sie dort angekommen sein.
 report-auto-reply =
     Auf die Einladung zu Ihrem E-Mail-Einschreiben an { $recipient } kam eine Antwort, etwa eine Abwesenheitsnotiz. Sie
-    ist angehängt, und niemand hat geprüft, wer sie geschrieben hat.
+    ist angehängt. Die Herkunft wurde nicht geprüft.
 report-unknown =
-    Ein Mailserver hat zur Einladung zu Ihrem E-Mail-Einschreiben an { $recipient } einen Bericht geschickt, den wir
-    nicht deuten konnten. Vielleicht ist die Einladung nicht angekommen. Der Bericht ist angehängt, und niemand hat
-    geprüft, wer ihn geschrieben hat.
+    Ein Mailserver hat zur Einladung zu Ihrem E-Mail-Einschreiben an { $recipient } einen Bericht gesendet, den wir
+    nicht auswerten konnten. Möglicherweise ist die Einladung nicht angekommen. Der Bericht ist angehängt. Die Herkunft
+    wurde nicht geprüft.
 report-certificate-rejected =
     { $recipient } wollte auf Ihr E-Mail-Einschreiben antworten und konnte es nicht: Ein Zertifikat, von dem es
-    abhängt, wurde widerrufen oder gilt nicht mehr. Dieses Einschreiben wird verfallen. Bitte schicken Sie es noch
-    einmal.
+    abhängt, wurde widerrufen oder gilt nicht mehr. Dieses Einschreiben wird verfallen. Bitte senden Sie es erneut.
 report-still-open = Ihr Einschreiben bleibt offen und kann bis { $until } angenommen werden.
 report-never-arrived = Die Einladung ist nicht angekommen.
-report-may-not-have-arrived = Vielleicht ist die Einladung nie angekommen.
+report-may-not-have-arrived = Möglicherweise ist die Einladung nie angekommen.
 report-could-not-answer =
     Der Empfänger wollte antworten und konnte es nicht: Ein Zertifikat war widerrufen oder ungültig.
 report-confirmer-failed =

@@ -46,14 +46,14 @@ label-verified = dirección verificada
 ## The invitation, reminders and the code mail
 
 invitation-subject = Correo certificado de { $sender }
-invitation-page = Se abre en esta página:
+invitation-page = Puede consultarlo en esta página:
 invitation-looking =
-    Ver la página no confirma nada. Muestra quién escribe y qué significa confirmar; después decide usted.
-invitation-decline = Si no quiere el correo, puede rechazarlo allí o no hacer nada.
+    Abrir la página no supone acuse de recibo. En ella se indican el remitente y los efectos de la aceptación.
+invitation-decline = También puede rechazar allí el correo o dejar que venza el plazo.
 invitation-program =
-    Lo abre el servicio de correo certificado de su proveedor. Si usted mismo usa el programa fairpost, guarde el
-    adjunto y empiece con:
-invitation-late = Verlo no confirma nada. Pasado ese plazo queda cerrado.
+    Puede abrirlo con el servicio de correo certificado de su proveedor. Si utiliza el programa fairpost, guarde el
+    adjunto y ejecute:
+invitation-late = Esto no supone acuse de recibo. Vencido el plazo, el correo ya no podrá aceptarse.
 invitation-what = { $sender } le ha enviado un correo certificado. Podrá leerlo cuando haya confirmado su recepción.
 invitation-button = Ver el correo certificado
 invitation-safety = Nunca le pediremos la contraseña de su buzón ni ningún pago.
@@ -66,10 +66,10 @@ reminder-what = Todavía no ha aceptado ni rechazado el correo certificado de { 
 reminder-earlier = Para responder, abra nuestro mensaje anterior «{ $subject }».
 code-mail-subject = Su código para el correo de { $sender }
 code-mail-code = Su código:
-code-mail-where = Escríbalo en la página que lo ha pedido:
+code-mail-where = Introduzca el código en esta página:
 code-mail-validity = El código es válido durante 15 minutos, para el correo certificado de { $sender }.
 code-mail-warning =
-    ¿No ha pedido un código? Entonces no haga nada. No se lo dé a nadie: con él alguien podría aceptar el correo en su
+    Si no ha solicitado un código, puede ignorar este mensaje. No comparta el código: permite aceptar el correo en su
     nombre.
 
 ## The recipient's pages
@@ -77,47 +77,47 @@ code-mail-warning =
 look-title = Tiene un correo certificado
 look-meaning = Qué significa aceptar
 look-you-read = Puede leer el correo de inmediato, guardarlo o recibirlo en su buzón.
-look-sender-proves = { $sender } recibe una prueba de que lo ha aceptado, con fecha y hora. No podrá deshacerlo.
-look-nothing-yet = Hasta ahora no ha ocurrido nada: abrir esta página no confirma nada, y también puede rechazarlo.
-look-otherwise =
-    Si no lo acepta ni lo rechaza a tiempo, el correo queda cerrado para siempre y se informa de ello a { $sender }.
+look-sender-proves = { $sender } recibe una prueba de su aceptación, con fecha y hora. La aceptación es definitiva.
+look-nothing-yet = Abrir esta página no supone acuse de recibo. También puede rechazar el correo.
+look-otherwise = Si no responde dentro del plazo, el correo ya no podrá abrirse y se notificará a { $sender }.
 look-accepted = Ha aceptado este correo
-look-read-again = Puede volver a leerlo. Como solo se le muestra a usted, antes le enviamos un código nuevo.
+look-read-again = Para volver a leerlo, verifique su dirección de correo con un código.
 look-late = El plazo para aceptar este correo ha terminado
 look-late-help =
-    Se podía aceptar hasta el { $until }. ¿Lo aceptó antes y no obtuvo respuesta? Pida un código y lo comprobaremos.
-code-first = Demuestre que es usted
-code-why = Enviamos un código de seis cifras a { $recipient }. Con ello aún no acepta el correo.
+    El plazo venció el { $until }. Si aceptó el correo a tiempo y no obtuvo confirmación, solicite un código para
+    comprobar su estado.
+code-first = Verifique su dirección de correo
+code-why = Enviaremos un código de seis cifras a { $recipient }. Solicitarlo no supone aceptar el correo.
 code-send = Enviarme el código
-code-second = Escriba el código
+code-second = Introduzca el código
 code-label = Código del mensaje (seis cifras)
 code-hint = Lo hemos enviado a { $recipient }. Es válido hasta las { $time }.
 code-accept = Aceptar y leer el correo
 code-read = Leer el correo
 code-ask = Comprobar
 code-decline = Rechazar el correo
-code-missed = ¿No ha recibido el código? Mire en la carpeta de spam o pida uno nuevo. Entonces solo valdrá el nuevo.
-code-again = Enviar un código nuevo
-code-missing = Escriba las seis cifras que figuran en nuestro mensaje.
-code-wrong = El código no es correcto. Escriba el de nuestro último mensaje. Intentos restantes: { $left }.
-code-old = Este código ya no es válido. Pida uno nuevo.
+code-missed = El mensaje puede tardar unos minutos. Revise también la carpeta de correo no deseado.
+code-again = Reenviar el código
+code-missing = Introduzca las seis cifras que figuran en nuestro mensaje.
+code-wrong = Código incorrecto. Intentos restantes: { $left }.
+code-old = El código ha caducado. Solicite uno nuevo.
 code-closed =
-    Se ha escrito diez veces un código incorrecto. Para proteger su correo, no se admite ninguno hasta las { $time }.
-    Vuelva después a esta página y pida un código nuevo. ¿No fue usted? Entonces otra persona conoce el enlace de esta
-    página. Sin un código de su buzón nadie puede leer ni aceptar el correo.
+    Tras diez intentos fallidos, el acceso está bloqueado hasta las { $time }. Solicite entonces un código nuevo. Si los
+    intentos no fueron suyos, otra persona conoce el enlace de esta página. El correo no puede leerse ni aceptarse sin
+    un código de su buzón.
 code-too-many =
     Se han enviado cinco códigos en una hora. Use el de nuestro último mensaje o pida otro después de las { $time }.
 code-bounced =
     No se pudo entregar a { $recipient } el mensaje con el código. Compruebe que su buzón tiene espacio y admite
     nuestros mensajes, y pida un código nuevo.
-code-unsent = No se ha podido enviar el código. No se ha perdido nada: inténtelo de nuevo en unos minutos.
+code-unsent = No se ha podido enviar el código. Inténtelo de nuevo en unos minutos.
 decline-title = ¿Rechazar este correo definitivamente?
 decline-meaning = Nunca podrá leerlo, y { $sender } recibirá una prueba de que lo ha rechazado. No se puede deshacer.
 decline-sure = Sí, rechazarlo definitivamente
 decline-back = No, volver
 end-expired-title = Este correo ya no se puede abrir
 end-expired =
-    Se podía aceptar hasta el { $until } y nadie lo hizo. Si lo necesita, pida a { $sender } que lo envíe de nuevo.
+    No se aceptó dentro del plazo, que venció el { $until }. Si lo necesita, pida a { $sender } que lo envíe de nuevo.
 end-withdrawn-title = Este correo fue retirado
 end-withdrawn =
     { $sender } lo retiró antes de que fuera aceptado. Ya no se puede abrir y usted no tiene que hacer nada.
@@ -130,9 +130,21 @@ end-refused =
     Ya no se puede abrir, y { $sender } tiene una prueba de que lo rechazó. Si finalmente lo necesita, pida a
     { $sender } que lo envíe de nuevo.
 copy-link = Descargar su certificado (PDF)
-copy-help = Acredita qué ocurrió con este correo y cuándo. Cualquiera puede verificarlo.
+copy-help = Acredita el resultado del envío, con fecha y hora, y puede verificarse de forma independiente.
 copy-later-title = El certificado aún no está listo
-copy-later = No se ha perdido nada. Inténtelo de nuevo en unos minutos.
+copy-later = Inténtelo de nuevo en unos minutos.
+lost-title = Solicite de nuevo su enlace
+lost-help = Si no encuentra la invitación a un correo certificado, introduzca la dirección a la que se envió.
+lost-label = Su dirección de correo
+lost-send = Enviarme el enlace
+lost-invalid = Introduzca una dirección de correo válida.
+lost-sent-title = Revise su buzón
+lost-sent =
+    Si hay correos certificados para esta dirección, recibirá los enlaces en unos minutos. Los enviamos como máximo una
+    vez por hora. Revise también la carpeta de correo no deseado.
+lost-mail-subject = Enlaces a sus correos certificados
+lost-mail-entry = De { $sender }, enviado el { $sent }:
+lost-mail-note = Estos enlaces se solicitaron para su dirección y solo se le han enviado a usted.
 
 ## The second factor
 
@@ -145,21 +157,22 @@ factor-passphrase-wrong = La frase de acceso no es correcta. Intentos restantes:
 factor-sms = También necesita un código que enviamos por SMS a su número terminado en { $digits }.
 factor-sms-label = Código del SMS (seis cifras)
 factor-sms-again = Enviar otro SMS
-factor-sms-missing = Escriba las seis cifras del SMS.
-factor-sms-wrong = El código no es correcto. Escriba el de nuestro último SMS. Intentos restantes: { $left }.
+factor-sms-missing = Introduzca las seis cifras del SMS.
+factor-sms-wrong = Código incorrecto. Intentos restantes: { $left }.
 factor-sms-too-many = Se han enviado cinco SMS en una hora. Use el último o pida otro después de las { $time }.
-factor-sms-unsent = No se ha podido enviar el SMS. No se ha perdido nada: inténtelo de nuevo en unos minutos.
+factor-sms-unsent = No se ha podido enviar el SMS. Inténtelo de nuevo en unos minutos.
 factor-sms-text = { $code } es su código para el correo certificado de { $sender }. No lo comparta.
 factor-login = También debe iniciar sesión con { $service }.
 factor-login-button = Iniciar sesión con { $service }
 factor-login-done = Ha iniciado sesión como { $name }. El correo todavía no está aceptado.
-factor-login-unavailable =
-    { $service } no está disponible en este momento. No se ha perdido nada: inténtelo de nuevo en unos minutos.
-factor-login-invalid =
-    El inicio de sesión se canceló, caducó o no se pudo verificar. No se ha firmado nada. Vuelva a iniciar sesión.
+factor-login-unavailable = { $service } no está disponible en este momento. Inténtelo de nuevo en unos minutos.
+factor-login-fault =
+    No es posible iniciar sesión con { $service } por una incidencia de nuestro servicio. Su cuenta no es la causa.
+    Inténtelo más tarde. Si el plazo está por vencer, contacte con { $sender }.
+factor-login-invalid = El inicio de sesión se canceló, caducó o no se pudo verificar. Vuelva a iniciar sesión.
 factor-login-other-person =
-    La cuenta utilizada no es la que indicó { $sender }. No se ha firmado nada. Use la cuenta del destinatario o pida a
-    { $sender } que revise los datos.
+    Esta cuenta no coincide con los datos indicados por { $sender }. Utilice la cuenta del destinatario o pida a
+    { $sender } que los revise.
 confirm-notice = Un segundo proveedor, { $provider }, le pedirá por correo que confirme su respuesta.
 confirm-title = Confirme su respuesta
 confirm-waiting =
@@ -199,7 +212,7 @@ confirm-done-next =
 
 read-no-subject = (sin asunto)
 read-text = Texto del correo
-read-remote-pictures = Las imágenes de internet no se cargan, porque revelarían al remitente cuándo y dónde lee usted.
+read-remote-pictures = Las imágenes externas se han bloqueado para proteger su privacidad.
 read-alone = Mostrar el texto en una página aparte
 read-links = Los enlaces del texto llevan a:
 read-cut = El texto es muy largo y solo se muestra el principio. Descargue el correo completo para leerlo todo.
@@ -226,62 +239,60 @@ read-event-organizer = Organizador
 read-event-recurring = Esta cita se repite. El archivo de calendario contiene todas las fechas.
 read-keep = Conservar el correo
 read-whole = Descargar el correo completo
-read-whole-help = Como archivo (.eml) que abren los programas de correo.
+read-whole-help = Archivo .eml, que puede abrir con su programa de correo.
 read-deliver = Entregarlo en mi buzón
 read-deliver-help = Lo enviamos a { $recipient } como un correo normal, con todos los adjuntos.
 read-delivered-title = El correo está en camino
 read-delivered = Estará en el buzón de { $recipient } en un momento.
 read-undelivered-title = No se pudo enviar el correo
-read-undelivered = Sigue estando aquí. Inténtelo de nuevo en unos minutos o descárguelo.
+read-undelivered = Sigue disponible aquí. Descárguelo o inténtelo de nuevo en unos minutos.
 read-leave = Cerrar el correo
-read-leave-help = ¿Alguien más usa este ordenador? Cierre el correo antes de irse.
+read-leave-help = Si utiliza un equipo compartido, cierre el correo al terminar.
 read-left-title = El correo está cerrado
 read-left = Para volver a leerlo, abra el enlace de su mensaje.
 read-to-mail = Volver al correo
+read-preparing-title = Estamos preparando su correo
+read-preparing =
+    Descifrar un correo de gran tamaño puede llevar unos minutos. Esta página se actualizará automáticamente.
 
 ## Error pages
 
-fault-no-mail-title = No hay ningún correo en este enlace
+fault-no-mail-title = Este enlace no es válido o ha caducado
 fault-no-mail =
-    Quizá falte una parte del enlace: ábralo otra vez desde el mensaje que recibió. Los correos se conservan aquí solo
-    por un tiempo limitado. Si el suyo es antiguo, pida al remitente que lo envíe de nuevo.
-fault-later-title = Todavía no ha funcionado. Inténtelo de nuevo
+    Compruebe que ha utilizado el enlace completo de la invitación. Los correos están disponibles por tiempo limitado.
+    Si es necesario, pida al remitente que lo envíe de nuevo.
+fault-later-title = El servicio no está disponible temporalmente
 fault-later =
-    Los servidores que registran su respuesta no están disponibles en este momento. No se ha perdido nada. Puede volver
-    a pulsar el botón: su respuesta cuenta una sola vez.
+    No hemos podido confirmar el registro de su respuesta. Inténtelo de nuevo. Solo se tendrá en cuenta una vez.
 fault-try-again = Intentar de nuevo
-fault-undecided-title = Todavía no está decidido
-fault-undecided =
-    Su respuesta llegó muy tarde y los servidores aún están determinando si cuenta. Inténtelo de nuevo en unos minutos.
-fault-identify-title = Demuestre de nuevo que es usted
+fault-undecided-title = Su respuesta se está procesando
+fault-undecided = Estamos comprobando si llegó dentro del plazo. Inténtelo de nuevo en unos minutos.
+fault-identify-title = Verifique de nuevo su dirección de correo
 fault-identify =
-    Tras un código, el correo se muestra durante una hora. Pida un código nuevo. ¿Acaba de escribir uno? Entonces su
-    navegador no guarda cookies: permítalas para esta página.
-fault-elsewhere-title = No se ha hecho nada
+    La sesión dura una hora. Solicite un código nuevo. Si acaba de introducir uno, permita las cookies de este sitio.
+fault-elsewhere-title = La solicitud no se ha procesado
 fault-elsewhere = La solicitud procedía de otro sitio web. Abra el enlace de su correo y continúe desde allí.
 fault-certificate-rejected-title = No se puede responder a este correo
 fault-certificate-rejected =
-    Un certificado del que depende fue revocado o ya no es válido, por lo que su respuesta no se registró. No es culpa
-    suya y no servirá volver a intentarlo. Pida a { $sender } que envíe el correo de nuevo.
+    Un certificado necesario fue revocado o ya no es válido, por lo que su respuesta no puede registrarse. Pida a
+    { $sender } que envíe el correo de nuevo.
 fault-foreign-key-title = Este correo no se puede abrir aquí
 fault-foreign-key =
     Está cifrado para una clave suya que este servicio no tiene. Abra el adjunto de la invitación con el programa
     fairpost o pida a { $sender } que envíe el correo de nuevo.
-fault-ours-title = Algo ha fallado aquí
-fault-ours =
-    No es culpa suya y su correo no se ha perdido. Inténtelo de nuevo en unos minutos. Si continúa, avise al
-    responsable de este servicio.
-fault-fraud-title = Este correo no contiene lo que se firmó
+fault-ours-title = Se ha producido un error técnico
+fault-ours = Inténtelo de nuevo en unos minutos. Si el problema persiste, diríjase al contacto de ayuda indicado abajo.
+fault-fraud-title = El contenido de este correo no coincide con su firma
 fault-fraud =
-    { $sender } firmó un correo y cifró otro, por lo que no se puede mostrar. No es culpa suya y se puede probar. Pida
-    una explicación a { $sender }.
+    El contenido cifrado difiere de lo que firmó { $sender }, por lo que no puede mostrarse. Solicite una aclaración a
+    { $sender }.
 fault-fraud-proof-title = Conserve la prueba
 fault-fraud-proof =
     Guarde ambos archivos. Con ellos cualquiera puede comprobar lo que hizo { $sender }, incluso sin esta página, con
     el programa fairpost:
 fault-back = Volver al correo
 fault-login-title = Este inicio de sesión ya no es válido
-fault-login = Ha caducado o ya se utilizó. No se ha firmado nada. Abra el enlace de su correo y continúe desde allí.
+fault-login = Ha caducado o ya se ha utilizado. Vuelva a empezar desde el enlace de la invitación.
 
 ## Notifications to the sender
 
@@ -297,7 +308,7 @@ outcome-delayed = Retrasado
 outcome-reply = Respuesta automática
 outcome-problem = Problema de entrega
 notify-sent = Su correo certificado a { $recipient } está sellado y en camino.
-notify-sent-until = Se puede aceptar hasta el { $until }. Le avisaremos cuando ocurra, o si no ocurre.
+notify-sent-until = Se puede aceptar hasta el { $until }. Le comunicaremos el resultado.
 notify-accepted = { $recipient } ha aceptado su correo certificado: { $decided }.
 notify-refused = { $recipient } ha rechazado su correo certificado: { $decided }. Ya no puede aceptarse.
 notify-expired =
@@ -318,7 +329,7 @@ notify-certificate = El adjunto certificate.pdf lo acredita.
 notify-certificate-without-mail =
     El adjunto certificate.pdf lo acredita. No contiene su correo, porque el archivo sería demasiado
     grande. Puede obtener el certificado completo de { $domain }: pida el del intercambio { $exchange }.
-notify-footer = Este mensaje lo ha escrito una máquina. Nadie lee las respuestas.
+notify-footer = Este es un mensaje automático. Por favor, no responda.
 notify-subject = { $outcome }: { $subject }
 notify-posting =
     El adjunto posting.pdf prueba en qué fecha existía su correo firmado a { $recipient }, aunque nadie responda. El
@@ -354,11 +365,11 @@ report-branch-failed =
     { $recipient } lleva también a otras direcciones, puede haber llegado a ellas.
 report-auto-reply =
     Ha llegado una respuesta a la invitación a su correo certificado a { $recipient }, por ejemplo un aviso de
-    ausencia. Va adjunta y nadie ha comprobado quién la escribió.
+    ausencia. Va adjunta. Su origen no se ha verificado.
 report-unknown =
     Un servidor de correo ha enviado un informe sobre la invitación a su correo certificado a { $recipient } que no
-    hemos podido interpretar. Puede que la invitación no haya llegado. El informe va adjunto y nadie ha comprobado
-    quién lo escribió.
+    hemos podido interpretar. Puede que la invitación no haya llegado. El informe va adjunto. Su origen no se ha
+    verificado.
 report-certificate-rejected =
     { $recipient } intentó responder a su correo certificado y no pudo: un certificado del que depende fue revocado o
     ya no es válido. Este correo caducará. Envíelo de nuevo.

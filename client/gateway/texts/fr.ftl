@@ -46,15 +46,14 @@ label-verified = adresse vérifiée
 ## The invitation, reminders and the code mail
 
 invitation-subject = Courrier recommandé de { $sender }
-invitation-page = Il s'ouvre sur cette page :
+invitation-page = Vous pouvez le consulter sur cette page :
 invitation-looking =
-    Consulter la page ne confirme rien. Elle indique qui vous écrit et ce que signifie confirmer ; vous décidez
-    ensuite.
-invitation-decline = Si vous ne voulez pas de ce courrier, vous pouvez l'y refuser, ou ne rien faire.
+    L'ouverture de la page ne vaut pas accusé de réception. Elle indique l'expéditeur et les effets de l'acceptation.
+invitation-decline = Vous pouvez également y refuser le courrier, ou laisser expirer le délai.
 invitation-program =
-    Le service de recommandés de votre fournisseur de messagerie l'ouvre. Si vous utilisez vous-même le programme
-    fairpost, enregistrez la pièce jointe et commencez par :
-invitation-late = Le consulter ne confirme rien. Passé ce délai, il reste fermé.
+    Vous pouvez l'ouvrir avec le service de recommandés de votre fournisseur. Si vous utilisez le programme fairpost,
+    enregistrez la pièce jointe et exécutez :
+invitation-late = Cela ne vaut pas accusé de réception. Passé le délai, le courrier ne pourra plus être accepté.
 invitation-what =
     { $sender } vous a envoyé un courrier recommandé électronique. Vous pourrez le lire après en avoir confirmé la
     réception.
@@ -69,29 +68,28 @@ reminder-what = Vous n'avez pas encore accepté ni refusé le recommandé de { $
 reminder-earlier = Pour y répondre, ouvrez notre message précédent « { $subject } ».
 code-mail-subject = Votre code pour le courrier de { $sender }
 code-mail-code = Votre code :
-code-mail-where = Saisissez-le sur la page qui l'a demandé :
+code-mail-where = Saisissez le code sur cette page :
 code-mail-validity = Le code est valable 15 minutes, pour le recommandé de { $sender }.
 code-mail-warning =
-    Vous n'avez pas demandé de code ? Ne faites rien. Ne le donnez à personne : il permettrait d'accepter le courrier
-    en votre nom.
+    Si vous n'avez pas demandé de code, vous pouvez ignorer ce message. Ne communiquez pas ce code : il permet
+    d'accepter le courrier en votre nom.
 
 ## The recipient's pages
 
 look-title = Vous avez reçu un courrier recommandé
 look-meaning = Ce que signifie accepter
 look-you-read = Vous pouvez lire le courrier aussitôt, l'enregistrer ou le recevoir dans votre messagerie.
-look-sender-proves = { $sender } reçoit une preuve datée de votre acceptation. Vous ne pourrez pas revenir dessus.
-look-nothing-yet = Rien ne s'est encore passé : ouvrir cette page ne confirme rien, et vous pouvez aussi refuser.
+look-sender-proves = { $sender } reçoit une preuve datée de votre acceptation. L'acceptation est définitive.
+look-nothing-yet = L'ouverture de cette page ne vaut pas accusé de réception. Vous pouvez aussi refuser le courrier.
 look-otherwise =
-    Si vous ne l'acceptez ni ne le refusez à temps, le courrier reste définitivement fermé, et { $sender } en est
-    informé.
+    Sans réponse de votre part dans le délai, le courrier ne pourra plus être ouvert et { $sender } en sera informé.
 look-accepted = Vous avez accepté ce courrier
-look-read-again = Vous pouvez le relire. Comme il n'est montré qu'à vous, nous vous envoyons d'abord un nouveau code.
+look-read-again = Pour le relire, veuillez confirmer votre adresse e-mail à l'aide d'un code.
 look-late = Le délai pour accepter ce courrier est écoulé
 look-late-help =
-    Il pouvait être accepté jusqu'au { $until }. Vous l'avez accepté avant, sans obtenir de réponse ? Demandez un code,
-    et nous vérifierons.
-code-first = Montrez que c'est bien vous
+    Le délai a expiré le { $until }. Si vous avez accepté le courrier à temps sans obtenir de confirmation, demandez un
+    code pour vérifier son statut.
+code-first = Confirmez votre adresse e-mail
 code-why = Nous envoyons un code à six chiffres à { $recipient }. Cela ne vaut pas encore acceptation.
 code-send = M'envoyer le code
 code-second = Saisissez le code
@@ -101,31 +99,29 @@ code-accept = Accepter et lire le courrier
 code-read = Lire le courrier
 code-ask = Vérifier
 code-decline = Refuser le courrier
-code-missed =
-    Pas de code ? Regardez dans les indésirables, ou demandez-en un nouveau. Seul le nouveau sera alors valable.
-code-again = Envoyer un nouveau code
+code-missed = L'e-mail peut mettre quelques minutes à arriver. Pensez à vérifier vos courriers indésirables.
+code-again = Renvoyer le code
 code-missing = Saisissez les six chiffres qui figurent dans notre message.
-code-wrong = Ce code est incorrect. Saisissez celui de notre dernier message. Essais restants : { $left }.
-code-old = Ce code n'est plus valable. Demandez-en un nouveau.
+code-wrong = Code incorrect. Tentatives restantes : { $left }.
+code-old = Ce code a expiré. Veuillez en demander un nouveau.
 code-closed =
-    Un code incorrect a été saisi dix fois. Pour protéger votre courrier, aucun code n'est accepté avant { $time }.
-    Revenez ensuite sur cette page et demandez un nouveau code. Ce n'était pas vous ? Quelqu'un d'autre connaît alors
-    le lien de cette page. Sans un code reçu dans votre messagerie, personne ne peut lire ni accepter le courrier.
+    Après dix tentatives incorrectes, la saisie est bloquée jusqu'à { $time }. Veuillez ensuite demander un nouveau
+    code. Si vous n'êtes pas à l'origine de ces tentatives, un tiers connaît le lien de cette page. Le courrier ne peut
+    être ni lu ni accepté sans un code reçu dans votre messagerie.
 code-too-many =
     Cinq codes ont été envoyés en une heure. Utilisez celui de notre dernier message, ou demandez-en un autre après
     { $time }.
 code-bounced =
     Le message contenant le code n'a pas pu être remis à { $recipient }. Vérifiez que votre boîte n'est pas pleine et
     accepte nos messages, puis demandez un nouveau code.
-code-unsent = Le code n'a pas pu être envoyé. Rien n'est perdu : réessayez dans quelques minutes.
+code-unsent = Le code n'a pas pu être envoyé. Veuillez réessayer dans quelques minutes.
 decline-title = Refuser définitivement ce courrier ?
 decline-meaning = Vous ne pourrez jamais le lire, et { $sender } recevra une preuve de votre refus. C'est irréversible.
 decline-sure = Oui, refuser définitivement
 decline-back = Non, revenir
 end-expired-title = Ce courrier ne peut plus être ouvert
 end-expired =
-    Il pouvait être accepté jusqu'au { $until }, et personne ne l'a fait. Si vous en avez besoin, demandez à
-    { $sender } de le renvoyer.
+    Il n'a pas été accepté avant l'échéance du { $until }. Si nécessaire, demandez à { $sender } de le renvoyer.
 end-withdrawn-title = Ce courrier a été retiré
 end-withdrawn =
     { $sender } l'a retiré avant qu'il soit accepté. Il ne peut plus être ouvert, et vous n'avez rien à faire.
@@ -138,9 +134,21 @@ end-refused =
     Il ne peut plus être ouvert, et { $sender } a une preuve de votre refus. Si vous en avez finalement besoin,
     demandez à { $sender } de le renvoyer.
 copy-link = Télécharger votre attestation (PDF)
-copy-help = Elle indique ce qu'il est advenu de ce courrier, et quand. Chacun peut la vérifier.
+copy-help = Elle indique l'issue de cet envoi, avec la date et l'heure, et peut être vérifiée de manière indépendante.
 copy-later-title = L'attestation n'est pas encore prête
-copy-later = Rien n'est perdu. Réessayez dans quelques minutes.
+copy-later = Veuillez réessayer dans quelques minutes.
+lost-title = Recevoir à nouveau votre lien
+lost-help = Si vous ne retrouvez plus l'invitation à un recommandé, saisissez l'adresse à laquelle elle a été envoyée.
+lost-label = Votre adresse e-mail
+lost-send = M'envoyer le lien
+lost-invalid = Veuillez saisir une adresse e-mail valide.
+lost-sent-title = Veuillez consulter votre messagerie
+lost-sent =
+    Si des recommandés sont disponibles pour cette adresse, vous recevrez les liens dans quelques minutes. Nous les
+    envoyons au plus une fois par heure. Pensez à vérifier vos courriers indésirables.
+lost-mail-subject = Liens vers vos courriers recommandés
+lost-mail-entry = De { $sender }, envoyé le { $sent } :
+lost-mail-note = Ces liens ont été demandés pour votre adresse et n'ont été envoyés qu'à vous.
 
 ## The second factor
 
@@ -154,21 +162,22 @@ factor-sms = Il vous faut aussi un code que nous envoyons par SMS à votre numé
 factor-sms-label = Code reçu par SMS (six chiffres)
 factor-sms-again = Envoyer un nouveau SMS
 factor-sms-missing = Saisissez les six chiffres du SMS.
-factor-sms-wrong = Ce code est incorrect. Saisissez celui de notre dernier SMS. Essais restants : { $left }.
+factor-sms-wrong = Code incorrect. Tentatives restantes : { $left }.
 factor-sms-too-many =
     Cinq SMS ont été envoyés en une heure. Utilisez le dernier, ou demandez-en un autre après { $time }.
-factor-sms-unsent = Le SMS n'a pas pu être envoyé. Rien n'est perdu : réessayez dans quelques minutes.
-factor-sms-text = { $code } est votre code pour le recommandé de { $sender }. Ne le donnez à personne.
+factor-sms-unsent = Le SMS n'a pas pu être envoyé. Veuillez réessayer dans quelques minutes.
+factor-sms-text = { $code } est votre code pour le recommandé de { $sender }. Ne le communiquez pas.
 factor-login = Vous devez aussi vous connecter avec { $service }.
 factor-login-button = Se connecter avec { $service }
 factor-login-done = Vous êtes connecté en tant que { $name }. Le courrier n'est pas encore accepté.
-factor-login-unavailable =
-    { $service } est injoignable pour le moment. Rien n'est perdu : réessayez dans quelques minutes.
-factor-login-invalid =
-    La connexion a été annulée, a expiré ou n'a pas pu être vérifiée. Rien n'a été signé. Veuillez vous reconnecter.
+factor-login-unavailable = { $service } est actuellement indisponible. Veuillez réessayer dans quelques minutes.
+factor-login-fault =
+    La connexion avec { $service } est impossible en raison d'un incident de notre service. Votre compte n'est pas en
+    cause. Veuillez réessayer plus tard. Si l'échéance est proche, contactez { $sender }.
+factor-login-invalid = La connexion a été annulée, a expiré ou n'a pas pu être vérifiée. Veuillez vous reconnecter.
 factor-login-other-person =
-    Le compte utilisé n'est pas celui indiqué par { $sender }. Rien n'a été signé. Utilisez le compte du destinataire,
-    ou demandez à { $sender } de vérifier les informations.
+    Ce compte ne correspond pas aux informations fournies par { $sender }. Utilisez le compte du destinataire, ou
+    demandez à { $sender } de les vérifier.
 confirm-notice = Un second prestataire, { $provider }, vous demandera par e-mail de confirmer votre réponse.
 confirm-title = Confirmez votre réponse
 confirm-waiting =
@@ -207,8 +216,7 @@ confirm-done-next =
 
 read-no-subject = (sans objet)
 read-text = Texte du courrier
-read-remote-pictures =
-    Les images d'internet ne sont pas chargées, car elles indiqueraient à l'expéditeur quand et où vous lisez.
+read-remote-pictures = Les images externes sont bloquées pour protéger votre vie privée.
 read-alone = Afficher le texte sur une page à part
 read-links = Les liens du texte mènent à :
 read-cut = Le texte est très long, et seul son début est affiché. Téléchargez le courrier complet pour tout lire.
@@ -238,65 +246,63 @@ read-event-organizer = Organisateur
 read-event-recurring = Ce rendez-vous se répète. Le fichier de calendrier contient toutes les dates.
 read-keep = Conserver le courrier
 read-whole = Télécharger le courrier complet
-read-whole-help = Sous forme de fichier (.eml) que les logiciels de messagerie ouvrent.
+read-whole-help = Fichier .eml, à ouvrir dans votre logiciel de messagerie.
 read-deliver = Le recevoir dans ma messagerie
 read-deliver-help = Nous l'envoyons à { $recipient } comme un e-mail ordinaire, avec toutes les pièces jointes.
 read-delivered-title = Le courrier est en route
 read-delivered = Il sera dans la messagerie de { $recipient } dans un instant.
 read-undelivered-title = Le courrier n'a pas pu être envoyé
-read-undelivered = Il est toujours ici. Réessayez dans quelques minutes, ou téléchargez-le.
+read-undelivered = Il reste disponible ici. Veuillez le télécharger, ou réessayer dans quelques minutes.
 read-leave = Fermer le courrier
-read-leave-help = Quelqu'un d'autre utilise cet ordinateur ? Fermez le courrier avant de partir.
+read-leave-help = Sur un ordinateur partagé, veuillez fermer le courrier après l'avoir consulté.
 read-left-title = Le courrier est fermé
 read-left = Pour le relire, ouvrez le lien reçu par e-mail.
 read-to-mail = Retour au courrier
+read-preparing-title = Votre courrier est en cours de préparation
+read-preparing =
+    Le déchiffrement d'un courrier volumineux peut prendre quelques minutes. Cette page s'actualisera automatiquement.
 
 ## Error pages
 
-fault-no-mail-title = Ce lien ne mène à aucun courrier
+fault-no-mail-title = Ce lien est invalide ou a expiré
 fault-no-mail =
-    Il manque peut-être une partie du lien : ouvrez-le de nouveau depuis le message reçu. Les courriers ne sont
-    conservés ici qu'un temps limité. Si le vôtre est ancien, demandez à son expéditeur de le renvoyer.
-fault-later-title = Cela n'a pas encore fonctionné. Veuillez réessayer
+    Veuillez vérifier que vous avez utilisé le lien complet de votre invitation. Les courriers sont disponibles pour une
+    durée limitée. Au besoin, demandez à l'expéditeur de renvoyer le vôtre.
+fault-later-title = Le service est temporairement indisponible
 fault-later =
-    Les serveurs qui enregistrent votre réponse sont injoignables pour le moment. Rien n'est perdu. Vous pouvez appuyer
-    de nouveau sur le bouton : votre réponse ne compte qu'une fois.
+    Nous n'avons pas pu confirmer l'enregistrement de votre réponse. Veuillez réessayer. Elle ne sera prise en compte
+    qu'une fois.
 fault-try-again = Réessayer
-fault-undecided-title = Ce n'est pas encore décidé
-fault-undecided =
-    Votre réponse est arrivée très tard, et les serveurs déterminent encore si elle compte. Réessayez dans quelques
-    minutes.
-fault-identify-title = Veuillez montrer à nouveau que c'est vous
+fault-undecided-title = Votre réponse est en cours de traitement
+fault-undecided = Nous vérifions encore si elle est parvenue dans le délai. Veuillez réessayer dans quelques minutes.
+fault-identify-title = Veuillez confirmer à nouveau votre adresse e-mail
 fault-identify =
-    Après un code, le courrier reste visible une heure. Demandez un nouveau code. Vous venez d'en saisir un ? Votre
-    navigateur ne garde alors pas les cookies : autorisez-les pour cette page.
-fault-elsewhere-title = Rien n'a été fait
+    Une session dure une heure. Veuillez demander un nouveau code. Si vous venez d'en saisir un, autorisez les cookies
+    pour ce site.
+fault-elsewhere-title = La demande n'a pas été traitée
 fault-elsewhere = La demande venait d'un autre site. Ouvrez le lien reçu par e-mail et continuez à partir de là.
 fault-certificate-rejected-title = Il est impossible de répondre à ce courrier
 fault-certificate-rejected =
-    Un certificat dont il dépend a été révoqué ou n'est plus valable : votre réponse n'a pas été enregistrée. Ce n'est
-    pas votre faute, et réessayer ne servira à rien. Demandez à { $sender } de renvoyer le courrier.
+    Un certificat requis a été révoqué ou n'est plus valable : votre réponse ne peut pas être enregistrée. Veuillez
+    demander à { $sender } de renvoyer le courrier.
 fault-foreign-key-title = Ce courrier ne peut pas être ouvert ici
 fault-foreign-key =
     Il est chiffré pour l'une de vos clés que ce service ne possède pas. Ouvrez la pièce jointe de l'invitation avec le
     programme fairpost, ou demandez à { $sender } de renvoyer le courrier.
-fault-ours-title = Une erreur s'est produite chez nous
+fault-ours-title = Une erreur technique s'est produite
 fault-ours =
-    Ce n'est pas votre faute, et votre courrier n'est pas perdu. Réessayez dans quelques minutes. Si cela persiste,
-    prévenez l'exploitant de ce service.
-fault-fraud-title = Ce courrier ne contient pas ce qui a été signé
+    Veuillez réessayer dans quelques minutes. Si le problème persiste, contactez l'assistance indiquée ci-dessous.
+fault-fraud-title = Le contenu de ce courrier ne correspond pas à sa signature
 fault-fraud =
-    { $sender } a signé un courrier et en a chiffré un autre : il ne peut donc pas être affiché. Ce n'est pas votre
-    faute, et cela peut être prouvé. Demandez des explications à { $sender }.
+    Le contenu chiffré diffère de ce que { $sender } a signé et ne peut donc pas être affiché. Veuillez demander des
+    explications à { $sender }.
 fault-fraud-proof-title = Conservez la preuve
 fault-fraud-proof =
     Enregistrez les deux fichiers. Ils permettent à chacun de vérifier ce qu'a fait { $sender }, même sans cette page,
     avec le programme fairpost :
 fault-back = Retour au courrier
 fault-login-title = Cette connexion n'est plus valable
-fault-login =
-    Elle a expiré ou a déjà été utilisée. Rien n'a été signé. Ouvrez le lien reçu par e-mail et continuez à partir de
-    là.
+fault-login = Elle a expiré ou a déjà été utilisée. Veuillez recommencer à partir du lien de votre invitation.
 
 ## Notifications to the sender
 
@@ -312,8 +318,7 @@ outcome-delayed = Retardé
 outcome-reply = Réponse automatique
 outcome-problem = Problème de distribution
 notify-sent = Votre recommandé pour { $recipient } est scellé et en route.
-notify-sent-until =
-    Il peut être accepté jusqu'au { $until }. Vous serez informé de son acceptation, ou de l'absence d'acceptation.
+notify-sent-until = Il peut être accepté jusqu'au { $until }. Nous vous informerons du résultat.
 notify-accepted = { $recipient } a accepté votre recommandé : { $decided }.
 notify-refused = { $recipient } a refusé votre recommandé : { $decided }. Il ne peut plus être accepté.
 notify-expired =
@@ -335,7 +340,7 @@ notify-certificate-without-mail =
     La pièce jointe certificate.pdf l'atteste. Elle ne contient pas votre courrier, car le fichier serait
     trop volumineux. Vous obtenez l'attestation complète auprès de { $domain } : demandez celle de l'échange
     { $exchange }.
-notify-footer = Ce message a été écrit par une machine. Personne ne lit les réponses.
+notify-footer = Ceci est un message automatique. Merci de ne pas y répondre.
 notify-subject = { $outcome } : { $subject }
 notify-posting =
     La pièce jointe posting.pdf prouve à quelle date votre courrier signé pour { $recipient } existait, même si personne
@@ -373,11 +378,11 @@ report-branch-failed =
     { $recipient } mène aussi à d'autres adresses, elle a pu y arriver.
 report-auto-reply =
     L'invitation à votre recommandé pour { $recipient } a reçu une réponse, par exemple un message d'absence. Elle est
-    jointe, et personne n'a vérifié qui l'a écrite.
+    jointe. Son origine n'a pas été vérifiée.
 report-unknown =
     Un serveur de messagerie a envoyé, sur l'invitation à votre recommandé pour { $recipient }, un rapport que nous
-    n'avons pas pu interpréter. L'invitation n'est peut-être pas arrivée. Le rapport est joint, et personne n'a vérifié
-    qui l'a écrit.
+    n'avons pas pu interpréter. L'invitation n'est peut-être pas arrivée. Le rapport est joint. Son origine n'a pas été
+    vérifiée.
 report-certificate-rejected =
     { $recipient } a tenté de répondre à votre recommandé, sans succès : un certificat dont il dépend a été révoqué ou
     n'est plus valable. Ce courrier va expirer. Veuillez le renvoyer.

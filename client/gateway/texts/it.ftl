@@ -46,130 +46,138 @@ label-verified = indirizzo verificato
 ## The invitation, reminders and the code mail
 
 invitation-subject = Raccomandata elettronica da { $sender }
-invitation-page = Si apre in questa pagina:
+invitation-page = Può consultarla in questa pagina:
 invitation-looking =
-    Guardare la pagina non conferma nulla. Mostra chi scrive e che cosa significa confermare; poi decide lei.
-invitation-decline = Se non desidera la raccomandata, può rifiutarla lì, oppure non fare nulla.
+    L'apertura della pagina non vale come conferma di ricezione. Vi trova il mittente e gli effetti dell'accettazione.
+invitation-decline = Nella stessa pagina può anche rifiutare la raccomandata, oppure può lasciar scadere il termine.
 invitation-program =
-    La apre il servizio di raccomandate elettroniche del suo fornitore di posta. Se usa lei stesso il programma
-    fairpost, salvi l'allegato e cominci con:
-invitation-late = Guardarla non conferma nulla. Dopo quel termine resta chiusa.
+    Può aprirla con il servizio di raccomandate del Suo fornitore. Se usa il programma fairpost, salvi l'allegato ed
+    esegua:
+invitation-late = Ciò non vale come conferma di ricezione. Dopo la scadenza non sarà più possibile accettarla.
 invitation-what =
-    { $sender } le ha inviato una raccomandata elettronica. Potrà leggerla dopo averne confermato la ricezione.
+    { $sender } Le ha inviato una raccomandata elettronica. Potrà leggerla dopo averne confermato la ricezione.
 invitation-button = Vedi la raccomandata
-invitation-safety = Non chiediamo mai la password della sua casella di posta, né un pagamento.
+invitation-safety = Non chiediamo mai la password della Sua casella di posta, né un pagamento.
 invitation-attachment =
     L'allegato message.fairpost è la raccomandata stessa, cifrata. Non occorre aprirlo. Lo conservi: permette di
     verificare in seguito che nulla è stato modificato.
 reminder-subject = Promemoria: raccomandata elettronica da { $sender }
-reminder-title = Una raccomandata la attende
+reminder-title = Una raccomandata La attende
 reminder-what = Non ha ancora accettato né rifiutato la raccomandata di { $sender }.
 reminder-earlier = Per rispondere, apra la nostra e-mail precedente «{ $subject }».
 code-mail-subject = Il Suo codice per il messaggio di { $sender }
 code-mail-code = Il Suo codice:
-code-mail-where = Lo inserisca nella pagina che lo ha chiesto:
+code-mail-where = Inserisca il codice in questa pagina:
 code-mail-validity = Il codice è valido per 15 minuti, per l'e-mail raccomandata di { $sender }.
 code-mail-warning =
-    Non ha chiesto un codice? Allora non deve fare nulla. Non dia il codice a nessuno: con questo qualcuno potrebbe
-    accettare il messaggio a Suo nome.
+    Se non ha richiesto un codice, può ignorare questo messaggio. Non comunichi il codice a terzi: consente di accettare
+    la raccomandata a Suo nome.
 
 ## The recipient's pages
 
 look-title = Ha una raccomandata elettronica
 look-meaning = Che cosa succede se accetta
 look-you-read = Può leggere subito il messaggio, salvarlo o farselo consegnare nella Sua casella di posta.
-look-sender-proves = { $sender } riceve la prova che Lei lo ha accettato, con data e ora. Non si può tornare indietro.
-look-nothing-yet = Finora non è successo nulla: aprire questa pagina non conferma niente, e può anche rifiutare.
+look-sender-proves = { $sender } riceve la prova della Sua accettazione, con data e ora. L'accettazione è definitiva.
+look-nothing-yet = L'apertura di questa pagina non vale come conferma di ricezione. Può anche rifiutare il messaggio.
 look-otherwise =
-    Se entro il termine non lo accetta e non lo rifiuta, il messaggio resta chiuso per sempre e { $sender } ne viene
-    informato.
+    In assenza di risposta entro il termine, il messaggio non potrà più essere aperto e { $sender } ne riceverà
+    notifica.
 look-accepted = Ha accettato questo messaggio
-look-read-again = Può leggerlo di nuovo. Perché possa farlo soltanto Lei, prima Le inviamo un nuovo codice.
+look-read-again = Per rileggerlo, confermi il Suo indirizzo e-mail con un codice.
 look-late = Il termine per accettare questo messaggio è scaduto
 look-late-help =
-    Si poteva accettare fino al { $until }. Lo ha accettato prima e non è arrivata risposta? Allora si faccia inviare
-    un codice e controlliamo.
-code-first = Confermi che è Lei
-code-why = Inviamo un codice di sei cifre a { $recipient }. Con questo il messaggio non è ancora accettato.
+    Il termine è scaduto il { $until }. Se ha accettato in tempo senza ricevere conferma, richieda un codice per
+    verificare lo stato.
+code-first = Confermi il Suo indirizzo e-mail
+code-why = Invieremo un codice di sei cifre a { $recipient }. La richiesta non vale come accettazione.
 code-send = Invia il codice
 code-second = Inserisca il codice
 code-label = Codice ricevuto per e-mail (sei cifre)
-code-hint = Lo abbiamo inviato a { $recipient }. Vale fino alle { $time }.
+code-hint = Abbiamo inviato il codice a { $recipient }. È valido fino alle { $time }.
 code-accept = Accetta e leggi
 code-read = Leggi il messaggio
 code-ask = Controlla
 code-decline = Rifiuta
-code-missed =
-    Non è arrivato nessun codice? Guardi nella cartella dello spam o se ne faccia inviare uno nuovo. Allora vale
-    soltanto quello nuovo.
-code-again = Invia un nuovo codice
+code-missed = La consegna può richiedere alcuni minuti. Controlli anche la posta indesiderata.
+code-again = Invia di nuovo il codice
 code-missing = Inserisca le sei cifre che trova nella nostra e-mail.
-code-wrong =
-    Questo codice non è giusto. Inserisca quello della nostra e-mail più recente. Tentativi rimasti: { $left }.
-code-old = Questo codice non è più valido. Se ne faccia inviare uno nuovo.
+code-wrong = Codice errato. Tentativi rimasti: { $left }.
+code-old = Il codice è scaduto. Ne richieda uno nuovo.
 code-closed =
-    È stato inserito dieci volte un codice sbagliato. Per proteggere il Suo messaggio non si accettano codici fino alle
-    { $time }. Dopo torni su questa pagina e si faccia inviare un nuovo codice. Non è stato Lei? Allora qualcun altro
-    conosce il link a questa pagina. Senza un codice dalla Sua casella nessuno può leggere o accettare il messaggio.
+    Dopo dieci tentativi errati, l'inserimento è bloccato fino alle { $time }. In seguito richieda un nuovo codice. Se i
+    tentativi non sono Suoi, un'altra persona conosce il link a questa pagina. Senza un codice inviato alla Sua casella
+    il messaggio non può essere letto né accettato.
 code-too-many =
-    In un'ora sono stati inviati cinque codici. Usi quello della nostra e-mail più recente, o se ne faccia inviare un
-    altro dopo le { $time }.
+    È stato raggiunto il limite di cinque codici all'ora. Usi l'ultimo o ne richieda un altro dopo le { $time }.
 code-bounced =
-    Non è stato possibile consegnare a { $recipient } l'e-mail con il codice. Controlli che la sua casella abbia spazio
-    e accetti le nostre e-mail, poi si faccia inviare un nuovo codice.
-code-unsent = Al momento non è stato possibile inviare il codice. Non si è perso nulla: riprovi tra qualche minuto.
+    Non è stato possibile consegnare a { $recipient } l'e-mail con il codice. Verifichi che la casella non sia piena e
+    non blocchi i nostri messaggi, poi richieda di nuovo il codice.
+code-unsent = Non è stato possibile inviare il codice. Riprovi tra qualche minuto.
 decline-title = Rifiutare definitivamente questo messaggio?
-decline-meaning =
-    Non potrà mai più leggerlo, e { $sender } riceve la prova che Lei lo ha rifiutato. Non si può annullare.
+decline-meaning = Non potrà più leggerlo e { $sender } riceverà la prova del Suo rifiuto. Il rifiuto è definitivo.
 decline-sure = Sì, rifiuta definitivamente
 decline-back = No, torna indietro
 end-expired-title = Questo messaggio non si può più aprire
 end-expired =
-    Si poteva accettare fino al { $until }, e nessuno lo ha fatto. Se Le serve, chieda a { $sender } di inviarlo di
-    nuovo.
+    Non è stato accettato entro il termine del { $until }. Se necessario, chieda a { $sender } di inviarlo di nuovo.
 end-withdrawn-title = Questo messaggio è stato annullato
 end-withdrawn =
     { $sender } lo ha annullato prima che fosse accettato. Non si può più aprire, e Lei non deve fare nulla.
 end-undeliverable-title = Non è stato possibile consegnare questa raccomandata
 end-undeliverable =
-    Un server di posta ha segnalato che l'invito non le è arrivato, perciò la raccomandata è stata ritirata
-    automaticamente e non si può più aprire. Se le serve, chieda a { $sender } di inviarla di nuovo.
+    Un server di posta ha segnalato che l'invito non Le è arrivato, perciò la raccomandata è stata ritirata
+    automaticamente e non si può più aprire. Se Le serve, chieda a { $sender } di inviarla di nuovo.
 end-refused-title = Ha rifiutato questo messaggio
 end-refused =
     Non si può più aprire, e { $sender } ha la prova che Lei lo ha rifiutato. Se invece Le serve, chieda a { $sender }
     di inviarlo di nuovo.
 copy-link = Scarica il certificato (PDF)
-copy-help = Attesta che cosa è accaduto a questa raccomandata e quando. Chiunque può verificarlo.
+copy-help = Attesta l'esito dell'invio, con data e ora, ed è verificabile in modo indipendente.
 copy-later-title = Il certificato non è ancora pronto
-copy-later = Nulla è perduto. Riprovi tra qualche minuto.
+copy-later = Riprovi tra qualche minuto.
+lost-title = Richieda di nuovo il link
+lost-help = Se non trova più l'invito a una raccomandata, inserisca l'indirizzo a cui è stato inviato.
+lost-label = Il Suo indirizzo e-mail
+lost-send = Invia il link
+lost-invalid = Inserisca un indirizzo e-mail valido.
+lost-sent-title = Controlli la Sua casella di posta
+lost-sent =
+    Se vi sono raccomandate per questo indirizzo, riceverà i link entro pochi minuti. Li inviamo al massimo una volta
+    all'ora. Controlli anche la posta indesiderata.
+lost-mail-subject = Link alle Sue raccomandate
+lost-mail-entry = Da { $sender }, inviata il { $sent }:
+lost-mail-note = Questi link sono stati richiesti per il Suo indirizzo e inviati soltanto a Lei.
 
 ## The second factor
 
-factor-title = Confermi la sua identità
+factor-title = Confermi la Sua identità
 factor-continue = Continua
 factor-closed =
-    Ci sono stati dieci tentativi errati. Per proteggere la sua e-mail, il prossimo è possibile dalle { $time }.
-factor-passphrase = Le serve anche una parola d'ordine, che { $sender } le comunica separatamente.
+    Ci sono stati dieci tentativi errati. Per proteggere la Sua e-mail, il prossimo è possibile dalle { $time }.
+factor-passphrase = Le serve anche una parola d'ordine, che { $sender } Le comunica separatamente.
 factor-passphrase-label = Parola d'ordine
 factor-passphrase-wrong = La parola d'ordine non è corretta. Tentativi rimasti: { $left }.
-factor-sms = Le serve anche un codice che inviamo per SMS al suo numero che termina con { $digits }.
+factor-sms = Le serve anche un codice che inviamo per SMS al Suo numero che termina con { $digits }.
 factor-sms-label = Codice dell'SMS (sei cifre)
 factor-sms-again = Invia un nuovo SMS
 factor-sms-missing = Inserisca le sei cifre dell'SMS.
-factor-sms-wrong = Il codice non è corretto. Inserisca quello del nostro ultimo SMS. Tentativi rimasti: { $left }.
+factor-sms-wrong = Codice errato. Tentativi rimasti: { $left }.
 factor-sms-too-many =
     In un'ora sono stati inviati cinque SMS. Usi l'ultimo, oppure ne richieda un altro dopo le { $time }.
-factor-sms-unsent = Al momento non è stato possibile inviare l'SMS. Nulla è perduto: riprovi tra qualche minuto.
-factor-sms-text = { $code } è il suo codice per la raccomandata di { $sender }. Non lo dia a nessuno.
+factor-sms-unsent = Non è stato possibile inviare l'SMS. Riprovi tra qualche minuto.
+factor-sms-text = { $code } è il Suo codice per la raccomandata di { $sender }. Non lo comunichi a terzi.
 factor-login = Deve inoltre accedere con { $service }.
 factor-login-button = Accedi con { $service }
 factor-login-done = Ha effettuato l'accesso come { $name }. La raccomandata non è ancora accettata.
-factor-login-unavailable = { $service } non è raggiungibile al momento. Nulla è perduto: riprovi tra qualche minuto.
-factor-login-invalid =
-    L'accesso è stato annullato, è scaduto o non è verificabile. Nulla è stato firmato. Acceda di nuovo.
+factor-login-unavailable = { $service } non è al momento disponibile. Riprovi tra qualche minuto.
+factor-login-fault =
+    L'accesso con { $service } non è possibile per un guasto del nostro servizio. Il problema non dipende dal Suo
+    account. Riprovi più tardi. Se la scadenza è vicina, contatti { $sender }.
+factor-login-invalid = L'accesso è stato annullato, è scaduto o non è verificabile. Acceda di nuovo.
 factor-login-other-person =
-    L'account usato non è quello indicato da { $sender }. Nulla è stato firmato. Usi l'account del destinatario, oppure
-    chieda a { $sender } di controllare i dati.
+    Questo account non corrisponde ai dati indicati da { $sender }. Usi l'account del destinatario, oppure chieda a
+    { $sender } di verificarli.
 confirm-notice = Un secondo fornitore, { $provider }, Le chiederà per e-mail di confermare la risposta.
 confirm-title = Confermi la Sua risposta
 confirm-waiting =
@@ -208,7 +216,7 @@ confirm-done-next =
 
 read-no-subject = (nessun oggetto)
 read-text = Testo del messaggio
-read-remote-pictures = Le immagini da internet non vengono caricate: il mittente saprebbe quando e dove Lei legge.
+read-remote-pictures = Le immagini esterne sono bloccate per proteggere la Sua privacy.
 read-alone = Mostra il testo in una pagina a parte
 read-links = I link nel testo portano a:
 read-cut = Il testo è molto lungo, e se ne mostra solo l'inizio. Scarichi l'intero messaggio per leggerlo tutto.
@@ -235,62 +243,61 @@ read-event-organizer = Organizzato da
 read-event-recurring = Questo appuntamento si ripete. Tutte le date sono nel file del calendario.
 read-keep = Conservare il messaggio
 read-whole = Scarica l'intero messaggio
-read-whole-help = Come file (.eml) che i programmi di posta aprono.
+read-whole-help = File .eml, da aprire con il Suo programma di posta.
 read-deliver = Consegna nella mia casella
 read-deliver-help = Lo inviamo a { $recipient } come normale e-mail, con tutti gli allegati.
-read-delivered-title = Il messaggio è in viaggio
+read-delivered-title = Il messaggio è stato inviato
 read-delivered = Tra poco sarà nella casella di { $recipient }.
 read-undelivered-title = Non è stato possibile inviare il messaggio
-read-undelivered = È ancora qui. Riprovi tra qualche minuto, oppure lo scarichi.
+read-undelivered = Resta disponibile qui. Lo scarichi, oppure riprovi tra qualche minuto.
 read-leave = Chiudi il messaggio
-read-leave-help = Anche qualcun altro usa questo computer? Allora chiuda il messaggio prima di andare.
+read-leave-help = Se usa un computer condiviso, chiuda il messaggio al termine della lettura.
 read-left-title = Il messaggio è chiuso
 read-left = Per leggerlo di nuovo, apra il link dalla Sua e-mail.
 read-to-mail = Torna al messaggio
+read-preparing-title = Il messaggio è in preparazione
+read-preparing =
+    La decifratura di un messaggio di grandi dimensioni può richiedere alcuni minuti. La pagina si aggiornerà
+    automaticamente.
 
 ## Error pages
 
-fault-no-mail-title = Dietro questo link non c'è nessun messaggio
+fault-no-mail-title = Il link non è valido o è scaduto
 fault-no-mail =
-    Forse manca una parte del link: lo apra di nuovo dall'e-mail che ha ricevuto. Qui i messaggi si conservano solo per
-    un tempo limitato. Se il Suo è vecchio, chieda al mittente di inviarlo di nuovo.
-fault-later-title = Non ha ancora funzionato. Riprovi
+    Verifichi di aver usato il link completo dell'invito. I messaggi sono disponibili per un periodo limitato. Se
+    necessario, chieda al mittente un nuovo invio.
+fault-later-title = Il servizio è temporaneamente non disponibile
 fault-later =
-    I server che registrano la Sua risposta al momento non sono raggiungibili. Non si è perso nulla. Può premere di
-    nuovo senza timore: la Sua risposta conta una volta sola.
+    Non è stato possibile confermare la registrazione della Sua risposta. Riprovi: sarà conteggiata una sola volta.
 fault-try-again = Riprova
-fault-undecided-title = Non è ancora deciso
-fault-undecided =
-    La Sua risposta è arrivata molto tardi, e i server stanno ancora accertando se vale. Riprovi tra qualche minuto.
-fault-identify-title = Confermi di nuovo che è Lei
+fault-undecided-title = La Sua risposta è in elaborazione
+fault-undecided = Stiamo verificando se è pervenuta entro il termine. Riprovi tra qualche minuto.
+fault-identify-title = Confermi di nuovo il Suo indirizzo e-mail
 fault-identify =
-    Dopo un codice il messaggio viene mostrato per un'ora. Si faccia inviare un nuovo codice. Ne ha appena inserito
-    uno? Allora il Suo browser non conserva i cookie: li consenta per questa pagina.
-fault-elsewhere-title = Non è successo nulla
+    La sessione dura un'ora. Richieda un nuovo codice. Se ne ha appena inserito uno, consenta i cookie per questo sito.
+fault-elsewhere-title = La richiesta non è stata eseguita
 fault-elsewhere = La richiesta è arrivata da un altro sito. Apra il link dalla Sua e-mail e prosegua da lì.
 fault-certificate-rejected-title = Non è possibile rispondere a questa raccomandata
 fault-certificate-rejected =
-    Un certificato da cui dipende è stato revocato o non è più valido, perciò la sua risposta non è stata registrata.
-    Non dipende da lei e riprovare non serve. Chieda a { $sender } di inviarla di nuovo.
+    Un certificato necessario è stato revocato o non è più valido, perciò la Sua risposta non può essere registrata.
+    Chieda a { $sender } un nuovo invio.
 fault-foreign-key-title = Questa raccomandata non si può aprire qui
 fault-foreign-key =
-    È sigillata per una sua chiave che questo servizio non possiede. Apra l'allegato dell'invito con il programma
+    È sigillata per una Sua chiave che questo servizio non possiede. Apra l'allegato dell'invito con il programma
     fairpost, oppure chieda a { $sender } di inviarla di nuovo.
-fault-ours-title = Qualcosa qui non ha funzionato
-fault-ours =
-    Non dipende da Lei, e il Suo messaggio non è perso. Riprovi tra qualche minuto. Se non cambia nulla, lo segnali a
-    chi gestisce questo servizio.
-fault-fraud-title = Questo messaggio non contiene ciò che è stato firmato
+fault-ours-title = Si è verificato un errore tecnico
+fault-ours = Riprovi tra qualche minuto. Se il problema persiste, contatti l'assistenza indicata qui sotto.
+fault-fraud-title = Il contenuto del messaggio non corrisponde alla firma
 fault-fraud =
-    { $sender } ha firmato un messaggio e ne ha chiuso un altro, perciò non si può mostrare. Non dipende da Lei, e si
-    può provare. Chieda spiegazioni a { $sender }.
+    Il contenuto cifrato differisce da quanto firmato da { $sender } e non può essere visualizzato. Chieda chiarimenti a
+    { $sender }.
 fault-fraud-proof-title = Conservare la prova
 fault-fraud-proof =
     Salvi entrambi i file. Con questi chiunque può verificare che cosa ha fatto { $sender }, anche senza questa pagina,
     con il programma fairpost:
 fault-back = Torna al messaggio
 fault-login-title = Questo accesso non è più valido
-fault-login = È scaduto o è già stato usato. Nulla è stato firmato. Apra il link della sua e-mail e prosegua da lì.
+fault-login = È scaduto o è già stato utilizzato. Ricominci dal link dell'invito.
 
 ## Notifications to the sender
 
@@ -305,18 +312,19 @@ outcome-undeliverable = Non recapitabile
 outcome-delayed = In ritardo
 outcome-reply = Risposta automatica
 outcome-problem = Problema di consegna
-notify-sent = La Sua e-mail raccomandata a { $recipient } è sigillata e in viaggio.
-notify-sent-until = Può essere accettata fino a { $until }. Riceverà un avviso quando accadrà, o se non accadrà.
+notify-sent = La Sua e-mail raccomandata a { $recipient } è stata sigillata e inviata.
+notify-sent-until = Può essere accettata fino al { $until }. Le comunicheremo l'esito.
 notify-accepted = { $recipient } ha accettato la Sua e-mail raccomandata: { $decided }.
-notify-refused = { $recipient } ha rifiutato la Sua e-mail raccomandata: { $decided }. Non è più accettabile.
+notify-refused = { $recipient } ha rifiutato la Sua e-mail raccomandata: { $decided }. Non può più essere accettata.
 notify-expired =
     Non è stata registrata in tempo alcuna accettazione della Sua e-mail raccomandata a { $recipient }. La scadenza era
     { $until }. Può inviarla di nuovo.
-notify-withdrawn = La Sua e-mail raccomandata a { $recipient } è stata ritirata: { $decided }. Non è più accettabile.
+notify-withdrawn =
+    La Sua e-mail raccomandata a { $recipient } è stata ritirata: { $decided }. Non può più essere accettata.
 notify-undeliverable =
     Non è stato possibile consegnare la Sua e-mail raccomandata a { $recipient }, che è stata ritirata.
-    Non è più accettabile.
-notify-reason = Il server di posta ha detto: { $reason }
+    Non può più essere accettata.
+notify-reason = Risposta del server di posta: { $reason }
 notify-check-address = Controlli l'indirizzo e invii di nuovo l'e-mail.
 notify-certificate-accepted =
     L'allegato certificate.pdf lo documenta. Lo conservi. Contiene la Sua e-mail: chi ha il file può leggerla.
@@ -327,7 +335,7 @@ notify-certificate = L'allegato certificate.pdf lo documenta.
 notify-certificate-without-mail =
     L'allegato certificate.pdf lo documenta. Non contiene la Sua e-mail, perché il file sarebbe troppo grande
     per una e-mail. Il certificato completo si riceve da { $domain }: chieda quello dello scambio { $exchange }.
-notify-footer = Questa e-mail è stata scritta da una macchina. Nessuno legge le risposte.
+notify-footer = Questo messaggio è stato generato automaticamente. Si prega di non rispondere.
 notify-subject = { $outcome }: { $subject }
 notify-posting =
     L'allegato posting.pdf prova entro quando esisteva la Sua e-mail firmata per { $recipient }, anche se nessuno
@@ -363,11 +371,11 @@ report-branch-failed =
     l'invito. Se { $recipient } porta anche ad altri indirizzi, può essere arrivato a quelli.
 report-auto-reply =
     All'invito alla Sua e-mail raccomandata a { $recipient } è arrivata una risposta, per esempio un avviso di assenza.
-    È allegata e nessuno ha verificato chi l'abbia scritta.
+    È allegata. La provenienza non è stata verificata.
 report-unknown =
-    Un server di posta ha inviato un rapporto sull'invito alla Sua e-mail raccomandata a { $recipient }, che non
-    abbiamo potuto interpretare. L'invito potrebbe non essere arrivato. Il rapporto è allegato e nessuno ha verificato
-    chi l'abbia scritto.
+    Un server di posta ha inviato un rapporto sull'invito alla Sua e-mail raccomandata a { $recipient }, che non abbiamo
+    potuto interpretare. L'invito potrebbe non essere arrivato. Il rapporto è allegato. La provenienza non è stata
+    verificata.
 report-certificate-rejected =
     { $recipient } ha provato a rispondere alla Sua e-mail raccomandata senza riuscirci: un certificato da cui dipende
     è stato revocato o non è più valido. Questa e-mail scadrà. La invii di nuovo.

@@ -104,7 +104,7 @@ async fn recipients_keep_proofs_of_fraud() {
 
     let bea = Browser::visit(&site, "bea@example.com").await;
     let page = bea.accept(&site, "bea@example.com").await;
-    assert!(page.contains("does not hold what was signed") && page.contains("/mail/proof"), "{page}");
+    assert!(page.contains("does not match its signature") && page.contains("/mail/proof"), "{page}");
     let folder = tempfile::tempdir().unwrap();
     let [proof, mail, trust] = ["proof.cbor", "message.fairpost", "cluster.trust"]
         .map(|name| folder.path().join(name).display().to_string());

@@ -32,7 +32,7 @@ pub(super) async fn keys_stay_in_the_token(providers: &Providers) {
     // All of the gateway's files, even the PIN, certify nobody without the token. Its return needs no restart.
     fs::rename(path("tokens"), path("away")).unwrap();
     restart(&providers.with_hsm).await;
-    accept(500, "not lost");
+    accept(500, "technical error");
     fs::rename(path("away"), path("tokens")).unwrap();
     accept(200, CONTENT);
     providers.assert_confirmed(&providers.certificate(recipient).await, "released").await;

@@ -131,7 +131,7 @@ async fn outsiders_mails_are_wrapped_and_unsigned() {
     for has_unsigned_port in [true, false] {
         let mut sent = Sent::new(has_unsigned_port).await;
         for (from, original, words) in
-            [("eve@example.net", forged, "A reply"), ("", unknown, "could not interpret")]
+            [("eve@example.net", forged, "a reply"), ("", unknown, "could not interpret")]
         {
             assert!(sent.receive(from, original).await);
             let raw = next_mail(if has_unsigned_port { &mut sent.unsigned } else { &mut sent.signed }).await;

@@ -35,7 +35,7 @@ async fn looking_signs_nothing_and_shows_no_content() {
     }
     let page = browser.get(&format!("/m/{}", delivery.link)).await;
     for fact in
-        ["o'neil&amp;anna@example.org", RECIPIENT, "Can be accepted until", "proof that you have accepted it"]
+        ["o'neil&amp;anna@example.org", RECIPIENT, "Can be accepted until", "proof of your acceptance"]
     {
         assert!(page.text().contains(fact), "{fact}\n{}", page.text());
     }
@@ -117,7 +117,7 @@ async fn a_code_is_good_for_its_own_mail() {
     let code = format!("code={}", world.code());
     let refused = browser.post(&format!("/m/{}/accept", other.link), &code).await;
     assert_eq!(refused.status, StatusCode::UNPROCESSABLE_ENTITY);
-    assert!(refused.text().contains("aria-invalid=\"true\"") && refused.text().contains("not right"));
+    assert!(refused.text().contains("aria-invalid=\"true\"") && refused.text().contains("Incorrect code"));
     assert!(world.signed().is_empty());
     // Nor does the session of one mail open another.
     let accepted = browser.post(&format!("/m/{}/accept", own.link), &code).await;
@@ -144,7 +144,7 @@ async fn ten_wrong_codes_close_all_gateways() {
     for browser in &mut gateways {
         let refused = browser.post(&accept, &format!("code={right}")).await;
         assert_eq!(refused.status, StatusCode::TOO_MANY_REQUESTS);
-        assert!(refused.text().contains("Come back to this page after that"), "{}", refused.text());
+        assert!(refused.text().contains("Please request a new code then"), "{}", refused.text());
         assert_eq!(browser.post(&send, "").await.status, StatusCode::TOO_MANY_REQUESTS);
     }
     assert!(world.signed().is_empty());
@@ -159,7 +159,7 @@ async fn codes_are_taken_as_people_type_them() {
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
     for empty in ["", "code=", "code=12345", "code=hello"] {
         let refused = browser.post(&accept, empty).await;
-        assert!(refused.text().contains("Type the six digits"), "{empty}");
+        assert!(refused.text().contains("enter the six digits"), "{empty}");
     }
     let code = world.code();
     let spaced = format!("code=+{}+{}%0A", &code[..3], &code[3..]);
@@ -178,7 +178,7 @@ async fn a_lost_answer_leads_to_the_same_receipt() {
         world.set(state);
         let page = browser.post(&accept, &format!("code={}", world.code())).await;
         assert_eq!(page.status, StatusCode::SERVICE_UNAVAILABLE);
-        assert!(page.text().contains("Nothing is lost"), "{}", page.text());
+        assert!(page.text().contains("only be counted once"), "{}", page.text());
         let (_, action, form) =
             everything(page.text()).into_iter().find(|(method, ..)| *method == Method::POST).unwrap();
         assert_eq!((action, form), (accept.clone(), format!("code={}&", world.code())));
@@ -203,7 +203,7 @@ async fn a_late_receipt_is_asked_for_again() {
     world.set(State::TooLate);
     let page = browser.post(&accept, &form).await;
     assert!(
-        page.status == StatusCode::ACCEPTED && page.text().contains("still finding out"),
+        page.status == StatusCode::ACCEPTED && page.text().contains("still determining"),
         "{}",
         page.text()
     );
@@ -241,7 +241,7 @@ async fn declining_takes_the_code_and_two_steps() {
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
     let form = format!("code={}", world.code());
     let asked = browser.post(&refuse, &form).await;
-    assert!(asked.text().contains("Decline this mail for good?") && world.signed().is_empty());
+    assert!(asked.text().contains("Decline this mail permanently?") && world.signed().is_empty());
     assert_eq!(browser.post(&refuse, "sure=yes&code=1").await.status, StatusCode::UNPROCESSABLE_ENTITY);
     let declined = browser.post(&refuse, &format!("{form}&sure=yes")).await;
     assert_eq!(declined.header("location"), format!("/m/{}", delivery.link));
@@ -254,8 +254,8 @@ async fn declining_takes_the_code_and_two_steps() {
 async fn a_verdict_that_stands_has_its_page() {
     let world = World::new().await;
     for (verdict, words) in [
-        (Verdict::Withdrawn, "This mail was called off"),
-        (Verdict::Expired, "can't be opened any more"),
+        (Verdict::Withdrawn, "This mail was withdrawn"),
+        (Verdict::Expired, "has expired"),
         (Verdict::Refused, "You have declined this mail"),
     ] {
         let delivery = world.deliver(MAIL).await;
@@ -285,13 +285,13 @@ async fn after_the_deadline_nothing_is_signed() {
     let delivery = world.deliver_with(MAIL, lifetime, earlier).await;
     let mut browser = world.browser().await;
     let page = browser.get(&format!("/m/{}", delivery.link)).await;
-    assert!(page.text().contains("nobody did") && !page.text().contains("<form"), "{}", page.text());
+    assert!(page.text().contains("was not accepted") && !page.text().contains("<form"), "{}", page.text());
     // Somebody may have, and the answer was lost.
     let identity = super::certified(&world.folder.path().join("pickup-ca"), RECIPIENT);
     let secret = world.gateway.vault.encrypt(identity.to_secret_text().unwrap().as_bytes()).unwrap();
     world.gateway.store.keep_identity(&delivery.link, None, &secret).await.unwrap();
     let page = browser.get(&format!("/m/{}", delivery.link)).await;
-    assert!(page.text().contains("Did you accept it before"), "{}", page.text());
+    assert!(page.text().contains("If you accepted the mail in time"), "{}", page.text());
     browser.post(&format!("/m/{}/code", delivery.link), "").await;
     let asked =
         browser.post(&format!("/m/{}/accept", delivery.link), &format!("code={}", world.code())).await;
@@ -352,7 +352,7 @@ async fn a_code_that_was_not_sent_counts_not() {
     for _ in 0..10 {
         let page = browser.post(&send, "").await;
         assert_eq!(page.status, StatusCode::SERVICE_UNAVAILABLE);
-        assert!(page.text().contains("could not be sent just now") && !page.text().contains("<input"));
+        assert!(page.text().contains("could not be sent") && !page.text().contains("<input"));
     }
     world.set(State::Well);
     assert_eq!(browser.post(&send, "").await.status, StatusCode::SEE_OTHER);

@@ -82,7 +82,7 @@ async fn the_mailbox_alone_signs_and_reads_nothing() {
     let world = World::with_tables("").await;
     let mut ben = world.recipient("Fairpost-Passphrase: Blue Harbour-7").await;
     assert!(ben.accept("").await.text().contains("name=\"factor\""));
-    assert!(ben.accept("factor=blue+harbour").await.text().contains("Tries left: 9"));
+    assert!(ben.accept("factor=blue+harbour").await.text().contains("Attempts remaining: 9"));
     let refusal = format!("code={}&sure=yes", ben.code);
     ben.browser.post(&format!("/m/{}/refuse", ben.link), &refusal).await;
     let without_code = ben.browser.post(&format!("/m/{}/accept", ben.link), "factor=blueharbour7").await;
@@ -202,7 +202,7 @@ async fn only_the_named_persons_fresh_login_counts() {
         (&key, json!({"aud": "another client"}), "could not be verified"),
         (&key, json!({"iss": "https://other.example"}), "could not be verified"),
         (&other_key, json!({}), "could not be verified"),
-        (&key, json!({"family_name": "Meier"}), "not the one that"),
+        (&key, json!({"family_name": "Meier"}), "does not match"),
     ] {
         let (page, _) = login(&mut ben, key, changes).await;
         assert!(page.status == StatusCode::FORBIDDEN && page.text().contains(expected), "{}", page.text());
@@ -211,7 +211,7 @@ async fn only_the_named_persons_fresh_login_counts() {
     }
     let (page, callback) = login(&mut ben, &key, json!({})).await;
     assert!(page.text().contains("signed in as Ben &lt;b&gt;Müller."), "{}", page.text());
-    assert!(ben.browser.get(&callback).await.text().contains("was used before"));
+    assert!(ben.browser.get(&callback).await.text().contains("already been used"));
     let ticket = format!("factor={}", between(page.text(), "name=\"factor\" value=\"", '"'));
     world.recipient("Fairpost-OIDC: eid").await.accept(&ticket).await;
     assert!(world.signed().is_empty());

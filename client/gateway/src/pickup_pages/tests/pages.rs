@@ -125,7 +125,7 @@ async fn other_websites_can_press_nothing() {
         browser.headers = vec![foreign];
         let refused = browser.post(&send, "").await;
         assert!(
-            refused.status == StatusCode::FORBIDDEN && refused.text().contains("Nothing was done"),
+            refused.status == StatusCode::FORBIDDEN && refused.text().contains("was not processed"),
             "{foreign:?}"
         );
     }

@@ -95,7 +95,7 @@ async fn the_whole_mail_leaves_byte_for_byte() {
     assert!(to.as_str() == RECIPIENT && mail == long.as_bytes());
     world.set(State::Unreachable);
     let unsent = browser.post(&format!("/m/{}/deliver", delivery.link), "").await;
-    assert!(unsent.status == StatusCode::SERVICE_UNAVAILABLE && unsent.text().contains("It is still here"));
+    assert!(unsent.status == StatusCode::SERVICE_UNAVAILABLE && unsent.text().contains("remains available"));
 }
 
 #[tokio::test]
@@ -148,6 +148,6 @@ async fn a_mail_that_is_gone_has_no_link() {
     world.gateway.store.files().remove(&delivery.sealed_file()).await.unwrap();
     let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
     assert!(
-        page.status == StatusCode::NOT_FOUND && page.text().contains("There is no mail behind this link")
+        page.status == StatusCode::NOT_FOUND && page.text().contains("invalid or has expired")
     );
 }
