@@ -14,7 +14,7 @@ use fairpost_proto::ids::ClusterId;
 use serde::Serialize;
 
 use crate::files::SpooledBuffer;
-use crate::model::{AddressOrDomain, Mail, display_line};
+use crate::model::{AddressOrDomain, Mail, spreadsheet_cell};
 use crate::store::millis;
 use crate::store::paginated_queries::MailFilter;
 use crate::{Gateway, evidence};
@@ -103,7 +103,9 @@ pub async fn export(
                     exported.missing_files.push(format!("the trust file for {name}/{file}: {error:#}"));
                 }
             }
-            index.write_record(row(mail, has_content, name, &written).iter().map(|cell| inert(cell)))?;
+            index.write_record(
+                row(mail, has_content, name, &written).iter().map(|cell| spreadsheet_cell(cell)),
+            )?;
             (exported.mails, exported.files) = (exported.mails + 1, exported.files + written.len() as u64);
         }
     }
@@ -175,13 +177,4 @@ fn row(mail: &Mail, has_content: bool, directory: String, files: &[&str]) -> [St
         directory,
         files.join(" "),
     ]
-}
-
-/// Escapes a cell so that no spreadsheet treats it as a formula, even one that splits lines at semicolons.
-fn inert(cell: &str) -> String {
-    let is_formula = |part: &str| {
-        part.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
-    };
-    let quote = |part: &str| if is_formula(part) { format!("'{part}") } else { part.to_owned() };
-    display_line(cell, usize::MAX).split(';').map(quote).collect::<Vec<_>>().join(";")
 }

@@ -95,6 +95,11 @@ pub(super) struct NewMail {
     /// salt), unless the provider retains openings for the domain.
     #[schema(example = false)]
     notify: Option<bool>,
+    /// Up to ten addresses that get the outcome by mail, and need not accept. They see the content only if the
+    /// recipient has accepted. `cc` is another name for this field.
+    #[serde(default, alias = "cc", deserialize_with = "super::mail_options::one_or_many")]
+    #[schema(example = json!(["counsel@example.com"]))]
+    copy_to: Vec<String>,
     /// Your own reference, by which mails can be listed. The recipient does not see it.
     #[schema(example = "claim-1027")]
     reference: Option<String>,
@@ -143,6 +148,7 @@ impl NewMail {
             confirmer: self.confirmer.take(),
             waive: self.waive,
             notify: self.notify,
+            copy_to: std::mem::take(&mut self.copy_to),
             reference: self.reference.take(),
             metadata: std::mem::take(&mut self.metadata),
         })

@@ -51,3 +51,16 @@ impl SecondFactorRequest {
         }
     }
 }
+
+pub(super) fn one_or_many<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Vec<String>, D::Error> {
+    #[derive(Deserialize)]
+    #[serde(untagged, expecting = "expected an address, or a list of addresses")]
+    enum Addresses {
+        One(Option<String>),
+        Many(Vec<String>),
+    }
+    Ok(match Addresses::deserialize(input)? {
+        Addresses::One(one) => one.into_iter().collect(),
+        Addresses::Many(many) => many,
+    })
+}

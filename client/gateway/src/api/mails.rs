@@ -1,22 +1,32 @@
 //! The endpoints that list and withdraw mails, and remind their recipients.
 
+use axum::body::{Body, to_bytes};
 use axum::extract::{Path, State};
 use axum::http::{StatusCode, Uri};
 use axum::{Extension, Json};
-use fairpost::Span;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 use super::error_response::{Code, Problem};
 use super::paging::PageRequest;
 use super::{Shared, parameters};
-use crate::model::{ApiKey, MAX_REMINDERS, Mail, MailObject, Stage, Task, TimelineEventKind, parse_time};
+use crate::model::{ApiKey, Mail, MailObject, Stage, parse_time};
+use crate::queue::requests::{self, MAX_ALL_REMINDERS, MAX_REASON_CHARS, Reminder};
 use crate::store::millis;
 use crate::store::paginated_queries::MailFilter;
 
-/// The minimum time between the last reminder and one on request, and the limit on all reminders of a mail.
-const REMINDER_PAUSE: Span = Span::from_seconds(3600);
-const MAX_ALL_REMINDERS: usize = 10;
+const MAX_WITHDRAWAL_BYTES: usize = 1 << 20;
+
+/// What the recipient is told of a withdrawal.
+#[derive(Debug, Deserialize, ToSchema)]
+pub(super) struct Withdrawal {
+    /// Whether the recipient gets a notice by mail.
+    #[schema(example = true)]
+    notify_recipient: bool,
+    /// A reason for that notice, of up to 500 characters. It is not encrypted.
+    #[schema(example = "A corrected notice follows.")]
+    reason: Option<String>,
+}
 
 /// A list of mails.
 #[derive(Clone, Debug, Serialize, ToSchema)]
@@ -110,6 +120,7 @@ pub(super) async fn own(api: &Shared, key: &ApiKey, id: &str) -> Result<Mail, Pr
 /// webhook `mail.withdrawn` or `mail.accepted`.
 #[utoipa::path(post, path = "/v1/mails/{id}/withdraw", operation_id = "withdraw_mail", tag = "Mails",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
+    request_body = Option<Withdrawal>,
     responses(
         (status = 200, description = "The mail is already withdrawn.", body = MailObject),
         (status = 202, description = "The withdrawal is queued for the cluster.", body = MailObject)))]
@@ -117,12 +128,14 @@ pub(super) async fn withdraw(
     State(api): State<Shared>,
     Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
+    body: Body,
 ) -> Result<(StatusCode, Json<MailObject>), Problem> {
     let mail = own(&api, &key, &id).await?;
     let status = match mail.stage {
         Stage::Withdrawn => StatusCode::OK,
         Stage::Sealed | Stage::Sent => {
-            api.gateway.store.hurry(&Task::Withdraw { mail: mail.id.clone() }).await?;
+            let notice = withdrawal_notice(body).await?;
+            requests::withdraw(&api.gateway.store, &mail, notice.as_deref()).await?;
             StatusCode::ACCEPTED
         }
         end => {
@@ -134,6 +147,21 @@ pub(super) async fn withdraw(
         }
     };
     Ok((status, Json(MailObject::new(&mail))))
+}
+
+/// A body that does not name `notify_recipient` is ignored, which released programs rely on.
+async fn withdrawal_notice(body: Body) -> Result<Option<String>, Problem> {
+    let text = fairpost::armor::text(&to_bytes(body, MAX_WITHDRAWAL_BYTES).await.unwrap_or_default());
+    if !text.contains("notify_recipient") {
+        return Ok(None);
+    }
+    let Withdrawal { notify_recipient, reason } = serde_json::from_str(&text)
+        .map_err(|error| Problem::new(Code::InvalidRequest, format!("The JSON can't be read: {error}.")))?;
+    let reason = reason.unwrap_or_default();
+    if reason.chars().count() > MAX_REASON_CHARS {
+        return Err(Problem::field("reason", format!("The limit is {MAX_REASON_CHARS} characters.")));
+    }
+    Ok(notify_recipient.then_some(reason))
 }
 
 /// Remind the recipient
@@ -148,31 +176,20 @@ pub(super) async fn remind(
     Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<(StatusCode, Json<MailObject>), Problem> {
-    let (mail, store, now) = (own(&api, &key, &id).await?, &api.gateway.store, fairpost::now());
-    if mail.stage.is_end() || mail.expires <= now {
-        return Err(Problem::new(
-            Code::AlreadyDecided,
-            "The mail can no longer be accepted, so no reminder is sent.",
-        ));
-    }
-    let mut sent = store.timeline(&mail.exchange).await?;
-    sent.retain(|entry| entry.step == TimelineEventKind::Reminded);
-    if sent.len() >= MAX_ALL_REMINDERS {
-        return Err(Problem::new(
+    let (mail, now) = (own(&api, &key, &id).await?, fairpost::now());
+    Err(match requests::remind(&api.gateway.store, &mail, now).await? {
+        Reminder::Queued => return Ok((StatusCode::ACCEPTED, Json(MailObject::new(&mail)))),
+        Reminder::Ended => {
+            Problem::new(Code::AlreadyDecided, "The mail can no longer be accepted, so no reminder is sent.")
+        }
+        Reminder::TooMany => Problem::new(
             Code::TooManyRequests,
             format!("The mail has reached the limit of {MAX_ALL_REMINDERS} reminders."),
-        ));
-    }
-    if let Some(next) = sent.last().map(|last| last.at.plus(REMINDER_PAUSE)).filter(|next| now < *next) {
-        let problem = Problem::new(
+        ),
+        Reminder::NotBefore(next) => Problem::new(
             Code::TooManyRequests,
             format!("The recipient was just reminded. The next reminder is allowed at {next}."),
-        );
-        return Err(problem.retry_after(now.distance(next).millis().div_ceil(1000)));
-    }
-    // Requests before it is sent have the same number, and so are one reminder.
-    store
-        .add_task_at(Task::Remind { mail: mail.id.clone(), number: MAX_REMINDERS + sent.len() }, now)
-        .await?;
-    Ok((StatusCode::ACCEPTED, Json(MailObject::new(&mail))))
+        )
+        .retry_after(now.distance(next).millis().div_ceil(1000)),
+    })
 }

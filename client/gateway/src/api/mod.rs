@@ -178,7 +178,7 @@ fn routes() -> Vec<Route> {
             Method::POST,
             "/v1/mails/{id}/withdraw",
             post(mails::withdraw),
-            &[NotFound, AlreadyDecided],
+            &[NotFound, AlreadyDecided, InvalidField],
         ),
         Route::new(Method::GET, "/v1/mails/{id}/certificate", get(evidence::certificate), FILE),
         Route::new(Method::GET, "/v1/mails/{id}/proof", get(evidence::proof), FILE),

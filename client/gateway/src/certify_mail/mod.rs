@@ -2,7 +2,7 @@
 //!
 //! # Guarantees
 //!
-//! - Nobody signs in another's name: the header names the same sender as the login, in one of this provider's domains.
+//! - Nobody signs in another's name: the header names the login, or a mailbox that is shared with it.
 //! - Header fields that servers have added, and those private to the sender (`Bcc`), are not sealed. Each recipient's
 //!   mail is sealed separately.
 //! - Submission is idempotent. A mail is identified by its sender, recipient and content, including the Message-ID. A
@@ -35,9 +35,10 @@ use tokio::task::spawn_blocking;
 
 use crate::Gateway;
 use crate::files::SpooledBuffer;
+pub use crate::model::WaivedAuthFactor;
 use crate::model::{Mail, MailForPickup, MailOptions, Stage, Task, opening_file, random_id, sealed_file};
 pub use rejection::{SmtpStatus, SubmissionRejection};
-pub use sender_options::{MailOptionName, RequestedOptions, WaivedAuthFactor};
+pub use sender_options::{MailOptionName, RequestedOptions};
 use validation::ValidatedMail;
 
 /// A mail that a customer wants certified, for one recipient.

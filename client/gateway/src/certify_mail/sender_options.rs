@@ -9,12 +9,14 @@ use super::SubmissionRejection;
 use super::mail_header::MailHeader;
 use crate::config::Config;
 use crate::model::{
-    DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor, display_line, normalize_passphrase,
+    DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor, WaivedAuthFactor, display_line, is_same,
+    normalize_passphrase,
 };
 
 const MIN_PASSPHRASE_CHARS: usize = 6;
 const MAX_VALUE_CHARS: usize = 200;
 const MAX_NAME_CHARS: usize = 80;
+const MAX_COPIES: usize = 10;
 const MAX_CLAIMS: usize = 10;
 const MAX_METADATA_KEYS: usize = 50;
 const MAX_METADATA_KEY_CHARS: usize = 40;
@@ -36,20 +38,12 @@ pub struct RequestedOptions {
     pub waive: Option<WaivedAuthFactor>,
     /// Whether the sender gets notifications by mail.
     pub notify: Option<bool>,
+    /// Lists of addresses that get a copy of the outcome.
+    pub copy_to: Vec<String>,
     /// The sender's own reference.
     pub reference: Option<String>,
     /// The sender's own keys and values.
     pub metadata: BTreeMap<String, String>,
-}
-
-/// Which protection to give up, since a recipient's own key and a second factor exclude each other.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum WaivedAuthFactor {
-    /// The mail is sealed to a one-time key, and opens on this gateway's pages.
-    Card,
-    /// The mail is sealed to the card, without a second factor or a confirmation.
-    Factor,
 }
 
 /// An option's names in a mail's header and in the API.
@@ -72,9 +66,10 @@ pub(super) const CONFIRMER: MailOptionName =
     MailOptionName { header: "Fairpost-Confirmer", field: "confirmer" };
 const NOTIFY: MailOptionName = MailOptionName { header: "Fairpost-Notify", field: "notify" };
 const REFERENCE: MailOptionName = MailOptionName { header: "Fairpost-Reference", field: "reference" };
+const COPY: MailOptionName = MailOptionName { header: "Fairpost-Copy", field: "copy_to" };
 const METADATA: MailOptionName = MailOptionName { header: "metadata", field: "metadata" };
-const HEADERS: [MailOptionName; 9] =
-    [DAYS, REMINDERS, PASSPHRASE, SMS, OIDC, WAIVE, NOTIFY, REFERENCE, CONFIRMER];
+const HEADERS: [MailOptionName; 10] =
+    [DAYS, REMINDERS, PASSPHRASE, SMS, OIDC, WAIVE, NOTIFY, REFERENCE, CONFIRMER, COPY];
 
 impl MailOptionName {
     /// The problem goes back to the sender and into Postfix's log, so it never quotes a secret.
@@ -149,6 +144,7 @@ impl RequestedOptions {
                 self.factor.get_or_insert(SecondFactor::Oidc { provider, claims });
             }
             (CONFIRMER, _) => _ = self.confirmer.get_or_insert_with(|| value.to_owned()),
+            (COPY, _) => self.copy_to.push(value.to_owned()),
             (WAIVE, "card") => _ = self.waive.get_or_insert(WaivedAuthFactor::Card),
             (WAIVE, "factor") => _ = self.waive.get_or_insert(WaivedAuthFactor::Factor),
             (WAIVE, _) => {
@@ -199,6 +195,12 @@ impl RequestedOptions {
 
         let is_silent =
             self.notify.or_else(|| config.setting(sender, |profile| profile.notify)) == Some(false);
+        // A default never drops a protection that the sender has asked for herself.
+        let is_requested = self.factor.is_some()
+            || self.confirmer.as_ref().is_some_and(|name| !name.eq_ignore_ascii_case("none"));
+        let default_waive = config.setting(sender, |profile| profile.waive);
+        let waive =
+            self.waive.or(default_waive.filter(|waive| *waive == WaivedAuthFactor::Card || !is_requested));
         let checked = |factor| check_factor(factor, config, recipient, is_silent);
         let (factor, missing_factor) = match (self.factor, default_factor(config, sender)) {
             (Some(own), _) => (Some(checked(own)?), None),
@@ -231,12 +233,19 @@ impl RequestedOptions {
             factor,
             confirmer,
             is_silent,
+            copy_to: check_copies(&self.copy_to, recipient)?,
             reference,
             metadata,
             ..MailOptions::default()
         };
-        Ok(ResolvedMailOptions { lifetime, waive: self.waive, options, missing_factor })
+        Ok(ResolvedMailOptions { lifetime, waive, options, missing_factor })
     }
+}
+
+fn check_copies(lists: &[String], recipient: &Address) -> Result<Vec<String>, SubmissionRejection> {
+    let copies = crate::model::read_address_list(&lists.join("\n"), MAX_COPIES);
+    let copies = copies.map_err(|error| COPY.refuse(error.to_string()))?;
+    Ok(copies.iter().filter(|copy| !is_same(copy, recipient)).map(Address::to_string).collect())
 }
 
 fn check_confirmer(name: &str, config: &Config) -> Result<String, SubmissionRejection> {

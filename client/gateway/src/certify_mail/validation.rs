@@ -55,6 +55,10 @@ pub(super) fn examine(
     let Some(parsed) = mail_header::parse(&bytes) else {
         return Err(SubmissionRejection::From { found: String::new(), login: sender });
     };
+    let author = parsed.from().and_then(|from| address::read(from.first()?.address()?).ok());
+    let is_author =
+        |mailbox: &Address| author.as_ref().is_some_and(|author| crate::model::is_same(author, mailbox));
+    let sender = config.mailboxes_of(&sender).into_iter().find(is_author).unwrap_or(sender);
     check_from(&header, &parsed, &sender)?;
     let requested = requested.with_header(&header)?;
     let has_subject = parsed.subject().is_some_and(|subject| !mail_header::is_empty(subject));

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::DelayAfterSubmission;
+use crate::model::{DelayAfterSubmission, WaivedAuthFactor};
 
 /// What the provider sets for all customers, or for one customer domain. A domain inherits what it does not set.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -31,6 +31,8 @@ pub struct BrandingAndMailDefaults {
     pub factor: Option<String>,
     /// The confirming provider of mails that name none: a name in `[confirmers]`, or `none`.
     pub confirmer: Option<String>,
+    /// What to give up if a mail has a second factor and its recipient has a card: `card` or `factor`.
+    pub waive: Option<WaivedAuthFactor>,
     /// Whether senders get notifications by mail.
     pub notify: Option<bool>,
     /// Whether a mail's opening is kept after the first notification. For a customer domain only.

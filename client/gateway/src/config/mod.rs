@@ -5,6 +5,7 @@
 //! override the file.
 
 mod branding_and_defaults;
+mod portal;
 mod services;
 mod toml_sections;
 
@@ -20,6 +21,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{MAX_REMINDERS, domain};
 pub use branding_and_defaults::BrandingAndMailDefaults;
+pub use portal::{PortalConfig, PortalDomain};
 pub use services::{
     ConfirmerConfig, DeliveryEvidenceConfig, Oidc, PdfSigningConfig, Pkcs11, ServedProvider, Sms,
 };
@@ -104,6 +106,8 @@ pub struct Config {
     pub cards: RecipientKeySources,
     /// The HTTP API.
     pub api: Option<Api>,
+    /// The senders' portal.
+    pub portal: Option<PortalConfig>,
     /// Where metrics and `/healthz` are served over plain HTTP.
     pub metrics_listen: Option<SocketAddr>,
     /// Allows a `metrics_listen` other than loopback.
@@ -263,6 +267,10 @@ impl Config {
         paths.extend(self.domains.values_mut().flat_map(|profile| &mut profile.logo));
         paths.extend(self.sms.iter_mut().flat_map(|sms| &mut sms.token_file));
         paths.extend(self.oidc.values_mut().map(|oidc| &mut oidc.client_secret_file));
+        let portal_domains = self.portal.iter_mut().flat_map(|portal| portal.domains.values_mut());
+        paths.extend(
+            portal_domains.flat_map(|domain| &mut domain.oidc).map(|oidc| &mut oidc.client_secret_file),
+        );
         paths.extend(self.confirmers.values_mut().map(|confirmer| &mut confirmer.token_file));
         paths.extend(self.confirm_for.values_mut().map(|provider| &mut provider.token_file));
         if let Some(seal) = &mut self.seal {
@@ -302,7 +310,7 @@ impl Config {
             return Some(format!("evidence.keep_days is less than keep_days ({})", self.keep_days));
         }
         let problem = |(table, profile)| Some(format!("{table}.{}", self.profile_conflict(profile)?));
-        if let Some(problem) = self.profiles().find_map(problem) {
+        if let Some(problem) = self.profiles().find_map(problem).or_else(|| self.portal_conflict()) {
             return Some(problem);
         }
         let public =

@@ -75,7 +75,10 @@ impl Customers {
             clusters.iter().map(|cluster| cluster.trust().view().parameters().longest_lifetime).max();
         let registrar =
             IdentityIssuer::new(&config.authority, vault, longest.context("no cluster is configured")?);
-        if config.submission.is_some() || config.api.is_some() {
+        if config.submission.is_some()
+            || config.api.is_some()
+            || config.portal.as_ref().is_some_and(|portal| portal.listen.is_some())
+        {
             registrar.check(config, fairpost::now())?;
         }
         let (config, registrar, cache) =

@@ -1,7 +1,7 @@
 //! The texts of mails and pages, in [Project Fluent](https://projectfluent.org).
 //!
-//! `texts/CODE.ftl` is compiled in. A provider's file of the same name overrides single texts, and a file of another
-//! name adds a language. Missing texts fall back to English.
+//! `texts/CODE.ftl` and `texts/portal/CODE.ftl` are compiled in. A provider's `CODE.ftl` overrides single texts of
+//! both, or adds a language. Missing texts fall back to English.
 
 mod dates;
 #[cfg(test)]
@@ -19,13 +19,23 @@ use fluent_bundle::resolver::errors::ReferenceKind;
 use fluent_bundle::{FluentArgs, FluentError, FluentResource};
 use jiff::tz::TimeZone;
 
-const ENGLISH: &str = include_str!("../../texts/en.ftl");
+macro_rules! built_in {
+    ($code:literal) => {
+        concat!(
+            include_str!(concat!("../../texts/", $code, ".ftl")),
+            "\n",
+            include_str!(concat!("../../texts/portal/", $code, ".ftl"))
+        )
+    };
+}
+
+const ENGLISH: &str = built_in!("en");
 const BUILT_IN: [(&str, &str); 5] = [
     ("en", ENGLISH),
-    ("de", include_str!("../../texts/de.ftl")),
-    ("es", include_str!("../../texts/es.ftl")),
-    ("fr", include_str!("../../texts/fr.ftl")),
-    ("it", include_str!("../../texts/it.ftl")),
+    ("de", built_in!("de")),
+    ("es", built_in!("es")),
+    ("fr", built_in!("fr")),
+    ("it", built_in!("it")),
 ];
 /// The ids that the SDK reads from a provider's file, for the delivery certificate.
 const CERTIFICATE_PREFIX: &str = "certificate-";

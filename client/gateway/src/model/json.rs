@@ -64,6 +64,9 @@ pub(crate) struct MailObject {
     /// Where replies go; null: to the sender.
     #[schema(required, format = Email, example = "claims@example.org")]
     reply_to: Option<String>,
+    /// Who gets a copy of the outcome.
+    #[schema(example = json!(["counsel@example.com"]))]
+    copy_to: Vec<String>,
     /// Your own reference; null if it has none.
     #[schema(required, example = "claim-1027")]
     reference: Option<String>,
@@ -105,6 +108,7 @@ impl MailObject {
             factor: mail.options.factor.as_ref().map(SecondFactor::name),
             confirmer: mail.options.confirmer.clone(),
             reply_to: mail.options.reply_to.clone(),
+            copy_to: mail.options.copy_to.clone(),
             reference: mail.options.reference.clone(),
             metadata: mail.options.metadata.clone(),
             archived: mail.is_archived,

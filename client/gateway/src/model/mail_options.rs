@@ -32,6 +32,12 @@ pub struct MailOptions {
     pub confirmer: Option<String>,
     /// Whether the sender gets no notifications by mail.
     pub is_silent: bool,
+    /// Who gets a copy of the outcome.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub copy_to: Vec<String>,
+    /// Set if the recipient is to be told of the withdrawal: the sender's reason, which may be empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub withdrawal_notice: Option<String>,
     /// The sender's own reference.
     pub reference: Option<String>,
     /// The sender's own keys and values.
@@ -43,6 +49,16 @@ impl MailOptions {
     pub(crate) const fn needs_one_time_key(&self) -> bool {
         self.factor.is_some() || self.confirmer.is_some()
     }
+}
+
+/// Which protection to give up, since a recipient's own key and a second factor exclude each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WaivedAuthFactor {
+    /// The mail is sealed to a one-time key, and opens on this gateway's pages.
+    Card,
+    /// The mail is sealed to the card, without a second factor or a confirmation.
+    Factor,
 }
 
 /// A second factor.

@@ -1,6 +1,7 @@
 //! The types that all layers share.
 
 mod access_scope;
+pub(crate) mod address_list;
 mod delivery_report;
 mod json;
 mod mail;
@@ -14,13 +15,14 @@ use rand::RngCore as _;
 use sha2::{Digest as _, Sha256};
 
 pub use access_scope::{AddressOrDomain, ApiKey};
+pub(crate) use address_list::read_address_list;
 pub use delivery_report::DeliveryReport;
 pub(crate) use json::{Event, MailObject};
 pub(crate) use mail::sender_label;
 pub use mail::{Mail, MailForPickup, Stage, opening_file, sealed_file};
-pub use mail_options::{DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor};
+pub use mail_options::{DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor, WaivedAuthFactor};
 pub(crate) use mail_options::{is_same_passphrase, normalize_passphrase};
-pub(crate) use sanitize::display_line;
+pub(crate) use sanitize::{display_line, spreadsheet_cell};
 pub use task::{Task, TaskOutcome};
 pub use timeline::{TimelineEntry, TimelineEventKind};
 

@@ -15,3 +15,12 @@ pub(crate) fn display_line(text: &str, max_chars: usize) -> String {
     }
     line
 }
+
+/// Escapes a cell so that no spreadsheet treats it as a formula, even one that splits lines at semicolons.
+pub(crate) fn spreadsheet_cell(cell: &str) -> String {
+    let is_formula = |part: &str| {
+        part.trim_start_matches([' ', '"']).starts_with(['=', '+', '-', '@', '＝', '＋', '－', '＠'])
+    };
+    let quote = |part: &str| if is_formula(part) { format!("'{part}") } else { part.to_owned() };
+    display_line(cell, usize::MAX).split(';').map(quote).collect::<Vec<_>>().join(";")
+}

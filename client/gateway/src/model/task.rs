@@ -22,6 +22,18 @@ pub enum Task {
         /// The mail's id.
         mail: String,
     },
+    /// Send a copy of the outcome.
+    NotifyCopy {
+        /// The mail's id.
+        mail: String,
+        /// The index in its `copy_to`.
+        number: usize,
+    },
+    /// Tell the recipient of the withdrawal.
+    NotifyWithdrawal {
+        /// The mail's id.
+        mail: String,
+    },
     /// Remind the recipient.
     Remind {
         /// The mail's id.
@@ -67,6 +79,8 @@ impl Task {
             Self::Deliver { mail } => format!("deliver:{mail}"),
             Self::Post { mail } => format!("post:{mail}"),
             Self::NotifyPosted { mail } => format!("notify:{mail}:posted"),
+            Self::NotifyCopy { mail, number } => format!("copy:{mail}:{number}"),
+            Self::NotifyWithdrawal { mail } => format!("notify:{mail}:recipient"),
             Self::Remind { mail, number } => format!("remind:{mail}:{number}"),
             Self::Follow { mail } => format!("follow:{mail}"),
             Self::Withdraw { mail } => format!("withdraw:{mail}"),
@@ -86,6 +100,8 @@ impl Task {
             ("deliver", None) => Self::Deliver { mail },
             ("post", None) => Self::Post { mail },
             ("notify", None) if last == Some("posted") => Self::NotifyPosted { mail },
+            ("copy", None) => Self::NotifyCopy { mail, number: last?.parse().ok()? },
+            ("notify", None) if last == Some("recipient") => Self::NotifyWithdrawal { mail },
             ("remind", None) => Self::Remind { mail, number: last?.parse().ok()? },
             ("follow", None) => Self::Follow { mail },
             ("withdraw", None) => Self::Withdraw { mail },
@@ -103,7 +119,11 @@ impl Task {
             Self::Withdraw { .. } => "withdraw",
             Self::Post { .. } => "post",
             Self::Remind { .. } => "remind",
-            Self::Notify { .. } | Self::NotifyPosted { .. } | Self::Report { .. } => "notify",
+            Self::Notify { .. }
+            | Self::NotifyPosted { .. }
+            | Self::NotifyCopy { .. }
+            | Self::NotifyWithdrawal { .. }
+            | Self::Report { .. } => "notify",
             Self::Call { .. } => "call",
         }
     }
@@ -114,6 +134,8 @@ impl Task {
             Self::Deliver { mail }
             | Self::Post { mail }
             | Self::NotifyPosted { mail }
+            | Self::NotifyCopy { mail, .. }
+            | Self::NotifyWithdrawal { mail }
             | Self::Remind { mail, .. }
             | Self::Follow { mail }
             | Self::Withdraw { mail }

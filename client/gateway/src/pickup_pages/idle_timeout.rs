@@ -15,7 +15,7 @@ use tokio::time::{Instant, Sleep, sleep};
 const PATIENCE: Duration = Duration::from_secs(90);
 
 /// A listener whose connections have the idle timeout.
-pub(super) struct IdleTimeoutListener(pub(super) TcpListener);
+pub(crate) struct IdleTimeoutListener(pub(crate) TcpListener);
 
 impl Listener for IdleTimeoutListener {
     type Io = Connection<TcpStream>;
@@ -32,7 +32,7 @@ impl Listener for IdleTimeoutListener {
 }
 
 /// A stream that fails once nothing has been read or written for some time.
-pub(super) struct Connection<S> {
+pub(crate) struct Connection<S> {
     stream: S,
     patience: Duration,
     end: Pin<Box<Sleep>>,

@@ -158,7 +158,7 @@ fn respond(reader: &LanguageAndBranding, status: StatusCode, page: Markup) -> Re
 }
 
 /// A size for people: `640 kB`, `1.2 MB`.
-pub(super) fn size(bytes: u64, texts: &LocalizedTexts) -> String {
+pub(crate) fn size(bytes: u64, texts: &LocalizedTexts) -> String {
     let (tenths, point) = (bytes / 100_000, if texts.code() == "en" { '.' } else { ',' });
     match tenths {
         0..10 => format!("{} kB", bytes.div_ceil(1000)),

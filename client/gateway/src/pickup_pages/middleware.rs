@@ -18,7 +18,7 @@ const LONGEST: Duration = Duration::from_secs(45);
 const LARGEST: usize = 4096;
 
 /// Headers of every response that has no stricter ones of its own.
-const HEADERS: [(HeaderName, &str); 8] = [
+pub(crate) const HEADERS: [(HeaderName, &str); 8] = [
     (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
     // Other sites don't learn the link, and this one learns that its own forms are its own.
     (header::REFERRER_POLICY, "same-origin"),
@@ -38,7 +38,7 @@ pub(super) fn around(router: Router<Arc<Pickup>>, pickup: Arc<Pickup>) -> Router
 async fn guard(State(pickup): State<Arc<Pickup>>, request: Request, next: Next) -> Response {
     let reader =
         request_context::LanguageAndBranding::of(&pickup, request.uri(), request.headers(), None, None);
-    let mut response = if is_foreign(&pickup, request.method(), request.headers()) {
+    let mut response = if is_foreign(&pickup.settings.url, request.method(), request.headers()) {
         layout::fault(&reader, StatusCode::FORBIDDEN, "fault-elsewhere")
     } else {
         let answer = tokio::time::timeout(LONGEST, next.run(request)).await;
@@ -58,7 +58,7 @@ async fn guard(State(pickup): State<Arc<Pickup>>, request: Request, next: Next) 
 
 /// Whether another website had the browser send this. Browsers say so in `Sec-Fetch-Site`, older ones in `Origin`; what
 /// has neither is no browser, and has nobody's cookies.
-fn is_foreign(pickup: &Pickup, method: &Method, headers: &HeaderMap) -> bool {
+pub(crate) fn is_foreign(own_url: &str, method: &Method, headers: &HeaderMap) -> bool {
     let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
     if matches!(*method, Method::GET | Method::HEAD) {
         return false;
@@ -69,7 +69,7 @@ fn is_foreign(pickup: &Pickup, method: &Method, headers: &HeaderMap) -> bool {
     let Some(origin) = header("origin") else { return false };
     let host =
         |url: &str| url.split_once("://").map(|(_, rest)| rest.split('/').next().unwrap_or(rest).to_owned());
-    let own = [host(&pickup.settings.url), header("host").map(str::to_owned)];
+    let own = [host(own_url), header("host").map(str::to_owned)];
     !own.contains(&host(origin)) || host(origin).is_none()
 }
 

@@ -23,9 +23,9 @@ use crate::encryption_at_rest::StorageCipher;
 use crate::store::Store;
 use crate::store::one_time_codes::CodeRecord as Record;
 
-pub(super) const HOUR: Span = Span::from_seconds(3600);
+pub(crate) const HOUR: Span = Span::from_seconds(3600);
 /// How long a code is valid.
-pub(super) const LIFETIME: Span = Span::from_seconds(15 * 60);
+pub(crate) const LIFETIME: Span = Span::from_seconds(15 * 60);
 /// How many codes are sent within an hour.
 const MOST_SENT: u32 = 5;
 /// How many wrong codes may be typed before there is a pause of an hour.
@@ -33,11 +33,11 @@ const MOST_WRONG: u32 = 10;
 /// When nothing of a code counts any more.
 const FORGOTTEN: Span = Span::from_seconds(86_400);
 /// How many digits a code has.
-pub(super) const DIGITS: usize = 6;
+pub(crate) const DIGITS: usize = 6;
 
 /// The result of requesting a code.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum IssueResult {
+pub(crate) enum IssueResult {
     /// This code is to be sent, with this id in its return path.
     Code { code: String, return_id: String },
     /// The limit on sent codes is reached; no new one is issued before this time.
@@ -48,7 +48,7 @@ pub(super) enum IssueResult {
 
 /// The result of checking an entered code.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum CodeCheck {
+pub(crate) enum CodeCheck {
     Right,
     /// The input does not have six digits.
     Missing,
@@ -61,18 +61,18 @@ pub(super) enum CodeCheck {
 }
 
 /// The codes of all mails.
-pub(super) struct OneTimeCodes<'a> {
-    pub(super) store: &'a Store,
-    pub(super) vault: &'a StorageCipher,
+pub(crate) struct OneTimeCodes<'a> {
+    pub(crate) store: &'a Store,
+    pub(crate) vault: &'a StorageCipher,
 }
 
 impl<'a> OneTimeCodes<'a> {
-    pub(super) const fn of(gateway: &'a Gateway) -> Self {
+    pub(crate) const fn of(gateway: &'a Gateway) -> Self {
         Self { store: &gateway.store, vault: &gateway.vault }
     }
 
     /// Counts an attempt at a secret that is stored elsewhere. During a lockout, even the right one is refused.
-    pub(super) async fn count_try(
+    pub(crate) async fn count_try(
         &self,
         key: &str,
         is_right: bool,
@@ -91,7 +91,7 @@ impl<'a> OneTimeCodes<'a> {
     }
 
     /// Issues a new code for this link, which replaces the previous one.
-    pub(super) async fn issue(&self, link: &str, now: Timestamp) -> anyhow::Result<IssueResult> {
+    pub(crate) async fn issue(&self, link: &str, now: Timestamp) -> anyhow::Result<IssueResult> {
         let code = format!("{:06}", OsRng.gen_range(0..1_000_000));
         let encrypted = self.vault.encrypt(code.as_bytes())?;
         let long_ago = Timestamp::from_millis(now.millis().saturating_sub(FORGOTTEN.millis()));
@@ -107,7 +107,7 @@ impl<'a> OneTimeCodes<'a> {
     }
 
     /// Cancels the last code because it could not be sent, so that it does not count towards the limit.
-    pub(super) async fn take_back(&self, link: &str) -> anyhow::Result<()> {
+    pub(crate) async fn take_back(&self, link: &str) -> anyhow::Result<()> {
         self.store
             .change_code_record(link, |record| {
                 (record.code, record.sent) = (Vec::new(), record.sent.saturating_sub(1));
@@ -117,7 +117,7 @@ impl<'a> OneTimeCodes<'a> {
     }
 
     /// Checks an entered code, ignoring everything but its digits.
-    pub(super) async fn check(&self, link: &str, typed: &str, now: Timestamp) -> anyhow::Result<CodeCheck> {
+    pub(crate) async fn check(&self, link: &str, typed: &str, now: Timestamp) -> anyhow::Result<CodeCheck> {
         let typed: String = typed.chars().filter(char::is_ascii_digit).collect();
         if typed.len() != DIGITS {
             return Ok(CodeCheck::Missing);
@@ -132,7 +132,7 @@ impl<'a> OneTimeCodes<'a> {
     }
 
     /// The record of the currently valid code. Changes nothing.
-    pub(super) async fn current(&self, link: &str, now: Timestamp) -> anyhow::Result<Option<Record>> {
+    pub(crate) async fn current(&self, link: &str, now: Timestamp) -> anyhow::Result<Option<Record>> {
         Ok(self.store.code_record(link).await?.filter(|record| record.is_good(now)))
     }
 }

@@ -22,10 +22,12 @@
 
 pub mod cleanup;
 mod deliver;
+mod inform;
 mod notify;
 mod poll_mail_outcome;
 mod proof_of_posting;
 mod remind;
+pub(crate) mod requests;
 mod schedule;
 #[cfg(test)]
 mod tests;
@@ -176,6 +178,8 @@ async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::
         Task::Post { .. } => proof_of_posting::post(gateway, mail).await,
         Task::Remind { number, .. } => remind::remind(gateway, mail, *number).await,
         Task::NotifyPosted { .. } => notify::posted(gateway, mail).await,
+        Task::NotifyCopy { number, .. } => Box::pin(inform::copy(gateway, mail, *number)).await,
+        Task::NotifyWithdrawal { .. } => Box::pin(inform::withdrawal(gateway, mail)).await,
         Task::Follow { .. } => Box::pin(poll_mail_outcome::poll(gateway, mail)).await,
         Task::Withdraw { .. } => Box::pin(withdraw::withdraw(gateway, mail)).await,
         Task::Notify { stage, .. } => Box::pin(notify::stage(gateway, mail, *stage)).await,

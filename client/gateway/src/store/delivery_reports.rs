@@ -29,11 +29,14 @@ impl Store {
         let insert = sqlx::query(insert).bind(mail.to_owned()).bind(id.clone()).bind(report.kind());
         let original = original.map(|original| self.encrypt(original)).transpose()?;
         let insert = insert.bind(self.encrypt(&content)?).bind(original).bind(MAX_PER_KIND);
+        let flag = "UPDATE mails SET attention = 1 WHERE id = $1 AND stage NOT IN ('accepted', 'withdrawn')";
+        let flag = sqlx::query(flag).bind(mail.to_owned());
         let tell = [Task::Report { mail: mail.to_owned(), report: id }];
         let change = self.database.change(|connection| {
             Box::pin(async move {
                 let is_new = insert.execute(&mut *connection).await?.rows_affected() > 0;
                 if is_new {
+                    flag.execute(&mut *connection).await?;
                     tasks::insert(connection, &tell, fairpost::now()).await?;
                 }
                 Ok(is_new)

@@ -210,8 +210,14 @@ pub(super) async fn advance(
     decided: Option<Timestamp>,
 ) -> sqlx::Result<Option<Mail>> {
     let from = if stage == Stage::Sent { "('sealed')" } else { "('sealed', 'sent')" };
-    let query =
-        format!("UPDATE mails SET stage = $2, decided = $3 WHERE id = $1 AND stage IN {from} RETURNING *");
+    let attention = match stage {
+        Stage::Sealed | Stage::Sent => "attention",
+        Stage::Accepted | Stage::Withdrawn => "0",
+        Stage::Refused | Stage::Expired | Stage::Undeliverable => "1",
+    };
+    let query = format!(
+        "UPDATE mails SET stage = $2, decided = $3, attention = {attention} WHERE id = $1 AND stage IN {from} RETURNING *"
+    );
     let changed = sqlx::query(&query).bind(id).bind(stage.name()).bind(decided.map(millis));
     let Some(row) = changed.fetch_optional(&mut *connection).await? else { return Ok(None) };
     let mail = without_subject(&row)?;

@@ -36,6 +36,7 @@ mod key_directories;
 mod logins;
 mod mails;
 mod mails_for_pickup;
+mod notices;
 pub(crate) mod one_time_codes;
 pub mod paginated_queries;
 pub mod personal_data_erasure;
@@ -101,6 +102,14 @@ impl Store {
 
     fn encrypt(&self, secret: &[u8]) -> Result<Vec<u8>> {
         self.vault.encrypt(secret).map_err(|error| Error::Encode(error.into()))
+    }
+
+    fn encrypt_json(&self, value: &impl serde::Serialize) -> Result<Vec<u8>> {
+        self.encrypt(&serde_json::to_vec(value).map_err(|error| Error::Encode(error.into()))?)
+    }
+
+    fn decrypt_json<T: serde::de::DeserializeOwned>(&self, encrypted: &[u8]) -> Result<T> {
+        serde_json::from_slice(&self.decrypt(encrypted)?).map_err(|error| Error::Decode(error.into()))
     }
 
     fn decrypt(&self, encrypted: &[u8]) -> Result<Vec<u8>> {

@@ -62,9 +62,15 @@ impl Store {
     ///
     /// When the database can't be written. The task then runs again once its lease expires.
     pub async fn complete(&self, task: &Task, progress: &TaskOutcome) -> sqlx::Result<()> {
+        let notices = match progress {
+            TaskOutcome::Reached { stage, .. } if stage.is_end() => self.notices(task.mail(), *stage).await?,
+            _ => Vec::new(),
+        };
         let (task, progress) = (task.clone(), progress.clone());
         self.database
-            .change(|connection| Box::pin(async move { complete(connection, &task, &progress).await }))
+            .change(|connection| {
+                Box::pin(async move { complete(connection, &task, &progress, &notices).await })
+            })
             .await?;
         self.announce_task();
         Ok(())
@@ -134,7 +140,12 @@ impl Store {
 }
 
 /// Writes what came of a task.
-async fn complete(connection: &mut AnyConnection, task: &Task, progress: &TaskOutcome) -> sqlx::Result<()> {
+async fn complete(
+    connection: &mut AnyConnection,
+    task: &Task,
+    progress: &TaskOutcome,
+    notices: &[Task],
+) -> sqlx::Result<()> {
     if let TaskOutcome::Again(at) = progress {
         let query = sqlx::query("UPDATE tasks SET due = $2 WHERE name = $1");
         query.bind(task.name()).bind(millis(*at)).execute(connection).await?;
@@ -155,6 +166,7 @@ async fn complete(connection: &mut AnyConnection, task: &Task, progress: &TaskOu
         insert(connection, &[Task::Follow { mail: mail() }], due).await?;
     }
     if stage.is_end() {
+        insert(connection, notices, now).await?;
         let reminders = (0..MAX_REMINDERS).map(|number| Task::Remind { mail: mail(), number });
         for task in reminders.chain([Task::Follow { mail: mail() }, Task::Withdraw { mail: mail() }]) {
             remove(connection, &task).await?;

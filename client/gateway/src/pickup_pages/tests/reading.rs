@@ -147,7 +147,5 @@ async fn a_mail_that_is_gone_has_no_link() {
     let mut browser = world.accept(&delivery).await;
     world.gateway.store.files().remove(&delivery.sealed_file()).await.unwrap();
     let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
-    assert!(
-        page.status == StatusCode::NOT_FOUND && page.text().contains("invalid or has expired")
-    );
+    assert!(page.status == StatusCode::NOT_FOUND && page.text().contains("invalid or has expired"));
 }

@@ -1,0 +1,140 @@
+//! The table `[portal]`: the senders' web pages, and who may sign in to them.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+
+use fairpost::{Address, address};
+use serde::{Deserialize, Serialize};
+use url::Url;
+
+use super::{Config, MAX_BYTES, Oidc};
+use crate::model::{Mail, domain, is_same};
+
+const MAX_SESSION_HOURS: u32 = 720;
+
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct PortalConfig {
+    /// Without it the portal runs on other machines, and this one only links to it.
+    pub listen: Option<SocketAddr>,
+    /// The public URL, without a path: `https://send.example.org`.
+    pub url: String,
+    /// The limit on the files of one mail, in bytes.
+    #[serde(default = "default_max_bytes")]
+    pub max_bytes: u64,
+    #[serde(default = "default_session_hours")]
+    pub session_hours: u32,
+    /// The customer domains whose users may sign in.
+    pub domains: BTreeMap<String, PortalDomain>,
+}
+
+/// A table `[portal.domains."DOMAIN"]`.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct PortalDomain {
+    /// Whether users may sign in with a code that is mailed to them.
+    #[serde(default)]
+    pub code: bool,
+    /// The customer's OpenID provider.
+    pub oidc: Option<Oidc>,
+    /// A claim with the user's address that only the customer's administrator can set. By default `email`, with
+    /// `email_verified`.
+    pub address_claim: Option<String>,
+    /// The domain's shared mailboxes, each with the addresses of its users.
+    #[serde(default)]
+    pub mailboxes: BTreeMap<String, Vec<String>>,
+}
+
+/// The files that fit into a mail of the default size once they are in base64.
+const fn default_max_bytes() -> u64 {
+    MAX_BYTES / 78 * 57 / 1_000_000 * 1_000_000
+}
+
+const fn default_session_hours() -> u32 {
+    10
+}
+
+impl Config {
+    /// The public URL of the portal, without a trailing slash.
+    pub fn portal_url(&self) -> Option<&str> {
+        Some(self.portal.as_ref()?.url.trim_end_matches('/'))
+    }
+
+    /// The portal's URL, if this sender can sign in there.
+    pub fn portal_url_for(&self, sender: &Address) -> Option<&str> {
+        self.portal_domain(domain(sender)).and(self.portal_url())
+    }
+
+    /// The URL of a mail's page in the portal, if its sender can sign in there. It has the exchange's id, because
+    /// people forward links, and the mail's own id is the secret in its return path.
+    pub fn portal_mail_url(&self, mail: &Mail) -> Option<String> {
+        Some(format!("{}/mails/{}", self.portal_url_for(&mail.sender)?, mail.exchange))
+    }
+
+    pub fn portal_domain(&self, domain: &str) -> Option<&PortalDomain> {
+        let mut domains = self.portal.as_ref()?.domains.iter();
+        domains.find(|(name, _)| name.eq_ignore_ascii_case(domain)).map(|(_, settings)| settings)
+    }
+
+    /// The addresses whose mails this user may send and see: her own, and then her shared mailboxes.
+    pub fn mailboxes_of(&self, user: &Address) -> Vec<Address> {
+        let is_user = |member: &String| address::read(member).is_ok_and(|member| is_same(&member, user));
+        let domains = self.portal.iter().flat_map(|portal| portal.domains.values());
+        let shared = domains.flat_map(|settings| &settings.mailboxes);
+        let shared = shared.filter(|(mailbox, members)| !is_user(mailbox) && members.iter().any(is_user));
+        std::iter::once(user.clone())
+            .chain(shared.filter_map(|(mailbox, _)| address::read(mailbox).ok()))
+            .collect()
+    }
+
+    pub fn may_use_mailbox(&self, user: &Address, mailbox: &Address) -> bool {
+        self.mailboxes_of(user).iter().any(|own| is_same(own, mailbox))
+    }
+
+    pub(super) fn portal_conflict(&self) -> Option<String> {
+        let portal = self.portal.as_ref()?;
+        let is_origin = |url: Url| {
+            matches!(url.scheme(), "https" | "http")
+                && url.as_str() == url.origin().ascii_serialization() + "/"
+        };
+        if !Url::parse(&portal.url).is_ok_and(is_origin) {
+            return Some(
+                "portal.url must be a URL without a path, such as https://send.example.org".to_owned(),
+            );
+        }
+        if !(1..=MAX_SESSION_HOURS).contains(&portal.session_hours) {
+            return Some(format!("portal.session_hours must be 1 to {MAX_SESSION_HOURS}"));
+        }
+        portal.domains.iter().find_map(|(name, settings)| {
+            Some(format!("[portal.domains.{name:?}] {}", self.portal_domain_conflict(name, settings)?))
+        })
+    }
+
+    fn portal_domain_conflict(&self, name: &str, settings: &PortalDomain) -> Option<String> {
+        if !self.customers.iter().any(|customer| customer.eq_ignore_ascii_case(name)) {
+            return Some("is for a domain that is not in `customers`".to_owned());
+        }
+        if !settings.code && settings.oidc.is_none() {
+            return Some("has no way to sign in: set `code = true`, or add `oidc`".to_owned());
+        }
+        // Google has one issuer for all tenants, and private accounts can have a verified address in any domain.
+        let is_unbound =
+            |oidc: &Oidc| oidc.issuer.contains("//accounts.google.com") && !oidc.claims.contains_key("hd");
+        if settings.oidc.as_ref().is_some_and(is_unbound) {
+            return Some(format!(
+                "would admit private Google accounts: set `oidc.claims = {{ hd = {name:?} }}`"
+            ));
+        }
+        settings.mailboxes.iter().find_map(|(mailbox, members)| {
+            if !address::read(mailbox).is_ok_and(|mailbox| domain(&mailbox).eq_ignore_ascii_case(name)) {
+                return Some(format!("has the mailbox {mailbox:?}, which is not an address in that domain"));
+            }
+            let is_outsider =
+                |member: &&String| !address::read(member).is_ok_and(|member| self.is_customer(&member));
+            Some(format!(
+                "shares {mailbox} with {:?}, which is not a customer's address",
+                members.iter().find(is_outsider)?
+            ))
+        })
+    }
+}

@@ -1,0 +1,121 @@
+//! Tells people other than the sender of a mail's outcome: those who get a copy, and the recipient of a withdrawn mail.
+//!
+//! Neither mail has the subject or the content, unless the recipient has accepted (`portal::tests::notices`).
+
+use fairpost::Address;
+use sha2::{Digest as _, Sha256};
+use tokio::task::spawn_blocking;
+
+use crate::files::SpooledBuffer;
+use crate::i18n::LocalizedTexts;
+use crate::message::{Attachment, Message, TextBlock};
+use crate::model::{Mail, Stage, TaskOutcome, TimelineEventKind, sender_label};
+use crate::smtp::{self, MARK, ReturnPath};
+use crate::{Gateway, evidence};
+
+pub(super) async fn copy(gateway: &Gateway, mail: Mail, number: usize) -> anyhow::Result<TaskOutcome> {
+    let Some(to) = mail.options.copy_to.get(number) else { return Ok(TaskOutcome::Done) };
+    let (to, (_, texts)) = (Address::parse(to)?, gateway.presentation(Some(&mail.sender), &mail.language));
+    let write =
+        |certificate, explanation| copy_message(gateway, &mail, &texts, &to, certificate, explanation);
+    if mail.stage == Stage::Accepted {
+        // Base64 adds 37 %.
+        let room = gateway.config.receipts.max_bytes as u64 / 10 * 7;
+        let whole = evidence::certificate(gateway, &mail).await?;
+        let whole = whole.filter(|pdf| pdf.size().is_ok_and(|size| size <= room));
+        if whole.is_some() && send(gateway, &mail, write(whole, "inform-copy-whole")).await? {
+            return Ok(TaskOutcome::Done);
+        }
+    }
+    let certificate = evidence::certificate_without_content(gateway, &mail).await?;
+    send(gateway, &mail, write(certificate, "inform-copy-without-content")).await?;
+    Ok(TaskOutcome::Done)
+}
+
+fn copy_message(
+    gateway: &Gateway,
+    mail: &Mail,
+    texts: &LocalizedTexts,
+    to: &Address,
+    certificate: Option<SpooledBuffer>,
+    explanation: &str,
+) -> Message {
+    let (outcome, sender) =
+        (texts.get(&format!("outcome-{}", mail.stage.name())), sender_label(&mail.sender, &mail.options));
+    let variables =
+        [("outcome", outcome.as_str()), ("sender", &sender), ("recipient", mail.recipient.as_str())];
+    let mut message = envelope(gateway, mail, to, texts.format("inform-copy-subject", &variables));
+    let mut facts = vec![
+        (texts.get("label-to"), mail.recipient.to_string()),
+        (texts.get("label-sent"), texts.date(mail.created)),
+    ];
+    facts.extend(mail.decided.map(|decided| (outcome.clone(), texts.date(decided))));
+    facts
+        .extend((mail.stage == Stage::Accepted).then(|| (texts.get("portal-subject"), mail.subject.clone())));
+    facts.extend(mail.options.reference.clone().map(|reference| (texts.get("portal-reference"), reference)));
+    message.blocks =
+        vec![TextBlock::Paragraph(texts.format("inform-copy", &variables)), TextBlock::Facts(facts)];
+    if let Some(content) = certificate {
+        message.blocks.push(TextBlock::Paragraph(texts.get(explanation)));
+        message.attachments.push(Attachment::File {
+            name: "certificate.pdf",
+            media_type: "application/pdf",
+            content,
+        });
+    }
+    message
+}
+
+pub(super) async fn withdrawal(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
+    let timeline = gateway.store.timeline(&mail.exchange).await?;
+    let is_invited = timeline.iter().any(|entry| entry.step == TimelineEventKind::Invited);
+    let Some(reason) = mail.options.withdrawal_notice.as_deref().filter(|_| is_invited) else {
+        return Ok(TaskOutcome::Done);
+    };
+    let (_, texts) = gateway.presentation(Some(&mail.sender), &mail.language);
+    let (sender, sent) = (sender_label(&mail.sender, &mail.options), texts.date(mail.created));
+    let say = |id| texts.format(id, &[("sender", &sender), ("sent", &sent)]);
+    let mut message = envelope(gateway, &mail, &mail.recipient, say("inform-withdrawn-subject"));
+    message.in_reply_to(&format!("<{}>", smtp::message_id(&gateway.config, &mail)));
+    message.blocks.push(TextBlock::Paragraph(say("inform-withdrawn")));
+    if !reason.is_empty() {
+        message.blocks.push(TextBlock::Facts(vec![(say("inform-withdrawn-reason"), reason.to_owned())]));
+    }
+    send(gateway, &mail, message).await?;
+    Ok(TaskOutcome::Done)
+}
+
+/// A mail in the sender's name, as the invitation is. A retry has the same Message-ID.
+fn envelope(gateway: &Gateway, mail: &Mail, to: &Address, subject: String) -> Message {
+    let (domain, digest) =
+        (&gateway.config.domain, Sha256::digest(format!("Outcome of {} for {to}", mail.id)));
+    let mut fields = vec![(MARK, domain.clone()), ("Auto-Submitted", "auto-generated".to_owned())];
+    fields.extend(mail.options.reply_to.iter().map(|address| ("Reply-To", format!("<{address}>"))));
+    Message {
+        trace: Vec::new(),
+        from: (mail.options.sender_name.clone(), mail.sender.to_string()),
+        to: to.clone(),
+        title: subject.clone(),
+        subject,
+        date: fairpost::now(),
+        id: format!("{:.32}@{domain}", hex::encode(digest)),
+        fields,
+        blocks: Vec::new(),
+        attachments: Vec::new(),
+    }
+}
+
+/// Returns `false` if Postfix refuses the message for good.
+async fn send(gateway: &Gateway, mail: &Mail, message: Message) -> anyhow::Result<bool> {
+    let ((brand, texts), to) = (gateway.presentation(Some(&mail.sender), &mail.language), message.to.clone());
+    let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
+    let from = ReturnPath::Ignored.address(&gateway.config);
+    match gateway.relay.send(Some(&from), &to, written).await {
+        Ok(_) => Ok(true),
+        Err(smtp::Error::Permanent(reason)) => {
+            tracing::warn!(mail = mail.id, reason, "Postfix refused a copy or a notice of withdrawal");
+            Ok(false)
+        }
+        Err(error) => Err(error.into()),
+    }
+}

@@ -1,0 +1,47 @@
+//! A sender's requests about an open mail, by the API or the portal.
+
+use fairpost::{Span, Timestamp};
+
+use crate::model::{MAX_REMINDERS, Mail, Task, TimelineEventKind, display_line};
+use crate::store::{Result, Store};
+
+/// The minimum time between the last reminder and one on request.
+const REMINDER_PAUSE: Span = Span::from_seconds(3600);
+pub(crate) const MAX_ALL_REMINDERS: usize = 10;
+pub(crate) const MAX_REASON_CHARS: usize = 500;
+
+pub(crate) enum Reminder {
+    Queued,
+    /// The mail can no longer be accepted.
+    Ended,
+    TooMany,
+    NotBefore(Timestamp),
+}
+
+pub(crate) async fn remind(store: &Store, mail: &Mail, now: Timestamp) -> Result<Reminder> {
+    if mail.stage.is_end() || mail.expires <= now {
+        return Ok(Reminder::Ended);
+    }
+    let mut sent = store.timeline(&mail.exchange).await?;
+    sent.retain(|entry| entry.step == TimelineEventKind::Reminded);
+    if sent.len() >= MAX_ALL_REMINDERS {
+        return Ok(Reminder::TooMany);
+    }
+    if let Some(next) = sent.last().map(|last| last.at.plus(REMINDER_PAUSE)).filter(|next| now < *next) {
+        return Ok(Reminder::NotBefore(next));
+    }
+    // Requests before it is sent have the same number, and so are one reminder.
+    store
+        .add_task_at(Task::Remind { mail: mail.id.clone(), number: MAX_REMINDERS + sent.len() }, now)
+        .await?;
+    Ok(Reminder::Queued)
+}
+
+/// Queues the withdrawal. With a `notice`, which is the reason and may be empty, the recipient is told once the cluster
+/// has recorded it.
+pub(crate) async fn withdraw(store: &Store, mail: &Mail, notice: Option<&str>) -> Result<()> {
+    if let Some(reason) = notice {
+        store.set_withdrawal_notice(&mail.id, &display_line(reason, MAX_REASON_CHARS)).await?;
+    }
+    store.hurry(&Task::Withdraw { mail: mail.id.clone() }).await
+}

@@ -1,0 +1,31 @@
+//! Who is told of a mail's outcome besides its sender.
+
+use sqlx::Row as _;
+
+use super::{Result, Store};
+use crate::model::{MailOptions, Stage, Task};
+
+impl Store {
+    /// The tasks that tell them of this final stage.
+    pub(super) async fn notices(&self, id: &str, stage: Stage) -> Result<Vec<Task>> {
+        let options = self.mail(id).await?.map(|mail| mail.options).unwrap_or_default();
+        let copies =
+            (0..options.copy_to.len()).map(|number| Task::NotifyCopy { mail: id.to_owned(), number });
+        let has_notice = stage == Stage::Withdrawn && options.withdrawal_notice.is_some();
+        Ok(copies.chain(has_notice.then(|| Task::NotifyWithdrawal { mail: id.to_owned() })).collect())
+    }
+
+    /// Notes that the recipient of an open mail is to be told if it is withdrawn.
+    pub(crate) async fn set_withdrawal_notice(&self, id: &str, reason: &str) -> Result<()> {
+        let query = sqlx::query("SELECT options FROM mails WHERE id = $1").bind(id);
+        let Some(row) = self.database.fetch_optional(query).await? else { return Ok(()) };
+        let mut options: MailOptions = match row.try_get::<Option<Vec<u8>>, _>("options")? {
+            Some(encrypted) => self.decrypt_json(&encrypted)?,
+            None => MailOptions::default(),
+        };
+        options.withdrawal_notice = Some(reason.to_owned());
+        let update =
+            sqlx::query("UPDATE mails SET options = $2 WHERE id = $1 AND stage IN ('sealed', 'sent')");
+        self.database.execute(update.bind(id).bind(self.encrypt_json(&options)?)).await.map(drop)
+    }
+}
