@@ -412,3 +412,103 @@ report-could-not-answer =
 report-confirmer-failed =
     { $recipient } wollte Ihr E-Mail-Einschreiben beantworten, aber wir haben die Bestätigung des zweiten Anbieters
     nicht erhalten. Bleibt es dabei, senden Sie es erneut ohne Bestätigung.
+
+## Delivery reports, obstacles and the timeline
+
+invitation-link-only =
+    Diese Einladung hat keinen Anhang. Sie können die verschlüsselte Nachricht auf der Seite herunterladen, bevor Sie
+    sich entscheiden.
+factor-sms-refused =
+    Der SMS-Dienst hat die Nachricht an diese Nummer abgelehnt. Bitte lassen Sie Ihre Mobilnummer von { $sender }
+    prüfen.
+factor-sms-unconfirmed =
+    Der Versand der SMS wurde nicht bestätigt. Wenn sie eintrifft, geben Sie den Code ein. Andernfalls fordern Sie bitte
+    eine neue SMS an.
+confirm-too-many =
+    { $provider } kann derzeit keine weitere E-Mail senden. Bitte verwenden Sie die letzte, oder versuchen Sie es in
+    einer Stunde erneut.
+outcome-not-sent = Nicht versendet
+notify-advice-size =
+    Die Nachricht ist für einen der beteiligten Mailserver zu groß. Bitte verteilen Sie die Anhänge auf mehrere
+    Nachrichten.
+notify-advice-filter =
+    Ein Mailfilter hat die Einladung abgewiesen. Bitten Sie den Empfänger, E-Mails von Ihnen und von { $domain }
+    zuzulassen, und senden Sie die Nachricht erneut.
+notify-advice-full =
+    Das Postfach des Empfängers ist voll. Bitte wenden Sie sich an den Empfänger, oder senden Sie die Nachricht später
+    erneut.
+notify-advice-provider =
+    Die Ursache liegt bei unserem Dienst, nicht bei der Adresse. Bitte wenden Sie sich an uns, bevor Sie die Nachricht
+    erneut senden.
+notify-opening-kept = Wir bewahren bis { $date } eine Kopie für Sie auf.
+notify-opening-fetch =
+    Die Datei message.opening, die den Inhalt Ihrer Nachricht nachweist, konnte nicht angehängt werden. Bitte laden Sie
+    sie herunter oder fordern Sie sie bei uns an, und bewahren Sie sie auf.
+notify-portal-button = Im Portal öffnen
+notify-portal =
+    Das Portal zeigt den Status und alle Nachweise. Solange das Einschreiben offen ist, können Sie dort daran erinnern
+    oder es zurückziehen:
+notify-linked-file =
+    Wichtig: Ihre Nachricht verweist auf eine Datei in einem Cloud-Dienst. Nachgewiesen wird nur der Link, nicht die
+    Datei. Um ihren Inhalt nachzuweisen, senden Sie die Datei als Anhang.
+notify-encrypted-content =
+    Wichtig: Ihre Nachricht war bereits verschlüsselt oder rechtegeschützt. Nachgewiesen werden nur die verschlüsselten
+    Daten, nicht ihr Inhalt. Um den Inhalt nachzuweisen, senden Sie die Nachricht ohne diesen Schutz.
+notify-not-sent = Ihr Einschreiben an { $recipient } wurde nicht versendet.
+notify-needs-number =
+    Es fehlt die Mobilnummer des Empfängers. Senden Sie es erneut nur an diesen Empfänger, und ergänzen Sie im Betreff
+    die Nummer mit Ländervorwahl, zum Beispiel: [SMS +44 7700 900123]
+notify-needs-setting =
+    Es ist eine Einstellung nötig, die Ihr E-Mail-Programm nicht anbietet. Bitte leiten Sie diese Mitteilung an Ihre
+    IT-Abteilung weiter.
+notify-send-in-portal = Sie können das Einschreiben auch im Portal versenden, das alle Optionen anbietet:
+notify-details = Einzelheiten: { $reason }
+report-held =
+    Ein Filter meldet, dass er die Einladung zu Ihrem Einschreiben an { $recipient } zurückhält. Der Empfänger hat sie
+    möglicherweise nicht gesehen.
+report-filtered =
+    Ein Mailserver hat die Einladung an { $recipient } abgewiesen. Wir senden sie erneut als Link, ohne Anhang. Sie
+    müssen nichts unternehmen.
+report-provider-refused =
+    Die Einladung an { $recipient } ist nicht angekommen, weil ein Mailserver E-Mails unseres Dienstes abweist. Wir
+    versuchen es weiter. In dringenden Fällen erreichen Sie den Empfänger bitte auf anderem Weg.
+report-reminder-failed = Eine Erinnerung an { $recipient } konnte nicht zugestellt werden.
+report-notification-failed =
+    Eine frühere Mitteilung konnte Ihnen nicht zugestellt werden. Bitte laden Sie deren Anhänge herunter oder fordern
+    Sie sie unter Angabe von { $exchange } bei uns an.
+report-code-failed =
+    Für die Antwort auf Ihr Einschreiben wurde ein Code angefordert, der aber nicht an { $recipient } zugestellt werden
+    konnte. Ohne Code ist keine Annahme möglich.
+report-sms-failed =
+    { $recipient } wollte Ihr Einschreiben beantworten, aber beim Versand des Codes per SMS ist ein Problem aufgetreten.
+    Bitte prüfen Sie die Mobilnummer. Ist sie falsch, senden Sie das Einschreiben erneut.
+report-login-failed =
+    { $recipient } wollte Ihr Einschreiben beantworten, aber die erforderliche Anmeldung ist fehlgeschlagen.
+report-answer-failed =
+    { $recipient } wollte Ihr Einschreiben beantworten, aber wegen einer technischen Störung konnten wir die Antwort
+    nicht bestätigen.
+report-new-certificate =
+    Die angehängte Datei certificate.pdf enthält diese Meldung. Bitte bewahren Sie sie mit dem früheren Nachweis auf.
+timeline-invited = Einladung versendet
+timeline-link-sent = Einladung nur als Link versendet
+timeline-server-accepted = Vom Mailserver des Empfängers angenommen
+timeline-relayed = Vom nächsten Mailserver angenommen
+timeline-delayed = Einladung verzögert
+timeline-held = Einladung von einem Filter zurückgehalten
+timeline-filtered = Einladung mit Anhang abgewiesen
+timeline-provider-refused = Ein Mailserver hat E-Mails unseres Dienstes abgewiesen
+timeline-bounced = Einladung unzustellbar
+timeline-forwarding-failed = An einer Weiterleitungsadresse unzustellbar
+timeline-replied = Automatische Antwort erhalten
+timeline-unknown-report = Unklare Zustellmeldung erhalten
+timeline-reminded = Erinnerung versendet
+timeline-reminder-bounced = Erinnerung unzustellbar
+timeline-notification-bounced = Mitteilung an den Absender unzustellbar
+timeline-code-sent = Code per E-Mail versendet
+timeline-code-failed = Code konnte nicht zugestellt werden
+timeline-sms-sent = Code per SMS versendet
+timeline-sms-failed = Problem beim Versand der SMS
+timeline-login-failed = Anmeldung fehlgeschlagen
+timeline-confirmer-failed = Bestätigung durch den zweiten Anbieter fehlgeschlagen
+timeline-answer-failed = Antwort konnte nicht erfasst werden
+timeline-authenticated = Empfänger authentifiziert

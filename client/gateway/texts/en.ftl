@@ -378,3 +378,90 @@ report-could-not-answer = The recipient tried to answer, but could not: a certif
 report-confirmer-failed =
     { $recipient } tried to answer your certified mail, but we could not obtain the second provider's confirmation. If
     this continues, send the mail again without a confirmation.
+
+## Delivery reports, obstacles and the timeline
+
+invitation-link-only =
+    This invitation has no attachment. You can download the encrypted mail from the page before you decide.
+factor-sms-refused =
+    The SMS service refused the message to this number. Please ask { $sender } to check your mobile number.
+factor-sms-unconfirmed =
+    We could not confirm that the SMS was sent. If it arrives, enter the code. Otherwise, please request a new SMS.
+confirm-too-many =
+    { $provider } cannot send another email at the moment. Please use the most recent one, or try again in an hour.
+outcome-not-sent = Not sent
+notify-advice-size =
+    The mail is too large for a mail server on its way. Please divide the attachments among several mails.
+notify-advice-filter =
+    A mail filter refused the invitation. Ask the recipient to allow mail from you and from { $domain }, then send the
+    mail again.
+notify-advice-full = The recipient's mailbox is full. Please contact the recipient, or send the mail again later.
+notify-advice-provider =
+    The cause lies with our service, not with the address. Please contact us before you send the mail again.
+notify-opening-kept = We keep a copy for you until { $date }.
+notify-opening-fetch =
+    The file message.opening, which proves what you wrote, could not be attached. Please download it or request it from
+    us, and keep it.
+notify-portal-button = Open in the portal
+notify-portal =
+    The portal shows the status and all evidence. While the mail is open, you can send a reminder or withdraw it there:
+notify-linked-file =
+    Important: your mail links to a file in a cloud service. Only the link is certified, not the file. To prove its
+    content, send the file as an attachment.
+notify-encrypted-content =
+    Important: your mail was already encrypted or rights-protected. Only the encrypted data is certified, not what it
+    says. To prove the content, send the mail without that protection.
+notify-not-sent = Your certified mail to { $recipient } was not sent.
+notify-needs-number =
+    It needs the recipient's mobile number. Send it again to this recipient alone, and add the number with its country
+    code to the subject, like this: [SMS +44 7700 900123]
+notify-needs-setting =
+    It needs a setting that your mail program does not offer. Please forward this message to your administrator.
+notify-send-in-portal = You can also send the mail in the portal, which offers all options:
+notify-details = Details: { $reason }
+report-held =
+    A filter reports that it is holding the invitation to your certified mail to { $recipient }. The recipient may not
+    have seen it.
+report-filtered =
+    A mail server refused the invitation to { $recipient }. We are sending it again as a link, without the attachment.
+    You do not need to do anything.
+report-provider-refused =
+    The invitation to { $recipient } has not arrived, because a mail server refuses mail from our service. We will keep
+    trying. If it is urgent, please contact the recipient in another way.
+report-reminder-failed = A reminder to { $recipient } could not be delivered.
+report-notification-failed =
+    An earlier notification could not be delivered to you. Please download its attachments or request them from us,
+    quoting { $exchange }.
+report-code-failed =
+    A code was requested to answer your certified mail, but it could not be delivered to { $recipient }. The mail cannot
+    be accepted without a code.
+report-sms-failed =
+    { $recipient } tried to answer your certified mail, but there was a problem sending the code by SMS. Please check
+    the mobile number. If it is incorrect, send the mail again.
+report-login-failed = { $recipient } tried to answer your certified mail, but the required sign-in failed.
+report-answer-failed =
+    { $recipient } tried to answer your certified mail, but a technical fault prevented us from confirming the answer.
+report-new-certificate = The attached certificate.pdf includes this report. Please keep it with the earlier certificate.
+timeline-invited = Invitation sent
+timeline-link-sent = Invitation sent as a link only
+timeline-server-accepted = Accepted by the recipient's mail server
+timeline-relayed = Accepted by the next mail server
+timeline-delayed = Invitation delayed
+timeline-held = Invitation held by a filter
+timeline-filtered = Invitation with attachment refused
+timeline-provider-refused = A mail server refused mail from our service
+timeline-bounced = Invitation undeliverable
+timeline-forwarding-failed = Undeliverable at a forwarding address
+timeline-replied = Automatic reply received
+timeline-unknown-report = Unclear delivery report received
+timeline-reminded = Reminder sent
+timeline-reminder-bounced = Reminder undeliverable
+timeline-notification-bounced = Notification to the sender undeliverable
+timeline-code-sent = Code sent by email
+timeline-code-failed = Code could not be delivered
+timeline-sms-sent = Code sent by SMS
+timeline-sms-failed = Problem sending the SMS
+timeline-login-failed = Sign-in failed
+timeline-confirmer-failed = Confirmation by the second provider failed
+timeline-answer-failed = Answer could not be recorded
+timeline-authenticated = Recipient authenticated

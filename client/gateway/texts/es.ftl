@@ -381,3 +381,94 @@ report-could-not-answer =
 report-confirmer-failed =
     { $recipient } intentó responder a su correo certificado, pero no obtuvimos la confirmación del segundo proveedor.
     Si el problema continúa, envíelo de nuevo sin confirmación.
+
+## Delivery reports, obstacles and the timeline
+
+invitation-link-only =
+    Esta invitación no lleva archivos adjuntos. Puede descargar el mensaje cifrado en la página antes de decidir.
+factor-sms-refused =
+    El servicio de SMS ha rechazado el mensaje a este número. Pida a { $sender } que compruebe su número de móvil.
+factor-sms-unconfirmed =
+    No se ha confirmado el envío del SMS. Si lo recibe, introduzca el código. De lo contrario, solicite un nuevo SMS.
+confirm-too-many =
+    { $provider } no puede enviar otro correo en este momento. Utilice el más reciente o inténtelo de nuevo en una hora.
+outcome-not-sent = No enviado
+notify-advice-size =
+    El mensaje es demasiado grande para uno de los servidores de correo. Reparta los archivos adjuntos en varios envíos.
+notify-advice-filter =
+    Un filtro ha rechazado la invitación. Pida al destinatario que autorice sus mensajes y los de { $domain }, y repita
+    el envío.
+notify-advice-full = El buzón del destinatario está lleno. Póngase en contacto con él o repita el envío más tarde.
+notify-advice-provider =
+    El problema está en nuestro servicio, no en la dirección. Póngase en contacto con nosotros antes de repetir el
+    envío.
+notify-opening-kept = Conservamos una copia para usted hasta el { $date }.
+notify-opening-fetch =
+    No se ha podido adjuntar el archivo message.opening, que acredita el contenido del mensaje. Descárguelo o
+    solicítenoslo, y consérvelo.
+notify-portal-button = Abrir en el portal
+notify-portal =
+    El portal muestra el estado y todas las pruebas. Mientras el envío esté pendiente, puede mandar un recordatorio o
+    retirarlo:
+notify-linked-file =
+    Importante: su mensaje enlaza a un archivo en la nube. Solo se certifica el enlace, no el archivo. Para acreditar su
+    contenido, envíelo como adjunto.
+notify-encrypted-content =
+    Importante: su mensaje ya estaba cifrado o protegido. Solo se certifican los datos cifrados, no su contenido. Para
+    acreditarlo, envíe el mensaje sin esa protección.
+notify-not-sent = Su correo certificado a { $recipient } no se ha enviado.
+notify-needs-number =
+    Falta el número de móvil del destinatario. Repita el envío solo a este destinatario y añada al asunto el número con
+    el prefijo del país, por ejemplo: [SMS +44 7700 900123]
+notify-needs-setting = Requiere un ajuste que su programa de correo no ofrece. Reenvíe este mensaje a su administrador.
+notify-send-in-portal = También puede realizar el envío desde el portal, que ofrece todas las opciones:
+notify-details = Detalles: { $reason }
+report-held =
+    Un filtro informa de que retiene la invitación a su correo certificado para { $recipient }. Es posible que el
+    destinatario no la haya visto.
+report-filtered =
+    Un servidor de correo ha rechazado la invitación a { $recipient }. La enviamos de nuevo como enlace, sin adjunto. No
+    tiene que hacer nada.
+report-provider-refused =
+    La invitación a { $recipient } no ha llegado porque un servidor rechaza los mensajes de nuestro servicio. Seguiremos
+    intentándolo. Si es urgente, contacte con el destinatario por otra vía.
+report-reminder-failed = No se ha podido entregar un recordatorio a { $recipient }.
+report-notification-failed =
+    No se le ha podido entregar una notificación anterior. Descargue sus adjuntos o solicítenoslos indicando
+    { $exchange }.
+report-code-failed =
+    Se ha solicitado un código para responder a su correo certificado, pero no se ha podido entregar a { $recipient }.
+    Sin código no es posible aceptarlo.
+report-sms-failed =
+    { $recipient } ha intentado responder a su correo certificado, pero ha habido un problema al enviar el código por
+    SMS. Compruebe el número de móvil. Si es incorrecto, repita el envío.
+report-login-failed =
+    { $recipient } ha intentado responder a su correo certificado, pero el inicio de sesión requerido ha fallado.
+report-answer-failed =
+    { $recipient } ha intentado responder a su correo certificado, pero un fallo técnico nos ha impedido confirmar la
+    respuesta.
+report-new-certificate =
+    El archivo adjunto certificate.pdf recoge este aviso. Consérvelo junto con el certificado anterior.
+timeline-invited = Invitación enviada
+timeline-link-sent = Invitación enviada solo como enlace
+timeline-server-accepted = Aceptada por el servidor del destinatario
+timeline-relayed = Aceptada por el siguiente servidor
+timeline-delayed = Invitación retrasada
+timeline-held = Invitación retenida por un filtro
+timeline-filtered = Invitación con adjunto rechazada
+timeline-provider-refused = Un servidor rechazó los mensajes de nuestro servicio
+timeline-bounced = Invitación no entregada
+timeline-forwarding-failed = No entregada en una dirección de reenvío
+timeline-replied = Respuesta automática recibida
+timeline-unknown-report = Informe de entrega no interpretable
+timeline-reminded = Recordatorio enviado
+timeline-reminder-bounced = Recordatorio no entregado
+timeline-notification-bounced = Notificación al remitente no entregada
+timeline-code-sent = Código enviado por correo electrónico
+timeline-code-failed = No se pudo entregar el código
+timeline-sms-sent = Código enviado por SMS
+timeline-sms-failed = Problema al enviar el SMS
+timeline-login-failed = Error de inicio de sesión
+timeline-confirmer-failed = Error en la confirmación del segundo proveedor
+timeline-answer-failed = No se pudo registrar la respuesta
+timeline-authenticated = Destinatario autenticado

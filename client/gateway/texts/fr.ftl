@@ -394,3 +394,97 @@ report-could-not-answer =
 report-confirmer-failed =
     { $recipient } a tenté de répondre à votre recommandé, mais nous n'avons pas obtenu la confirmation du second
     prestataire. Si cela persiste, renvoyez-le sans confirmation.
+
+## Delivery reports, obstacles and the timeline
+
+invitation-link-only =
+    Cette invitation ne comporte pas de pièce jointe. Vous pouvez télécharger le courrier chiffré sur la page avant de
+    vous décider.
+factor-sms-refused =
+    Le service de SMS a refusé le message destiné à ce numéro. Veuillez demander à { $sender } de vérifier votre numéro.
+factor-sms-unconfirmed =
+    L’envoi du SMS n’a pas été confirmé. Si vous le recevez, saisissez le code. Sinon, veuillez demander un nouveau SMS.
+confirm-too-many =
+    { $provider } ne peut pas envoyer d’autre e-mail pour le moment. Veuillez utiliser le plus récent, ou réessayer dans
+    une heure.
+outcome-not-sent = Non envoyé
+notify-advice-size =
+    Le courrier est trop volumineux pour l’un des serveurs de messagerie. Veuillez répartir les pièces jointes sur
+    plusieurs envois.
+notify-advice-filter =
+    Un filtre a refusé l’invitation. Demandez au destinataire d’autoriser vos messages et ceux de { $domain }, puis
+    renvoyez le courrier.
+notify-advice-full = La boîte du destinataire est pleine. Veuillez le contacter, ou renvoyer le courrier plus tard.
+notify-advice-provider =
+    Le problème vient de notre service, et non de l’adresse. Veuillez nous contacter avant de renvoyer le courrier.
+notify-opening-kept = Nous en conservons une copie pour vous jusqu’au { $date }.
+notify-opening-fetch =
+    Le fichier message.opening, qui prouve le contenu de votre courrier, n’a pas pu être joint. Veuillez le télécharger
+    ou nous le demander, et le conserver.
+notify-portal-button = Ouvrir dans le portail
+notify-portal =
+    Le portail affiche l’état et toutes les preuves. Tant que le courrier est en attente, vous pouvez y envoyer un
+    rappel ou le retirer :
+notify-linked-file =
+    Important : votre courrier renvoie à un fichier hébergé en ligne. Seul le lien est certifié, pas le fichier. Pour en
+    prouver le contenu, envoyez-le en pièce jointe.
+notify-encrypted-content =
+    Important : votre courrier était déjà chiffré ou protégé. Seules les données chiffrées sont certifiées, pas leur
+    contenu. Pour le prouver, envoyez le courrier sans cette protection.
+notify-not-sent = Votre courrier recommandé à { $recipient } n’a pas été envoyé.
+notify-needs-number =
+    Il manque le numéro de mobile du destinataire. Renvoyez-le à ce seul destinataire en ajoutant à l’objet le numéro
+    avec l’indicatif du pays, par exemple : [SMS +44 7700 900123]
+notify-needs-setting =
+    Il nécessite un réglage que votre messagerie ne propose pas. Veuillez transmettre ce message à votre administrateur.
+notify-send-in-portal = Vous pouvez aussi envoyer le courrier depuis le portail, qui propose toutes les options :
+notify-details = Détails : { $reason }
+report-held =
+    Un filtre signale qu’il retient l’invitation à votre courrier recommandé pour { $recipient }. Le destinataire ne l’a
+    peut-être pas vue.
+report-filtered =
+    Un serveur de messagerie a refusé l’invitation à { $recipient }. Nous la renvoyons sous forme de lien, sans pièce
+    jointe. Vous n’avez rien à faire.
+report-provider-refused =
+    L’invitation à { $recipient } n’est pas arrivée, car un serveur refuse les messages de notre service. Nous
+    poursuivons les tentatives. En cas d’urgence, veuillez contacter le destinataire autrement.
+report-reminder-failed = Un rappel à { $recipient } n’a pas pu être remis.
+report-notification-failed =
+    Une notification précédente n’a pas pu vous être remise. Veuillez télécharger ses pièces jointes ou nous les
+    demander en indiquant { $exchange }.
+report-code-failed =
+    Un code a été demandé pour répondre à votre courrier recommandé, mais il n’a pas pu être remis à { $recipient }.
+    Sans code, le courrier ne peut pas être accepté.
+report-sms-failed =
+    { $recipient } a tenté de répondre à votre courrier recommandé, mais l’envoi du code par SMS a posé problème.
+    Veuillez vérifier le numéro de mobile. S’il est incorrect, renvoyez le courrier.
+report-login-failed =
+    { $recipient } a tenté de répondre à votre courrier recommandé, mais la connexion requise a échoué.
+report-answer-failed =
+    { $recipient } a tenté de répondre à votre courrier recommandé, mais un incident technique nous a empêchés de
+    confirmer la réponse.
+report-new-certificate =
+    Le fichier certificate.pdf ci-joint mentionne ce rapport. Veuillez le conserver avec le certificat précédent.
+timeline-invited = Invitation envoyée
+timeline-link-sent = Invitation envoyée sous forme de lien uniquement
+timeline-server-accepted = Acceptée par le serveur du destinataire
+timeline-relayed = Acceptée par le serveur suivant
+timeline-delayed = Invitation retardée
+timeline-held = Invitation retenue par un filtre
+timeline-filtered = Invitation avec pièce jointe refusée
+timeline-provider-refused = Un serveur a refusé les messages de notre service
+timeline-bounced = Invitation non distribuable
+timeline-forwarding-failed = Non distribuable à une adresse de transfert
+timeline-replied = Réponse automatique reçue
+timeline-unknown-report = Rapport de remise non interprétable reçu
+timeline-reminded = Rappel envoyé
+timeline-reminder-bounced = Rappel non distribuable
+timeline-notification-bounced = Notification à l’expéditeur non distribuable
+timeline-code-sent = Code envoyé par e-mail
+timeline-code-failed = Le code n’a pas pu être remis
+timeline-sms-sent = Code envoyé par SMS
+timeline-sms-failed = Problème lors de l’envoi du SMS
+timeline-login-failed = Échec de la connexion
+timeline-confirmer-failed = Échec de la confirmation par le second prestataire
+timeline-answer-failed = La réponse n’a pas pu être enregistrée
+timeline-authenticated = Destinataire authentifié

@@ -387,3 +387,91 @@ report-could-not-answer =
 report-confirmer-failed =
     { $recipient } ha provato a rispondere alla Sua e-mail raccomandata, ma non abbiamo ottenuto la conferma del secondo
     fornitore. Se il problema persiste, la invii di nuovo senza conferma.
+
+## Delivery reports, obstacles and the timeline
+
+invitation-link-only = Questo invito non ha allegati. Può scaricare il messaggio cifrato dalla pagina prima di decidere.
+factor-sms-refused =
+    Il servizio SMS ha rifiutato il messaggio per questo numero. Chieda a { $sender } di verificare il suo numero.
+factor-sms-unconfirmed =
+    L’invio dell’SMS non è stato confermato. Se lo riceve, inserisca il codice. Altrimenti richieda un nuovo SMS.
+confirm-too-many = { $provider } al momento non può inviare un’altra e-mail. Usi la più recente o riprovi tra un’ora.
+outcome-not-sent = Non inviata
+notify-advice-size = Il messaggio è troppo grande per uno dei server di posta. Suddivida gli allegati in più messaggi.
+notify-advice-filter =
+    Un filtro ha respinto l’invito. Chieda al destinatario di autorizzare i suoi messaggi e quelli di { $domain }, poi
+    ripeta l’invio.
+notify-advice-full = La casella del destinatario è piena. Contatti il destinatario o ripeta l’invio più tardi.
+notify-advice-provider =
+    Il problema riguarda il nostro servizio, non l’indirizzo. Ci contatti prima di ripetere l’invio.
+notify-opening-kept = Ne conserviamo una copia per lei fino al { $date }.
+notify-opening-fetch =
+    Non è stato possibile allegare il file message.opening, che prova il contenuto del messaggio. Lo scarichi o ce lo
+    richieda, e lo conservi.
+notify-portal-button = Apri nel portale
+notify-portal =
+    Il portale mostra lo stato e tutte le prove. Finché la raccomandata è in attesa, può inviare un promemoria o
+    ritirarla:
+notify-linked-file =
+    Importante: il messaggio rimanda a un file in un servizio cloud. È certificato solo il link, non il file. Per
+    provarne il contenuto, lo invii come allegato.
+notify-encrypted-content =
+    Importante: il messaggio era già cifrato o protetto. Sono certificati solo i dati cifrati, non il loro contenuto.
+    Per provarlo, invii il messaggio senza questa protezione.
+notify-not-sent = La sua raccomandata a { $recipient } non è stata inviata.
+notify-needs-number =
+    Manca il numero di cellulare del destinatario. Ripeta l’invio solo a questo destinatario e aggiunga all’oggetto il
+    numero con il prefisso internazionale, ad esempio: [SMS +44 7700 900123]
+notify-needs-setting =
+    Serve un’impostazione che il suo programma di posta non offre. Inoltri questo messaggio al suo amministratore.
+notify-send-in-portal = Può anche inviare la raccomandata dal portale, che offre tutte le opzioni:
+notify-details = Dettagli: { $reason }
+report-held =
+    Un filtro segnala di aver trattenuto l’invito alla sua raccomandata per { $recipient }. Il destinatario potrebbe non
+    averlo visto.
+report-filtered =
+    Un server di posta ha respinto l’invito a { $recipient }. Lo inviamo di nuovo come link, senza allegato. Non deve
+    fare nulla.
+report-provider-refused =
+    L’invito a { $recipient } non è arrivato perché un server respinge i messaggi del nostro servizio. Continueremo a
+    provare. In caso di urgenza, contatti il destinatario in altro modo.
+report-reminder-failed = Non è stato possibile recapitare un promemoria a { $recipient }.
+report-notification-failed =
+    Non è stato possibile recapitarle una notifica precedente. Ne scarichi gli allegati o ce li richieda indicando
+    { $exchange }.
+report-code-failed =
+    È stato richiesto un codice per rispondere alla sua raccomandata, ma non è stato possibile recapitarlo a
+    { $recipient }. Senza codice non è possibile accettarla.
+report-sms-failed =
+    { $recipient } ha tentato di rispondere alla sua raccomandata, ma si è verificato un problema nell’invio del codice
+    via SMS. Verifichi il numero di cellulare. Se è errato, ripeta l’invio.
+report-login-failed =
+    { $recipient } ha tentato di rispondere alla sua raccomandata, ma l’accesso richiesto non è riuscito.
+report-answer-failed =
+    { $recipient } ha tentato di rispondere alla sua raccomandata, ma un problema tecnico ci ha impedito di confermare
+    la risposta.
+report-new-certificate =
+    Il file certificate.pdf allegato riporta questa segnalazione. Lo conservi insieme al certificato precedente.
+timeline-invited = Invito inviato
+timeline-link-sent = Invito inviato solo come link
+timeline-server-accepted = Accettato dal server del destinatario
+timeline-relayed = Accettato dal server successivo
+timeline-delayed = Invito in ritardo
+timeline-held = Invito trattenuto da un filtro
+timeline-filtered = Invito con allegato respinto
+timeline-provider-refused = Un server ha respinto i messaggi del nostro servizio
+timeline-bounced = Invito non recapitabile
+timeline-forwarding-failed = Non recapitabile a un indirizzo di inoltro
+timeline-replied = Risposta automatica ricevuta
+timeline-unknown-report = Rapporto di consegna non interpretabile
+timeline-reminded = Promemoria inviato
+timeline-reminder-bounced = Promemoria non recapitabile
+timeline-notification-bounced = Notifica al mittente non recapitabile
+timeline-code-sent = Codice inviato via e-mail
+timeline-code-failed = Codice non recapitato
+timeline-sms-sent = Codice inviato via SMS
+timeline-sms-failed = Problema nell’invio dell’SMS
+timeline-login-failed = Accesso non riuscito
+timeline-confirmer-failed = Conferma del secondo fornitore non riuscita
+timeline-answer-failed = Impossibile registrare la risposta
+timeline-authenticated = Destinatario autenticato
