@@ -1,5 +1,7 @@
 //! Builds the certificate's content as a sequence of layout blocks.
 
+use std::collections::HashSet;
+
 use fairpost_proto::ids::{Timestamp, Verdict};
 
 use super::proved_content::{EmbeddedMailKind, VerifiedFacts};
@@ -64,6 +66,10 @@ impl PageContentBuilder<'_> {
             LayoutBlock::Verdict(self.heading()),
             LayoutBlock::Lead(texts.with(self.outcome(), &[("from", &facts.from), ("to", &facts.to)])),
         ]);
+        let is_unanswered = matches!(facts.verdict, Some((Verdict::Expired | Verdict::Withdrawn, _)));
+        if is_unanswered && self.options.events.iter().any(|event| event.kind.is_obstacle()) {
+            blocks.push(LayoutBlock::Tinted(vec![LayoutBlock::Text(texts.get("obstacle"))]));
+        }
         blocks.extend(self.reliance_note());
         blocks.extend([
             LayoutBlock::Heading(texts.get("proved")),
@@ -229,13 +235,17 @@ impl PageContentBuilder<'_> {
         let (facts, texts) = (self.facts, self.texts);
         let mut events: Vec<_> = self.options.events.iter().collect();
         events.sort_by_key(|event| event.time);
-        // The first and the last events matter most.
-        let omitted = events.len().saturating_sub(MAX_EVENTS);
-        let gap =
-            (omitted > 0).then(|| events.drain(MAX_EVENTS / 2..MAX_EVENTS / 2 + omitted).next()).flatten();
+        // The first and the last events matter most, but no flood of others may hide a kind of event.
+        let (middle, mut seen) =
+            (MAX_EVENTS / 2..events.len().saturating_sub(MAX_EVENTS / 2), HashSet::new());
+        let (events, omitted): (Vec<_>, Vec<_>) = events
+            .into_iter()
+            .enumerate()
+            .partition(|(place, event)| seen.insert(event.kind) || !middle.contains(place));
+        let (gap, omitted) = (omitted.first().map(|(_, event)| event), omitted.len());
         let mut lines: Vec<_> = events
             .iter()
-            .map(|event| {
+            .map(|(_, event)| {
                 let detail = event.detail.as_ref().map(|detail| format!(": {}", shortened(detail)));
                 (event.time, texts.get(event.kind.text_id()) + &detail.unwrap_or_default())
             })

@@ -22,6 +22,36 @@ pub enum EventKind {
     SmsCodeSent,
     /// The recipient passed authentication.
     Authenticated,
+    /// It submitted an invitation with a link, and without the sealed mail.
+    LinkSent,
+    /// A mail server of the recipient's domain accepted the invitation.
+    ServerAccepted,
+    /// Another mail server, such as a smart host, accepted the invitation.
+    InvitationRelayed,
+    /// A mail server refused the invitation that had the sealed mail attached.
+    InvitationFiltered,
+    /// A mail server refused the invitation for a reason that concerns the provider.
+    ProviderRefused,
+    /// A filter reported that it holds the invitation.
+    InvitationHeld,
+    /// The invitation bounced at an address behind the recipient's.
+    ForwardingFailed,
+    /// A reminder or a repeated invitation bounced.
+    ReminderBounced,
+    /// It received a reply to the invitation, whose author is not verified.
+    ReplyReceived,
+    /// It received a delivery report that it could not interpret.
+    ReportReceived,
+    /// A one-time code could not be delivered by mail.
+    CodeFailed,
+    /// The SMS service refused a one-time code, or did not answer.
+    SmsFailed,
+    /// The login that the mail requires failed.
+    LoginFailed,
+    /// It could not obtain the second provider's confirmation.
+    ConfirmerFailed,
+    /// The recipient answered, but the answer could not be recorded.
+    AnswerFailed,
 }
 
 impl EventKind {
@@ -35,7 +65,34 @@ impl EventKind {
             Self::ReminderSent => "event-reminder-sent",
             Self::CodeSent => "event-code-sent",
             Self::SmsCodeSent => "event-sms-code-sent",
+            Self::LinkSent => "event-link-sent",
+            Self::ServerAccepted => "event-server-accepted",
+            Self::InvitationRelayed => "event-invitation-relayed",
+            Self::InvitationFiltered => "event-invitation-filtered",
+            Self::ProviderRefused => "event-provider-refused",
+            Self::InvitationHeld => "event-invitation-held",
+            Self::ForwardingFailed => "event-forwarding-failed",
+            Self::ReminderBounced => "event-reminder-bounced",
+            Self::ReplyReceived => "event-reply-received",
+            Self::ReportReceived => "event-report-received",
+            Self::CodeFailed => "event-code-failed",
+            Self::SmsFailed => "event-sms-failed",
+            Self::LoginFailed => "event-login-failed",
+            Self::ConfirmerFailed => "event-confirmer-failed",
+            Self::AnswerFailed => "event-answer-failed",
         }
+    }
+
+    /// Whether it stopped an attempt to answer.
+    pub(super) const fn is_obstacle(self) -> bool {
+        matches!(
+            self,
+            Self::CodeFailed
+                | Self::SmsFailed
+                | Self::LoginFailed
+                | Self::ConfirmerFailed
+                | Self::AnswerFailed
+        )
     }
 }
 

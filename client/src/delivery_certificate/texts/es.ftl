@@ -92,6 +92,24 @@ certificate-stated-subject = (según el remitente; no probado) { $subject }
 certificate-event-proved = { $event } (probado arriba)
 certificate-event-submitted = Recibido del remitente
 certificate-event-invitation-sent = Invitación entregada al servidor de correo
+certificate-event-link-sent = Invitación enviada solo como enlace, sin el mensaje sellado
+certificate-event-server-accepted = Invitación aceptada por el servidor de correo del destinatario
+certificate-event-invitation-relayed =
+    Invitación aceptada por el siguiente servidor (no consta que sea del destinatario)
+certificate-event-invitation-filtered = Invitación con adjunto rechazada
+certificate-event-provider-refused = Un servidor rechazó los mensajes del proveedor
+certificate-event-invitation-held = Invitación notificada como retenida por un filtro
+certificate-event-forwarding-failed = Invitación devuelta en una dirección de reenvío
+certificate-event-reminder-bounced = Recordatorio devuelto
+certificate-event-reply-received = Respuesta a la invitación recibida (autor no verificado)
+certificate-event-report-received = Recibido un informe de entrega no interpretable
+certificate-event-code-failed = No se pudo entregar el código por correo electrónico
+certificate-event-sms-failed = Problema al enviar el código por SMS
+certificate-event-login-failed = Error en el inicio de sesión requerido
+certificate-event-confirmer-failed = Error en la confirmación del segundo proveedor
+certificate-event-answer-failed = No se pudo registrar la respuesta del destinatario
+certificate-obstacle =
+    Según el proveedor, un intento de responder encontró un obstáculo técnico. Véanse sus declaraciones.
 certificate-event-invitation-bounced = Invitación devuelta
 certificate-event-invitation-delayed = Invitación retrasada
 certificate-event-authenticated = Destinatario autenticado
