@@ -34,6 +34,11 @@ pub(crate) const PATH: &str = "/confirmations";
 const TIMEOUT: Duration = Duration::from_secs(10);
 const MIN_TOKEN_BYTES: usize = 32;
 
+/// The confirming provider answered with this status instead of a confirmation.
+#[derive(Debug, thiserror::Error)]
+#[error("the confirming provider answered {0}")]
+pub(crate) struct Refusal(pub(crate) StatusCode);
+
 /// The provider that a table `[confirmers.NAME]` names.
 pub struct Confirmer {
     client: Client,
@@ -90,7 +95,7 @@ impl Confirmer {
         match response.status() {
             StatusCode::OK => {}
             StatusCode::ACCEPTED => return Ok(None),
-            status => bail!("the confirming provider answered {status}"),
+            status => bail!(Refusal(status)),
         }
         let mut body = Vec::new();
         while let Some(chunk) = response.chunk().await? {

@@ -2,15 +2,29 @@
 
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::Context as _;
 use fairpost::secret_file;
 use reqwest::header::CONTENT_TYPE;
 use reqwest::{Client, Url, redirect};
+use serde_json::Value;
 use zeroize::Zeroizing;
 
 use crate::config;
+use crate::model::{display_line, without_secrets};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
+
+const MAX_BODY_BYTES: usize = 8 << 10;
+
+/// Why an SMS is not known to be on its way.
+#[derive(Debug)]
+pub(crate) struct SmsFailure {
+    /// Whether the service refused this number or text, so that waiting won't help.
+    pub(crate) is_refusal: bool,
+    pub(crate) may_be_sent: bool,
+    /// For the sender and the certificate. It has neither the code nor the number.
+    pub(crate) reason: String,
+}
 
 /// The service that `[sms]` names.
 pub struct SmsService {
@@ -34,16 +48,65 @@ impl SmsService {
         })
     }
 
-    pub(crate) async fn send(&self, number: &str, text: &str) -> anyhow::Result<()> {
+    pub(crate) async fn send(&self, number: &str, text: &str) -> Result<(), SmsFailure> {
         let body = serde_json::json!({"to": number, "text": text}).to_string();
         let mut request =
             self.client.post(self.url.clone()).header(CONTENT_TYPE, "application/json").body(body);
         if let Some(token) = &self.token {
             request = request.bearer_auth(token.trim());
         }
-        // The URL may hold a key.
-        let status = request.send().await.map_err(reqwest::Error::without_url)?.status();
-        ensure!(status.is_success(), "the SMS service answered {status}");
-        Ok(())
+        let mut response = request.send().await.map_err(|error| {
+            let may_be_sent = !error.is_connect() && !error.is_builder();
+            // The URL may hold a key.
+            tracing::warn!("the SMS service did not answer: {:#}", anyhow::Error::new(error.without_url()));
+            SmsFailure { is_refusal: false, may_be_sent, reason: "the SMS service did not answer".to_owned() }
+        })?;
+        let (status, mut body) = (response.status(), Vec::new());
+        while body.len() < MAX_BODY_BYTES
+            && let Ok(Some(chunk)) = response.chunk().await
+        {
+            body.extend(chunk);
+        }
+        let body = String::from_utf8_lossy(&body);
+        let has_error =
+            serde_json::from_str(&body).map_or_else(|_| is_error_word(&body), |json| reports_error(&json));
+        if status.is_success() && !has_error {
+            return Ok(());
+        }
+        let quoted = display_line(&without_secrets(&body), 200);
+        tracing::warn!(%status, body = quoted, "the SMS service did not accept an SMS");
+        let is_refusal = status.is_success() || matches!(status.as_u16(), 400 | 422);
+        // Other answers are about the provider's account, which is not the sender's business.
+        let quoted = if is_refusal && !quoted.is_empty() { format!(": {quoted}") } else { String::new() };
+        Err(SmsFailure {
+            is_refusal,
+            may_be_sent: status.is_success() || matches!(status.as_u16(), 500 | 502 | 504),
+            reason: format!("the SMS service answered {status}{quoted}"),
+        })
+    }
+}
+
+fn is_error_word(text: &str) -> bool {
+    let text = text.trim_start().to_ascii_lowercase();
+    ["err", "fail", "reject", "invalid", "undeliver"].iter().any(|word| text.starts_with(word))
+}
+
+/// Whether a response has one of the fields with which SMS services report an error despite a 2xx status.
+fn reports_error(json: &Value) -> bool {
+    let is_set = |value: &Value| {
+        !["null", "false", "0", "", "[]", "{}", "ok", "none"]
+            .contains(&value.to_string().to_lowercase().trim_matches('"'))
+    };
+    match json {
+        Value::Array(items) => items.iter().any(reports_error),
+        Value::Object(fields) => {
+            fields.iter().any(|(name, value)| match name.to_ascii_lowercase().as_str() {
+                name if name.starts_with("error") => is_set(value),
+                "ok" | "success" => *value == false,
+                "status" | "result" if value.as_str().is_some_and(is_error_word) => true,
+                _ => reports_error(value),
+            })
+        }
+        _ => false,
     }
 }

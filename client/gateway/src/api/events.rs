@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 use super::error_response::{Code, Problem};
 use super::paging::PageRequest;
 use super::{Shared, parameters, webhooks};
-use crate::model::{ApiKey, Event, Stage, Task};
+use crate::model::{ApiKey, Event, EventTopic, Task};
 use crate::store::paginated_queries::EventRecord;
 
 /// A list of events.
@@ -34,8 +34,8 @@ struct Filter {
 
 /// List events
 ///
-/// The stage changes of the mails that this key may see, whether or not a webhook was called. An event is kept as long
-/// as its mail's content.
+/// The stage changes and delivery reports of the mails that this key may see, whether or not a webhook was called. An
+/// event is kept as long as its mail's content.
 #[utoipa::path(get, path = "/v1/events", operation_id = "list_events", tag = "Webhooks",
     params(
         ("type" = Option<String>, Query, description = "Only events of this type.", example = "mail.accepted"),
@@ -50,23 +50,23 @@ pub(super) async fn list(
     uri: Uri,
 ) -> Result<Json<EventList>, Problem> {
     let filter: Filter = parameters(&uri)?;
-    let stage = filter.kind.map(|kind| {
-        let stage =
-            kind.strip_prefix("mail.").and_then(Stage::from_name).filter(|stage| *stage != Stage::Sealed);
-        stage.ok_or_else(|| {
-            Problem::field("type", format!("{kind:?} is not one of {}.", Event::kinds().join(", ")))
-        })
-    });
+    if let Some(kind) = filter.kind.as_ref().filter(|kind| !Event::kinds().contains(kind)) {
+        return Err(Problem::field("type", format!("{kind:?} is not one of {}.", Event::kinds().join(", "))));
+    }
+    let topic = filter.kind.as_deref().and_then(|kind| kind.strip_prefix("mail."));
     let (store, page) = (&api.gateway.store, PageRequest::read(filter.limit, filter.cursor)?);
     let mut records =
-        store.events_of(&key.owner, stage.transpose()?, filter.mail, page.after.clone(), page.rows()).await?;
+        store.events_of(&key.owner, topic, filter.mail, page.after.clone(), page.rows()).await?;
     let next = page.cut(&mut records, EventRecord::cursor);
     let mails =
         store.mails_by_id(&records.iter().map(|record| record.mail.as_str()).collect::<Vec<_>>()).await?;
-    let event = |record: &EventRecord| {
-        Some(Event::new(mails.iter().find(|mail| mail.id == record.mail)?, record.stage, record.created))
-    };
-    Ok(Json(EventList { events: records.iter().filter_map(event).collect(), next }))
+    let mut events = Vec::new();
+    for record in &records {
+        if let Some(mail) = mails.iter().find(|mail| mail.id == record.mail) {
+            events.extend(store.event(mail, &record.topic, record.created).await?);
+        }
+    }
+    Ok(Json(EventList { events, next }))
 }
 
 /// Send an event again
@@ -96,22 +96,27 @@ pub(super) async fn resend(
             format!("There is no event with the id {event:?}. `GET /v1/events` lists them."),
         )
     };
-    let (mail, stage) =
+    let (mail, name) =
         event.strip_prefix("evt_").and_then(|rest| rest.split_once('_')).ok_or_else(unknown)?;
-    let stage = Stage::from_name(stage).ok_or_else(unknown)?;
+    let topic = EventTopic::from_name(name).ok_or_else(unknown)?;
     let record = gateway
         .store
-        .events_of(&key.owner, Some(stage), Some(mail.to_owned()), None, 1)
+        .events_of(&key.owner, Some(name), Some(mail.to_owned()), None, 1)
         .await?
         .pop()
         .ok_or_else(unknown)?;
     let mail = gateway.store.mail(mail).await?.ok_or_else(unknown)?;
-    let (task, endpoints) = (Task::Call { mail: mail.id.clone(), stage }, &gateway.webhooks.endpoints);
+    let shown = gateway.store.event(&mail, &topic, record.created).await?.ok_or_else(unknown)?;
+    let task = match record.topic {
+        EventTopic::Stage(stage) => Task::Call { mail: mail.id.clone(), stage },
+        EventTopic::Report(report) => Task::CallReport { mail: mail.id.clone(), report },
+    };
+    let endpoints = &gateway.webhooks.endpoints;
     // The first round may be still to come, and takes any call that it finds for all that there are.
     if gateway.store.has_task(&task).await? {
-        endpoints.calls(&event, &Event::kind(stage), &mail.sender, record.created).await?;
+        endpoints.calls(&event, &topic.kind(), &mail.sender, record.created).await?;
     }
     endpoints.schedule(&event, &id, record.created).await?;
     gateway.store.hurry(&task).await?;
-    Ok((StatusCode::ACCEPTED, Json(Event::new(&mail, stage, record.created))))
+    Ok((StatusCode::ACCEPTED, Json(shown)))
 }

@@ -103,7 +103,8 @@ pub(super) async fn show(
     Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
 ) -> Result<Json<MailObject>, Problem> {
-    Ok(Json(MailObject::new(&own(&api, &key, &id).await?)))
+    let mail = own(&api, &key, &id).await?;
+    Ok(Json(MailObject::detailed(&mail, &api.gateway.store.timeline(&mail.exchange).await?)))
 }
 
 /// The mail with this id, if it is in the key's scope. The error does not reveal whether it exists.

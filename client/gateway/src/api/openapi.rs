@@ -134,8 +134,14 @@ fn problems(route: &Route) -> BTreeMap<String, String> {
 fn event(kind: &str) -> Value {
     let header = |name: &str, description: &str| json!({"name": name, "in": "header", "required": true, "description": description, "schema": {"type": "string"}});
     let schema = json!({"$ref": "#/components/schemas/Event"});
+    let summary = match kind {
+        Event::REPORT => {
+            "A mail server has reported on a mail, or its recipient has met an obstacle".to_owned()
+        }
+        _ => format!("A mail has reached the stage `{}`", kind.trim_start_matches("mail.")),
+    };
     json!({"post": {
-        "summary": format!("A mail has reached the stage `{}`", kind.trim_start_matches("mail.")),
+        "summary": summary,
         "parameters": [
             header("webhook-id", "The event's id. A retry has the same id."),
             header("webhook-timestamp", "When it was sent, as Unix time in seconds. Reject events that are older than five minutes."),

@@ -25,6 +25,9 @@ const TRACE: &[&str] = &[
     "x-sasl-id",
 ];
 
+/// The field in which a hosted mail service sends its customer's secret. Like an option, it is not sealed.
+pub(crate) const CONNECTOR_SECRET: &str = "X-Fairpost-Connector";
+
 pub(crate) struct MailHeader {
     /// Each field with its name, as it stands there, with its line ends.
     fields: Vec<(String, Vec<u8>)>,
@@ -67,9 +70,14 @@ impl MailHeader {
 
     /// The values of all fields with this name, each unfolded to one line. Encodings and comments are not interpreted.
     pub(crate) fn all(&self, name: &str) -> impl Iterator<Item = String> {
+        self.raw(name).map(|value| one_line(&value))
+    }
+
+    /// Like `all`, but neither unfolded nor shortened.
+    pub(crate) fn raw(&self, name: &str) -> impl Iterator<Item = std::borrow::Cow<'_, str>> {
         let fields = self.fields.iter().filter(move |(known, _)| known.eq_ignore_ascii_case(name));
         let values = fields.filter_map(|(_, field)| field.splitn(2, |byte| *byte == b':').nth(1));
-        values.map(|value| one_line(&String::from_utf8_lossy(value)))
+        values.map(String::from_utf8_lossy)
     }
 
     /// The value of the last field with this name; empty if there is none.
@@ -92,7 +100,9 @@ impl MailHeader {
     /// The fields `Fairpost-…` and `X-Fairpost-…`, by their name without `X-`, with their decoded values.
     pub(crate) fn options(&self) -> impl Iterator<Item = (&str, String)> {
         self.fields.iter().filter_map(|(name, field)| {
-            let option = option_name(name).filter(|_| !name.eq_ignore_ascii_case(crate::smtp::MARK))?;
+            let option = option_name(name).filter(|_| {
+                ![crate::smtp::MARK, CONNECTOR_SECRET].iter().any(|own| name.eq_ignore_ascii_case(own))
+            })?;
             let value = field.splitn(2, |byte| *byte == b':').nth(1)?;
             Some((option, crate::mime::subject(&[b"Subject:", value].concat())))
         })

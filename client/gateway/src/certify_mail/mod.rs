@@ -14,6 +14,7 @@
 //!   address can sign.
 
 mod confirmation;
+mod content_warnings;
 #[cfg(test)]
 mod fuzzing;
 pub(crate) mod mail_header;
@@ -142,6 +143,7 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, S
         requested.resolve(&gateway.config, gateway.clusters.max_days(), &examined.sender, recipient)?;
     let mut options = MailOptions {
         sender_name: examined.sender_name.clone().unwrap_or_default(),
+        warnings: examined.warnings.clone(),
         is_name_dropped: examined.sender_name.is_none(),
         reply_to: examined.reply_to.as_ref().map(Address::to_string),
         ..resolved.options
@@ -247,7 +249,9 @@ async fn seal(
     let (sealed, part, opening) = sealing.context("sealing")?;
 
     let (exchange, files) = (sealed.exchange.to_string(), gateway.store.files());
-    let needs_opening = !plan.options.is_silent || gateway.config.keeps_content(&sender);
+    let needs_opening = gateway.config.evidence.opening_days > 0
+        || !plan.options.is_silent
+        || gateway.config.keeps_content(&sender);
     let (sealed_name, opening_name) = (sealed_file(&exchange), opening_file(&exchange));
     let store_opening =
         async { if needs_opening { files.put(&opening_name, opening).await } else { Ok(()) } };

@@ -42,7 +42,7 @@ pub enum SubmissionRejection {
     /// It is too large.
     #[error(
         "this mail has {}.{} MB, and the limit for certified mail is {} MB: send large attachments in several \
-         mails, or as a link",
+         mails",
         .size / 1_000_000, .size / 100_000 % 10, .limit / 1_000_000
     )]
     TooLarge {

@@ -14,7 +14,7 @@ use crate::config::Config;
 use crate::config::MAX_BYTES;
 use crate::files::SpooledBuffer;
 use crate::i18n::Catalog;
-use crate::model::random_id;
+use crate::model::{ContentWarning, SecondFactor, random_id};
 use crate::smtp::MARK;
 
 /// A mail without the header fields that its recipient must not see.
@@ -30,6 +30,7 @@ pub(super) struct ValidatedMail {
     /// The display name; `None` if it imitates an address.
     pub(super) sender_name: Option<String>,
     pub(super) reply_to: Option<Address>,
+    pub(super) warnings: Vec<ContentWarning>,
     /// In one line.
     pub(super) subject: String,
     /// With angle brackets; empty if there is none.
@@ -60,7 +61,12 @@ pub(super) fn examine(
         |mailbox: &Address| author.as_ref().is_some_and(|author| crate::model::is_same(author, mailbox));
     let sender = config.mailboxes_of(&sender).into_iter().find(is_author).unwrap_or(sender);
     check_from(&header, &parsed, &sender)?;
-    let requested = requested.with_header(&header)?;
+    let mut requested = requested.with_header(&header)?;
+    if requested.factor.is_none()
+        && config.setting(&sender, |profile| profile.factor.as_deref()) == Some("sms")
+    {
+        requested.factor = number_in_subject(&parsed).map(|number| SecondFactor::Sms { number });
+    }
     let has_subject = parsed.subject().is_some_and(|subject| !mail_header::is_empty(subject));
     if !has_subject && header.is_blank(&mut mail)? {
         return Err(SubmissionRejection::Empty);
@@ -77,6 +83,7 @@ pub(super) fn examine(
         other => SubmissionRejection::Later(other.into()),
     })?;
 
+    let warnings = super::content_warnings::find(&mut draft)?;
     let message_id = message_id(&parsed);
     let distinct = match key {
         Some(key) => format!("key {key}"),
@@ -94,6 +101,7 @@ pub(super) fn examine(
         requested,
         sender_name: display_name(name, &sender),
         reply_to,
+        warnings,
         subject: one_line(&crate::mime::subject(&bytes)),
         sender,
         recipient,
@@ -101,6 +109,13 @@ pub(super) fn examine(
         message_id,
         fingerprint,
     })
+}
+
+/// The number in a tag such as `[SMS +44 7700 900123]`, for senders who can add no header field. It is one person's.
+fn number_in_subject(parsed: &Message<'_>) -> Option<String> {
+    let recipients = [parsed.to(), parsed.cc()].into_iter().flatten().flat_map(|list| list.iter()).count();
+    let subject = parsed.subject().filter(|_| recipients <= 1)?.to_ascii_lowercase();
+    Some(subject.split_once("[sms")?.1.split_once(']')?.0.trim_start_matches([' ', ':', '=']).to_owned())
 }
 
 /// That the header names the one who has logged in, and nobody else.

@@ -35,6 +35,6 @@ pub struct BrandingAndMailDefaults {
     pub waive: Option<WaivedAuthFactor>,
     /// Whether senders get notifications by mail.
     pub notify: Option<bool>,
-    /// Whether a mail's opening is kept after the first notification. For a customer domain only.
+    /// Whether a mail's opening is kept beyond `evidence.opening_days`. For a customer domain only.
     pub keep_content: bool,
 }

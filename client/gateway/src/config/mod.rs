@@ -26,8 +26,8 @@ pub use services::{
     ConfirmerConfig, DeliveryEvidenceConfig, Oidc, PdfSigningConfig, Pkcs11, ServedProvider, Sms,
 };
 pub use toml_sections::{
-    Api, Cluster, KeyDirectoryConfig, MAX_BYTES, NotificationMailLimits, PickupPagesConfig,
-    RecipientKeySources, Relay, Submission,
+    Api, Cluster, Connector, KeyDirectoryConfig, MAX_ATTACHED_BYTES, MAX_BYTES, NotificationMailLimits,
+    PickupPagesConfig, RecipientKeySources, Relay, RelayTls, Submission,
 };
 
 /// The prefix of environment variables that override the configuration.
@@ -91,6 +91,8 @@ pub struct Config {
     pub clusters: Vec<Cluster>,
     /// The LMTP server that receives mails from Postfix.
     pub submission: Option<Submission>,
+    /// The port for customers' hosted mail services.
+    pub connector: Option<Connector>,
     /// The SMTP client that submits mails to Postfix.
     #[serde(default)]
     pub relay: Relay,
@@ -222,6 +224,14 @@ impl Config {
         self.setting(sender, |profile| profile.keep_content.then_some(())).is_some()
     }
 
+    /// Until when this mail's opening is kept at least; `None` if as long as the mail.
+    pub fn opening_kept_until(&self, mail: &crate::model::Mail) -> Option<fairpost::Timestamp> {
+        let days = |days: u32| fairpost::Span::from_seconds(u64::from(days) * 86_400);
+        let until =
+            mail.created.plus(days(self.evidence.opening_days)).min(mail.expires.plus(days(self.keep_days)));
+        (!self.keeps_content(&mail.sender)).then_some(until)
+    }
+
     /// The provider's and all domains' settings, each with the name of its table.
     pub fn profiles(&self) -> impl Iterator<Item = (String, &BrandingAndMailDefaults)> {
         let domains = self.domains.iter().map(|(name, profile)| (format!("domains.{name:?}"), profile));
@@ -265,6 +275,7 @@ impl Config {
         }
         let mut paths: Vec<&mut PathBuf> = self.texts.iter_mut().chain(&mut self.provider.logo).collect();
         paths.extend(self.domains.values_mut().flat_map(|profile| &mut profile.logo));
+        paths.extend(self.relay.ca_file.iter_mut().chain(&mut self.relay.password_file));
         paths.extend(self.sms.iter_mut().flat_map(|sms| &mut sms.token_file));
         paths.extend(self.oidc.values_mut().map(|oidc| &mut oidc.client_secret_file));
         let portal_domains = self.portal.iter_mut().flat_map(|portal| portal.domains.values_mut());
@@ -298,6 +309,17 @@ impl Config {
         }
         if !self.confirm_for.is_empty() && self.pickup_url().is_none() {
             return Some("[confirm_for] needs the table [pickup], whose pages take the answers".to_owned());
+        }
+        if self.connector.is_some() && self.submission.is_none() {
+            return Some("[connector] needs the table [submission], whose limits it shares".to_owned());
+        }
+        if let Some(name) = self
+            .connector
+            .iter()
+            .flat_map(|connector| connector.secrets.keys())
+            .find(|name| !is_customer(name))
+        {
+            return Some(format!("connector.secrets names {name:?}, which is not in `customers`"));
         }
         if self.provider.keep_content {
             return Some(

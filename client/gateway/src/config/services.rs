@@ -12,11 +12,13 @@ pub struct DeliveryEvidenceConfig {
     pub posting: bool,
     /// How many days after a mail's deadline its evidence is kept without the content; by default as long as the mail.
     pub keep_days: Option<u32>,
+    /// How many days after submission a mail's opening is kept for its sender.
+    pub opening_days: u32,
 }
 
 impl Default for DeliveryEvidenceConfig {
     fn default() -> Self {
-        Self { posting: true, keep_days: None }
+        Self { posting: true, keep_days: None, opening_days: 7 }
     }
 }
 

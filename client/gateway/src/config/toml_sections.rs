@@ -54,6 +54,9 @@ pub struct Submission {
 /// The default size limit for a mail.
 pub const MAX_BYTES: u64 = 18_000_000;
 
+/// The largest sealed mail or opening that is attached to a mail, if it can be downloaded instead.
+pub const MAX_ATTACHED_BYTES: u64 = MAX_BYTES + 100_000;
+
 const fn default_max_bytes() -> u64 {
     MAX_BYTES
 }
@@ -88,6 +91,41 @@ pub struct Relay {
     pub connections: usize,
     /// The URL of the pickup pages, if they run on another machine; by default that of `[pickup]`.
     pub pickup_url: Option<String>,
+    /// `NAME:PORT` of a mail service that takes the gateway's mails in place of `address`.
+    pub host: Option<String>,
+    /// How the connection to `host` is encrypted; by default `implicit` on port 465, else `starttls`.
+    pub tls: Option<RelayTls>,
+    /// The CAs for the certificate of `host`, in PEM; by default the system's.
+    pub ca_file: Option<PathBuf>,
+    /// The login at `host`.
+    pub username: Option<String>,
+    /// A file with its password; mode 0600.
+    pub password_file: Option<PathBuf>,
+    /// States that a later server adds the DKIM signatures, which `check` can't see.
+    pub signs_later: bool,
+    /// The DNS resolver for MX and DKIM records; by default those in `/etc/resolv.conf`.
+    pub resolver: Option<SocketAddr>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RelayTls {
+    Starttls,
+    Implicit,
+    None,
+}
+
+/// The table `[connector]`: mail that customers' hosted mail services route here.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub struct Connector {
+    /// The LMTP address behind Postfix's connector port. It must be reachable only by Postfix.
+    pub listen: SocketAddr,
+    /// The public name of the connector port.
+    pub host: String,
+    /// For each customer domain that may use it, the SHA-256 of its secret; two while that is being replaced.
+    #[serde(default)]
+    pub secrets: BTreeMap<String, Vec<String>>,
 }
 
 impl Default for Relay {
@@ -99,6 +137,13 @@ impl Default for Relay {
             timeout_seconds: 60,
             connections: 10,
             pickup_url: None,
+            host: None,
+            tls: None,
+            ca_file: None,
+            username: None,
+            password_file: None,
+            signs_later: false,
+            resolver: None,
         }
     }
 }

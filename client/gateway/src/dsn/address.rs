@@ -33,7 +33,14 @@ pub(super) fn is_mailbox(address: &str) -> bool {
 }
 
 /// Whether a normalised address from a report is the recipient. The final server may know only the local part.
+/// A subaddress counts as its mailbox.
 pub(super) fn is_same(address: &str, recipient: &str) -> bool {
+    if let Some(((mailbox, _), (_, domain))) =
+        local_part(recipient).split_once('+').zip(recipient.rsplit_once('@'))
+        && is_same(address, &format!("{mailbox}@{domain}"))
+    {
+        return true;
+    }
     let matches = |address: &str| match address.rsplit_once('@') {
         None => address == local_part(recipient),
         Some((local, "localhost" | "localhost.localdomain")) => local == local_part(recipient),

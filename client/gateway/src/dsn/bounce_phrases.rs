@@ -123,6 +123,14 @@ pub(super) const SUCCESS: &[&str] = &[
     "wurde zugestellt", "a été remis", "è stato consegnato", "è stato recapitato",
 ];
 
+/// A filter has the mail, and may release it.
+#[rustfmt::skip]
+pub(super) const HELD: &[&str] = &[
+    "held until", "held for approval", "held for review", "held for moderat", "is held", "being held", "has arrived",
+    "quarantined", "in quarantine", "awaiting approval", "awaits moderator", "pending approval", "in quarantäne",
+    "zurückgehalten", "en quarantaine", "in quarantena", "en cuarentena",
+];
+
 /// How Sieve implementations word a `reject`.
 #[rustfmt::skip]
 pub(super) const SIEVE_REJECTION: &[&str] = &[

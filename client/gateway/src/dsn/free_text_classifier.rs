@@ -1,7 +1,7 @@
 //! Decides what the subject and free text of a mail system's report say.
 
 use super::bounce_parts::ReportParts;
-use super::{Outcome, bounce_phrases, failure_details};
+use super::{Outcome, bounce_phrases, cause, failure_details};
 
 /// A report's wording, prepared for phrase matching.
 pub(super) struct BounceText {
@@ -33,6 +33,13 @@ impl BounceText {
         let says = |list| bounce_phrases::any(&self.text, list);
         let is_titled = |list| bounce_phrases::any(&self.subject, list);
         let is_final = says(bounce_phrases::FINAL) || self.has_failed_recipients;
+        let may_arrive =
+            says(bounce_phrases::RETRYING) || says(bounce_phrases::PENDING) || self.has_transient_code;
+        let is_hopeless = is_final || self.has_permanent_code || says(cause::UNKNOWN_USER);
+        // Some servers call a failure a warning.
+        if is_titled(&["warning", "warnung", "avertissement"]) && is_hopeless && !may_arrive {
+            return Some(Outcome::Failed);
+        }
         if says(bounce_phrases::RETRYING) || is_titled(bounce_phrases::DELAY_SUBJECTS) {
             return (!is_final).then_some(Outcome::Delayed);
         }
@@ -53,6 +60,12 @@ impl BounceText {
             0 => says(bounce_phrases::SUCCESS).then_some(Outcome::Delivered),
             count => (count >= required).then_some(Outcome::Failed),
         }
+    }
+
+    /// Whether it reads like the reply of a filter that has the mail.
+    pub(super) fn suggests_arrival(&self) -> bool {
+        bounce_phrases::any(&self.text, bounce_phrases::HELD)
+            || bounce_phrases::REPLY_PREFIXES.contains(&self.subject.as_str())
     }
 
     pub(super) fn is_sieve_rejection(&self) -> bool {

@@ -12,10 +12,14 @@
 //! | `free_text_classifier` | decides what a free-text report says, using `bounce_phrases` |
 //! | `failure_details` | finds the failed addresses and the reason in free text |
 //! | `address` | normalises and compares addresses |
+//! | `cause` | decides what a refusal is about |
+//! | `acceptance` | reads and authenticates Postfix's report of success |
 
+mod acceptance;
 mod address;
 mod bounce_parts;
 mod bounce_phrases;
+mod cause;
 mod failure_details;
 mod free_text_classifier;
 #[cfg(test)]
@@ -25,7 +29,9 @@ mod status;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use acceptance::{Acceptance, acceptance};
 use bounce_parts::ReportParts;
+pub(crate) use cause::Cause;
 use free_text_classifier::BounceText;
 use mailer_daemon_detection::SenderKind;
 use status::PerRecipientFields;
@@ -41,6 +47,8 @@ pub(crate) enum Classification {
     BranchFailed { address: String, reason: String },
     /// Delivery is still being retried. Holds the server's reason.
     Delayed(String),
+    /// Reported as failed, although a filter only holds the mail. Holds its reason.
+    Held(String),
     /// Delivered, relayed or expanded, or a disposition notification.
     Success,
     /// An out-of-office notice, or another reply by a person or a program.
@@ -80,6 +88,13 @@ pub(crate) fn classify(mail: &[u8], recipient: &str) -> Classification {
         .unwrap_or_else(|| from_prose(&entries, &parts, &prose, &recipient))
 }
 
+/// What the failure that `mail` reports with this reason is about.
+pub(crate) fn cause(mail: &[u8], reason: &str) -> Cause {
+    let entries = status::entries(&ReportParts::split(mail).status);
+    let failed = entries.iter().find(|entry| entry.outcome() == Some(Outcome::Failed));
+    Cause::of(&format!("{reason} {}", failed.map_or("", |entry| &entry.status)))
+}
+
 /// The report according to the status fields, if they state an outcome.
 fn from_entries(
     entries: &[PerRecipientFields],
@@ -98,7 +113,12 @@ fn from_entries(
     };
     let reason = |entry: &PerRecipientFields| one_line(&entry.reason(&parts.text));
     if let Some(entry) = with(Outcome::Failed).find(|entry| entry.branch(recipient).is_none()) {
-        return Some(Classification::Failed(reason(entry)));
+        let reason = reason(entry);
+        // A mail that expires in a queue fails with a transient status too, so that status alone decides nothing.
+        let is_held = entry.status.starts_with("2.")
+            || bounce_phrases::any(&bounce_phrases::fold(&reason), bounce_phrases::HELD)
+            || entry.is_transient() && prose.suggests_arrival();
+        return Some(if is_held { Classification::Held(reason) } else { Classification::Failed(reason) });
     }
     if let Some((entry, address)) =
         with(Outcome::Failed).find_map(|entry| Some((entry, entry.branch(recipient)?)))
@@ -108,7 +128,9 @@ fn from_entries(
     if let Some(entry) = with(Outcome::Delayed).min_by_key(|entry| entry.branch(recipient).is_some()) {
         return Some(Classification::Delayed(reason(entry)));
     }
-    with(Outcome::Delivered).next().map(|_| Classification::Success)
+    with(Outcome::Delivered)
+        .next()
+        .map(|entry| if entry.is_transient() { Classification::Success } else { Classification::Unknown })
 }
 
 /// The report according to the text. Status fields without an outcome still say whom it is about.

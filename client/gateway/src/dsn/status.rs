@@ -8,7 +8,7 @@ pub(super) struct PerRecipientFields {
     original_recipient: String,
     final_recipient: String,
     action: String,
-    status: String,
+    pub(super) status: String,
     diagnostic: String,
 }
 

@@ -15,7 +15,7 @@ use tokio::task::spawn_blocking;
 use super::{Origin, statements};
 use crate::Gateway;
 use crate::files::SpooledBuffer;
-use crate::model::{Mail, MailForPickup, Stage, TimelineEntry, TimelineEventKind};
+use crate::model::{Mail, MailForPickup, Stage, TimelineEventKind};
 
 /// The memory budget, in MiB, for all certificates being generated, since many large mails can be accepted at once.
 const MAX_MIB: u32 = 256;
@@ -96,7 +96,8 @@ pub(super) async fn write(
     let _reserved = reserve(3 * (size(&sealed)? + size(&opening)?)).await?;
     let timeline = gateway.store.timeline(case.exchange).await?;
     let submitted = case.submission.map(|(_, created)| Event::new(created, EventKind::Submitted));
-    let events: Vec<Event> = submitted.into_iter().chain(timeline.iter().map(event)).collect();
+    let events: Vec<Event> =
+        submitted.into_iter().chain(timeline.iter().filter_map(super::timeline::event)).collect();
     let method = timeline
         .iter()
         .rfind(|entry| entry.step == TimelineEventKind::Authenticated)
@@ -147,19 +148,6 @@ pub(super) async fn write(
         (Ok(pdf), Some(seal)) => seal.apply(pdf).await.map(Some).context(SealUnavailable),
         (Ok(pdf), None) => Ok(Some(pdf)),
         (Err(error), _) => give_up(&error),
-    }
-}
-
-fn event(entry: &TimelineEntry) -> Event {
-    let event = |kind| Event::new(entry.at, kind);
-    match entry.step {
-        TimelineEventKind::Invited => event(EventKind::InvitationSent),
-        TimelineEventKind::Bounced => event(EventKind::InvitationBounced).with_detail(&entry.detail),
-        TimelineEventKind::Delayed => event(EventKind::InvitationDelayed).with_detail(&entry.detail),
-        TimelineEventKind::Reminded => event(EventKind::ReminderSent),
-        TimelineEventKind::CodeSent => event(EventKind::CodeSent),
-        TimelineEventKind::SmsSent => event(EventKind::SmsCodeSent),
-        TimelineEventKind::Authenticated => event(EventKind::Authenticated),
     }
 }
 

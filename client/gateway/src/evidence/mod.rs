@@ -15,6 +15,7 @@
 mod certificate_pdf;
 mod origin;
 mod statements;
+mod timeline;
 
 use std::io::Read as _;
 
@@ -88,6 +89,11 @@ pub(crate) async fn certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Resul
     if let Some(stored) = files.read(&name).await? {
         return Ok(Some(stored));
     }
+    write_full(gateway, mail).await
+}
+
+async fn write_full(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SpooledBuffer>> {
+    let (files, name) = (gateway.store.files(), mail.certificate_file());
     let Some(mut parts) = proofs(gateway, mail).await? else { return Ok(None) };
     if mail.stage != Stage::Accepted && gateway.config.keeps_content(&mail.sender) {
         parts.opening = small_opening(gateway, mail).await?;
@@ -121,6 +127,17 @@ pub(crate) async fn store_certificates(gateway: &Gateway, mail: &Mail) -> anyhow
     // Now rather than in `keep_days`, so that its time stamp is of the time.
     if gateway.config.evidence.keep_days.is_some() {
         certificate_without_content(gateway, mail).await?;
+    }
+    Ok(())
+}
+
+/// Replaces a mail's stored certificates by ones with its current timeline. If that fails, the old ones stay.
+pub(crate) async fn reissue(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
+    if !mail.is_archived {
+        write_full(gateway, mail).await?;
+    }
+    if let Some(parts) = proofs(gateway, mail).await? {
+        write_and_store(gateway, &CertifiedMailDetails::of_mail(mail), parts, &mail.evidence_file()).await?;
     }
     Ok(())
 }

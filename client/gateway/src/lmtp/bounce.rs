@@ -2,22 +2,32 @@
 //!
 //! | report about an invitation | what is done |
 //! |---|---|
-//! | a permanent failure | the mail is withdrawn as undeliverable; if it is already final, the sender is notified |
-//! | a failure behind an alias, a delay | the sender is notified, and the mail stays open |
-//! | an automatic reply, an unknown report | the sender gets it, attached to a notification |
-//! | a report of success | nothing |
+//! | a permanent failure | see [`deliver`]; if the mail is already final, it is reported |
+//! | a failure behind an alias, a delay, a hold | it is reported, and the mail stays open |
+//! | an automatic reply, an unknown report | it is reported, and attached to the notification |
+//! | a success | it is reported if it comes from the provider's Postfix, and else dropped |
+//!
+//! The bounce of a reminder, a code or a notification is reported, and ends nothing. A report goes to the timeline, the
+//! API, the webhooks and the sender.
 
 use std::io::{Read as _, Seek as _};
 
+use fairpost::{Span, Timestamp};
 use tokio::task::spawn_blocking;
 
 use super::reply::Reply;
 use crate::config::Config;
+use crate::dsn::{Acceptance, Cause, Classification};
 use crate::files::SpooledBuffer;
-use crate::model::{DeliveryReport, Stage, TimelineEventKind};
-use crate::smtp::ReturnPath;
+use crate::model::{DeliveryReport, Mail, Obstacle, Purpose, Stage, domain, without_secrets};
+use crate::queue::deliver;
+use crate::smtp::{ReturnPath, mx};
+use crate::store::delivery_reports::NewReport;
+use crate::store::return_paths::SentMail;
 use crate::{Gateway, dsn, metrics};
 
+/// A report that took longer has waited in Postfix's queue, so its own, coarser time is the better one.
+const PROMPT: Span = Span::from_seconds(5);
 /// How much of a mail is parsed. A report comes before the mail that it returns.
 const LOOKED_AT: u64 = 1 << 20;
 
@@ -41,8 +51,7 @@ pub(super) fn check(config: &Config, from: &str, to: &str) -> Result<(), Reply> 
 /// Handles a mail to the gateway's own domain.
 pub(super) async fn take(gateway: &Gateway, to: &str, report: SpooledBuffer) -> Reply {
     let noted = match ReturnPath::parse(&gateway.config, to) {
-        Some(ReturnPath::Invitation(id)) => about_invitation(gateway, &id, report).await,
-        Some(ReturnPath::Code(id)) => about_code(gateway, &id, report).await,
+        Some(ReturnPath::Invitation(id) | ReturnPath::Code(id)) => note(gateway, &id, report).await,
         Some(ReturnPath::Ignored) | None => Ok(false),
     };
     match noted {
@@ -56,60 +65,118 @@ pub(super) async fn take(gateway: &Gateway, to: &str, report: SpooledBuffer) -> 
 }
 
 /// Returns whether the report changed anything.
-async fn about_invitation(gateway: &Gateway, id: &str, report: SpooledBuffer) -> anyhow::Result<bool> {
+async fn note(gateway: &Gateway, id: &str, report: SpooledBuffer) -> anyhow::Result<bool> {
     let store = &gateway.store;
-    let Some(mail) = store.mail(id).await? else { return Ok(false) };
-    let (class, text) = classify(report, mail.recipient.to_string()).await?;
-    // Whoever has answered had the invitation, and a withdrawn mail needs none.
-    let is_moot = |stage: Stage| stage.is_end() && stage != Stage::Expired;
-    let (report, original) = match class {
-        dsn::Classification::Failed(reason) => {
-            if store.mark_undeliverable(id, &reason).await? {
-                tracing::info!(mail = id, reason, "a mail could not be delivered");
-                return Ok(true);
-            }
-            if !mail.detail.is_empty() {
-                return Ok(false);
-            }
-            (DeliveryReport::FailedLate(reason), None)
-        }
-        dsn::Classification::BranchFailed { address, reason } => {
-            (DeliveryReport::BranchFailed { address, reason }, None)
-        }
-        dsn::Classification::Delayed(_) if is_moot(mail.stage) => return Ok(false),
-        dsn::Classification::Delayed(reason) => (DeliveryReport::Delayed(reason), None),
-        dsn::Classification::Success => return Ok(false),
-        dsn::Classification::AutoReply => (DeliveryReport::AutoReply, Some(text)),
-        dsn::Classification::Unknown => (DeliveryReport::Unknown, Some(text)),
-    };
-    let is_new = store.add_report(id, &report, original.as_deref()).await?;
-    if let (true, DeliveryReport::Delayed(reason)) = (is_new, &report) {
-        store.record(&mail.exchange, TimelineEventKind::Delayed, reason).await?;
-    }
-    Ok(is_new)
-}
-
-async fn about_code(gateway: &Gateway, id: &str, report: SpooledBuffer) -> anyhow::Result<bool> {
-    let (class, _) = classify(report, String::new()).await?;
-    let is_failure =
-        matches!(class, dsn::Classification::Failed(_) | dsn::Classification::BranchFailed { .. });
-    let is_noted = is_failure && gateway.store.mark_code_bounced(id).await?;
-    if is_noted {
+    let sent = store.sent_with(id).await?;
+    let Parsed { text, class, cause, acceptance } = parse(report, sent.as_ref()).await?;
+    let is_code = cause.is_some() && store.mark_code_bounced(id).await?;
+    if is_code {
         metrics::code_bounced();
     }
-    Ok(is_noted)
+    let Some(SentMail { mail, purpose, .. }) = sent else { return Ok(is_code) };
+    if let Some(acceptance) = acceptance {
+        return accepted(gateway, &mail, id, acceptance).await;
+    }
+    match (purpose, &class, cause) {
+        (Purpose::Invitation(attempt), Classification::Failed(reason), Some(cause)) => {
+            return deliver::refused(gateway, &mail, attempt, cause, reason.clone()).await;
+        }
+        // The address behind an alias is often its only one.
+        (
+            Purpose::Invitation(attempt),
+            Classification::BranchFailed { address, reason },
+            Some(cause @ (Cause::Size | Cause::Filter)),
+        ) if deliver::has_remedy(gateway, &mail, attempt, cause).await? => {
+            return deliver::refused(gateway, &mail, attempt, cause, format!("{address}: {reason}")).await;
+        }
+        (_, Classification::Failed(_), Some(Cause::Provider)) => metrics::relay_refused(),
+        _ => {}
+    }
+    // Whoever has answered had the invitation and the code, and a withdrawn mail needs neither.
+    let is_moot = mail.stage.is_end() && mail.stage != Stage::Expired;
+    Ok(match to_report(purpose, class) {
+        Some(DeliveryReport::Delayed(_) | DeliveryReport::Blocked(..)) if is_moot => is_code,
+        Some(report @ (DeliveryReport::AutoReply | DeliveryReport::Unknown)) => {
+            store.add_report(&mail.id, &report, Some(&text)).await?
+        }
+        Some(report) => store.file_report(&mail.id, NewReport::new(report, id.as_bytes())).await?,
+        None => false,
+    })
 }
 
-/// Also returns the part of the report that was read.
-async fn classify(
-    mut report: SpooledBuffer,
-    recipient: String,
-) -> anyhow::Result<(dsn::Classification, Vec<u8>)> {
+fn to_report(purpose: Purpose, class: Classification) -> Option<DeliveryReport> {
+    use Classification::{AutoReply, BranchFailed, Delayed, Failed, Held, Unknown};
+    Some(match (purpose, class) {
+        (Purpose::Invitation(_), BranchFailed { address, reason }) => {
+            DeliveryReport::BranchFailed { address, reason }
+        }
+        (Purpose::Invitation(_), Delayed(reason)) => DeliveryReport::Delayed(reason),
+        (Purpose::Invitation(_), Held(reason)) => DeliveryReport::Held(reason),
+        (Purpose::Invitation(_), AutoReply) => DeliveryReport::AutoReply,
+        (Purpose::Invitation(_), Unknown) => DeliveryReport::Unknown,
+        // Never with the report itself, which returns the code.
+        (Purpose::Code, Failed(reason) | Held(reason) | Delayed(reason) | BranchFailed { reason, .. }) => {
+            DeliveryReport::Blocked(Obstacle::Code, without_secrets(&reason))
+        }
+        (Purpose::Reminder, Failed(reason) | Held(reason) | BranchFailed { reason, .. }) => {
+            DeliveryReport::ReminderFailed(reason)
+        }
+        (Purpose::Notification, Failed(reason) | Held(reason) | BranchFailed { reason, .. }) => {
+            DeliveryReport::NotificationFailed(reason)
+        }
+        _ => return None,
+    })
+}
+
+async fn accepted(gateway: &Gateway, mail: &Mail, id: &str, acceptance: Acceptance) -> anyhow::Result<bool> {
+    let (Acceptance { host, reply, is_delivered, time }, now) = (acceptance, fairpost::now());
+    let waited = time.and_then(Timestamp::from_seconds).filter(|time| time.plus(PROMPT) < now);
+    let is_recipients =
+        is_delivered || mx::is_exchanger(gateway.config.relay.resolver, &host, domain(&mail.recipient)).await;
+    let report = NewReport::new(DeliveryReport::Accepted { host, reply, is_recipients }, id.as_bytes());
+    Ok(gateway
+        .store
+        .file_report(&mail.id, NewReport { at: waited.unwrap_or(now).max(mail.created), ..report })
+        .await?)
+}
+
+struct Parsed {
+    /// The part of the report that was read, without the ENVID, since the sender may get it.
+    text: Vec<u8>,
+    class: Classification,
+    /// What a failure is about.
+    cause: Option<Cause>,
+    acceptance: Option<Acceptance>,
+}
+
+async fn parse(mut report: SpooledBuffer, sent: Option<&SentMail>) -> anyhow::Result<Parsed> {
+    let envelope_id = sent.and_then(|sent| sent.envelope_id.clone());
+    let addressee = sent.map_or(String::new(), |sent| match sent.purpose {
+        Purpose::Notification => sent.mail.sender.to_string(),
+        _ => sent.mail.recipient.to_string(),
+    });
     let work = move || {
-        let mut text = Vec::new();
+        let (mut text, mut acceptance) = (Vec::new(), None);
         report.rewind()?;
         report.take(LOOKED_AT).read_to_end(&mut text)?;
-        Ok((dsn::classify(&text, &recipient), text))
+        if let Some(id) = envelope_id {
+            acceptance = dsn::acceptance(&text, &id);
+            for start in 0..text.len() {
+                if let Some(found) =
+                    text.get_mut(start..start + id.len()).filter(|found| **found == *id.as_bytes())
+                {
+                    found.fill(b'x');
+                }
+            }
+        }
+        let class = dsn::classify(&text, &addressee);
+        let cause = match &class {
+            Classification::Failed(reason) | Classification::BranchFailed { reason, .. } => {
+                Some(dsn::cause(&text, reason))
+            }
+            _ => None,
+        };
+        Ok(Parsed { text, class, cause, acceptance })
     };
     spawn_blocking(work).await?
 }

@@ -33,8 +33,13 @@ pub(super) async fn take(gateway: &Gateway, envelope: &Envelope, to: &str, mail:
             return Reply::new(451, "4.3.0", "the gateway can't store this certified mail just now");
         }
     };
-    let letter =
-        OutgoingMail { from: envelope.from.clone(), to: to.to_owned(), is_utf8: envelope.is_utf8, mail };
+    let letter = OutgoingMail {
+        from: envelope.from.clone(),
+        to: to.to_owned(),
+        envelope_id: None,
+        is_utf8: envelope.is_utf8,
+        mail,
+    };
     match gateway.inbound_relay.hand_over(letter).await {
         Ok(()) => Reply::new(250, "2.0.0", "forwarded"),
         Err(smtp::Error::Permanent(words)) => passed_on(550, "5.0.0", &words),

@@ -50,6 +50,13 @@ impl RecipientInvitationMail<'_> {
         Message { attachments: vec![sealed], ..self.envelope("invitation-subject", "look-title", blocks) }
     }
 
+    /// The invitation without the sealed mail. It needs a `page`.
+    pub(crate) fn link_only(&self) -> Message {
+        let mut blocks = self.blocks("invitation-what");
+        blocks.push(TextBlock::Note(self.texts.get("invitation-link-only")));
+        self.envelope("invitation-subject", "look-title", blocks)
+    }
+
     /// The reminder with this number. A repeat has the same Message-ID.
     pub(crate) fn reminder(&self, number: usize, now: Timestamp) -> Message {
         let mut blocks = self.blocks("reminder-what");

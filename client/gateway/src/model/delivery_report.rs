@@ -3,6 +3,22 @@
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+use super::TimelineEventKind;
+
+/// What kept a recipient from answering.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Obstacle {
+    /// The mail with the one-time code.
+    Code,
+    Sms,
+    Login,
+    /// The second provider.
+    Confirmer,
+    /// This gateway or its cluster.
+    Service,
+}
+
 /// An event during a mail's delivery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -26,11 +42,30 @@ pub enum DeliveryReport {
     CertificateRejected,
     /// The recipient answered, but the second provider did not supply a valid confirmation.
     ConfirmerFailed,
+    /// The provider's Postfix has handed the invitation to this host.
+    Accepted {
+        host: String,
+        reply: String,
+        /// Whether the host is known to receive mail for the recipient's domain.
+        is_recipients: bool,
+    },
+    /// A filter holds the invitation, and may still release it.
+    Held(String),
+    /// The invitation was refused, and a link alone follows.
+    Filtered(String),
+    /// A server refuses the provider's mail, and the invitation is retried.
+    ProviderRefused(String),
+    /// A reminder or a repeated invitation bounced.
+    ReminderFailed(String),
+    /// A notification with evidence did not reach the sender.
+    NotificationFailed(String),
+    /// An attempt to answer failed for this reason.
+    Blocked(Obstacle, String),
 }
 
 impl DeliveryReport {
     /// Its name in the database.
-    pub const fn kind(&self) -> &'static str {
+    pub fn kind(&self) -> &'static str {
         match self {
             Self::Delayed(_) => "delayed",
             Self::FailedLate(_) => "failed_late",
@@ -39,17 +74,53 @@ impl DeliveryReport {
             Self::Unknown => "unknown",
             Self::CertificateRejected => "certificate_rejected",
             Self::ConfirmerFailed => "confirmer_failed",
+            _ => self.timeline_entry().0.name(),
         }
     }
 
-    /// An id that all duplicates share, so that the sender is notified only once. `original` is the mail that carried
-    /// the report.
-    pub fn id(&self, original: Option<&[u8]>) -> String {
+    /// Its kind and detail in the timeline.
+    pub fn timeline_entry(&self) -> (TimelineEventKind, String) {
+        use TimelineEventKind as Kind;
+        let (kind, detail): (Kind, &str) = match self {
+            Self::Delayed(reason) => (Kind::Delayed, reason),
+            Self::FailedLate(reason) => (Kind::Bounced, reason),
+            Self::BranchFailed { address, reason } => {
+                return (Kind::ForwardingFailed, format!("{address}: {reason}"));
+            }
+            Self::AutoReply => (Kind::Replied, ""),
+            Self::Unknown => (Kind::UnknownReport, ""),
+            Self::CertificateRejected => (Kind::AnswerFailed, "a certificate was revoked or no longer valid"),
+            Self::ConfirmerFailed => (Kind::ConfirmerFailed, ""),
+            Self::Accepted { host, reply, is_recipients } => {
+                let kind = if *is_recipients { Kind::ServerAccepted } else { Kind::Relayed };
+                return (kind, format!("{host}: {reply}"));
+            }
+            Self::Held(reason) => (Kind::Held, reason),
+            Self::Filtered(reason) => (Kind::Filtered, reason),
+            Self::ProviderRefused(reason) => (Kind::ProviderRefused, reason),
+            Self::ReminderFailed(reason) => (Kind::ReminderBounced, reason),
+            Self::NotificationFailed(reason) => (Kind::NotificationBounced, reason),
+            Self::Blocked(Obstacle::Code, reason) => (Kind::CodeFailed, reason),
+            Self::Blocked(Obstacle::Sms, reason) => (Kind::SmsFailed, reason),
+            Self::Blocked(Obstacle::Login, reason) => (Kind::LoginFailed, reason),
+            Self::Blocked(Obstacle::Confirmer, reason) => (Kind::ConfirmerFailed, reason),
+            Self::Blocked(Obstacle::Service, reason) => (Kind::AnswerFailed, reason),
+        };
+        (kind, detail.to_owned())
+    }
+
+    /// Whether it recurs while its cause lasts, so that only the first of its kind is mailed to the sender.
+    pub(crate) const fn recurs(&self) -> bool {
+        matches!(self, Self::ProviderRefused(_) | Self::ReminderFailed(_) | Self::Blocked(..))
+    }
+
+    /// An id that all duplicates share. `occasion` distinguishes reports of one kind.
+    pub fn id(&self, occasion: Option<&[u8]>) -> String {
         let mut hash = Sha256::new().chain_update(self.kind());
         if let Self::BranchFailed { address, .. } = self {
             hash.update(address.to_lowercase());
         }
-        hash.update(original.unwrap_or_default());
+        hash.update(occasion.unwrap_or_default());
         hex::encode(hash.finalize()).chars().take(16).collect()
     }
 }

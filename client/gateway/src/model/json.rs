@@ -6,7 +6,7 @@ use fairpost::{Protocol, Timestamp};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{Mail, SecondFactor, Stage};
+use super::{ContentWarning, Mail, SecondFactor, Stage, TimelineEntry, TimelineEventKind};
 
 /// A certified mail: one recipient, one verdict.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -76,9 +76,33 @@ pub(crate) struct MailObject {
     /// Whether only its evidence is kept. Then subject, Message-ID, reference and metadata are empty.
     #[schema(example = false)]
     archived: bool,
+    /// Content that the evidence does not cover: `linked_file` (the mail links to a file in a cloud service) or
+    /// `encrypted_content` (it was encrypted or rights-protected before it was submitted).
+    #[schema(value_type = Vec<String>, example = json!(["linked_file"]))]
+    warnings: Vec<ContentWarning>,
+    /// What happened on the mail's way, the oldest entry first. Only `GET /v1/mails/{id}` has it, unless it is empty.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    timeline: Vec<TimelineObject>,
+    /// The passphrase, if the gateway generated it. Only `GET /v1/mails/{id}` has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(example = "k3zp-qx7m-a2fd")]
+    generated_passphrase: Option<String>,
 }
 
 impl MailObject {
+    /// Like `new`, with the fields that lists and events omit.
+    pub(crate) fn detailed(mail: &Mail, timeline: &[TimelineEntry]) -> Self {
+        let generated_passphrase = match &mail.options.factor {
+            Some(SecondFactor::Passphrase { passphrase, is_generated: true }) => Some(passphrase.clone()),
+            _ => None,
+        };
+        Self {
+            timeline: timeline.iter().map(TimelineObject::new).collect(),
+            generated_passphrase,
+            ..Self::new(mail)
+        }
+    }
+
     /// Describes the mail's current state.
     pub(crate) fn new(mail: &Mail) -> Self {
         let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
@@ -112,11 +136,91 @@ impl MailObject {
             reference: mail.options.reference.clone(),
             metadata: mail.options.metadata.clone(),
             archived: mail.is_archived,
+            warnings: mail.options.warnings.clone(),
+            timeline: Vec::new(),
+            generated_passphrase: None,
         }
     }
 }
 
-/// A change of a mail's stage.
+/// Something that happened on a mail's way, as the provider states it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
+#[schema(as = TimelineEntry)]
+pub(crate) struct TimelineObject {
+    /// What happened, such as `server_accepted`, `delayed` or `code_failed`. Later versions may add types.
+    #[serde(rename = "type")]
+    #[schema(example = "server_accepted")]
+    kind: &'static str,
+    /// When it happened.
+    #[schema(format = DateTime, example = "2026-03-02T09:30:02Z")]
+    timestamp: String,
+    /// Whether the sender may have to act.
+    #[schema(example = false)]
+    problem: bool,
+    /// The mail server that accepted the invitation; null except for `server_accepted` and `relayed`.
+    #[schema(required, example = "mx.example.net")]
+    host: Option<String>,
+    /// The server's reply, or the reason; null if there is none.
+    #[schema(required, example = "250 2.6.0 Queued as 7731")]
+    detail: Option<String>,
+}
+
+impl TimelineObject {
+    fn new(entry: &TimelineEntry) -> Self {
+        let has_host = matches!(entry.step, TimelineEventKind::ServerAccepted | TimelineEventKind::Relayed);
+        let (host, reply) = entry.detail.split_once(": ").filter(|_| has_host).unzip();
+        Self {
+            kind: entry.step.name(),
+            timestamp: entry.at.to_string(),
+            problem: entry.step.is_problem(),
+            host: host.map(str::to_owned),
+            detail: reply.or(entry.public_detail()).map(str::to_owned),
+        }
+    }
+}
+
+/// What an event is about.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum EventTopic {
+    Stage(Stage),
+    /// The report with this id.
+    Report(String),
+}
+
+impl EventTopic {
+    /// Its name in the database, and the end of the event's id.
+    pub(crate) fn name(&self) -> String {
+        match self {
+            Self::Stage(stage) => stage.name().to_owned(),
+            Self::Report(id) => format!("report_{id}"),
+        }
+    }
+
+    pub(crate) fn from_name(name: &str) -> Option<Self> {
+        let report = name.strip_prefix("report_").map(|id| Self::Report(id.to_owned()));
+        report.or_else(|| Stage::from_name(name).map(Self::Stage))
+    }
+
+    /// The event's type.
+    pub(crate) fn kind(&self) -> String {
+        match self {
+            Self::Stage(stage) => format!("mail.{}", stage.name()),
+            Self::Report(_) => Event::REPORT.to_owned(),
+        }
+    }
+
+    pub(crate) fn event_id(&self, mail: &str) -> String {
+        format!("evt_{mail}_{}", self.name())
+    }
+}
+
+impl From<Stage> for EventTopic {
+    fn from(stage: Stage) -> Self {
+        Self::Stage(stage)
+    }
+}
+
+/// A change of a mail's stage, or a report about its delivery.
 #[derive(Clone, Debug, Serialize, ToSchema)]
 pub(crate) struct Event {
     /// The event's id, also in the header `webhook-id`. A retry has the same id.
@@ -131,21 +235,31 @@ pub(crate) struct Event {
     timestamp: String,
     /// The state of the mail at that time.
     data: MailObject,
+    /// What was reported. Only `mail.report` has it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(nullable = false)]
+    report: Option<TimelineObject>,
 }
 
 impl Event {
-    /// The id of the event for a mail reaching this stage.
-    pub(crate) fn id(mail: &str, stage: Stage) -> String {
-        format!("evt_{mail}_{}", stage.name())
-    }
-
-    pub(crate) fn kind(stage: Stage) -> String {
-        format!("mail.{}", stage.name())
-    }
+    pub(crate) const REPORT: &str = "mail.report";
 
     /// All kinds of events.
     pub(crate) fn kinds() -> Vec<String> {
-        Stage::ALL.into_iter().filter(|stage| *stage != Stage::Sealed).map(Self::kind).collect()
+        let stages = Stage::ALL.into_iter().filter(|stage| *stage != Stage::Sealed);
+        stages.map(|stage| EventTopic::Stage(stage).kind()).chain([Self::REPORT.to_owned()]).collect()
+    }
+
+    pub(crate) fn of_report(mail: &Mail, topic: &EventTopic, entry: &TimelineEntry) -> Self {
+        let stage =
+            if mail.decided.is_some_and(|decided| entry.at < decided) { Stage::Sent } else { mail.stage };
+        Self {
+            id: topic.event_id(&mail.id),
+            kind: topic.kind(),
+            timestamp: entry.at.to_string(),
+            report: Some(TimelineObject::new(entry)),
+            ..Self::new(mail, stage, entry.at)
+        }
     }
 
     /// `noted` is when the event was first recorded. It is the event's time unless a final stage has its own.
@@ -156,8 +270,9 @@ impl Event {
         }
         then.stage = stage;
         Self {
-            id: Self::id(&mail.id, stage),
-            kind: Self::kind(stage),
+            id: EventTopic::Stage(stage).event_id(&mail.id),
+            kind: EventTopic::Stage(stage).kind(),
+            report: None,
             timestamp: then.decided.unwrap_or(noted).to_string(),
             data: MailObject::new(&then),
         }

@@ -21,6 +21,9 @@ pub struct MailOptions {
     pub sender_name: String,
     /// Whether the display name was left out because it imitates an address.
     pub is_name_dropped: bool,
+    /// What the evidence does not cover.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<ContentWarning>,
     /// Where replies to the invitation go.
     pub reply_to: Option<String>,
     /// When reminders go out, in ascending order.
@@ -59,6 +62,26 @@ pub enum WaivedAuthFactor {
     Card,
     /// The mail is sealed to the card, without a second factor or a confirmation.
     Factor,
+}
+
+/// Content that stays with another service, so that no certificate proves it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ContentWarning {
+    /// The mail links to a file in a cloud service.
+    LinkedFile,
+    /// The mail was encrypted or rights-protected before it was submitted.
+    EncryptedContent,
+}
+
+impl ContentWarning {
+    /// The id of the text for the sender.
+    pub const fn text_id(self) -> &'static str {
+        match self {
+            Self::LinkedFile => "notify-linked-file",
+            Self::EncryptedContent => "notify-encrypted-content",
+        }
+    }
 }
 
 /// A second factor.

@@ -6,6 +6,7 @@ mod delivery_report;
 mod json;
 mod mail;
 mod mail_options;
+mod outgoing;
 mod sanitize;
 mod task;
 mod timeline;
@@ -16,13 +17,17 @@ use sha2::{Digest as _, Sha256};
 
 pub use access_scope::{AddressOrDomain, ApiKey};
 pub(crate) use address_list::read_address_list;
-pub use delivery_report::DeliveryReport;
-pub(crate) use json::{Event, MailObject};
+pub use delivery_report::{DeliveryReport, Obstacle};
+pub(crate) use json::{Event, EventTopic, MailObject};
 pub(crate) use mail::sender_label;
 pub use mail::{Mail, MailForPickup, Stage, opening_file, sealed_file};
-pub use mail_options::{DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor, WaivedAuthFactor};
+pub use mail_options::{
+    ContentWarning, DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor, WaivedAuthFactor,
+};
 pub(crate) use mail_options::{is_same_passphrase, normalize_passphrase};
-pub(crate) use sanitize::{display_line, spreadsheet_cell};
+pub use outgoing::Attempt;
+pub(crate) use outgoing::Purpose;
+pub(crate) use sanitize::{display_line, spreadsheet_cell, without_secrets};
 pub use task::{Task, TaskOutcome};
 pub use timeline::{TimelineEntry, TimelineEventKind};
 

@@ -24,3 +24,17 @@ pub(crate) fn spreadsheet_cell(cell: &str) -> String {
     let quote = |part: &str| if is_formula(part) { format!("'{part}") } else { part.to_owned() };
     display_line(cell, usize::MAX).split(';').map(quote).collect::<Vec<_>>().join(";")
 }
+
+/// Masks what may be a one-time code, a phone number or a link's secret in a server's reply, which can quote them.
+pub(crate) fn without_secrets(text: &str) -> String {
+    let is_gap = |character: char| !character.is_ascii_alphanumeric();
+    let mask = |piece: &str| {
+        let word = piece.trim_end_matches(is_gap);
+        if word.bytes().filter(u8::is_ascii_digit).count() < 6 {
+            piece.to_owned()
+        } else {
+            piece.replace(word, "…")
+        }
+    };
+    text.split_inclusive(is_gap).map(mask).collect()
+}

@@ -2,7 +2,7 @@
 
 use fairpost::Timestamp;
 
-use super::Stage;
+use super::{Attempt, Stage};
 
 /// A background task. Its name identifies it completely, so a task that is already queued is not added twice.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -12,6 +12,12 @@ pub enum Task {
         /// The mail's id.
         mail: String,
     },
+    /// Submit the invitation again, after a refusal.
+    Retry { mail: String, attempt: Attempt },
+    /// Send the invitation again, on request.
+    Resend { mail: String },
+    /// Call the webhooks for a [report](super::DeliveryReport).
+    CallReport { mail: String, report: String },
     /// Get a proof of posting from the cluster.
     Post {
         /// The mail's id.
@@ -77,6 +83,9 @@ impl Task {
     pub fn name(&self) -> String {
         match self {
             Self::Deliver { mail } => format!("deliver:{mail}"),
+            Self::Retry { mail, attempt } => format!("retry:{mail}:{attempt}"),
+            Self::Resend { mail } => format!("resend:{mail}"),
+            Self::CallReport { mail, report } => format!("call-report:{mail}:{report}"),
             Self::Post { mail } => format!("post:{mail}"),
             Self::NotifyPosted { mail } => format!("notify:{mail}:posted"),
             Self::NotifyCopy { mail, number } => format!("copy:{mail}:{number}"),
@@ -98,6 +107,9 @@ impl Task {
         Some(match (kind, last.and_then(Stage::from_name)) {
             ("report", _) => Self::Report { mail, report: last?.to_owned() },
             ("deliver", None) => Self::Deliver { mail },
+            ("retry", _) => Self::Retry { mail, attempt: Attempt::from_name(last?)? },
+            ("resend", None) => Self::Resend { mail },
+            ("call-report", _) => Self::CallReport { mail, report: last?.to_owned() },
             ("post", None) => Self::Post { mail },
             ("notify", None) if last == Some("posted") => Self::NotifyPosted { mail },
             ("copy", None) => Self::NotifyCopy { mail, number: last?.parse().ok()? },
@@ -114,7 +126,7 @@ impl Task {
     /// What it is called in logs and metrics.
     pub const fn kind(&self) -> &'static str {
         match self {
-            Self::Deliver { .. } => "deliver",
+            Self::Deliver { .. } | Self::Retry { .. } | Self::Resend { .. } => "deliver",
             Self::Follow { .. } => "follow",
             Self::Withdraw { .. } => "withdraw",
             Self::Post { .. } => "post",
@@ -124,7 +136,7 @@ impl Task {
             | Self::NotifyCopy { .. }
             | Self::NotifyWithdrawal { .. }
             | Self::Report { .. } => "notify",
-            Self::Call { .. } => "call",
+            Self::Call { .. } | Self::CallReport { .. } => "call",
         }
     }
 
@@ -132,6 +144,9 @@ impl Task {
     pub fn mail(&self) -> &str {
         match self {
             Self::Deliver { mail }
+            | Self::Retry { mail, .. }
+            | Self::Resend { mail }
+            | Self::CallReport { mail, .. }
             | Self::Post { mail }
             | Self::NotifyPosted { mail }
             | Self::NotifyCopy { mail, .. }

@@ -11,6 +11,14 @@ pub struct TimelineEntry {
     pub detail: String,
 }
 
+impl TimelineEntry {
+    /// The detail, unless it is only the gateway's own bookkeeping.
+    pub fn public_detail(&self) -> Option<&str> {
+        let is_internal = matches!(self.step, TimelineEventKind::Reminded | TimelineEventKind::Authenticated);
+        Some(self.detail.as_str()).filter(|detail| !is_internal && !detail.is_empty())
+    }
+}
+
 /// What a [`TimelineEntry`] records.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimelineEventKind {
@@ -28,10 +36,42 @@ pub enum TimelineEventKind {
     SmsSent,
     /// The recipient passed all checks on the pickup pages, and answered.
     Authenticated,
+    /// Postfix accepted an invitation without the sealed mail.
+    LinkSent,
+    /// A mail server of the recipient's domain accepted the invitation.
+    ServerAccepted,
+    /// Another server, such as a smart host, accepted the invitation.
+    Relayed,
+    /// A filter holds the invitation.
+    Held,
+    /// The invitation was refused, and a link alone follows.
+    Filtered,
+    /// A server refuses the provider's mail, and the invitation is retried.
+    ProviderRefused,
+    /// The invitation bounced behind an alias.
+    ForwardingFailed,
+    /// A reply came to the return path.
+    Replied,
+    /// A report was not understood.
+    UnknownReport,
+    /// A reminder or a repeated invitation bounced.
+    ReminderBounced,
+    /// A notification to the sender bounced.
+    NotificationBounced,
+    /// A mail with a code was refused, or bounced.
+    CodeFailed,
+    /// The SMS service refused a code, or did not answer.
+    SmsFailed,
+    /// The required login failed.
+    LoginFailed,
+    /// The second provider supplied no confirmation.
+    ConfirmerFailed,
+    /// The recipient's answer could not be recorded.
+    AnswerFailed,
 }
 
 impl TimelineEventKind {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 23] = [
         Self::Invited,
         Self::Delayed,
         Self::Bounced,
@@ -39,9 +79,25 @@ impl TimelineEventKind {
         Self::CodeSent,
         Self::SmsSent,
         Self::Authenticated,
+        Self::LinkSent,
+        Self::ServerAccepted,
+        Self::Relayed,
+        Self::Held,
+        Self::Filtered,
+        Self::ProviderRefused,
+        Self::ForwardingFailed,
+        Self::Replied,
+        Self::UnknownReport,
+        Self::ReminderBounced,
+        Self::NotificationBounced,
+        Self::CodeFailed,
+        Self::SmsFailed,
+        Self::LoginFailed,
+        Self::ConfirmerFailed,
+        Self::AnswerFailed,
     ];
 
-    /// Its name in the database.
+    /// Its name in the database and in the API.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Invited => "invited",
@@ -51,6 +107,43 @@ impl TimelineEventKind {
             Self::CodeSent => "code_sent",
             Self::SmsSent => "sms_sent",
             Self::Authenticated => "authenticated",
+            Self::LinkSent => "link_sent",
+            Self::ServerAccepted => "server_accepted",
+            Self::Relayed => "relayed",
+            Self::Held => "held",
+            Self::Filtered => "filtered",
+            Self::ProviderRefused => "provider_refused",
+            Self::ForwardingFailed => "forwarding_failed",
+            Self::Replied => "replied",
+            Self::UnknownReport => "unknown_report",
+            Self::ReminderBounced => "reminder_bounced",
+            Self::NotificationBounced => "notification_bounced",
+            Self::CodeFailed => "code_failed",
+            Self::SmsFailed => "sms_failed",
+            Self::LoginFailed => "login_failed",
+            Self::ConfirmerFailed => "confirmer_failed",
+            Self::AnswerFailed => "answer_failed",
         }
+    }
+
+    /// The id of its label.
+    pub fn text_id(self) -> String {
+        format!("timeline-{}", self.name().replace('_', "-"))
+    }
+
+    /// Whether the sender may have to act.
+    pub const fn is_problem(self) -> bool {
+        !matches!(
+            self,
+            Self::Invited
+                | Self::LinkSent
+                | Self::ServerAccepted
+                | Self::Relayed
+                | Self::Filtered
+                | Self::Reminded
+                | Self::CodeSent
+                | Self::SmsSent
+                | Self::Authenticated
+        )
     }
 }

@@ -19,7 +19,7 @@ use super::second_factor::{self, SecondFactorResult};
 use super::sign_receipt_or_refusal::{self, AcceptOrDeclineResult, Credentials};
 use super::{layout, one_time_code_mail, sessions};
 use crate::metrics;
-use crate::model::{SecondFactor, TimelineEventKind};
+use crate::model::{Obstacle, Purpose, SecondFactor, TimelineEventKind};
 use crate::smtp::{self, ReturnPath};
 
 /// The fields of the forms.
@@ -55,6 +55,10 @@ async fn send(visit: &MailPageContext) -> anyhow::Result<Response> {
                 one_time_code_mail::write(visit, &code)?,
                 ReinjectionRoute::Signed(ReturnPath::Code(return_id.clone())),
             );
+            let exchange = &visit.delivery.exchange;
+            if visit.standing() == MailState::Open {
+                gateway.store.add_return_path(&return_id, exchange, Purpose::Code).await?;
+            }
             match visit.pickup.outside.send(route, &visit.delivery.recipient, mail).await {
                 Ok(()) => {
                     metrics::code_sent();
@@ -67,8 +71,9 @@ async fn send(visit: &MailPageContext) -> anyhow::Result<Response> {
                     }
                     return Ok(landing::go(visit, ""));
                 }
-                Err(error @ smtp::Error::Permanent(_)) => {
-                    tracing::warn!(%error, "cannot mail a one-time code to a recipient");
+                Err(smtp::Error::Permanent(reason)) => {
+                    tracing::warn!(reason, "cannot mail a one-time code to a recipient");
+                    gateway.store.add_obstacle(exchange, Obstacle::Code, &reason).await?;
                     metrics::code_bounced();
                     gateway.store.mark_code_bounced(&return_id).await?;
                     return Ok(landing::answer(visit, StatusCode::SERVICE_UNAVAILABLE, None).await);
@@ -76,6 +81,14 @@ async fn send(visit: &MailPageContext) -> anyhow::Result<Response> {
                 Err(error) => {
                     tracing::warn!(%error, "cannot mail a one-time code to a recipient");
                     codes.take_back(link).await?;
+                    gateway
+                        .store
+                        .add_obstacle(
+                            exchange,
+                            Obstacle::Code,
+                            "the provider's mail server did not take the mail",
+                        )
+                        .await?;
                     (StatusCode::SERVICE_UNAVAILABLE, texts.get("code-unsent"))
                 }
             }
@@ -133,9 +146,12 @@ async fn decide(
     }
     let answered =
         sign_receipt_or_refusal::answer(visit.pickup.clone(), visit.delivery.clone(), request, credentials)
-            .await?;
+            .await;
+    if let Some(reason) = obstacle(&answered).filter(|_| standing == MailState::Open) {
+        visit.pickup.gateway.store.add_obstacle(&visit.delivery.exchange, Obstacle::Service, reason).await?;
+    }
     let dead_end = |id| Ok(note(visit, StatusCode::CONFLICT, id, &html! {}));
-    let (status, id) = match answered {
+    let (status, id) = match answered? {
         AcceptOrDeclineResult::Verdict(Verdict::Released) => return begin_reading(visit).await,
         AcceptOrDeclineResult::Verdict(_) => return Ok(landing::go(visit, "")),
         AcceptOrDeclineResult::Gone => return Ok(no_mail(&visit.reader)),
@@ -153,6 +169,18 @@ async fn decide(
     let mut response = note(visit, status, id, &retry);
     response.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("30"));
     Ok(response)
+}
+
+/// Why an authenticated recipient's answer did not count, unless that has been reported already.
+const fn obstacle(answered: &anyhow::Result<AcceptOrDeclineResult>) -> Option<&'static str> {
+    match answered {
+        Ok(AcceptOrDeclineResult::Unreachable) => Some("the cluster could not be reached"),
+        Ok(AcceptOrDeclineResult::ForeignKey) => {
+            Some("the mail is sealed for a key that the gateway does not have")
+        }
+        Ok(AcceptOrDeclineResult::Gone) | Err(_) => Some("an internal error occurred in the gateway"),
+        Ok(_) => None,
+    }
 }
 
 async fn record_login(visit: &MailPageContext) -> anyhow::Result<()> {

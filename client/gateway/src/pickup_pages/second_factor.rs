@@ -16,7 +16,8 @@ use super::one_time_codes::{CodeCheck, IssueResult, OneTimeCodes};
 use super::request_context::{MailPageContext, MailState};
 use super::{landing, layout, login};
 use crate::message::factor_notice;
-use crate::model::{SecondFactor, TimelineEventKind, is_same_passphrase};
+use crate::model::{Obstacle, SecondFactor, TimelineEventKind, is_same_passphrase};
+use crate::sms::SmsFailure;
 use crate::{evidence, metrics};
 
 /// Whether the recipient has passed the second factor.
@@ -89,15 +90,25 @@ async fn send_sms(
     let text = texts.format("factor-sms-text", &[("code", &code), ("sender", delivery.sender.as_str())]);
     let sent = match &gateway.sms {
         Some(service) => service.send(number, &text).await,
-        None => Err(anyhow::anyhow!(
-            "cannot send the code by SMS: the [sms] section is missing from the configuration"
-        )),
+        None => Err(SmsFailure {
+            is_refusal: false,
+            may_be_sent: false,
+            reason: "no SMS service is configured".to_owned(),
+        }),
     };
     metrics::factor_service_called("sms", sent.is_ok());
-    if let Err(error) = sent {
-        tracing::warn!(exchange = delivery.exchange, "an SMS could not be sent: {error:#}");
-        OneTimeCodes::of(gateway).take_back(key).await?;
-        return Ok(Some((StatusCode::SERVICE_UNAVAILABLE, texts.get("factor-sms-unsent"))));
+    if let Err(SmsFailure { is_refusal, may_be_sent, reason }) = sent {
+        tracing::warn!(exchange = delivery.exchange, reason, "an SMS could not be sent");
+        gateway.store.add_obstacle(&delivery.exchange, Obstacle::Sms, &reason).await?;
+        if !may_be_sent {
+            OneTimeCodes::of(gateway).take_back(key).await?;
+        }
+        let text = match (is_refusal, may_be_sent) {
+            (true, _) => "factor-sms-refused",
+            (false, true) => "factor-sms-unconfirmed",
+            (false, false) => "factor-sms-unsent",
+        };
+        return Ok(Some((StatusCode::SERVICE_UNAVAILABLE, visit.say(text))));
     }
     gateway.store.record(&delivery.exchange, TimelineEventKind::SmsSent, "").await?;
     gateway.store.count_sms(&delivery.sender).await?;

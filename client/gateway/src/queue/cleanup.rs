@@ -42,6 +42,11 @@ pub(super) async fn remove_old(gateway: &Gateway, now: Timestamp) -> anyhow::Res
     store.remove_old_requests(now).await?;
     store.remove_old_logins(now).await?;
     store.remove_old_confirmations(now).await?;
+    store
+        .remove_old_openings(days_ago(config.evidence.opening_days), |mail| {
+            config.keeps_content(&mail.sender)
+        })
+        .await?;
     let mut count = store.remove_old(days_ago(config.evidence.keep_days.unwrap_or(config.keep_days))).await?;
     count += store.remove_old_inbound(days_ago(config.keep_days)).await?;
     let mut skipped = 0;

@@ -1,46 +1,199 @@
-//! Sends a sealed mail to its recipient.
+//! Sends the invitation, and decides what follows when it is refused, at any hop.
+//!
+//! | the refusal is about | what follows |
+//! |---|---|
+//! | the provider | an alert, and retries with backoff until the deadline |
+//! | size or content | a link alone, if the mail can be opened here |
+//! | anything else, or the link alone | the mail is withdrawn as undeliverable |
 
 use anyhow::Context as _;
+use fairpost::Span;
 use tokio::task::spawn_blocking;
 
-use crate::Gateway;
+use crate::config::MAX_ATTACHED_BYTES;
+use crate::dsn::Cause;
 use crate::i18n::LocalizedTexts;
-use crate::message::RecipientInvitationMail;
-use crate::model::{Mail, Stage, TaskOutcome};
-use crate::smtp::{Error, ReturnPath, message_id, page};
+use crate::message::{Message, RecipientInvitationMail};
+use crate::model::{
+    Attempt, DeliveryReport, Mail, Purpose, Stage, Task, TaskOutcome, TimelineEventKind, random_id,
+};
+use crate::smtp::{Error, OutgoingMail, ReturnPath, message_id, page};
+use crate::store::delivery_reports::NewReport;
+use crate::{Gateway, metrics};
 
-/// Submits the invitation, with the sealed mail attached, to Postfix. If Postfix rejects it permanently, the mail is
-/// withdrawn and its sender is told why.
+/// The reason for a mail that the relay never took.
+pub(super) const NEVER_SENT: &str = "the mail could not be sent before its deadline";
+/// The pause before the first retry after a refusal of the provider. Each further one is three times as long.
+const FIRST_PAUSE_MILLIS: u64 = 60_000;
+/// No pause exceeds this fraction of the mail's lifetime, so the store's limit on reports lasts until the deadline.
+const PAUSES_PER_LIFETIME: u64 = 10;
+
+/// Submits the invitation to Postfix.
 ///
 /// # Errors
 ///
 /// When it can't be sent now.
-pub(super) async fn deliver(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
-    if mail.stage != Stage::Sealed {
+pub(super) async fn deliver(
+    gateway: &Gateway,
+    mail: Mail,
+    mut attempt: Attempt,
+) -> anyhow::Result<TaskOutcome> {
+    let (store, is_first, is_unsent) = (&gateway.store, attempt.number == 0, mail.stage == Stage::Sealed);
+    if mail.stage.is_end() || !is_unsent && (is_first || !mail.detail.is_empty()) {
         return Ok(TaskOutcome::Done);
     }
     if mail.expires <= fairpost::now() {
-        gateway.store.mark_undeliverable(&mail.id, "the mail could not be sent before its deadline").await?;
+        if is_unsent {
+            store.mark_undeliverable(&mail.id, NEVER_SENT).await?;
+        }
         return Ok(TaskOutcome::Done);
     }
-    let sealed = gateway
-        .store
-        .files()
-        .read(&mail.sealed_file())
-        .await?
-        .context("the encrypted mail is missing from the gateway's storage")?;
-    let (brand, texts) = gateway.presentation(Some(&mail.sender), &mail.language);
-    let message = invitation(gateway, &mail, &texts).await?.message(sealed);
-    let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
-    let from = ReturnPath::Invitation(mail.id.clone()).address(&gateway.config);
-    match gateway.relay.send(Some(&from), &mail.recipient, written).await {
-        Ok(()) => Ok(TaskOutcome::Reached { stage: Stage::Sent, at: None }),
-        Err(Error::Permanent(words)) => {
-            gateway.store.mark_undeliverable(&mail.id, &words).await?;
+    let mut message = compose(gateway, &mail, attempt.is_link_only).await?;
+    attempt.is_link_only = message.attachments.is_empty();
+    if !is_first {
+        // Servers drop a Message-ID that they have seen.
+        (message.id, message.date) = (format!("{attempt}.{}", message.id), fairpost::now());
+    }
+    match submit(gateway, &mail, message, Purpose::Invitation(attempt)).await? {
+        Ok(()) => {
+            // The change of stage records the first invitation.
+            if attempt.is_link_only || !is_unsent {
+                record_invitation(gateway, &mail, attempt.is_link_only).await?;
+            }
+            Ok(TaskOutcome::Reached { stage: Stage::Sent, at: None })
+        }
+        Err(Error::Permanent(reason)) => {
+            refused(gateway, &mail, attempt, Cause::of(&reason), reason).await?;
             Ok(TaskOutcome::Done)
         }
-        Err(error) => Err(error.into()),
+        Err(Error::Temporary(reason)) => {
+            if reason.starts_with('5') {
+                store.add_report(&mail.id, &DeliveryReport::ProviderRefused(reason.clone()), None).await?;
+            }
+            Err(Error::Temporary(reason).into())
+        }
     }
+}
+
+/// Sends the invitation again on request: as a link if possible, since a filter may have dropped the first one.
+pub(super) async fn resend(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
+    let now = fairpost::now();
+    if mail.stage == Stage::Sent && mail.detail.is_empty() && now < mail.expires {
+        let message = compose(gateway, &mail, true).await?;
+        let (id, is_link_only) =
+            (format!("again{}.{}", now.millis(), message.id), message.attachments.is_empty());
+        if submit_reminder(gateway, &mail, Message { id, date: now, ..message }).await? {
+            record_invitation(gateway, &mail, is_link_only).await?;
+        }
+    }
+    Ok(TaskOutcome::Done)
+}
+
+/// Applies the remedy for a permanent refusal of this attempt. Returns `false` if the refusal was known already.
+pub(crate) async fn refused(
+    gateway: &Gateway,
+    mail: &Mail,
+    attempt: Attempt,
+    cause: Cause,
+    reason: String,
+) -> anyhow::Result<bool> {
+    let store = &gateway.store;
+    tracing::info!(mail = mail.id, ?cause, reason, "an invitation was refused");
+    if !has_remedy(gateway, mail, attempt, cause).await? {
+        return Ok(store.mark_undeliverable(&mail.id, &reason).await?
+            || mail.detail.is_empty()
+                && store.add_report(&mail.id, &DeliveryReport::FailedLate(reason), None).await?);
+    }
+    let (mut next, mut due) = (Attempt { number: attempt.number + 1, ..attempt }, fairpost::now());
+    let report = if cause == Cause::Provider {
+        metrics::relay_refused();
+        let pause = FIRST_PAUSE_MILLIS.saturating_mul(3_u64.saturating_pow(attempt.number));
+        due = due.plus(Span::from_millis(
+            pause.min(mail.expires.distance(mail.created).millis() / PAUSES_PER_LIFETIME),
+        ));
+        DeliveryReport::ProviderRefused(reason)
+    } else {
+        next.is_link_only = true;
+        DeliveryReport::Filtered(reason)
+    };
+    let remedy = Some((Task::Retry { mail: mail.id.clone(), attempt: next }, due));
+    Ok(store
+        .file_report(&mail.id, NewReport { remedy, ..NewReport::new(report, &attempt.number.to_be_bytes()) })
+        .await?)
+}
+
+/// Whether another attempt can succeed where this one was refused.
+pub(crate) async fn has_remedy(
+    gateway: &Gateway,
+    mail: &Mail,
+    attempt: Attempt,
+    cause: Cause,
+) -> anyhow::Result<bool> {
+    Ok(match cause {
+        _ if mail.stage.is_end() || mail.expires <= fairpost::now() => false,
+        Cause::Provider => true,
+        Cause::Size | Cause::Filter => {
+            !attempt.is_link_only
+                && gateway.config.pickup_url().is_some()
+                && gateway.store.delivery_by_exchange(&mail.exchange).await?.is_some()
+        }
+        Cause::MailboxFull | Cause::Address => false,
+    })
+}
+
+async fn record_invitation(gateway: &Gateway, mail: &Mail, is_link_only: bool) -> anyhow::Result<()> {
+    let step = if is_link_only { TimelineEventKind::LinkSent } else { TimelineEventKind::Invited };
+    Ok(gateway.store.record(&mail.exchange, step, "").await?)
+}
+
+/// A mail that can't be opened here is always attached.
+async fn compose(gateway: &Gateway, mail: &Mail, prefers_link: bool) -> anyhow::Result<Message> {
+    let (_, texts) = gateway.presentation(Some(&mail.sender), &mail.language);
+    let invitation = invitation(gateway, mail, &texts).await?;
+    if prefers_link && invitation.page.is_some() {
+        return Ok(invitation.link_only());
+    }
+    let sealed = gateway.store.files().read(&mail.sealed_file()).await?;
+    let sealed = sealed.context("the encrypted mail is missing from the gateway's storage")?;
+    let is_link_only = invitation.page.is_some() && sealed.size()? > MAX_ATTACHED_BYTES;
+    Ok(if is_link_only { invitation.link_only() } else { invitation.message(sealed) })
+}
+
+/// Submits a mail whose refusal is reported, but ends nothing. Returns whether Postfix took it.
+pub(super) async fn submit_reminder(
+    gateway: &Gateway,
+    mail: &Mail,
+    message: Message,
+) -> anyhow::Result<bool> {
+    match submit(gateway, mail, message, Purpose::Reminder).await? {
+        Err(Error::Permanent(reason)) => {
+            gateway.store.add_report(&mail.id, &DeliveryReport::ReminderFailed(reason), None).await?;
+            Ok(false)
+        }
+        sent => Ok(sent.map(|()| true)?),
+    }
+}
+
+/// The inner result is Postfix's answer.
+async fn submit(
+    gateway: &Gateway,
+    mail: &Mail,
+    message: Message,
+    purpose: Purpose,
+) -> anyhow::Result<Result<(), Error>> {
+    let (brand, texts) = gateway.presentation(Some(&mail.sender), &mail.language);
+    let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
+    let is_first = matches!(purpose, Purpose::Invitation(Attempt { number: 0, .. }));
+    let id = if is_first { mail.id.clone() } else { random_id() };
+    let envelope_id = gateway.store.add_return_path(&id, &mail.exchange, purpose).await?;
+    let letter = OutgoingMail {
+        from: ReturnPath::Invitation(id).address(&gateway.config),
+        to: mail.recipient.to_string(),
+        is_utf8: false,
+        envelope_id: envelope_id.filter(|_| purpose != Purpose::Reminder),
+        mail: written,
+    };
+    Ok(gateway.relay.hand_over(letter).await)
 }
 
 pub(super) async fn invitation<'i>(

@@ -21,7 +21,7 @@
 //! - A mail's final stage rests on the cluster's proof, never on what one server says ([`fairpost::Client::proof`]).
 
 pub mod cleanup;
-mod deliver;
+pub(crate) mod deliver;
 mod inform;
 mod notify;
 mod poll_mail_outcome;
@@ -43,7 +43,7 @@ use fairpost::{Span, Timestamp};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
-use crate::model::{Mail, Task, TaskOutcome};
+use crate::model::{Attempt, EventTopic, Mail, Task, TaskOutcome};
 use crate::store::tasks::{LEASE, LeasedTask};
 use crate::{Gateway, metrics};
 
@@ -174,7 +174,12 @@ async fn keep(gateway: &Gateway, taken: &LeasedTask) -> Infallible {
 async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::Result<TaskOutcome> {
     let Some(mail) = mail else { return Ok(TaskOutcome::Done) };
     match task {
-        Task::Deliver { .. } => deliver::deliver(gateway, mail).await,
+        Task::Deliver { .. } => deliver::deliver(gateway, mail, Attempt::default()).await,
+        Task::Retry { attempt, .. } => deliver::deliver(gateway, mail, *attempt).await,
+        Task::Resend { .. } => deliver::resend(gateway, mail).await,
+        Task::CallReport { report, .. } => {
+            gateway.webhooks.tell(&mail, EventTopic::Report(report.clone()), fairpost::now()).await
+        }
         Task::Post { .. } => proof_of_posting::post(gateway, mail).await,
         Task::Remind { number, .. } => remind::remind(gateway, mail, *number).await,
         Task::NotifyPosted { .. } => notify::posted(gateway, mail).await,
@@ -183,7 +188,7 @@ async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::
         Task::Follow { .. } => Box::pin(poll_mail_outcome::poll(gateway, mail)).await,
         Task::Withdraw { .. } => Box::pin(withdraw::withdraw(gateway, mail)).await,
         Task::Notify { stage, .. } => Box::pin(notify::stage(gateway, mail, *stage)).await,
-        Task::Report { report, .. } => notify::report(gateway, mail, report).await,
+        Task::Report { report, .. } => Box::pin(notify::report(gateway, mail, report)).await,
         Task::Call { stage, .. } => gateway.webhooks.tell(&mail, *stage, fairpost::now()).await,
     }
 }

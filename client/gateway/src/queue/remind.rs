@@ -4,11 +4,10 @@
 
 use fairpost::Span;
 
-use super::deliver::invitation;
+use super::deliver::{invitation, submit_reminder};
 use super::poll_mail_outcome::MailOutcomeQuery;
 use crate::Gateway;
 use crate::model::{Mail, Stage, TaskOutcome, TimelineEventKind};
-use crate::smtp::{self, ReturnPath};
 
 /// How long a reminder waits for an invitation that Postfix does not have yet.
 const INVITATION_WAIT: Span = Span::from_seconds(300);
@@ -34,16 +33,10 @@ pub(super) async fn remind(gateway: &Gateway, mail: Mail, number: usize) -> anyh
         store.hurry_exchange(&mail.exchange).await?;
         return Ok(TaskOutcome::Done);
     }
-    let (brand, texts) = gateway.presentation(Some(&mail.sender), &mail.language);
-    let reminder = invitation(gateway, &mail, &texts).await?.reminder(number, now).write(&brand, &texts)?;
-    // Not the invitation's return path: a reminder that bounces must not withdraw a mail that has arrived.
-    let from = ReturnPath::Ignored.address(&gateway.config);
-    match gateway.relay.send(Some(&from), &mail.recipient, reminder).await {
-        Ok(()) => store.record(&mail.exchange, TimelineEventKind::Reminded, &detail).await?,
-        Err(smtp::Error::Permanent(reason)) => {
-            tracing::warn!(mail = mail.id, reason, "Postfix refused a reminder")
-        }
-        Err(error) => return Err(error.into()),
+    let (_, texts) = gateway.presentation(Some(&mail.sender), &mail.language);
+    let reminder = invitation(gateway, &mail, &texts).await?.reminder(number, now);
+    if submit_reminder(gateway, &mail, reminder).await? {
+        store.record(&mail.exchange, TimelineEventKind::Reminded, &detail).await?;
     }
     Ok(TaskOutcome::Done)
 }

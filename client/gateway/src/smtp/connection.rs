@@ -1,18 +1,23 @@
-//! One connection to Postfix: SMTP (RFC 5321), with pipelining, SIZE, 8BITMIME and SMTPUTF8 where they are offered.
+//! One connection to the relay: SMTP (RFC 5321), with pipelining, SIZE, 8BITMIME, SMTPUTF8, DSN, STARTTLS and AUTH.
 
 use std::io::{self, Read as _, Seek as _};
-use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use smtp_proto::response::parser::ResponseReceiver;
-use smtp_proto::{EXT_8BIT_MIME, EXT_PIPELINING, EXT_SIZE, EXT_SMTP_UTF8, EhloResponse, Response};
+use smtp_proto::{
+    AUTH_LOGIN, AUTH_PLAIN, EXT_8BIT_MIME, EXT_DSN, EXT_PIPELINING, EXT_SIZE, EXT_SMTP_UTF8, EXT_START_TLS,
+    EhloResponse, Response,
+};
 use tokio::io::{
     AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, BufReader,
 };
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use super::Error;
+use super::server::Stream;
+use crate::dsn::Cause;
 use crate::files::SpooledBuffer;
 use crate::model::display_line;
 
@@ -34,6 +39,8 @@ pub(crate) struct OutgoingMail {
     pub(crate) to: String,
     /// Whether the addresses or the header contain non-ASCII characters (RFC 6531).
     pub(crate) is_utf8: bool,
+    /// Requests a report of success too, which will quote this id (RFC 3461).
+    pub(crate) envelope_id: Option<String>,
     pub(crate) mail: SpooledBuffer,
 }
 
@@ -58,43 +65,69 @@ pub(super) enum SmtpFailure {
 }
 
 /// A connection that has completed the greeting and EHLO.
-#[derive(Debug)]
-pub(super) struct Connection<S = TcpStream> {
+pub(super) struct Connection<S = Box<dyn Stream>> {
     stream: BufReader<S>,
     features: EhloResponse<String>,
     patience: Duration,
 }
 
-impl Connection {
-    pub(super) async fn open(address: SocketAddr, patience: Duration) -> Result<Self, Error> {
-        let name = |error| Error::Temporary(format!("Postfix at {address}: {error}"));
-        Self::connect(address, patience).await.map_err(name)
-    }
-
-    async fn connect(address: SocketAddr, patience: Duration) -> io::Result<Self> {
-        let stream = timeout(patience, TcpStream::connect(address)).await??;
-        stream.set_nodelay(true)?;
-        let own = match stream.local_addr()?.ip() {
-            IpAddr::V4(ip) => format!("[{ip}]"),
-            IpAddr::V6(ip) => format!("[IPv6:{ip}]"),
-        };
-        Self::greet(stream, &own, patience).await
-    }
-}
-
 impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
+    pub(super) fn new(stream: S, patience: Duration) -> Self {
+        Self { stream: BufReader::new(stream), features: EhloResponse::default(), patience }
+    }
+
     pub(super) async fn greet(stream: S, own: &str, patience: Duration) -> io::Result<Self> {
-        let (stream, features) = (BufReader::new(stream), EhloResponse::default());
-        let mut connection = Self { stream, features, patience };
-        let greeting = connection.answer().await?;
-        if greeting.code != 220 {
-            return Err(io::Error::other(shown(&greeting)));
-        }
-        connection.write(format!("EHLO {own}\r\n").as_bytes()).await?;
-        let answer = connection.read().await?;
-        connection.features =
+        let mut connection = Self::new(stream, patience);
+        connection.require(220).await?;
+        connection.hello(own).await
+    }
+
+    pub(super) async fn hello(mut self, own: &str) -> io::Result<Self> {
+        self.write(format!("EHLO {own}\r\n").as_bytes()).await?;
+        let answer = self.read().await?;
+        self.features =
             EhloResponse::parse(&mut answer.iter()).map_err(|error| io::Error::other(error.to_string()))?;
-        Ok(connection)
+        Ok(self)
+    }
+
+    /// Returns the stream for the TLS handshake. Plaintext that follows the reply is dropped (RFC 3207 §6).
+    pub(super) async fn start_tls(mut self) -> io::Result<S> {
+        if !self.features.has_capability(EXT_START_TLS) {
+            return Err(io::Error::new(io::ErrorKind::PermissionDenied, "it does not offer STARTTLS"));
+        }
+        self.write(b"STARTTLS\r\n").await?;
+        self.require(220).await?;
+        Ok(self.stream.into_inner())
+    }
+
+    pub(super) async fn log_in(&mut self, name: &str, password: &str) -> io::Result<()> {
+        let (encode, offered) = (|text: &str| BASE64_STANDARD.encode(text), self.features.auth_mechanisms);
+        let steps = if offered & AUTH_PLAIN != 0 {
+            vec![(format!("AUTH PLAIN {}", encode(&format!("\0{name}\0{password}"))), 235)]
+        } else if offered & AUTH_LOGIN != 0 {
+            vec![("AUTH LOGIN".to_owned(), 334), (encode(name), 334), (encode(password), 235)]
+        } else {
+            return Err(io::Error::new(
+                io::ErrorKind::PermissionDenied,
+                "it offers neither AUTH PLAIN nor AUTH LOGIN",
+            ));
+        };
+        for (line, code) in steps {
+            self.write(format!("{line}\r\n").as_bytes()).await?;
+            self.require(code).await?;
+        }
+        Ok(())
+    }
+
+    /// Reads a reply of the handshake.
+    async fn require(&mut self, code: u16) -> io::Result<()> {
+        match self.answer().await? {
+            answer if answer.code == code => Ok(()),
+            answer if answer.code / 100 == 5 => {
+                Err(io::Error::new(io::ErrorKind::PermissionDenied, shown(&answer)))
+            }
+            answer => Err(io::Error::other(shown(&answer))),
+        }
     }
 
     /// Submits a mail. After an error the connection must not be reused.
@@ -131,8 +164,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         if letter.is_utf8 && self.features.has_capability(EXT_SMTP_UTF8) {
             parameters.push_str(" SMTPUTF8");
         }
+        let mut notify = "";
+        if let Some(id) = letter.envelope_id.as_ref().filter(|_| self.features.has_capability(EXT_DSN)) {
+            parameters.push_str(&format!(" RET=HDRS ENVID={id}"));
+            notify = " NOTIFY=SUCCESS,FAILURE,DELAY";
+        }
         let from = format!("MAIL FROM:<{}>{parameters}\r\n", path(&letter.from));
-        Ok([from, format!("RCPT TO:<{}>\r\n", path(&letter.to)), "DATA\r\n".to_owned()])
+        Ok([from, format!("RCPT TO:<{}>{notify}\r\n", path(&letter.to)), "DATA\r\n".to_owned()])
     }
 
     /// Sends the mail's lines. The last one has its end.
@@ -186,7 +224,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 
     async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        timeout(self.patience, self.stream.write_all(bytes)).await?
+        timeout(self.patience, self.stream.write_all(bytes)).await??;
+        timeout(self.patience, self.stream.flush()).await?
     }
 }
 
@@ -224,7 +263,7 @@ fn is_about_mail(step: TransactionStage, answer: &Response<String>) -> bool {
         && match step {
             TransactionStage::Sender | TransactionStage::Data => is_about_size,
             TransactionStage::Recipient => is_about_size || is_about_recipient(),
-            TransactionStage::Content => true,
+            TransactionStage::Content => Cause::of(&shown(answer)) != Cause::Provider,
         }
 }
 

@@ -9,9 +9,10 @@
 mod connection;
 #[cfg(test)]
 mod fuzzing;
+pub(crate) mod mx;
 mod return_path;
+mod server;
 
-use std::net::SocketAddr;
 use std::sync::{Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
@@ -27,6 +28,7 @@ use crate::model::Mail;
 pub(crate) use connection::OutgoingMail;
 use connection::{Connection, SmtpFailure};
 pub use return_path::ReturnPath;
+use server::Server;
 
 /// The header field, with the gateway's domain, that marks a mail as sealed, so that it is not sealed again.
 pub(crate) const MARK: &str = "Fairpost-Gateway";
@@ -47,7 +49,7 @@ pub enum Error {
 
 /// An SMTP client for Postfix, with a connection pool.
 pub struct Relay {
-    address: SocketAddr,
+    server: Server,
     timeout: Duration,
     room: Semaphore,
     /// Connections for the next mails, and since when they have nothing to do.
@@ -56,18 +58,27 @@ pub struct Relay {
 
 impl Relay {
     /// The relay for the gateway's own mails. It connects on first use.
+    ///
+    /// # Errors
+    ///
+    /// Names the key that is wrong.
+    pub fn open(settings: &Settings) -> anyhow::Result<Self> {
+        Ok(Self::to(Server::of(settings)?, settings))
+    }
+
+    /// The relay at `settings.address`, without TLS.
     pub fn new(settings: &Settings) -> Self {
-        Self::to(settings.address, settings)
+        Self::to(Server::plain(settings.address), settings)
     }
 
     /// The relay for re-injecting incoming mail.
     pub fn for_inbound(settings: &Settings) -> Self {
-        Self::to(settings.inbound_address, settings)
+        Self::to(Server::plain(settings.inbound_address), settings)
     }
 
-    fn to(address: SocketAddr, settings: &Settings) -> Self {
+    fn to(server: Server, settings: &Settings) -> Self {
         Self {
-            address,
+            server,
             timeout: Duration::from_secs(settings.timeout_seconds),
             room: Semaphore::new(settings.connections.max(1)),
             idle: Mutex::default(),
@@ -87,7 +98,14 @@ impl Relay {
         mail: impl Into<SpooledBuffer>,
     ) -> Result<(), Error> {
         let from = from.unwrap_or_default().to_owned();
-        self.hand_over(OutgoingMail { from, to: to.to_string(), is_utf8: false, mail: mail.into() }).await
+        self.hand_over(OutgoingMail {
+            from,
+            to: to.to_string(),
+            envelope_id: None,
+            is_utf8: false,
+            mail: mail.into(),
+        })
+        .await
     }
 
     /// Like `send`, with an envelope exactly as another server wrote it.
@@ -110,7 +128,7 @@ impl Relay {
                 ended => return self.conclude(connection, ended),
             }
         }
-        let mut connection = Connection::open(self.address, self.timeout).await?;
+        let mut connection = self.server.connect(self.timeout).await?;
         let ended = connection.send(letter).await;
         self.conclude(connection, ended)
     }

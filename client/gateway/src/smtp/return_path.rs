@@ -6,11 +6,11 @@ use crate::config::Config;
 /// What a bounce to an address of the gateway's domain is about.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ReturnPath {
-    /// `bounce+ID@`: the invitation to the mail with this id.
+    /// `bounce+ID@`: an invitation, a reminder or a notification. The store knows which.
     Invitation(String),
     /// `code+ID@`: a mail with a one-time code.
     Code(String),
-    /// `bounce@`: a reminder, or an opened mail that its recipient had delivered to his mailbox. Bounces are dropped.
+    /// `bounce@`: an opened mail that its recipient had delivered to his mailbox. Bounces are dropped.
     Ignored,
 }
 

@@ -1,5 +1,6 @@
 //! Tests of the SMTP client against a scripted server.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use fairpost::spool::Spool;

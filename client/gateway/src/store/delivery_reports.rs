@@ -1,17 +1,48 @@
 //! Reports about mails, kept until their mails are removed.
 
+use fairpost::{Span, Timestamp};
 use sqlx::Row as _;
 use sqlx::any::AnyRow;
 
-use super::{Error, Result, Store, tasks};
-use crate::model::{DeliveryReport, Task};
+use super::{Error, Result, Store, millis, number, tasks, time};
+use crate::model::{
+    DeliveryReport, Event, EventTopic, Mail, Obstacle, Task, TimelineEntry, display_line, without_secrets,
+};
 
+/// An attempt to answer that began before the deadline has failed by this long after it.
+const LAST_ATTEMPT: Span = Span::from_seconds(60);
+const MAX_REASON_CHARS: usize = 300;
 /// The limit on reports of one kind per mail, so that someone who knows its bounce address can't flood its sender.
-const MAX_PER_KIND: i64 = 20;
+const MAX_PER_KIND: u64 = 20;
+
+const INSERT_REPORT: &str = "INSERT INTO reports (mail, id, kind, content, original, happened) \
+                             VALUES ($1, $2, $3, $4, $5, $6) ON CONFLICT DO NOTHING";
+const INSERT_ENTRY: &str = "INSERT INTO timeline (exchange, step, happened, detail) \
+                            SELECT exchange, $2, $3, $4 FROM mails WHERE id = $1 ON CONFLICT DO NOTHING";
+const INSERT_EVENT: &str = "INSERT INTO api_events (mail, stage, sender, domain, created) \
+                            SELECT id, $2, lower(sender), domain, $3 FROM mails WHERE id = $1";
+
+/// A report to be stored.
+pub(crate) struct NewReport<'r> {
+    pub(crate) report: DeliveryReport,
+    /// What distinguishes it from other reports of its kind.
+    pub(crate) occasion: &'r [u8],
+    /// The mail that carried it, if the sender is to get that.
+    pub(crate) original: Option<&'r [u8]>,
+    pub(crate) at: Timestamp,
+    /// A task that follows from it, with its due time.
+    pub(crate) remedy: Option<(Task, Timestamp)>,
+}
+
+impl<'r> NewReport<'r> {
+    pub(crate) fn new(report: DeliveryReport, occasion: &'r [u8]) -> Self {
+        Self { report, occasion, original: None, at: fairpost::now(), remedy: None }
+    }
+}
 
 impl Store {
-    /// Stores a report, with the mail that carried it if the sender is to get that, and queues a notification. Returns
-    /// `false`, and changes nothing, for a duplicate or a report over the limit.
+    /// Stores a report, with the mail that carried it if the sender is to get that. Returns `false`, and changes
+    /// nothing, for a duplicate or a report over the limit.
     ///
     /// # Errors
     ///
@@ -22,29 +53,87 @@ impl Store {
         report: &DeliveryReport,
         original: Option<&[u8]>,
     ) -> Result<bool> {
-        let id = report.id(original);
-        let content = serde_json::to_vec(report).map_err(|error| Error::Encode(error.into()))?;
-        let insert = "INSERT INTO reports (mail, id, kind, content, original) SELECT $1, $2, $3, $4, $5 \
-                      WHERE (SELECT COUNT(*) FROM reports WHERE mail = $1 AND kind = $3) < $6 ON CONFLICT DO NOTHING";
-        let insert = sqlx::query(insert).bind(mail.to_owned()).bind(id.clone()).bind(report.kind());
+        self.file_report(
+            mail,
+            NewReport { original, ..NewReport::new(report.clone(), original.unwrap_or_default()) },
+        )
+        .await
+    }
+
+    /// Reports that an attempt to answer a customer's open mail has failed. The same failure counts once an hour.
+    pub(crate) async fn add_obstacle(&self, exchange: &str, obstacle: Obstacle, reason: &str) -> Result<()> {
+        let now = fairpost::now();
+        let is_open = |mail: &Mail| !mail.stage.is_end() && now < mail.expires.plus(LAST_ATTEMPT);
+        if let Some(mail) = self.mail_by_exchange(exchange).await?.filter(is_open) {
+            let reason = display_line(&without_secrets(reason), MAX_REASON_CHARS);
+            let occasion = format!("{} {reason}", now.distance(mail.created).millis() / 3_600_000);
+            let report = NewReport::new(DeliveryReport::Blocked(obstacle, reason), occasion.as_bytes());
+            self.file_report(&mail.id, report).await?;
+        }
+        Ok(())
+    }
+
+    /// Like `add_report`. One transaction adds the report to the timeline and the API's events, and queues the
+    /// webhooks, the notification and the remedy.
+    pub(crate) async fn file_report(&self, mail: &str, new: NewReport<'_>) -> Result<bool> {
+        let NewReport { report, occasion, original, at, remedy } = new;
+        let (mail, id, (step, detail)) =
+            (mail.to_owned(), report.id(Some(occasion)), report.timeline_entry());
+        let content =
+            self.encrypt(&serde_json::to_vec(&report).map_err(|error| Error::Encode(error.into()))?)?;
         let original = original.map(|original| self.encrypt(original)).transpose()?;
-        let insert = insert.bind(self.encrypt(&content)?).bind(original).bind(MAX_PER_KIND);
-        let flag = "UPDATE mails SET attention = 1 WHERE id = $1 AND stage NOT IN ('accepted', 'withdrawn')";
-        let flag = sqlx::query(flag).bind(mail.to_owned());
-        let tell = [Task::Report { mail: mail.to_owned(), report: id }];
-        let change = self.database.change(|connection| {
+        let change = self.database.change(move |connection| {
             Box::pin(async move {
-                let is_new = insert.execute(&mut *connection).await?.rows_affected() > 0;
-                if is_new {
-                    flag.execute(&mut *connection).await?;
-                    tasks::insert(connection, &tell, fairpost::now()).await?;
+                let (query, now) = (|text: &'static str| sqlx::query(text).bind(mail.clone()), fairpost::now());
+                let count = query("SELECT COUNT(*) AS number FROM reports WHERE mail = $1 AND kind = $2");
+                let earlier = number(&count.bind(report.kind()).fetch_all(&mut *connection).await?)?;
+                let insert = query(INSERT_REPORT).bind(id.clone()).bind(report.kind()).bind(content).bind(original);
+                if earlier >= MAX_PER_KIND || insert.bind(millis(at)).execute(&mut *connection).await?.rows_affected() == 0 {
+                    return Ok(false);
                 }
-                Ok(is_new)
+                query(INSERT_ENTRY).bind(step.name()).bind(millis(at)).bind(detail).execute(&mut *connection).await?;
+                let topic = EventTopic::Report(id.clone()).name();
+                query(INSERT_EVENT).bind(topic).bind(millis(now)).execute(&mut *connection).await?;
+                if step.is_problem() {
+                    let flag = "UPDATE mails SET attention = 1 WHERE id = $1 AND stage NOT IN ('accepted', 'withdrawn')";
+query(flag).execute(&mut *connection).await?;
+                }
+                let mut next = vec![Task::CallReport { mail: mail.clone(), report: id.clone() }];
+                next.extend((earlier == 0 || !report.recurs()).then_some(Task::Report { mail, report: id }));
+                tasks::insert(connection, &next, now).await?;
+                if let Some((task, due)) = remedy {
+                    tasks::insert(connection, &[task], due).await?;
+                }
+                Ok(true)
             })
         });
         let is_new = change.await?;
         self.announce_task();
         Ok(is_new)
+    }
+
+    /// The event as the API and the webhooks show it; `None` if its report has been removed. `noted` is when the event
+    /// was recorded.
+    pub(crate) async fn event(
+        &self,
+        mail: &Mail,
+        topic: &EventTopic,
+        noted: Timestamp,
+    ) -> Result<Option<Event>> {
+        let id = match topic {
+            EventTopic::Stage(stage) => return Ok(Some(Event::new(mail, *stage, noted))),
+            EventTopic::Report(id) => id,
+        };
+        let query = sqlx::query("SELECT content, happened FROM reports WHERE mail = $1 AND id = $2");
+        let Some(row) = self.database.fetch_optional(query.bind(&mail.id).bind(id)).await? else {
+            return Ok(None);
+        };
+        let (step, detail) = self.read_report(&row)?.timeline_entry();
+        Ok(Some(Event::of_report(
+            mail,
+            topic,
+            &TimelineEntry { at: time(row.try_get("happened")?), step, detail },
+        )))
     }
 
     /// A report, and the mail that carried it if that was kept.

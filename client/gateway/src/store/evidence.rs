@@ -54,7 +54,11 @@ impl Store {
     }
 
     /// An exchange's timeline, the oldest entry first.
-    pub(crate) async fn timeline(&self, exchange: &str) -> Result<Vec<TimelineEntry>> {
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read.
+    pub async fn timeline(&self, exchange: &str) -> Result<Vec<TimelineEntry>> {
         let query =
             sqlx::query("SELECT * FROM timeline WHERE exchange = $1 ORDER BY happened").bind(exchange);
         let mut entries = Vec::new();

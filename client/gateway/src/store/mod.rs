@@ -6,6 +6,7 @@
 //! | `deliveries` | the same as its recipient sees it: a link, and what is needed to open the mail |
 //! | `reports` | news about a mail for its sender, such as a delay |
 //! | `postings`, `timeline` | a mail's proof of posting; something that happened on its way |
+//! | `return_paths` | a mail that the gateway sent, and whose reports it follows |
 //! | `tasks` | a queued task, when it is due, and whether a gateway has leased it |
 //! | `customers`, `retired_identities` | a customer's identity, and those that it has replaced |
 //! | `pickup_codes`, `pickup_sessions` | the code for a link, and the browsers that have typed it |
@@ -27,7 +28,7 @@ mod api_keys;
 mod confirmations;
 pub mod customers;
 mod database;
-mod delivery_reports;
+pub(crate) mod delivery_reports;
 mod encryption;
 mod evidence;
 mod group_commit;
@@ -41,6 +42,7 @@ pub(crate) mod one_time_codes;
 pub mod paginated_queries;
 pub mod personal_data_erasure;
 mod retention;
+pub(crate) mod return_paths;
 pub mod schema;
 mod sessions;
 pub(crate) mod snapshot;

@@ -5,7 +5,7 @@ use sqlx::Row as _;
 
 use super::mails::reference_hash;
 use super::{Result, Store, millis, time, unreadable};
-use crate::model::{AddressOrDomain, Mail, Stage};
+use crate::model::{AddressOrDomain, EventTopic, Mail, Stage};
 
 /// A pagination cursor: the time in milliseconds and the id of the last item of the previous page.
 pub(crate) type Cursor = (i64, String);
@@ -25,16 +25,16 @@ pub struct MailFilter {
     pub created_before: Option<Timestamp>,
 }
 
-/// The event of a mail reaching a stage.
+/// An event as it is stored.
 pub(crate) struct EventRecord {
     pub(crate) mail: String,
-    pub(crate) stage: Stage,
+    pub(crate) topic: EventTopic,
     pub(crate) created: Timestamp,
 }
 
 impl EventRecord {
     pub(crate) fn cursor(&self) -> Cursor {
-        (millis(self.created), format!("{}_{}", self.mail, self.stage.name()))
+        (millis(self.created), format!("{}_{}", self.mail, self.topic.name()))
     }
 }
 
@@ -69,17 +69,18 @@ impl Store {
         .await
     }
 
+    /// `topic` is the name of an [`EventTopic`], or `report` for all reports.
     pub(crate) async fn events_of(
         &self,
         owner: &AddressOrDomain,
-        stage: Option<Stage>,
+        topic: Option<&str>,
         mail: Option<String>,
         after: Option<Cursor>,
         limit: u32,
     ) -> Result<Vec<EventRecord>> {
         let conditions = [
             (owner_column(owner, "sender"), Some(owner.to_string().to_ascii_lowercase())),
-            ("stage", stage.map(|stage| stage.name().to_owned())),
+            (if topic == Some("report") { "substr(stage, 1, 6)" } else { "stage" }, topic.map(str::to_owned)),
             ("mail", mail),
         ];
         let ((created, id), (clause, values)) =
@@ -93,8 +94,8 @@ impl Store {
         let rows =
             self.database.fetch_all(values.into_iter().fold(query, |query, value| query.bind(value))).await?;
         let read = |row: &sqlx::any::AnyRow| {
-            let stage = Stage::from_name(row.try_get("stage")?).ok_or_else(|| unreadable("stage"))?;
-            Ok(EventRecord { mail: row.try_get("mail")?, stage, created: time(row.try_get("created")?) })
+            let topic = EventTopic::from_name(row.try_get("stage")?).ok_or_else(|| unreadable("stage"))?;
+            Ok(EventRecord { mail: row.try_get("mail")?, topic, created: time(row.try_get("created")?) })
         };
         rows.iter().map(read).collect()
     }

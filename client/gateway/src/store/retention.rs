@@ -4,7 +4,7 @@
 use fairpost::{Span, Timestamp};
 
 use super::{Store, millis};
-use crate::model::{Event, Mail, MailForPickup, Stage};
+use crate::model::{EventTopic, Mail, MailForPickup, Stage, TimelineEventKind};
 
 /// How many mails are removed per batch, so that others can write in between.
 pub(super) const BATCH: i64 = 100;
@@ -50,6 +50,34 @@ impl Store {
                 self.remove_delivery(delivery).await?;
             }
             removed += deliveries.len();
+        }
+    }
+
+    /// Deletes the openings of the mails that were submitted before this time, unless `is_kept`. An opening also stays
+    /// while a notification is pending, and if one has bounced.
+    pub(crate) async fn remove_old_openings(
+        &self,
+        before: Timestamp,
+        is_kept: impl Fn(&Mail) -> bool,
+    ) -> anyhow::Result<()> {
+        let query = "SELECT * FROM mails WHERE opening_expires = 1 AND archived = 0 AND created < $1 \
+                     AND stage <> 'sealed' AND NOT EXISTS (SELECT 1 FROM tasks WHERE name IN \
+                     ('notify:' || mails.id || ':sent', 'notify:' || mails.id || ':' || mails.stage)) LIMIT $2";
+        loop {
+            let mails = self.fetch_mails(sqlx::query(query).bind(millis(before)).bind(BATCH)).await?;
+            if mails.is_empty() {
+                return Ok(());
+            }
+            for mail in &mails {
+                let timeline = self.timeline(&mail.exchange).await?;
+                if !is_kept(mail)
+                    && timeline.iter().all(|entry| entry.step != TimelineEventKind::NotificationBounced)
+                {
+                    self.files.remove(&mail.opening_file()).await?;
+                }
+            }
+            let done = "UPDATE mails SET opening_expires = 0 WHERE id = $1";
+            self.delete(mails.into_iter().map(|mail| (done, mail.id)).collect()).await?;
         }
     }
 
@@ -122,11 +150,16 @@ const DELETE_TIMELINE: &str = "DELETE FROM timeline WHERE exchange = $1";
 fn content_deletions(mail: &Mail) -> Vec<(&'static str, String)> {
     let mut deletions = delivery_deletions(&mail.exchange);
     deletions.push(("DELETE FROM reports WHERE mail = $1", mail.id.clone()));
-    deletions.push(("DELETE FROM api_events WHERE mail = $1", mail.id.clone()));
+    deletions.push(("DELETE FROM return_paths WHERE mail = $1", mail.id.clone()));
     // The queue drops tasks whose mail is gone, but nothing would drop their webhook calls.
     for stage in [Stage::Sent, mail.stage] {
-        deletions.push(("DELETE FROM api_calls WHERE event = $1", Event::id(&mail.id, stage)));
+        deletions
+            .push(("DELETE FROM api_calls WHERE event = $1", EventTopic::Stage(stage).event_id(&mail.id)));
     }
+    let calls = "DELETE FROM api_calls WHERE event IN (SELECT 'evt_' || mail || '_' || stage FROM api_events \
+                 WHERE mail = $1)";
+    deletions.push((calls, mail.id.clone()));
+    deletions.push(("DELETE FROM api_events WHERE mail = $1", mail.id.clone()));
     deletions
 }
 

@@ -28,7 +28,7 @@ use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
 use tokio::time::timeout;
 
 use crate::encryption_at_rest::StorageCipher;
-use crate::model::{Event, Mail, Stage, TaskOutcome};
+use crate::model::{EventTopic, Mail, TaskOutcome};
 use crate::store::Store;
 use crate::store::webhooks::{Endpoint, PendingDelivery, WebhookStore};
 use crate::{config, metrics};
@@ -52,6 +52,7 @@ const ABREAST: usize = 32;
 #[derive(Clone)]
 pub struct Webhooks {
     pub(crate) endpoints: WebhookStore,
+    store: Store,
     caller: WebhookClient,
     vault: StorageCipher,
     under_way: Arc<Mutex<HashMap<String, usize>>>,
@@ -67,7 +68,7 @@ impl Webhooks {
         let internal = settings.map_or(&[][..], |settings| &settings.internal_webhooks);
         let (endpoints, caller, vault) =
             (WebhookStore::new(store), WebhookClient::new(internal)?, vault.clone());
-        Ok(Self { endpoints, caller, vault, under_way: Arc::default() })
+        Ok(Self { endpoints, store: store.clone(), caller, vault, under_way: Arc::default() })
     }
 
     /// Checks that this URL may be called. The error is a sentence for the user who supplied it.
@@ -75,17 +76,22 @@ impl Webhooks {
         self.caller.client(url).map(drop)
     }
 
-    /// Delivers the event for this stage to all endpoints for which an attempt is due.
+    /// Delivers an event to all endpoints for which an attempt is due.
     pub(crate) async fn tell(
         &self,
         mail: &Mail,
-        stage: Stage,
+        topic: impl Into<EventTopic>,
         now: Timestamp,
     ) -> anyhow::Result<TaskOutcome> {
-        let id = Event::id(&mail.id, stage);
-        let calls = self.endpoints.calls(&id, &Event::kind(stage), &mail.sender, now).await?;
+        let topic = topic.into();
+        let id = topic.event_id(&mail.id);
+        let calls = self.endpoints.calls(&id, &topic.kind(), &mail.sender, now).await?;
         let Some(created) = calls.iter().map(|call| call.created).min() else { return Ok(TaskOutcome::Done) };
-        let body: Arc<str> = serde_json::to_string(&Event::new(mail, stage, created))?.into();
+        let Some(event) = self.store.event(mail, &topic, created).await? else {
+            self.endpoints.forget(&id).await?;
+            return Ok(TaskOutcome::Done);
+        };
+        let body: Arc<str> = serde_json::to_string(&event)?.into();
         let mut tries = Vec::new();
         for call in calls.into_iter().filter(|call| call.due.is_some_and(|due| due <= now)) {
             let Some(place) = Place::take(&self.under_way, &call.webhook) else {

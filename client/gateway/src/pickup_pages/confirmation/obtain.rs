@@ -9,7 +9,8 @@ use fairpost_proto::cose::unverified_payload;
 use maud::html;
 use tokio::task::spawn_blocking;
 
-use crate::model::DeliveryReport;
+use crate::confirmers::Refusal;
+use crate::model::Obstacle;
 use crate::pickup_pages::accept_or_decline::DecisionForm;
 use crate::pickup_pages::cluster_and_smtp_calls::RecipientRequest;
 use crate::pickup_pages::request_context::MailPageContext;
@@ -34,7 +35,9 @@ pub(in crate::pickup_pages) async fn check(
     };
     let mut is_declining = request == RecipientRequest::Decline;
     let fetched = fetch(visit, name, typed.resend == "yes").await;
-    metrics::factor_service_called("confirmer", fetched.is_ok());
+    let refusal = fetched.as_ref().err().and_then(|error| Some(error.downcast_ref::<Refusal>()?.0));
+    let is_limited = refusal == Some(StatusCode::TOO_MANY_REQUESTS);
+    metrics::factor_service_called("confirmer", fetched.is_ok() || is_limited);
     let (status, id) = match fetched {
         Ok(Some(bytes)) => {
             let has_declined = unverified_payload::<Confirmation>(&bytes)?.choice == Verdict::Refused;
@@ -48,9 +51,15 @@ pub(in crate::pickup_pages) async fn check(
             )
         }
         Ok(None) => (StatusCode::OK, "confirm-waiting"),
+        Err(_) if is_limited && typed.resend == "yes" => (StatusCode::TOO_MANY_REQUESTS, "confirm-too-many"),
         Err(error) => {
             tracing::warn!(mail = mail.id, confirmer = name, "cannot get a confirmation: {error:#}");
-            visit.pickup.gateway.store.add_report(&mail.id, &DeliveryReport::ConfirmerFailed, None).await?;
+            let label = visit.pickup.gateway.config.confirmer_label(name);
+            let reason = match refusal {
+                Some(status) => format!("{label} answered {status}"),
+                None => format!("{label} did not answer, or its confirmation was invalid"),
+            };
+            visit.pickup.gateway.store.add_obstacle(&mail.exchange, Obstacle::Confirmer, &reason).await?;
             (StatusCode::SERVICE_UNAVAILABLE, "confirm-unavailable")
         }
     };

@@ -3,18 +3,22 @@
 //! # Guarantees
 //!
 //! - A notification is retried until Postfix accepts it, whatever Postfix answers.
-//! - It has the null sender and is marked as automatic, so that no machine answers it. A retry has the same Message-ID.
-//! - The opening goes with the first one, and is then deleted, unless the sender's domain has opted in.
+//! - It is marked as automatic, so that no machine answers it. A retry has the same Message-ID.
+//! - One with evidence has a return path of its own. Its bounce is reported by one without, so there is no loop.
+//! - The opening goes with the first one if it fits, and is kept for `evidence.opening_days` in any case.
 //! - An outsider's mail is forwarded only as an attachment, and through Postfix's non-signing port if there is one.
 
 mod notification;
+mod reports;
 
 use fairpost::{Span, content_proof};
 
+use crate::config::MAX_ATTACHED_BYTES;
 use crate::files::SpooledBuffer;
-use crate::model::{DeliveryReport, Mail, SecondFactor, Stage, Task, TaskOutcome, TimelineEventKind};
+use crate::model::{Mail, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::{Gateway, evidence, smtp};
 use notification::Notification;
+pub(super) use reports::report;
 
 /// What a notification has besides its certificate, at most: text, HTML and logo.
 const ROOM_FOR_TEXT: u64 = 160_000;
@@ -50,13 +54,10 @@ pub(super) async fn stage(gateway: &Gateway, mail: Mail, stage: Stage) -> anyhow
             sent => sent?,
         }
     }
-    if is_first && !gateway.config.keeps_content(&mail.sender) {
-        gateway.store.files().remove(&mail.opening_file()).await?;
-    }
     Ok(TaskOutcome::Done)
 }
 
-/// A refusal of the address (RFC 3463 §3.2) would meet a smaller mail too, and must not cost the opening.
+/// A refusal of the address (RFC 3463 §3.2) would meet a smaller mail too.
 fn is_about_content(reason: &str) -> bool {
     !reason.contains(" 5.1.")
 }
@@ -68,12 +69,7 @@ async fn sent<'n>(gateway: &'n Gateway, mail: &'n Mail, is_small: bool) -> anyho
     if !mail.stage.is_end() {
         notification.say("notify-sent-until");
     }
-    if let Some(SecondFactor::Passphrase { passphrase, is_generated: true }) = &mail.options.factor {
-        notification.show_code("notify-passphrase", passphrase);
-    }
-    if mail.options.is_name_dropped {
-        notification.say("notify-name-dropped");
-    }
+    notification.show_passphrase_and_warnings();
     // In this order: the task ends after it has stored the proof.
     let store = &gateway.store;
     let is_expected = store.has_task(&Task::Post { mail: mail.id.clone() }).await?
@@ -102,7 +98,8 @@ async fn sent<'n>(gateway: &'n Gateway, mail: &'n Mail, is_small: bool) -> anyho
     }
     if has_opening {
         notification.say("notify-opening-inside");
-        notification.note_only_copy();
+        notification.has_content = true;
+        notification.state_retention();
     } else {
         attach_opening(gateway, mail, &mut notification, is_small).await?;
     }
@@ -132,29 +129,15 @@ async fn end<'n>(
     is_first: bool,
     is_small: bool,
 ) -> anyhow::Result<Notification<'n>> {
-    let (outcome, text, proves) = match stage {
-        Stage::Accepted => ("outcome-accepted", "notify-accepted", "notify-certificate-accepted"),
-        Stage::Refused => ("outcome-refused", "notify-refused", "notify-certificate"),
-        Stage::Expired => ("outcome-expired", "notify-expired", "notify-certificate-expired"),
-        Stage::Undeliverable => {
-            ("outcome-undeliverable", "notify-undeliverable", "notify-certificate-expired")
-        }
-        Stage::Withdrawn | Stage::Sealed | Stage::Sent => {
-            ("outcome-withdrawn", "notify-withdrawn", "notify-certificate")
-        }
-    };
+    let (outcome, text, proves) = end_texts(stage);
     let mut notification = Notification::new(gateway, mail, stage.name(), outcome);
     notification.say(text);
     if stage == Stage::Undeliverable {
         notification.quote(&mail.detail);
-        notification.say("notify-check-address");
+        notification.say(reports::advice(&mail.detail));
     }
-    if stage == Stage::Expired {
-        // An expired mail is not the recipient's choice if he may never have seen it.
-        let late = (!mail.detail.is_empty()).then(|| DeliveryReport::FailedLate(mail.detail.clone()));
-        for report in gateway.store.reports(&mail.id).await?.into_iter().chain(late) {
-            explain_expiry(&mut notification, &report);
-        }
+    if matches!(stage, Stage::Expired | Stage::Withdrawn) {
+        reports::explain_silence(gateway, mail, &mut notification).await?;
     }
     // Base64 makes four bytes of three, and its lines end with two more. Two copies of a mail are one too many.
     let max_bytes = gateway.config.receipts.max_bytes as u64;
@@ -179,7 +162,7 @@ async fn end<'n>(
     Ok(notification)
 }
 
-/// `receipts.max_bytes` does not apply: the opening can't be sent later, and is no larger than the invitation was.
+/// `receipts.max_bytes` does not apply: the opening is no larger than the invitation was.
 async fn attach_opening(
     gateway: &Gateway,
     mail: &Mail,
@@ -187,57 +170,33 @@ async fn attach_opening(
     is_small: bool,
 ) -> anyhow::Result<()> {
     match gateway.store.files().read(&mail.opening_file()).await? {
-        Some(_) if is_small => notification.say("notify-opening-refused"),
+        Some(file) if is_small || file.size()? > MAX_ATTACHED_BYTES => {
+            let is_kept = gateway.config.opening_kept_until(mail).is_none_or(|until| fairpost::now() < until);
+            notification.say(if is_kept { "notify-opening-fetch" } else { "notify-opening-refused" });
+            notification.state_retention();
+        }
         Some(file) => {
             notification.say("notify-opening-file");
             notification.attach(content_proof::FILE_NAME, content_proof::MEDIA_TYPE, file);
-            notification.note_only_copy();
+            notification.has_content = true;
+            notification.state_retention();
         }
         None => {}
     }
     Ok(())
 }
 
-fn explain_expiry(notification: &mut Notification<'_>, report: &DeliveryReport) {
-    let (text, reason) = match report {
-        DeliveryReport::FailedLate(reason) => ("report-never-arrived", reason),
-        DeliveryReport::Delayed(reason) | DeliveryReport::BranchFailed { reason, .. } => {
-            ("report-may-not-have-arrived", reason)
+/// The ids of a final stage's texts: in the subject, in the body, and about the certificate.
+const fn end_texts(stage: Stage) -> (&'static str, &'static str, &'static str) {
+    match stage {
+        Stage::Accepted => ("outcome-accepted", "notify-accepted", "notify-certificate-accepted"),
+        Stage::Refused => ("outcome-refused", "notify-refused", "notify-certificate"),
+        Stage::Expired => ("outcome-expired", "notify-expired", "notify-certificate-expired"),
+        Stage::Undeliverable => {
+            ("outcome-undeliverable", "notify-undeliverable", "notify-certificate-expired")
         }
-        DeliveryReport::CertificateRejected => return notification.say("report-could-not-answer"),
-        DeliveryReport::ConfirmerFailed => return notification.say("report-confirmer-failed"),
-        DeliveryReport::AutoReply | DeliveryReport::Unknown => return,
-    };
-    notification.say(text);
-    notification.quote(reason);
-}
-
-/// Forwards the report with this id to the sender.
-pub(super) async fn report(gateway: &Gateway, mail: Mail, id: &str) -> anyhow::Result<TaskOutcome> {
-    let Some((report, original)) =
-        gateway.store.report(&mail.id, id).await?.filter(|_| !mail.options.is_silent)
-    else {
-        return Ok(TaskOutcome::Done);
-    };
-    let (outcome, text, address, reason) = match &report {
-        DeliveryReport::Delayed(reason) => ("outcome-delayed", "report-delayed", "", Some(reason)),
-        DeliveryReport::FailedLate(reason) => ("outcome-problem", "report-failed-late", "", Some(reason)),
-        DeliveryReport::BranchFailed { address, reason } => {
-            ("outcome-problem", "report-branch-failed", address.as_str(), Some(reason))
+        Stage::Withdrawn | Stage::Sealed | Stage::Sent => {
+            ("outcome-withdrawn", "notify-withdrawn", "notify-certificate")
         }
-        DeliveryReport::AutoReply => ("outcome-reply", "report-auto-reply", "", None),
-        DeliveryReport::ConfirmerFailed => ("outcome-problem", "report-confirmer-failed", "", None),
-        DeliveryReport::Unknown => ("outcome-problem", "report-unknown", "", None),
-        DeliveryReport::CertificateRejected => ("outcome-problem", "report-certificate-rejected", "", None),
-    };
-    let mut notification = Notification::new(gateway, &mail, id, outcome);
-    notification.say_with(text, "address", address);
-    reason.into_iter().for_each(|reason| notification.quote(reason));
-    if !mail.stage.is_end() && report != DeliveryReport::CertificateRejected {
-        notification.say("report-still-open");
     }
-    let is_unsigned = original.is_some() && gateway.config.has_unsigned_relay();
-    original.into_iter().for_each(|original| notification.attach_mail(original));
-    notification.send(if is_unsigned { &gateway.inbound_relay } else { &gateway.relay }).await??;
-    Ok(TaskOutcome::Done)
 }

@@ -10,8 +10,8 @@ use crate::brand::Brand;
 use crate::files::SpooledBuffer;
 use crate::i18n::LocalizedTexts;
 use crate::message::{Attachment, Message, TextBlock};
-use crate::model::{Mail, display_line};
-use crate::smtp::{self, Relay};
+use crate::model::{Mail, Purpose, SecondFactor, display_line, random_id};
+use crate::smtp::{self, Relay, ReturnPath};
 
 /// The most characters that are quoted of a mail server's words.
 const MAX_QUOTE_CHARS: usize = 400;
@@ -70,15 +70,24 @@ impl<'n> Notification<'n> {
         self.say_with("notify-reason", "reason", reason);
     }
 
-    pub(super) fn show_code(&mut self, id: &str, code: &str) {
-        self.message.blocks.push(TextBlock::Code { label: self.text(id, None), code: code.to_owned() });
+    pub(super) fn show_passphrase_and_warnings(&mut self) {
+        let options = &self.mail.options;
+        if let Some(SecondFactor::Passphrase { passphrase, is_generated: true }) = &options.factor {
+            let label = self.text("notify-passphrase", None);
+            self.message.blocks.push(TextBlock::Code { label, code: passphrase.clone() });
+        }
+        if options.is_name_dropped {
+            self.say("notify-name-dropped");
+        }
+        options.warnings.iter().for_each(|warning| self.say(warning.text_id()));
     }
 
-    /// Notes that the opening is attached, and says so if the gateway is about to delete its own.
-    pub(super) fn note_only_copy(&mut self) {
-        self.has_content = true;
-        if !self.gateway.config.keeps_content(&self.mail.sender) {
-            self.say("notify-opening-only-copy");
+    /// Says how long the gateway keeps the opening.
+    pub(super) fn state_retention(&mut self) {
+        match self.gateway.config.opening_kept_until(self.mail) {
+            Some(until) if until <= self.message.date => self.say("notify-opening-only-copy"),
+            Some(until) => self.say_with("notify-opening-kept", "date", &self.texts.date(until)),
+            None => {}
         }
     }
 
@@ -103,9 +112,23 @@ impl<'n> Notification<'n> {
             let (label, introduction) = (texts.get("notify-verify-button"), texts.get("notify-verify"));
             message.blocks.push(TextBlock::Link { label, introduction, url });
         }
+        if let Some(url) = gateway.config.portal_mail_url(mail) {
+            let (label, introduction) = (texts.get("notify-portal-button"), texts.get("notify-portal"));
+            message.blocks.push(TextBlock::Link { label, introduction, url });
+        }
+        let has_evidence =
+            message.attachments.iter().any(|attachment| matches!(attachment, Attachment::File { .. }));
+        let from = if has_evidence {
+            let id = random_id();
+            gateway.store.add_return_path(&id, &mail.exchange, Purpose::Notification).await?;
+            Some(ReturnPath::Invitation(id).address(&gateway.config))
+        } else {
+            // Mail services refuse the null sender.
+            gateway.config.relay.host.as_ref().map(|_| ReturnPath::Ignored.address(&gateway.config))
+        };
         message.blocks.push(TextBlock::Note(texts.get("notify-footer")));
         let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
-        Ok(relay.send(None, &mail.sender, written).await)
+        Ok(relay.send(from.as_deref(), &mail.sender, written).await)
     }
 
     fn text(&self, id: &str, more: Option<(&str, &str)>) -> String {

@@ -239,6 +239,8 @@ impl Walk<'_> {
         } else if media_type == "application/pgp-encrypted"
             || part.has_extension(".pgp")
             || part.has_extension(".gpg")
+            || media_type.contains("rpmsg")
+            || part.has_extension(".rpmsg")
         {
             self.omit(OmittedContent::Encrypted);
         }

@@ -1,0 +1,64 @@
+//! Reads the report in which the provider's own Postfix says that the next server has accepted a mail.
+//!
+//! Reports are unsigned, and both parties know the return path. So a report counts only if
+//!
+//! - it quotes the secret ENVID, which the sender never sees, and
+//! - Postfix did not receive it from anybody. A server that announces DSN may be told the ENVID, but its mail gets a
+//!   `Received` field with a `from` clause, as does that of a local user.
+//!
+//! The report quotes the other server, so it is parsed strictly: no reply can pass for a field or a part.
+
+use mail_parser::{MessageParser, MimeHeaders as _};
+
+use super::one_line;
+
+#[derive(Debug, PartialEq, Eq)]
+pub(crate) struct Acceptance {
+    pub(crate) host: String,
+    pub(crate) reply: String,
+    /// Whether Postfix itself has delivered the mail to the mailbox.
+    pub(crate) is_delivered: bool,
+    /// When Postfix wrote the report, in Unix seconds.
+    pub(crate) time: Option<u64>,
+}
+
+pub(crate) fn acceptance(mail: &[u8], envelope_id: &str) -> Option<Acceptance> {
+    let header = MessageParser::new().parse_headers(mail)?;
+    let is_received = header.headers().iter().any(|field| {
+        let value = mail.get(field.offset_start() as usize..field.offset_end() as usize).unwrap_or_default();
+        field.name().eq_ignore_ascii_case("received")
+            && value.split(u8::is_ascii_whitespace).any(|word| word.eq_ignore_ascii_case(b"from"))
+    });
+    if is_received {
+        return None;
+    }
+    let delimiter = format!("\n--{}", header.content_type()?.attribute("boundary")?);
+    let text = String::from_utf8_lossy(mail).replace('\r', "");
+    // The header, the text for people, and then the status fields (RFC 6522 §3).
+    let fields = text.split(&delimiter).nth(2)?.replace("\n ", " ").replace("\n\t", " ");
+    let field = |wanted: &str| {
+        let (_, value) = fields
+            .lines()
+            .filter_map(|line| line.split_once(':'))
+            .find(|(name, _)| name.eq_ignore_ascii_case(wanted))?;
+        Some(value.split_once(';').map_or(value, |(_, value)| value).trim())
+    };
+    let (action, status) = (field("Action")?, field("Status")?);
+    if field("Original-Envelope-Id")? != envelope_id || !status.starts_with("2.") {
+        return None;
+    }
+    let host = match action {
+        "relayed" => field("Remote-MTA")?,
+        "delivered" => field("Reporting-MTA")?,
+        _ => return None,
+    };
+    Some(Acceptance {
+        host: one_line(host.trim_end_matches('.')),
+        reply: one_line(field("Diagnostic-Code").unwrap_or(status)),
+        is_delivered: action == "delivered",
+        time: header
+            .date()
+            .filter(|date| date.is_valid())
+            .and_then(|date| date.to_timestamp().try_into().ok()),
+    })
+}

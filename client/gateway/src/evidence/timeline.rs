@@ -1,0 +1,35 @@
+//! A mail's timeline as its certificate shows it.
+
+use fairpost::delivery_certificate::{Event, EventKind};
+
+use crate::model::{TimelineEntry, TimelineEventKind};
+
+/// `None` for an entry that does not concern the delivery.
+pub(super) fn event(entry: &TimelineEntry) -> Option<Event> {
+    let kind = match entry.step {
+        TimelineEventKind::Invited => EventKind::InvitationSent,
+        TimelineEventKind::Bounced => EventKind::InvitationBounced,
+        TimelineEventKind::Delayed => EventKind::InvitationDelayed,
+        TimelineEventKind::Reminded => EventKind::ReminderSent,
+        TimelineEventKind::CodeSent => EventKind::CodeSent,
+        TimelineEventKind::SmsSent => EventKind::SmsCodeSent,
+        TimelineEventKind::Authenticated => EventKind::Authenticated,
+        TimelineEventKind::LinkSent => EventKind::LinkSent,
+        TimelineEventKind::ServerAccepted => EventKind::ServerAccepted,
+        TimelineEventKind::Relayed => EventKind::InvitationRelayed,
+        TimelineEventKind::Held => EventKind::InvitationHeld,
+        TimelineEventKind::Filtered => EventKind::InvitationFiltered,
+        TimelineEventKind::ProviderRefused => EventKind::ProviderRefused,
+        TimelineEventKind::ForwardingFailed => EventKind::ForwardingFailed,
+        TimelineEventKind::Replied => EventKind::ReplyReceived,
+        TimelineEventKind::UnknownReport => EventKind::ReportReceived,
+        TimelineEventKind::ReminderBounced => EventKind::ReminderBounced,
+        TimelineEventKind::NotificationBounced => return None,
+        TimelineEventKind::CodeFailed => EventKind::CodeFailed,
+        TimelineEventKind::SmsFailed => EventKind::SmsFailed,
+        TimelineEventKind::LoginFailed => EventKind::LoginFailed,
+        TimelineEventKind::ConfirmerFailed => EventKind::ConfirmerFailed,
+        TimelineEventKind::AnswerFailed => EventKind::AnswerFailed,
+    };
+    Some(entry.public_detail().into_iter().fold(Event::new(entry.at, kind), Event::with_detail))
+}

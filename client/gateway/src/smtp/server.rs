@@ -1,0 +1,128 @@
+//! Where the relay is, and how a connection to it is secured.
+//!
+//! Unless TLS is switched off, neither a password nor a mail is sent before the server's certificate has been verified.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use fairpost::{armor, secret_file};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, crypto};
+use zeroize::Zeroizing;
+
+use super::Error;
+use super::connection::Connection;
+use crate::config::{Relay as Settings, RelayTls};
+
+pub(super) trait Stream: AsyncRead + AsyncWrite + Send + Sync + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Sync + Unpin> Stream for S {}
+
+pub(super) struct Server {
+    /// Host and port.
+    address: String,
+    tls: Option<Tls>,
+    login: Option<(String, Zeroizing<String>)>,
+}
+
+struct Tls {
+    connector: TlsConnector,
+    name: ServerName<'static>,
+    is_implicit: bool,
+}
+
+impl Server {
+    pub(super) fn plain(address: SocketAddr) -> Self {
+        Self { address: address.to_string(), tls: None, login: None }
+    }
+
+    pub(super) fn of(settings: &Settings) -> anyhow::Result<Self> {
+        let login = match (&settings.username, &settings.password_file) {
+            (Some(name), Some(file)) => {
+                Some((name.clone(), secret_file::read(file).context("password_file")?))
+            }
+            (None, None) => None,
+            _ => bail!("set both username and password_file, or neither"),
+        };
+        let Some(address) = settings.host.clone() else {
+            ensure!(
+                login.is_none() && settings.tls.is_none() && settings.ca_file.is_none(),
+                "tls, ca_file and username need host, such as \"smtp.example.com:587\""
+            );
+            return Ok(Self::plain(settings.address));
+        };
+        let parsed = address.rsplit_once(':').and_then(|(name, port)| {
+            ServerName::try_from(name.trim_matches(['[', ']']).to_owned()).ok().zip(port.parse::<u16>().ok())
+        });
+        let (name, port) = parsed.context("host must be NAME:PORT, such as \"smtp.example.com:587\"")?;
+        let tls = match settings.tls {
+            Some(RelayTls::None) if login.is_some() => {
+                bail!("a password is sent only over TLS: remove tls = \"none\"")
+            }
+            Some(RelayTls::None) => None,
+            mode => Some(Tls {
+                connector: connector(settings.ca_file.as_deref()).context("ca_file")?,
+                name,
+                is_implicit: mode.map_or(port == 465, |mode| mode == RelayTls::Implicit),
+            }),
+        };
+        Ok(Self { address, tls, login })
+    }
+
+    pub(super) async fn connect(&self, patience: Duration) -> Result<Connection, Error> {
+        Box::pin(self.handshake(patience)).await.map_err(|error| {
+            // A refused login or a bad certificate lasts until the operator acts.
+            if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData) {
+                crate::metrics::relay_refused();
+            }
+            Error::Temporary(format!("the relay at {}: {error}", self.address))
+        })
+    }
+
+    async fn handshake(&self, patience: Duration) -> io::Result<Connection> {
+        let stream = timeout(patience, TcpStream::connect(&self.address)).await??;
+        stream.set_nodelay(true)?;
+        let own = match stream.local_addr()?.ip() {
+            IpAddr::V4(ip) => format!("[{ip}]"),
+            IpAddr::V6(ip) => format!("[IPv6:{ip}]"),
+        };
+        let mut stream: Box<dyn Stream> = Box::new(stream);
+        let Some(tls) = &self.tls else { return Connection::greet(stream, &own, patience).await };
+        if !tls.is_implicit {
+            stream = Connection::greet(stream, &own, patience).await?.start_tls().await?;
+        }
+        stream = Box::new(timeout(patience, tls.connector.connect(tls.name.clone(), stream)).await??);
+        let mut connection = match tls.is_implicit {
+            true => Connection::greet(stream, &own, patience).await?,
+            false => Connection::new(stream, patience).hello(&own).await?,
+        };
+        if let Some((name, password)) = &self.login {
+            connection.log_in(name, password.trim_end_matches(['\r', '\n'])).await?;
+        }
+        Ok(connection)
+    }
+}
+
+fn connector(ca_file: Option<&Path>) -> anyhow::Result<TlsConnector> {
+    let certificates = match ca_file {
+        Some(file) => CertificateDer::pem_slice_iter(armor::text(&std::fs::read(file)?).as_bytes())
+            .collect::<Result<_, _>>()?,
+        None => rustls_native_certs::load_native_certs().certs,
+    };
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(certificates);
+    ensure!(!roots.is_empty(), "no CA certificate in PEM was found");
+    let config = ClientConfig::builder_with_provider(Arc::new(crypto::ring::default_provider()));
+    let config =
+        config.with_safe_default_protocol_versions()?.with_root_certificates(roots).with_no_client_auth();
+    Ok(Arc::new(config).into())
+}

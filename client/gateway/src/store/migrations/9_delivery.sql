@@ -1,0 +1,13 @@
+CREATE TABLE return_paths (
+    id TEXT PRIMARY KEY,
+    mail TEXT NOT NULL,
+    purpose TEXT NOT NULL,
+    envelope_id TEXT NOT NULL
+);
+CREATE INDEX return_paths_by_mail ON return_paths (mail);
+
+ALTER TABLE reports ADD COLUMN happened BIGINT NOT NULL DEFAULT 0;
+
+-- 1 until the cleanup has decided whether the mail's opening stays.
+ALTER TABLE mails ADD COLUMN opening_expires BIGINT NOT NULL DEFAULT 1;
+CREATE INDEX mails_with_opening ON mails (created) WHERE opening_expires = 1 AND archived = 0;

@@ -1,0 +1,51 @@
+//! What was sent with each return path. Only the first invitation's id, which is the mail's, is known to both parties.
+
+use sqlx::Row as _;
+
+use super::{Result, Store};
+use crate::model::{Attempt, Mail, Purpose, random_id};
+
+/// The meaning of a return path.
+pub(crate) struct SentMail {
+    pub(crate) mail: Mail,
+    pub(crate) purpose: Purpose,
+    /// The secret ENVID (RFC 3461) with which it was submitted.
+    pub(crate) envelope_id: Option<String>,
+}
+
+impl Store {
+    /// Registers a return path before it is used, and returns its ENVID. `None` for another provider's mail.
+    pub(crate) async fn add_return_path(
+        &self,
+        id: &str,
+        exchange: &str,
+        purpose: Purpose,
+    ) -> Result<Option<String>> {
+        let query = "INSERT INTO return_paths (id, mail, purpose, envelope_id) SELECT $1, id, $3, $4 FROM mails \
+                     WHERE exchange = $2 ON CONFLICT (id) DO UPDATE SET purpose = $3 RETURNING envelope_id";
+        let query = sqlx::query(query).bind(id.to_owned()).bind(exchange.to_owned());
+        let query = query.bind(purpose.name()).bind(random_id());
+        let change = self.database.change(|connection| {
+            Box::pin(async move {
+                query.fetch_optional(connection).await?.map(|row| row.try_get("envelope_id")).transpose()
+            })
+        });
+        change.await
+    }
+
+    /// What was sent with this return path, unless its mail has been archived or removed.
+    pub(crate) async fn sent_with(&self, id: &str) -> Result<Option<SentMail>> {
+        let query = sqlx::query("SELECT * FROM return_paths WHERE id = $1").bind(id);
+        let (mail, purpose, envelope_id) = match self.database.fetch_optional(query).await? {
+            Some(row) => (
+                row.try_get("mail")?,
+                Purpose::from_name(row.try_get("purpose")?),
+                row.try_get("envelope_id")?,
+            ),
+            // Earlier versions registered none.
+            None => (id.to_owned(), Some(Purpose::Invitation(Attempt::default())), None),
+        };
+        let mail = self.mail(&mail).await?.filter(|mail| !mail.is_archived);
+        Ok(mail.zip(purpose).map(|(mail, purpose)| SentMail { mail, purpose, envelope_id }))
+    }
+}
