@@ -1,1 +1,204 @@
-## The senders' portal
+## Copies of the outcome, and the notice of a withdrawal
+
+inform-copy-subject = { $outcome }: correo certificado a { $recipient }
+inform-copy =
+    { $sender } nos ha pedido que le comuniquemos el resultado de este correo certificado. No tiene que hacer nada.
+inform-copy-whole = Se adjunta el certificado. Trátelo como confidencial: revela el contenido del correo.
+inform-copy-without-content = Se adjunta el certificado, sin el contenido del correo.
+inform-withdrawn-subject = Retirado: correo certificado de { $sender }
+inform-withdrawn =
+    { $sender } ha retirado el correo certificado del { $sent }. Ya no se puede abrir. No tiene que hacer nada.
+inform-withdrawn-reason = Motivo indicado por el remitente
+
+## The portal: signing in
+
+portal-sign-in = Iniciar sesión
+portal-sign-in-intro = Envíe correo certificado, siga su entrega y descargue las pruebas.
+portal-sign-in-tab = Iniciar sesión (nueva pestaña)
+portal-sign-out = Cerrar sesión
+portal-address = Correo electrónico profesional
+portal-continue = Continuar
+portal-use-code = Enviarme un código
+portal-no-account = Esta dirección no puede iniciar sesión aquí. Compruébela o contacte con su administrador.
+portal-no-code = Su organización no permite códigos. Pulse «Continuar» para usar su cuenta profesional.
+portal-code-title = Revise su bandeja de entrada
+portal-code-sent = Introduzca el código enviado a { $address }. Es válido durante 15 minutos.
+portal-code = Código (nueve cifras)
+portal-code-wrong = Este código es incorrecto o ha caducado.
+portal-code-paused = Demasiados intentos. Inténtelo de nuevo después de las { $time }.
+portal-code-subject = Su código de acceso al correo certificado
+portal-code-warning =
+    El código es válido durante 15 minutos. Introdúzcalo solo en { $url } y no lo comparta. Si no lo ha solicitado,
+    ignore este mensaje.
+portal-login-invalid = El inicio de sesión se ha cancelado o ha caducado. Inténtelo de nuevo.
+portal-login-refused = Esta cuenta no tiene acceso. Use su cuenta profesional o contacte con su administrador.
+portal-login-unavailable = En este momento no es posible acceder con su cuenta profesional. Inténtelo más tarde.
+portal-login-other-account = Su cuenta o su dirección ha cambiado desde el último acceso. Contacte con nuestro soporte.
+portal-expired-title = Vuelva a iniciar sesión
+portal-expired =
+    Su sesión ha terminado. Sus datos se conservan en esta página: déjela abierta, inicie sesión y continúe aquí.
+portal-attach-again = Tendrá que volver a adjuntar los archivos que acaba de seleccionar.
+portal-signed-in-title = Ha iniciado sesión
+portal-signed-in = Cierre esta pestaña y continúe en la anterior.
+
+## The portal: writing a mail
+
+portal-new = Nuevo correo certificado
+portal-new-short = Redactar
+portal-name = Nombre del remitente
+portal-to-hint = Puede pegar una lista de Outlook. Cada destinatario recibe un correo propio y no ve a los demás.
+portal-subject = Asunto
+portal-text = Mensaje
+portal-text-hint = El destinatario solo ve el asunto, el mensaje y los adjuntos después de aceptar.
+portal-options = Opciones de entrega
+portal-last-day = Último día para aceptar
+portal-reminders = Recordatorios
+portal-reminders-hint = Días después del envío, por ejemplo: 1, 2
+portal-factor = Verificación de identidad adicional
+portal-factor-hint = Se exige además del acceso al buzón.
+portal-factor-sms = Código por SMS
+portal-none = Ninguna
+portal-choose = Seleccione
+portal-passphrase-hint = Déjela vacía para generar una. Comuníquela por teléfono o carta.
+portal-phone = Móvil del destinatario
+portal-confirmer = Confirmación por un segundo proveedor
+portal-waive = Destinatarios con cuenta propia
+portal-waive-card = Entregar en nuestra página web
+portal-waive-factor = Entregar en su cuenta
+portal-waive-hint =
+    La entrega en su cuenta usa su propia clave de cifrado, pero omite la verificación adicional y la confirmación del
+    segundo proveedor.
+portal-language = Idioma de la invitación y del certificado
+portal-reference = Referencia
+portal-reference-hint = Para su archivo. El destinatario no la ve.
+portal-copy = Copia del resultado para
+portal-copy-hint = No tienen que aceptar, y solo ven el contenido si el destinatario ha aceptado.
+portal-files-hint = Elija archivos o suéltelos aquí. Hasta { $size } en total.
+portal-remove = Quitar
+portal-cancel = Cancelar
+portal-review = Revisar y enviar
+portal-save = Guardar borrador
+portal-saved = Borrador guardado
+portal-drafts = Borradores
+portal-no-drafts = No tiene borradores
+portal-drafts-kept = Los borradores se eliminan 30 días después del último cambio.
+portal-discard = Eliminar
+portal-preview-invitation = 1. El destinatario recibe esta invitación
+portal-preview-mail = 2. Tras aceptar, ve su correo
+portal-send = Enviar correo certificado
+portal-edit = Editar
+portal-sending =
+    Su correo se está cifrando. Los archivos grandes pueden tardar unos minutos. Esta página mostrará el resultado.
+
+## The portal: problems with a mail
+
+portal-no-recipient = Indique al menos un destinatario.
+portal-bad-address = «{ $entry }» no es una dirección de correo válida.
+portal-too-many-addresses = Indique como máximo { $limit } direcciones.
+portal-copy-is-recipient = Un destinatario no puede recibir además una copia del resultado.
+portal-bad-sender = No tiene permiso para enviar desde esta dirección.
+portal-no-subject = Indique un asunto.
+portal-no-content = Escriba un mensaje o adjunte un archivo.
+portal-too-long = Use como máximo { $limit } caracteres.
+portal-bad-date = Indique una fecha válida.
+portal-bad-last-day = Elija un último día dentro de los próximos { $limit } días.
+portal-bad-reminders = Indique hasta cinco recordatorios en días, todos antes del fin del plazo.
+portal-bad-passphrase = La frase de acceso debe tener de 6 a 200 caracteres, sin contar espacios ni guiones.
+portal-bad-phone = Indique el móvil del destinatario con el prefijo del país, por ejemplo +41 79 123 45 67.
+portal-sms-one-recipient = Un correo con código por SMS solo puede tener un destinatario.
+portal-bad-confirmer = Este proveedor no puede confirmar un correo a { $recipient }. Elija otro o ninguno.
+portal-has-account =
+    { $recipient } tiene una cuenta de correo certificado, donde no se aplican verificaciones adicionales. Elija cómo
+    entregar el correo.
+portal-too-large-for-account =
+    Los archivos son demasiado grandes para la cuenta de { $recipient }. Entréguelos en nuestra página web o envíe
+    archivos más pequeños.
+portal-files-too-large = Los adjuntos de un correo no pueden superar { $size }. Repártalos en varios correos.
+portal-files-too-many = Un correo puede tener como máximo { $limit } archivos. Agrúpelos en un ZIP.
+portal-file-empty = { $name } está vacío. No se ha adjuntado, ni tampoco los archivos siguientes.
+portal-file-twice = Ya hay un adjunto llamado { $name }. No se ha añadido el nuevo ni los siguientes.
+portal-file-lost = Un adjunto ya no está disponible. Quite los archivos y vuelva a adjuntarlos.
+portal-quota =
+    Su organización no tiene espacio suficiente para este correo. Envíe archivos más pequeños o contacte con nuestro
+    soporte.
+portal-upload-failed = La carga no se ha completado. Vuelva a seleccionar el archivo.
+portal-offline = No se ha podido guardar el borrador. Deje esta página abierta e inténtelo de nuevo.
+portal-too-many-drafts = Ya tiene { $limit } borradores. Elimine uno en otra pestaña e inténtelo de nuevo.
+portal-already-sent = Este borrador ya se ha enviado y no se puede modificar.
+portal-changed = El borrador ha cambiado desde su revisión y no se ha enviado. Revíselo de nuevo.
+portal-interrupted = El envío se ha interrumpido. Envíe de nuevo el borrador sin cambios: nadie lo recibirá dos veces.
+portal-partly-sent = Ya enviado a { $recipients }. Estos destinatarios no lo recibirán de nuevo.
+portal-refused = No se puede enviar el correo. Comunique este mensaje a nuestro soporte: { $reason }
+
+## The portal: sent mail
+
+portal-sent-mail = Enviados
+portal-export = Exportar CSV
+portal-attention = Requiere atención
+portal-show-all = Mostrar todos
+portal-recipient = Destinatario
+portal-since = Desde
+portal-until = Hasta
+portal-status = Estado
+portal-all = Todos
+portal-search = Buscar
+portal-reset = Restablecer
+portal-newest = Más recientes
+portal-older = Anteriores
+portal-no-mails = Aún no hay correos certificados
+portal-no-mails-hint = Todo lo que envíe aparecerá aquí con su estado y sus pruebas.
+portal-no-match = Ningún correo coincide con la búsqueda
+portal-no-match-hint = La referencia debe indicarse completa, tal como se escribió.
+portal-status-sealed = Enviando
+portal-status-sent = Pendiente de aceptación
+portal-status-problem = Revisar la entrega
+portal-ends = Vence { $remaining }
+portal-decided = Fecha del resultado
+
+## The portal: one mail
+
+portal-details = Detalles
+portal-sent-by = Enviado por
+portal-timeline = Historial
+portal-submitted = Depositado y cifrado
+portal-attention-open =
+    Hay un aviso sobre esta entrega: consulte el historial. Si es urgente, contacte con el destinatario por otra vía.
+portal-attention-ended = Este correo no se ha aceptado. Si es necesario, envíelo de nuevo o por otra vía.
+portal-dismiss = Marcar como resuelto
+portal-evidence = Pruebas
+portal-evidence-later = El certificado de entrega estará disponible aquí cuando haya un resultado.
+portal-archived = El contenido de este correo se ha eliminado. Solo se conservan las pruebas.
+portal-evidence-certificate = Certificado de entrega (PDF)
+portal-evidence-certificate-hint = Acredita el resultado y su fecha. Consérvelo en su archivo.
+portal-evidence-posting-certificate = Prueba de envío (PDF)
+portal-evidence-posting-certificate-hint = Acredita en qué momento existía ya su correo firmado.
+portal-evidence-opening = Prueba del contenido
+portal-evidence-opening-hint = Junto con un certificado, acredita lo que escribió, aunque no se acepte el correo.
+portal-kept-until = Disponible hasta el { $time }.
+portal-technical = Archivos técnicos
+portal-evidence-sealed = Correo cifrado
+portal-evidence-proof = Registro del resultado
+portal-evidence-posting = Registro del envío
+portal-remind = Enviar recordatorio
+portal-withdraw = Retirar
+portal-withdraw-title = ¿Retirar este correo?
+portal-withdraw-meaning =
+    Salvo que el destinatario ya lo haya aceptado, el correo no podrá abrirse. Esta acción es irreversible.
+portal-withdraw-notify = Avisar al destinatario
+portal-reason = Motivo (opcional)
+portal-reason-hint = El aviso es un correo ordinario, sin cifrar.
+portal-withdrawing = Se está registrando la retirada. Recargue la página para ver el resultado.
+portal-done-sent = Su correo certificado está en camino.
+portal-done-reminded = El recordatorio está en camino.
+portal-reminder-limit = No se ha enviado el recordatorio. El límite es uno por hora y diez por correo.
+portal-too-late = Ya no ha sido posible, porque el correo ya no está pendiente.
+
+## The portal: error pages
+
+portal-error-title = No hemos podido completar su solicitud
+portal-not-found = Esta página o archivo no existe, se ha eliminado o pertenece a otra cuenta.
+portal-not-ready = El documento aún no está listo. Inténtelo de nuevo en unos minutos.
+portal-bad-form = El formulario estaba incompleto o no era válido. Vuelva atrás e inténtelo de nuevo.
+portal-form-too-large = El texto supera el límite de 2 MB. Adjúntelo como archivo.
+portal-cross-site = La solicitud procedía de otro sitio web y se ha ignorado.
+portal-unavailable = El servicio no está disponible temporalmente. Inténtelo de nuevo en unos minutos.

@@ -1,1 +1,214 @@
-## The senders' portal
+## Copies of the outcome, and the notice of a withdrawal
+
+inform-copy-subject = { $outcome } : courrier recommandé à { $recipient }
+inform-copy =
+    { $sender } nous a demandé de vous informer de l'issue de ce courrier recommandé. Aucune action n'est requise.
+inform-copy-whole = L'attestation est jointe. Elle est confidentielle : elle révèle le contenu du courrier.
+inform-copy-without-content = L'attestation est jointe, sans le contenu du courrier.
+inform-withdrawn-subject = Retiré : courrier recommandé de { $sender }
+inform-withdrawn =
+    { $sender } a retiré le courrier recommandé du { $sent }. Il ne peut plus être ouvert. Aucune action n'est requise.
+inform-withdrawn-reason = Motif indiqué par l'expéditeur
+
+## The portal: signing in
+
+portal-sign-in = Se connecter
+portal-sign-in-intro = Envoyez des recommandés, suivez leur distribution et téléchargez les preuves.
+portal-sign-in-tab = Se connecter (nouvel onglet)
+portal-sign-out = Se déconnecter
+portal-address = Adresse e-mail professionnelle
+portal-continue = Continuer
+portal-use-code = Recevoir un code
+portal-no-account = Cette adresse ne permet pas de se connecter. Vérifiez-la ou contactez votre administrateur.
+portal-no-code =
+    Votre organisation n'autorise pas les codes. Choisissez « Continuer » pour utiliser votre compte professionnel.
+portal-code-title = Consultez votre messagerie
+portal-code-sent = Saisissez le code envoyé à { $address }. Il est valable 15 minutes.
+portal-code = Code (neuf chiffres)
+portal-code-wrong = Ce code est incorrect ou a expiré.
+portal-code-paused = Trop de tentatives. Veuillez réessayer après { $time }.
+portal-code-subject = Votre code de connexion au courrier recommandé
+portal-code-warning =
+    Le code est valable 15 minutes. Saisissez-le uniquement sur { $url } et ne le communiquez pas. Si vous ne l'avez pas
+    demandé, ignorez ce message.
+portal-login-invalid = La connexion a été annulée ou a expiré. Veuillez réessayer.
+portal-login-refused = Ce compte n'a pas accès. Utilisez votre compte professionnel ou contactez votre administrateur.
+portal-login-unavailable = La connexion avec votre compte professionnel est indisponible. Veuillez réessayer plus tard.
+portal-login-other-account =
+    Votre compte ou votre adresse a changé depuis la dernière connexion. Contactez notre assistance.
+portal-expired-title = Veuillez vous reconnecter
+portal-expired =
+    Votre session a pris fin. Vos saisies sont conservées sur cette page : laissez-la ouverte, connectez-vous, puis
+    continuez ici.
+portal-attach-again = Vous devrez joindre à nouveau les fichiers que vous venez de choisir.
+portal-signed-in-title = Connexion réussie
+portal-signed-in = Fermez cet onglet et continuez dans le précédent.
+
+## The portal: writing a mail
+
+portal-new = Nouveau recommandé
+portal-new-short = Rédiger
+portal-name = Nom de l'expéditeur
+portal-to-hint =
+    Vous pouvez coller une liste depuis Outlook. Chaque destinataire reçoit son propre courrier et ne voit pas les
+    autres.
+portal-subject = Objet
+portal-text = Message
+portal-text-hint = Le destinataire ne voit l'objet, le message et les pièces jointes qu'après acceptation.
+portal-options = Options de distribution
+portal-last-day = Dernier jour pour accepter
+portal-reminders = Rappels
+portal-reminders-hint = Jours après l'envoi, par exemple : 1, 2
+portal-factor = Vérification d'identité supplémentaire
+portal-factor-hint = Exigée en plus de l'accès à la boîte aux lettres.
+portal-factor-sms = Code par SMS
+portal-none = Aucune
+portal-choose = Veuillez choisir
+portal-passphrase-hint = Laissez vide pour en générer une. Transmettez-la par téléphone ou par lettre.
+portal-phone = Numéro de mobile du destinataire
+portal-confirmer = Confirmation par un second prestataire
+portal-waive = Destinataires ayant leur propre compte
+portal-waive-card = Distribuer sur notre page web
+portal-waive-factor = Distribuer sur leur compte
+portal-waive-hint =
+    La distribution sur leur compte utilise leur propre clé de chiffrement, sans vérification supplémentaire ni
+    confirmation du second prestataire.
+portal-language = Langue de l'invitation et de l'attestation
+portal-reference = Référence
+portal-reference-hint = Pour vos dossiers. Le destinataire ne la voit pas.
+portal-copy = Copie du résultat à
+portal-copy-hint = Ces personnes n'ont rien à accepter et ne voient le contenu que si le destinataire a accepté.
+portal-files-hint = Choisissez des fichiers ou déposez-les ici. Jusqu'à { $size } au total.
+portal-remove = Retirer
+portal-cancel = Annuler
+portal-review = Vérifier et envoyer
+portal-save = Enregistrer le brouillon
+portal-saved = Brouillon enregistré
+portal-drafts = Brouillons
+portal-no-drafts = Vous n'avez aucun brouillon
+portal-drafts-kept = Les brouillons sont supprimés 30 jours après la dernière modification.
+portal-discard = Supprimer
+portal-preview-invitation = 1. Le destinataire reçoit cette invitation
+portal-preview-mail = 2. Après acceptation, il voit votre courrier
+portal-send = Envoyer le recommandé
+portal-edit = Modifier
+portal-sending =
+    Votre courrier est en cours de chiffrement. Les gros fichiers peuvent prendre quelques minutes. Cette page affichera
+    le résultat.
+
+## The portal: problems with a mail
+
+portal-no-recipient = Indiquez au moins un destinataire.
+portal-bad-address = « { $entry } » n'est pas une adresse e-mail valide.
+portal-too-many-addresses = Indiquez au plus { $limit } adresses.
+portal-copy-is-recipient = Un destinataire ne peut pas aussi recevoir une copie du résultat.
+portal-bad-sender = Vous n'avez pas l'autorisation d'envoyer depuis cette adresse.
+portal-no-subject = Indiquez un objet.
+portal-no-content = Rédigez un message ou joignez un fichier.
+portal-too-long = Utilisez au plus { $limit } caractères.
+portal-bad-date = Indiquez une date valide.
+portal-bad-last-day = Choisissez un dernier jour dans les { $limit } prochains jours.
+portal-bad-reminders = Indiquez jusqu'à cinq rappels en nombre de jours, tous avant l'échéance.
+portal-bad-passphrase = La phrase secrète doit compter de 6 à 200 caractères, hors espaces et tirets.
+portal-bad-phone = Indiquez le mobile du destinataire avec l'indicatif du pays, par exemple +41 79 123 45 67.
+portal-sms-one-recipient = Un courrier avec code par SMS ne peut avoir qu'un destinataire.
+portal-bad-confirmer =
+    Ce prestataire ne peut pas confirmer un courrier à { $recipient }. Choisissez-en un autre, ou aucun.
+portal-has-account =
+    { $recipient } a un compte de courrier recommandé, où les vérifications supplémentaires ne s'appliquent pas.
+    Choisissez le mode de distribution.
+portal-too-large-for-account =
+    Les fichiers sont trop volumineux pour le compte de { $recipient }. Distribuez sur notre page web ou envoyez des
+    fichiers plus petits.
+portal-files-too-large =
+    Les pièces jointes d'un courrier ne peuvent dépasser { $size }. Répartissez-les sur plusieurs courriers.
+portal-files-too-many = Un courrier peut contenir au plus { $limit } fichiers. Regroupez-les dans un ZIP.
+portal-file-empty = { $name } est vide. Ce fichier et les suivants n'ont pas été joints.
+portal-file-twice = Un fichier nommé { $name } est déjà joint. Le nouveau et les suivants n'ont pas été ajoutés.
+portal-file-lost = Une pièce jointe n'est plus disponible. Retirez les fichiers et joignez-les à nouveau.
+portal-quota =
+    Votre organisation n'a plus assez d'espace pour ce courrier. Envoyez des fichiers plus petits ou contactez notre
+    assistance.
+portal-upload-failed = Le transfert n'a pas abouti. Veuillez sélectionner à nouveau le fichier.
+portal-offline = Le brouillon n'a pas pu être enregistré. Laissez cette page ouverte et réessayez.
+portal-too-many-drafts = Vous avez déjà { $limit } brouillons. Supprimez-en un dans un autre onglet, puis réessayez.
+portal-already-sent = Ce brouillon a déjà été envoyé et ne peut plus être modifié.
+portal-changed = Le brouillon a changé depuis votre vérification et n'a pas été envoyé. Veuillez le vérifier à nouveau.
+portal-interrupted =
+    L'envoi a été interrompu. Renvoyez le brouillon sans le modifier : personne ne le recevra deux fois.
+portal-partly-sent = Déjà envoyé à { $recipients }. Ces destinataires ne le recevront pas une seconde fois.
+portal-refused = Le courrier ne peut pas être envoyé. Transmettez ce message à notre assistance : { $reason }
+
+## The portal: sent mail
+
+portal-sent-mail = Envois
+portal-export = Exporter en CSV
+portal-attention = À traiter
+portal-show-all = Tout afficher
+portal-recipient = Destinataire
+portal-since = Du
+portal-until = Au
+portal-status = Statut
+portal-all = Tous
+portal-search = Rechercher
+portal-reset = Réinitialiser
+portal-newest = Plus récents
+portal-older = Plus anciens
+portal-no-mails = Aucun recommandé pour l'instant
+portal-no-mails-hint = Tous vos envois apparaissent ici avec leur statut et leurs preuves.
+portal-no-match = Aucun courrier ne correspond
+portal-no-match-hint = La référence doit être saisie en entier, à l'identique.
+portal-status-sealed = Envoi en cours
+portal-status-sent = En attente d'acceptation
+portal-status-problem = Distribution à vérifier
+portal-ends = Échéance { $remaining }
+portal-decided = Date du résultat
+
+## The portal: one mail
+
+portal-details = Détails
+portal-sent-by = Envoyé par
+portal-timeline = Historique
+portal-submitted = Déposé et chiffré
+portal-attention-open =
+    Un signalement concerne cette distribution : voir l'historique. En cas d'urgence, contactez le destinataire
+    autrement.
+portal-attention-ended = Ce courrier n'a pas été accepté. Au besoin, renvoyez-le ou utilisez un autre moyen.
+portal-dismiss = Marquer comme traité
+portal-evidence = Preuves
+portal-evidence-later = L'attestation de distribution sera disponible ici dès que l'issue sera connue.
+portal-archived = Le contenu de ce courrier a été supprimé. Seules les preuves sont conservées.
+portal-evidence-certificate = Attestation de distribution (PDF)
+portal-evidence-certificate-hint = Prouve l'issue et sa date. Conservez-la dans vos dossiers.
+portal-evidence-posting-certificate = Preuve de dépôt (PDF)
+portal-evidence-posting-certificate-hint = Prouve à quelle date votre courrier signé existait déjà.
+portal-evidence-opening = Preuve du contenu
+portal-evidence-opening-hint = Avec une attestation, prouve ce que vous avez écrit, même sans acceptation.
+portal-kept-until = Disponible jusqu'au { $time }.
+portal-technical = Fichiers techniques
+portal-evidence-sealed = Courrier chiffré
+portal-evidence-proof = Enregistrement de l'issue
+portal-evidence-posting = Enregistrement du dépôt
+portal-remind = Envoyer un rappel
+portal-withdraw = Retirer
+portal-withdraw-title = Retirer ce courrier ?
+portal-withdraw-meaning =
+    Sauf si le destinataire l'a déjà accepté, le courrier ne pourra plus être ouvert. Cette action est irréversible.
+portal-withdraw-notify = Prévenir le destinataire
+portal-reason = Motif (facultatif)
+portal-reason-hint = L'avis est un e-mail ordinaire, non chiffré.
+portal-withdrawing = Le retrait est en cours d'enregistrement. Actualisez la page pour voir le résultat.
+portal-done-sent = Votre recommandé est en route.
+portal-done-reminded = Le rappel est en route.
+portal-reminder-limit = Aucun rappel n'a été envoyé. La limite est d'un par heure et de dix par courrier.
+portal-too-late = Ce n'était plus possible, car le courrier n'est plus en attente.
+
+## The portal: error pages
+
+portal-error-title = Votre demande n'a pas abouti
+portal-not-found = Cette page ou ce fichier n'existe pas, a été supprimé ou appartient à un autre compte.
+portal-not-ready = Le document n'est pas encore prêt. Veuillez réessayer dans quelques minutes.
+portal-bad-form = Le formulaire était incomplet ou invalide. Revenez en arrière et réessayez.
+portal-form-too-large = Le texte dépasse la limite de 2 Mo. Joignez-le sous forme de fichier.
+portal-cross-site = La demande provenait d'un autre site et a été ignorée.
+portal-unavailable = Le service est momentanément indisponible. Veuillez réessayer dans quelques minutes.

@@ -1,1 +1,206 @@
-## The senders' portal
+## Copies of the outcome, and the notice of a withdrawal
+
+inform-copy-subject = { $outcome }: raccomandata a { $recipient }
+inform-copy = { $sender } ci ha chiesto di comunicarle l'esito di questa raccomandata. Non è richiesta alcuna azione.
+inform-copy-whole = Il certificato è allegato. Lo tratti come riservato: rivela il contenuto della raccomandata.
+inform-copy-without-content = Il certificato è allegato, senza il contenuto della raccomandata.
+inform-withdrawn-subject = Ritirata: raccomandata di { $sender }
+inform-withdrawn =
+    { $sender } ha ritirato la raccomandata del { $sent }. Non può più essere aperta. Non è richiesta alcuna azione.
+inform-withdrawn-reason = Motivo indicato dal mittente
+
+## The portal: signing in
+
+portal-sign-in = Accedi
+portal-sign-in-intro = Invii raccomandate, ne segua la consegna e scarichi le prove.
+portal-sign-in-tab = Accedi (nuova scheda)
+portal-sign-out = Esci
+portal-address = Indirizzo e-mail di lavoro
+portal-continue = Continua
+portal-use-code = Inviami un codice
+portal-no-account = Questo indirizzo non può accedere. Lo verifichi o contatti l'amministratore.
+portal-no-code = La sua organizzazione non consente i codici. Scelga «Continua» per usare l'account di lavoro.
+portal-code-title = Controlli la posta in arrivo
+portal-code-sent = Inserisca il codice inviato a { $address }. È valido per 15 minuti.
+portal-code = Codice (nove cifre)
+portal-code-wrong = Questo codice è errato o scaduto.
+portal-code-paused = Troppi tentativi. Riprovi dopo le { $time }.
+portal-code-subject = Il suo codice di accesso per le raccomandate
+portal-code-warning =
+    Il codice è valido per 15 minuti. Lo inserisca solo su { $url } e non lo condivida. Se non lo ha richiesto, ignori
+    questo messaggio.
+portal-login-invalid = L'accesso è stato annullato o è scaduto. Riprovi.
+portal-login-refused = Questo account non ha accesso. Usi l'account di lavoro o contatti l'amministratore.
+portal-login-unavailable = Al momento non è possibile accedere con l'account di lavoro. Riprovi più tardi.
+portal-login-other-account = L'account o l'indirizzo è cambiato dall'ultimo accesso. Contatti la nostra assistenza.
+portal-expired-title = Acceda di nuovo
+portal-expired =
+    La sessione è terminata. I dati inseriti restano in questa pagina: la lasci aperta, acceda e poi continui qui.
+portal-attach-again = Dovrà allegare di nuovo i file appena selezionati.
+portal-signed-in-title = Accesso eseguito
+portal-signed-in = Chiuda questa scheda e continui in quella precedente.
+
+## The portal: writing a mail
+
+portal-new = Nuova raccomandata
+portal-new-short = Scrivi
+portal-name = Nome del mittente
+portal-to-hint =
+    Può incollare un elenco da Outlook. Ogni destinatario riceve una raccomandata separata e non vede gli altri.
+portal-subject = Oggetto
+portal-text = Messaggio
+portal-text-hint = Il destinatario vede oggetto, messaggio e allegati solo dopo l'accettazione.
+portal-options = Opzioni di consegna
+portal-last-day = Ultimo giorno per accettare
+portal-reminders = Promemoria
+portal-reminders-hint = Giorni dopo l'invio, ad esempio: 1, 2
+portal-factor = Verifica aggiuntiva dell'identità
+portal-factor-hint = Richiesta in aggiunta all'accesso alla casella.
+portal-factor-sms = Codice via SMS
+portal-none = Nessuna
+portal-choose = Selezioni
+portal-passphrase-hint = Lasci vuoto per generarne una. La comunichi per telefono o per lettera.
+portal-phone = Cellulare del destinatario
+portal-confirmer = Conferma di un secondo fornitore
+portal-waive = Destinatari con account proprio
+portal-waive-card = Consegna sulla nostra pagina web
+portal-waive-factor = Consegna al loro account
+portal-waive-hint =
+    La consegna al loro account usa la loro chiave di cifratura, ma omette la verifica aggiuntiva e la conferma del
+    secondo fornitore.
+portal-language = Lingua dell'invito e del certificato
+portal-reference = Riferimento
+portal-reference-hint = Per il suo archivio. Il destinatario non lo vede.
+portal-copy = Copia dell'esito a
+portal-copy-hint = Non devono accettare e vedono il contenuto solo se il destinatario ha accettato.
+portal-files-hint = Scelga i file o li trascini qui. Fino a { $size } in totale.
+portal-remove = Rimuovi
+portal-cancel = Annulla
+portal-review = Verifica e invia
+portal-save = Salva bozza
+portal-saved = Bozza salvata
+portal-drafts = Bozze
+portal-no-drafts = Non ci sono bozze
+portal-drafts-kept = Le bozze vengono eliminate 30 giorni dopo l'ultima modifica.
+portal-discard = Elimina
+portal-preview-invitation = 1. Il destinatario riceve questo invito
+portal-preview-mail = 2. Dopo l'accettazione vede la sua raccomandata
+portal-send = Invia la raccomandata
+portal-edit = Modifica
+portal-sending =
+    La raccomandata è in fase di cifratura. I file grandi possono richiedere alcuni minuti. Questa pagina mostrerà il
+    risultato.
+
+## The portal: problems with a mail
+
+portal-no-recipient = Indichi almeno un destinatario.
+portal-bad-address = «{ $entry }» non è un indirizzo e-mail valido.
+portal-too-many-addresses = Indichi al massimo { $limit } indirizzi.
+portal-copy-is-recipient = Un destinatario non può ricevere anche una copia dell'esito.
+portal-bad-sender = Non ha il permesso di inviare da questo indirizzo.
+portal-no-subject = Indichi un oggetto.
+portal-no-content = Scriva un messaggio o alleghi un file.
+portal-too-long = Usi al massimo { $limit } caratteri.
+portal-bad-date = Indichi una data valida.
+portal-bad-last-day = Scelga un ultimo giorno entro i prossimi { $limit } giorni.
+portal-bad-reminders = Indichi fino a cinque promemoria in giorni, tutti prima della scadenza.
+portal-bad-passphrase = La parola d'ordine deve avere da 6 a 200 caratteri, esclusi spazi e trattini.
+portal-bad-phone = Indichi il cellulare del destinatario con il prefisso internazionale, ad esempio +41 79 123 45 67.
+portal-sms-one-recipient = Una raccomandata con codice via SMS può avere un solo destinatario.
+portal-bad-confirmer =
+    Questo fornitore non può confermare una raccomandata a { $recipient }. Ne scelga un altro o nessuno.
+portal-has-account =
+    { $recipient } ha un account per le raccomandate, dove le verifiche aggiuntive non si applicano. Scelga come
+    consegnare.
+portal-too-large-for-account =
+    I file sono troppo grandi per l'account di { $recipient }. Consegni sulla nostra pagina web o invii file più
+    piccoli.
+portal-files-too-large = Gli allegati di una raccomandata non possono superare { $size }. Li suddivida in più invii.
+portal-files-too-many = Una raccomandata può avere al massimo { $limit } file. Li raccolga in un file ZIP.
+portal-file-empty = { $name } è vuoto. Questo file e i successivi non sono stati allegati.
+portal-file-twice = Un file di nome { $name } è già allegato. Il nuovo e i successivi non sono stati aggiunti.
+portal-file-lost = Un allegato non è più disponibile. Rimuova i file e li alleghi di nuovo.
+portal-quota =
+    La sua organizzazione non ha spazio sufficiente per questa raccomandata. Invii file più piccoli o contatti la nostra
+    assistenza.
+portal-upload-failed = Il caricamento non è stato completato. Selezioni di nuovo il file.
+portal-offline = Impossibile salvare la bozza. Lasci aperta questa pagina e riprovi.
+portal-too-many-drafts = Ha già { $limit } bozze. Ne elimini una in un'altra scheda e riprovi.
+portal-already-sent = Questa bozza è già stata inviata e non può essere modificata.
+portal-changed = La bozza è cambiata dopo la verifica e non è stata inviata. La verifichi di nuovo.
+portal-interrupted = L'invio è stato interrotto. Invii di nuovo la bozza senza modifiche: nessuno la riceverà due volte.
+portal-partly-sent = Già inviata a { $recipients }. Questi destinatari non la riceveranno di nuovo.
+portal-refused = Impossibile inviare la raccomandata. Comunichi questo messaggio alla nostra assistenza: { $reason }
+
+## The portal: sent mail
+
+portal-sent-mail = Inviate
+portal-export = Esporta CSV
+portal-attention = Richiede attenzione
+portal-show-all = Mostra tutte
+portal-recipient = Destinatario
+portal-since = Dal
+portal-until = Al
+portal-status = Stato
+portal-all = Tutti
+portal-search = Cerca
+portal-reset = Azzera
+portal-newest = Più recenti
+portal-older = Meno recenti
+portal-no-mails = Ancora nessuna raccomandata
+portal-no-mails-hint = Tutto ciò che invia compare qui con stato e prove.
+portal-no-match = Nessuna raccomandata corrisponde
+portal-no-match-hint = Il riferimento va inserito per intero, esattamente come è stato scritto.
+portal-status-sealed = Invio in corso
+portal-status-sent = In attesa di accettazione
+portal-status-problem = Verificare la consegna
+portal-ends = Scade { $remaining }
+portal-decided = Data dell'esito
+
+## The portal: one mail
+
+portal-details = Dettagli
+portal-sent-by = Inviata da
+portal-timeline = Cronologia
+portal-submitted = Presa in carico e cifrata
+portal-attention-open =
+    C'è una segnalazione su questa consegna: veda la cronologia. Se è urgente, contatti il destinatario in altro modo.
+portal-attention-ended = Questa raccomandata non è stata accettata. Se necessario, la invii di nuovo o in altro modo.
+portal-dismiss = Segna come gestita
+portal-evidence = Prove
+portal-evidence-later = Il certificato di consegna sarà disponibile qui non appena ci sarà un esito.
+portal-archived = Il contenuto di questa raccomandata è stato eliminato. Si conservano solo le prove.
+portal-evidence-certificate = Certificato di consegna (PDF)
+portal-evidence-certificate-hint = Prova l'esito e la sua data. Lo conservi nel suo archivio.
+portal-evidence-posting-certificate = Prova di invio (PDF)
+portal-evidence-posting-certificate-hint = Prova entro quando esisteva la sua raccomandata firmata.
+portal-evidence-opening = Prova del contenuto
+portal-evidence-opening-hint = Insieme a un certificato prova ciò che ha scritto, anche senza accettazione.
+portal-kept-until = Disponibile fino al { $time }.
+portal-technical = File tecnici
+portal-evidence-sealed = Raccomandata cifrata
+portal-evidence-proof = Registrazione dell'esito
+portal-evidence-posting = Registrazione dell'invio
+portal-remind = Invia un promemoria
+portal-withdraw = Ritira
+portal-withdraw-title = Ritirare questa raccomandata?
+portal-withdraw-meaning =
+    Se il destinatario non l'ha già accettata, non potrà più essere aperta. L'operazione è irreversibile.
+portal-withdraw-notify = Avvisa il destinatario
+portal-reason = Motivo (facoltativo)
+portal-reason-hint = L'avviso è una normale e-mail non cifrata.
+portal-withdrawing = Il ritiro è in corso di registrazione. Ricarichi la pagina per vedere il risultato.
+portal-done-sent = La sua raccomandata è in viaggio.
+portal-done-reminded = Il promemoria è in viaggio.
+portal-reminder-limit = Nessun promemoria inviato. Il limite è di uno all'ora e dieci per raccomandata.
+portal-too-late = Non è stato più possibile, perché la raccomandata non è più in attesa.
+
+## The portal: error pages
+
+portal-error-title = Impossibile completare la richiesta
+portal-not-found = Questa pagina o questo file non esiste, è stato eliminato o appartiene a un altro account.
+portal-not-ready = Il documento non è ancora pronto. Riprovi tra qualche minuto.
+portal-bad-form = Il modulo era incompleto o non valido. Torni indietro e riprovi.
+portal-form-too-large = Il testo supera il limite di 2 MB. Lo alleghi come file.
+portal-cross-site = La richiesta proveniva da un altro sito ed è stata ignorata.
+portal-unavailable = Il servizio non è al momento disponibile. Riprovi tra qualche minuto.
