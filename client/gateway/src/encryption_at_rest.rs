@@ -7,12 +7,12 @@
 //! with any of them. So a key is rotated by putting a new one first, and a lost one is replaced by adding a recovery
 //! key: nothing has to be encrypted again.
 
-use std::io::{self, BufRead, Read, Write};
+use std::io::{BufRead, Read, Write};
 use std::path::Path;
 use std::sync::Arc;
 
 use age::secrecy::ExposeSecret as _;
-use age::stream::StreamReader;
+use age::stream::{StreamReader, StreamWriter};
 use age::x25519::{Identity, Recipient};
 use age::{Decryptor, Encryptor};
 use anyhow::{Context as _, anyhow, bail};
@@ -68,17 +68,16 @@ impl StorageCipher {
     /// When the system's random number generator fails.
     pub fn encrypt(&self, secret: &[u8]) -> anyhow::Result<Vec<u8>> {
         let mut encrypted = Vec::with_capacity(secret.len() + 1024);
-        self.encrypt_stream(secret, &mut encrypted)?;
+        let mut writer = self.encrypting(&mut encrypted)?;
+        writer.write_all(secret)?;
+        writer.finish()?;
         Ok(encrypted)
     }
 
-    /// Encrypts all of `input` into `output`, in constant memory.
-    pub(crate) fn encrypt_stream(&self, mut input: impl Read, output: impl Write) -> anyhow::Result<()> {
+    /// Returns a writer that encrypts into `output`. It must be finished.
+    pub(crate) fn encrypting<W: Write>(&self, output: W) -> anyhow::Result<StreamWriter<W>> {
         let recipients = self.recipients.iter().map(|recipient| recipient as &dyn age::Recipient);
-        let mut writer = Encryptor::with_recipients(recipients)?.wrap_output(output)?;
-        io::copy(&mut input, &mut writer)?;
-        writer.finish()?;
-        Ok(())
+        Ok(Encryptor::with_recipients(recipients)?.wrap_output(output)?)
     }
 
     /// Returns a reader that decrypts `input` as a stream.

@@ -90,7 +90,8 @@ pub async fn export(
             for (file, content) in Box::pin(files(gateway, mail, has_content)).await {
                 match content {
                     Ok(Some(mut content)) => {
-                        io::copy(&mut content, &mut File::create(directory.join(&name).join(file))?)?;
+                        let mut copy = File::create(directory.join(&name).join(file))?;
+                        tokio::task::spawn_blocking(move || io::copy(&mut content, &mut copy)).await??;
                         written.push(file);
                     }
                     Ok(None) => {}
@@ -155,6 +156,8 @@ async fn files(
         files.push(("posting.pdf", certificate.map(|certificate| Some(certificate?.pdf.into()))));
     }
     if has_content {
+        let sealed = store.files().read(&mail.sealed_file()).await;
+        files.push(("message.fairpost", sealed.map(|file| file.filter(|file| !evidence::can_embed(file)))));
         files.push((fairpost::content_proof::FILE_NAME, store.files().read(&mail.opening_file()).await));
     }
     files

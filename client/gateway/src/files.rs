@@ -21,6 +21,7 @@ use tokio::task::spawn_blocking;
 
 use directory::LocalDirectory;
 pub use encrypted::EncryptedFiles;
+pub(crate) use encrypted::EncryptingWriter;
 use s3::{Bucket, Keys};
 pub use spooled_buffer::SpooledBuffer;
 
@@ -62,6 +63,14 @@ impl Files {
         Self(Arc::new(Place::Folder(LocalDirectory(directory.to_owned()))))
     }
 
+    /// An empty buffer for a file of about this size that is going to be stored.
+    fn buffer(&self, size: u64) -> SpooledBuffer {
+        match &*self.0 {
+            Place::Folder(folder) if size > spooled_buffer::MOST as u64 => folder.stage().unwrap_or_default(),
+            _ => SpooledBuffer::new(),
+        }
+    }
+
     /// Writes a file atomically and syncs it, replacing any file of that name.
     ///
     /// A name is made of letters, digits and `.`, `_`, `-`, with slashes between its parts.
@@ -95,7 +104,8 @@ impl Files {
         Ok(Some(spawn_blocking(move || content.into_spool()).await??))
     }
 
-    /// Like `get`, but without a temporary copy if the file is local.
+    /// Like `get`, but without a temporary copy if the file is local or large. Beyond its header, a large file must
+    /// be read on a thread that may block.
     ///
     /// # Errors
     ///
@@ -107,12 +117,12 @@ impl Files {
                 let (folder, name) = (folder.clone(), name.to_owned());
                 spawn_blocking(move || folder.get(&name)).await?
             }
-            Place::Bucket(bucket) => bucket.get(name).await.map(|spool| spool.map(SpooledBuffer::from)),
+            Place::Bucket(bucket) => bucket.get(name).await,
         };
         read.with_context(|| format!("the file {name} can't be read"))
     }
 
-    /// Whether the files are remote, so that reading the start of a large one costs as much as reading all of it.
+    /// Whether the files are remote, so that reading the start of one can cost as much as reading all of it.
     pub fn are_far(&self) -> bool {
         matches!(*self.0, Place::Bucket(_))
     }

@@ -18,6 +18,7 @@
 //! | [`well_known`], [`monitor`] | front ends for other providers and Prometheus |
 //! | [`queue`] | runs tasks: deliver, post, remind, poll, withdraw, notify, clean up |
 //! | [`certify_mail`], [`evidence`] | seals and stores a mail; writes its delivery certificates |
+//! | [`support`] | finds a recipient's mails, and has an invitation sent again |
 //! | [`gateway`] | the shared context |
 //! | [`smtp`], [`webhooks`], [`recipient_keys`], [`customers`], [`clusters`] | outgoing adapters |
 //! | [`user_certificate_ca`], [`pdf_seal`], [`sms`], [`oidc`], [`confirmers`] | more outgoing adapters |
@@ -50,7 +51,9 @@ pub mod evidence;
 pub mod export;
 pub mod files;
 pub mod gateway;
+mod http_transfer;
 pub mod i18n;
+mod idn;
 pub mod init;
 pub mod lmtp;
 mod loopback_and_user;
@@ -69,6 +72,7 @@ pub mod sms;
 pub mod smtp;
 mod ssrf_guard;
 pub mod store;
+pub mod support;
 #[cfg(test)]
 mod testing;
 pub mod user_certificate_ca;

@@ -1,5 +1,8 @@
 //! An OpenID Connect relying party: the authorization code flow with PKCE (OpenID Connect Core 1.0 §3.1, RFC 7636).
 
+mod claims;
+mod endpoints;
+
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -9,22 +12,23 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use fairpost::secret_file;
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
-use reqwest::{Client, RequestBuilder, redirect};
-use serde::de::DeserializeOwned;
+use reqwest::{Client, redirect};
 use serde::{Deserialize, Serialize};
-use serde_json::{Map, Value};
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
-use unicode_normalization::UnicodeNormalization as _;
-use url::{Host, Url, form_urlencoded};
+use url::{Url, form_urlencoded};
 use zeroize::Zeroizing;
 
-use crate::config;
 use crate::model::{display_line, random_id};
+use crate::{config, metrics};
+use claims::text;
+pub(crate) use claims::{Claims, person_name};
+use endpoints::{Discovery, Reply, SECRET_IN_HEADER, endpoint, is_issuer, secure_url};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
-const MAX_RESPONSE_BYTES: usize = 1 << 20;
-/// X.520's limit for a common name, with room for an ellipsis.
-const MAX_NAME_CHARS: usize = 63;
+/// How far, in seconds, a provider's clock may be behind ours, and its own servers' clocks apart.
+const MAX_SKEW: f64 = 300.0;
+const LEEWAY: f64 = 10.0;
 
 /// An OpenID provider, as a table `[oidc.NAME]` describes it.
 pub struct OpenIdProvider {
@@ -38,6 +42,18 @@ pub struct OpenIdProvider {
 pub(crate) struct LoginSecrets {
     nonce: String,
     verifier: String,
+    /// When the login began, in Unix time, if the person has to authenticate anew.
+    fresh_since: Option<u64>,
+}
+
+/// The query of the provider's redirect (RFC 6749 §4.1.2).
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Callback {
+    pub(crate) state: String,
+    pub(crate) code: String,
+    pub(crate) error: String,
+    pub(crate) error_description: String,
 }
 
 /// Why a login failed.
@@ -45,19 +61,19 @@ pub(crate) struct LoginSecrets {
 pub(crate) enum LoginError {
     #[error("the OpenID provider is unavailable: {0:#}")]
     Unavailable(anyhow::Error),
+    #[error("the OpenID provider does not work with the gateway's registration or settings: {0:#}")]
+    Misconfigured(anyhow::Error),
     #[error("the login is invalid: {0:#}")]
     Invalid(anyhow::Error),
     #[error("the OpenID claim {0:?} is missing or does not match")]
     OtherPerson(String),
 }
 
-#[derive(Deserialize)]
-struct Discovery {
-    issuer: String,
-    authorization_endpoint: String,
-    token_endpoint: String,
-    jwks_uri: String,
-    userinfo_endpoint: Option<String>,
+impl LoginError {
+    /// Whether it is the operator's to fix, not the user's.
+    pub(crate) const fn is_service_fault(&self) -> bool {
+        matches!(self, Self::Unavailable(_) | Self::Misconfigured(_))
+    }
 }
 
 #[derive(Deserialize)]
@@ -72,11 +88,28 @@ struct KeySet {
     keys: Vec<Value>,
 }
 
-type Claims = Map<String, Value>;
-
 impl LoginSecrets {
+    /// For a fresh login: a session that somebody left open in this browser is no second factor.
     pub(crate) fn generate() -> Self {
-        Self { nonce: random_id(), verifier: random_id() + &random_id() }
+        Self { fresh_since: Some(fairpost::now().seconds()), ..Self::for_single_sign_on() }
+    }
+
+    pub(crate) fn for_single_sign_on() -> Self {
+        Self { nonce: random_id(), verifier: random_id() + &random_id(), fresh_since: None }
+    }
+}
+
+impl Callback {
+    fn code(&self) -> Result<&str, LoginError> {
+        let [code, description] = [&self.error, &self.error_description].map(|text| display_line(text, 300));
+        let error = anyhow!("the browser returned without an authorization code: {code}: {description}");
+        Err(match code.as_str() {
+            "" if !self.code.is_empty() => return Ok(&self.code),
+            "server_error" | "temporarily_unavailable" => LoginError::Unavailable(error),
+            "unauthorized_client" | "unsupported_response_type" => LoginError::Misconfigured(error),
+            _ if code.starts_with("invalid_") => LoginError::Misconfigured(error),
+            _ => LoginError::Invalid(error),
+        })
     }
 }
 
@@ -97,16 +130,18 @@ impl OpenIdProvider {
         &self.settings.label
     }
 
-    /// Where the browser goes to sign in.
+    /// Where the browser goes to sign in, with `more` parameters.
     pub(crate) async fn login_url(
         &self,
         redirect_uri: &str,
         state: &str,
         secrets: &LoginSecrets,
+        more: &[(&str, &str)],
     ) -> Result<Url, LoginError> {
-        let mut url =
-            secure_url(&self.discover().await?.authorization_endpoint).map_err(LoginError::Unavailable)?;
-        url.query_pairs_mut().extend_pairs([
+        let url = self.discover().await.and_then(|discovery| endpoint(&discovery.authorization_endpoint));
+        // A success is counted only at the end of a login, where it could otherwise outweigh the failure.
+        let mut url = url.inspect_err(|_| metrics::factor_service_called("oidc", false))?;
+        url.query_pairs_mut().extend_pairs(more).extend_pairs([
             ("response_type", "code"),
             ("client_id", &self.settings.client_id),
             ("redirect_uri", redirect_uri),
@@ -115,170 +150,230 @@ impl OpenIdProvider {
             ("nonce", &secrets.nonce),
             ("code_challenge", &BASE64_URL_SAFE_NO_PAD.encode(Sha256::digest(&secrets.verifier))),
             ("code_challenge_method", "S256"),
-            // A session that somebody left open in this browser is no second factor.
-            ("prompt", "login"),
         ]);
-        if let Some(level) = self.settings.claims.get("acr") {
+        if secrets.fresh_since.is_some() {
+            url.query_pairs_mut().extend_pairs([("prompt", "login"), ("max_age", "0")]);
+        }
+        if let Some(level) =
+            self.settings.claims.get("acr").filter(|_| more.iter().all(|(name, _)| *name != "acr_values"))
+        {
             url.query_pairs_mut().append_pair("acr_values", level);
         }
         Ok(url)
     }
 
-    /// Redeems the code that the browser brought back. Returns the person's name, if the provider gives one.
-    ///
-    /// Claims are read from the ID token, and those that it lacks from the UserInfo endpoint.
+    /// Redeems the code that the browser brought back, and returns the verified claims: those of the ID token, and
+    /// those that it lacks from the UserInfo endpoint.
     pub(crate) async fn finish_login(
         &self,
         redirect_uri: &str,
-        code: &str,
+        callback: &Callback,
         secrets: &LoginSecrets,
         required: &BTreeMap<String, String>,
-    ) -> Result<Option<String>, LoginError> {
-        let discovery = self.discover().await?;
-        let endpoint = |url: &str| secure_url(url).map_err(LoginError::Unavailable);
-        // RFC 6749 §2.3.1
-        let encoded = |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
-        let form = [
-            ("grant_type", "authorization_code"),
-            ("code", code),
-            ("redirect_uri", redirect_uri),
-            ("code_verifier", &secrets.verifier),
-        ];
-        let request = self.client.post(endpoint(&discovery.token_endpoint)?).form(&form);
-        let request =
-            request.basic_auth(encoded(&self.settings.client_id), Some(encoded(self.secret.trim())));
-        let tokens: Tokens = fetch(request).await?;
-        let keys: KeySet = fetch(self.client.get(endpoint(&discovery.jwks_uri)?)).await?;
-        let mut claims = self
-            .verify(&tokens.id_token, keys, &discovery.issuer, &secrets.nonce)
-            .map_err(LoginError::Invalid)?;
-
-        let required = || self.settings.claims.iter().chain(required);
-        let is_complete =
-            claims.contains_key("name") && required().all(|(name, _)| claims.contains_key(name));
-        if let (false, Some(url), Some(token)) =
-            (is_complete, &discovery.userinfo_endpoint, &tokens.access_token)
-        {
-            let mut more: Claims = fetch(self.client.get(endpoint(url)?).bearer_auth(token)).await?;
-            if more.get("sub") != claims.get("sub") {
-                return Err(LoginError::Invalid(anyhow!(
-                    "the OpenID UserInfo response is about another subject than the ID token"
-                )));
+    ) -> Result<Claims, LoginError> {
+        let required: Vec<_> = self.settings.claims.iter().chain(required).collect();
+        let names: Vec<_> = required.iter().map(|(name, _)| name.as_str()).collect();
+        let claims = Box::pin(self.claims(redirect_uri, callback, secrets, &names)).await;
+        metrics::factor_service_called("oidc", !claims.as_ref().is_err_and(LoginError::is_service_fault));
+        let claims = claims?;
+        for (name, wanted) in required {
+            if !claims.get(name).is_some_and(|found| claims::matches(&self.settings, name, found, wanted)) {
+                return Err(LoginError::OtherPerson(name.clone()));
             }
-            more.extend(claims);
-            claims = more;
         }
-        let differs = |(name, wanted): &(&String, &String)| {
-            !claims.get(*name).is_some_and(|found| matches(name, found, wanted))
-        };
-        match required().find(differs) {
-            Some((name, _)) => Err(LoginError::OtherPerson(name.clone())),
-            None => Ok(person_name(&claims)),
-        }
+        Ok(claims)
     }
 
-    /// Whether the provider answers as the configured issuer.
+    async fn claims(
+        &self,
+        redirect_uri: &str,
+        callback: &Callback,
+        secrets: &LoginSecrets,
+        required: &[&str],
+    ) -> Result<Claims, LoginError> {
+        let (code, discovery) = (callback.code()?, self.discover().await?);
+        // Anybody can create a tenant, and give its users any names.
+        let has_verified_email =
+            required.contains(&"email_verified") && self.settings.trusted_email_claim.is_none();
+        if discovery.has_tenants()
+            && !has_verified_email
+            && !required.contains(&"tid")
+            && !required.contains(&"sub")
+        {
+            return Err(LoginError::Misconfigured(anyhow!(
+                "it serves any tenant, so a login must require the claim tid, sub or a verified email"
+            )));
+        }
+        let tokens: Tokens = self.redeem(&discovery, redirect_uri, code, secrets).await?.json()?;
+        let mut claims = self.verify(&discovery, &tokens.id_token, &["exp", "iss", "aud", "sub"]).await?;
+        self.check_binding(&claims, secrets).map_err(LoginError::Invalid)?;
+        self.check_freshness(&claims, secrets)?;
+        claims::normalize_email(&mut claims, &self.settings);
+        let has_all = |names: &[&str]| names.iter().all(|name| claims.contains_key(*name));
+        let (is_enough, has_profile) = (has_all(required), has_all(&["name", "email", "email_verified"]));
+        if let (false, Some(url), Some(token)) =
+            (is_enough && has_profile, &discovery.userinfo_endpoint, &tokens.access_token)
+        {
+            match self.user_info(&discovery, url, token).await {
+                Ok(more) if more.get("sub") == claims.get("sub") => claims::merge(&mut claims, more),
+                Ok(_) => {
+                    return Err(LoginError::Invalid(anyhow!(
+                        "UserInfo is about another subject than the ID token"
+                    )));
+                }
+                Err(error) if is_enough => tracing::info!("continuing a login without UserInfo: {error}"),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(claims)
+    }
+
+    /// Discovery says how a provider can take the secret, but not which way this client is registered for.
+    async fn redeem(
+        &self,
+        discovery: &Discovery,
+        redirect_uri: &str,
+        code: &str,
+        secrets: &LoginSecrets,
+    ) -> Result<Reply, LoginError> {
+        let (id, secret, url) =
+            (self.settings.client_id.as_str(), self.secret.trim(), endpoint(&discovery.token_endpoint)?);
+        let [first, second] = discovery.secret_methods().map(|method| {
+            let mut form = vec![
+                ("grant_type", "authorization_code"),
+                ("code", code),
+                ("redirect_uri", redirect_uri),
+                ("code_verifier", &secrets.verifier),
+            ];
+            let request = self.client.post(url.clone());
+            if method == SECRET_IN_HEADER {
+                // RFC 6749 §2.3.1
+                let encoded =
+                    |text: &str| form_urlencoded::byte_serialize(text.as_bytes()).collect::<String>();
+                return request.basic_auth(encoded(id), Some(encoded(secret))).form(&form);
+            }
+            form.extend([("client_id", id), ("client_secret", secret)]);
+            request.form(&form)
+        });
+        let reply = Reply::to(first).await?;
+        if !reply.rejects_client() {
+            return Ok(reply);
+        }
+        let is_better = |other: &Reply| !other.success().is_err_and(|error| error.is_service_fault());
+        Ok(Reply::to(second).await.ok().filter(is_better).unwrap_or(reply))
+    }
+
+    /// The response is JSON, or a signed JWT (Core §5.3.2).
+    async fn user_info(&self, discovery: &Discovery, url: &str, token: &str) -> Result<Claims, LoginError> {
+        let reply = Reply::to(self.client.get(endpoint(url)?).bearer_auth(token)).await?;
+        let body = String::from_utf8_lossy(reply.success()?.trim_ascii());
+        let mut claims = if body.starts_with('{') {
+            reply.json()?
+        } else {
+            self.verify(discovery, &body, &["sub"]).await?
+        };
+        claims::normalize_email(&mut claims, &self.settings);
+        Ok(claims)
+    }
+
+    /// Checks only the signature, issuer, audience and any expiry.
+    pub(crate) async fn verify_logout_token(&self, token: &str) -> Result<Claims, LoginError> {
+        self.verify(&self.discover().await?, token, &["iss", "aud"]).await
+    }
+
+    /// Whether the provider is supported, and does not reject the client's secret when it comes with a made-up code.
     pub(crate) async fn check(&self) -> Result<(), LoginError> {
-        self.discover().await.map(drop)
+        let discovery = self.discover().await?;
+        if let Some(reason) = discovery.unsupported() {
+            return Err(LoginError::Misconfigured(anyhow!("this provider is unsupported: {reason}")));
+        }
+        let reply = self
+            .redeem(&discovery, "https://check.invalid/", &random_id(), &LoginSecrets::generate())
+            .await?;
+        if reply.rejects_client() { reply.success().map(drop) } else { Ok(()) }
     }
 
     async fn discover(&self) -> Result<Discovery, LoginError> {
         let issuer = self.settings.issuer.trim_end_matches('/');
-        let discovery =
-            fetch::<Discovery>(self.client.get(format!("{issuer}/.well-known/openid-configuration"))).await;
-        match discovery {
-            Ok(discovery) if discovery.issuer.trim_end_matches('/') == issuer => Ok(discovery),
-            Ok(discovery) => Err(LoginError::Unavailable(anyhow!(
-                "the OpenID provider reports its issuer as {:?}",
+        let request = self.client.get(format!("{issuer}/.well-known/openid-configuration"));
+        let discovery: Discovery = Reply::to(request).await?.json()?;
+        if !discovery.describes(issuer) {
+            return Err(LoginError::Misconfigured(anyhow!(
+                "it reports its issuer as {:?}",
                 discovery.issuer
-            ))),
-            Err(LoginError::Invalid(error)) => Err(LoginError::Unavailable(error)),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// Validates an ID token (Core §3.1.3.7).
-    fn verify(&self, token: &str, keys: KeySet, issuer: &str, nonce: &str) -> anyhow::Result<Claims> {
-        let header = jsonwebtoken::decode_header(token)?;
-        let is_symmetric = matches!(header.alg, Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512);
-        ensure!(!is_symmetric, "the ID token has a symmetric (HMAC) signature, which is not accepted");
-        let mut validation = Validation::new(header.alg);
-        validation.set_required_spec_claims(&["exp", "iss", "aud", "sub"]);
-        validation.set_issuer(&[issuer]);
-        validation.set_audience(&[&self.settings.client_id]);
-        validation.validate_nbf = true;
-        let mut result = Err(anyhow!("the OpenID provider has no key for the ID token"));
-        let keys = keys.keys.into_iter().filter_map(|key| serde_json::from_value::<Jwk>(key).ok());
-        for key in keys.filter(|key| header.kid.is_none() || key.common.key_id == header.kid) {
-            let decoded = DecodingKey::from_jwk(&key)
-                .and_then(|key| jsonwebtoken::decode::<Claims>(token, &key, &validation));
-            result = result.or(decoded.context("the ID token is invalid"));
-        }
-        let claims = result?.claims;
-        ensure!(
-            claims.get("nonce").is_some_and(|found| found == nonce),
-            "the ID token belongs to another login"
-        );
-        let is_for_us = claims.get("azp").is_none_or(|party| *party == *self.settings.client_id);
-        ensure!(is_for_us, "the ID token was issued to another client");
-        Ok(claims)
-    }
-}
-
-async fn fetch<T: DeserializeOwned>(request: RequestBuilder) -> Result<T, LoginError> {
-    let unavailable = |error: reqwest::Error| LoginError::Unavailable(error.into());
-    let mut response = request.send().await.map_err(unavailable)?;
-    let (status, mut body) = (response.status(), Vec::new());
-    if !status.is_success() {
-        let error = anyhow!("the request to {} failed with HTTP status {status}", response.url());
-        return Err(if status.is_client_error() {
-            LoginError::Invalid(error)
-        } else {
-            LoginError::Unavailable(error)
-        });
-    }
-    while let Some(chunk) = response.chunk().await.map_err(unavailable)? {
-        body.extend(chunk);
-        if body.len() > MAX_RESPONSE_BYTES {
-            return Err(LoginError::Unavailable(anyhow!(
-                "the response is larger than {MAX_RESPONSE_BYTES} bytes"
             )));
         }
+        Ok(discovery)
     }
-    // Without serde's message, which may quote a token.
-    serde_json::from_slice(&body)
-        .map_err(|_| LoginError::Invalid(anyhow!("{} returned no valid response", response.url())))
-}
 
-/// Names and addresses match in any letter case; `sub` is an identifier, and must be equal.
-fn matches(name: &str, found: &Value, wanted: &str) -> bool {
-    let folded = |text: &str| text.trim().nfc().flat_map(char::to_lowercase).collect::<String>();
-    match found {
-        Value::String(found) if name == "sub" => found == wanted,
-        Value::String(found) => folded(found) == folded(wanted),
-        Value::Array(values) => values.iter().any(|found| matches(name, found, wanted)),
-        Value::Bool(found) => wanted.parse() == Ok(*found),
-        Value::Number(found) => found.to_string() == wanted,
-        Value::Null | Value::Object(_) => false,
+    /// Verifies a JWT's signature, and whichever of issuer, audience and validity it has.
+    async fn verify(
+        &self,
+        discovery: &Discovery,
+        token: &str,
+        required: &[&str],
+    ) -> Result<Claims, LoginError> {
+        let header = jsonwebtoken::decode_header(token).ok();
+        let header = header
+            .filter(|header| !matches!(header.alg, Algorithm::HS256 | Algorithm::HS384 | Algorithm::HS512));
+        let header = header
+            .context("its token is encrypted, or has no supported public-key signature")
+            .map_err(LoginError::Misconfigured)?;
+        let KeySet { keys } = Reply::to(self.client.get(endpoint(&discovery.jwks_uri)?)).await?.json()?;
+        let mut validation = Validation::new(header.alg);
+        validation.set_required_spec_claims(required);
+        validation.set_audience(&[&self.settings.client_id]);
+        validation.validate_nbf = true;
+        let verify_with = |key: &Value| {
+            let decoding = DecodingKey::from_jwk(&Jwk::deserialize(key)?)?;
+            let claims = jsonwebtoken::decode::<Claims>(token, &decoding, &validation)
+                .context("the token is invalid")?
+                .claims;
+            if let Some(found) = claims.get("iss").map(|found| found.as_str().unwrap_or_default()) {
+                let is = |expected: &str| is_issuer(expected, found, text(&claims, "tid"));
+                // Entra ID restricts some keys to one tenant.
+                let restriction =
+                    key.get("issuer").and_then(Value::as_str).filter(|_| discovery.has_tenants());
+                ensure!(
+                    (is(&discovery.issuer) || is(&self.settings.issuer)) && restriction.is_none_or(is),
+                    "the token is from another issuer"
+                );
+            }
+            Ok(claims)
+        };
+        let keys = keys.iter().filter(|key| {
+            header.kid.is_none() || key.get("kid").and_then(Value::as_str) == header.kid.as_deref()
+        });
+        let verified = keys.map(verify_with).reduce(Result::or);
+        verified
+            .context("the OpenID provider has no key for the token")
+            .flatten()
+            .map_err(LoginError::Invalid)
     }
-}
 
-fn person_name(claims: &Claims) -> Option<String> {
-    let text = |name| claims.get(name).and_then(Value::as_str).unwrap_or_default();
-    let names = [text("name").to_owned(), format!("{} {}", text("given_name"), text("family_name"))];
-    names.iter().map(|name| display_line(name, MAX_NAME_CHARS)).find(|name| !name.is_empty())
-}
+    /// Core §3.1.3.7
+    fn check_binding(&self, claims: &Claims, secrets: &LoginSecrets) -> anyhow::Result<()> {
+        ensure!(text(claims, "nonce") == Some(&secrets.nonce), "the ID token belongs to another login");
+        let is_for_us = claims.get("azp").is_none_or(|party| *party == *self.settings.client_id);
+        ensure!(is_for_us, "the ID token was issued to another client");
+        Ok(())
+    }
 
-fn secure_url(text: &str) -> anyhow::Result<Url> {
-    let url = Url::parse(text).with_context(|| format!("{text:?} is not a URL"))?;
-    let is_loopback = match url.host() {
-        Some(Host::Ipv4(address)) => address.is_loopback(),
-        Some(Host::Ipv6(address)) => address.is_loopback(),
-        host => host == Some(Host::Domain("localhost")),
-    };
-    ensure!(
-        url.scheme() == "https" || (url.scheme() == "http" && is_loopback),
-        "{text:?} must begin with https://"
-    );
-    Ok(url)
+    /// The browser can remove `prompt` and `max_age` from the request, so only the token counts.
+    fn check_freshness(&self, claims: &Claims, secrets: &LoginSecrets) -> Result<(), LoginError> {
+        let time = |name: &str| claims.get(name).and_then(Value::as_f64);
+        let (Some(began), now) = (secrets.fresh_since, fairpost::now().seconds() as f64) else {
+            return Ok(());
+        };
+        let skew = time("iat").map_or(0.0, |issued| (now - issued).clamp(0.0, MAX_SKEW));
+        match time("auth_time") {
+            Some(at) if at + skew + LEEWAY < began as f64 => {
+                Err(LoginError::Invalid(anyhow!("auth_time shows that an earlier session was reused")))
+            }
+            None if !self.settings.allow_missing_auth_time => Err(LoginError::Misconfigured(anyhow!(
+                "the ID token lacks auth_time: enable that claim at the provider, or set allow_missing_auth_time"
+            ))),
+            _ => Ok(()),
+        }
+    }
 }

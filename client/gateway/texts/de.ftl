@@ -90,6 +90,9 @@ look-late = Die Frist für diese E‑Mail ist abgelaufen
 look-late-help =
     Die Frist endete am { $until }. Falls Sie rechtzeitig angenommen, aber keine Bestätigung erhalten haben, fordern Sie
     einen Code an, um den Status zu prüfen.
+look-sealed = Verschlüsselte E-Mail herunterladen
+look-sealed-help =
+    Zum Lesen benötigen Sie diese Datei nicht. Mit ihr lässt sich später prüfen, dass die E-Mail nicht verändert wurde.
 code-first = Bestätigen Sie Ihre E‑Mail-Adresse
 code-why = Wir senden einen sechsstelligen Code an { $recipient }. Damit ist die E-Mail noch nicht angenommen.
 code-send = Code anfordern
@@ -358,6 +361,12 @@ notify-certificate = Der Anhang certificate.pdf ist Ihr Nachweis.
 notify-certificate-without-mail =
     Der Anhang certificate.pdf ist Ihr Nachweis. Ihre E-Mail ist wegen ihrer Größe nicht enthalten. Den vollständigen
     Nachweis erhalten Sie von { $domain } unter Angabe des Vorgangs { $exchange }.
+notify-certificate-large =
+    Der Anhang certificate.pdf ist Ihr Nachweis. Er nennt Ihre Anhänge, enthält die E-Mail wegen ihrer Größe aber nicht.
+    Bewahren Sie zum Beweis des Inhalts certificate.pdf und die verschlüsselte E-Mail message.fairpost auf.
+notify-sealed-kept =
+    Bitte laden Sie die verschlüsselte E-Mail herunter oder fordern Sie sie bei uns an. Wir löschen sie { $days } Tage
+    nach dem { $until }.
 notify-footer = Diese Nachricht wurde automatisch erstellt. Bitte antworten Sie nicht darauf.
 notify-subject = { $outcome }: { $subject }
 notify-posting =

@@ -85,6 +85,8 @@ look-late = The deadline for this mail has passed
 look-late-help =
     The deadline was { $until }. If you accepted the mail in time but saw no confirmation, request a code to check its
     status.
+look-sealed = Download the encrypted mail
+look-sealed-help = You do not need this file to read the mail. It lets you verify later that the mail was not altered.
 code-first = Verify your e-mail address
 code-why = We will send a six-digit code to { $recipient }. Requesting it does not accept the mail.
 code-send = Send me the code
@@ -329,6 +331,11 @@ notify-certificate = The attached certificate.pdf is your evidence of this.
 notify-certificate-without-mail =
     The attached certificate.pdf is your evidence of this. It does not contain your mail, which is too large to attach.
     You can obtain the complete evidence from { $domain }, quoting exchange { $exchange }.
+notify-certificate-large =
+    The attached certificate.pdf is your evidence of this. It lists your attachments, but the mail is too large to be
+    included. To prove its content, keep both certificate.pdf and the encrypted mail, message.fairpost.
+notify-sealed-kept =
+    Please download the encrypted mail or request it from us. We delete it { $days } days after { $until }.
 notify-footer = This is an automated message. Please do not reply.
 notify-subject = { $outcome }: { $subject }
 notify-posting =

@@ -86,6 +86,8 @@ look-late = El plazo para aceptar este correo ha terminado
 look-late-help =
     El plazo venció el { $until }. Si aceptó el correo a tiempo y no obtuvo confirmación, solicite un código para
     comprobar su estado.
+look-sealed = Descargar el correo cifrado
+look-sealed-help = No necesita este archivo para leer el correo. Permite comprobar más adelante que no se ha modificado.
 code-first = Verifique su dirección de correo
 code-why = Enviaremos un código de seis cifras a { $recipient }. Solicitarlo no supone aceptar el correo.
 code-send = Enviarme el código
@@ -329,6 +331,10 @@ notify-certificate = El adjunto certificate.pdf lo acredita.
 notify-certificate-without-mail =
     El adjunto certificate.pdf lo acredita. No contiene su correo, porque el archivo sería demasiado
     grande. Puede obtener el certificado completo de { $domain }: pida el del intercambio { $exchange }.
+notify-certificate-large =
+    El adjunto certificate.pdf lo acredita. Enumera sus archivos, pero el correo es demasiado grande para incluirlo.
+    Para probar su contenido, conserve certificate.pdf y el correo cifrado, message.fairpost.
+notify-sealed-kept = Descargue el correo cifrado o solicítenoslo. Lo eliminamos { $days } días después del { $until }.
 notify-footer = Este es un mensaje automático. Por favor, no responda.
 notify-subject = { $outcome }: { $subject }
 notify-posting =

@@ -89,6 +89,9 @@ look-late = Le délai pour accepter ce courrier est écoulé
 look-late-help =
     Le délai a expiré le { $until }. Si vous avez accepté le courrier à temps sans obtenir de confirmation, demandez un
     code pour vérifier son statut.
+look-sealed = Télécharger le courrier chiffré
+look-sealed-help =
+    Ce fichier n'est pas nécessaire à la lecture. Il permet de vérifier plus tard que le courrier n'a pas été modifié.
 code-first = Confirmez votre adresse e-mail
 code-why = Nous envoyons un code à six chiffres à { $recipient }. Cela ne vaut pas encore acceptation.
 code-send = M'envoyer le code
@@ -340,6 +343,12 @@ notify-certificate-without-mail =
     La pièce jointe certificate.pdf l'atteste. Elle ne contient pas votre courrier, car le fichier serait
     trop volumineux. Vous obtenez l'attestation complète auprès de { $domain } : demandez celle de l'échange
     { $exchange }.
+notify-certificate-large =
+    La pièce jointe certificate.pdf l'atteste. Elle énumère vos fichiers, mais le courrier est trop volumineux pour y
+    être inclus. Pour en prouver le contenu, conservez certificate.pdf et le courrier chiffré, message.fairpost.
+notify-sealed-kept =
+    Veuillez télécharger le courrier chiffré ou nous le demander. Nous le supprimons { $days } jours après le
+    { $until }.
 notify-footer = Ceci est un message automatique. Merci de ne pas y répondre.
 notify-subject = { $outcome } : { $subject }
 notify-posting =

@@ -89,6 +89,9 @@ look-late = Il termine per accettare questo messaggio è scaduto
 look-late-help =
     Il termine è scaduto il { $until }. Se ha accettato in tempo senza ricevere conferma, richieda un codice per
     verificare lo stato.
+look-sealed = Scarica il messaggio cifrato
+look-sealed-help =
+    Il file non è necessario per la lettura. Consente di verificare in seguito che il messaggio non è stato modificato.
 code-first = Confermi il Suo indirizzo e-mail
 code-why = Invieremo un codice di sei cifre a { $recipient }. La richiesta non vale come accettazione.
 code-send = Invia il codice
@@ -335,6 +338,10 @@ notify-certificate = L'allegato certificate.pdf lo documenta.
 notify-certificate-without-mail =
     L'allegato certificate.pdf lo documenta. Non contiene la Sua e-mail, perché il file sarebbe troppo grande
     per una e-mail. Il certificato completo si riceve da { $domain }: chieda quello dello scambio { $exchange }.
+notify-certificate-large =
+    L'allegato certificate.pdf lo documenta. Elenca i Suoi allegati, ma il messaggio è troppo grande per esservi
+    incluso. Per provarne il contenuto, conservi certificate.pdf e il messaggio cifrato, message.fairpost.
+notify-sealed-kept = Scarichi il messaggio cifrato o ce lo richieda. Lo cancelliamo { $days } giorni dopo il { $until }.
 notify-footer = Questo messaggio è stato generato automaticamente. Si prega di non rispondere.
 notify-subject = { $outcome }: { $subject }
 notify-posting =

@@ -2,7 +2,7 @@
 
 use std::collections::HashSet;
 
-use fairpost_proto::ids::{Timestamp, Verdict};
+use fairpost_proto::ids::{Digest, Timestamp, Verdict};
 
 use super::proved_content::{EmbeddedMailKind, VerifiedFacts};
 use super::summary::Summary;
@@ -181,12 +181,12 @@ impl PageContentBuilder<'_> {
         rows.extend(summary.subject.clone().map(|subject| self.row("subject", subject)));
         rows.extend(summary.message_id.clone().map(|id| self.row("message-id", id)));
         for attachment in summary.attachments.iter().take(MAX_ATTACHMENTS) {
-            // A long name must not push the size off the row.
-            let name = attachment.name.as_ref().map_or_else(|| texts.get("unnamed"), |name| shortened(name));
-            let value =
-                texts.with("attachment-value", &[("name", &name), ("bytes", &attachment.bytes.to_string())]);
-            rows.push(self.row("attachment", value));
-            rows.push(Row { name: "SHA-256".to_owned(), value: attachment.sha256.to_string() });
+            rows.extend(attachment_rows(
+                texts,
+                attachment.name.as_deref(),
+                attachment.bytes as u64,
+                &attachment.sha256,
+            ));
         }
         let omitted = summary.attachments.len().saturating_sub(MAX_ATTACHMENTS);
         if summary.attachments.is_empty() {
@@ -208,8 +208,10 @@ impl PageContentBuilder<'_> {
             facts.subject.as_ref().map(|subject| texts.with("stated-subject", &[("subject", subject)]));
         rows.extend(subject.map(|subject| self.row("subject", subject)));
         let statements = self.options.statements.iter();
-        let statements = statements.filter(|one| !(self.options.is_for_recipient && one.is_for_sender()));
-        rows.extend(statements.map(|statement| statement.row(texts)));
+        let statements = statements.filter(|one| {
+            !(self.options.is_for_recipient && one.is_for_sender(self.outcome() == "released"))
+        });
+        rows.extend(statements.flat_map(|statement| statement.rows(texts)));
         if let Some(authentication) = &facts.authentication {
             rows.push(
                 self.row("authenticated", texts.get(&format!("method-{}", authentication.method.code()))),
@@ -323,6 +325,16 @@ impl PageContentBuilder<'_> {
         (!contacts.is_empty())
             .then(|| LayoutBlock::Note(format!("{} · {}", brand.name, contacts.join(" · "))))
     }
+}
+
+pub(super) fn attachment_rows(texts: &Texts, name: Option<&str>, bytes: u64, sha256: &Digest) -> [Row; 2] {
+    // A long name must not push the size off the row.
+    let name = name.map_or_else(|| texts.get("unnamed"), shortened);
+    let value = texts.with("attachment-value", &[("name", &name), ("bytes", &bytes.to_string())]);
+    [
+        Row { name: texts.get("attachment"), value },
+        Row { name: "SHA-256".to_owned(), value: sha256.to_string() },
+    ]
 }
 
 /// `text` with its middle left out if it is long: a file name's extension is at the end.

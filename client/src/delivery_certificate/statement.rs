@@ -1,7 +1,9 @@
 //! What a provider states on a certificate, besides the timeline.
 
+use fairpost_proto::ids::Digest;
+
 use super::Texts;
-use super::page::Row;
+use super::page::{Row, attachment_rows};
 
 /// A statement of the provider, which the page marks as not proved.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,15 +23,27 @@ pub enum Statement {
     Operators(Option<String>),
     /// Where the cluster's ID is published.
     ClusterIdPublishedAt(String),
+    /// An attachment of a mail that is not in the certificate.
+    Attachment {
+        /// Its file name.
+        name: Option<String>,
+        /// Its size.
+        bytes: u64,
+        /// Its digest.
+        sha256: Digest,
+    },
+    /// How many further attachments that mail has.
+    MoreAttachments(usize),
 }
 
 impl Statement {
     /// Whether it is left out of the recipient's copy.
-    pub(super) const fn is_for_sender(&self) -> bool {
+    pub(super) const fn is_for_sender(&self, is_released: bool) -> bool {
         matches!(self, Self::MessageId(_) | Self::Reference(_) | Self::ContentInPosting)
+            || !is_released && matches!(self, Self::Attachment { .. } | Self::MoreAttachments(_))
     }
 
-    pub(super) fn row(&self, texts: &Texts) -> Row {
+    pub(super) fn rows(&self, texts: &Texts) -> Vec<Row> {
         let (id, value) = match self {
             Self::MessageId(id) => ("message-id", id.clone()),
             Self::Reference(reference) => ("reference", reference.clone()),
@@ -40,7 +54,13 @@ impl Statement {
                 ("operators", names.clone().unwrap_or_else(|| texts.get("operators-unnamed")))
             }
             Self::ClusterIdPublishedAt(place) => ("published", place.clone()),
+            Self::Attachment { name, bytes, sha256 } => {
+                return attachment_rows(texts, name.as_deref(), *bytes, sha256).into();
+            }
+            Self::MoreAttachments(count) => {
+                ("attachments", texts.with("more-attachments", &[("count", &count.to_string())]))
+            }
         };
-        Row { name: texts.get(id), value }
+        vec![Row { name: texts.get(id), value }]
     }
 }

@@ -11,11 +11,14 @@ use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 use utoipa::ToSchema;
 
+use super::compose_mime::NewMail;
 use super::error_response::Problem;
 use super::idempotency::{ApiResponse, StoredRandomSeedAndTime, once};
-use super::submit::{from_fields, idempotency_key, json_limit, refused};
+use super::submit::{from_fields, idempotency_key, refused};
+use super::upload::{self, FORM, Upload};
 use super::{Shared, body};
-use crate::certify_mail::{self, SubmittedMail};
+use crate::certify_mail::{self, LetterFile, SubmittedMail};
+use crate::files::SpooledBuffer;
 use crate::model::{ApiKey, MailObject, is_same};
 
 pub(super) const MAX_RECIPIENTS: usize = 100;
@@ -43,21 +46,18 @@ pub(super) async fn send(
     headers: HeaderMap,
     content: Body,
 ) -> Result<Response, Problem> {
-    if body::media_type(&headers) != body::JSON {
-        return Err(body::unsupported(&headers, body::JSON));
+    if body::media_type(&headers) != body::JSON && body::media_type(&headers) != FORM {
+        return Err(body::unsupported(&headers, &format!("{} or {FORM}", body::JSON)));
     }
-    let received = body::receive(&headers, &uri, content, json_limit(api.settings.max_bytes)).await?;
+    let upload = upload::receive(&api, &key, &headers, &uri, content).await?;
+    let digest = upload.digest.clone();
     let work = async |attempt| {
         let _room = api.composing.acquire().await.map_err(Problem::internal)?;
-        let fields: Value =
-            spawn_blocking(move || body::parse(received.spool)).await.map_err(Problem::internal)??;
-        let count = fields.get("to").and_then(Value::as_array).map_or(0, Vec::len);
-        if !(1..=MAX_RECIPIENTS).contains(&count) {
-            return Err(Problem::field("to", format!("Give a list of 1 to {MAX_RECIPIENTS} addresses.")));
-        }
+        let mut request = spawn_blocking(move || read(upload)).await.map_err(Problem::internal)??;
+        let count = request.to.len();
         let (mut recipients, mut mails) = (Vec::new(), Vec::new());
         for index in 0..count {
-            let original = original(&api, &key, &fields, index, attempt).await?;
+            let original = original(&api, &key, &mut request, index, attempt).await?;
             if recipients.iter().any(|known| is_same(known, &original.recipient)) {
                 return Err(Problem::field(
                     format!("to[{index}]"),
@@ -65,10 +65,13 @@ pub(super) async fn send(
                 ));
             }
             recipients.push(original.recipient.clone());
-            Box::pin(certify_mail::check(&api.gateway, original)).await.map_err(refused)?;
+            let original = SubmittedMail { key: idempotency_key(&key, &headers), ..original };
+            Box::pin(certify_mail::check(&api.gateway, original, (count - index) as u64))
+                .await
+                .map_err(refused)?;
         }
         for index in 0..count {
-            let original = original(&api, &key, &fields, index, attempt).await?;
+            let original = original(&api, &key, &mut request, index, attempt).await?;
             let original = SubmittedMail { key: idempotency_key(&key, &headers), ..original };
             mails.push(MailObject::new(
                 &Box::pin(certify_mail::certify(&api.gateway, original)).await.map_err(refused)?,
@@ -76,30 +79,54 @@ pub(super) async fn send(
         }
         ApiResponse::new(StatusCode::CREATED, None, &Batch { mails })
     };
-    once(&api.gateway, &key.owner, &headers, &received.digest, work).await
+    once(&api.gateway, &key.owner, &headers, &digest, work).await
+}
+
+struct BatchRequest {
+    to: Vec<String>,
+    fields: NewMail,
+    files: Vec<LetterFile>,
+}
+
+fn read(upload: Upload) -> Result<BatchRequest, Problem> {
+    let (mut fields, large) = upload::parse::<Value>(upload.content)?;
+    let to = match fields.get_mut("to").map(|to| std::mem::replace(to, "".into())) {
+        Some(Value::Array(to)) if (1..=MAX_RECIPIENTS).contains(&to.len()) => to,
+        _ => return Err(Problem::field("to", format!("Give a list of 1 to {MAX_RECIPIENTS} addresses."))),
+    };
+    if to.len() > 1 && fields.pointer("/factor/sms").is_some_and(Value::is_string) {
+        let detail =
+            "Every recipient's code would go to this one number. Send each mail with its own number.";
+        return Err(Problem::field("factor.sms", detail));
+    }
+    let address = |(index, to)| {
+        body::from_value(to).map_err(|problem| Problem { field: Some(format!("to[{index}]")), ..problem })
+    };
+    let to = to.into_iter().enumerate().map(address).collect::<Result<_, _>>()?;
+    let mut fields: NewMail = body::from_value(fields)?;
+    Ok(BatchRequest { to, files: fields.files(large, upload.files)?, fields })
 }
 
 /// The mail for one recipient.
 async fn original(
     api: &Shared,
     key: &ApiKey,
-    fields: &Value,
+    request: &mut BatchRequest,
     index: usize,
     mut attempt: StoredRandomSeedAndTime,
-) -> Result<SubmittedMail, Problem> {
-    let mut fields = fields.clone();
-    if let Some(to) = fields.get_mut("to") {
-        *to = to.get(index).cloned().unwrap_or_default();
-    }
+) -> Result<SubmittedMail<SpooledBuffer>, Problem> {
+    let (mut fields, mut files) = (request.fields.clone(), std::mem::take(&mut request.files));
+    fields.to = request.to.get(index).cloned().unwrap_or_default();
     // Each mail has a Message-ID of its own.
     let seed = Sha256::new().chain_update(attempt.seed).chain_update((index as u64).to_be_bytes()).finalize();
     attempt.seed.iter_mut().zip(seed).for_each(|(to, from)| *to = from);
     let (owner, texts) = (key.owner.clone(), api.gateway.texts.clone());
-    let read = spawn_blocking(move || from_fields(body::from_value(fields)?, &owner, &texts, &attempt));
-    let original =
-        read.await.map_err(Problem::internal)?.map_err(|problem| match problem.field.as_deref() {
-            Some("to") => Problem { field: Some(format!("to[{index}]")), ..problem },
-            _ => problem,
-        })?;
+    let compose = move || (from_fields(fields, &mut files, &owner, &texts, &attempt), files);
+    let (original, files) = spawn_blocking(compose).await.map_err(Problem::internal)?;
+    request.files = files;
+    let original = original.map_err(|problem| match problem.field.as_deref() {
+        Some("to") => Problem { field: Some(format!("to[{index}]")), ..problem },
+        _ => problem,
+    })?;
     Ok(SubmittedMail { max_bytes: Some(api.composed_limit()), ..original })
 }

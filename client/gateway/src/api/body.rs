@@ -1,6 +1,7 @@
 //! Reads a request's body completely, within its size limit.
 
-use std::io::{Read as _, Seek as _, Write as _};
+use std::io::{Read, Seek as _, Write as _};
+use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::header::{CONTENT_LENGTH, CONTENT_TYPE};
@@ -19,6 +20,8 @@ pub(super) const JSON: &str = "application/json";
 const MARKS: [&[u8]; 3] = [b"\xef\xbb\xbf", b"\xff\xfe", b"\xfe\xff"];
 /// The size limit for a request that is not a mail.
 const SMALL: u64 = 64 * 1024;
+/// A client that sends nothing for this long is gone, and its upload is discarded.
+const IDLE: Duration = Duration::from_secs(300);
 
 /// A request's body, on disk.
 pub(super) struct SpooledBody {
@@ -34,6 +37,10 @@ pub(super) fn media_type(headers: &HeaderMap) -> String {
     value.split(';').next().unwrap_or_default().trim().to_ascii_lowercase()
 }
 
+pub(super) fn announced_length(headers: &HeaderMap) -> Option<u64> {
+    headers.get(CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+}
+
 /// Spools the body to disk. One larger than `limit` is rejected, at once if `Content-Length` shows it.
 pub(super) async fn receive(
     headers: &HeaderMap,
@@ -42,11 +49,10 @@ pub(super) async fn receive(
     limit: u64,
 ) -> Result<SpooledBody, Problem> {
     let too_large = || {
-        let detail = format!("The limit is {limit} bytes. Leave out attachments, or send a link to them.");
+        let detail = format!("The limit is {limit} bytes. Send a shorter request.");
         Problem::new(Code::TooLarge, detail)
     };
-    let announced = headers.get(CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse::<u64>().ok());
-    if announced.is_some_and(|length| length > limit) {
+    if announced_length(headers).is_some_and(|length| length > limit) {
         return Err(too_large());
     }
     let mut digest =
@@ -54,14 +60,14 @@ pub(super) async fn receive(
     digest.update([0]);
     let mut spool = Spool::new().map_err(Problem::internal)?;
     let (mut stream, mut length) = (body.into_data_stream(), 0_u64);
-    while let Some(chunk) = stream.next().await {
-        let broken = |_| {
-            Problem::new(
-                Code::InvalidRequest,
-                "The connection closed in the middle of the request. Send it again.",
-            )
-        };
-        let chunk = chunk.map_err(broken)?;
+    let broken = || {
+        Problem::new(
+            Code::InvalidRequest,
+            "The connection closed in the middle of the request. Send it again.",
+        )
+    };
+    while let Some(chunk) = tokio::time::timeout(IDLE, stream.next()).await.map_err(|_| broken())? {
+        let chunk = chunk.map_err(|_| broken())?;
         length += chunk.len() as u64;
         if length > limit {
             return Err(too_large());
@@ -96,9 +102,13 @@ pub(super) fn unsupported(headers: &HeaderMap, known: &str) -> Problem {
 }
 
 /// Parses a request's JSON. It may have a byte order mark or be in UTF-16, as some programs save it.
-pub(super) fn parse<T: DeserializeOwned>(mut spool: Spool) -> Result<T, Problem> {
+pub(super) fn parse<T: DeserializeOwned>(mut json: impl Read) -> Result<T, Problem> {
     let mut bytes = Vec::new();
-    spool.read_to_end(&mut bytes).map_err(Problem::internal)?;
+    json.read_to_end(&mut bytes).map_err(Problem::internal)?;
+    parse_bytes(bytes)
+}
+
+pub(super) fn parse_bytes<T: DeserializeOwned>(mut bytes: Vec<u8>) -> Result<T, Problem> {
     let is_marked = MARKS.iter().any(|mark| bytes.starts_with(mark));
     if is_marked {
         bytes = armor::text(&bytes).into_bytes();

@@ -8,45 +8,25 @@
 //!   (`the_same_request_makes_the_same_mail`).
 
 use std::collections::BTreeMap;
-use std::io::{Seek as _, Write as _};
 
-use base64::Engine as _;
-use base64::alphabet::STANDARD;
-use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
-use base64::prelude::BASE64_STANDARD;
 use fairpost::Address;
 use fairpost::spool::Spool;
-use mail_builder::MessageBuilder;
-use mail_builder::headers::address;
-use mail_builder::headers::content_type::ContentType;
-use mail_builder::headers::message_id::MessageId;
-use mail_builder::mime::MimePart;
 use serde::Deserialize;
 use utoipa::ToSchema;
 
 use super::error_response::Problem;
 use super::idempotency::StoredRandomSeedAndTime;
+use super::large_json::{Base64Decoder, Contents};
 use super::mail_options::SecondFactorRequest;
-use crate::certify_mail::{RequestedOptions, WaivedAuthFactor};
-use crate::model::{DelayAfterSubmission, domain};
+use crate::certify_mail::{Letter, LetterFile, Mailbox, RequestedOptions, WaivedAuthFactor};
+use crate::model::DelayAfterSubmission;
 
 /// The longest subject, name or file name in bytes: mail programs show no more, and some refuse longer lines.
 const LONGEST_TEXT: usize = 900;
 const MOST_ATTACHMENTS: usize = 100;
 
-/// The input bytes for 76 characters of base64, the longest line (RFC 2045 §6.8).
-const LINE: usize = 57;
-
-/// Programs write base64 with and without `=` at its end.
-const BASE64: GeneralPurpose = GeneralPurpose::new(
-    &STANDARD,
-    GeneralPurposeConfig::new()
-        .with_decode_padding_mode(DecodePaddingMode::Indifferent)
-        .with_decode_allow_trailing_bits(true),
-);
-
 /// A mail to be sent. It needs `text`, `html` or an attachment.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NewMail {
     /// The sender: an address that the API key is for, with an optional display name.
@@ -54,7 +34,7 @@ pub(super) struct NewMail {
     from: String,
     /// The recipient: one address, with an optional display name. `POST /v1/batches` accepts several.
     #[schema(example = "ben@example.net")]
-    to: String,
+    pub(super) to: String,
     /// The subject. The recipient sees it only after accepting.
     #[schema(example = "Notice of termination")]
     subject: String,
@@ -71,6 +51,10 @@ pub(super) struct NewMail {
     /// How many days the recipient has to accept. The default is your provider's, or else three.
     #[schema(example = 7)]
     pub(super) days: Option<u32>,
+    /// In place of `days`: the last day on which the recipient can accept. It ends at midnight in your domain's time
+    /// zone.
+    #[schema(format = Date, example = "2027-03-29")]
+    pub(super) last_day: Option<String>,
     /// The language of the invitation: `en`, `de`, `es`, `fr`, `it`, or one that your provider has added.
     #[schema(example = "de")]
     pub(super) language: Option<String>,
@@ -91,8 +75,7 @@ pub(super) struct NewMail {
     /// Without this, such a mail is refused.
     #[schema(value_type = Option<String>, example = "card")]
     waive: Option<WaivedAuthFactor>,
-    /// Whether the sender gets notifications by mail. Without them the sender gets no opening (the plaintext with its
-    /// salt), unless the provider retains openings for the domain.
+    /// Whether the sender gets notifications by mail.
     #[schema(example = false)]
     notify: Option<bool>,
     /// Up to ten addresses that get the outcome by mail, and need not accept. They see the content only if the
@@ -110,7 +93,7 @@ pub(super) struct NewMail {
 }
 
 /// An attachment.
-#[derive(Debug, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Attachment {
     /// Its name, as the recipient sees it.
@@ -125,12 +108,6 @@ pub(super) struct Attachment {
     content: String,
 }
 
-/// A mailbox as people write it: `Anna Muster <anna@example.org>`.
-struct Mailbox {
-    name: Option<String>,
-    address: Address,
-}
-
 /// A mail that can be certified.
 pub(super) struct ComposedMail {
     pub(super) sender: Address,
@@ -143,6 +120,7 @@ impl NewMail {
     pub(super) fn requested(&mut self) -> Result<RequestedOptions, Problem> {
         Ok(RequestedOptions {
             days: self.days,
+            last_day: self.last_day.take(),
             reminders: self.reminders.take(),
             factor: self.factor.take().map(SecondFactorRequest::into_factor).transpose()?,
             confirmer: self.confirmer.take(),
@@ -154,137 +132,77 @@ impl NewMail {
         })
     }
 
+    /// Moves the attachments out of the request. `large` has the contents that are no longer in it.
+    pub(super) fn files(
+        &mut self,
+        mut large: Contents,
+        uploaded: Vec<LetterFile>,
+    ) -> Result<Vec<LetterFile>, Problem> {
+        check_file_count(self.attachments.len() + uploaded.len())?;
+        let own =
+            self.attachments.drain(..).enumerate().map(|(index, file)| file.into_file(index, &mut large));
+        let files = own.chain(uploaded.into_iter().map(Ok)).collect::<Result<Vec<_>, _>>()?;
+        for (index, file) in files.iter().enumerate() {
+            let field = format!("attachments[{index}].name");
+            expect_line(&field, &file.name)?;
+            if file.name.trim().is_empty() {
+                return Err(Problem::field(field, "The file needs a name, such as contract.pdf."));
+            }
+        }
+        Ok(files)
+    }
+
     /// Composes the MIME message.
-    pub(super) fn compose(self, attempt: &StoredRandomSeedAndTime) -> Result<ComposedMail, Problem> {
-        let (from, to) = (Mailbox::read("from", &self.from)?, Mailbox::read("to", &self.to)?);
-        expect_line("subject", &self.subject)?;
-        let seed = hex::encode(attempt.seed);
-        let message_id = format!("{seed}@{}", domain(&from.address));
-        let (sender, recipient) = (from.address.clone(), to.address.clone());
-        let body = body(self.text, self.html, self.attachments, &seed)?;
-        let mut message = MessageBuilder::new()
-            .date(attempt.time.seconds())
-            .from(from.into_header())
-            .to(to.into_header())
-            .subject(self.subject)
-            .message_id(MessageId::new(message_id))
-            .body(body);
-        if let Some(reply_to) = &self.reply_to {
-            message = message.reply_to(Mailbox::read("reply_to", reply_to)?.into_header());
-        }
-        let mut mail = Spool::new().map_err(Problem::internal)?;
-        message.write_to(&mut mail).and_then(|()| mail.flush()).map_err(Problem::internal)?;
-        mail.rewind().map_err(Problem::internal)?;
-        Ok(ComposedMail { sender, recipient, mail })
-    }
-}
-
-impl Mailbox {
-    fn read(field: &str, typed: &str) -> Result<Self, Problem> {
-        expect_line(field, typed)?;
-        let address =
-            fairpost::address::read(typed).map_err(|error| Problem::field(field, format!("{error}.")))?;
-        let name = typed.rsplit_once('<').map_or("", |(name, _)| name).trim();
-        let name = name.strip_prefix('"').and_then(|name| name.strip_suffix('"')).unwrap_or(name);
-        let name = name.replace("\\\"", "\"");
-        Ok(Self { name: (!name.is_empty()).then_some(name), address })
-    }
-
-    fn into_header(self) -> address::Address<'static> {
-        address::Address::new_address(self.name, self.address.to_string())
-    }
-}
-
-/// Text and HTML are two forms of one thing (`multipart/alternative`), and attachments follow it.
-fn body(
-    text: Option<String>,
-    html: Option<String>,
-    attachments: Vec<Attachment>,
-    seed: &str,
-) -> Result<MimePart<'static>, Problem> {
-    if attachments.len() > MOST_ATTACHMENTS {
-        let detail = format!(
-            "{} attachments; the limit is {MOST_ATTACHMENTS}: pack them into one archive.",
-            attachments.len()
-        );
-        return Err(Problem::field("attachments", detail));
-    }
-    let is_there = |text: &String| !text.trim().is_empty();
-    let text = text.filter(is_there).map(|text| MimePart::new("text/plain", text));
-    let html = html.filter(is_there).map(|html| MimePart::new("text/html", html));
-    let content = match (text, html) {
-        (Some(text), Some(html)) => Some(multipart("multipart/alternative", "a", seed, vec![text, html])),
-        (text, html) => text.or(html),
-    };
-    let files = attachments.into_iter().enumerate().map(|(index, attachment)| attachment.into_part(index));
-    let files = files.collect::<Result<Vec<_>, _>>()?;
-    match content {
-        Some(content) if files.is_empty() => Ok(content),
-        None if files.is_empty() => {
+    pub(super) fn compose(
+        self,
+        files: &mut [LetterFile],
+        attempt: &StoredRandomSeedAndTime,
+    ) -> Result<ComposedMail, Problem> {
+        let Self { from, to, subject, text, html, reply_to, .. } = self;
+        let (from, to) = (mailbox("from", &from)?, mailbox("to", &to)?);
+        expect_line("subject", &subject)?;
+        if files.is_empty() && text.iter().chain(&html).all(|text| text.trim().is_empty()) {
             let detail = "The mail is empty, and its recipient would sign for nothing: give text, html or attachments.";
-            Err(Problem::field("text", detail))
+            return Err(Problem::field("text", detail));
         }
-        content => Ok(multipart("multipart/mixed", "m", seed, content.into_iter().chain(files).collect())),
+        let reply_to = reply_to.map(|typed| mailbox("reply_to", &typed)).transpose()?;
+        let (sender, recipient) = (from.address.clone(), to.address.clone());
+        let letter =
+            Letter { from, to, reply_to, subject, text, html, seed: attempt.seed, time: attempt.time };
+        Ok(ComposedMail { sender, recipient, mail: letter.write(files).map_err(Problem::internal)? })
     }
 }
 
-fn multipart(kind: &'static str, word: &str, seed: &str, parts: Vec<MimePart<'static>>) -> MimePart<'static> {
-    // `=_` is in no encoded text.
-    MimePart::new(ContentType::new(kind).attribute("boundary", format!("=_{word}_{seed}")), parts)
+/// Reads a mailbox as people write it: `Anna Muster <anna@example.org>`.
+fn mailbox(field: &str, typed: &str) -> Result<Mailbox, Problem> {
+    expect_line(field, typed)?;
+    let address =
+        fairpost::address::read(typed).map_err(|error| Problem::field(field, format!("{error}.")))?;
+    let name = typed.rsplit_once('<').map_or("", |(name, _)| name).trim();
+    let name = name.strip_prefix('"').and_then(|name| name.strip_suffix('"')).unwrap_or(name);
+    let name = name.replace("\\\"", "\"");
+    Ok(Mailbox { name: (!name.is_empty()).then_some(name), address })
+}
+
+pub(super) fn check_file_count(count: usize) -> Result<(), Problem> {
+    let detail = format!("The limit is {MOST_ATTACHMENTS} attachments: pack them into one archive.");
+    if count > MOST_ATTACHMENTS { Err(Problem::field("attachments", detail)) } else { Ok(()) }
 }
 
 impl Attachment {
-    fn into_part(self, index: usize) -> Result<MimePart<'static>, Problem> {
-        let field = |name: &str| format!("attachments[{index}].{name}");
-        expect_line(&field("name"), &self.name)?;
-        if self.name.trim().is_empty() {
-            return Err(Problem::field(field("name"), "The file needs a name, such as contract.pdf."));
-        }
+    fn into_file(self, index: usize, large: &mut Contents) -> Result<LetterFile, Problem> {
+        let mut decoder = Base64Decoder::new(index);
+        decoder.push(&self.content)?;
+        let content = large.remove(&index).map_or_else(|| decoder.finish(), Ok)?;
         let media_type = self.media_type.unwrap_or_else(|| "application/octet-stream".to_owned());
-        if !is_media_type(&media_type) {
-            let detail = format!("{media_type:?} is not a media type for a file, such as application/pdf.");
-            return Err(Problem::field(field("type"), detail));
+        let file = LetterFile { name: self.name, media_type, content };
+        if !file.has_valid_type() {
+            let detail =
+                format!("{:?} is not a media type for a file, such as application/pdf.", file.media_type);
+            return Err(Problem::field(format!("attachments[{index}].type"), detail));
         }
-        // A mail in a mail may not be in base64 (RFC 2046 §5.2.1): mail programs know it by its name as well.
-        let is_mail = media_type.to_ascii_lowercase().starts_with("message/");
-        let media_type = if is_mail { "application/octet-stream".to_owned() } else { media_type };
-        let bytes = decode(&self.content).map_err(|found| {
-            let detail = format!(
-                "This is not valid base64: {}. Encode the file's bytes, as `base64 FILE` does.",
-                found.trim_end_matches('.')
-            );
-            Problem::field(field("content"), detail)
-        })?;
-        // In base64 text arrives as it is, too: as text, its line ends would be changed.
-        let lines: Vec<String> = bytes.chunks(LINE).map(|line| BASE64_STANDARD.encode(line)).collect();
-        let part = MimePart::new(ContentType::new(media_type), lines.join("\r\n").into_bytes());
-        Ok(part.attachment(self.name).transfer_encoding("base64"))
+        Ok(file)
     }
-}
-
-/// `type/subtype` of a single part, without parameters (RFC 2045 §5.1).
-fn is_media_type(text: &str) -> bool {
-    let is_token = |word: &str| {
-        (1..=127).contains(&word.len())
-            && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&-^_.+".contains(&byte))
-    };
-    text.split_once('/').is_some_and(|(kind, subtype)| {
-        is_token(kind) && is_token(subtype) && !kind.eq_ignore_ascii_case("multipart")
-    })
-}
-
-/// Base64 as programs write it: broken into lines, in the alphabet for URLs, or behind `data:…;base64,`.
-fn decode(text: &str) -> Result<Vec<u8>, String> {
-    let text = match text.split_once(";base64,") {
-        Some((start, content)) if start.starts_with("data:") => content,
-        _ => text,
-    };
-    let plain = text.bytes().filter(|byte| !byte.is_ascii_whitespace()).map(|byte| match byte {
-        b'-' => b'+',
-        b'_' => b'/',
-        other => other,
-    });
-    BASE64.decode(plain.collect::<Vec<u8>>()).map_err(|error| error.to_string())
 }
 
 fn expect_line(field: &str, text: &str) -> Result<(), Problem> {

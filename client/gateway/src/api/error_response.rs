@@ -37,6 +37,8 @@ pub(super) enum Code {
     TooManyWebhooks,
     /// The mail is too large.
     TooLarge,
+    /// The customer's stored mails leave no room for this one.
+    QuotaExceeded,
     /// The content type is not supported.
     UnsupportedMediaType,
     /// A field's value can't be used.
@@ -53,7 +55,7 @@ pub(super) enum Code {
 }
 
 impl Code {
-    pub(super) const ALL: [Self; 17] = [
+    pub(super) const ALL: [Self; 18] = [
         Self::InvalidRequest,
         Self::Unauthorized,
         Self::SenderNotAllowed,
@@ -64,6 +66,7 @@ impl Code {
         Self::RequestUnderWay,
         Self::TooManyWebhooks,
         Self::TooLarge,
+        Self::QuotaExceeded,
         Self::UnsupportedMediaType,
         Self::InvalidField,
         Self::MailRefused,
@@ -122,6 +125,9 @@ impl Code {
                 (StatusCode::CONFLICT, "too_many_webhooks", "The limit of webhook endpoints is reached.")
             }
             Self::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "too_large", "The request is too large."),
+            Self::QuotaExceeded => {
+                (StatusCode::PAYLOAD_TOO_LARGE, "quota_exceeded", "The storage quota is used up.")
+            }
             Self::UnsupportedMediaType => (
                 StatusCode::UNSUPPORTED_MEDIA_TYPE,
                 "unsupported_media_type",

@@ -1,21 +1,16 @@
 //! Serves a mail's proofs, delivery certificates, sealed part and opening.
 
-use std::io::Read as _;
-
 use axum::Extension;
-use axum::body::Body;
 use axum::extract::{Path, State};
-use axum::http::header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE};
-use axum::response::{IntoResponse as _, Response};
-use bytes::Bytes;
-use futures::stream;
+use axum::http::{HeaderMap, header};
+use axum::response::Response;
 
 use super::Shared;
 use super::error_response::{Code, Problem};
 use super::mails::own;
-use crate::evidence;
 use crate::files::SpooledBuffer;
 use crate::model::{ApiKey, Mail, Task};
+use crate::{evidence, http_transfer};
 
 const PDF: &str = "application/pdf";
 const CBOR: &str = "application/cbor";
@@ -31,10 +26,11 @@ pub(super) async fn certificate(
     State(api): State<Shared>,
     Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
+    headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = own(&api, &key, &id).await?;
     let pdf = evidence::certificate(&api.gateway, &mail).await.map_err(delayed)?;
-    download(&mail, pdf.ok_or_else(|| not_ready(&mail))?, PDF, "pdf")
+    download(&headers, &mail, pdf.ok_or_else(|| not_ready(&mail))?, PDF, "pdf").await
 }
 
 /// Fetch the proof
@@ -47,9 +43,17 @@ pub(super) async fn proof(
     State(api): State<Shared>,
     Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
+    headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = own(&api, &key, &id).await?;
-    download(&mail, stored(&api, &mail.proof_file()).await?.ok_or_else(|| not_ready(&mail))?, CBOR, "proof")
+    download(
+        &headers,
+        &mail,
+        stored(&api, &mail.proof_file()).await?.ok_or_else(|| not_ready(&mail))?,
+        CBOR,
+        "proof",
+    )
+    .await
 }
 
 /// Fetch the sealed mail
@@ -62,6 +66,7 @@ pub(super) async fn sealed(
     State(api): State<Shared>,
     Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
+    headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = own(&api, &key, &id).await?;
     if mail.is_archived {
@@ -71,7 +76,7 @@ pub(super) async fn sealed(
         ));
     }
     let sealed = stored(&api, &mail.sealed_file()).await?.ok_or_else(|| not_ready(&mail))?;
-    download(&mail, sealed, fairpost::mail::MEDIA_TYPE, "fairpost")
+    download(&headers, &mail, sealed, fairpost::mail::MEDIA_TYPE, "fairpost").await
 }
 
 /// Fetch the proof of posting
@@ -85,9 +90,10 @@ pub(super) async fn posting(
     State(api): State<Shared>,
     Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
+    headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = own(&api, &key, &id).await?;
-    download(&mail, proof_of_posting(&api, &mail).await?.into(), CBOR, "posting")
+    download(&headers, &mail, proof_of_posting(&api, &mail).await?.into(), CBOR, "posting").await
 }
 
 /// Fetch the certificate of posting
@@ -100,17 +106,21 @@ pub(super) async fn posting_certificate(
     State(api): State<Shared>,
     Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
+    headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = own(&api, &key, &id).await?;
     proof_of_posting(&api, &mail).await?;
+    // It is sealed anew each time, so a range is safe only if the client names the version that it has.
+    let headers = if headers.contains_key(header::IF_RANGE) { headers } else { HeaderMap::new() };
     let certificate = evidence::posting_certificate(&api.gateway, &mail, true).await.map_err(delayed)?;
-    download(&mail, certificate.ok_or_else(|| not_ready(&mail))?.pdf.into(), PDF, "posting.pdf")
+    download(&headers, &mail, certificate.ok_or_else(|| not_ready(&mail))?.pdf.into(), PDF, "posting.pdf")
+        .await
 }
 
 /// Fetch the opening
 ///
-/// The mail with the salt of its commitment. With any proof of this mail it shows what was written. It is kept beyond
-/// the first notification only if your domain has opted in.
+/// The mail with the salt of its commitment. With any proof of this mail it shows what was written. It is kept for
+/// seven days, unless your provider has set another period.
 #[utoipa::path(get, path = "/v1/mails/{id}/opening", operation_id = "get_opening", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses((status = 200, description = "The opening.", body = [u8], content_type = "application/octet-stream")))]
@@ -118,13 +128,14 @@ pub(super) async fn opening(
     State(api): State<Shared>,
     Extension(key): Extension<ApiKey>,
     Path(id): Path<String>,
+    headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let mail = own(&api, &key, &id).await?;
-    let detail = "The opening (the plaintext with its salt) is not stored. It goes to the sender with the \
-                  first notification; your provider can retain it for your domain.";
+    let detail = "The opening (the plaintext with its salt) is no longer stored. Your provider can retain \
+                  openings for longer.";
     let opening =
         stored(&api, &mail.opening_file()).await?.ok_or_else(|| Problem::new(Code::NotFound, detail))?;
-    download(&mail, opening, "application/octet-stream", "opening")
+    download(&headers, &mail, opening, "application/octet-stream", "opening").await
 }
 
 async fn proof_of_posting(api: &Shared, mail: &Mail) -> Result<Vec<u8>, Problem> {
@@ -136,9 +147,8 @@ async fn proof_of_posting(api: &Shared, mail: &Mail) -> Result<Vec<u8>, Problem>
     })
 }
 
-/// A copy that is authenticated as a whole before its first byte is sent.
 async fn stored(api: &Shared, name: &str) -> Result<Option<SpooledBuffer>, Problem> {
-    Ok(api.gateway.store.files().get(name).await.map_err(Problem::internal)?.map(SpooledBuffer::from))
+    api.gateway.store.files().read(name).await.map_err(Problem::internal)
 }
 
 fn not_ready(mail: &Mail) -> Problem {
@@ -165,30 +175,14 @@ fn delayed(error: anyhow::Error) -> Problem {
     .retry_after(60)
 }
 
-fn download(
+async fn download(
+    request: &HeaderMap,
     mail: &Mail,
     file: SpooledBuffer,
     media_type: &str,
     extension: &str,
 ) -> Result<Response, Problem> {
-    let headers = [
-        (CONTENT_TYPE, media_type.to_owned()),
-        (CONTENT_LENGTH, file.size().map_err(Problem::internal)?.to_string()),
-        (CONTENT_DISPOSITION, format!("attachment; filename=\"{}.{extension}\"", mail.id)),
-    ];
-    Ok((headers, Body::from_stream(chunks(file))).into_response())
-}
-
-/// The file piece by piece, so that memory does not grow with it.
-fn chunks(file: SpooledBuffer) -> impl futures::Stream<Item = std::io::Result<Bytes>> {
-    const SIZE: u64 = 64 * 1024;
-    stream::try_unfold(file, |mut file| async move {
-        let read = move || {
-            let mut chunk = Vec::new();
-            (&mut file).take(SIZE).read_to_end(&mut chunk)?;
-            std::io::Result::Ok((chunk, file))
-        };
-        let (chunk, file) = tokio::task::spawn_blocking(read).await.map_err(std::io::Error::other)??;
-        Ok((!chunk.is_empty()).then(|| (Bytes::from(chunk), file)))
-    })
+    http_transfer::download(request, &format!("{}.{extension}", mail.id), media_type, file)
+        .await
+        .map_err(Problem::internal)
 }

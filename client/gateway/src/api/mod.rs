@@ -7,6 +7,7 @@
 //! | `submit`, `batch` | accepts mails, as JSON fields or complete messages, for one recipient or several |
 //! | `mails`, `evidence`, `usage` | lists, reminds and withdraws; serves certificates and proofs; reports usage |
 //! | `webhooks`, `events` | manages webhook endpoints; lists and resends events |
+//! | `support` | the provider's support desk, which has a token of its own |
 //! | [`keys`] | API keys, which determine whose mails a program may send and see |
 //! | `idempotency` | makes retries safe with `Idempotency-Key` |
 //! | `openapi` | `/v1/openapi.json` |
@@ -25,8 +26,11 @@ mod compose_mime;
 mod error_response;
 mod events;
 mod evidence;
+#[cfg(test)]
+mod fuzzing;
 mod idempotency;
 pub mod keys;
+mod large_json;
 mod mail_options;
 mod mails;
 mod openapi;
@@ -35,6 +39,8 @@ mod rate_limit;
 mod raw_message;
 mod strict_input;
 mod submit;
+mod support;
+mod upload;
 mod usage;
 mod webhooks;
 
@@ -81,6 +87,7 @@ struct Api {
 
     limits: RateLimiter,
     composing: Semaphore,
+    support_token: Option<fairpost_proto::ids::Digest>,
 }
 
 impl Api {
@@ -98,7 +105,9 @@ fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
     let settings = gateway.config.api.clone().context("the configuration has no table [api]")?;
 
     let limits = RateLimiter::new(settings.requests_per_minute);
-    let api = Arc::new(Api { gateway, settings, limits, composing: Semaphore::new(COMPOSING) });
+    let support_token = support::read_token(&settings).context("api.support_token_file")?;
+    let api =
+        Arc::new(Api { gateway, support_token, settings, limits, composing: Semaphore::new(COMPOSING) });
     let (mut open, mut closed) = (Router::new(), Router::new());
     for route in routes() {
         let router = if route.is_open { &mut open } else { &mut closed };
@@ -106,7 +115,10 @@ fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
     }
     let closed = closed.route_layer(middleware::from_fn_with_state(Arc::clone(&api), authenticate));
     let router = open.merge(closed).fallback(unknown_path).method_not_allowed_fallback(unknown_method);
-    Ok(router.layer(middleware::from_fn(finish)).with_state(api))
+    Ok(router
+        .layer(middleware::from_fn(finish))
+        .layer(middleware::map_request(crate::http_transfer::drain_unread_body))
+        .with_state(api))
 }
 
 /// What is answered, by whom, and what can go wrong.
@@ -150,6 +162,7 @@ fn routes() -> Vec<Route> {
         SenderNotAllowed, TooLarge, TooManyWebhooks, Unavailable, UnsupportedMediaType,
     };
     const MAIL: &[Code] = &[
+        Code::QuotaExceeded,
         SenderNotAllowed,
         RequestUnderWay,
         TooLarge,
@@ -166,6 +179,15 @@ fn routes() -> Vec<Route> {
         UnsupportedMediaType,
         InvalidField,
         IdempotencyKeyReused,
+    ];
+    const SUPPORT: &[Code] = &[
+        Code::InvalidRequest,
+        Code::Unauthorized,
+        Code::TooManyRequests,
+        Code::InternalError,
+        NotFound,
+        AlreadyDecided,
+        InvalidField,
     ];
     const FILE: &[Code] = &[NotFound, NotReady];
     let remind = post(mails::remind).route_layer(middleware::from_fn(refuse_query_and_body));
@@ -213,6 +235,11 @@ fn routes() -> Vec<Route> {
         Route::new(Method::GET, "/v1/webhooks/{id}", get(webhooks::show), &[NotFound]),
         Route::new(Method::POST, "/v1/webhooks/{id}/enable", post(webhooks::enable), &[NotFound]),
         Route::new(Method::DELETE, "/v1/webhooks/{id}", delete(webhooks::remove), &[NotFound]),
+        Route::open("/v1/support/mails", get(support::find), SUPPORT),
+        Route {
+            method: Method::POST,
+            ..Route::open("/v1/support/mails/{exchange}/resend", post(support::resend), SUPPORT)
+        },
         Route::open("/v1/problems/{code}", get(error_response::explain), &[NotFound]),
         Route::open("/v1/openapi.json", get(openapi::openapi), &[]),
     ]

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 use utoipa::OpenApi;
 
 use super::error_response::{self, Code, Problem};
-use super::{Route, batch, events, evidence, mails, routes, submit, usage, webhooks};
+use super::{Route, batch, events, evidence, mails, routes, submit, support, usage, webhooks};
 use crate::model::{Event, Stage};
 
 #[derive(OpenApi)]
@@ -46,6 +46,8 @@ use crate::model::{Event, Stage};
         webhooks::show,
         webhooks::enable,
         webhooks::remove,
+        support::find,
+        support::resend,
         error_response::explain,
         openapi,
     ),
@@ -54,6 +56,7 @@ use crate::model::{Event, Stage};
         (name = "Mails", description = "Submit, list and withdraw mails."),
         (name = "Evidence", description = "Proofs and delivery certificates."),
         (name = "Webhooks", description = "Get notified when a mail's stage changes."),
+        (name = "Support", description = "For the provider's support desk, with its own token in place of a key."),
         (name = "Description", description = "The description of this API."),
     )
 )]
@@ -88,6 +91,7 @@ pub(super) fn document() -> Value {
         }
     }
     describe_batch(&mut document);
+    describe_large_files(&mut document);
     let stages = Stage::ALL.map(Stage::name);
     set(&mut document, "/components/schemas/Mail/properties/stage", "enum", json!(stages));
     set(&mut document, "/components/schemas/Event/properties/type", "enum", json!(Event::kinds()));
@@ -103,6 +107,27 @@ pub(super) fn document() -> Value {
         Event::kinds().into_iter().map(|kind| (kind.clone(), event(&kind))).collect();
     set(&mut document, "", "webhooks", json!(events));
     document
+}
+
+/// Uploads as forms, and downloads in ranges.
+fn describe_large_files(document: &mut Value) {
+    for (path, fields) in [("mails", "NewMail"), ("batches", "NewBatch")] {
+        let file = json!({"type": "array", "items": {"type": "string", "format": "binary"}});
+        let parts = json!({"mail": {"$ref": format!("#/components/schemas/{fields}")}, "file": file});
+        let form = json!({"schema": {"type": "object", "required": ["mail"], "properties": parts}});
+        set(document, &format!("/paths/~1v1~1{path}/post/requestBody/content"), super::upload::FORM, form);
+    }
+    for file in ["certificate", "proof", "sealed", "posting", "posting-certificate", "opening"] {
+        let responses = format!("/paths/~1v1~1mails~1{{id}}~1{file}/get/responses");
+        let content = document.pointer(&format!("{responses}/200/content")).cloned();
+        set(
+            document,
+            &responses,
+            "206",
+            json!({"description": "The requested `Range`.", "content": content}),
+        );
+        set(document, &responses, "416", json!({"description": "The `Range` begins past the end."}));
+    }
 }
 
 /// A batch has the fields of one mail, with a list in `to`.

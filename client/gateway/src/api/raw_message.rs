@@ -3,13 +3,14 @@
 use std::io::{Read as _, Seek as _, Write as _};
 
 use fairpost::Address;
-use fairpost::spool::Spool;
+
 use mail_builder::headers::Header as _;
 use mail_builder::headers::date::Date;
 use mail_parser::MessageParser;
 
 use super::error_response::{Code, Problem};
 use super::idempotency::StoredRandomSeedAndTime;
+use crate::files::SpooledBuffer;
 use crate::model::domain;
 
 /// The longest header that is read, in bytes.
@@ -17,7 +18,10 @@ const LONGEST_HEADER: u64 = 1 << 20;
 
 /// Returns the mail's sender, and the mail with `Date` and `Message-ID` added if they are missing, as a submission
 /// server would.
-pub(super) fn read(mut mail: Spool, attempt: &StoredRandomSeedAndTime) -> Result<(Address, Spool), Problem> {
+pub(super) fn read(
+    mut mail: SpooledBuffer,
+    attempt: &StoredRandomSeedAndTime,
+) -> Result<(Address, SpooledBuffer), Problem> {
     let mut start = Vec::new();
     (&mut mail).take(LONGEST_HEADER).read_to_end(&mut start).map_err(Problem::internal)?;
     mail.rewind().map_err(Problem::internal)?;
@@ -50,7 +54,7 @@ pub(super) fn read(mut mail: Spool, attempt: &StoredRandomSeedAndTime) -> Result
     if missing.is_empty() {
         return Ok((sender, mail));
     }
-    let mut whole = Spool::new().map_err(Problem::internal)?;
+    let mut whole = SpooledBuffer::new();
     let copied = whole.write_all(&missing).and_then(|()| std::io::copy(&mut mail, &mut whole));
     copied.and_then(|_| whole.rewind()).map_err(Problem::internal)?;
     Ok((sender, whole))
@@ -62,16 +66,16 @@ mod tests {
 
     use super::*;
 
-    fn text(mut mail: Spool) -> String {
+    fn text(mut mail: SpooledBuffer) -> String {
         let mut text = String::new();
         mail.read_to_string(&mut text).unwrap();
         text
     }
 
-    fn read_text(mail: &str) -> Result<(Address, Spool), Problem> {
+    fn read_text(mail: &str) -> Result<(Address, SpooledBuffer), Problem> {
         let attempt =
             StoredRandomSeedAndTime { seed: [7; 16], time: Timestamp::from_seconds(1_700_000_000).unwrap() };
-        read(Spool::of(mail.as_bytes()).unwrap(), &attempt)
+        read(SpooledBuffer::of(mail.as_bytes()).unwrap(), &attempt)
     }
 
     #[test]

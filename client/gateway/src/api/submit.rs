@@ -6,14 +6,16 @@ use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
 use axum::response::Response;
 use fairpost::Address;
-use fairpost::spool::Spool;
+
 use serde::Deserialize;
 
 use super::compose_mime::{ComposedMail, NewMail};
 use super::error_response::{Code, Problem};
 use super::idempotency::{ApiResponse, HEADER, StoredRandomSeedAndTime, once};
+use super::upload::{self, FORM, Upload};
 use super::{Shared, body, parameters, raw_message};
-use crate::certify_mail::{SubmissionRejection, SubmittedMail, certify};
+use crate::certify_mail::{LetterFile, SubmissionRejection, SubmittedMail, certify};
+use crate::files::SpooledBuffer;
 use crate::i18n::Catalog;
 use crate::model::{AddressOrDomain, ApiKey, MailObject, is_same};
 
@@ -26,12 +28,15 @@ const WHOLE_MAIL: &str = "message/rfc822";
 struct Wishes {
     to: Option<String>,
     days: Option<u32>,
+    last_day: Option<String>,
     language: Option<String>,
 }
 
 /// Submit a mail
 ///
 /// The gateway seals it, sends it, and reports its verdict. Once this request has succeeded, the mail can't be lost.
+///
+/// For large files, send `multipart/form-data`: the JSON in a part named `mail`, and a part for each file.
 ///
 /// Send JSON, or a complete mail as `message/rfc822` with its recipient in `to`. A complete mail takes its options from
 /// header fields such as `Fairpost-Passphrase`. A mail that was submitted before (same sender, recipient, Message-ID
@@ -40,6 +45,7 @@ struct Wishes {
     params(
         ("to" = Option<String>, Query, description = "The recipient of a `message/rfc822` body. The mail's own To header is ignored.", example = "ben@example.net"),
         ("days" = Option<u32>, Query, description = "How many days the recipient has to accept. With JSON, give it either here or in the body.", example = 7),
+        ("last_day" = Option<String>, Query, description = "The last day for accepting, in place of `days`.", example = "2027-03-29"),
         ("language" = Option<String>, Query, description = "The language of the invitation, such as `de`. With JSON, give it either here or in the body.", example = "de"),
         ("Idempotency-Key" = Option<String>, Header, description = "Repeating a request with the same key returns \
             the first response for 24 hours, and sends no second mail.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d11"),
@@ -53,32 +59,25 @@ pub(super) async fn hand_in(
     headers: HeaderMap,
     content: Body,
 ) -> Result<Response, Problem> {
-    let max_bytes = api.settings.max_bytes;
     let media_type = body::media_type(&headers);
-    let (is_json, limit) = match media_type.as_str() {
-        body::JSON => (true, json_limit(max_bytes)),
-        WHOLE_MAIL => (false, max_bytes),
-        _ => return Err(body::unsupported(&headers, &format!("{} or {WHOLE_MAIL}", body::JSON))),
-    };
-    let wishes: Wishes = parameters(&uri)?;
-    let received = body::receive(&headers, &uri, content, limit).await?;
+    if ![body::JSON, FORM, WHOLE_MAIL].contains(&media_type.as_str()) {
+        return Err(body::unsupported(&headers, &format!("{}, {FORM} or {WHOLE_MAIL}", body::JSON)));
+    }
+    let (is_json, wishes): (_, Wishes) = (media_type != WHOLE_MAIL, parameters(&uri)?);
+    let upload = upload::receive(&api, &key, &headers, &uri, content).await?;
+    let digest = upload.digest.clone();
     let work = async |attempt| {
-        // Fields and files are in memory while the mail is written.
+        // The fields are in memory while the mail is written.
         let room = api.composing.acquire().await.map_err(Problem::internal)?;
         let (owner, texts) = (key.owner.clone(), api.gateway.texts.clone());
-        let read = move || read(received.spool, is_json, wishes, &owner, &texts, &attempt);
+        let read = move || read(upload, is_json, wishes, &owner, &texts, &attempt);
         let mut original = tokio::task::spawn_blocking(read).await.map_err(Problem::internal)??;
         drop(room);
         (original.key, original.max_bytes) = (idempotency_key(&key, &headers), Some(api.composed_limit()));
         let mail = Box::pin(certify(&api.gateway, original)).await.map_err(refused)?;
         ApiResponse::new(StatusCode::CREATED, Some(format!("/v1/mails/{}", mail.id)), &MailObject::new(&mail))
     };
-    once(&api.gateway, &key.owner, &headers, &received.digest, work).await
-}
-
-/// The size limit for the JSON of a mail of this size. Base64 needs four bytes for three, plus line breaks.
-pub(super) const fn json_limit(max_bytes: u64) -> u64 {
-    max_bytes.saturating_mul(7) / 5
+    once(&api.gateway, &key.owner, &headers, &digest, work).await
 }
 
 pub(super) fn idempotency_key(key: &ApiKey, headers: &HeaderMap) -> Option<String> {
@@ -86,22 +85,24 @@ pub(super) fn idempotency_key(key: &ApiKey, headers: &HeaderMap) -> Option<Strin
 }
 
 fn read(
-    spool: Spool,
+    upload: Upload,
     is_json: bool,
     wishes: Wishes,
     owner: &AddressOrDomain,
     texts: &Catalog,
     attempt: &StoredRandomSeedAndTime,
-) -> Result<SubmittedMail, Problem> {
+) -> Result<SubmittedMail<SpooledBuffer>, Problem> {
     // A URL template leaves a parameter empty if it has no value.
     let given = |value: Option<String>| value.filter(|value| !value.is_empty());
     let to = given(wishes.to).as_deref().map(recipient).transpose()?;
     let in_query = language(texts, given(wishes.language))?;
     if is_json {
-        let mut new: NewMail = body::parse(spool)?;
+        let (mut new, large) = upload::parse::<NewMail>(upload.content)?;
+        let mut files = new.files(large, upload.files)?;
+        new.last_day = either("last_day", new.last_day.take(), given(wishes.last_day))?;
         new.days = either("days", new.days, wishes.days)?;
         new.language = either("language", language(texts, new.language.take())?, in_query)?;
-        let original = from_fields(new, owner, texts, attempt)?;
+        let original = from_fields(new, &mut files, owner, texts, attempt)?;
         return if to.is_some_and(|to| !is_same(&to, &original.recipient)) {
             Err(conflict("to"))
         } else {
@@ -111,27 +112,29 @@ fn read(
     let missing = "Specify the recipient: `POST /v1/mails?to=ben@example.net`. The mail's To header is not used for \
         delivery.";
     let recipient = to.ok_or_else(|| Problem::field("to", missing))?;
-    let (sender, mail) = raw_message::read(spool, attempt)?;
+    let (sender, mail) = raw_message::read(upload.content, attempt)?;
     let mut original = SubmittedMail {
         language: in_query,
         ..SubmittedMail::new(own_sender(owner, sender)?, recipient, mail)
     };
     original.requested.days = wishes.days;
+    original.requested.last_day = given(wishes.last_day);
     Ok(original)
 }
 
 pub(super) fn from_fields(
     mut new: NewMail,
+    files: &mut [LetterFile],
     owner: &AddressOrDomain,
     texts: &Catalog,
     attempt: &StoredRandomSeedAndTime,
-) -> Result<SubmittedMail, Problem> {
+) -> Result<SubmittedMail<SpooledBuffer>, Problem> {
     let (requested, language) = (new.requested()?, language(texts, new.language.take())?);
-    let ComposedMail { sender, recipient, mail } = new.compose(attempt)?;
+    let ComposedMail { sender, recipient, mail } = new.compose(files, attempt)?;
     Ok(SubmittedMail {
         language,
         requested,
-        ..SubmittedMail::new(own_sender(owner, sender)?, recipient, mail)
+        ..SubmittedMail::new(own_sender(owner, sender)?, recipient, mail.into())
     })
 }
 
@@ -177,6 +180,12 @@ fn own_sender(owner: &AddressOrDomain, sender: Address) -> Result<Address, Probl
 pub(super) fn refused(refusal: SubmissionRejection) -> Problem {
     if let SubmissionRejection::Option { name, problem } = &refusal {
         return Problem::field(name.field, format!("{}: {problem}.", name.field));
+    }
+    if let SubmissionRejection::TooLarge { limit, .. } = refusal {
+        return upload::too_large(limit);
+    }
+    if let SubmissionRejection::Quota { .. } = refusal {
+        return Problem::new(Code::QuotaExceeded, format!("{refusal}."));
     }
     if let SubmissionRejection::Later(error) = &refusal {
         tracing::error!("temporarily failed to process a submitted certified mail: {error:#}");

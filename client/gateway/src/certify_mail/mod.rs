@@ -15,29 +15,37 @@
 
 mod confirmation;
 mod content_warnings;
+mod deadline;
 #[cfg(test)]
 mod fuzzing;
+mod letter;
 pub(crate) mod mail_header;
+mod quota;
 mod rejection;
 mod sender_options;
 #[cfg(test)]
 mod tests;
 mod validation;
 
-use std::io::{BufWriter, Seek as _, Write as _};
 use std::sync::Arc;
 
 use anyhow::Context as _;
 use fairpost::seal::{self, Addressee, Options, Sealed};
 use fairpost::spool::Spool;
-use fairpost::{Address, Card, Identity, Protocol, Span, Trust};
+use fairpost::{Address, Card, Identity, Protocol, Trust};
 use fairpost_proto::ids::KeyId;
 use tokio::task::spawn_blocking;
 
 use crate::Gateway;
-use crate::files::SpooledBuffer;
+use crate::files::{EncryptingWriter, SpooledBuffer};
+use crate::mime::FileList;
 pub use crate::model::WaivedAuthFactor;
-use crate::model::{Mail, MailForPickup, MailOptions, Stage, Task, opening_file, random_id, sealed_file};
+use crate::model::{
+    Mail, MailForPickup, MailOptions, Stage, Task, domain, opening_file, random_id, sealed_file,
+};
+use deadline::Deadline;
+pub(crate) use letter::{Letter, LetterFile, Mailbox, room_for_files};
+pub(crate) use quota::{check_quota, quota_left};
 pub use rejection::{SmtpStatus, SubmissionRejection};
 pub use sender_options::{MailOptionName, RequestedOptions};
 use validation::ValidatedMail;
@@ -92,6 +100,7 @@ pub async fn certify(
     {
         return Ok(known);
     }
+    check_quota(gateway, domain(&examined.sender), examined.size, 1).await?;
     let plan = Box::pin(plan(gateway, &mut examined)).await?;
     let (mail, identity) = Box::pin(seal(gateway, examined, plan)).await?;
     let mut tasks = vec![Task::Deliver { mail: mail.id.clone() }];
@@ -103,16 +112,29 @@ pub async fn certify(
         return Ok(mail);
     }
     // The same mail came by another connection meanwhile.
-    store.files().remove(&mail.sealed_file()).await?;
-    store.files().remove(&mail.opening_file()).await?;
+    store.discard_submission(&mail.exchange).await?;
     let known =
         store.mail_by_fingerprint(&fingerprint).await.context("cannot look up the mail in the database")?;
     Ok(known.context("the mail was removed from the database in the meantime")?)
 }
 
-/// Checks whether [`certify`] would reject this mail, without storing it.
-pub(crate) async fn check(gateway: &Gateway, original: SubmittedMail) -> Result<(), SubmissionRejection> {
+/// Checks whether [`certify`] would reject this mail, or so many copies of it, without storing anything.
+pub(crate) async fn check(
+    gateway: &Gateway,
+    original: SubmittedMail<impl Into<SpooledBuffer>>,
+    copies: u64,
+) -> Result<(), SubmissionRejection> {
     let mut examined = examine(gateway, original).await?;
+    if gateway
+        .store
+        .mail_by_fingerprint(&examined.fingerprint)
+        .await
+        .context("cannot look up the mail")?
+        .is_some()
+    {
+        return Ok(());
+    }
+    check_quota(gateway, domain(&examined.sender), examined.size, copies).await?;
     Box::pin(plan(gateway, &mut examined)).await.map(drop)
 }
 
@@ -130,7 +152,7 @@ async fn examine(
 
 /// How a mail is to be sealed.
 struct Plan {
-    lifetime: Span,
+    deadline: Deadline,
     options: MailOptions,
     card: Option<Card>,
     /// `None` if any will do.
@@ -149,12 +171,17 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, S
         ..resolved.options
     };
     let needs_factor = options.needs_one_time_key() || resolved.missing_factor.is_some();
+    let (limit, has_pages) = (gateway.config.max_bytes_by_mail(), gateway.config.pickup_url().is_some());
+    let (is_large, is_local) = (examined.size > limit, gateway.config.is_customer(recipient));
     let card = match resolved.waive {
-        Some(WaivedAuthFactor::Card) if needs_factor => None,
+        Some(WaivedAuthFactor::Card) if needs_factor || is_large && !is_local => None,
         _ => {
             find_card(gateway, recipient).await.context("cannot look up the recipient's card (public key)")?
         }
     };
+    if is_large && (!has_pages || card.is_some() && !is_local) {
+        return Err(SubmissionRejection::TooLargeToMail { limit, can_waive: has_pages });
+    }
     match (&card, resolved.waive, resolved.missing_factor) {
         (Some(_), Some(WaivedAuthFactor::Factor), _) => (options.factor, options.confirmer) = (None, None),
         (Some(_), ..) if needs_factor => {
@@ -176,7 +203,16 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, S
         Some(name) => Some(confirmation::cluster(gateway, name, &examined.sender, recipient).await?),
         None => None,
     };
-    Ok(Plan { lifetime: resolved.lifetime, options, card, cluster })
+    let lifetime = resolved.deadline.lifetime(fairpost::now());
+    if matches!(resolved.deadline, Deadline::At(_))
+        && gateway
+            .clusters
+            .iter()
+            .any(|cluster| lifetime < cluster.trust().view().parameters().shortest_lifetime)
+    {
+        return Err(sender_options::LAST_DAY.refuse("this day ends too soon: choose a later one"));
+    }
+    Ok(Plan { deadline: resolved.deadline, options, card, cluster })
 }
 
 /// The recipient's card, if a cluster trusts it; `None` if the recipient has none.
@@ -234,7 +270,9 @@ async fn seal(
     examined: ValidatedMail,
     plan: Plan,
 ) -> Result<(Mail, Option<Vec<u8>>), SubmissionRejection> {
-    let ValidatedMail { sender, recipient, draft, language, subject, message_id, fingerprint, .. } = examined;
+    let ValidatedMail {
+        sender, recipient, mut draft, size, language, subject, message_id, fingerprint, ..
+    } = examined;
     let cluster =
         plan.cluster.as_ref().map_or_else(|| gateway.clusters.choose(), |name| gateway.clusters.get(name))?;
     let identity =
@@ -244,22 +282,31 @@ async fn seal(
     let trust = cluster.trust();
     let (signer, own_identity) =
         signer(gateway, &recipient, &plan, &trust).await.context("cannot get the recipient's keys")?;
-    let lock = Lock { identity, signer, recipient, trust, lifetime: plan.lifetime };
-    let sealing = spawn_blocking(move || lock.seal(draft)).await.context("sealing")?;
-    let (sealed, part, opening) = sealing.context("sealing")?;
+    let lock = Lock { identity, signer, recipient, trust, deadline: plan.deadline };
+    let files = gateway.store.files();
+    let (mut part, mut opening) = (files.writer(size)?, files.writer(size)?);
+    let sealing = spawn_blocking(move || {
+        let sealed = lock.seal(&mut draft, &mut part, &mut opening)?;
+        anyhow::Ok((sealed, FileList::read(&mut draft)?, part, opening))
+    });
+    let (sealed, attachments, part, opening) = sealing.await.context("sealing")?.context("sealing")?;
 
-    let (exchange, files) = (sealed.exchange.to_string(), gateway.store.files());
+    let exchange = sealed.exchange.to_string();
     let needs_opening = gateway.config.evidence.opening_days > 0
         || !plan.options.is_silent
         || gateway.config.keeps_content(&sender);
     let (sealed_name, opening_name) = (sealed_file(&exchange), opening_file(&exchange));
     let store_opening =
-        async { if needs_opening { files.put(&opening_name, opening).await } else { Ok(()) } };
-    let (stored_part, stored_opening) = tokio::join!(files.put(&sealed_name, part), store_opening);
-    if let Err(error) = stored_part.and(stored_opening) {
-        // No row will name it, so no retention would ever remove it.
-        files.remove(&opening_name).await?;
-        return Err(error.into());
+        async { if needs_opening { files.put_written(&opening_name, opening).await } else { Ok(()) } };
+    let store = async {
+        quota::reserve(gateway, domain(&sender), &exchange, size).await?;
+        let (stored_part, stored_opening) =
+            tokio::join!(files.put_written(&sealed_name, part), store_opening);
+        Ok(stored_part.and(stored_opening)?)
+    };
+    if let Err(refusal) = Box::pin(store).await {
+        gateway.store.discard_submission(&exchange).await?;
+        return Err(refusal);
     }
     let mail = Mail {
         id: random_id(),
@@ -280,7 +327,7 @@ async fn seal(
         detail: String::new(),
         posted: None,
         is_archived: false,
-        options: plan.options,
+        options: MailOptions { attachments, ..plan.options },
     };
     Ok((mail, own_identity))
 }
@@ -309,26 +356,25 @@ struct Lock {
     signer: Signer,
     recipient: Address,
     trust: Arc<Trust>,
-    lifetime: Span,
+    deadline: Deadline,
 }
 
 impl Lock {
-    /// The sealed part of a draft and its opening, ready to be read.
-    fn seal(self, mut draft: validation::Draft) -> anyhow::Result<(Sealed, SpooledBuffer, SpooledBuffer)> {
-        let Self { identity, signer, recipient, trust, lifetime } = self;
+    /// Writes the sealed part of a draft, and its opening.
+    fn seal(
+        self,
+        draft: &mut validation::Draft,
+        part: &mut EncryptingWriter,
+        opening: &mut EncryptingWriter,
+    ) -> anyhow::Result<Sealed> {
+        let Self { identity, signer, recipient, trust, deadline } = self;
         let (to, protocol) = match &signer {
             Signer::Card(card) => (Addressee::Card(card), Protocol::Cmp2),
             Signer::Address => (Addressee::Address(&recipient), Protocol::Cmp1),
             Signer::OneTimeKey(key) => (Addressee::Key(&recipient, *key), Protocol::Cmp1),
         };
-        let (mut part, mut opening, options) =
-            (SpooledBuffer::new(), SpooledBuffer::new(), Options { protocol, lifetime, now: None });
-        let mut out = BufWriter::new(&mut part);
-        let sealed =
-            seal::seal_with_opening(&identity, to, &trust, options, &mut draft, &mut out, &mut opening)?;
-        out.flush()?;
-        drop(out);
-        part.rewind()?;
-        Ok((sealed, part, opening))
+        let now = fairpost::now();
+        let options = Options { protocol, lifetime: deadline.lifetime(now), now: Some(now) };
+        Ok(seal::seal_with_opening(&identity, to, &trust, options, draft, part, opening)?)
     }
 }

@@ -51,6 +51,26 @@ pub enum SubmissionRejection {
         /// The limit in bytes.
         limit: u64,
     },
+    /// It could reach its recipient only as an attachment, and mail servers would refuse that.
+    #[error(
+        "this recipient can get certified mail only as an attachment, which limits its files to {} MB: send several \
+         smaller mails{}",
+        super::room_for_files(*.limit) / 1_000_000,
+        if *.can_waive { ", or set the option waive to card, and the recipient gets a link to our pages" } else { "" }
+    )]
+    TooLargeToMail {
+        /// The limit for the mail, in bytes.
+        limit: u64,
+        /// Whether it would open here if the recipient's card were ignored.
+        can_waive: bool,
+    },
+    /// The sender's domain has no room for it.
+    #[error(
+        "this mail does not fit into your storage quota, of which {} MB of {} MB are left: send smaller files, or ask \
+         your provider for more",
+        .left / 1_000_000, .quota / 1_000_000
+    )]
+    Quota { left: u64, quota: u64 },
     /// There is nothing in it.
     #[error(
         "this mail is empty, and its recipient would sign a receipt for no content: was an attachment forgotten?"
@@ -102,7 +122,8 @@ impl SubmissionRejection {
             Self::From { .. } | Self::NoSender | Self::NoCustomer { .. } | Self::Revoked(_) => (550, "5.7.1"),
             Self::Sender(_) => (553, "5.1.7"),
             Self::Recipient(_) => (553, "5.1.3"),
-            Self::TooLarge { .. } => (552, "5.3.4"),
+            Self::Quota { .. } => (552, "5.3.1"),
+            Self::TooLargeToMail { .. } | Self::TooLarge { .. } => (552, "5.3.4"),
             Self::Empty | Self::Header | Self::Option { .. } | Self::UnknownOption { .. } => (554, "5.6.0"),
             Self::Loop => (554, "5.4.6"),
             Self::Later(_) => (451, "4.3.0"),

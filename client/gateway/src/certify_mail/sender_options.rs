@@ -6,11 +6,12 @@ use fairpost::{Address, Span, seal};
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::SubmissionRejection;
+use super::deadline::Deadline;
 use super::mail_header::MailHeader;
 use crate::config::Config;
 use crate::model::{
     DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor, WaivedAuthFactor, display_line, is_same,
-    normalize_passphrase,
+    spelling,
 };
 
 const MIN_PASSPHRASE_CHARS: usize = 6;
@@ -28,6 +29,8 @@ const MAX_METADATA_VALUE_CHARS: usize = 500;
 pub struct RequestedOptions {
     /// How many days the recipient has to accept.
     pub days: Option<u32>,
+    /// In place of `days`: the last day on which the recipient can accept, as it was typed.
+    pub last_day: Option<String>,
     /// When reminders go out.
     pub reminders: Option<Vec<DelayAfterSubmission>>,
     /// The second factor. If the passphrase is empty, the gateway generates one.
@@ -56,6 +59,7 @@ pub struct MailOptionName {
 }
 
 const DAYS: MailOptionName = MailOptionName { header: "Fairpost-Days", field: "days" };
+pub(super) const LAST_DAY: MailOptionName = MailOptionName { header: "Fairpost-Last-Day", field: "last_day" };
 const REMINDERS: MailOptionName = MailOptionName { header: "Fairpost-Reminders", field: "reminders" };
 const PASSPHRASE: MailOptionName =
     MailOptionName { header: "Fairpost-Passphrase", field: "factor.passphrase" };
@@ -68,8 +72,8 @@ const NOTIFY: MailOptionName = MailOptionName { header: "Fairpost-Notify", field
 const REFERENCE: MailOptionName = MailOptionName { header: "Fairpost-Reference", field: "reference" };
 const COPY: MailOptionName = MailOptionName { header: "Fairpost-Copy", field: "copy_to" };
 const METADATA: MailOptionName = MailOptionName { header: "metadata", field: "metadata" };
-const HEADERS: [MailOptionName; 10] =
-    [DAYS, REMINDERS, PASSPHRASE, SMS, OIDC, WAIVE, NOTIFY, REFERENCE, CONFIRMER, COPY];
+const HEADERS: [MailOptionName; 11] =
+    [DAYS, LAST_DAY, REMINDERS, PASSPHRASE, SMS, OIDC, WAIVE, NOTIFY, REFERENCE, CONFIRMER, COPY];
 
 impl MailOptionName {
     /// The problem goes back to the sender and into Postfix's log, so it never quotes a secret.
@@ -80,7 +84,7 @@ impl MailOptionName {
 
 /// A mail's options as resolved before its recipient's card is known.
 pub(super) struct ResolvedMailOptions {
-    pub(super) lifetime: Span,
+    pub(super) deadline: Deadline,
     pub(super) waive: Option<WaivedAuthFactor>,
     pub(super) options: MailOptions,
     /// Why the second factor that the sender's domain requires is unavailable. It rejects the mail unless the factor is
@@ -121,6 +125,7 @@ impl RequestedOptions {
                     value.parse().map_err(|_| "the value must be a number of days, such as 14")?,
                 )
             }
+            (LAST_DAY, _) => _ = self.last_day.get_or_insert_with(|| value.to_owned()),
             (REMINDERS, "none") => _ = self.reminders.get_or_insert_default(),
             (REMINDERS, _) => {
                 _ = self.reminders.get_or_insert(value.split(',').map(str::parse).collect::<Result<_, _>>()?)
@@ -178,6 +183,19 @@ impl RequestedOptions {
         }
         let lifetime = days
             .map_or(seal::Options::default().lifetime, |days| Span::from_seconds(u64::from(days) * 86_400));
+        let now = fairpost::now();
+        let deadline = match &self.last_day {
+            None => Deadline::After(lifetime),
+            Some(_) if self.days.is_some() => {
+                return Err(LAST_DAY.refuse("give either a last day or a number of days"));
+            }
+            Some(day) => {
+                let zone = config.setting(sender, |profile| profile.time_zone.as_deref()).unwrap_or("UTC");
+                let zone = jiff::tz::TimeZone::get(zone).map_err(anyhow::Error::from)?;
+                Deadline::at_end_of(day, &zone, now, max_days).map_err(|problem| LAST_DAY.refuse(problem))?
+            }
+        };
+        let lifetime = deadline.lifetime(now);
         let is_in_time = |delay: &DelayAfterSubmission| delay.span().millis() < lifetime.millis();
         if self.reminders.as_ref().is_some_and(|own| own.len() > MAX_REMINDERS || !own.iter().all(is_in_time))
         {
@@ -238,7 +256,7 @@ impl RequestedOptions {
             metadata,
             ..MailOptions::default()
         };
-        Ok(ResolvedMailOptions { lifetime, waive, options, missing_factor })
+        Ok(ResolvedMailOptions { deadline, waive, options, missing_factor })
     }
 }
 
@@ -295,7 +313,7 @@ fn check_factor(
             Ok(SecondFactor::generated_passphrase())
         }
         SecondFactor::Passphrase { ref passphrase, .. } => {
-            let is_usable = is_line(&normalize_passphrase(passphrase), MIN_PASSPHRASE_CHARS, MAX_VALUE_CHARS);
+            let is_usable = is_line(&spelling::fold(passphrase), MIN_PASSPHRASE_CHARS, MAX_VALUE_CHARS);
             expect(
                 is_usable,
                 &format!(
@@ -307,7 +325,7 @@ fn check_factor(
         }
         SecondFactor::Sms { number } => {
             expect(config.sms.is_some(), "this provider sends no SMS, so choose another second factor")?;
-            let number = phone_number(&number);
+            let number = spelling::phone_number(&number);
             let problem = "this mail needs the recipient's mobile number with its country code, such as +41 79 123 \
                            45 67";
             Ok(SecondFactor::Sms { number: number.ok_or_else(|| name.refuse(problem))? })
@@ -325,6 +343,11 @@ fn check_factor(
                 are_usable && claims.len() <= MAX_CLAIMS,
                 &format!("the login may require at most {MAX_CLAIMS} OpenID claims, each with a value"),
             )?;
+            if let Some(problem) =
+                claims.iter().find_map(|(name, value)| spelling::claim_problem(name, value))
+            {
+                return Err(name.refuse(problem));
+            }
             if claims.is_empty() {
                 claims.insert("email".to_owned(), recipient.to_string());
             }
@@ -335,15 +358,6 @@ fn check_factor(
             Ok(SecondFactor::Oidc { provider, claims })
         }
     }
-}
-
-/// A number as people write it, in E.164 form.
-fn phone_number(typed: &str) -> Option<String> {
-    let typed =
-        display_line(typed, MAX_VALUE_CHARS).replace("(0)", "").replace([' ', '-', '.', '/', '(', ')'], "");
-    let digits = typed.strip_prefix('+').or_else(|| typed.strip_prefix("00"))?;
-    let is_number = (7..=15).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit());
-    (is_number && !digits.starts_with('0')).then(|| format!("+{digits}"))
 }
 
 fn is_line(text: &str, min_chars: usize, max_chars: usize) -> bool {

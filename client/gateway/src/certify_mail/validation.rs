@@ -25,6 +25,7 @@ pub(super) struct ValidatedMail {
     pub(super) sender: Address,
     pub(super) recipient: Address,
     pub(super) draft: Draft,
+    pub(super) size: u64,
     pub(super) language: String,
     pub(super) requested: RequestedOptions,
     /// The display name; `None` if it imitates an address.
@@ -106,6 +107,7 @@ pub(super) fn examine(
         sender,
         recipient,
         draft,
+        size,
         message_id,
         fingerprint,
     })

@@ -45,7 +45,9 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
             )
         };
         checks.push(match ask.await {
-            Ok(()) => check.ok("the OpenID issuer answers; the client secret can only be tested by a login"),
+            Ok(()) => {
+                check.ok("the provider did not reject the client secret; only a login tests its claims")
+            }
             Err(error) => check.fails(
                 format!("{error:#}"),
                 "recipients who need this login can't accept their mail until the \

@@ -10,6 +10,7 @@ mod demo;
 mod export;
 mod init;
 mod key;
+mod mail;
 mod output;
 mod run;
 mod status;
@@ -62,6 +63,8 @@ enum Command {
     ApiKey(api_key::Subcommands),
     #[command(subcommand)]
     Key(key::Subcommands),
+    #[command(subcommand)]
+    Mail(mail::Subcommands),
     Completions(completions_and_man::Completions),
     Man(completions_and_man::Man),
 }
@@ -125,6 +128,7 @@ pub(crate) fn main() -> ExitCode {
         Command::Customer(verb) => verb.run(),
         Command::ApiKey(verb) => verb.run(),
         Command::Key(verb) => verb.run(),
+        Command::Mail(verb) => verb.run(),
         Command::Completions(verb) => verb.run(),
         Command::Man(verb) => verb.run(),
     };

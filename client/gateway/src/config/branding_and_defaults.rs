@@ -35,6 +35,8 @@ pub struct BrandingAndMailDefaults {
     pub waive: Option<WaivedAuthFactor>,
     /// Whether senders get notifications by mail.
     pub notify: Option<bool>,
+    /// The limit on the total size of a customer domain's stored mails of 1 MB or more.
+    pub quota_bytes: Option<u64>,
     /// Whether a mail's opening is kept beyond `evidence.opening_days`. For a customer domain only.
     pub keep_content: bool,
 }

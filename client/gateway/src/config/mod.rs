@@ -249,6 +249,11 @@ impl Config {
         self.confirmers.get(name).map_or(name, |confirmer| &confirmer.label)
     }
 
+    /// The largest mail that the provider expects mail servers to carry.
+    pub(crate) fn max_bytes_by_mail(&self) -> u64 {
+        self.submission.as_ref().map_or(0, |settings| settings.max_bytes).max(MAX_BYTES)
+    }
+
     /// The public URL of the verification page.
     pub fn verification_page(&self) -> Option<String> {
         self.pickup_url().map(|url| format!("{url}/verify"))
@@ -277,6 +282,7 @@ impl Config {
         paths.extend(self.domains.values_mut().flat_map(|profile| &mut profile.logo));
         paths.extend(self.relay.ca_file.iter_mut().chain(&mut self.relay.password_file));
         paths.extend(self.sms.iter_mut().flat_map(|sms| &mut sms.token_file));
+        paths.extend(self.api.iter_mut().flat_map(|api| &mut api.support_token_file));
         paths.extend(self.oidc.values_mut().map(|oidc| &mut oidc.client_secret_file));
         let portal_domains = self.portal.iter_mut().flat_map(|portal| portal.domains.values_mut());
         paths.extend(

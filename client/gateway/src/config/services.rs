@@ -74,6 +74,14 @@ pub struct Oidc {
     /// Claims that every login must have, such as `acr`.
     #[serde(default)]
     pub claims: BTreeMap<String, String>,
+    /// The provider's values of `acr`, the lowest first. A higher one satisfies a lower one.
+    #[serde(default)]
+    pub acr_levels: Vec<String>,
+    /// A claim that counts as the verified address, for a provider that sends no `email_verified`.
+    pub trusted_email_claim: Option<String>,
+    /// Accepts ID tokens that do not show that the login was fresh.
+    #[serde(default)]
+    pub allow_missing_auth_time: bool,
 }
 
 fn default_scopes() -> Vec<String> {

@@ -208,7 +208,7 @@ impl Default for RecipientKeySources {
 pub struct Api {
     /// The plain HTTP address behind the provider's reverse proxy, which terminates TLS.
     pub listen: SocketAddr,
-    /// The size limit for a mail, in bytes. Postfix must accept 37 % more, which sealing adds.
+    /// The size limit for a mail, in bytes. Base64 makes its files 37 % larger.
     #[serde(default = "default_max_bytes")]
     pub max_bytes: u64,
     /// The rate limit per API key and gateway.
@@ -218,6 +218,8 @@ pub struct Api {
     /// `http://crm.internal:8080`. Any customer can register them.
     #[serde(default)]
     pub internal_webhooks: Vec<String>,
+    /// A file with the support desk's bearer token; mode 0600.
+    pub support_token_file: Option<PathBuf>,
 }
 
 const fn default_requests_per_minute() -> u32 {

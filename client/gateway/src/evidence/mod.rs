@@ -21,11 +21,13 @@ use std::io::Read as _;
 
 use anyhow::Context as _;
 use fairpost::client;
+use fairpost::spool::Spool;
 use fairpost::{Identity, PostingProof, Proof, SealedMail};
 
 use crate::Gateway;
 use crate::clusters::Cluster;
 use crate::files::SpooledBuffer;
+use crate::mime::FileList;
 use crate::model::{Mail, MailForPickup, Stage};
 use certificate_pdf::{CertifiedMailDetails, DeliveryCertificateInputs};
 pub(crate) use certificate_pdf::{SealUnavailable, method};
@@ -70,12 +72,12 @@ pub(crate) async fn posting_certificate(
     let Some(posting) = posting(gateway, &case).await? else { return Ok(None) };
     let opening = if with_opening { small_opening(gateway, mail).await? } else { None };
     let has_opening = opening.is_some();
-    let pdf = certificate_pdf::write(
-        gateway,
-        &case,
-        DeliveryCertificateInputs { posting: Some(posting), opening, ..DeliveryCertificateInputs::default() },
-    )
-    .await?;
+    let mut parts =
+        DeliveryCertificateInputs { posting: Some(posting), opening, ..DeliveryCertificateInputs::default() };
+    if with_opening {
+        statements::describe_letter(mail, &mut parts);
+    }
+    let pdf = certificate_pdf::write(gateway, &case, parts).await?;
     Ok(pdf.map(|pdf| ProofOfPostingPdf { pdf, has_opening }))
 }
 
@@ -98,14 +100,26 @@ async fn write_full(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Spo
     if mail.stage != Stage::Accepted && gateway.config.keeps_content(&mail.sender) {
         parts.opening = small_opening(gateway, mail).await?;
     }
-    // The recipient of an accepted mail gets this file too, and it has the mail itself.
-    if mail.stage != Stage::Accepted {
-        parts.subject =
-            Some(mail.subject.clone()).filter(|subject| parts.opening.is_none() && !subject.is_empty());
-        parts.stated = statements::letter(mail, parts.opening.is_some());
-    }
-    parts.sealed = files.read(&mail.sealed_file()).await?;
+    parts.sealed = files.read(&mail.sealed_file()).await?.filter(can_embed);
+    statements::describe_letter(mail, &mut parts);
     write_and_store(gateway, &CertifiedMailDetails::of_mail(mail), parts, &name).await
+}
+
+/// Whether a sealed mail is small enough to be put into a certificate.
+pub(crate) fn can_embed(sealed: &SpooledBuffer) -> bool {
+    sealed.size().is_ok_and(|size| size <= fairpost::delivery_certificate::MAX_SEALED as u64)
+}
+
+/// The sender's certificate in a size that can be mailed: it names the letter and its files, and does not contain them.
+pub(crate) async fn certificate_without_mail(
+    gateway: &Gateway,
+    mail: &Mail,
+) -> anyhow::Result<Option<SpooledBuffer>> {
+    let Some(mut parts) = proofs(gateway, mail).await? else { return Ok(None) };
+    statements::describe_letter(mail, &mut parts);
+    Ok(certificate_pdf::write(gateway, &CertifiedMailDetails::of_mail(mail), parts)
+        .await?
+        .map(SpooledBuffer::from))
 }
 
 /// Like `certificate`, but without subject, attachments, sealed mail and opening.
@@ -154,15 +168,25 @@ pub(crate) async fn recipient_certificate(
     }
 }
 
-/// Generates and stores the recipient's delivery certificate for a mail from another provider.
+/// Generates and stores the recipient's delivery certificate for a mail from another provider. `opened` is the
+/// accepted mail, if it is too large to be embedded.
 pub(crate) async fn inbound_certificate(
     gateway: &Gateway,
     delivery: &MailForPickup,
     proof: Proof,
+    opened: Option<Spool>,
 ) -> anyhow::Result<Option<SpooledBuffer>> {
-    let sealed = gateway.store.files().read(&delivery.sealed_file()).await?;
-    let parts =
+    let sealed = gateway.store.files().read(&delivery.sealed_file()).await?.filter(can_embed);
+    let mut parts =
         DeliveryCertificateInputs { proof: Some(proof), sealed, ..DeliveryCertificateInputs::default() };
+    if let Some(mut mail) = opened {
+        let describe = move || {
+            let (files, mut header) = (FileList::read(&mut mail)?, Vec::new());
+            mail.take(1 << 20).read_to_end(&mut header)?;
+            anyhow::Ok((Some(crate::mime::subject(&header)), statements::attachments(&files)))
+        };
+        (parts.subject, parts.stated) = tokio::task::spawn_blocking(describe).await??;
+    }
     write_and_store(gateway, &CertifiedMailDetails::of_inbound(delivery), parts, &delivery.certificate_file())
         .await
 }

@@ -4,19 +4,37 @@ use fairpost::delivery_certificate::Statement;
 use fairpost::{Proof, Trust};
 use fairpost_proto::cose::{Signed, unverified_payload};
 use fairpost_proto::evidence::{Nro, Nrr, Refusal};
+use fairpost_proto::ids::Digest;
 
+use super::certificate_pdf::DeliveryCertificateInputs;
 use crate::Gateway;
-use crate::model::Mail;
+use crate::mime::FileList;
+use crate::model::{Mail, Stage};
 
-/// What identifies a letter that was not accepted, in the copy that only its sender gets.
-pub(super) fn letter(mail: &Mail, embeds_opening: bool) -> Vec<Statement> {
-    let message_id = (!embeds_opening && !mail.message_id.is_empty())
-        .then(|| Statement::MessageId(mail.message_id.clone()));
-    let content = (!embeds_opening && !mail.options.is_silent).then_some(Statement::ContentInPosting);
-    [message_id, mail.options.reference.clone().map(Statement::Reference), content]
-        .into_iter()
-        .flatten()
-        .collect()
+/// Identifies the letter and its files, unless the certificate shows them from the mail itself.
+pub(super) fn describe_letter(mail: &Mail, parts: &mut DeliveryCertificateInputs) {
+    let is_accepted = parts.proof.is_some() && mail.stage == Stage::Accepted;
+    let is_inside = parts.opening.is_some() || is_accepted && parts.sealed.is_some();
+    let given = |text: &String| Some(text.clone()).filter(|text| !text.is_empty());
+    if !is_inside {
+        parts.subject = given(&mail.subject);
+        parts.stated.extend(given(&mail.message_id).map(Statement::MessageId));
+        parts.stated.extend(attachments(&mail.options.attachments));
+    }
+    // The recipient of an accepted mail gets this file too.
+    if parts.proof.is_some() && !is_accepted {
+        parts.stated.extend(mail.options.reference.clone().map(Statement::Reference));
+        parts.stated.extend((!is_inside).then_some(Statement::ContentInPosting));
+    }
+}
+
+pub(super) fn attachments(list: &FileList) -> Vec<Statement> {
+    let listed = list.files.iter().map(|file| Statement::Attachment {
+        name: file.name.clone(),
+        bytes: file.bytes,
+        sha256: Digest::new(file.sha256),
+    });
+    listed.chain((list.omitted > 0).then_some(Statement::MoreAttachments(list.omitted))).collect()
 }
 
 /// Who runs the cluster, and where its ID is published: at least on the gateway's verification page.

@@ -23,6 +23,11 @@ impl LocalDirectory {
         Ok(folder)
     }
 
+    /// `None` if the file system lacks `O_TMPFILE`.
+    pub(super) fn stage(&self) -> Option<SpooledBuffer> {
+        nameless(&self.0).map(SpooledBuffer::staged)
+    }
+
     pub(super) fn put(&self, name: &str, mut content: SpooledBuffer) -> anyhow::Result<()> {
         let path = self.0.join(name);
         let parent = path.parent().unwrap_or(&self.0);
@@ -68,10 +73,21 @@ impl LocalDirectory {
 /// Creates a new file, the usual case, with `O_TMPFILE`, so that it has no name until it is complete. Returns `false`
 /// if the file exists, or the file system lacks `O_TMPFILE`.
 fn add(path: &Path, parent: &Path, content: &mut SpooledBuffer) -> io::Result<bool> {
-    let flags = OFlags::TMPFILE | OFlags::WRONLY | OFlags::CLOEXEC;
-    let Ok(file) = open(parent, flags, Mode::RUSR | Mode::WUSR) else { return Ok(false) };
-    let mut file = File::from(file);
+    if let Some(file) = content.as_staged() {
+        return link(file, path);
+    }
+    let Some(mut file) = nameless(parent) else { return Ok(false) };
     io::copy(content, &mut file)?;
+    link(&file, path)
+}
+
+fn nameless(directory: &Path) -> Option<File> {
+    open(directory, OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC, Mode::RUSR | Mode::WUSR)
+        .ok()
+        .map(File::from)
+}
+
+fn link(file: &File, path: &Path) -> io::Result<bool> {
     file.sync_all()?;
     let own = format!("/proc/self/fd/{}", file.as_raw_fd());
     Ok(linkat(CWD, &own, CWD, path, AtFlags::SYMLINK_FOLLOW).is_ok())

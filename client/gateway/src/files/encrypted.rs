@@ -9,6 +9,9 @@ use tokio::task::spawn_blocking;
 use super::{Files, SpooledBuffer};
 use crate::encryption_at_rest::{self, StorageCipher};
 
+/// A file that is encrypted while it is written. If it is dropped, nothing remains of it.
+pub(crate) type EncryptingWriter = age::stream::StreamWriter<SpooledBuffer>;
+
 /// [`Files`] that are encrypted when they are written. Those that 0.1.0-2 wrote in the clear are read as they are.
 #[derive(Clone)]
 pub struct EncryptedFiles {
@@ -27,15 +30,24 @@ impl EncryptedFiles {
     ///
     /// When it can't be written.
     pub async fn put(&self, name: &str, content: impl Into<SpooledBuffer>) -> anyhow::Result<()> {
-        let (vault, mut content) = (self.vault.clone(), content.into());
+        let (files, mut content) = (self.clone(), content.into());
         let encrypt = move || {
-            let mut encrypted = SpooledBuffer::new();
+            let mut writer = files.writer(content.size()?)?;
             content.rewind()?;
-            vault.encrypt_stream(content, &mut encrypted)?;
-            anyhow::Ok(encrypted)
+            io::copy(&mut content, &mut writer)?;
+            anyhow::Ok(writer.finish()?)
         };
         let encrypted = spawn_blocking(encrypt).await?;
         self.files.put(name, encrypted.with_context(|| format!("the file {name} can't be encrypted"))?).await
+    }
+
+    /// Begins a file of about this size, for `put_written`.
+    pub(crate) fn writer(&self, size: u64) -> anyhow::Result<EncryptingWriter> {
+        self.vault.encrypting(self.files.buffer(size))
+    }
+
+    pub(crate) async fn put_written(&self, name: &str, writer: EncryptingWriter) -> anyhow::Result<()> {
+        self.files.put(name, spawn_blocking(|| writer.finish()).await??).await
     }
 
     /// Returns a file's decrypted content, positioned at its start; `None` if it does not exist.

@@ -2,6 +2,7 @@
 
 mod access_check;
 mod credentials;
+mod large_object;
 #[cfg(test)]
 mod tests;
 mod upload;
@@ -18,10 +19,14 @@ use rusty_s3::actions::{DeleteObject, GetObject, PutObject};
 use rusty_s3::{S3Action, UrlStyle};
 use tokio::task::spawn_blocking;
 
+use super::SpooledBuffer;
 pub(super) use credentials::Keys;
+use large_object::LargeObject;
 use upload::Upload;
 
-/// The timeout of one request, which allows for the largest mail over a slow link.
+/// A larger object is read in ranges.
+pub(super) const MAX_DOWNLOADED: u64 = 32 << 20;
+/// The timeout of one request. An upload gets another second for each MiB.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a request's signature is valid.
@@ -37,7 +42,7 @@ const PROBE: &str = "fairpost-gateway-probe";
 /// A name that is never written, to see how the server reports a missing object.
 const ABSENT: &str = "fairpost-gateway-absent";
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(super) struct Bucket {
     bucket: rusty_s3::Bucket,
     /// What names begin with: empty, or with a slash at its end.
@@ -81,12 +86,16 @@ impl Bucket {
         let content = Arc::new(Mutex::new(content));
         let answer = self.send(|credentials| {
             let url = PutObject::new(&self.bucket, Some(credentials), &key).sign(VALIDITY);
-            self.client.put(url).header("content-length", length).body(Upload::body(&content, length))
+            self.client
+                .put(url)
+                .timeout(TIMEOUT + Duration::from_secs(length >> 20))
+                .header("content-length", length)
+                .body(Upload::body(&content, length))
         });
         check(answer.await?).await.map(|_| ())
     }
 
-    pub(super) async fn get(&self, name: &str) -> anyhow::Result<Option<Spool>> {
+    pub(super) async fn get(&self, name: &str) -> anyhow::Result<Option<SpooledBuffer>> {
         let key = self.key(name);
         let answer = self.send(|credentials| {
             self.client.get(GetObject::new(&self.bucket, Some(credentials), &key).sign(VALIDITY))
@@ -94,7 +103,12 @@ impl Bucket {
         let answer = answer.await?;
         let status = answer.status();
         match check(answer).await {
-            Ok(answer) => Ok(Some(download(answer).await?)),
+            Ok(answer) => Ok(Some(match answer.content_length() {
+                Some(size) if size > MAX_DOWNLOADED => {
+                    SpooledBuffer::lazy(LargeObject::open(self.clone(), key, size, answer).await?, size)
+                }
+                _ => download(answer).await?.into(),
+            })),
             // The bucket itself may be missing, which is an error.
             Err(error) if status == StatusCode::NOT_FOUND && !error.to_string().contains("NoSuchBucket") => Ok(None),
             // An object that exists and is denied gets the same answer, so this must not pass as "missing".

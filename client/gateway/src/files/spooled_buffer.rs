@@ -8,7 +8,7 @@ use age::stream::StreamReader;
 use fairpost::spool::Spool;
 
 /// How many bytes are kept in memory. Most mails are smaller, and a file for each step would cost more than the step.
-const MOST: usize = 128 << 10;
+pub(super) const MOST: usize = 128 << 10;
 
 /// A seekable buffer for a mail, or for data derived from it.
 #[derive(Debug)]
@@ -20,18 +20,24 @@ enum Place {
     Spool(Spool),
     /// A stored file, which is read-only.
     File(File),
-    Decrypted(Box<Decrypted>),
+    /// A nameless file in the store's directory, which can be stored without a copy.
+    Staged(File),
+    Lazy(Lazy),
 }
 
-/// A long encrypted file, of which only the parts that are read get decrypted.
-struct Decrypted {
-    reader: StreamReader<BufReader<SpooledBuffer>>,
+trait Source: Read + Seek + Send + Sync {}
+
+impl<T: Read + Seek + Send + Sync> Source for T {}
+
+/// A long file, of which only the parts that are read get fetched or decrypted.
+struct Lazy {
+    reader: Box<dyn Source>,
     size: u64,
 }
 
-impl fmt::Debug for Decrypted {
+impl fmt::Debug for Lazy {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Decrypted").field("size", &self.size).finish_non_exhaustive()
+        f.debug_struct("Lazy").field("size", &self.size).finish_non_exhaustive()
     }
 }
 
@@ -74,7 +80,19 @@ impl SpooledBuffer {
         }
         let size = reader.seek(SeekFrom::End(0))?;
         reader.rewind()?;
-        Ok(Self(Place::Decrypted(Box::new(Decrypted { reader, size }))))
+        Ok(Self::lazy(reader, size))
+    }
+
+    pub(super) fn lazy(reader: impl Read + Seek + Send + Sync + 'static, size: u64) -> Self {
+        Self(Place::Lazy(Lazy { reader: Box::new(reader), size }))
+    }
+
+    pub(super) const fn staged(file: File) -> Self {
+        Self(Place::Staged(file))
+    }
+
+    pub(super) const fn as_staged(&self) -> Option<&File> {
+        if let Place::Staged(file) = &self.0 { Some(file) } else { None }
     }
 
     /// Returns a complete copy, positioned at its start.
@@ -96,8 +114,8 @@ impl SpooledBuffer {
         match &self.0 {
             Place::Memory(bytes) => Ok(bytes.get_ref().len() as u64),
             Place::Spool(spool) => spool.size(),
-            Place::File(file) => Ok(file.metadata()?.len()),
-            Place::Decrypted(file) => Ok(file.size),
+            Place::File(file) | Place::Staged(file) => Ok(file.metadata()?.len()),
+            Place::Lazy(file) => Ok(file.size),
         }
     }
 
@@ -107,8 +125,8 @@ impl SpooledBuffer {
         match self.0 {
             Place::Spool(spool) => Ok(spool),
             Place::Memory(bytes) => Spool::of(bytes),
-            Place::File(file) => Spool::of(file),
-            Place::Decrypted(file) => Spool::of(file.reader),
+            Place::File(file) | Place::Staged(file) => Spool::of(file),
+            Place::Lazy(file) => Spool::of(file.reader),
         }
     }
 }
@@ -136,8 +154,8 @@ impl Read for SpooledBuffer {
         match &mut self.0 {
             Place::Memory(bytes) => bytes.read(buffer),
             Place::Spool(spool) => spool.read(buffer),
-            Place::File(file) => file.read(buffer),
-            Place::Decrypted(file) => file.reader.read(buffer),
+            Place::File(file) | Place::Staged(file) => file.read(buffer),
+            Place::Lazy(file) => file.reader.read(buffer),
         }
     }
 }
@@ -155,8 +173,8 @@ impl Write for SpooledBuffer {
         match &mut self.0 {
             Place::Memory(memory) => memory.write(bytes),
             Place::Spool(spool) => spool.write(bytes),
-            Place::File(file) => file.write(bytes),
-            Place::Decrypted(_) => Err(io::ErrorKind::Unsupported.into()),
+            Place::File(file) | Place::Staged(file) => file.write(bytes),
+            Place::Lazy(_) => Err(io::ErrorKind::Unsupported.into()),
         }
     }
 
@@ -170,8 +188,8 @@ impl Seek for SpooledBuffer {
         match &mut self.0 {
             Place::Memory(bytes) => bytes.seek(to),
             Place::Spool(spool) => spool.seek(to),
-            Place::File(file) => file.seek(to),
-            Place::Decrypted(file) => file.reader.seek(to),
+            Place::File(file) | Place::Staged(file) => file.seek(to),
+            Place::Lazy(file) => file.reader.seek(to),
         }
     }
 }

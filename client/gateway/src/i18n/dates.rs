@@ -6,12 +6,18 @@ use jiff::ZonedDateTime;
 use super::LocalizedTexts;
 
 impl LocalizedTexts {
-    /// A date and time, with the zone's abbreviation.
+    /// A date and time, with the zone's abbreviation. Midnight is 24:00, so that a deadline names its last day.
     pub(crate) fn date(&self, at: Timestamp) -> String {
+        let before = self.zoned(Timestamp::from_millis(at.millis().saturating_sub(1)).unwrap_or(at));
         let at = self.zoned(at);
+        let (time, at) = if before.day() == at.day() {
+            (at.strftime("%H:%M").to_string(), at)
+        } else {
+            ("24:00".to_owned(), before)
+        };
         let (day, month, year) =
             (at.day().to_string(), self.month(at.month().unsigned_abs()), at.year().to_string());
-        let (time, zone) = (at.strftime("%H:%M").to_string(), at.strftime("%Z").to_string());
+        let zone = at.strftime("%Z").to_string();
         self.format(
             "date",
             &[("day", &day), ("month", &month), ("year", &year), ("time", &time), ("zone", &zone)],
@@ -38,8 +44,9 @@ impl LocalizedTexts {
         let (id, count) = match minutes {
             0 => return String::new(),
             1..120 => ("in-minutes", minutes),
-            120..2880 => ("in-hours", minutes / 60),
-            _ => ("in-days", minutes / 1440),
+            // Rounded down, except that a period which has only just begun counts in full.
+            120..2820 => ("in-hours", (minutes + 5) / 60),
+            _ => ("in-days", (minutes + 60) / 1440),
         };
         self.render(id, &[("count", count)].into_iter().collect())
     }

@@ -95,7 +95,7 @@ impl RecipientInvitationMail<'_> {
         let texts = self.texts;
         let facts = vec![
             (texts.get("label-from"), sender_label(self.sender, self.options)),
-            (texts.get("label-to"), self.recipient.to_string()),
+            (texts.get("label-to"), crate::idn::readable(self.recipient.as_str())),
             (texts.get("label-until"), texts.date(self.expires)),
         ];
         let mut blocks = vec![TextBlock::Paragraph(self.with_sender(first)), TextBlock::Facts(facts)];

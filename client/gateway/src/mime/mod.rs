@@ -5,16 +5,18 @@
 
 pub(crate) mod charset;
 mod encoded_words;
+mod file_list;
 pub(crate) mod flowed;
 mod header;
 mod parameters;
 mod structure;
 mod transfer;
 
+pub(crate) use file_list::FileList;
 pub(crate) use header::Header;
 pub(crate) use parameters::Parameters;
 pub(crate) use structure::Entity;
-pub(crate) use transfer::{Encoding, TransferDecoder};
+pub(crate) use transfer::{DecodingIndex, Encoding, TransferDecoder};
 
 /// The decoded Subject of a raw header block, or an empty string. Anything after the first empty line is ignored.
 pub(crate) fn subject(header: &[u8]) -> String {

@@ -102,6 +102,54 @@ impl<R: Read> Read for TransferDecoder<R> {
     }
 }
 
+/// A part's decoded size, and places from which its decoding can be resumed.
+pub(crate) struct DecodingIndex {
+    pub(crate) size: u64,
+    encoding: Encoding,
+    marks: Vec<Mark>,
+}
+
+/// The state of a decoder between two pieces.
+#[derive(Clone, Default)]
+struct Mark {
+    encoded: u64,
+    decoded: u64,
+    carried: Vec<u8>,
+}
+
+impl DecodingIndex {
+    /// The decoded bytes between two marks.
+    const SPACING: u64 = 1 << 20;
+
+    pub(crate) fn read(input: impl Read, encoding: Encoding) -> io::Result<Self> {
+        let (mut decoder, mut size, mut marks) =
+            (TransferDecoder::new(input.take(u64::MAX), encoding), 0, Vec::new());
+        while decoder.advance()? {
+            size += decoder.ready.len() as u64;
+            if size / Self::SPACING > marks.len() as u64 {
+                let encoded =
+                    u64::MAX - decoder.input.get_ref().limit() - decoder.input.buffer().len() as u64;
+                marks.push(Mark { encoded, decoded: size, carried: decoder.carried.clone() });
+            }
+        }
+        Ok(Self { size, encoding, marks })
+    }
+
+    /// The decoded content from `start` on. `input_from` opens the encoded content at an offset.
+    pub(crate) fn resume<R: Read>(
+        &self,
+        start: u64,
+        input_from: impl FnOnce(u64) -> R,
+    ) -> io::Result<TransferDecoder<R>> {
+        let Mark { encoded, decoded, carried } =
+            self.marks.iter().rfind(|mark| mark.decoded <= start).cloned().unwrap_or_default();
+        let mut decoder =
+            TransferDecoder { carried, ..TransferDecoder::new(input_from(encoded), self.encoding) };
+        io::copy(&mut decoder.by_ref().take(start - decoded), &mut io::sink())?;
+        Ok(decoder)
+    }
+}
+
 fn line_by_line(piece: &[u8]) -> Vec<u8> {
     let lines = piece.split_inclusive(|byte| *byte == b'\n');
     lines.flat_map(|line| quoted_printable_decode(line).unwrap_or_else(|| line.to_owned())).collect()
@@ -152,6 +200,25 @@ mod tests {
                 == "Grüße an alle\r\n".repeat(10_000).as_bytes()
         );
         assert_eq!(decoded(b"100 =% sure\n=41\n", Encoding::QuotedPrintable), b"100 =% sure\nA\n");
+    }
+
+    #[test]
+    fn decoding_resumes_anywhere() {
+        let text: String = (0..200_000).map(|number| format!("{number}x{number}\r\n")).collect();
+        for encoding in [Encoding::Plain, Encoding::Base64, Encoding::QuotedPrintable] {
+            let (whole, index) =
+                (decoded(text.as_bytes(), encoding), DecodingIndex::read(text.as_bytes(), encoding).unwrap());
+            let (mut rest, mut skipped) = (Vec::new(), 0);
+            let input = |offset| {
+                skipped = offset;
+                &text.as_bytes()[offset as usize..]
+            };
+            index.resume(1_500_001, input).unwrap().read_to_end(&mut rest).unwrap();
+            assert!(
+                rest == whole[1_500_001..] && index.size == whole.len() as u64 && skipped > 1_000_000,
+                "{encoding:?}"
+            );
+        }
     }
 
     #[test]

@@ -139,8 +139,9 @@ impl Mail {
 
 /// The sender's display name followed by the verified address, or only the address if there is no name.
 pub(crate) fn sender_label(sender: &Address, options: &MailOptions) -> String {
+    let sender = crate::idn::readable(sender.as_str());
     match options.sender_name.as_str() {
-        "" => sender.to_string(),
+        "" => sender,
         name if name.chars().all(|character| character < '\u{590}') => format!("{name} ({sender})"),
         // Right-to-left scripts begin there. The mark keeps such a name from reordering the address.
         name => format!("{name}\u{200e} ({sender})"),

@@ -8,7 +8,9 @@ use fairpost::Span;
 use rand::seq::SliceRandom as _;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq as _;
-use unicode_normalization::UnicodeNormalization as _;
+
+use super::spelling::fold;
+use crate::mime::FileList;
 
 /// The maximum number of scheduled reminders per mail.
 pub const MAX_REMINDERS: usize = 5;
@@ -45,6 +47,8 @@ pub struct MailOptions {
     pub reference: Option<String>,
     /// The sender's own keys and values.
     pub metadata: BTreeMap<String, String>,
+    /// The attachments, for certificates that do not contain the mail.
+    pub attachments: FileList,
 }
 
 impl MailOptions {
@@ -136,17 +140,9 @@ impl fmt::Debug for SecondFactor {
     }
 }
 
-/// Normalizes a passphrase for comparison. It is passed on by voice, so letter case, spaces and hyphens are ignored.
-pub(crate) fn normalize_passphrase(typed: &str) -> String {
-    typed
-        .nfkc()
-        .filter(|character| !character.is_whitespace() && *character != '-')
-        .flat_map(char::to_lowercase)
-        .collect()
-}
-
+/// A passphrase is passed on by voice or on paper, so its spelling may vary.
 pub(crate) fn is_same_passphrase(one: &str, other: &str) -> bool {
-    normalize_passphrase(one).as_bytes().ct_eq(normalize_passphrase(other).as_bytes()).into()
+    fold(one).as_bytes().ct_eq(fold(other).as_bytes()).into()
 }
 
 /// A time after submission, written as `3d`, `12h` or `30m`.

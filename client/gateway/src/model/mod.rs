@@ -8,6 +8,7 @@ mod mail;
 mod mail_options;
 mod outgoing;
 mod sanitize;
+pub(crate) mod spelling;
 mod task;
 mod timeline;
 
@@ -21,10 +22,10 @@ pub use delivery_report::{DeliveryReport, Obstacle};
 pub(crate) use json::{Event, EventTopic, MailObject};
 pub(crate) use mail::sender_label;
 pub use mail::{Mail, MailForPickup, Stage, opening_file, sealed_file};
+pub(crate) use mail_options::is_same_passphrase;
 pub use mail_options::{
     ContentWarning, DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor, WaivedAuthFactor,
 };
-pub(crate) use mail_options::{is_same_passphrase, normalize_passphrase};
 pub use outgoing::Attempt;
 pub(crate) use outgoing::Purpose;
 pub(crate) use sanitize::{display_line, spreadsheet_cell, without_secrets};

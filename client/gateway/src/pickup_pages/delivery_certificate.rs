@@ -4,11 +4,12 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use maud::{Markup, html};
 
-use super::read_mail::{ReadError, answer, download, note};
+use super::read_mail::{ReadError, answer, note};
 use super::request_context::{MailPageContext, MailState};
 use super::sign_receipt_or_refusal;
 use crate::evidence;
 use crate::files::SpooledBuffer;
+use crate::http_transfer::download;
 
 /// `GET /m/LINK/certificate`. The certificate of an accepted mail embeds the mail, and so requires the one-time code.
 /// Any other reveals only what the link does, and the timeline.
@@ -42,7 +43,7 @@ async fn file(visit: &MailPageContext) -> Result<Response, ReadError> {
         let retry = html! { a.button href=(visit.path("/certificate")) { (visit.say("fault-try-again")) } };
         return Ok(note(visit, StatusCode::SERVICE_UNAVAILABLE, "copy-later", &retry));
     };
-    Ok(download("certificate.pdf", "application/pdf", pdf)?)
+    Ok(download(&visit.headers, "certificate.pdf", "application/pdf", pdf).await?)
 }
 
 async fn certificate(visit: &MailPageContext) -> anyhow::Result<Option<SpooledBuffer>> {
@@ -56,10 +57,18 @@ async fn certificate(visit: &MailPageContext) -> anyhow::Result<Option<SpooledBu
     if let Some(stored) = gateway.store.files().read(&delivery.certificate_file()).await? {
         return Ok(Some(stored));
     }
+    let sealed = sign_receipt_or_refusal::sealed_file(&visit.pickup, delivery).await?;
+    let opened = match visit.standing() {
+        MailState::Accepted if !evidence::can_embed(&sealed) => {
+            Some(sign_receipt_or_refusal::open(&visit.pickup, delivery, sealed).await?)
+        }
+        _ => None,
+    };
     evidence::inbound_certificate(
         gateway,
         delivery,
         sign_receipt_or_refusal::prove(&visit.pickup, delivery).await?,
+        opened,
     )
     .await
 }

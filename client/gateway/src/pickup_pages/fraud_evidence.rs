@@ -1,12 +1,13 @@
 //! The recipient's evidence of a sender's fraud: the proof, and the sealed mail that is needed to verify it.
 
 use axum::response::Response;
-use fairpost::spool::Spool;
+
 use maud::{Markup, html};
 
-use super::read_mail::{ReadError, answer, download, open};
+use super::read_mail::{self, ReadError, answer, open};
 use super::request_context::MailPageContext;
 use super::sign_receipt_or_refusal::{self, DecryptMailError};
+use crate::http_transfer::download;
 
 const PROOF: &str = "proof.cbor";
 const SEALED_MAIL: &str = "message.fairpost";
@@ -39,14 +40,12 @@ async fn proof_file(visit: &MailPageContext) -> Result<Response, ReadError> {
     let proof = sign_receipt_or_refusal::prove_fraud(&visit.pickup, &visit.delivery)
         .await
         .map_err(ReadError::Mail)?;
-    Ok(download(PROOF, "application/cbor", std::io::Cursor::new(proof.to_bytes()))?)
+    Ok(download(&axum::http::HeaderMap::new(), PROOF, "application/cbor", proof.to_bytes().into()).await?)
 }
 
 async fn sealed_file(visit: &MailPageContext) -> Result<Response, ReadError> {
     expect_fraud(visit).await?;
-    let sealed = visit.pickup.gateway.store.files().get(&visit.delivery.sealed_file()).await?;
-    let sealed: Spool = sealed.ok_or(ReadError::Mail(DecryptMailError::Gone))?;
-    Ok(download(SEALED_MAIL, "application/octet-stream", sealed)?)
+    read_mail::sealed_file(visit).await
 }
 
 /// There is nothing to keep of a mail that opens.

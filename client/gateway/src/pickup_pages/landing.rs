@@ -8,6 +8,7 @@ use maud::{Markup, html};
 use super::one_time_codes::{LIFETIME, OneTimeCodes};
 use super::request_context::{MailPageContext, MailState};
 use super::{delivery_certificate, layout, second_factor};
+use crate::idn::readable;
 use crate::metrics::{self, RecipientPageEvent};
 use crate::model::Stage;
 
@@ -65,6 +66,7 @@ async fn content(visit: &MailPageContext, problem: Option<FormError>) -> anyhow:
         (summary(visit))
         @if standing == MailState::Open { p { (visit.say("look-nothing-yet")) } }
         (steps(visit, standing, code.map(|code| code.made), problem.or(bounced)))
+        @if standing == MailState::Open { (super::read_mail::sealed_link(visit)) }
     };
     Ok((title, content))
 }
@@ -93,9 +95,9 @@ pub(super) fn summary(visit: &MailPageContext) -> Markup {
             dt { (texts.get("label-from")) }
             dd {
                 @if !name.is_empty() { bdi { (name) } br; }
-                (delivery.sender.as_str()) " " small { "(" (texts.get("label-verified")) ")" }
+                (readable(delivery.sender.as_str())) " " small { "(" (texts.get("label-verified")) ")" }
             }
-            dt { (texts.get("label-to")) } dd { (delivery.recipient.as_str()) }
+            dt { (texts.get("label-to")) } dd { (readable(delivery.recipient.as_str())) }
             dt { (texts.get("label-sent")) } dd { (texts.date(delivery.created)) }
             @if standing == MailState::Open {
                 dt { (texts.get("label-until")) }

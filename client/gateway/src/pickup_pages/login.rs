@@ -18,9 +18,9 @@ use sha2::{Digest as _, Sha256};
 use super::one_time_codes::LIFETIME;
 use super::request_context::{LanguageAndBranding, MailPageContext};
 use super::{Pickup, landing, layout, second_factor};
-use crate::metrics;
-use crate::model::{SecondFactor, random_id};
-use crate::oidc::{LoginError, LoginSecrets, OpenIdProvider};
+
+use crate::model::{Obstacle, SecondFactor, random_id};
+use crate::oidc::{Callback, LoginError, LoginSecrets, OpenIdProvider, person_name};
 
 pub(super) const CALLBACK: &str = "/oidc/callback";
 
@@ -37,30 +37,26 @@ enum Login {
     },
 }
 
-/// The query parameters of the provider's redirect. After an error there is no code.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(super) struct OidcCallback {
-    state: String,
-    code: String,
-}
-
 /// The page that links to the provider, with the reason if the last login failed.
 pub(super) async fn ask(
     visit: &MailPageContext,
     code: &str,
     failed: Option<LoginError>,
 ) -> anyhow::Result<Response> {
-    let ((provider, _), texts) = (provider(visit)?, &visit.reader.texts);
+    let ((provider, claims), texts) = (provider(visit)?, &visit.reader.texts);
     let (state, secrets) = (random_id(), LoginSecrets::generate());
-    let url = provider.login_url(&redirect_uri(&visit.pickup), &state, &secrets).await;
+    let level = claims.get("acr").map(|level| ("acr_values", level.as_str()));
+    let url = provider.login_url(&redirect_uri(&visit.pickup), &state, &secrets, level.as_slice()).await;
     let facts = [("service", provider.label()), ("sender", visit.delivery.sender.as_str())];
-    let error = url.as_ref().err().or(failed.as_ref());
-    metrics::factor_service_called("oidc", !matches!(error, Some(LoginError::Unavailable(_))));
+    let error = failed.as_ref().or(url.as_ref().err());
+    if let Some(reason) = error.and_then(obstacle) {
+        visit.pickup.gateway.store.add_obstacle(&visit.delivery.exchange, Obstacle::Login, &reason).await?;
+    }
     let problem = error.map(|error| {
         tracing::warn!(exchange = visit.delivery.exchange, "{error}");
         let (status, id) = match error {
             LoginError::Unavailable(_) => (StatusCode::SERVICE_UNAVAILABLE, "factor-login-unavailable"),
+            LoginError::Misconfigured(_) => (StatusCode::SERVICE_UNAVAILABLE, "factor-login-fault"),
             LoginError::Invalid(_) => (StatusCode::FORBIDDEN, "factor-login-invalid"),
             LoginError::OtherPerson(_) => (StatusCode::FORBIDDEN, "factor-login-other-person"),
         };
@@ -84,12 +80,26 @@ pub(super) async fn ask(
     ))
 }
 
+/// What the sender and the certificate are told. A login that was cancelled, or can simply be repeated, is no obstacle.
+fn obstacle(error: &LoginError) -> Option<String> {
+    match error {
+        LoginError::Unavailable(_) => Some("the login service was unavailable".to_owned()),
+        LoginError::Misconfigured(_) => {
+            Some("the login service did not work with the provider's settings".to_owned())
+        }
+        LoginError::OtherPerson(claim) => {
+            Some(format!("the account that signed in did not have the required {claim}"))
+        }
+        LoginError::Invalid(_) => None,
+    }
+}
+
 /// `GET /oidc/callback`
 pub(super) async fn callback(
     State(pickup): State<Arc<Pickup>>,
     uri: Uri,
     headers: HeaderMap,
-    callback: Result<Query<OidcCallback>, QueryRejection>,
+    callback: Result<Query<Callback>, QueryRejection>,
 ) -> Response {
     let reader = LanguageAndBranding::of(&pickup, &uri, &headers, None, None);
     match Box::pin(finish(&pickup, &uri, &headers, callback.unwrap_or_default().0)).await {
@@ -104,7 +114,7 @@ async fn finish(
     pickup: &Arc<Pickup>,
     uri: &Uri,
     headers: &HeaderMap,
-    callback: OidcCallback,
+    callback: Callback,
 ) -> anyhow::Result<Option<Response>> {
     let Some((link, Login::Started { secrets, code, language })) = load(pickup, &callback.state).await?
     else {
@@ -117,12 +127,8 @@ async fn finish(
     };
     visit.reader.choose(&language);
     let (provider, claims) = provider(&visit)?;
-    let name = match callback.code.as_str() {
-        "" => Err(LoginError::Invalid(anyhow::anyhow!("the OpenID provider returned no authorization code"))),
-        grant => provider.finish_login(&redirect_uri(pickup), grant, &secrets, claims).await,
-    };
-    let name = match name {
-        Ok(name) => name,
+    let name = match provider.finish_login(&redirect_uri(pickup), &callback, &secrets, claims).await {
+        Ok(claims) => person_name(&claims),
         Err(error) => return ask(&visit, &code, Some(error)).await.map(Some),
     };
     let (ticket, title) = (random_id(), visit.say("factor-title"));

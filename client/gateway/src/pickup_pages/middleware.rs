@@ -32,7 +32,10 @@ pub(crate) const HEADERS: [(HeaderName, &str); 8] = [
 
 /// Wraps all routes in this middleware.
 pub(super) fn around(router: Router<Arc<Pickup>>, pickup: Arc<Pickup>) -> Router<Arc<Pickup>> {
-    router.layer(DefaultBodyLimit::max(LARGEST)).layer(middleware::from_fn_with_state(pickup, guard))
+    router
+        .layer(DefaultBodyLimit::max(LARGEST))
+        .layer(middleware::from_fn_with_state(pickup, guard))
+        .layer(middleware::map_request(crate::http_transfer::drain_unread_body))
 }
 
 async fn guard(State(pickup): State<Arc<Pickup>>, request: Request, next: Next) -> Response {

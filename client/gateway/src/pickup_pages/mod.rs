@@ -4,6 +4,8 @@
 //!
 //! | route | purpose |
 //! |---|---|
+//! | `GET /`, `POST /` | mails a recipient his links again |
+//! | `GET /m/LINK/sealed` | the sealed mail; needs no code while the mail is open |
 //! | `GET /m/LINK` | shows the sender, the deadline, and what accepting means; changes nothing |
 //! | `POST /m/LINK/code` | mails a code to the recipient |
 //! | `POST /m/LINK/accept`, `/refuse` | with the code, and the mail's second factor: signs for the recipient |
@@ -31,10 +33,12 @@ pub(crate) mod idle_timeout;
 mod landing;
 pub(crate) mod layout;
 mod login;
+mod lost_link;
 mod mail_viewer;
 pub(crate) mod middleware;
 mod one_time_code_mail;
 pub(crate) mod one_time_codes;
+mod opened_mails;
 mod read_mail;
 mod request_context;
 mod second_factor;
@@ -52,6 +56,7 @@ use axum::Router;
 use axum::routing::{get, post};
 use fairpost_proto::ids::Digest;
 use tokio::net::TcpListener;
+use tokio::sync::Semaphore;
 
 use crate::config::PickupPagesConfig as Settings;
 use crate::{Gateway, confirmers};
@@ -64,6 +69,7 @@ use cluster_and_smtp_calls::ClusterAndSmtpClient;
 /// When `[pickup]` is missing, or its `url` is malformed.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     let pickup = Pickup::new(gateway.clone(), Box::new(gateway.clone())).await?;
+    tokio::spawn(opened_mails::close_idle(Arc::downgrade(&pickup)));
     let server = axum::serve(idle_timeout::IdleTimeoutListener(listener), router(pickup));
     server.with_graceful_shutdown(gateway.stopping()).await?;
     Ok(())
@@ -77,6 +83,8 @@ struct Pickup {
     base: String,
     outside: Box<dyn ClusterAndSmtpClient>,
     served_providers: BTreeMap<Digest, String>,
+    opened: opened_mails::OpenedMails,
+    link_requests: Arc<Semaphore>,
 }
 
 impl Pickup {
@@ -91,7 +99,15 @@ impl Pickup {
             "pickup.url has unsupported characters in its path"
         );
         let served_providers = confirmers::served_providers(&gateway.config)?;
-        Ok(Arc::new(Self { gateway, settings, base, outside, served_providers }))
+        Ok(Arc::new(Self {
+            gateway,
+            settings,
+            base,
+            outside,
+            served_providers,
+            opened: opened_mails::OpenedMails::new(),
+            link_requests: Arc::new(Semaphore::new(lost_link::AT_ONCE)),
+        }))
     }
 
     fn is_https(&self) -> bool {
@@ -100,7 +116,10 @@ impl Pickup {
 }
 
 fn router(pickup: Arc<Pickup>) -> Router {
+    let start = get(lost_link::show).post(lost_link::request);
     let pages = Router::new()
+        .route("/", start.clone())
+        .route("/m/{link}/sealed", get(read_mail::sealed))
         .route("/m/{link}", get(landing::show))
         .route("/m/{link}/code", get(landing::back).post(accept_or_decline::send_code))
         .route("/m/{link}/accept", get(landing::back).post(accept_or_decline::accept))
@@ -119,6 +138,10 @@ fn router(pickup: Arc<Pickup>) -> Router {
         .route("/c/{link}", get(confirmation::page::serve).post(confirmation::page::serve))
         .route("/verify", get(verify::show));
     // A proxy may pass the path of the public address on, or take it off.
-    let router = if pickup.base.is_empty() { pages } else { pages.clone().nest(&pickup.base, pages) };
+    let router = if pickup.base.is_empty() {
+        pages
+    } else {
+        pages.clone().nest(&pickup.base, pages).route(&format!("{}/", pickup.base), start)
+    };
     middleware::around(router.fallback(request_context::nowhere), pickup.clone()).with_state(pickup)
 }

@@ -3,20 +3,21 @@
 //! # Specification
 //!
 //! A code has six digits and is valid for [`LIFETIME`], for one mail. It can be reused, so that pressing a button twice
-//! has the same result twice. A new code replaces it. At most [`MOST_SENT`] are sent in an hour. After [`MOST_WRONG`]
-//! wrong ones no code is accepted or sent for an hour.
+//! has the same result twice. Until it has been entered, a request within an hour of the last one sends the same code
+//! again, from the same return path, and restarts its lifetime: whichever mail arrives first will do. At most
+//! [`MOST_SENT`] are sent in an hour. After [`MOST_WRONG`] wrong ones no code is accepted or sent for an hour.
 //!
 //! # Guarantees
 //!
 //! - All gateways that share a database share the counts: an attempt is counted in the transaction that checks it.
 //! - Whoever reads the database learns no code: it is encrypted by the [`StorageCipher`].
 
-use anyhow::Context as _;
 use fairpost::{Span, Timestamp};
 use rand::Rng as _;
 use rand::rngs::OsRng;
 
 use subtle::ConstantTimeEq as _;
+use unicode_normalization::UnicodeNormalization as _;
 
 use crate::Gateway;
 use crate::encryption_at_rest::StorageCipher;
@@ -34,6 +35,9 @@ const MOST_WRONG: u32 = 10;
 const FORGOTTEN: Span = Span::from_seconds(86_400);
 /// How many digits a code has.
 pub(crate) const DIGITS: usize = 6;
+/// What follows a stored code's digits once it was sent again, and once it was entered.
+const RESENT: &[u8] = b"+";
+const USED: &[u8] = b"!";
 
 /// The result of requesting a code.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,45 +94,59 @@ impl<'a> OneTimeCodes<'a> {
         self.store.change_code_record(key, count).await
     }
 
-    /// Issues a new code for this link, which replaces the previous one.
+    /// Issues the code to send for this link.
     pub(crate) async fn issue(&self, link: &str, now: Timestamp) -> anyhow::Result<IssueResult> {
         let code = format!("{:06}", OsRng.gen_range(0..1_000_000));
-        let encrypted = self.vault.encrypt(code.as_bytes())?;
+
         let long_ago = Timestamp::from_millis(now.millis().saturating_sub(FORGOTTEN.millis()));
         self.store.remove_old_codes(long_ago.unwrap_or(Timestamp::EPOCH)).await?;
-        let issue = move |record: &mut Record| {
-            let issued = record.issue(now, &encrypted);
-            Ok(issued.map_or_else(
-                |refused| refused,
-                |()| IssueResult::Code { code, return_id: record.return_id.clone() },
-            ))
-        };
-        self.store.change_code_record(link, issue).await
+        self.change(link, move |record| match record.issue(now, code.as_bytes()) {
+            Ok(()) => IssueResult::Code {
+                code: String::from_utf8_lossy(record.digits()).into_owned(),
+                return_id: record.return_id.clone(),
+            },
+            Err(refused) => refused,
+        })
+        .await
     }
 
-    /// Cancels the last code because it could not be sent, so that it does not count towards the limit.
+    /// Cancels the last request, so that it does not count towards the limit. Its code ends too, unless an earlier mail
+    /// with it may still be on its way.
     pub(crate) async fn take_back(&self, link: &str) -> anyhow::Result<()> {
-        self.store
-            .change_code_record(link, |record| {
-                (record.code, record.sent) = (Vec::new(), record.sent.saturating_sub(1));
-                Ok(())
-            })
-            .await
+        self.change(link, |record| {
+            record.sent = record.sent.saturating_sub(1);
+            if !record.code.ends_with(RESENT) {
+                record.code.clear();
+            }
+        })
+        .await
     }
 
     /// Checks an entered code, ignoring everything but its digits.
     pub(crate) async fn check(&self, link: &str, typed: &str, now: Timestamp) -> anyhow::Result<CodeCheck> {
-        let typed: String = typed.chars().filter(char::is_ascii_digit).collect();
+        let typed: String = typed.nfkc().filter(char::is_ascii_digit).collect();
         if typed.len() != DIGITS {
             return Ok(CodeCheck::Missing);
         }
+        self.change(link, move |record| record.check(now, typed.as_bytes())).await
+    }
+
+    /// Changes a record with its code decrypted. A code that no key decrypts counts as expired.
+    async fn change<T: Send + 'static>(
+        &self,
+        link: &str,
+        change: impl FnOnce(&mut Record) -> T + Send + 'static,
+    ) -> anyhow::Result<T> {
         let vault = self.vault.clone();
-        let is_right = move |encrypted: &[u8]| {
-            let code =
-                vault.decrypt(encrypted).context("cannot decrypt a one-time code stored in the database")?;
-            Ok(bool::from(code.as_slice().ct_eq(typed.as_bytes())))
+        let decrypted = move |record: &mut Record| {
+            record.code = vault.decrypt(&record.code).map(|code| code.to_vec()).unwrap_or_default();
+            let result = change(record);
+            if !record.code.is_empty() {
+                record.code = vault.encrypt(&record.code)?;
+            }
+            Ok(result)
         };
-        self.store.change_code_record(link, move |record| record.check(now, is_right)).await
+        self.store.change_code_record(link, decrypted).await
     }
 
     /// The record of the currently valid code. Changes nothing.
@@ -142,7 +160,11 @@ impl Record {
         !self.code.is_empty() && now < self.made.plus(LIFETIME) && now >= self.closed_until
     }
 
-    fn issue(&mut self, now: Timestamp, encrypted: &[u8]) -> Result<(), IssueResult> {
+    fn digits(&self) -> &[u8] {
+        self.code.strip_suffix(RESENT).or_else(|| self.code.strip_suffix(USED)).unwrap_or(&self.code)
+    }
+
+    fn issue(&mut self, now: Timestamp, new: &[u8]) -> Result<(), IssueResult> {
         if now < self.closed_until {
             return Err(IssueResult::Closed(self.closed_until));
         }
@@ -152,23 +174,32 @@ impl Record {
         if self.sent >= MOST_SENT {
             return Err(IssueResult::TooMany(self.counted_from.plus(HOUR)));
         }
-        (self.code, self.made, self.sent) = (encrypted.to_owned(), now, self.sent + 1);
-        (self.return_id, self.is_bounced) = (crate::model::random_id(), false);
+        // A bounce may have shown the code to others.
+        let is_on_its_way = !self.code.is_empty()
+            && !self.code.ends_with(USED)
+            && !self.is_bounced
+            && now < self.made.plus(HOUR);
+        self.code = if is_on_its_way { [self.digits(), RESENT].concat() } else { new.to_owned() };
+        // Greylisting delays each new return path anew.
+        if self.return_id.is_empty() || self.is_bounced {
+            self.return_id = crate::model::random_id();
+        }
+        (self.made, self.sent, self.is_bounced) = (now, self.sent + 1, false);
         Ok(())
     }
 
-    fn check(
-        &mut self,
-        now: Timestamp,
-        is_right: impl FnOnce(&[u8]) -> anyhow::Result<bool>,
-    ) -> anyhow::Result<CodeCheck> {
+    fn check(&mut self, now: Timestamp, typed: &[u8]) -> CodeCheck {
         if now < self.closed_until {
-            return Ok(CodeCheck::Closed(self.closed_until));
+            return CodeCheck::Closed(self.closed_until);
         }
         if !self.is_good(now) {
-            return Ok(CodeCheck::Old);
+            return CodeCheck::Old;
         }
-        Ok(self.count(now, is_right(&self.code)?))
+        let is_right = self.digits().ct_eq(typed).into();
+        if is_right {
+            self.code = [typed, USED].concat();
+        }
+        self.count(now, is_right)
     }
 
     fn count(&mut self, now: Timestamp, is_right: bool) -> CodeCheck {
@@ -208,7 +239,7 @@ mod tests {
     }
 
     fn typed(record: &mut Record, now: Timestamp, code: &[u8]) -> CodeCheck {
-        record.check(now, |right| Ok(right == code)).unwrap()
+        record.check(now, code)
     }
 
     #[test]
@@ -221,12 +252,14 @@ mod tests {
     }
 
     #[test]
-    fn a_new_code_replaces_the_last() {
+    fn a_code_is_replaced_only_after_use() {
         let mut record = fresh();
         record.issue(at(0), b"one").unwrap();
-        record.issue(at(1), b"two").unwrap();
-        assert_eq!(typed(&mut record, at(2), b"one"), CodeCheck::Wrong(9));
-        assert_eq!(typed(&mut record, at(2), b"two"), CodeCheck::Right);
+        record.issue(at(1200), b"two").unwrap();
+        assert_eq!(typed(&mut record, at(1201), b"one"), CodeCheck::Right);
+        record.issue(at(1202), b"three").unwrap();
+        assert_eq!(typed(&mut record, at(1203), b"one"), CodeCheck::Wrong(9));
+        assert_eq!(typed(&mut record, at(1203), b"three"), CodeCheck::Right);
     }
 
     #[test]

@@ -1,26 +1,27 @@
 //! The opened mail: read on the page, downloaded, or delivered to the recipient's mailbox.
 
-use std::io::{Read, Seek as _};
+use std::sync::Arc;
+use std::time::Duration;
 
-use axum::body::{Body, Bytes};
 use axum::extract::Path;
 use axum::http::StatusCode;
-use axum::http::header::{CONTENT_DISPOSITION, CONTENT_LENGTH, CONTENT_TYPE, HeaderValue, SET_COOKIE};
-use axum::response::Response;
+use axum::http::header::{HeaderValue, REFRESH, RETRY_AFTER, SET_COOKIE};
+use axum::response::{IntoResponse as _, Response};
 use fairpost::spool::Spool;
-use futures::stream;
 use maud::{Markup, html};
 use tokio::task::spawn_blocking;
 
 use super::mail_viewer::render::{Body as Text, RenderedMail};
 use super::mail_viewer::{Attachment, AttachmentRole, MailStructure, OmittedContent, attachment_names};
-use super::request_context::{MailPageContext, no_mail};
+use super::opened_mails::{self, OpenedMail};
+use super::request_context::{MailPageContext, MailState, no_mail};
 use super::sign_receipt_or_refusal::{self, DecryptMailError};
 use super::{delivery_certificate, fraud_evidence, layout, sessions};
+use crate::http_transfer::{Download, download};
 use crate::mime;
 
-/// How much of a file is sent in one go.
-const PIECE: usize = 64 << 10;
+/// How long a request waits for a large mail to be decrypted.
+const PATIENCE: Duration = Duration::from_secs(30);
 /// How far into a mail its subject is looked for, to name the download.
 const MAX_HEADER: u64 = 256 << 10;
 
@@ -44,6 +45,11 @@ pub(super) async fn file(visit: MailPageContext, Path((_, number)): Path<(String
     answer(&visit, Box::pin(attachment(&visit, &number)).await)
 }
 
+/// `GET /m/LINK/sealed`: the sealed mail, which an invitation with only a link lacks.
+pub(super) async fn sealed(visit: MailPageContext) -> Response {
+    answer(&visit, Box::pin(sealed_file(&visit)).await)
+}
+
 /// `POST /m/LINK/deliver`: sends the mail to the recipient's mailbox.
 pub(super) async fn deliver(visit: MailPageContext) -> Response {
     answer(&visit, Box::pin(send(&visit)).await)
@@ -51,6 +57,9 @@ pub(super) async fn deliver(visit: MailPageContext) -> Response {
 
 /// `POST /m/LINK/leave`: ends this browser's session.
 pub(super) async fn leave(visit: MailPageContext) -> Response {
+    if visit.may_read().await.unwrap_or(false) {
+        visit.pickup.opened.close(&visit.delivery.exchange);
+    }
     let ended = sessions::end(&visit.pickup.gateway.store, &visit.cookies).await;
     if let Err(error) = ended {
         return layout::failure(&visit.reader, &error.into());
@@ -67,6 +76,8 @@ pub(super) async fn leave(visit: MailPageContext) -> Response {
 pub(super) enum ReadError {
     /// The browser has no session.
     Stranger,
+    /// It is still being decrypted.
+    Preparing,
     Mail(DecryptMailError),
 }
 
@@ -82,6 +93,10 @@ pub(super) fn answer(visit: &MailPageContext, result: Result<Response, ReadError
         Err(ReadError::Stranger) => {
             let form = html! { form method="post" action=(visit.path("/code")) { button { (visit.say("code-send")) } } };
             note(visit, StatusCode::FORBIDDEN, "fault-identify", &form)
+        }
+        Err(ReadError::Preparing) => {
+            let page = note(visit, StatusCode::SERVICE_UNAVAILABLE, "read-preparing", &html! {});
+            ([(REFRESH, "2"), (RETRY_AFTER, "2")], page).into_response()
         }
         Err(ReadError::Mail(DecryptMailError::Gone)) => no_mail(&visit.reader),
         Err(ReadError::Mail(DecryptMailError::Fraud)) => {
@@ -102,29 +117,30 @@ pub(super) fn note(visit: &MailPageContext, status: StatusCode, id: &str, more: 
 }
 
 /// The decrypted mail, if the browser has a session.
-pub(super) async fn open(visit: &MailPageContext) -> Result<Spool, ReadError> {
+pub(super) async fn open(visit: &MailPageContext) -> Result<Arc<OpenedMail>, ReadError> {
     if !visit.may_read().await? {
         return Err(ReadError::Stranger);
     }
-    sign_receipt_or_refusal::open(&visit.pickup, &visit.delivery).await.map_err(ReadError::Mail)
+    let opened = tokio::time::timeout(PATIENCE, opened_mails::open(visit)).await;
+    opened.map_err(|_| ReadError::Preparing)?.map_err(ReadError::Mail)
 }
 
 /// Applies `work` to the structure of the opened mail, on a thread that may block. None if the mail can't be shown.
 async fn with_outline<T: Send + 'static>(
-    visit: &MailPageContext,
-    work: impl FnOnce(MailStructure) -> T + Send + 'static,
+    mail: Arc<OpenedMail>,
+    work: impl FnOnce(&MailStructure) -> T + Send + 'static,
 ) -> Result<Option<T>, ReadError> {
-    let (mail, texts) = (open(visit).await?, visit.reader.texts.clone());
-    Ok(spawn_blocking(move || MailStructure::read(mail, &texts).map(|outline| outline.map(work))).await??)
+    Ok(spawn_blocking(move || mail.structure.as_ref().map(work)).await?)
 }
 
 async fn whole_page(visit: &MailPageContext) -> Result<Response, ReadError> {
     let (texts, moved, no_subject) =
         (&visit.reader.texts, visit.reader.texts.clone(), visit.say("read-no-subject"));
-    let Some((rendered, outline)) =
-        with_outline(visit, move |outline| (outline.page(&moved), outline)).await?
-    else {
-        let content = html! { h1 { (&no_subject) } p.note { (visit.say("read-unreadable")) } (keep(visit)) };
+    let mail = open(visit).await?;
+    let rendered = with_outline(mail.clone(), move |outline| outline.page(&moved)).await?;
+    let (Some(rendered), Some(outline)) = (rendered, &mail.structure) else {
+        let content =
+            html! { h1 { (&no_subject) } p.note { (visit.say("read-unreadable")) } (keep(visit, &mail)) };
         return Ok(layout::page(visit, StatusCode::OK, &no_subject, "/mail", &content));
     };
     let subject = &outline.heading.subject;
@@ -134,9 +150,9 @@ async fn whole_page(visit: &MailPageContext) -> Result<Response, ReadError> {
         (outline.heading.render(texts))
         (omissions(visit, &rendered))
         @for event in &outline.events { (event.render(texts)) }
-        (body(visit, &outline, &rendered))
+        (body(visit, outline, &rendered))
         (files(visit, &outline.files, &rendered))
-        (keep(visit))
+        (keep(visit, &mail))
     };
     Ok(layout::page(visit, StatusCode::OK, subject, "/mail", &content))
 }
@@ -213,16 +229,19 @@ fn files(visit: &MailPageContext, files: &[Attachment], rendered: &RenderedMail)
 }
 
 /// What can be done with the mail.
-fn keep(visit: &MailPageContext) -> Markup {
+fn keep(visit: &MailPageContext, mail: &OpenedMail) -> Markup {
     html! {
         h2 { (visit.say("read-keep")) }
-        form method="post" action=(visit.path("/deliver")) {
-            button { (visit.say("read-deliver")) }
-            p.soft { (visit.say("read-deliver-help")) }
+        @if can_be_mailed(visit, mail) {
+            form method="post" action=(visit.path("/deliver")) {
+                button { (visit.say("read-deliver")) }
+                p.soft { (visit.say("read-deliver-help")) }
+            }
         }
         a.button.second href=(visit.path("/mail/whole")) download { (visit.say("read-whole")) }
         p.soft { (visit.say("read-whole-help")) }
         (delivery_certificate::link(visit))
+        @if !can_be_mailed(visit, mail) { (sealed_link(visit)) }
         form method="post" action=(visit.path("/leave")) {
             button.second { (visit.say("read-leave")) }
             p.soft { (visit.say("read-leave-help")) }
@@ -230,39 +249,70 @@ fn keep(visit: &MailPageContext) -> Markup {
     }
 }
 
+/// Another provider's mail has come by SMTP, and so can leave by it.
+fn can_be_mailed(visit: &MailPageContext, mail: &OpenedMail) -> bool {
+    visit.mail.is_none() || mail.content.len() <= visit.pickup.gateway.config.max_bytes_by_mail()
+}
+
+pub(super) fn sealed_link(visit: &MailPageContext) -> Markup {
+    html! {
+        p.soft { a href=(visit.path("/sealed")) { (visit.say("look-sealed")) } br; (visit.say("look-sealed-help")) }
+    }
+}
+
+pub(super) async fn sealed_file(visit: &MailPageContext) -> Result<Response, ReadError> {
+    // Once it is accepted, the key exists that opens it.
+    if visit.standing() != MailState::Open && !visit.may_read().await? {
+        return Err(ReadError::Stranger);
+    }
+    let file = sign_receipt_or_refusal::sealed_file(&visit.pickup, &visit.delivery)
+        .await
+        .map_err(ReadError::Mail)?;
+    Ok(download(&visit.headers, "message.fairpost", "application/octet-stream", file).await?)
+}
+
 async fn framed(visit: &MailPageContext) -> Result<Response, ReadError> {
     let texts = visit.reader.texts.clone();
-    Ok(match with_outline(visit, move |outline| outline.frame(&texts)).await? {
+    Ok(match with_outline(open(visit).await?, move |outline| outline.frame(&texts)).await? {
         Some(document) => layout::text(&visit.reader, &visit.say("read-text"), &document),
         None => no_mail(&visit.reader),
     })
 }
 
 async fn mail_file(visit: &MailPageContext) -> Result<Response, ReadError> {
-    let mut mail = open(visit).await?;
-    let read = spawn_blocking(move || {
-        let mut header = Vec::new();
-        mail.by_ref().take(MAX_HEADER).read_to_end(&mut header)?;
-        mail.rewind()?;
-        Ok::<_, std::io::Error>((mail, mime::subject(&header)))
-    });
-    let (mail, subject) = read.await??;
-    let name = format!("{}.eml", attachment_names::safe(&subject).as_deref().unwrap_or("mail"));
-    let size = mail.size()?;
-    let mut response = download(&name, "message/rfc822", mail)?;
-    response.headers_mut().insert(CONTENT_LENGTH, HeaderValue::from(size));
-    Ok(response)
+    let mail = open(visit).await?.content.clone();
+    let (header, mail) = spawn_blocking(move || (mail.head(MAX_HEADER), mail)).await?;
+    let name =
+        format!("{}.eml", attachment_names::safe(&mime::subject(&header?)).as_deref().unwrap_or("mail"));
+    let download = Download {
+        name: &name,
+        media_type: "message/rfc822",
+        size: mail.len(),
+        version: &visit.delivery.exchange,
+    };
+    Ok(download.respond(&visit.headers, move |start| Ok(mail.slice(start..u64::MAX))).await?)
 }
 
 async fn attachment(visit: &MailPageContext, number: &str) -> Result<Response, ReadError> {
-    let files = with_outline(visit, |outline| outline.files).await?.unwrap_or_default();
-    let index = number.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
-    let Some(file) = index.and_then(|index| files.get(index)) else { return Ok(no_mail(&visit.reader)) };
-    Ok(download(&file.name, &file.media_type, file.read())?)
+    let (mail, index) =
+        (open(visit).await?, number.parse::<usize>().ok().and_then(|number| number.checked_sub(1)));
+    let Some(file) = index.and_then(|index| mail.structure.as_ref()?.files.get(index)) else {
+        return Ok(no_mail(&visit.reader));
+    };
+    let content = file.clone();
+    let (size, content) =
+        spawn_blocking(move || content.index().map(|index| index.size).map(|size| (size, content))).await??;
+    let version = format!("{}-{number}-{size}", visit.delivery.exchange);
+    let download = Download { name: &file.name, media_type: &file.media_type, size, version: &version };
+    Ok(download.respond(&visit.headers, move |start| content.read_from(start)).await?)
 }
 
 async fn send(visit: &MailPageContext) -> Result<Response, ReadError> {
     let mail = open(visit).await?;
+    if !can_be_mailed(visit, &mail) {
+        return Ok(super::landing::go(visit, "/mail"));
+    }
+    let mail = spawn_blocking(move || Spool::of(mail.content.clone())).await??;
     let (status, message) = match visit
         .pickup
         .outside
@@ -277,28 +327,4 @@ async fn send(visit: &MailPageContext) -> Result<Response, ReadError> {
     };
     let back = html! { a.button href=(visit.path("/mail")) { (visit.say("read-to-mail")) } };
     Ok(note(visit, status, message, &back))
-}
-
-/// A response that streams a file as a download.
-pub(super) fn download(
-    name: &str,
-    media_type: &str,
-    file: impl Read + Send + 'static,
-) -> anyhow::Result<Response> {
-    let pieces = stream::try_unfold(file, |mut file| async move {
-        // A thread reads one piece, and waits for no browser.
-        let read = spawn_blocking(move || {
-            let mut piece = Vec::with_capacity(PIECE);
-            file.by_ref().take(PIECE as u64).read_to_end(&mut piece)?;
-            Ok::<_, std::io::Error>((!piece.is_empty()).then(|| (Bytes::from(piece), file)))
-        });
-        read.await.map_err(std::io::Error::other)?
-    });
-    let mut response = Response::new(Body::from_stream(pieces));
-    let headers = response.headers_mut();
-    headers.insert(CONTENT_TYPE, HeaderValue::try_from(media_type)?);
-    headers.insert(CONTENT_DISPOSITION, HeaderValue::try_from(attachment_names::disposition(name))?);
-    // Whatever a browser does with it, it does nothing here.
-    headers.insert("content-security-policy", HeaderValue::from_static("default-src 'none'; sandbox"));
-    Ok(response)
 }

@@ -24,6 +24,8 @@ pub(super) struct LanguageAndBranding {
     pub(super) brand: Arc<Brand>,
     /// Whether the reader chose the language explicitly, in which case it carries over to the next page.
     pub(super) has_chosen: bool,
+    /// The path of the page for lost links.
+    start_page: String,
 }
 
 impl LanguageAndBranding {
@@ -42,7 +44,13 @@ impl LanguageAndBranding {
             .or_else(|| languages.accepted(header(headers, &ACCEPT_LANGUAGE)))
             .map(LocalizedTexts::code);
         let (brand, texts) = pickup.gateway.presentation(customer, wanted.or(language).unwrap_or_default());
-        Self { texts, languages: languages.clone(), brand, has_chosen: chosen.is_some() }
+        Self {
+            texts,
+            languages: languages.clone(),
+            brand,
+            has_chosen: chosen.is_some(),
+            start_page: format!("{}/", pickup.base),
+        }
     }
 
     pub(super) fn choose(&mut self, language: &str) {
@@ -59,6 +67,7 @@ pub(super) struct MailPageContext {
     /// The sender's side of the mail; `None` if it came from another provider.
     pub(super) mail: Option<Mail>,
     pub(super) cookies: String,
+    pub(super) headers: HeaderMap,
     pub(super) now: Timestamp,
 }
 
@@ -174,7 +183,15 @@ impl MailPageContext {
         // Cookies of the parent domain come along, and may hold any bytes.
         let cookies = headers.get_all(COOKIE).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));
         let cookies = cookies.collect::<Vec<_>>().join(";");
-        Ok(Some(Self { pickup: pickup.clone(), reader, delivery, mail, cookies, now: fairpost::now() }))
+        Ok(Some(Self {
+            pickup: pickup.clone(),
+            reader,
+            delivery,
+            mail,
+            cookies,
+            headers: headers.clone(),
+            now: fairpost::now(),
+        }))
     }
 }
 
@@ -194,7 +211,13 @@ impl FromRequestParts<Arc<Pickup>> for MailPageContext {
 
 /// The response for a link without a mail. It does not reveal whether the link was ever valid.
 pub(super) fn no_mail(reader: &LanguageAndBranding) -> Response {
-    layout::fault(reader, StatusCode::NOT_FOUND, "fault-no-mail")
+    let (texts, title) = (&reader.texts, reader.texts.get("fault-no-mail-title"));
+    let content = maud::html! {
+        h1 { (title) }
+        p { (texts.get("fault-no-mail")) }
+        a.button.second href=(reader.start_page) { (texts.get("lost-title")) }
+    };
+    layout::document(reader, StatusCode::NOT_FOUND, &title, "", &content)
 }
 
 /// The response for every unknown path.

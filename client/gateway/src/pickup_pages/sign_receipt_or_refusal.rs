@@ -27,6 +27,7 @@ use tokio::task::spawn_blocking;
 
 use super::Pickup;
 use super::cluster_and_smtp_calls::{ClusterRequestError, RecipientRequest};
+use crate::files::SpooledBuffer;
 use crate::metrics::{self, RecipientPageEvent};
 use crate::model::DeliveryReport;
 use crate::model::MailForPickup;
@@ -36,6 +37,8 @@ use crate::user_certificate_ca;
 /// than any grace.
 const CERTIFICATE_MARGIN: Span = Span::from_seconds(30 * DAY);
 const DAY: u64 = 86_400;
+/// All of a mail is checked before its receipt is signed, which can take longer than a page may.
+const PATIENCE: std::time::Duration = std::time::Duration::from_secs(40);
 
 /// What the recipient's certificate records.
 #[derive(Clone)]
@@ -51,7 +54,7 @@ pub(super) struct Credentials {
 pub(super) enum AcceptOrDeclineResult {
     /// The mail's verdict, which may differ from the request. It has been stored.
     Verdict(Verdict),
-    /// No verdict yet: the request came so late that the cluster has still to decide whether it counts.
+    /// No verdict yet: the mail is large, or the cluster has still to decide whether a late request counts.
     Undecided,
     /// The cluster can't be reached. The request can be retried.
     Unreachable,
@@ -84,7 +87,8 @@ pub(super) async fn answer(
     credentials: Credentials,
 ) -> anyhow::Result<AcceptOrDeclineResult> {
     // A task of its own: it goes on if the browser does not wait.
-    tokio::spawn(async move { Box::pin(decide(&pickup, &delivery, request, credentials)).await }).await?
+    let task = tokio::spawn(async move { Box::pin(decide(&pickup, &delivery, request, credentials)).await });
+    tokio::time::timeout(PATIENCE, task).await.unwrap_or(Ok(Ok(AcceptOrDeclineResult::Undecided)))?
 }
 
 async fn decide(
@@ -211,17 +215,23 @@ async fn identity(
 
 /// The proof of the verdict on a mail that was answered here.
 pub(super) async fn prove(pickup: &Pickup, delivery: &MailForPickup) -> anyhow::Result<Proof> {
-    let (mail, identity) = accepted(pickup, delivery).await?;
+    let (mail, identity) = accepted(pickup, delivery, sealed_file(pickup, delivery).await?).await?;
     Ok(pickup.outside.prove(&delivery.cluster, &identity, &mail).await?)
+}
+
+pub(super) async fn sealed_file(
+    pickup: &Pickup,
+    delivery: &MailForPickup,
+) -> Result<SpooledBuffer, DecryptMailError> {
+    pickup.gateway.store.files().read(&delivery.sealed_file()).await?.ok_or(DecryptMailError::Gone)
 }
 
 /// The sealed mail, and the identity with which it was accepted.
 async fn accepted(
     pickup: &Pickup,
     delivery: &MailForPickup,
+    part: SpooledBuffer,
 ) -> Result<(SealedMail, Arc<Identity>), DecryptMailError> {
-    let part =
-        pickup.gateway.store.files().read(&delivery.sealed_file()).await?.ok_or(DecryptMailError::Gone)?;
     let mail = spawn_blocking(|| SealedMail::read(part))
         .await
         .context("the task that reads an encrypted mail failed")?;
@@ -236,18 +246,22 @@ pub(super) async fn prove_fraud(
     pickup: &Pickup,
     delivery: &MailForPickup,
 ) -> Result<Proof, DecryptMailError> {
-    let (mail, identity) = accepted(pickup, delivery).await?;
+    let (mail, identity) = accepted(pickup, delivery, sealed_file(pickup, delivery).await?).await?;
     let proof = pickup.outside.prove_fraud(&delivery.cluster, &identity, &mail).await;
     Ok(proof.context("cannot build the proof of sender fraud (content that differs from what was signed)")?)
 }
 
 /// Decrypts an accepted mail, and returns its exact content, positioned at its start.
-pub(super) async fn open(pickup: &Pickup, delivery: &MailForPickup) -> Result<Spool, DecryptMailError> {
+pub(super) async fn open(
+    pickup: &Pickup,
+    delivery: &MailForPickup,
+    sealed: SpooledBuffer,
+) -> Result<Spool, DecryptMailError> {
     let token =
         delivery.token.as_deref().context("the cluster has not released the mail's decryption key yet")?;
     let token =
         Token::parse(token).context("cannot parse the mail's decryption token stored in the database")?;
-    let (mail, identity) = accepted(pickup, delivery).await?;
+    let (mail, identity) = accepted(pickup, delivery, sealed).await?;
     let opened = spawn_blocking(move || unlock(mail, &identity, &token));
     opened.await.context("the task that decrypts a mail failed")?
 }

@@ -41,6 +41,7 @@ pub(super) async fn remove_old(gateway: &Gateway, now: Timestamp) -> anyhow::Res
     };
     store.remove_old_requests(now).await?;
     store.remove_old_logins(now).await?;
+    store.discard_abandoned_submissions(now).await?;
     store.remove_old_confirmations(now).await?;
     store
         .remove_old_openings(days_ago(config.evidence.opening_days), |mail| {

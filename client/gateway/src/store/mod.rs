@@ -14,6 +14,7 @@
 //! | `confirmations` | another provider's request for a confirmation, and the recipient's answer |
 //! | `pickup_logins` | an OpenID Connect login that is in progress or finished |
 //! | `api_events`, `usage_counts` | that a mail reached a stage; a part of a sender's monthly counts |
+//! | `mail_sizes` | the size of a large mail, for its customer's quota |
 //! | `directories` | when another provider's card directory last answered |
 //!
 //! SQLite and PostgreSQL get the same SQL: times are milliseconds since 1970 in a `BIGINT`, and placeholders are `$1`.
@@ -25,6 +26,7 @@
 //! - Files, subjects, options, postings, tokens and reports are encrypted by the [`StorageCipher`].
 
 mod api_keys;
+mod by_recipient;
 mod confirmations;
 pub mod customers;
 mod database;
@@ -35,6 +37,7 @@ mod group_commit;
 pub(crate) mod idempotent_requests;
 mod key_directories;
 mod logins;
+mod mail_sizes;
 mod mails;
 mod mails_for_pickup;
 mod notices;

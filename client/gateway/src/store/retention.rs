@@ -149,6 +149,7 @@ const DELETE_TIMELINE: &str = "DELETE FROM timeline WHERE exchange = $1";
 
 fn content_deletions(mail: &Mail) -> Vec<(&'static str, String)> {
     let mut deletions = delivery_deletions(&mail.exchange);
+    deletions.push((super::mail_sizes::DELETE, mail.exchange.clone()));
     deletions.push(("DELETE FROM reports WHERE mail = $1", mail.id.clone()));
     deletions.push(("DELETE FROM return_paths WHERE mail = $1", mail.id.clone()));
     // The queue drops tasks whose mail is gone, but nothing would drop their webhook calls.

@@ -2,6 +2,7 @@
 
 use std::io::Read as _;
 
+use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use fairpost::Timestamp;
 use mail_parser::{MessageParser, MimeHeaders as _};
@@ -13,16 +14,20 @@ use crate::api::error_response::Code;
 const ATTEMPT: StoredRandomSeedAndTime = StoredRandomSeedAndTime { seed: [7; 16], time: Timestamp::EPOCH };
 
 /// A whole request, with these fields in place of its own.
-fn with(fields: Value) -> NewMail {
+fn with(fields: Value) -> Vec<u8> {
     let mut all =
         json!({"from": "anna@example.org", "to": "ben@example.net", "subject": "Notice", "text": "June."});
     all.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
-    serde_json::from_value(all).unwrap()
+    // As PHP and .NET escape them.
+    all.to_string().replace('/', "\\/").replace('+', "\\u002B").into_bytes()
 }
 
 fn compose(fields: Value) -> Result<String, Problem> {
     let mut text = String::new();
-    with(fields).compose(&ATTEMPT)?.mail.read_to_string(&mut text).unwrap();
+    let (json, large) = crate::api::large_json::split(with(fields).as_slice(), 41)?;
+    let mut new: NewMail = serde_json::from_slice(&json).unwrap();
+    let mut files = new.files(large, Vec::new())?;
+    new.compose(&mut files, &ATTEMPT)?.mail.read_to_string(&mut text).unwrap();
     Ok(text)
 }
 

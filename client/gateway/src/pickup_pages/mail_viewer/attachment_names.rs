@@ -94,39 +94,6 @@ fn is_hidden(letter: char) -> bool {
         || matches!(letter, '\u{ad}' | '\u{61c}' | '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
 }
 
-/// A `Content-Disposition` that saves the file under this name (RFC 6266 §4.3), in ASCII for all browsers and in UTF-8.
-pub(crate) fn disposition(name: &str) -> String {
-    let simple: String =
-        name.chars()
-            .map(|letter| {
-                if matches!(letter, ' '..='~') && !matches!(letter, '"' | '\\' | '%') { letter } else { '_' }
-            })
-            .collect();
-    let encoded: String = name
-        .bytes()
-        .map(|byte| match byte {
-            // RFC 8187 §3.2.1, attr-char.
-            b'a'..=b'z'
-            | b'A'..=b'Z'
-            | b'0'..=b'9'
-            | b'!'
-            | b'#'
-            | b'$'
-            | b'&'
-            | b'+'
-            | b'-'
-            | b'.'
-            | b'^'
-            | b'_'
-            | b'`'
-            | b'|'
-            | b'~' => char::from(byte).to_string(),
-            _ => format!("%{byte:02X}"),
-        })
-        .collect();
-    format!("attachment; filename=\"{simple}\"; filename*=UTF-8''{encoded}")
-}
-
 /// The media type to serve a file with: the declared one, unless it is malformed or a browser could execute it.
 pub(crate) fn media_type(declared: &str) -> &str {
     let is_token = |part: &str| {
@@ -161,14 +128,6 @@ mod tests {
         }
         let long = safe(&("ü".repeat(500) + ".pdf")).unwrap();
         assert!(long.ends_with("ü.pdf") && long.chars().count() <= LONGEST, "{long}");
-    }
-
-    #[test]
-    fn a_disposition_has_both_names() {
-        assert_eq!(
-            disposition("Grüße 100%.pdf"),
-            "attachment; filename=\"Gr__e 100_.pdf\"; filename*=UTF-8''Gr%C3%BC%C3%9Fe%20100%25.pdf"
-        );
     }
 
     #[test]

@@ -18,7 +18,10 @@ fn viewer(name: &'static str, start: &'static str) -> Target {
     let target = Target::lenient(name, move |content| {
         let (mail, texts) =
             (Spool::of(io::Read::chain(start.as_bytes(), content)).unwrap(), catalog.get("en"));
-        let Some(mail) = MailStructure::read(mail, texts).unwrap() else { return };
+        let Some(mail) = MailStructure::read(&super::TempFileRange::new(mail).unwrap(), texts).unwrap()
+        else {
+            return;
+        };
         let frame = mail.frame(texts);
         let events = mail.events.iter().map(|event| event.render(texts));
         for markup in events.chain([mail.heading.render(texts), frame.root, frame.styles, frame.body]) {
@@ -38,7 +41,7 @@ fn viewer(name: &'static str, start: &'static str) -> Target {
                 file.name
             );
             assert!(!file.media_type.contains(char::is_control), "{:?}", file.media_type);
-            io::copy(&mut file.read(), &mut io::sink()).unwrap();
+            io::copy(&mut file.read_from(0).unwrap(), &mut io::sink()).unwrap();
         }
     });
     target.memory(64, 4 << 20).slow()

@@ -33,14 +33,14 @@ mod tnef;
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};
+use std::sync::{Arc, OnceLock};
 
 use fairpost::Timestamp;
-use fairpost::spool::Spool;
 
 use crate::i18n::LocalizedTexts;
-use crate::mime::{Encoding, Entity, TransferDecoder};
+use crate::mime::{DecodingIndex, Encoding, Entity};
 use calendar::Event;
-use spooled_content::TempFileRange;
+pub(super) use spooled_content::TempFileRange;
 
 /// How many mailboxes of an address field are shown.
 const MAX_MAILBOXES: usize = 50;
@@ -97,6 +97,7 @@ pub(super) enum OmittedContent {
 }
 
 /// A part of the mail that can be downloaded.
+#[derive(Clone)]
 pub(super) struct Attachment {
     /// Safe to use as a file name.
     pub(super) name: String,
@@ -113,6 +114,7 @@ pub(super) struct Attachment {
     picture_type: Option<&'static str>,
     content: TempFileRange,
     encoding: Encoding,
+    index: Arc<OnceLock<DecodingIndex>>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -127,10 +129,9 @@ pub(super) enum AttachmentRole {
 
 impl MailStructure {
     /// Reads a mail. None if it has too many parts to be shown.
-    pub(super) fn read(mail: Spool, texts: &LocalizedTexts) -> io::Result<Option<Self>> {
-        let mail = TempFileRange::new(mail)?;
+    pub(super) fn read(mail: &TempFileRange, texts: &LocalizedTexts) -> io::Result<Option<Self>> {
         let Some(entity) = Entity::read(mail.reader())? else { return Ok(None) };
-        mime_walk::outline(&entity, &mail, texts).map(Some)
+        mime_walk::outline(&entity, mail, texts).map(Some)
     }
 }
 
@@ -165,7 +166,16 @@ impl Attachment {
         }
     }
 
-    pub(super) fn read(&self) -> impl Read + Send + use<> {
-        TransferDecoder::new(self.content.clone(), self.encoding)
+    /// The first call decodes all of it.
+    pub(super) fn index(&self) -> io::Result<&DecodingIndex> {
+        if let Some(index) = self.index.get() {
+            return Ok(index);
+        }
+        let index = DecodingIndex::read(self.content.clone(), self.encoding)?;
+        Ok(self.index.get_or_init(|| index))
+    }
+
+    pub(super) fn read_from(&self, start: u64) -> io::Result<impl Read + Send + use<>> {
+        self.index()?.resume(start, |offset| self.content.slice(offset..u64::MAX))
     }
 }

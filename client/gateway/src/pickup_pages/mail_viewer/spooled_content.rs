@@ -13,22 +13,22 @@ const PIECE: u64 = 64 << 10;
 
 /// A range of the file. Reading consumes it from the front; clones read independently.
 #[derive(Clone)]
-pub(super) struct TempFileRange {
+pub(crate) struct TempFileRange {
     file: Arc<Mutex<Spool>>,
     range: Range<u64>,
 }
 
 impl TempFileRange {
-    pub(super) fn new(file: Spool) -> io::Result<Self> {
+    pub(crate) fn new(file: Spool) -> io::Result<Self> {
         Ok(Self { range: 0..file.size()?, file: Arc::new(Mutex::new(file)) })
     }
 
-    pub(super) fn len(&self) -> u64 {
+    pub(crate) fn len(&self) -> u64 {
         self.range.end - self.range.start
     }
 
     /// A range relative to its start, clamped to its end.
-    pub(super) fn slice(&self, range: Range<u64>) -> Self {
+    pub(crate) fn slice(&self, range: Range<u64>) -> Self {
         let end = self.range.start.saturating_add(range.end).min(self.range.end);
         Self { file: self.file.clone(), range: self.range.start.saturating_add(range.start).min(end)..end }
     }
@@ -43,7 +43,7 @@ impl TempFileRange {
     }
 
     /// Its first bytes.
-    pub(super) fn head(&self, limit: u64) -> io::Result<Vec<u8>> {
+    pub(crate) fn head(&self, limit: u64) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         self.slice(0..limit).read_to_end(&mut bytes)?;
         Ok(bytes)

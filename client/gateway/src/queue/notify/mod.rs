@@ -148,11 +148,25 @@ async fn end<'n>(
     let fits = |pdf: &SpooledBuffer| {
         pdf.size().is_ok_and(|size| (size + opening_size) / 57 * 78 + ROOM_FOR_TEXT <= max_bytes)
     };
+    let is_separate = stage == Stage::Accepted
+        && gateway
+            .store
+            .files()
+            .read(&mail.sealed_file())
+            .await?
+            .is_some_and(|sealed| !evidence::can_embed(&sealed));
+    let (proves, without_mail) = match is_separate {
+        true => ("notify-certificate-large", "notify-certificate-large"),
+        false => (proves, "notify-certificate-without-mail"),
+    };
     if let Some(whole) = evidence::certificate(gateway, mail).await?.filter(|pdf| !is_small && fits(pdf)) {
         notification.attach_certificate(proves, "certificate.pdf", whole);
         notification.has_content = true;
-    } else if let Some(small) = evidence::certificate_without_content(gateway, mail).await? {
-        notification.attach_certificate("notify-certificate-without-mail", "certificate.pdf", small);
+    } else if let Some(small) = evidence::certificate_without_mail(gateway, mail).await? {
+        notification.attach_certificate(without_mail, "certificate.pdf", small);
+    }
+    if is_separate {
+        notification.say_with("notify-sealed-kept", "days", &gateway.config.keep_days.to_string());
     }
     if is_first {
         attach_opening(gateway, mail, &mut notification, is_small).await?;

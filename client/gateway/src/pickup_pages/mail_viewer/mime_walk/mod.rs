@@ -266,6 +266,7 @@ impl Walk<'_> {
             picture_type: attachment_names::sniff(&head).filter(|_| is_picture(&head)),
             content: part.content,
             encoding: part.encoding,
+            index: Default::default(),
         });
         Ok(())
     }

@@ -1,0 +1,142 @@
+//! Receives a mail's fields and files, as JSON or as `multipart/form-data` (RFC 7578). Files stay on disk.
+
+use std::io::{self, BufReader, Read, Seek, SeekFrom};
+
+use axum::body::Body;
+use axum::http::header::CONTENT_TYPE;
+use axum::http::{HeaderMap, Uri};
+use serde::de::DeserializeOwned;
+use sha2::{Digest as _, Sha256};
+use tokio::task::spawn_blocking;
+
+use super::compose_mime::check_file_count;
+use super::error_response::{Code, Problem};
+use super::large_json::{self, Contents, MAX_REST};
+use super::submit::{idempotency_key, refused};
+use super::{Api, body};
+use crate::certify_mail::{LetterFile, check_quota, room_for_files};
+use crate::files::SpooledBuffer;
+use crate::mime::{Encoding, Entity, TransferDecoder};
+use crate::model::{AddressOrDomain, ApiKey, domain};
+
+pub(super) const FORM: &str = "multipart/form-data";
+
+/// A request that submits mail.
+pub(super) struct Upload {
+    /// The body, or a form's part `mail`.
+    pub(super) content: SpooledBuffer,
+    pub(super) files: Vec<LetterFile>,
+    /// Identifies a repeated request.
+    pub(super) digest: String,
+}
+
+/// A request whose length shows that it is over a limit is refused before its body is read.
+pub(super) async fn receive(
+    api: &Api,
+    key: &ApiKey,
+    headers: &HeaderMap,
+    uri: &Uri,
+    content: Body,
+) -> Result<Upload, Problem> {
+    let (max_bytes, media_type) = (api.settings.max_bytes, body::media_type(headers));
+    let length = body::announced_length(headers).unwrap_or_default();
+    // Base64 needs four bytes for three, plus line breaks.
+    let (limit, smallest_mail) = match media_type.as_str() {
+        body::JSON => (max_bytes.saturating_mul(7) / 5, length / 7 * 5),
+        FORM => (max_bytes / 4 * 3, length),
+        _ => (max_bytes, length),
+    };
+    if length <= limit
+        && let Err(refusal) = check_quota(&api.gateway, owner_domain(key), smallest_mail, 1).await
+    {
+        // A retry must get its first response, even if that mail has filled the quota.
+        let name = idempotency_key(key, headers).unwrap_or_default();
+        api.gateway.store.request(&name).await?.ok_or_else(|| refused(refusal))?;
+    }
+    let received =
+        body::receive(headers, uri, content, limit).await.map_err(|problem| match problem.code {
+            Code::TooLarge => too_large(max_bytes),
+            _ => problem,
+        })?;
+    let Some(content_type) = headers.get(CONTENT_TYPE).filter(|_| media_type == FORM).cloned() else {
+        return Ok(Upload { content: received.spool.into(), files: Vec::new(), digest: received.digest });
+    };
+    let uri = uri.to_string();
+    spawn_blocking(move || read_form(content_type.as_bytes(), &uri, received.spool))
+        .await
+        .map_err(Problem::internal)?
+}
+
+pub(super) fn owner_domain(key: &ApiKey) -> &str {
+    match &key.owner {
+        AddressOrDomain::Address(address) => domain(address),
+        AddressOrDomain::Domain(name) => name,
+    }
+}
+
+pub(super) fn too_large(limit: u64) -> Problem {
+    let detail = format!(
+        "Attachments may have {} bytes in total, because the limit for a mail is {limit} bytes after base64 encoding. \
+         Send several mails, or ask your provider for a higher limit.",
+        room_for_files(limit)
+    );
+    Problem::new(Code::TooLarge, detail)
+}
+
+/// Parses a mail's JSON, and returns it with the contents of its large attachments.
+pub(super) fn parse<T: DeserializeOwned>(mut json: SpooledBuffer) -> Result<(T, Contents), Problem> {
+    let mut start = Vec::new();
+    json.by_ref().take(2).read_to_end(&mut start).and_then(|_| json.rewind()).map_err(Problem::internal)?;
+    if matches!(*start, [0xff, 0xfe] | [0xfe, 0xff]) {
+        if json.size().map_err(Problem::internal)? > MAX_REST as u64 {
+            return Err(Problem::new(
+                Code::TooLarge,
+                format!("JSON of more than {MAX_REST} bytes must be UTF-8, not UTF-16."),
+            ));
+        }
+        return Ok((body::parse(json)?, Contents::new()));
+    }
+    let (rest, contents) = large_json::split(BufReader::new(json), large_json::PIECE)?;
+    Ok((body::parse_bytes(rest)?, contents))
+}
+
+pub(super) fn read_form(
+    content_type: &[u8],
+    uri: &str,
+    mut form: impl Read + Seek,
+) -> Result<Upload, Problem> {
+    let invalid = || {
+        let detail = "Send a complete form, with the JSON in one part named `mail`, and a file name on every other part.";
+        Problem::new(Code::InvalidRequest, detail)
+    };
+    let head = [b"Content-Type: ", content_type, b"\r\n\r\n"].concat();
+    let root = Entity::read(BufReader::new(head.as_slice().chain(&mut form))).map_err(Problem::internal)?;
+    // A part that reaches the end of the body has no delimiter after it, and may be truncated.
+    let root = root
+        .filter(|root| root.parts.iter().all(|part| part.body.end < root.body.end))
+        .ok_or_else(invalid)?;
+    check_file_count(root.parts.len().saturating_sub(1))?;
+    // The boundary stays out of the digest: clients choose a new one for each attempt.
+    let (mut digest, mut json, mut files) = (Sha256::new().chain_update(uri), None, Vec::new());
+    for Entity { header, body, .. } in root.parts {
+        let (name, media_type) = (header.file_name(Some("utf-8")), header.content_type().value);
+        let mut copy = || {
+            form.seek(SeekFrom::Start(body.start.saturating_sub(head.len() as u64)))?;
+            let encoded = form.by_ref().take(body.end - body.start);
+            let mut content = SpooledBuffer::of(TransferDecoder::new(
+                encoded,
+                header.encoding().unwrap_or(Encoding::Plain),
+            ))?;
+            digest.update(format!("\0{name:?} {media_type:?} {}\0", content.size()?));
+            io::copy(&mut content, &mut digest)?;
+            content.rewind().map(|()| content)
+        };
+        let content = copy().map_err(Problem::internal)?;
+        match (header.disposition().token("name").as_deref() == Some("mail"), name) {
+            (true, _) if json.is_none() => json = Some(content),
+            (false, Some(name)) => files.push(LetterFile { name, media_type, content }),
+            _ => return Err(invalid()),
+        }
+    }
+    Ok(Upload { content: json.ok_or_else(invalid)?, files, digest: hex::encode(digest.finalize()) })
+}

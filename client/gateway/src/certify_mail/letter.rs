@@ -1,0 +1,143 @@
+//! Writes a MIME message from its parts. Files are streamed, and the same parts give the same bytes.
+
+use std::io::{self, BufWriter, Read as _, Seek as _, Write};
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use fairpost::spool::Spool;
+use fairpost::{Address, Timestamp};
+use mail_builder::MessageBuilder;
+use mail_builder::headers::address;
+use mail_builder::headers::content_type::ContentType;
+use mail_builder::headers::message_id::MessageId;
+use mail_builder::mime::MimePart;
+
+use crate::files::SpooledBuffer;
+use crate::model::{domain, random_id};
+
+/// A line of base64 has at most 76 characters, for 57 bytes (RFC 2045 §6.8).
+const LINE_CHARS: usize = 76;
+const LINE_BYTES: u64 = 57;
+/// What a mail's header and a short text need.
+const ROOM_FOR_TEXT: u64 = 20_000;
+
+/// A mail without its files.
+pub(crate) struct Letter {
+    pub(crate) from: Mailbox,
+    pub(crate) to: Mailbox,
+    pub(crate) reply_to: Option<Mailbox>,
+    pub(crate) subject: String,
+    pub(crate) text: Option<String>,
+    pub(crate) html: Option<String>,
+    /// Determines the Message-ID and the boundaries.
+    pub(crate) seed: [u8; 16],
+    pub(crate) time: Timestamp,
+}
+
+pub(crate) struct Mailbox {
+    pub(crate) name: Option<String>,
+    pub(crate) address: Address,
+}
+
+pub(crate) struct LetterFile {
+    pub(crate) name: String,
+    pub(crate) media_type: String,
+    pub(crate) content: SpooledBuffer,
+}
+
+/// How many bytes of files fit into a mail of this size.
+pub(crate) const fn room_for_files(max_bytes: u64) -> u64 {
+    max_bytes.saturating_sub(ROOM_FOR_TEXT) / (LINE_CHARS as u64 + 2) * LINE_BYTES
+}
+
+impl Letter {
+    /// Returns the message, positioned at its start.
+    pub(crate) fn write(self, files: &mut [LetterFile]) -> io::Result<Spool> {
+        // The builder holds all content in memory, so it gets a marker in place of each file.
+        let (marker, mut outline) = (random_id(), Vec::new());
+        self.builder(files.iter().map(|file| file.part(&marker)).collect()).write_to(&mut outline)?;
+        let (mut mail, mut files) = (BufWriter::with_capacity(64 << 10, Spool::new()?), files.iter_mut());
+        for text in str::from_utf8(&outline).map_err(io::Error::other)?.split(&marker) {
+            mail.write_all(text.as_bytes())?;
+            if let Some(file) = files.next() {
+                file.encode(&mut mail)?;
+            }
+        }
+        mail.rewind()?;
+        Ok(mail.into_inner()?)
+    }
+
+    fn builder(self, files: Vec<MimePart<'static>>) -> MessageBuilder<'static> {
+        let seed = hex::encode(self.seed);
+        // `=_` is in no encoded text.
+        let multipart = |kind: &'static str, word: &str, parts: Vec<MimePart<'static>>| {
+            MimePart::new(ContentType::new(kind).attribute("boundary", format!("=_{word}_{seed}")), parts)
+        };
+        let part = |kind: &'static str, text: Option<String>| {
+            text.filter(|text| !text.trim().is_empty()).map(|text| MimePart::new(kind, text))
+        };
+        let content = match (part("text/plain", self.text), part("text/html", self.html)) {
+            (Some(text), Some(html)) => Some(multipart("multipart/alternative", "a", vec![text, html])),
+            (text, html) => text.or(html),
+        };
+        let body = match files.is_empty() {
+            true => content.unwrap_or_else(|| MimePart::new("text/plain", "")),
+            false => multipart("multipart/mixed", "m", content.into_iter().chain(files).collect()),
+        };
+        let id = MessageId::new(format!("{seed}@{}", domain(&self.from.address)));
+        let message = MessageBuilder::new()
+            .date(self.time.seconds())
+            .from(self.from.header())
+            .to(self.to.header())
+            .subject(one_line(&self.subject))
+            .message_id(id)
+            .body(body);
+        self.reply_to.iter().fold(message, |message, mailbox| message.reply_to(mailbox.header()))
+    }
+}
+
+impl Mailbox {
+    fn header(&self) -> address::Address<'static> {
+        address::Address::new_address(self.name.as_deref().map(one_line), self.address.to_string())
+    }
+}
+
+impl LetterFile {
+    /// Whether its type is `type/subtype` of a single part, without parameters (RFC 2045 §5.1).
+    pub(crate) fn has_valid_type(&self) -> bool {
+        let is_token = |word: &str| {
+            (1..=127).contains(&word.len())
+                && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&-^_.+".contains(&byte))
+        };
+        self.media_type.split_once('/').is_some_and(|(kind, subtype)| {
+            is_token(kind) && is_token(subtype) && !kind.eq_ignore_ascii_case("multipart")
+        })
+    }
+
+    fn part(&self, marker: &str) -> MimePart<'static> {
+        // A mail in a mail may not be in base64 (RFC 2046 §5.2.1): mail programs know it by its name as well.
+        let is_usable =
+            self.has_valid_type() && !self.media_type.to_ascii_lowercase().starts_with("message/");
+        let media_type = if is_usable { &self.media_type } else { "application/octet-stream" };
+        let part = MimePart::new(ContentType::new(media_type.to_owned()), marker.as_bytes().to_vec());
+        // Also for text, whose line ends would otherwise be changed.
+        part.attachment(one_line(&self.name)).transfer_encoding("base64")
+    }
+
+    fn encode(&mut self, out: &mut impl Write) -> io::Result<()> {
+        let (mut piece, mut line_break) = (Vec::new(), "");
+        self.content.rewind()?;
+        while (&mut self.content).take(1024 * LINE_BYTES).read_to_end(&mut piece)? > 0 {
+            for line in BASE64_STANDARD.encode(&piece).as_bytes().chunks(LINE_CHARS) {
+                out.write_all(std::mem::replace(&mut line_break, "\r\n").as_bytes())?;
+                out.write_all(line)?;
+            }
+            piece.clear();
+        }
+        Ok(())
+    }
+}
+
+fn one_line(text: &str) -> String {
+    text.replace(char::is_control, " ")
+}

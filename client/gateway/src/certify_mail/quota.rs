@@ -1,0 +1,57 @@
+//! Each customer domain's quota for stored mails.
+
+use anyhow::Context as _;
+
+use super::SubmissionRejection;
+use crate::{Config, Gateway};
+
+/// Smaller mails neither count nor are refused, so a full quota stops no ordinary letter.
+const COUNTED_FROM: u64 = 1_000_000;
+/// It refuses only mails above the limit for SMTP.
+const DEFAULT_QUOTA: u64 = 100_000_000_000;
+
+fn configured(config: &Config, domain: &str) -> Option<u64> {
+    let own = config.domains.iter().find(|(name, _)| name.eq_ignore_ascii_case(domain));
+    own.and_then(|(_, profile)| profile.quota_bytes).or(config.provider.quota_bytes)
+}
+
+/// The quota that a mail of this size has to fit into.
+fn quota_for(config: &Config, domain: &str, bytes: u64) -> Option<u64> {
+    let default = (bytes > config.max_bytes_by_mail()).then_some(DEFAULT_QUOTA);
+    configured(config, domain).or(default).filter(|_| bytes >= COUNTED_FROM)
+}
+
+pub(crate) async fn quota_left(gateway: &Gateway, domain: &str) -> anyhow::Result<u64> {
+    let used = gateway.store.stored_bytes(domain).await.context("cannot read the quota")?;
+    Ok(configured(&gateway.config, domain).unwrap_or(DEFAULT_QUOTA).saturating_sub(used))
+}
+
+/// Refuses mails that would not fit, before any work is spent on them.
+pub(crate) async fn check_quota(
+    gateway: &Gateway,
+    domain: &str,
+    bytes: u64,
+    copies: u64,
+) -> Result<(), SubmissionRejection> {
+    let Some(quota) = quota_for(&gateway.config, domain, bytes) else { return Ok(()) };
+    let left = quota_left(gateway, domain).await?;
+    if bytes.saturating_mul(copies) > left { Err(SubmissionRejection::Quota { left, quota }) } else { Ok(()) }
+}
+
+/// Counts a mail whose files are about to be stored. After an error the caller must discard it.
+pub(super) async fn reserve(
+    gateway: &Gateway,
+    domain: &str,
+    exchange: &str,
+    bytes: u64,
+) -> Result<(), SubmissionRejection> {
+    if bytes < COUNTED_FROM {
+        return Ok(());
+    }
+    // Counting before checking keeps concurrent submissions from exceeding the quota together.
+    gateway.store.count_mail_size(exchange, domain, bytes).await.context("cannot update the quota")?;
+    let Some(quota) = quota_for(&gateway.config, domain, bytes) else { return Ok(()) };
+    let used = gateway.store.stored_bytes(domain).await.context("cannot read the quota")?;
+    let left = quota.saturating_sub(used.saturating_sub(bytes));
+    if used > quota { Err(SubmissionRejection::Quota { left, quota }) } else { Ok(()) }
+}

@@ -1,0 +1,103 @@
+//! `fairpost-gateway mail`.
+
+use anyhow::Context as _;
+use clap::{Args, Subcommand};
+use fairpost::address;
+use fairpost_gateway::encryption_at_rest::StorageCipher;
+use fairpost_gateway::store::Store;
+use fairpost_gateway::support::{self, SupportEvent, SupportMail};
+
+use super::output::{OutputFormat, print};
+use super::{Configured, Exit, block_on};
+
+/// The version of the JSON form.
+const VERSION: u32 = 1;
+
+/// Help a recipient or a sender with a mail.
+#[derive(Debug, Subcommand)]
+pub(super) enum Subcommands {
+    /// Show the newest hundred mails to a recipient, each with its history.
+    #[command(after_help = "Example:\n  fairpost-gateway mail find ben@example.net")]
+    Find {
+        #[command(flatten)]
+        config: Configured,
+        /// The recipient's address, in any letter case.
+        recipient: String,
+        #[command(flatten)]
+        form: OutputFormat,
+    },
+    /// Show one mail with its history.
+    #[command(after_help = "Example:\n  fairpost-gateway mail show 5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")]
+    Show {
+        #[command(flatten)]
+        mail: OneMail,
+        #[command(flatten)]
+        form: OutputFormat,
+    },
+    /// Send an open mail's invitation again, to the same address.
+    #[command(after_help = "Example:\n  fairpost-gateway mail resend 5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")]
+    Resend(OneMail),
+    /// Withdraw an open mail in its sender's name. This cannot be undone.
+    #[command(after_help = "Example:\n  fairpost-gateway mail withdraw 5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")]
+    Withdraw(OneMail),
+}
+
+#[derive(Debug, Args)]
+pub(super) struct OneMail {
+    #[command(flatten)]
+    config: Configured,
+    /// The mail's id or exchange.
+    id: String,
+}
+
+impl Subcommands {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
+        block_on(async {
+            match self {
+                Self::Find { config, recipient, form } => {
+                    report(form, &support::find(&open(&config).await?, &address::read(&recipient)?).await?)
+                }
+                Self::Show { mail: OneMail { config, id }, form } => {
+                    let mail = support::show(&open(&config).await?, &id).await?;
+                    report(form, &[mail.with_context(|| format!("no mail has the id or exchange {id:?}"))?])
+                }
+                Self::Resend(OneMail { config, id }) => {
+                    support::resend(&open(&config).await?, &id).await?;
+                    print("The invitation is queued.\n")
+                }
+                Self::Withdraw(OneMail { config, id }) => {
+                    support::withdraw(&open(&config).await?, &id).await?;
+                    print("The withdrawal is queued. It takes effect unless the recipient answers first.\n")
+                }
+            }
+        })?;
+        Ok(Exit::Done)
+    }
+}
+
+async fn open(config: &Configured) -> anyhow::Result<Store> {
+    let config = config.read()?;
+    Store::open(&config.database(), &config.files(), StorageCipher::open(&config.keys, &config.recovery)?)
+        .await
+}
+
+fn report(form: OutputFormat, mails: &[SupportMail]) -> anyhow::Result<()> {
+    form.print(&serde_json::json!({"version": VERSION, "mails": mails}), |_| match mails {
+        [] => "No mail to this address was found.\n".to_owned(),
+        _ => mails.iter().map(text).collect::<Vec<_>>().join("\n"),
+    })
+}
+
+fn text(mail: &SupportMail) -> String {
+    let SupportMail { exchange, from, to, stage, created, expires, factor, history } = mail;
+    let mut text = format!(
+        "{exchange}\n  {from} -> {to}: {stage}\n  deadline {expires}, second factor: {}\n  {created:<24}  submitted\n",
+        factor.unwrap_or("none")
+    );
+    for SupportEvent { time, event, detail } in history {
+        // What another mail server said must not steer a terminal.
+        let detail = detail.as_ref().map(|detail| format!(": {}", detail.replace(char::is_control, " ")));
+        text.push_str(&format!("  {time:<24}  {event}{}\n", detail.unwrap_or_default()));
+    }
+    text
+}

@@ -1,0 +1,7 @@
+//! Large request and response bodies, for all HTTP front ends.
+
+mod drain;
+mod resumable;
+
+pub(crate) use drain::drain_unread_body;
+pub(crate) use resumable::{Download, download};

@@ -1,0 +1,143 @@
+//! Downloads that state their length and can be resumed (RFC 9110 §14).
+
+use std::io::{self, Read, Seek as _, SeekFrom};
+use std::ops::Range;
+
+use axum::body::{Body, Bytes};
+use axum::http::{HeaderMap, StatusCode, header};
+use axum::response::Response;
+use futures::stream;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
+use sha2::{Digest as _, Sha256};
+use tokio::task::spawn_blocking;
+
+use crate::files::SpooledBuffer;
+
+/// How much of a file is read in one go.
+const PIECE: u64 = 256 << 10;
+/// RFC 8187 §3.2.1
+const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'.').remove(b'-').remove(b'_');
+
+pub(crate) struct Download<'d> {
+    pub(crate) name: &'d str,
+    pub(crate) media_type: &'d str,
+    pub(crate) size: u64,
+    /// Changes whenever the content at this URL does.
+    pub(crate) version: &'d str,
+}
+
+/// Serves a file of evidence. Its two ends identify it: each kind has a digest, a salt or a signature there.
+pub(crate) async fn download(
+    request: &HeaderMap,
+    name: &str,
+    media_type: &str,
+    mut file: SpooledBuffer,
+) -> anyhow::Result<Response> {
+    let size = file.size()?;
+    let identify = move || {
+        let mut hash = Sha256::new().chain_update(size.to_be_bytes());
+        for start in [0, size.saturating_sub(PIECE)] {
+            file.seek(SeekFrom::Start(start))?;
+            io::copy(&mut file.by_ref().take(PIECE), &mut hash)?;
+        }
+        io::Result::Ok((hex::encode(hash.finalize()), file))
+    };
+    let (version, mut file) = spawn_blocking(identify).await??;
+    let read_from = move |start| file.seek(SeekFrom::Start(start)).map(|_| file);
+    Download { name, media_type, size, version: &version }.respond(request, read_from).await
+}
+
+impl Download<'_> {
+    /// `read_from` opens the content at an offset, and may block.
+    pub(crate) async fn respond<R: Read + Send + 'static>(
+        self,
+        request: &HeaderMap,
+        read_from: impl FnOnce(u64) -> io::Result<R> + Send + 'static,
+    ) -> anyhow::Result<Response> {
+        let (size, etag) = (self.size, format!("\"{}\"", self.version));
+        let is_current = request.get(header::IF_RANGE).is_none_or(|known| *known == *etag);
+        let wanted = request
+            .get(header::RANGE)
+            .filter(|_| is_current)
+            .and_then(|value| range(value.to_str().ok()?, size));
+        let mut response =
+            Response::builder().header(header::ACCEPT_RANGES, "bytes").header(header::ETAG, etag);
+        if let Some(Range { start, end }) = wanted {
+            if start >= end {
+                let response = response.status(StatusCode::RANGE_NOT_SATISFIABLE);
+                return Ok(response
+                    .header(header::CONTENT_RANGE, format!("bytes */{size}"))
+                    .body(Body::empty())?);
+            }
+            response = response
+                .status(StatusCode::PARTIAL_CONTENT)
+                .header(header::CONTENT_RANGE, format!("bytes {start}-{}/{size}", end - 1));
+        }
+        let Range { start, end } = wanted.unwrap_or(0..size);
+        let content = spawn_blocking(move || read_from(start)).await??;
+        Ok(response
+            .header(header::CONTENT_TYPE, self.media_type)
+            .header(header::CONTENT_LENGTH, end - start)
+            .header(header::CONTENT_DISPOSITION, disposition(self.name))
+            // Whatever a browser does with it, it does nothing here.
+            .header(header::CONTENT_SECURITY_POLICY, "default-src 'none'; sandbox")
+            .body(body(content.take(end - start)))?)
+    }
+}
+
+/// The requested bytes: empty if they lie past the end, and `None` for anything but one valid range.
+fn range(header: &str, size: u64) -> Option<Range<u64>> {
+    let number = |text: &str| text.parse::<u64>().ok();
+    Some(match header.strip_prefix("bytes=")?.trim().split_once('-')? {
+        ("", length) => size.saturating_sub(number(length)?)..size,
+        (first, "") => number(first)?..size,
+        (first, last) if number(first)? <= number(last)? => {
+            number(first)?..size.min(number(last)?.saturating_add(1))
+        }
+        _ => return None,
+    })
+}
+
+/// A read error breaks the connection, so that the client sees fewer bytes than announced.
+fn body(content: impl Read + Send + 'static) -> Body {
+    Body::from_stream(stream::try_unfold(content, |mut content| async move {
+        // A thread reads one piece, and waits for no client.
+        let read = spawn_blocking(move || {
+            let mut piece = Vec::with_capacity(PIECE as usize);
+            content.by_ref().take(PIECE).read_to_end(&mut piece)?;
+            io::Result::Ok((!piece.is_empty()).then(|| (Bytes::from(piece), content)))
+        });
+        read.await?.inspect_err(|error| tracing::error!(%error, "a download was cut short"))
+    }))
+}
+
+/// RFC 6266, with an ASCII fallback.
+fn disposition(name: &str) -> String {
+    let simple = name.replace(|letter| !matches!(letter, ' '..='~') || "\"\\%".contains(letter), "_");
+    if simple == name {
+        return format!("attachment; filename=\"{name}\"");
+    }
+    format!("attachment; filename=\"{simple}\"; filename*=UTF-8''{}", utf8_percent_encode(name, ENCODED))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn names_stay_text_in_the_header() {
+        let expected =
+            "attachment; filename=\"Gr__e 1___.pdf\"; filename*=UTF-8''Gr%C3%BC%C3%9Fe%201%25%22%0A.pdf";
+        assert_eq!(disposition("Grüße 1%\"\n.pdf"), expected);
+    }
+
+    #[test]
+    fn ranges_are_clamped_or_ignored() {
+        let read = |text| range(&format!("bytes={text}"), 10);
+        assert_eq!(
+            ["2-4", "2-18446744073709551615", "-3", "-30", "10-"].map(read),
+            [2..5, 2..10, 7..10, 0..10, 10..10].map(Some)
+        );
+        assert_eq!(["4-2", "0-1,3-4", "-"].map(read), [None, None, None]);
+    }
+}

@@ -1,0 +1,147 @@
+//! The start page, on which a recipient has the links to his mails sent again.
+//!
+//! The response is the same for every address, and does not wait for the lookup, so neither its text nor its timing
+//! tells a stranger who has certified mail.
+
+use std::sync::Arc;
+
+use axum::Form;
+use axum::extract::State;
+use axum::extract::rejection::FormRejection;
+use axum::http::{HeaderMap, StatusCode, Uri};
+use axum::response::Response;
+use fairpost::spool::Spool;
+use fairpost::{Address, Timestamp};
+use maud::html;
+use serde::Deserialize;
+
+use super::cluster_and_smtp_calls::ReinjectionRoute;
+use super::one_time_codes::HOUR;
+use super::request_context::LanguageAndBranding;
+use super::{Pickup, layout};
+use crate::message::{Message, TextBlock};
+use crate::model::{MailForPickup, address_hash, random_id};
+use crate::smtp::ReturnPath;
+use crate::store::one_time_codes::CodeRecord;
+
+/// How many requests are worked on at a time.
+pub(super) const AT_ONCE: usize = 64;
+const MAX_LINKS: u32 = 50;
+
+#[derive(Default, Deserialize)]
+pub(super) struct LinkRequest {
+    address: String,
+}
+
+/// `GET /`
+pub(super) async fn show(State(pickup): State<Arc<Pickup>>, uri: Uri, headers: HeaderMap) -> Response {
+    form(&LanguageAndBranding::of(&pickup, &uri, &headers, None, None), None)
+}
+
+/// `POST /`
+pub(super) async fn request(
+    State(pickup): State<Arc<Pickup>>,
+    uri: Uri,
+    headers: HeaderMap,
+    typed: Result<Form<LinkRequest>, FormRejection>,
+) -> Response {
+    let (reader, typed) =
+        (LanguageAndBranding::of(&pickup, &uri, &headers, None, None), typed.unwrap_or_default().0.address);
+    let Ok(address) = fairpost::address::read(&typed) else { return form(&reader, Some(&typed)) };
+    let response = layout::fault(&reader, StatusCode::OK, "lost-sent");
+    let turn = Arc::clone(&pickup.link_requests).acquire_owned().await;
+    tokio::spawn(async move {
+        if let Err(error) = Box::pin(send(&pickup, &reader, &address)).await {
+            tracing::warn!("cannot mail a recipient's links again: {error:#}");
+        }
+        drop(turn);
+    });
+    response
+}
+
+fn form(reader: &LanguageAndBranding, invalid: Option<&str>) -> Response {
+    let (texts, title) = (&reader.texts, reader.texts.get("lost-title"));
+    let content = html! {
+        h1 { (title) }
+        p { (texts.get("lost-help")) }
+        form method="post" {
+            label for="address" { (texts.get("lost-label")) }
+            @if invalid.is_some() { p.bad #problem role="alert" { (texts.get("lost-invalid")) } }
+            input #address .phrase name="address" inputmode="email" autocomplete="email" autocapitalize="none"
+                maxlength="300" required value=[invalid] aria-describedby=[invalid.map(|_| "problem")];
+            div { button { (texts.get("lost-send")) } }
+        }
+    };
+    layout::document(
+        reader,
+        invalid.map_or(StatusCode::OK, |_| StatusCode::UNPROCESSABLE_ENTITY),
+        &title,
+        "",
+        &content,
+    )
+}
+
+async fn send(pickup: &Pickup, reader: &LanguageAndBranding, address: &Address) -> anyhow::Result<()> {
+    let (store, now, key) =
+        (&pickup.gateway.store, fairpost::now(), format!("links:{}", address_hash(address)));
+    let mut mails = store.readable_deliveries(address, now, MAX_LINKS).await?;
+    let take_turn = move |record: &mut CodeRecord| {
+        let is_due = now >= record.closed_until;
+        if is_due {
+            record.closed_until = now.plus(HOUR);
+        }
+        Ok(is_due)
+    };
+    if mails.is_empty() || !store.change_code_record(&key, take_turn).await? {
+        return Ok(());
+    }
+    // Each link goes where its invitation went: a mail server may tell `Ben` from `ben`.
+    mails.sort_by(|one, other| one.recipient.as_str().cmp(other.recipient.as_str()));
+    let groups: Vec<_> = mails.chunk_by(|one, other| one.recipient == other.recipient).collect();
+    for group in groups {
+        let to = group.first().map_or(address, |mail| &mail.recipient);
+        let mail = write(pickup, reader, to, group)?;
+        if let Err(error) = pickup.outside.send(ReinjectionRoute::Signed(ReturnPath::Ignored), to, mail).await
+        {
+            let give_back =
+                |record: &mut CodeRecord| Ok(std::mem::replace(&mut record.closed_until, Timestamp::EPOCH));
+            store.change_code_record(&key, give_back).await?;
+            return Err(error.into());
+        }
+    }
+    Ok(())
+}
+
+fn write(
+    pickup: &Pickup,
+    reader: &LanguageAndBranding,
+    to: &Address,
+    mails: &[MailForPickup],
+) -> anyhow::Result<Spool> {
+    let (texts, domain) = (&reader.texts, &pickup.gateway.config.domain);
+    let entry = |mail: &MailForPickup| {
+        let facts = [("sender", mail.sender.as_str()), ("sent", &texts.date(mail.created))];
+        let link = TextBlock::Link {
+            label: texts.get("invitation-button"),
+            introduction: texts.get("invitation-page"),
+            url: format!("{}/m/{}", pickup.settings.url.trim_end_matches('/'), mail.link),
+        };
+        [TextBlock::Paragraph(texts.format("lost-mail-entry", &facts)), link]
+    };
+    let message = Message {
+        trace: Vec::new(),
+        from: (
+            format!("{} - {}", texts.get("service-name"), reader.brand.provider.name),
+            format!("no-reply@{domain}"),
+        ),
+        to: to.clone(),
+        subject: texts.get("lost-mail-subject"),
+        date: fairpost::now(),
+        id: format!("{}@{domain}", random_id()),
+        fields: vec![("Auto-Submitted", "auto-generated".to_owned())],
+        title: texts.get("lost-mail-subject"),
+        blocks: mails.iter().flat_map(entry).chain([TextBlock::Note(texts.get("lost-mail-note"))]).collect(),
+        attachments: Vec::new(),
+    };
+    Ok(Spool::of(message.write(&reader.brand, texts)?)?)
+}

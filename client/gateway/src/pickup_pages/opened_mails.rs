@@ -1,0 +1,143 @@
+//! Decrypts and parses accepted mails. A large one is kept in a temporary file while it is being read, so that its
+//! pages and downloads share one decryption. The caller checks the session on every request.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::time::{Duration, Instant};
+
+use futures::FutureExt as _;
+use futures::future::{BoxFuture, Shared};
+use hashlink::LinkedHashMap;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+
+use super::Pickup;
+use super::mail_viewer::{MailStructure, TempFileRange};
+use super::request_context::MailPageContext;
+use super::sign_receipt_or_refusal::{self, DecryptMailError};
+use crate::i18n::LocalizedTexts;
+use crate::model::MailForPickup;
+
+/// A smaller mail is decrypted for each request.
+const KEPT_FROM: u64 = 2 << 20;
+/// Beyond either limit, the mail that was used least recently is dropped.
+const MAX_MAILS: usize = 16;
+const MAX_BYTES: u64 = 4_500_000_000;
+const MAX_IDLE: Duration = Duration::from_secs(3600);
+/// Bounds the temporary files and threads of large mails that are being decrypted.
+const AT_ONCE: usize = 2;
+const QUEUED_FROM: u64 = 32 << 20;
+
+pub(super) struct OpenedMail {
+    pub(super) content: TempFileRange,
+    /// `None` if the mail can't be shown.
+    pub(super) structure: Option<MailStructure>,
+}
+
+type Opened = Result<Arc<OpenedMail>, Arc<DecryptMailError>>;
+
+struct Entry {
+    mail: Shared<BoxFuture<'static, Opened>>,
+    /// `None` while it is being decrypted.
+    bytes: Option<u64>,
+    used: Instant,
+}
+
+pub(super) struct OpenedMails {
+    /// By exchange, the least recently used first.
+    entries: Mutex<LinkedHashMap<String, Entry>>,
+    turns: Semaphore,
+}
+
+impl OpenedMails {
+    pub(super) fn new() -> Self {
+        Self { entries: Mutex::default(), turns: Semaphore::new(AT_ONCE) }
+    }
+
+    fn entries(&self) -> MutexGuard<'_, LinkedHashMap<String, Entry>> {
+        self.entries.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Drops a mail's plaintext once its running downloads have ended.
+    pub(super) fn close(&self, exchange: &str) {
+        self.entries().retain(|known, entry| known != exchange || entry.bytes.is_none());
+    }
+
+    fn finish(&self, exchange: &str, opened: &Opened) {
+        let mut entries = self.entries();
+        let Some(entry) = entries.remove(exchange) else { return };
+        let Some(bytes) =
+            opened.as_ref().ok().map(|mail| mail.content.len()).filter(|bytes| *bytes >= KEPT_FROM)
+        else {
+            return;
+        };
+        let sizes = || entries.values().filter_map(|entry| entry.bytes);
+        let (mut count, mut total) = (sizes().count() + 1, sizes().sum::<u64>() + bytes);
+        entries.retain_with_order(|_, entry| {
+            let Some(bytes) = entry.bytes.filter(|_| count > MAX_MAILS || total > MAX_BYTES) else {
+                return true;
+            };
+            (count, total) = (count - 1, total - bytes);
+            false
+        });
+        entries.insert(exchange.to_owned(), Entry { bytes: Some(bytes), ..entry });
+    }
+}
+
+pub(super) async fn close_idle(pickup: Weak<Pickup>) {
+    loop {
+        tokio::time::sleep(MAX_IDLE / 60).await;
+        let Some(pickup) = pickup.upgrade() else { return };
+        pickup.opened.entries().retain(|_, entry| entry.bytes.is_none() || entry.used.elapsed() < MAX_IDLE);
+    }
+}
+
+/// The work goes on if the request does not wait for it.
+pub(super) async fn open(visit: &MailPageContext) -> Result<Arc<OpenedMail>, DecryptMailError> {
+    start_or_join(visit).await.map_err(|error| match &*error {
+        DecryptMailError::Fraud => DecryptMailError::Fraud,
+        DecryptMailError::Gone => DecryptMailError::Gone,
+        DecryptMailError::Other(error) => anyhow::anyhow!("{error:#}").into(),
+    })
+}
+
+fn start_or_join(visit: &MailPageContext) -> Shared<BoxFuture<'static, Opened>> {
+    let (mut entries, exchange) = (visit.pickup.opened.entries(), &visit.delivery.exchange);
+    if let Some(entry) = entries.to_back(exchange) {
+        entry.used = Instant::now();
+        return entry.mail.clone();
+    }
+    let (pickup, delivery, texts) =
+        (visit.pickup.clone(), visit.delivery.clone(), visit.reader.texts.clone());
+    let task = tokio::spawn(async move {
+        let opened = Box::pin(decrypt(&pickup, &delivery, texts)).await.map_err(Arc::new);
+        pickup.opened.finish(&delivery.exchange, &opened);
+        opened
+    });
+    let mail = task.map(|done| done.unwrap_or_else(|error| Err(Arc::new(other(error))))).boxed().shared();
+    entries.insert(exchange.clone(), Entry { mail: mail.clone(), bytes: None, used: Instant::now() });
+    mail
+}
+
+async fn decrypt(
+    pickup: &Pickup,
+    delivery: &MailForPickup,
+    texts: LocalizedTexts,
+) -> Result<Arc<OpenedMail>, DecryptMailError> {
+    let sealed = sign_receipt_or_refusal::sealed_file(pickup, delivery).await?;
+    let size = sealed.size().map_err(other)?;
+    let _turn = if size >= QUEUED_FROM { pickup.opened.turns.acquire().await.ok() } else { None };
+    let content = sign_receipt_or_refusal::open(pickup, delivery, sealed).await?;
+    let parse = move || {
+        let content = TempFileRange::new(content)?;
+        let structure = MailStructure::read(&content, &texts)?;
+        for file in structure.iter().flat_map(|structure| &structure.files).filter(|_| size >= KEPT_FROM) {
+            file.index()?;
+        }
+        std::io::Result::Ok(Arc::new(OpenedMail { content, structure }))
+    };
+    spawn_blocking(parse).await.map_err(other)?.map_err(other)
+}
+
+fn other(error: impl Into<anyhow::Error>) -> DecryptMailError {
+    DecryptMailError::Other(error.into())
+}

@@ -1,0 +1,170 @@
+//! What a provider's support desk sees and does. It learns no subject, content, second factor or link.
+
+use fairpost::{Address, Span, Timestamp, Verdict};
+use serde::Serialize;
+use utoipa::ToSchema;
+
+use crate::model::{Mail, SecondFactor, Stage, Task, TimelineEventKind};
+use crate::store::{Result, Store};
+
+const MAX_LISTED: u32 = 100;
+/// How many invitations a mail may get within an hour.
+const MAX_INVITATIONS: usize = 4;
+const HOUR: Span = Span::from_seconds(3600);
+
+/// A mail as the support desk sees it.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct SupportMail {
+    /// The id of its exchange, as on its certificates.
+    #[schema(example = "9f2b7c0d5e8a41f6b3c2d1e0f9a8b7c6d5e4f3a2b1c0d9e8f7a6b5c4d3e2f1a0")]
+    pub exchange: String,
+    /// The sender.
+    #[schema(example = "anna@example.org")]
+    pub from: String,
+    /// The recipient.
+    #[schema(example = "ben@example.net")]
+    pub to: String,
+    /// Its stage, or `received` for another provider's mail whose outcome is not known here.
+    #[schema(example = "sent")]
+    pub stage: &'static str,
+    /// When it was sealed.
+    #[schema(example = "2026-03-02T09:30:00Z")]
+    pub created: String,
+    /// Its deadline.
+    #[schema(example = "2026-03-05T09:30:00Z")]
+    pub expires: String,
+    /// The kind of its second factor.
+    #[schema(required, example = "sms")]
+    pub factor: Option<&'static str>,
+    /// What happened, the oldest first.
+    pub history: Vec<SupportEvent>,
+}
+
+/// An entry in a mail's history.
+#[derive(Debug, Serialize, ToSchema)]
+pub struct SupportEvent {
+    /// When it happened.
+    #[schema(example = "2026-03-02T09:30:02Z")]
+    pub time: String,
+    /// What happened.
+    #[schema(example = "delayed")]
+    pub event: &'static str,
+    /// The reply of a mail server or another service.
+    #[schema(required, example = "451 4.7.1 greylisted")]
+    pub detail: Option<String>,
+}
+
+/// Why a request was not carried out.
+#[derive(Debug, thiserror::Error)]
+pub enum Refusal {
+    #[error(
+        "no customer has sent this mail. For another provider's mail, use the start page of the pickup pages"
+    )]
+    Unknown,
+    #[error(
+        "the mail is no longer open. For the link to an accepted mail, use the start page of the pickup pages"
+    )]
+    Ended,
+    #[error(
+        "the invitation was sent {MAX_INVITATIONS} times within an hour: see the mail's history for the cause"
+    )]
+    TooOften,
+    #[error(transparent)]
+    Store(#[from] crate::store::Error),
+}
+
+/// The newest mails to this address.
+///
+/// # Errors
+///
+/// When the database can't be read.
+pub async fn find(store: &Store, recipient: &Address) -> Result<Vec<SupportMail>> {
+    let mut mails = Vec::new();
+    for exchange in store.exchanges_to(recipient, MAX_LISTED).await? {
+        mails.extend(show(store, &exchange).await?);
+    }
+    Ok(mails)
+}
+
+/// The mail with this id or exchange.
+///
+/// # Errors
+///
+/// When the database can't be read.
+pub async fn show(store: &Store, id: &str) -> Result<Option<SupportMail>> {
+    let (mut factor, mut decided) = (None, None);
+    let (exchange, parties, times, stage) = if let Some(mail) = sent_mail(store, id).await? {
+        (factor, decided) = (mail.options.factor.as_ref().map(SecondFactor::name), mail.decided);
+        (mail.exchange, [mail.sender, mail.recipient], [mail.created, mail.expires], mail.stage.name())
+    } else if let Some(mail) = store.delivery_by_exchange(id).await? {
+        let stage = mail.verdict.and_then(Verdict::from_code).map(|verdict| match verdict {
+            Verdict::Released => Stage::Accepted,
+            Verdict::Refused => Stage::Refused,
+            Verdict::Expired => Stage::Expired,
+            Verdict::Withdrawn => Stage::Withdrawn,
+        });
+        (
+            mail.exchange,
+            [mail.sender, mail.recipient],
+            [mail.created, mail.expires],
+            stage.map_or("received", Stage::name),
+        )
+    } else {
+        return Ok(None);
+    };
+    let timeline = store.timeline(&exchange).await?;
+    let mut events: Vec<_> =
+        timeline.iter().map(|entry| (entry.at, entry.step.name(), entry.public_detail())).collect();
+    events.extend(decided.map(|at| (at, stage, None)));
+    events.sort_by_key(|(at, ..)| at.seconds());
+    let history = events.into_iter().map(|(at, event, detail)| SupportEvent {
+        time: at.to_string(),
+        event,
+        detail: detail.map(str::to_owned),
+    });
+    let ([from, to], [created, expires]) =
+        (parties.each_ref().map(Address::to_string), times.each_ref().map(Timestamp::to_string));
+    Ok(Some(SupportMail { exchange, from, to, stage, created, expires, factor, history: history.collect() }))
+}
+
+/// Queues the invitation again, for the address that the sender gave.
+///
+/// # Errors
+///
+/// Any [`Refusal`].
+pub async fn resend(store: &Store, id: &str) -> Result<(), Refusal> {
+    let (mail, now) = (open_mail(store, id).await?, fairpost::now());
+    let mut recent = store.timeline(&mail.exchange).await?;
+    recent.retain(|entry| {
+        matches!(entry.step, TimelineEventKind::Invited | TimelineEventKind::LinkSent)
+            && now < entry.at.plus(HOUR)
+    });
+    if recent.len() >= MAX_INVITATIONS {
+        return Err(Refusal::TooOften);
+    }
+    let task = if mail.stage == Stage::Sealed {
+        Task::Deliver { mail: mail.id }
+    } else {
+        Task::Resend { mail: mail.id }
+    };
+    Ok(store.add_task_at(task, now).await?)
+}
+
+/// Queues the withdrawal, which is signed in the sender's name.
+///
+/// # Errors
+///
+/// When the mail is unknown or no longer open.
+pub async fn withdraw(store: &Store, id: &str) -> Result<(), Refusal> {
+    Ok(store.hurry(&Task::Withdraw { mail: open_mail(store, id).await?.id }).await?)
+}
+
+async fn open_mail(store: &Store, id: &str) -> Result<Mail, Refusal> {
+    let mail = sent_mail(store, id).await?.ok_or(Refusal::Unknown)?;
+    let is_open = !mail.stage.is_end() && mail.detail.is_empty() && fairpost::now() < mail.expires;
+    is_open.then_some(mail).ok_or(Refusal::Ended)
+}
+
+async fn sent_mail(store: &Store, id: &str) -> Result<Option<Mail>> {
+    Ok(store.mail_by_exchange(id).await?.or(store.mail(id).await?))
+}
