@@ -37,6 +37,7 @@ listeners:
   inbound: false # LMTP, 10027
   directory: false # 10081
   api: false # 10082
+  portal: false # 10083; needs config.portal
 # An empty filter is the program's default.
 log: {filter: "", format: json}
 

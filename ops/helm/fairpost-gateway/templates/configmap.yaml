@@ -21,7 +21,7 @@
     {{- $_ := merge $own (dict $name (dict "listen" $address)) }}
   {{- end }}
 {{- end }}
-{{- range list "api" "directory" }}
+{{- range list "api" "directory" "portal" }}
   {{- if and (hasKey $.Values.config .) (not (get $.Values.listeners .)) }}
     {{- fail (printf "config.%s requires listeners.%s=true" . .) }}
   {{- end }}
