@@ -56,7 +56,10 @@ export interface Authentication {
 
 /** Of a PDF. The signer's name is not verified: see files/seal.ts. */
 export type Seal =
-  { status: "none" | "unsupported" | "broken" } | { status: "intact"; signer: string; fingerprint: string };
+  | { status: "none" | "unsupported" | "broken" }
+  | { status: "intact"; signer: string; fingerprint: string }
+  /** The sealed revision is intact, and something follows it. The page does not examine what. */
+  | { status: "amended"; signer: string; fingerprint: string; revision: Uint8Array };
 
 export interface Attachment {
   name: string | undefined;

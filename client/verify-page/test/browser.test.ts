@@ -157,9 +157,20 @@ describe("in Chromium", () => {
       assert.match(readFileSync(await download.path(), "latin1"), /^From: .*Your lease ends/s);
       await picture(page, "unanswered");
       await page.click("nav [lang=it]");
-      await give(page, { trust, evidence: Buffer.concat([evidence, given.binary("% changed")]) });
+      await give(page, { trust, evidence: given.binary(evidence.toString("latin1").replace("Fairpost", "Fairpast")) });
       assert.match(await page.innerText(".caution + .invalid h2"), /^Il PDF è stato modificato/);
       await picture(page, "broken-seal");
+    });
+  });
+
+  test("offers the sealed revision of a countersigned PDF", async () => {
+    const evidence = given.input("seals/countersigned.pdf");
+    await withPage({ viewport: { width: 800, height: 700 } }, async (page) => {
+      await give(page, { trust: given.input("seals/cluster.trust"), evidence });
+      assert.match(await page.innerText(".caution + .caution"), /version is intact.*does not cover later additions/is);
+      const [download] = await Promise.all([page.waitForEvent("download"), page.click(".banner a[download]")]);
+      assert.ok(readFileSync(await download.path()).equals(evidence.subarray(0, 104_811)));
+      await picture(page, "countersigned");
     });
   });
 

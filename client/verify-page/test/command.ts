@@ -18,7 +18,7 @@ interface Sheet {
   steps?: { name: string; result: string }[];
   finding?: Record<string, unknown>;
   posting?: { posted: string } | null;
-  seal?: { status: string } | null;
+  seal?: { status: string; revision_status: string } | null;
   mail?: { attachments: unknown[] | null } | null;
   confirmation?: { ca: unknown } | null;
   [field: string]: unknown;

@@ -62,7 +62,7 @@ test("notices the same changes after sealing", async () => {
     [pdf, "intact"],
     [Buffer.concat([binary("\r\n"), pdf, binary("\r\n")]), "intact"],
     [edited(pdf, "Fairpost", "Fairpast"), "broken"],
-    [Buffer.concat([pdf, binary("\n% a later change\n")]), "broken"],
+    [Buffer.concat([pdf, binary("\n% a later change\n")]), "amended"],
     [POSTED.evidence, "none"],
   ] as const) {
     const { seals } = await judge({ files: { evidence: new Blob([new Uint8Array(evidence)]) }, providerTrust: "" });

@@ -2,8 +2,8 @@
 //
 // A stream is never inside an object stream (ISO 32000-1 §7.5.7), so neither cross-reference tables nor references
 // need to be followed, and incremental updates are read like the rest. Nothing that is printed on a page is read.
-// So a proof is found even after an editor has removed the attachment, and a PDF in which a later revision has replaced
-// the proof or the mail is rejected (find.ts).
+// The pass ends with the sealed revision. Without a seal, a proof is found even after an editor has removed the
+// attachment, and a PDF in which a later revision has replaced the proof or the mail is rejected (find.ts).
 
 import { Unzlib } from "fflate";
 
@@ -11,6 +11,7 @@ import { ascii, type Bytes, joined } from "../bytes.ts";
 import { Rejection } from "../errors.ts";
 import { HEAD, kindOf } from "./kind.ts";
 import { type Budget, MAX_PDF } from "./limits.ts";
+import { revisionLength, withoutLeadingSpace } from "./seal.ts";
 
 /** Compressed bytes per step. Deflate expands them about a thousandfold at most. */
 const STEP = 8192;
@@ -21,10 +22,11 @@ interface Stream {
   end: number;
 }
 
-/** The evidence in all revisions of the document. At least one is a proof. */
-export function embeddedFiles(bytes: Bytes, budget: Budget): { files: Bytes[]; ranges: number[][] } {
-  if (bytes.length > MAX_PDF) throw new Rejection("tooLarge");
-  const { streams, ranges, isEncrypted } = scan(ascii(bytes), budget);
+/** The evidence in all revisions up to the sealed one. At least one is a proof. */
+export function embeddedFiles(file: Bytes, budget: Budget): { files: Bytes[]; ranges: number[][] } {
+  if (file.length > MAX_PDF) throw new Rejection("tooLarge");
+  const bytes = withoutLeadingSpace(file);
+  const { streams, ranges, isEncrypted } = scan(bytes, budget);
   if (isEncrypted) throw new Rejection("pdfEncrypted");
   const files: Bytes[] = [];
   let hasPdf = false;
@@ -48,7 +50,8 @@ export function embeddedFiles(bytes: Bytes, budget: Budget): { files: Bytes[]; r
 const isWanted = (content: Bytes): boolean =>
   ["proof", "posting", "sealed", "opening"].includes(kindOf(content.subarray(0, 32)) ?? "");
 
-function scan(text: string, budget: Budget): { streams: Stream[]; ranges: number[][]; isEncrypted: boolean } {
+function scan(pdf: Bytes, budget: Budget): { streams: Stream[]; ranges: number[][]; isEncrypted: boolean } {
+  let text = ascii(pdf);
   const ranges: number[][] = [];
   const streams: Stream[] = [];
   const integers = new Map<string, number>();
@@ -74,6 +77,8 @@ function scan(text: string, budget: Budget): { streams: Stream[]; ranges: number
           ?.match(/\d+/g)
           ?.map(Number) ?? [],
       );
+      const sealed = revisionLength(pdf, ranges.at(-1) ?? []) ?? 0;
+      if (sealed > after) text = text.slice(0, sealed);
     } else if (!keyword.startsWith("stream")) {
       isComplete = true;
     } else if (before.endsWith(">>")) {

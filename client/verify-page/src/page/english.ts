@@ -164,6 +164,13 @@ export const ENGLISH: Texts = {
     broken: "The PDF was changed after it was sealed",
     advice: "Anybody could have edited its pages. Rely only on what is shown here, which comes from the proof inside.",
     intact: "The PDF's pages are unchanged since they were sealed in the name of:",
+    revisionIntact: "The sealed version is intact",
+    amended: "The seal does not cover later additions",
+    additions:
+      "Something was added to the PDF after it was sealed, such as a signature, a time stamp or a comment. " +
+      "This may change what its pages show. The result here comes from the sealed version, which was " +
+      "sealed in the name of:",
+    save: "Save the sealed version",
     unverified:
       "This name is not verified: anybody can make a seal in any name. Check the seal in a PDF reader. If the " +
       "pages differ from what is shown here, rely on this result.",

@@ -175,6 +175,13 @@ export const GERMAN: Texts = {
       "Jeder könnte seine Seiten geändert haben. Verlassen Sie sich nur auf die Angaben hier, die aus dem " +
       "Beweis darin stammen.",
     intact: "Die Seiten des PDF sind unverändert, seit sie unter diesem Namen gesiegelt wurden:",
+    revisionIntact: "Die gesiegelte Fassung ist unverändert",
+    amended: "Das Siegel deckt spätere Ergänzungen nicht ab",
+    additions:
+      "Dem PDF wurde nach dem Siegeln etwas hinzugefügt, etwa eine Signatur, ein Zeitstempel oder ein Kommentar. " +
+      "Das kann ändern, was seine Seiten zeigen. Das Ergebnis hier stammt aus der gesiegelten Fassung. Sie wurde " +
+      "unter diesem Namen gesiegelt:",
+    save: "Gesiegelte Fassung speichern",
     unverified:
       "Dieser Name ist nicht geprüft: Jeder kann unter jedem Namen siegeln. Prüfen Sie das Siegel in einem " +
       "PDF-Programm. Weichen die Seiten von den Angaben hier ab, gilt dieses Ergebnis.",

@@ -172,6 +172,13 @@ export const ITALIAN: Texts = {
       "Chiunque potrebbe averne modificato le pagine. Si affidi solo a quanto mostrato qui, che deriva dalla " +
       "prova contenuta.",
     intact: "Le pagine del PDF sono invariate da quando sono state sigillate a nome di:",
+    revisionIntact: "La versione sigillata è integra",
+    amended: "Il sigillo non copre le aggiunte successive",
+    additions:
+      "Dopo l'apposizione del sigillo è stato aggiunto qualcosa al PDF, ad esempio una firma, una marca temporale " +
+      "o un commento. Ciò può cambiare quanto mostrano le pagine. Questo risultato deriva dalla versione " +
+      "sigillata a nome di:",
+    save: "Salva la versione sigillata",
     unverified:
       "Questo nome non è verificato: chiunque può creare un sigillo con qualsiasi nome. Verifichi il sigillo in" +
       " un lettore PDF. Se le pagine dicono altro, si affidi a questo risultato.",

@@ -43,14 +43,28 @@ const REFUTING: Cause[] = [
 const SYMBOLS: Record<Tone, string> = { delivered: "✓", proved: "✓", caution: "!", invalid: "✕", unchecked: "?" };
 
 export function describe(outcome: Finding | Problem, context: Context): Child[] {
+  for (const url of offered.splice(0)) URL.revokeObjectURL(url);
   if (outcome.kind === "problem") return problem(outcome, context);
   const [verdict, ...rest] = outcome.kind === "misconduct" ? misconduct(outcome, context) : mail(outcome, context);
-  const distinct = new Map(context.seals.map((seal) => [JSON.stringify(seal), seal]));
+  const distinct = new Map(
+    context.seals.map((seal) => [seal.status === "amended" ? seal : JSON.stringify(seal), seal]),
+  );
   return [verdict, ...[...distinct.values()].map((seal) => pages(seal, context.texts)), ...rest];
 }
 
 /** Whoever edits a PDF can remove its seal, so a missing seal looks no better than a broken one. */
 function pages(seal: Seal, { seal: words }: Texts): HTMLElement {
+  if (seal.status === "amended") {
+    const details = element(
+      "div",
+      {},
+      element("p", {}, element("strong", {}, foreign(seal.signer))),
+      element("p", {}, words.unverified),
+      element("p", {}, code(`SHA-256 ${seal.fingerprint}`)),
+      download(seal.revision, "certificate-as-sealed.pdf", words.save),
+    );
+    return banner("caution", words.revisionIntact, words.amended, words.additions, details);
+  }
   if (seal.status !== "intact") return banner("invalid", words.unauthenticated, words[seal.status], words.advice);
   const signer = element("p", {}, `${words.intact} `, element("strong", {}, foreign(seal.signer)));
   return element(
@@ -170,11 +184,11 @@ const notProved = (items: string[], { labels }: Texts): Child[] => [
   ),
 ];
 
-let offered: string | undefined;
+const offered: string[] = [];
 
 function download(bytes: Uint8Array, name: string, label: string): HTMLElement {
-  if (offered) URL.revokeObjectURL(offered);
   // As message/rfc822 a browser might render the sender's HTML in this page's origin.
-  offered = URL.createObjectURL(new Blob([bytes.slice()], { type: "application/octet-stream" }));
-  return Object.assign(element("a", { className: "button" }, label), { href: offered, download: name });
+  const href = URL.createObjectURL(new Blob([bytes.slice()], { type: "application/octet-stream" }));
+  offered.push(href);
+  return Object.assign(element("a", { className: "button" }, label), { href, download: name });
 }

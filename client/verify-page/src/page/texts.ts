@@ -71,7 +71,10 @@ export interface Texts {
   bytes: (count: string) => string;
   noSubject: string;
   attachments: Record<"label" | "none" | "unnamed" | "unlisted", string>;
-  seal: Record<Seal["status"] | "unauthenticated" | "advice" | "unverified", string>;
+  seal: Record<
+    Seal["status"] | "unauthenticated" | "advice" | "unverified" | "revisionIntact" | "additions" | "save",
+    string
+  >;
   reliance: Record<
     "heading" | "any" | "caution" | "same" | "confirmer" | "confirmed" | "revocation" | "unconfirmed" | "invalid",
     string
