@@ -30,7 +30,7 @@ use zeroize::Zeroizing;
 
 use crate::authentication::Authentication;
 use crate::certificates::fields;
-use crate::pades::der;
+use crate::der;
 use crate::{confirmation, pem, secret_file, x509};
 
 pub use hsm::Pkcs11Key;

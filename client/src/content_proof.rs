@@ -26,9 +26,9 @@ use fairpost_proto::ids::{Digest, ExchangeId};
 use fairpost_proto::mail_sealing::Salt;
 use ring::digest::{Context, SHA256};
 
+use crate::mail;
 use crate::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
 use crate::spool::Spool;
-use crate::{delivery_certificate, mail};
 
 /// The first bytes of an opening.
 pub const MAGIC: &[u8] = b"FPOPEN1\n";
@@ -71,7 +71,8 @@ pub enum Error {
     Mismatch,
     /// The delivery certificate that should embed the opening can't be read.
     #[error(transparent)]
-    Certificate(#[from] delivery_certificate::ReadError),
+    #[cfg(feature = "pdf")]
+    Certificate(#[from] crate::delivery_certificate::ReadError),
 }
 
 pub(crate) fn write_header(
@@ -115,7 +116,7 @@ pub(crate) fn copy_committed(salt: &[u8], mut mail: impl Read, out: impl Write) 
 }
 
 /// Finds the opening in `input`: the file itself, a certificate that embeds it, or a saved mail with either attached.
-/// Among several attached openings it prefers that of `exchange`.
+/// Among several attached openings it prefers that of `exchange`. Certificates need the feature `pdf`.
 ///
 /// # Errors
 ///
@@ -134,11 +135,17 @@ pub fn find(input: impl Read, exchange: ExchangeId) -> Result<Spool, Error> {
     if let Some(found) = search.found {
         return Ok(found);
     }
-    file.rewind()?;
-    let openings =
-        delivery_certificate::read_all(file)?.into_iter().filter_map(|(contents, _)| contents.opening);
-    let embedded = openings.max_by_key(|opening| opening.starts_with(&search.wanted));
-    Ok(Spool::of(embedded.ok_or(Error::NotAnOpening)?.as_slice())?)
+    #[cfg(feature = "pdf")]
+    {
+        file.rewind()?;
+        let openings = crate::delivery_certificate::read_all(file)?
+            .into_iter()
+            .filter_map(|(contents, _)| contents.opening);
+        if let Some(embedded) = openings.max_by_key(|opening| opening.starts_with(&search.wanted)) {
+            return Ok(Spool::of(embedded.as_slice())?);
+        }
+    }
+    Err(Error::NotAnOpening)
 }
 
 struct Search {

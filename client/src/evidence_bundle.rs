@@ -6,11 +6,11 @@
 use std::collections::BTreeSet;
 use std::io::{Read, Seek as _};
 
-use fairpost_proto::cbor::Reader;
 use fairpost_proto::proof;
 
 use crate::delivery_certificate::{self, Contents, ReadError, SELF_DESCRIBED};
 use crate::file_import::{self, FileType};
+use crate::proof_head::ProofHead;
 use crate::spool::Spool;
 use crate::{PostingProof, Proof, Trust, verify};
 
@@ -153,25 +153,4 @@ fn rank(proof: &[u8]) -> (bool, bool) {
         [value()?, value()?, value()?, value()?].last().copied()?
     };
     (!PostingProof::is(proof), discloses().is_some())
-}
-
-/// Keys 0 to 2, which an encoded proof and an encoded proof of posting have in common.
-pub(crate) struct ProofHead<'p> {
-    tag: &'p str,
-    pub(crate) trust: &'p [u8],
-    pub(crate) nro: &'p [u8],
-    rest: Reader<'p>,
-}
-
-impl<'p> ProofHead<'p> {
-    pub(crate) fn of(proof: &'p [u8]) -> Option<Self> {
-        let mut reader = Reader::new(proof);
-        let mut map = reader.map().ok()?;
-        map.key(&mut reader, 0).ok()?;
-        let tag = reader.text("the tag", 64).ok().filter(|tag| !tag.starts_with("fairpost/misconduct/"))?;
-        map.key(&mut reader, 1).ok()?;
-        let trust = reader.bytes().ok()?;
-        map.key(&mut reader, 2).ok()?;
-        Some(Self { tag, trust, nro: reader.bytes().ok()?, rest: reader })
-    }
 }

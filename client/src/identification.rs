@@ -17,7 +17,7 @@ use fairpost_proto::ids::Digest;
 use crate::certificates::fields;
 use crate::confirmation::{self, Confirmed};
 use crate::escape_control_characters::printable;
-use crate::evidence_bundle::ProofHead;
+use crate::proof_head::ProofHead;
 use crate::{Address, PostingProof, Proof, Timestamp, Trust, Verdict};
 
 /// A CA that a cluster trusts.

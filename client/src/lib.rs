@@ -40,6 +40,8 @@
 //!
 //! `examples/first_mail.rs` shows the whole flow on one page. [`ca`] is a CA for development.
 //!
+//! The default feature `pdf` provides [`delivery_certificate`], [`pades`] and [`evidence_bundle`], and links OpenSSL 3.
+//!
 //! # Relies on
 //!
 //! - The trust file comes from a trusted source. No single server, mail or proof is trusted.
@@ -61,11 +63,14 @@ pub mod certificates;
 pub mod client;
 pub mod confirmation;
 pub mod content_proof;
+#[cfg(feature = "pdf")]
 pub mod delivery_certificate;
+mod der;
 #[doc(hidden)]
 pub mod diagnostic_report;
 pub mod draft;
 mod escape_control_characters;
+#[cfg(feature = "pdf")]
 pub mod evidence_bundle;
 pub mod file_import;
 #[cfg(test)]
@@ -76,10 +81,13 @@ pub mod interrupt;
 #[doc(hidden)]
 pub mod local_cluster;
 pub mod mail;
+#[cfg(feature = "pdf")]
 pub mod pades;
 #[doc(hidden)]
 pub mod path_args;
 pub mod pem;
+mod pkcs11;
+mod proof_head;
 pub mod public_key_file;
 pub mod seal;
 pub mod sealed_mail;
@@ -102,8 +110,11 @@ pub use sealed_mail::SealedMail;
 pub use trust::Trust;
 
 // The released names, which programs may use.
+#[cfg(feature = "pdf")]
 #[doc(hidden)]
-pub use self::{delivery_certificate as certificate, file_import as saved, public_key_file as card};
+pub use self::delivery_certificate as certificate;
+#[doc(hidden)]
+pub use self::{file_import as saved, public_key_file as card};
 
 /// The current time, from the system clock.
 pub fn now() -> Timestamp {

@@ -1,5 +1,7 @@
 //! Signing with a key in an HSM, for seals and for CAs.
 
+mod mechanism;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -7,26 +9,32 @@ use std::sync::{Arc, Mutex, PoisonError, Weak};
 use cryptoki::context::{CInitializeArgs, CInitializeFlags, Pkcs11};
 use cryptoki::error::{Error as Pkcs11Error, RvError};
 use cryptoki::mechanism::Mechanism;
-use cryptoki::mechanism::eddsa::{EddsaParams, EddsaSignatureScheme};
 use cryptoki::object::{Attribute, AttributeType, ObjectClass, ObjectHandle};
 use cryptoki::session::{Session, UserType};
 use cryptoki::types::AuthPin;
 use fairpost_proto::ids::Digest;
-use ring::digest::{SHA256, SHA384, digest};
 
-use super::{Error, der};
+use mechanism::Connection;
+pub(crate) use mechanism::{Hash, Scheme};
 
 /// A module's state is global to the process, so all keys in it share one lock: none must finalize the module while
 /// another one signs.
 static MODULES: Mutex<BTreeMap<PathBuf, Weak<Mutex<Module>>>> = Mutex::new(BTreeMap::new());
 
-#[derive(Clone, Copy)]
-pub(crate) enum KeyType {
-    Rsa,
-    P256,
-    P384,
-    Ed25519,
+const P256: &[u8] = b"\x06\x08\x2A\x86\x48\xCE\x3D\x03\x01\x07";
+
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum Error {
+    #[error("{0}")]
+    Unavailable(String),
+    #[error("{0}")]
+    Configuration(String),
+    #[error("the HSM rejected the PIN; it is not tried again until a restart")]
+    Pin,
 }
+
+/// Tells whether a signature is from the key that is meant.
+type Verifier<'v> = &'v dyn Fn(&[u8]) -> bool;
 
 /// A key on a token.
 pub(crate) struct HsmKey {
@@ -47,11 +55,6 @@ struct Module {
     library: Option<Library>,
     /// Shared, because one attempt for each of three keys would lock the token.
     rejected_logins: BTreeSet<Digest>,
-}
-
-struct Connection {
-    session: Session,
-    key: ObjectHandle,
 }
 
 /// An initialized module. Many look for tokens only then, so it is finalized after a failure.
@@ -105,21 +108,38 @@ impl HsmKey {
         }
     }
 
-    /// Signs `message`. This call blocks.
-    pub(crate) fn sign(&self, key_type: KeyType, message: &[u8]) -> Result<Vec<u8>, Error> {
+    /// Signs `message`. With a `verifier`, several keys may have the label, as after a renewal. This call blocks.
+    pub(crate) fn sign(
+        &self,
+        scheme: Scheme,
+        hash: Hash,
+        message: &[u8],
+        verifier: Option<Verifier<'_>>,
+    ) -> Result<Vec<u8>, Error> {
         let mut module = self.module.lock().unwrap_or_else(PoisonError::into_inner);
-        let id = (self.login, self.key_label.clone());
-        match module.connections.get(&id).map(|connection| connection.sign(key_type, message)) {
-            Some(Ok(signature)) => return Ok(signature),
-            // A session that was kept may have ended meanwhile.
-            Some(Err(_)) => module.reset(),
-            None => {}
-        }
-        let signed = self.connect(&mut module).and_then(|connection| {
-            let signature = connection.sign(key_type, message).map_err(classify)?;
-            module.connections.insert(id, connection);
+        let sign = |connection: &Connection| {
+            let signature = connection.sign(scheme, hash, message, &self.pin)?;
+            if verifier.is_some_and(|verifies| !verifies(&signature)) {
+                let label = &self.key_label;
+                return Err(Error::Configuration(format!(
+                    "the certificate does not belong to the key {label:?} in the HSM"
+                )));
+            }
             Ok(signature)
-        });
+        };
+        let signed = match module.connections.get(&(self.login, self.key_label.clone())).map(sign) {
+            Some(signed @ (Ok(_) | Err(Error::Pin))) => signed,
+            kept => {
+                // A session that was kept may have ended meanwhile.
+                if kept.is_some() {
+                    module.reset();
+                }
+                self.connect(&mut module, verifier.is_some(), sign)
+            }
+        };
+        if matches!(signed, Err(Error::Pin)) {
+            module.rejected_logins.insert(self.login);
+        }
         signed.inspect_err(|_| module.reset())
     }
 
@@ -133,7 +153,7 @@ impl HsmKey {
         }
         let label = self.key_label.as_bytes();
         let both = [Attribute::Token(true), Attribute::Label(label.to_vec()), Attribute::Id(label.to_vec())];
-        let public = [Attribute::EcParams(der::oid::P256.to_vec()), Attribute::Verify(true)];
+        let public = [Attribute::EcParams(P256.to_vec()), Attribute::Verify(true)];
         let private = [
             Attribute::Private(true),
             Attribute::Sensitive(true),
@@ -152,17 +172,35 @@ impl HsmKey {
         point.ok_or_else(|| Error::Configuration("the HSM returned no public key".to_owned()))
     }
 
-    fn connect(&self, module: &mut Module) -> Result<Connection, Error> {
+    /// Keeps a connection to the first key with which `sign` succeeds.
+    fn connect(
+        &self,
+        module: &mut Module,
+        may_choose: bool,
+        sign: impl Fn(&Connection) -> Result<Vec<u8>, Error>,
+    ) -> Result<Vec<u8>, Error> {
         let session = self.log_in(module, false)?;
-        match self.find(&session)?.as_slice() {
-            &[key] => Ok(Connection { session, key }),
-            keys => Err(Error::Configuration(format!(
-                "the PKCS #11 token {:?} has {} private keys with the label {:?}; expected one",
-                self.token_label,
-                keys.len(),
-                self.key_label
-            ))),
+        let keys = self.find(&session)?;
+        let mut failure = Error::Configuration(format!(
+            "the PKCS #11 token {:?} has {} private keys with the label {:?}; expected one",
+            self.token_label,
+            keys.len(),
+            self.key_label
+        ));
+        for &key in keys.iter().filter(|_| may_choose || keys.len() == 1) {
+            // A failed attempt may leave its operation active, so each gets its own session.
+            let connection = Connection::new(self.log_in(module, false)?, key);
+            match sign(&connection) {
+                Ok(signature) => {
+                    module.connections.insert((self.login, self.key_label.clone()), connection);
+                    return Ok(signature);
+                }
+                Err(Error::Pin) => return Err(Error::Pin),
+                Err(_) if matches!(failure, Error::Unavailable(_)) => {}
+                Err(error) => failure = error,
+            }
         }
+        Err(failure)
     }
 
     fn find(&self, session: &Session) -> Result<Vec<ObjectHandle>, Error> {
@@ -171,11 +209,8 @@ impl HsmKey {
     }
 
     fn log_in(&self, module: &mut Module, is_writing: bool) -> Result<Session, Error> {
-        let rejected = || {
-            Error::Configuration("the HSM rejected the PIN; it is not tried again until a restart".to_owned())
-        };
         if module.rejected_logins.contains(&self.login) {
-            return Err(rejected());
+            return Err(Error::Pin);
         }
         let library = module.library.take().map_or_else(|| Library::load(&self.path), Ok)?;
         let context = &module.library.insert(library).context;
@@ -194,37 +229,26 @@ impl HsmKey {
                 _,
             )) => {
                 module.rejected_logins.insert(self.login);
-                Err(rejected())
+                Err(Error::Pin)
             }
             Err(error) => Err(classify(error)),
         }
     }
 }
 
-impl Connection {
-    fn sign(&self, key_type: KeyType, message: &[u8]) -> Result<Vec<u8>, Pkcs11Error> {
-        let hash = match key_type {
-            KeyType::Rsa => return self.session.sign(&Mechanism::Sha256RsaPkcs, self.key, message),
-            KeyType::Ed25519 => {
-                let mechanism = Mechanism::Eddsa(EddsaParams::new(EddsaSignatureScheme::Pure));
-                return self.session.sign(&mechanism, self.key, message);
-            }
-            KeyType::P256 => &SHA256,
-            KeyType::P384 => &SHA384,
-        };
-        // Not all tokens hash for ECDSA. They return r and s side by side.
-        let raw = self.session.sign(&Mechanism::Ecdsa, self.key, digest(hash, message).as_ref())?;
-        let (r, s) = raw.split_at(raw.len() / 2);
-        Ok(der::sequence(&[&der::integer(r), &der::integer(s)]))
-    }
-}
-
 fn classify(error: Pkcs11Error) -> Error {
     use RvError::{KeyFunctionNotPermitted, KeyTypeInconsistent, MechanismInvalid, PinExpired, PinLocked};
     match error {
+        Pkcs11Error::Pkcs11(RvError::PinIncorrect | RvError::PinInvalid | RvError::PinLenRange, _) => {
+            Error::Pin
+        }
         Pkcs11Error::Pkcs11(
-            code
-            @ (KeyFunctionNotPermitted | KeyTypeInconsistent | MechanismInvalid | PinExpired | PinLocked),
+            code @ (KeyFunctionNotPermitted
+            | KeyTypeInconsistent
+            | MechanismInvalid
+            | RvError::MechanismParamInvalid
+            | PinExpired
+            | PinLocked),
             _,
         ) => Error::Configuration(format!("the HSM refuses to sign with this key and PIN: {code:?}")),
         Pkcs11Error::Pkcs11(code, function) => {

@@ -227,6 +227,15 @@ fn reopen(link: &Path) -> io::Result<File> {
 ///
 /// [`Error::Io`], [`Error::Mode`] or [`Error::TooLarge`].
 pub fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
+    Ok(armor::secret_text(&read_bytes(path)?))
+}
+
+/// Like [`read`], for a binary file.
+///
+/// # Errors
+///
+/// Those of [`read`].
+pub fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>, Error> {
     let io = |source| Error::Io { path: path.to_owned(), source };
     let file = File::open(path).map_err(io)?;
     let metadata = file.metadata().map_err(io)?;
@@ -240,8 +249,7 @@ pub fn read(path: &Path) -> Result<Zeroizing<String>, Error> {
     if metadata.len() > MAX_SECRET_BYTES {
         return Err(Error::TooLarge { path: path.to_owned(), found: metadata.len() });
     }
-    let bytes = secret_files::read_zeroizing(&file, MAX_SECRET_BYTES, MAX_SECRET_BYTES).map_err(io)?;
-    Ok(armor::secret_text(&bytes))
+    secret_files::read_zeroizing(&file, MAX_SECRET_BYTES, MAX_SECRET_BYTES).map_err(io)
 }
 
 #[cfg(test)]

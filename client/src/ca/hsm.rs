@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rcgen::{PublicKeyData, SignatureAlgorithm};
 
-use crate::pades::pkcs11::{HsmKey, KeyType};
+use crate::pkcs11::{Hash, HsmKey, Scheme};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// A call into a PKCS #11 module can't be cancelled, so an HSM that hangs keeps up to this many threads.
@@ -38,23 +38,23 @@ impl Pkcs11Key {
     ) -> io::Result<T> {
         // A trust anchor has one of these four types.
         let (key_type, algorithm) = match public.len() {
-            32 => (KeyType::Ed25519, &rcgen::PKCS_ED25519),
-            65 => (KeyType::P256, &rcgen::PKCS_ECDSA_P256_SHA256),
-            97 => (KeyType::P384, &rcgen::PKCS_ECDSA_P384_SHA384),
-            _ => (KeyType::Rsa, &rcgen::PKCS_RSA_SHA256),
+            32 => ((Scheme::Ed25519, Hash::Sha512), &rcgen::PKCS_ED25519),
+            65 => ((Scheme::Ecdsa, Hash::Sha256), &rcgen::PKCS_ECDSA_P256_SHA256),
+            97 => ((Scheme::Ecdsa, Hash::Sha384), &rcgen::PKCS_ECDSA_P384_SHA384),
+            _ => ((Scheme::Rsa, Hash::Sha256), &rcgen::PKCS_RSA_SHA256),
         };
         let signer = Signer { key: self, public, key_type, algorithm, failure: Cell::new(None) };
         build(&signer).map_err(|error| signer.failure.take().unwrap_or_else(|| io::Error::other(error)))
     }
 
-    fn sign(&self, key_type: KeyType, message: Vec<u8>) -> io::Result<Vec<u8>> {
+    fn sign(&self, (scheme, hash): (Scheme, Hash), message: Vec<u8>) -> io::Result<Vec<u8>> {
         let silent = || io::Error::new(io::ErrorKind::TimedOut, "the HSM does not answer");
         if Arc::strong_count(&self.0) > MAX_CALLS {
             return Err(silent());
         }
         let (key, (sender, receiver)) = (Arc::clone(&self.0), mpsc::channel());
         std::thread::Builder::new().spawn(move || {
-            let signature = key.sign(key_type, &message);
+            let signature = key.sign(scheme, hash, &message, None);
             // The caller may exit at once, and this thread must not be finalizing the module then.
             drop(key);
             drop(sender.send(signature));
@@ -66,7 +66,7 @@ impl Pkcs11Key {
 pub(super) struct Signer<'k> {
     key: &'k Pkcs11Key,
     public: &'k [u8],
-    key_type: KeyType,
+    key_type: (Scheme, Hash),
     algorithm: &'static SignatureAlgorithm,
     /// rcgen's error has no room for the cause.
     failure: Cell<Option<io::Error>>,

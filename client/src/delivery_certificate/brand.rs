@@ -7,7 +7,7 @@ use fairpost_proto::ids::Timestamp;
 use jiff::civil::DateTime;
 use krilla::image::Image;
 
-/// Why a logo, a time zone or a file of texts is refused.
+/// Why a logo, a font, a time zone or a file of texts is refused.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct SettingError(pub(super) String);

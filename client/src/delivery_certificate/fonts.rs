@@ -1,60 +1,175 @@
-//! The typeface of certificates: Noto Sans for Latin, Greek and Cyrillic letters. What it lacks is shown as `�`.
+//! The fonts of certificates: Noto Sans for Latin, Greek and Cyrillic letters, then the provider's fallback fonts. A
+//! character that all of them lack is printed as its code point, such as `[U+5951]`.
+
+use std::cell::Cell;
+use std::fmt;
+use std::sync::Arc;
 
 use krilla::text::Font;
-use ttf_parser::Face;
+use rustybuzz::{Direction, Face, UnicodeBuffer};
+use unicode_bidi::{Level, ParagraphBidiInfo};
 
-use super::Error;
+use super::{Error, SettingError};
+use crate::escape_control_characters::printable;
 
 static REGULAR: &[u8] = include_bytes!("fonts/NotoSans-Regular.ttf");
 static BOLD: &[u8] = include_bytes!("fonts/NotoSans-Bold.ttf");
 
-/// The replacement for a character that the typeface lacks.
-const MISSING: char = '\u{FFFD}';
+/// A text with code points gets this many times its lines, as long as their font sizes add up to no more than fits on
+/// a page.
+const CODE_POINT_FACTOR: usize = 9;
+const PAGE_OF_LINES: f32 = 500.0;
 
-/// One weight of the typeface.
-pub(super) struct Weight {
-    pub(super) font: Font,
-    metrics: Face<'static>,
+/// A font for characters that the built-in one lacks. A certificate embeds only the glyphs that it uses. Clones share
+/// the file.
+#[derive(Clone)]
+pub struct FallbackFont {
+    bytes: Arc<Vec<u8>>,
+    font: Font,
 }
 
-/// The typeface.
-pub(super) struct Fonts {
-    pub(super) regular: Weight,
-    pub(super) bold: Weight,
+impl fmt::Debug for FallbackFont {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "FallbackFont({} bytes)", self.bytes.len())
+    }
 }
 
-impl Fonts {
-    pub(super) fn load() -> Result<Self, Error> {
-        Ok(Self { regular: Weight::load(REGULAR)?, bold: Weight::load(BOLD)? })
+impl FallbackFont {
+    /// The maximum file size, in bytes.
+    pub const MAX_BYTES: usize = 64 << 20;
+
+    /// Reads a TrueType or OpenType font, or the first font of a collection.
+    ///
+    /// # Errors
+    ///
+    /// If it is unreadable, too large or in another format, or may not be embedded.
+    pub fn read(file: impl std::io::Read) -> Result<Self, SettingError> {
+        let refused = |cause: &str| SettingError(format!("cannot use the font: {cause}"));
+        let mut bytes = Vec::new();
+        std::io::copy(&mut file.take(Self::MAX_BYTES as u64 + 1), &mut bytes)
+            .map_err(|error| refused(&error.to_string()))?;
+        if bytes.len() > Self::MAX_BYTES {
+            return Err(refused(&format!("the file is larger than {} MiB", Self::MAX_BYTES >> 20)));
+        }
+        let bytes = Arc::new(bytes);
+        let typeface = Typeface::new(Font::new(Arc::clone(&bytes).into(), 0), &bytes)
+            .ok_or_else(|| refused("the file is damaged, or not TrueType or OpenType (.ttf, .otf, .ttc)"))?;
+        let sample: String = ('!'..='\u{3FFFF}').filter(|one| typeface.has(*one)).take(1).collect();
+        if sample.is_empty() || !super::write::can_embed_font(&typeface.font, &sample) {
+            return Err(refused("it is damaged, or its licence does not allow embedding"));
+        }
+        Ok(Self { font: typeface.font, bytes: Arc::clone(&bytes) })
+    }
+}
+
+struct Typeface<'f> {
+    font: Font,
+    face: Face<'f>,
+}
+
+impl<'f> Typeface<'f> {
+    fn new(font: Option<Font>, bytes: &'f [u8]) -> Option<Self> {
+        Some(Self { font: font?, face: Face::from_slice(bytes, 0)? })
     }
 
-    pub(super) const fn weight(&self, is_bold: bool) -> &Weight {
+    fn has(&self, character: char) -> bool {
+        // PDF/A forbids private characters and byte order marks.
+        !matches!(character, '\u{E000}'..='\u{F8FF}' | '\u{FEFF}' | '\u{FFFE}' | '\u{F0000}'..)
+            && self.face.glyph_index(character).is_some_and(|glyph| glyph.0 != 0)
+    }
+
+    /// At size 1.
+    fn advance(&self, character: char) -> Option<f32> {
+        let units = self.face.glyph_hor_advance(self.face.glyph_index(character)?)?;
+        Some(f32::from(units) / self.face.units_per_em() as f32)
+    }
+}
+
+/// A part of a line in one font and direction.
+pub(super) struct Run<'r> {
+    typeface: &'r Typeface<'r>,
+    pub(super) text: String,
+    pub(super) is_right_to_left: bool,
+}
+
+impl Run<'_> {
+    pub(super) fn font(&self) -> Font {
+        self.typeface.font.clone()
+    }
+
+    pub(super) fn width(&self, size: f32) -> f32 {
+        let (mut buffer, face) = (UnicodeBuffer::new(), &self.typeface.face);
+        buffer.push_str(&self.text);
+        buffer.set_direction(if self.is_right_to_left {
+            Direction::RightToLeft
+        } else {
+            Direction::LeftToRight
+        });
+        let shaped = rustybuzz::shape(face, &[], buffer);
+        let units: f32 = shaped.glyph_positions().iter().map(|glyph| glyph.x_advance as f32).sum();
+        units * size / face.units_per_em() as f32
+    }
+}
+
+/// The fonts of one weight, in the order of preference.
+pub(super) struct Weight<'f> {
+    typefaces: Vec<Typeface<'f>>,
+    has_used_code_points: Cell<bool>,
+}
+
+pub(super) struct Fonts<'f> {
+    pub(super) regular: Weight<'f>,
+    bold: Weight<'f>,
+}
+
+impl<'f> Fonts<'f> {
+    pub(super) fn load(fallbacks: &'f [FallbackFont]) -> Result<Self, Error> {
+        Ok(Self { regular: Weight::load(REGULAR, fallbacks)?, bold: Weight::load(BOLD, fallbacks)? })
+    }
+
+    pub(super) const fn weight(&self, is_bold: bool) -> &Weight<'f> {
         if is_bold { &self.bold } else { &self.regular }
     }
+
+    /// Whether a text was wrapped with code points since the last call.
+    pub(super) fn take_used_code_points(&self) -> bool {
+        self.regular.has_used_code_points.take() | self.bold.has_used_code_points.take()
+    }
 }
 
-impl Weight {
-    fn load(bytes: &'static [u8]) -> Result<Self, Error> {
-        let font = Font::new(bytes.into(), 0);
-        let (Some(font), Ok(metrics)) = (font, Face::parse(bytes, 0)) else {
-            return Err(Error::Document("a built-in font is damaged".to_owned()));
-        };
-        Ok(Self { font, metrics })
+impl<'f> Weight<'f> {
+    fn load(bytes: &'static [u8], fallbacks: &'f [FallbackFont]) -> Result<Self, Error> {
+        let fallbacks = fallbacks.iter().map(|one| Typeface::new(Some(one.font.clone()), &one.bytes));
+        let all = std::iter::once(Typeface::new(Font::new(bytes.into(), 0), bytes)).chain(fallbacks);
+        let typefaces =
+            all.collect::<Option<_>>().ok_or_else(|| Error::Document("a font is damaged".to_owned()))?;
+        Ok(Self { typefaces, has_used_code_points: Cell::new(false) })
     }
 
-    /// An upper bound on the width of `text` at this size: kerning is ignored.
-    pub(super) fn width(&self, text: &str, size: f32) -> f32 {
-        let advance = |character| self.metrics.glyph_hor_advance(self.metrics.glyph_index(character)?);
-        let units: f32 = text.chars().map(|character| f32::from(advance(character).unwrap_or(0))).sum();
-        units * size / f32::from(self.metrics.units_per_em())
+    fn typeface(&self, character: char) -> Option<&Typeface<'f>> {
+        self.typefaces.iter().find(|typeface| typeface.has(character))
+    }
+
+    /// The width of `text` as it is printed, without kerning and ligatures.
+    fn width(&self, text: &str, size: f32) -> f32 {
+        let width = |character: char| match self.typeface(character) {
+            Some(typeface) => typeface.advance(character).unwrap_or(0.0),
+            None => code_point(character).chars().filter_map(|one| self.typeface(one)?.advance(one)).sum(),
+        };
+        text.chars().map(width).sum::<f32>() * size
     }
 
     /// Wraps `text` into at most `most` lines no wider than `width`, and marks truncation with `…`. Overlong words,
     /// such as addresses and IDs, are broken at the end of the line. A line that breaks between words keeps its
     /// trailing space.
-    pub(super) fn wrap(&self, text: &str, size: f32, width: f32, most: usize) -> Vec<String> {
+    pub(super) fn wrap(&self, text: &str, size: f32, width: f32, mut most: usize) -> Vec<String> {
+        // A soft hyphen is nothing to see.
+        let text = printable(text).replace('\u{AD}', "");
+        if text.chars().any(|character| !character.is_ascii() && self.typeface(character).is_none()) {
+            most = (most * CODE_POINT_FACTOR).min((PAGE_OF_LINES / size) as usize);
+        }
         let (mut lines, mut line) = (Vec::new(), String::new());
-        for word in self.shown(text).split_whitespace() {
+        for word in text.split_whitespace() {
             if !line.is_empty() {
                 let fits = self.width(&format!("{line} {word}"), size) <= width;
                 line.push(' ');
@@ -88,18 +203,55 @@ impl Weight {
                 last.push('…');
             }
         }
-        lines
+        lines.iter().map(|line| self.with_code_points(line)).collect()
     }
 
-    /// `text` in characters that can be shown.
-    fn shown(&self, text: &str) -> String {
-        let shown =
-            |character| if self.metrics.glyph_index(character).is_some() { character } else { MISSING };
-        // A soft hyphen is nothing to see.
-        crate::escape_control_characters::printable(text)
-            .chars()
-            .filter(|character| *character != '\u{AD}')
-            .map(shown)
-            .collect()
+    fn with_code_points(&self, line: &str) -> String {
+        let mut shown = String::with_capacity(line.len());
+        for character in line.chars() {
+            if self.typeface(character).is_some() {
+                shown.push(character);
+            } else {
+                shown += &code_point(character);
+                self.has_used_code_points.set(true);
+            }
+        }
+        shown
     }
+
+    /// Splits a line from [`Weight::wrap`] into runs, from left to right (Unicode Standard Annex #9).
+    pub(super) fn runs(&self, line: &str) -> Vec<Run<'_>> {
+        let mut all = Vec::new();
+        if line.is_empty() {
+            return all;
+        }
+        let (levels, ranges) = ParagraphBidiInfo::new(line, Some(Level::ltr())).visual_runs(0..line.len());
+        for range in ranges {
+            let is_right_to_left = levels.get(range.start).is_some_and(Level::is_rtl);
+            let mut runs: Vec<Run<'_>> = Vec::new();
+            for character in line.get(range).unwrap_or_default().chars() {
+                let Some(typeface) = self.typeface(character) else { continue };
+                // Accents and joiners are shaped with the letter before them.
+                let attaches =
+                    matches!(character, '\u{300}'..='\u{36F}' | '\u{200C}' | '\u{200D}' | '\u{FE0F}');
+                match runs.last_mut() {
+                    Some(run)
+                        if run.typeface.font == typeface.font || attaches && run.typeface.has(character) =>
+                    {
+                        run.text.push(character);
+                    }
+                    _ => runs.push(Run { typeface, text: character.into(), is_right_to_left }),
+                }
+            }
+            if is_right_to_left {
+                runs.reverse();
+            }
+            all.extend(runs);
+        }
+        all
+    }
+}
+
+fn code_point(character: char) -> String {
+    format!("[U+{:04X}]", u32::from(character))
 }

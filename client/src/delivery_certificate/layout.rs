@@ -79,7 +79,22 @@ pub(super) struct Layout {
     pub(super) last_page: usize,
 }
 
-pub(super) fn lay_out(blocks: &[LayoutBlock], fonts: &Fonts) -> Layout {
+/// `note` follows the first block below the verdict that has code points in place of characters.
+pub(super) fn lay_out(mut blocks: Vec<LayoutBlock>, fonts: &Fonts<'_>, note: String) -> Layout {
+    let layout = fit(&blocks, fonts);
+    if !fonts.take_used_code_points() {
+        return layout;
+    }
+    let first = blocks.iter().position(|block| {
+        Pen::new(fonts, 1.0).set(block);
+        fonts.take_used_code_points()
+    });
+    let lead = blocks.iter().position(|block| matches!(block, LayoutBlock::Lead(_)));
+    blocks.insert(first.max(lead).map_or(0, |place| place + 1), LayoutBlock::Note(note));
+    fit(&blocks, fonts)
+}
+
+fn fit(blocks: &[LayoutBlock], fonts: &Fonts<'_>) -> Layout {
     let set = |scale| {
         let mut pen = Pen::new(fonts, scale);
         blocks.iter().for_each(|block| pen.set(block));
@@ -112,7 +127,7 @@ const TIME: Style = Style { size: 8.5, ..NAME };
 const CODE: Style = Style { is_bold: true, ..BODY };
 
 struct Pen<'f> {
-    fonts: &'f Fonts,
+    fonts: &'f Fonts<'f>,
     scale: f32,
     /// Where the next line begins.
     y: f32,
@@ -124,7 +139,7 @@ struct Pen<'f> {
 }
 
 impl<'f> Pen<'f> {
-    fn new(fonts: &'f Fonts, scale: f32) -> Self {
+    fn new(fonts: &'f Fonts<'f>, scale: f32) -> Self {
         Self { fonts, scale, y: MARGIN, right: RIGHT, letterhead: MARGIN, layout: Layout::default() }
     }
 
@@ -238,8 +253,10 @@ impl<'f> Pen<'f> {
         (name, style): (&str, Style),
         (value, x): (&str, f32),
     ) -> (DrawItemRange, DrawItemRange) {
+        // The column of events is narrow, and quotes mail servers.
+        let body = Style { most: if x < EVENTS { MOST } else { 4 * MOST }, ..BODY };
         let (name, value) =
-            (self.wrap(name, style, x - 6.0 - MARGIN), self.wrap(value, BODY, self.right - x));
+            (self.wrap(name, style, x - 6.0 - MARGIN), self.wrap(value, body, self.right - x));
         self.y += 3.0 * self.scale;
         self.make_room(self.height(&name, style).max(self.height(&value, BODY)));
         let top = self.y;

@@ -49,6 +49,7 @@ use fairpost_proto::trust::Trust;
 use fairpost_proto::verify;
 
 pub use brand::{Brand, Logo, SettingError, TimeZone};
+pub use fonts::FallbackFont;
 pub(crate) use read::read_all;
 pub use read::{Contents, ReadError, read, read_with_pdf};
 pub use statement::Statement;
@@ -129,6 +130,7 @@ pub struct Certificate<'c> {
     subject: Option<&'c str>,
     posting: Option<&'c PostingProof>,
     opening: Option<&'c [u8]>,
+    fonts: &'c [FallbackFont],
     events: &'c [Event],
     statements: &'c [Statement],
     authentication: Option<Method>,
@@ -177,6 +179,7 @@ impl<'c> Certificate<'c> {
             subject: None,
             posting: None,
             opening: None,
+            fonts: &[],
             events: &[],
             statements: &[],
             authentication: None,
@@ -213,6 +216,12 @@ impl<'c> Certificate<'c> {
     #[must_use]
     pub const fn texts(self, texts: &'c Texts) -> Self {
         Self { texts: Some(texts), ..self }
+    }
+
+    /// Prints each character that the built-in font lacks in the first of these that has it, and not as a code point.
+    #[must_use]
+    pub const fn fallback_fonts(self, fonts: &'c [FallbackFont]) -> Self {
+        Self { fonts, ..self }
     }
 
     /// Prints times in this zone instead of UTC.

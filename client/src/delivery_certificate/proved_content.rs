@@ -13,8 +13,8 @@ use fairpost_proto::verify::{self, ContentCheck};
 use super::summary::Summary;
 use super::{Basis, Certificate, Error, MAX_SEALED, SELF_DESCRIBED};
 use crate::authentication::Authentication;
-use crate::evidence_bundle::ProofHead;
 use crate::identification::Parties;
+use crate::proof_head::ProofHead;
 use crate::{content_proof, mail};
 
 /// The verified data for a certificate, independent of its language.

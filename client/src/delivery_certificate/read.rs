@@ -11,11 +11,11 @@ use lopdf::{Dictionary, Document, Object, ObjectId, Stream};
 
 use super::SELF_DESCRIBED;
 use super::pdf_loader::{CpuTimeBudget, MAX_BYTES, MAX_OBJECTS, is_too_large};
-use crate::content_proof;
 use crate::file_import::FileType;
 use crate::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
 use crate::mail::smime_opaque_signed::{self, SignedContentReader};
 use crate::mail::{self, MAGIC};
+use crate::{content_proof, pades};
 
 /// Why a certificate can't be read from a PDF.
 #[derive(Debug, thiserror::Error)]
@@ -182,9 +182,18 @@ fn take_out(input: impl Read, budget: &mut CpuTimeBudget) -> Result<(Contents, V
         return Err(ReadError::TooLarge);
     }
     budget.run(bytes.len(), move |loader| {
-        let contents = match take_out_of(&loader.load(&bytes, false)?) {
+        let mut document = loader.load(&bytes, false)?;
+        // A later revision may have replaced or removed what was sealed.
+        let sealed = pades::earlier_sealed_revision(&document, &bytes);
+        if let Some(revision) = sealed {
+            drop(document);
+            document = loader.load(revision, false)?;
+        }
+        let contents = match take_out_of(&document) {
             // The table of its objects may be wrong although it can be read. Then they are searched for.
-            Err(ReadError::NoCertificate | ReadError::Damaged) => take_out_of(&loader.load(&bytes, true)?),
+            Err(ReadError::NoCertificate | ReadError::Damaged) => {
+                take_out_of(&loader.load(sealed.unwrap_or(&bytes), true)?)
+            }
             taken => taken,
         };
         Ok((contents?, bytes))

@@ -16,8 +16,8 @@ use krilla::tagging::{
     ArtifactType, ContentTag, Identifier, ListNumbering, SpanTag, TableHeaderScope, Tag, TagGroup, TagKind,
     TagTree,
 };
-use krilla::text::TextDirection;
-use krilla::{Document, SerializeSettings};
+use krilla::text::{Font, TextDirection};
+use krilla::{Data, Document, SerializeSettings};
 use time::OffsetDateTime;
 
 use super::fonts::Fonts;
@@ -33,14 +33,23 @@ use crate::escape_control_characters::printable;
 const TINT: [u8; 3] = [0xf3, 0xf0, 0xe8];
 
 /// Renders the PDF, with the files of `facts` embedded.
-pub(super) fn document(options: &Certificate<'_>, facts: VerifiedFacts) -> Result<Vec<u8>, Error> {
+pub(super) fn document(options: &Certificate<'_>, mut facts: VerifiedFacts) -> Result<Vec<u8>, Error> {
+    let files: Vec<Data> =
+        facts.files.iter_mut().map(|file| std::mem::take(&mut file.bytes).into()).collect();
+    match render(options, &facts, &files) {
+        // A glyph that PDF/A does not allow must not cost the certificate.
+        Err(error) if !options.fonts.is_empty() => {
+            tracing::warn!("a fallback font failed, so the certificate has code points instead: {error}");
+            render(&options.fallback_fonts(&[]), &facts, &files)
+        }
+        rendered => rendered,
+    }
+}
+
+fn render(options: &Certificate<'_>, facts: &VerifiedFacts, files: &[Data]) -> Result<Vec<u8>, Error> {
     let texts = options.texts.unwrap_or_else(|| Texts::builtin(options.language));
-    let words = PageContentBuilder {
-        facts: &facts,
-        options,
-        texts,
-        zone: options.time_zone.cloned().unwrap_or_default(),
-    };
+    let words =
+        PageContentBuilder { facts, options, texts, zone: options.time_zone.cloned().unwrap_or_default() };
     // The present time would make another file of the same proof each time.
     let date = date(facts.verdict.map(|(_, time)| time).or(facts.posted).unwrap_or(facts.created));
     let mut document = conforming_to(Validator::A3_A);
@@ -51,8 +60,8 @@ pub(super) fn document(options: &Certificate<'_>, facts: VerifiedFacts) -> Resul
             .creator("Fairpost".to_owned())
             .creation_date(date),
     );
-    let fonts = Fonts::load()?;
-    let layout = layout::lay_out(&words.blocks(), &fonts);
+    let fonts = Fonts::load(options.fonts)?;
+    let layout = layout::lay_out(words.blocks(), &fonts, texts.get("code-points"));
     let band = [options.customer, options.provider].into_iter().flatten().find_map(|brand| brand.color);
     let mut identifiers = Vec::new();
     for number in 0..=layout.last_page {
@@ -79,7 +88,7 @@ pub(super) fn document(options: &Certificate<'_>, facts: VerifiedFacts) -> Resul
         page.finish();
     }
     document.set_tag_tree(tag_tree(&layout, &identifiers));
-    for file in facts.files {
+    for (file, data) in facts.files.iter().zip(files) {
         let embedded = EmbeddedFile {
             path: file.name.to_owned(),
             mime_type: MimeType::new(file.media_type),
@@ -89,7 +98,7 @@ pub(super) fn document(options: &Certificate<'_>, facts: VerifiedFacts) -> Resul
             } else {
                 AssociationKind::Supplement
             },
-            data: file.bytes.into(),
+            data: data.clone(),
             modification_date: Some(date),
             // Encrypted or signed bytes do not get shorter, and the verification page limits what it inflates.
             compress: Some(false),
@@ -108,9 +117,18 @@ fn conforming_to(validator: Validator) -> Document {
 /// Whether an image decodes, and PDF/A-3 allows it.
 pub(super) fn can_embed(image: &Image) -> bool {
     let Some(size) = Size::from_wh(10.0, 10.0) else { return false };
+    conforms(|surface| surface.draw_image(image.clone(), size))
+}
+
+pub(super) fn can_embed_font(font: &Font, sample: &str) -> bool {
+    let start = Point::from_xy(MARGIN, MARGIN);
+    conforms(|surface| surface.draw_text(start, font.clone(), 10.0, sample, false, TextDirection::Auto))
+}
+
+fn conforms(draw: impl FnOnce(&mut Surface<'_>)) -> bool {
     let mut document = conforming_to(Validator::A3_B);
     document.set_metadata(Metadata::new().creation_date(date(Timestamp::EPOCH)));
-    document.start_page().surface().draw_image(image.clone(), size);
+    draw(&mut document.start_page().surface());
     document.finish().is_ok()
 }
 
@@ -188,7 +206,7 @@ fn tag_tree(layout: &Layout, identifiers: &[Identifier]) -> TagTree {
 /// One page being drawn.
 struct Canvas<'c> {
     surface: Surface<'c>,
-    fonts: &'c Fonts,
+    fonts: &'c Fonts<'c>,
     verdict: Option<Verdict>,
 }
 
@@ -211,7 +229,7 @@ impl Canvas<'_> {
 
     fn footer(&mut self, text: &str) {
         self.surface.start_tagged(ContentTag::Artifact(ArtifactType::Footer));
-        for line in self.fonts.regular.wrap(text, 8.0, PAGE.0 - 2.0 * MARGIN, 1) {
+        for line in self.fonts.regular.wrap(text, 8.0, PAGE.0 - 2.0 * MARGIN, 1).into_iter().take(1) {
             self.text(Point::from_xy(MARGIN, PAGE.1 - 30.0), &line, 8.0, false, TextStyle::Faint);
         }
         self.surface.end_tagged();
@@ -246,10 +264,17 @@ impl Canvas<'_> {
         identifier
     }
 
-    fn text(&mut self, start: Point, text: &str, size: f32, is_bold: bool, ink: TextStyle) {
+    fn text(&mut self, mut start: Point, text: &str, size: f32, is_bold: bool, ink: TextStyle) {
         self.set_color(self.color(ink));
-        let font = self.fonts.weight(is_bold).font.clone();
-        self.surface.draw_text(start, font, size, text, false, TextDirection::LeftToRight);
+        let mut runs = self.fonts.weight(is_bold).runs(text).into_iter().peekable();
+        while let Some(run) = runs.next() {
+            let direction =
+                if run.is_right_to_left { TextDirection::RightToLeft } else { TextDirection::LeftToRight };
+            self.surface.draw_text(start, run.font(), size, &run.text, false, direction);
+            if runs.peek().is_some() {
+                start.x += run.width(size);
+            }
+        }
     }
 
     /// Fills rectangles, each given as left, top, right and bottom.

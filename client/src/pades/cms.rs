@@ -1,21 +1,22 @@
 //! CMS SignedData (RFC 5652) with one signer, as used in seals and time stamps.
+//!
+//! The CMS functions of the `openssl` crate can't sign with an HSM, add attributes, or return signer and time stamp.
 
-use asn1_rs::{BitString, FromDer as _, Tag};
-use ring::digest::{self, SHA256};
-use x509_parser::error::X509Error;
-use x509_parser::prelude::AlgorithmIdentifier;
+use asn1_rs::Tag;
+use openssl::hash::MessageDigest;
 
-use super::der::{self, Element, NULL, elements, oid, sequence};
-use super::signing_key::Algorithm;
+use super::algorithm::{self, Algorithm};
+use super::der::{self, Element, elements, oid, sequence};
 use super::x509;
+use crate::pkcs11::Hash;
 
 /// The most certificates that are read from a signature.
-const MAX_CERTIFICATES: usize = 16;
+pub(super) const MAX_CERTIFICATES: usize = 16;
 
 /// What is signed.
 #[derive(Clone, Copy)]
 pub(super) enum SignedContent<'c> {
-    /// A document with this SHA-256.
+    /// A document with this digest.
     Detached(&'c [u8]),
     /// This TSTInfo.
     Timestamp(&'c [u8]),
@@ -25,19 +26,19 @@ pub(super) enum SignedContent<'c> {
 pub(super) struct SignedDataBuilder<'u> {
     /// The signer's certificate first.
     chain: &'u [Vec<u8>],
-    algorithm: Vec<u8>,
+    algorithm: Algorithm,
     content: SignedContent<'u>,
     attributes: Vec<u8>,
 }
 
 impl<'u> SignedDataBuilder<'u> {
     pub(super) fn new(chain: &'u [Vec<u8>], algorithm: Algorithm, content: SignedContent<'u>) -> Self {
-        let sha256 = |bytes| der::octets(digest::digest(&SHA256, bytes).as_ref());
+        let hashed = |hash: Hash, bytes| der::octets(hash.of(&[bytes]).as_ref());
         let (kind, digest) = match content {
             SignedContent::Detached(digest) => (oid::DATA, der::octets(digest)),
-            SignedContent::Timestamp(info) => (oid::TST_INFO, sha256(info)),
+            SignedContent::Timestamp(info) => (oid::TST_INFO, hashed(algorithm.hash, info)),
         };
-        let own = sha256(chain.first().map_or(&[], Vec::as_slice));
+        let own = hashed(Hash::Sha256, chain.first().map_or(&[], Vec::as_slice));
         // PAdES has the time in the PDF, not in a signing-time attribute.
         let attributes = der::set_of(
             0x31,
@@ -47,10 +48,6 @@ impl<'u> SignedDataBuilder<'u> {
                 &attribute(oid::SIGNING_CERTIFICATE_V2, &sequence(&[&sequence(&[&sequence(&[&own])])])),
             ],
         );
-        let algorithm = match algorithm {
-            Algorithm::Rsa => sequence(&[oid::RSA_SHA256, NULL]),
-            Algorithm::P256 => sequence(&[oid::ECDSA_SHA256]),
-        };
         Self { chain, algorithm, content, attributes }
     }
 
@@ -59,24 +56,18 @@ impl<'u> SignedDataBuilder<'u> {
         self.attributes.clone()
     }
 
-    pub(super) fn is_signed_by_own_key(&self, signature: &[u8]) -> bool {
-        self.chain
-            .first()
-            .is_some_and(|own| check_signature(own, &self.algorithm, &self.attributes, signature).is_ok())
-    }
-
     /// The ContentInfo, with a time-stamp token of the signature if there is one.
     pub(super) fn finish(&self, signature: &[u8], token: Option<&[u8]>) -> Vec<u8> {
         let own = self.chain.first().and_then(|der| x509::parse(der));
         let signer =
             own.map(|own| sequence(&[own.issuer().as_raw(), &der::value(0x02, &[own.raw_serial()])]));
-        let sha256 = sequence(&[oid::SHA256]);
+        let hash = sequence(&[self.algorithm.hash.oid()]);
         let info = sequence(&[
             &der::integer(&[1]),
             &signer.unwrap_or_default(),
-            &sha256,
+            &hash,
             &retagged(0xA0, &self.attributes),
-            &self.algorithm,
+            &self.algorithm.identifier(),
             &der::octets(signature),
             &token
                 .map(|token| der::value(0xA1, &[&attribute(oid::TIMESTAMP_TOKEN, token)]))
@@ -90,7 +81,7 @@ impl<'u> SignedDataBuilder<'u> {
         };
         let signed = sequence(&[
             &der::integer(&[version]),
-            &der::set_of(0x31, &[&sha256]),
+            &der::set_of(0x31, &[&hash]),
             &content,
             &der::set_of(0xA0, &self.chain.iter().map(Vec::as_slice).collect::<Vec<_>>()),
             &der::set_of(0x31, &[&info]),
@@ -114,7 +105,7 @@ pub(super) enum VerifyError {
     Malformed,
     #[error("the signature uses an algorithm or format that is not supported")]
     Unsupported,
-    #[error("the PDF's content does not match the digest in its signature")]
+    #[error("the signed content does not match the digest in its signature")]
     Digest,
     #[error("the CMS signature does not verify")]
     Signature,
@@ -125,8 +116,8 @@ pub(super) struct VerifiedSignature<'v> {
     pub(super) signer: &'v [u8],
     pub(super) certificates: Vec<&'v [u8]>,
     /// The TSTInfo of a time stamp.
-    pub(super) content: &'v [u8],
-    pub(super) signature: &'v [u8],
+    pub(super) content: Vec<u8>,
+    pub(super) signature: Vec<u8>,
     pub(super) token: Option<&'v [u8]>,
 }
 
@@ -137,27 +128,20 @@ pub(super) fn verify<'v>(
 ) -> Result<VerifiedSignature<'v>, VerifyError> {
     let parts = Parts::parse(cms).ok_or(VerifyError::Malformed)?;
     let signed = parts.signed.ok_or(VerifyError::Unsupported)?;
-    let hash = digest_algorithm(parts.digest).ok_or(VerifyError::Unsupported)?;
-    let mut context = digest::Context::new(hash);
-    detached.unwrap_or(&[parts.content]).iter().for_each(|bytes| context.update(bytes));
+    let hash = algorithm::digest(parts.digest).ok_or(VerifyError::Unsupported)?;
     let kind = if detached.is_some() { oid::DATA } else { oid::TST_INFO };
     if find(signed, oid::CONTENT_TYPE).is_none_or(|found| found.whole != kind) {
         return Err(VerifyError::Malformed);
     }
-    if find(signed, oid::MESSAGE_DIGEST).is_none_or(|found| found.content != context.finish().as_ref()) {
+    if find(signed, oid::MESSAGE_DIGEST).is_none_or(|found| {
+        !algorithm::has_digest(hash, detached.unwrap_or(&[&parts.content]), found.content)
+    }) {
         return Err(VerifyError::Digest);
     }
-    // rsaEncryption leaves the hash to the digest algorithm (RFC 3370 §3.2).
-    let algorithm = match (parts.algorithm.elements().next(), hash.output_len()) {
-        (Some(id), 32) if id.whole == oid::RSA => sequence(&[oid::RSA_SHA256]),
-        (Some(id), 48) if id.whole == oid::RSA => sequence(&[oid::RSA_SHA384]),
-        (Some(id), _) if id.whole == oid::RSA => sequence(&[oid::RSA_SHA512]),
-        _ => parts.algorithm.whole.to_vec(),
-    };
     let (message, mut failure) = (retagged(0x31, signed.whole), VerifyError::Signature);
     for signer in parts.certificates.iter().copied().filter(|certificate| may_be_signer(signed, certificate))
     {
-        match check_signature(signer, &algorithm, &message, parts.signature) {
+        match algorithm::verify(signer, parts.algorithm.whole, Some(hash), &message, &parts.signature) {
             Ok(()) => {
                 let token = parts.unsigned.and_then(|unsigned| find(unsigned, oid::TIMESTAMP_TOKEN));
                 let Parts { certificates, content, signature, .. } = parts;
@@ -175,34 +159,6 @@ pub(super) fn verify<'v>(
     Err(failure)
 }
 
-/// The hash that an AlgorithmIdentifier names, if it is still secure.
-pub(super) fn digest_algorithm(identifier: Element<'_>) -> Option<&'static digest::Algorithm> {
-    match identifier.elements().next()?.whole {
-        oid::SHA256 => Some(&digest::SHA256),
-        oid::SHA384 => Some(&digest::SHA384),
-        oid::SHA512 => Some(&digest::SHA512),
-        _ => None,
-    }
-}
-
-/// Verifies a signature under the key of `certificate`. `algorithm` is an AlgorithmIdentifier.
-pub(super) fn check_signature(
-    certificate: &[u8],
-    algorithm: &[u8],
-    message: &[u8],
-    signature: &[u8],
-) -> Result<(), VerifyError> {
-    let certificate = x509::parse(certificate).ok_or(VerifyError::Malformed)?;
-    let (_, algorithm) = AlgorithmIdentifier::from_der(algorithm).map_err(|_| VerifyError::Malformed)?;
-    let signature = BitString::new(0, signature);
-    x509_parser::verify::verify_signature(certificate.public_key(), &algorithm, &signature, message).map_err(
-        |error| match error {
-            X509Error::SignatureUnsupportedAlgorithm => VerifyError::Unsupported,
-            _ => VerifyError::Signature,
-        },
-    )
-}
-
 /// False if the signed attributes name another certificate (RFC 5035).
 fn may_be_signer(signed: Element<'_>, certificate: &[u8]) -> bool {
     let Some(named) =
@@ -212,9 +168,10 @@ fn may_be_signer(signed: Element<'_>, certificate: &[u8]) -> bool {
     };
     let first = named.elements().next().and_then(|ids| ids.elements().next());
     let hash = first.and_then(|id| id.elements().find(|field| field.is(Tag::OctetString)));
-    [&digest::SHA256, &digest::SHA1_FOR_LEGACY_USE_ONLY, &digest::SHA384, &digest::SHA512].into_iter().any(
-        |algorithm| hash.is_some_and(|hash| hash.content == digest::digest(algorithm, certificate).as_ref()),
-    )
+    let stated =
+        first.and_then(|id| algorithm::digest(id.elements().next().filter(|one| one.is(Tag::Sequence))?));
+    let mut digests = stated.into_iter().chain([MessageDigest::sha256(), MessageDigest::sha1()]);
+    hash.is_some_and(|hash| digests.any(|digest| algorithm::has_digest(digest, &[certificate], hash.content)))
 }
 
 /// The first value of an attribute.
@@ -227,12 +184,12 @@ fn find<'a>(attributes: Element<'a>, kind: &[u8]) -> Option<Element<'a>> {
 
 /// The fields of a SignedData and of its first SignerInfo.
 struct Parts<'p> {
-    content: &'p [u8],
+    content: Vec<u8>,
     certificates: Vec<&'p [u8]>,
     digest: Element<'p>,
     signed: Option<Element<'p>>,
     algorithm: Element<'p>,
-    signature: &'p [u8],
+    signature: Vec<u8>,
     unsigned: Option<Element<'p>>,
 }
 
@@ -248,12 +205,12 @@ impl<'p> Parts<'p> {
         let mut signer =
             fields.find(|field| field.is(Tag::Set))?.elements().next()?.elements().skip(2).peekable();
         Some(Self {
-            content: content.map_or(&[], |content| content.content),
+            content: content.map_or(Some(Vec::new()), der::joined_octets)?,
             certificates,
             digest: signer.next()?,
             signed: signer.next_if(|field| field.is_numbered(0)),
             algorithm: signer.next()?,
-            signature: signer.next()?.content,
+            signature: der::joined_octets(signer.next()?)?,
             unsigned: signer.next(),
         })
     }

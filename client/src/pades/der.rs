@@ -1,4 +1,4 @@
-//! Writes DER, and names the object identifiers of CMS, RFC 3161 and OCSP.
+//! The ASN.1 values and object identifiers of CMS, RFC 3161 and OCSP.
 //!
 //! The crates `cms` and `x509-tsp` refuse what real time-stamp services send: fractions of seconds, and a certificate
 //! that is listed twice. So these few structures are read with [`crate::certificates::asn1`].
@@ -9,20 +9,18 @@ use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
 pub(super) use crate::certificates::asn1::{Element, elements};
+pub(super) use crate::der::{NULL, integer, octets, sequence, value};
 
 /// Object identifiers, each with its tag and length.
 pub(super) mod oid {
     pub(crate) const SHA1: &[u8] = b"\x06\x05\x2B\x0E\x03\x02\x1A";
-    pub(crate) const SHA256: &[u8] = b"\x06\x09\x60\x86\x48\x01\x65\x03\x04\x02\x01";
-    pub(crate) const SHA384: &[u8] = b"\x06\x09\x60\x86\x48\x01\x65\x03\x04\x02\x02";
-    pub(crate) const SHA512: &[u8] = b"\x06\x09\x60\x86\x48\x01\x65\x03\x04\x02\x03";
-    pub(crate) const RSA: &[u8] = b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x01\x01";
     pub(crate) const RSA_SHA256: &[u8] = b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x01\x0B";
-    pub(crate) const RSA_SHA384: &[u8] = b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x01\x0C";
-    pub(crate) const RSA_SHA512: &[u8] = b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x01\x0D";
-    pub(crate) const EC: &[u8] = b"\x06\x07\x2A\x86\x48\xCE\x3D\x02\x01";
-    pub(crate) const P256: &[u8] = b"\x06\x08\x2A\x86\x48\xCE\x3D\x03\x01\x07";
     pub(crate) const ECDSA_SHA256: &[u8] = b"\x06\x08\x2A\x86\x48\xCE\x3D\x04\x03\x02";
+    pub(crate) const ECDSA_SHA384: &[u8] = b"\x06\x08\x2A\x86\x48\xCE\x3D\x04\x03\x03";
+    pub(crate) const ECDSA_SHA512: &[u8] = b"\x06\x08\x2A\x86\x48\xCE\x3D\x04\x03\x04";
+    pub(crate) const RSA_PSS: &[u8] = b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x01\x0A";
+    pub(crate) const MGF1: &[u8] = b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x01\x08";
+    pub(crate) const ED25519: &[u8] = b"\x06\x03\x2B\x65\x70";
     pub(crate) const DATA: &[u8] = b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x07\x01";
     pub(crate) const SIGNED_DATA: &[u8] = b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x07\x02";
     pub(crate) const CONTENT_TYPE: &[u8] = b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x09\x03";
@@ -35,23 +33,6 @@ pub(super) mod oid {
     pub(crate) const ANY_POLICY: &[u8] = b"\x06\x04\x55\x1D\x20\x00";
 }
 
-pub(super) const NULL: &[u8] = b"\x05\x00";
-
-/// A value with this tag, whose content is the concatenation of `parts`.
-pub(super) fn value(tag: u8, parts: &[&[u8]]) -> Vec<u8> {
-    let content = parts.concat();
-    let digits = content.len().to_be_bytes().into_iter().skip_while(|byte| *byte == 0);
-    let length: Vec<u8> = match u8::try_from(content.len()) {
-        Ok(short @ ..0x80) => vec![short],
-        _ => std::iter::once(0x80 | digits.clone().count() as u8).chain(digits).collect(),
-    };
-    [&[tag][..], &length, &content].concat()
-}
-
-pub(super) fn sequence(parts: &[&[u8]]) -> Vec<u8> {
-    value(0x30, parts)
-}
-
 /// A SET OF with this tag; DER sorts its members.
 pub(super) fn set_of(tag: u8, members: &[&[u8]]) -> Vec<u8> {
     let mut members = members.to_vec();
@@ -60,15 +41,32 @@ pub(super) fn set_of(tag: u8, members: &[&[u8]]) -> Vec<u8> {
     value(tag, &members)
 }
 
-pub(crate) fn octets(bytes: &[u8]) -> Vec<u8> {
-    value(0x04, &[bytes])
+/// An OBJECT IDENTIFIER from its dotted form.
+pub(super) fn object_identifier(text: &str) -> Option<Vec<u8>> {
+    let arcs: Vec<u128> = text.split('.').map(|arc| arc.parse().ok()).collect::<Option<_>>()?;
+    let ([first @ 0..2, second @ 0..40, rest @ ..] | [first @ 2, second, rest @ ..]) = arcs.as_slice() else {
+        return None;
+    };
+    let mut content = Vec::new();
+    for arc in [&second.checked_add(40 * first)?].into_iter().chain(rest) {
+        let places = (0..=arc.checked_ilog2().unwrap_or(0) / 7).rev();
+        content.extend(places.map(|place| ((arc >> (7 * place)) as u8 & 0x7F) | (u8::from(place > 0) << 7)));
+    }
+    Some(value(0x06, &[&content]))
 }
 
-/// A non-negative INTEGER from its big-endian bytes.
-pub(super) fn integer(bytes: &[u8]) -> Vec<u8> {
-    let digits: Vec<u8> = bytes.iter().copied().skip_while(|byte| *byte == 0).collect();
-    let sign: &[u8] = if digits.first().is_none_or(|first| *first >= 0x80) { &[0] } else { &[] };
-    value(0x02, &[sign, &digits])
+/// The content of an OCTET STRING, which BER may split into nested pieces.
+pub(super) fn joined_octets(string: Element<'_>) -> Option<Vec<u8>> {
+    fn join(string: Element<'_>, depth: u8, out: &mut Vec<u8>) -> Option<()> {
+        match string.whole.first()? {
+            0x04 => out.extend(string.content),
+            0x24 => string.elements().try_for_each(|piece| join(piece, depth.checked_sub(1)?, out))?,
+            _ => return None,
+        }
+        Some(())
+    }
+    let mut out = Vec::new();
+    join(string, 5, &mut out).map(|()| out)
 }
 
 /// `time` as YYYYMMDDHHMMSS in UTC, as GeneralizedTime and PDF dates begin.
@@ -94,13 +92,12 @@ mod tests {
     use super::*;
 
     #[test]
-    fn lengths_and_integers_are_minimal() {
-        assert_eq!(octets(&[7; 127])[..2], [4, 127]);
-        assert_eq!(octets(&[7; 128])[..3], [4, 0x81, 128]);
-        assert_eq!(octets(&[7; 256])[..4], [4, 0x82, 1, 0]);
-        assert_eq!(integer(&[0, 0]), [2, 1, 0]);
-        assert_eq!(integer(&[0, 0x7F]), [2, 1, 0x7F]);
-        assert_eq!(integer(&[0x80]), [2, 2, 0, 0x80]);
+    fn object_identifiers_are_encoded() {
+        assert_eq!(object_identifier("1.2.840.113549.1.7.1").unwrap(), oid::DATA);
+        assert_eq!(object_identifier("2.999.0").unwrap(), [6, 3, 0x88, 0x37, 0]);
+        assert!(
+            ["", "1", "1.40", "3.1", "1..2", "baseline"].iter().all(|text| object_identifier(text).is_none())
+        );
     }
 
     #[test]

@@ -6,8 +6,8 @@ use fairpost_hostile::{Target, run};
 use lopdf::xref::XrefType;
 use lopdf::{Document, Object, Stream, dictionary};
 
+use super::algorithm::Algorithm;
 use super::cms::{self, SignedContent, SignedDataBuilder};
-use super::signing_key::Algorithm;
 use super::{PdfSigningKey, Status, TrustedCas, generate, revocation, timestamp, x509};
 use crate::delivery_certificate::{self, pdf_loader};
 
@@ -27,7 +27,9 @@ fn cms_signatures() {
 
 #[test]
 fn timestamp_replies() {
-    let read = |reply: &[u8]| timestamp::check(timestamp::token_in(reply)?, MESSAGE).map(drop);
+    let read = |reply: &[u8]| {
+        timestamp::check(timestamp::token_in(reply)?, &[MESSAGE]).map(drop).map_err(super::Error::from)
+    };
     run(vec![
         Target::new("timestamp-reply", read).seed(REPLY).places(&["signature", "stamp", "RFC 3161"]).slow(),
     ]);
@@ -42,8 +44,9 @@ fn timestamp_contents() {
     let chain = x509::read_pem(&service.chain_pem).unwrap();
     let target = Target::lenient("timestamp-content", move |info| {
         let unsigned = SignedDataBuilder::new(&chain, Algorithm::P256, SignedContent::Timestamp(info));
-        let signature = runtime.block_on(key.sign(Algorithm::P256, unsigned.attributes())).unwrap();
-        timestamp::check(&unsigned.finish(&signature, None), MESSAGE).map(drop)
+        let signature =
+            runtime.block_on(key.sign(Algorithm::P256, &chain[0], unsigned.attributes())).unwrap();
+        timestamp::check(&unsigned.finish(&signature, None), &[MESSAGE]).map(drop)
     });
     run(vec![target.seed(cms::verify(timestamp::token_in(REPLY).unwrap(), None).unwrap().content).slow()]);
 }
@@ -51,14 +54,13 @@ fn timestamp_contents() {
 #[test]
 fn revocation_replies() {
     let der = cms::verify(SIGNATURE, Some(&[MESSAGE])).unwrap().signer;
-    let certificate = move || x509::parse(der).unwrap();
     run(vec![
         Target::new("ocsp-response", move |bytes| {
-            revocation::read_ocsp(bytes, &[7], &certificate()).ok_or("OCSP")
+            revocation::read_ocsp_for(bytes, &[7], der).or(Err("OCSP"))
         })
         .places(&["OCSP"])
         .slow(),
-        Target::new("seal-crl", move |bytes| revocation::read_crl(bytes, &certificate(), None).ok_or("CRL"))
+        Target::new("seal-crl", move |bytes| revocation::read_crl(bytes, der, None).or(Err("CRL")))
             .places(&["CRL"])
             .slow(),
     ]);
@@ -101,4 +103,19 @@ fn pdf() {
             .memory(128, 16 << 20)
             .slow(),
     ]);
+}
+
+/// Only what follows the seal is mutated.
+#[test]
+fn later_revisions() {
+    const FILE: &[u8] = include_bytes!("../../verify-page/test/inputs/seals/ltv.pdf");
+    pdf_loader::ON_THIS_THREAD.set(true);
+    let length = super::verify(FILE, &TrustedCas::default()).sealed_revision.unwrap().end;
+    let (sealed, added) = FILE.split_at(length);
+    let target = Target::lenient("pdf-revision", move |added| {
+        let report = super::verify(&[sealed, added].concat(), &TrustedCas::default());
+        assert!(report.sealed_revision.is_none_or(|range| range == (0..length)));
+        report.problem.map_or(Ok(()), Err)
+    });
+    run(vec![target.seed(added).memory(128, 16 << 20).slow()]);
 }

@@ -5,10 +5,11 @@ use std::ops::Range;
 
 use fairpost_proto::ids::Timestamp;
 use lopdf::{Document, IncrementalDocument, Object, Stream, StringFormat, dictionary};
-use ring::digest::{Context, Digest, SHA256};
+use ring::digest::Digest;
 
 use super::revocation::ValidationData;
 use super::{Error, der};
+use crate::pkcs11::Hash;
 
 /// Stands in the ByteRange until the offsets are known, and is as wide as any of them.
 const PLACEHOLDER: i64 = 9_999_999_999;
@@ -18,6 +19,7 @@ const WIDGET_FLAGS: i64 = 4 | 128;
 /// A document that lacks only the signature's bytes.
 pub(super) struct UnsignedPdf {
     bytes: Vec<u8>,
+    original_length: usize,
     /// The hexadecimal string for the signature, with its brackets.
     gap: Range<usize>,
     /// The digest of everything except the gap.
@@ -30,6 +32,7 @@ pub(super) fn prepare(
     time: Timestamp,
     room: usize,
     data: Option<&ValidationData>,
+    hash: Hash,
 ) -> Result<UnsignedPdf, Error> {
     let (start, unreadable) = (pdf.len(), |error: lopdf::Error| Error::Document(error.to_string()));
     let document = Document::load_mem(&pdf).map_err(unreadable)?;
@@ -58,9 +61,21 @@ pub(super) fn prepare(
     let text = format!("{} {} {}", gap.start, gap.end, bytes.len() - gap.end);
     let width = offsets.len();
     bytes.splice(offsets, format!("{text:width$}").into_bytes());
-    let mut hash = Context::new(&SHA256);
-    [bytes.get(..gap.start), bytes.get(gap.end..)].into_iter().flatten().for_each(|part| hash.update(part));
-    Ok(UnsignedPdf { bytes, gap, digest: hash.finish() })
+    let digest = hash.of(&[bytes.get(..gap.start), bytes.get(gap.end..)].map(Option::unwrap_or_default));
+    Ok(UnsignedPdf { bytes, original_length: start, gap, digest })
+}
+
+/// A document with one empty page.
+pub(super) fn empty() -> Result<Vec<u8>, Error> {
+    let (mut document, mut bytes) = (Document::with_version("1.7"), Vec::new());
+    let (pages, size) = (document.new_object_id(), [0, 0, 595, 842].map(Object::Integer).to_vec());
+    let page = document.add_object(dictionary! { "Type" => "Page", "Parent" => pages, "MediaBox" => size });
+    document.set_object(pages, dictionary! { "Type" => "Pages", "Kids" => vec![page.into()], "Count" => 1 });
+    let catalog = document.add_object(dictionary! { "Type" => "Catalog", "Pages" => pages });
+    document.trailer.set("Root", catalog);
+    document.reference_table.cross_reference_type = lopdf::xref::XrefType::CrossReferenceTable;
+    document.save_to(&mut bytes).map_err(|error| Error::Document(error.to_string()))?;
+    Ok(bytes)
 }
 
 fn add_field(
@@ -99,7 +114,7 @@ fn add_field(
     });
     annotations.push(field.into());
     document.get_dictionary_mut(page)?.set("Annots", annotations);
-    if let Some(data) = data.filter(|data| !data.ocsp_responses.is_empty() || !data.crls.is_empty()) {
+    if let Some(data) = data {
         let mut store = dictionary! { "Type" => "DSS" };
         for (key, entries) in
             [("Certs", &data.certificates), ("OCSPs", &data.ocsp_responses), ("CRLs", &data.crls)]
@@ -125,6 +140,11 @@ fn add_streams(document: &mut Document, entries: &BTreeSet<Vec<u8>>) -> Vec<Obje
 }
 
 impl UnsignedPdf {
+    pub(super) fn into_original(mut self) -> Vec<u8> {
+        self.bytes.truncate(self.original_length);
+        self.bytes
+    }
+
     pub(super) fn finish(mut self, signature: &[u8]) -> Result<Vec<u8>, Error> {
         let (digits, start) = (hex::encode(signature), self.gap.start + 1);
         if digits.len() > self.gap.len() - 2 {

@@ -2,40 +2,20 @@
 
 use std::fmt;
 use std::path::Path;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
-use ring::rand::SystemRandom;
-use ring::signature::{
-    ECDSA_P256_SHA256_ASN1_SIGNING, EcdsaKeyPair, KeyPair as _, RSA_PKCS1_SHA256, RsaKeyPair,
-};
+use openssl::error::ErrorStack;
+use openssl::pkcs12::Pkcs12;
+use openssl::pkey::{PKey, Private};
+use openssl::provider::Provider;
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
-use x509_parser::prelude::SubjectPublicKeyInfo;
-use zeroize::Zeroizing;
 
-use super::Error;
-use super::der::{self, elements, oid};
+use super::algorithm::{self, Algorithm, UNSUPPORTED_KEY};
 use super::http::TIMEOUT;
-use super::pkcs11::{HsmKey, KeyType};
-use crate::pem;
-
-/// The key types that are supported for seals.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Algorithm {
-    Rsa,
-    P256,
-}
-
-impl Algorithm {
-    pub(super) fn of(key: &SubjectPublicKeyInfo<'_>) -> Option<Self> {
-        let mut identifier = elements(key.raw).next()?.elements().next()?.elements().map(|field| field.whole);
-        match (identifier.next()?, identifier.next()) {
-            (oid::RSA, _) => Some(Self::Rsa),
-            (oid::EC, Some(oid::P256)) => Some(Self::P256),
-            _ => None,
-        }
-    }
-}
+use super::{Error, x509};
+use crate::pkcs11::HsmKey;
+use crate::{armor, pem};
 
 /// A private key for PAdES seals.
 #[derive(Clone)]
@@ -43,60 +23,66 @@ pub struct PdfSigningKey(Place);
 
 #[derive(Clone)]
 enum Place {
-    Rsa(Arc<RsaKeyPair>),
-    P256(Arc<EcdsaKeyPair>),
+    /// With the certificates that were in its file.
+    Memory(PKey<Private>, Arc<[Vec<u8>]>),
     Pkcs11(Arc<Mutex<HsmKey>>),
 }
 
 impl fmt::Debug for PdfSigningKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self.0 {
-            Place::Rsa(_) => "Key(RSA)",
-            Place::P256(_) => "Key(P-256)",
+            Place::Memory(..) => "Key(in memory)",
             Place::Pkcs11(_) => "Key(PKCS#11)",
         })
     }
 }
 
+fn unusable(cause: &str) -> Error {
+    Error::Configuration(format!("cannot sign PDFs: the seal key {cause}"))
+}
+
+fn locked() -> Error {
+    unusable("is encrypted, and its password is missing or wrong")
+}
+
 impl PdfSigningKey {
-    /// An unencrypted key in PEM: RSA of 2048 to 4096 bits or P-256, as PKCS #8, PKCS #1 or SEC 1.
+    /// An unencrypted key in PEM, as PKCS #8, PKCS #1 or SEC 1: RSA or RSA-PSS of 2048 to 8192 bits, or ECDSA on a NIST
+    /// or Brainpool curve of 256, 384, 512 or 521 bits.
     ///
     /// # Errors
     ///
     /// [`Error::Configuration`] for anything else.
     pub fn from_pem(text: &str) -> Result<Self, Error> {
-        let unusable = |cause: &str| Error::Configuration(format!("cannot sign PDFs: {cause}"));
-        if text.contains("ENCRYPTED PRIVATE KEY") || text.contains("4,ENCRYPTED") {
-            return Err(unusable(
-                "the seal key (for signing PDFs) is encrypted: decrypt it with `openssl pkey`, or keep it in an HSM",
-            ));
-        }
-        let (_, blocks) = pem::parse(text)
-            .map_err(|error| unusable(&format!("the seal key (for signing PDFs) is damaged: {error}")))?;
-        let block = blocks.iter().find(|block| block.label.ends_with(pem::PRIVATE_KEY));
-        let block = block.ok_or_else(|| {
-            unusable("the seal key file has no PRIVATE KEY in PEM; convert DER or PKCS #12 with openssl")
-        })?;
-        let rsa = |key| Place::Rsa(Arc::new(key));
-        let p256 = |pkcs8: &[u8]| {
-            let key = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_ASN1_SIGNING, pkcs8, &SystemRandom::new());
-            key.map(|key| Place::P256(Arc::new(key)))
-        };
-        let place = match block.label.as_str() {
-            "RSA PRIVATE KEY" => RsaKeyPair::from_der(&block.bytes).map(rsa),
-            "EC PRIVATE KEY" => {
-                let (curve, key) =
-                    (der::sequence(&[oid::EC, oid::P256]), Zeroizing::new(der::octets(&block.bytes)));
-                p256(&Zeroizing::new(der::sequence(&[&der::integer(&[0]), &curve, &key])))
-            }
-            _ => RsaKeyPair::from_pkcs8(&block.bytes).map(rsa).or_else(|_| p256(&block.bytes)),
-        };
-        place.map(Self).map_err(|_| {
-            unusable("the seal key (for signing PDFs) is neither RSA of 2048 to 4096 bits nor P-256")
-        })
+        Self::from_file(text.as_bytes(), "")
     }
 
-    /// The private key with the label `key_label` on the token `token_label` of a PKCS#11 module.
+    /// Like [`PdfSigningKey::from_pem`], for a file in PEM, DER or PKCS #12 (`.p12`, `.pfx`) that may be encrypted with
+    /// `password`. A signer also uses the certificates in the file.
+    ///
+    /// # Errors
+    ///
+    /// [`Error::Configuration`] if the key is unusable, or the password is wrong.
+    pub fn from_file(file: &[u8], password: &str) -> Result<Self, Error> {
+        // The `openssl` crate panics on it.
+        if password.contains('\0') {
+            return Err(locked());
+        }
+        let (key, certificates) = if let Ok(archive) = Pkcs12::from_der(file) {
+            read_pkcs12(&archive, password)?
+        } else if let Ok(key) = PKey::private_key_from_der(file)
+            .or_else(|_| PKey::private_key_from_pkcs8_passphrase(file, password.as_bytes()))
+        {
+            (key, Vec::new())
+        } else {
+            let text = armor::secret_text(file);
+            (read_pem(&text, password)?, x509::read_pem(&text).unwrap_or_default())
+        };
+        Algorithm::of(&key).ok_or_else(|| unusable(&format!("is {UNSUPPORTED_KEY}")))?;
+        Ok(Self(Place::Memory(key, certificates.into())))
+    }
+
+    /// The private key with the label `key_label` on the token `token_label` of a PKCS#11 module. Of several, the one
+    /// that belongs to the seal certificate is used.
     ///
     /// Connects on first use, and again after a failure. A PIN that the token rejects is not tried a second time,
     /// because that would lock the token.
@@ -104,49 +90,86 @@ impl PdfSigningKey {
         Self(Place::Pkcs11(Arc::new(Mutex::new(HsmKey::new(module, token_label, key_label, pin)))))
     }
 
-    /// The subjectPublicKey of its certificate; unknown for a key in an HSM.
-    pub(super) fn public_key(&self) -> Option<&[u8]> {
+    /// The certificates that were in the key's file, in DER.
+    pub fn certificates(&self) -> &[Vec<u8>] {
         match &self.0 {
-            Place::Rsa(key) => Some(key.public_key().as_ref()),
-            Place::P256(key) => Some(key.public_key().as_ref()),
-            Place::Pkcs11(_) => None,
+            Place::Memory(_, certificates) => certificates,
+            Place::Pkcs11(_) => &[],
         }
     }
 
-    /// Signs the SHA-256 of `message`.
-    pub(super) async fn sign(&self, algorithm: Algorithm, message: Vec<u8>) -> Result<Vec<u8>, Error> {
-        let failed = |_| Error::Unavailable("signing the PDF with the seal key failed".to_owned());
-        match &self.0 {
-            Place::Rsa(key) => {
-                let mut signature = vec![0; key.public().modulus_len()];
-                key.sign(&RSA_PKCS1_SHA256, &SystemRandom::new(), &message, &mut signature)
-                    .map_err(failed)?;
-                Ok(signature)
+    /// For a key in an HSM, only a signature tells.
+    pub(super) fn may_belong_to(&self, certificate: &[u8]) -> bool {
+        let Place::Memory(key, _) = &self.0 else { return true };
+        x509::public_key(certificate).is_some_and(|public| match (public.rsa(), key.rsa()) {
+            // A CA may certify a plain RSA key for RSA-PSS only.
+            (Ok(public), Ok(key)) => public.n() == key.n(),
+            _ => public.public_eq(key),
+        })
+    }
+
+    /// Returns a signature of `message` that verifies under `certificate`.
+    pub(super) async fn sign(
+        &self,
+        algorithm: Algorithm,
+        certificate: &[u8],
+        message: Vec<u8>,
+    ) -> Result<Vec<u8>, Error> {
+        let (certificate, copy) = (certificate.to_vec(), message.clone());
+        let verifies = move |signature: &[u8]| {
+            algorithm::verify(&certificate, &algorithm.identifier(), None, &copy, signature).is_ok()
+        };
+        let token = match &self.0 {
+            Place::Pkcs11(token) => Arc::clone(token),
+            Place::Memory(key, _) => {
+                let signature = algorithm.sign(key, &message).ok().filter(|signature| verifies(signature));
+                return signature
+                    .ok_or_else(|| unusable("can't make the signatures that its certificate requires"));
             }
-            Place::P256(key) => {
-                Ok(key.sign(&SystemRandom::new(), &message).map_err(failed)?.as_ref().to_vec())
-            }
-            Place::Pkcs11(token) => {
-                // The lock is taken first, so that an HSM that hangs blocks one thread only.
-                let signing = async {
-                    let key_type = match algorithm {
-                        Algorithm::Rsa => KeyType::Rsa,
-                        Algorithm::P256 => KeyType::P256,
-                    };
-                    let token = Arc::clone(token).lock_owned().await;
-                    spawn_blocking(move || token.sign(key_type, &message)).await
-                };
-                match tokio::time::timeout(TIMEOUT, signing).await {
-                    Ok(Ok(signed)) => signed,
-                    Ok(Err(error)) => {
-                        Err(Error::Unavailable(format!("signing with the HSM failed: {error}")))
-                    }
-                    Err(_) => Err(Error::Unavailable(format!(
-                        "the HSM did not answer within {} s",
-                        TIMEOUT.as_secs()
-                    ))),
-                }
+        };
+        // The lock is taken first, so that an HSM that hangs blocks one thread only.
+        let signing = async {
+            let token = token.lock_owned().await;
+            spawn_blocking(move || token.sign(algorithm.scheme, algorithm.hash, &message, Some(&verifies)))
+                .await
+        };
+        match tokio::time::timeout(TIMEOUT, signing).await {
+            Ok(Ok(signed)) => Ok(signed?),
+            Ok(Err(error)) => Err(Error::Unavailable(format!("signing with the HSM failed: {error}"))),
+            Err(_) => {
+                Err(Error::Unavailable(format!("the HSM did not answer within {} s", TIMEOUT.as_secs())))
             }
         }
     }
+}
+
+fn read_pem(text: &str, password: &str) -> Result<PKey<Private>, Error> {
+    if text.contains("ENCRYPTED PRIVATE KEY") || text.contains("4,ENCRYPTED") {
+        return PKey::private_key_from_pem_passphrase(text.as_bytes(), password.as_bytes())
+            .map_err(|_| locked());
+    }
+    let (_, blocks) = pem::parse(text).map_err(|error| unusable(&format!("is damaged: {error}")))?;
+    let block = blocks.iter().find(|block| block.label.ends_with(pem::PRIVATE_KEY));
+    let block = block.ok_or_else(|| unusable("file has no PRIVATE KEY in PEM, DER or PKCS #12"))?;
+    PKey::private_key_from_der(&block.bytes)
+        .map_err(|_| unusable(&format!("is damaged, or {UNSUPPORTED_KEY}")))
+}
+
+fn read_pkcs12(archive: &Pkcs12, password: &str) -> Result<(PKey<Private>, Vec<Vec<u8>>), Error> {
+    static LEGACY: OnceLock<Option<Provider>> = OnceLock::new();
+    let lacks_cipher =
+        |errors: &ErrorStack| errors.errors().iter().any(|error| error.reason() == Some("unsupported"));
+    let mut parsed = archive.parse2(password);
+    // Many CAs, and older versions of Windows and Java, encrypt the certificates with RC2.
+    if parsed.as_ref().is_err_and(lacks_cipher) {
+        LEGACY.get_or_init(|| Provider::try_load(None, "legacy", true).ok());
+        parsed = archive.parse2(password);
+    }
+    let parsed = parsed.map_err(|errors| match lacks_cipher(&errors) {
+        true => unusable("is encrypted with a cipher that this OpenSSL lacks: install its legacy provider"),
+        false => locked(),
+    })?;
+    let certificates = parsed.cert.into_iter().chain(parsed.ca.into_iter().flatten());
+    let key = parsed.pkey.ok_or_else(|| unusable("is missing from the PKCS #12 file"))?;
+    Ok((key, certificates.flat_map(|one| one.to_der()).collect()))
 }

@@ -10,9 +10,9 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
+use super::algorithm::Algorithm;
 use super::cms::{SignedContent, SignedDataBuilder};
 use super::der::{self, elements, oid, sequence};
-use super::signing_key::Algorithm;
 use super::{PdfSigningKey, generate, x509};
 
 /// The longest HTTP request that is read.
@@ -130,7 +130,8 @@ impl State {
             nonce.unwrap_or_default(),
         ]);
         let unsigned = SignedDataBuilder::new(&self.chain, Algorithm::P256, SignedContent::Timestamp(&info));
-        let signature = self.key.sign(Algorithm::P256, unsigned.attributes()).await.ok()?;
+        let signature =
+            self.key.sign(Algorithm::P256, self.chain.first()?, unsigned.attributes()).await.ok()?;
         Some(sequence(&[&sequence(&[&der::integer(&[0])]), &unsigned.finish(&signature, None)]))
     }
 }

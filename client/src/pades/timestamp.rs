@@ -2,93 +2,179 @@
 
 use asn1_rs::Tag;
 use fairpost_proto::ids::Timestamp;
+use openssl::cms::CmsContentInfo;
 use reqwest::Url;
-use ring::digest::{SHA256, digest};
 
 use super::cms::{self, VerifiedSignature, VerifyError};
-use super::der::{self, NULL, elements, oid, sequence};
+use super::der::{self, Element, NULL, elements, sequence};
 use super::http::{self, HttpClient};
-use super::{Error, x509};
+use super::{Error, algorithm, x509};
+use crate::escape_control_characters::printable;
+use crate::pkcs11::Hash;
 
 const SERVICE: &str = "the time-stamp service";
 /// How far the service's clock may be from this machine's, in seconds.
-const MAX_SKEW: u64 = 300;
+pub(super) const MAX_SKEW: u64 = 300;
+/// The bits of PKIFailureInfo, their meanings, and whether they may pass.
+const FAILURES: [(usize, &str, bool); 8] = [
+    (0, "unsupported digest algorithm", false),
+    (2, "request not permitted", false),
+    (5, "wrong data format", false),
+    (14, "time source not available", true),
+    (15, "policy not accepted: set the time-stamp policy that the service requires", false),
+    (16, "extension not accepted", false),
+    (17, "additional information not available", false),
+    (25, "system failure", true),
+];
 
 /// A newly issued time stamp.
 pub(super) struct TimestampToken {
     pub(super) token: Vec<u8>,
     pub(super) time: Timestamp,
+    pub(super) signer: Vec<u8>,
     pub(super) certificates: Vec<Vec<u8>>,
 }
 
-/// Requests a time stamp for `message`, and verifies the response.
-pub(super) async fn fetch(http: &HttpClient, url: &Url, message: &[u8]) -> Result<TimestampToken, Error> {
-    let nonce = der::integer(&rand::random::<[u8; 8]>());
-    let imprint =
-        sequence(&[&sequence(&[oid::SHA256, NULL]), &der::octets(digest(&SHA256, message).as_ref())]);
-    // The last field asks for the service's certificate.
-    let request = sequence(&[&der::integer(&[1]), &imprint, &nonce, b"\x01\x01\xFF"]);
-    let asked = crate::now();
-    let answer = http.fetch(SERVICE, url, Some(("application/timestamp-query", request))).await?;
+/// Requests a time stamp for `message`, and verifies the response. `policy` is an encoded object identifier.
+pub(super) async fn fetch(
+    http: &HttpClient,
+    url: &Url,
+    policy: Option<&[u8]>,
+    message: &[u8],
+) -> Result<TimestampToken, Error> {
+    let (nonce, asked, mut answer) = (der::integer(&rand::random::<[u8; 8]>()), crate::now(), Vec::new());
+    for hash in [Hash::Sha256, Hash::Sha512, Hash::Sha384] {
+        let imprint = sequence(&[&sequence(&[hash.oid(), NULL]), &der::octets(hash.of(&[message]).as_ref())]);
+        // The last field asks for the service's certificate.
+        let request =
+            sequence(&[&der::integer(&[1]), &imprint, policy.unwrap_or_default(), &nonce, b"\x01\x01\xFF"]);
+        answer = http.fetch(SERVICE, url, Some(("application/timestamp-query", request))).await?;
+        let wants_other_digest = status_in(&answer).is_some_and(|status| has_failure(status, 0));
+        if !wants_other_digest {
+            break;
+        }
+    }
+    let read = || {
+        let token = token_in(&answer)?;
+        let (checked, now) = (check(token, &[message])?, crate::now());
+        let time = checked.time;
+        if checked.nonce != Some(nonce) {
+            return Err(Error::Unavailable("the time-stamp response is for another request".to_owned()));
+        }
+        if policy.is_some_and(|policy| policy != checked.policy) {
+            return Err(Error::Configuration(
+                "the time stamp has another policy than the requested one".to_owned(),
+            ));
+        }
+        if !(asked.seconds().saturating_sub(MAX_SKEW)..=now.seconds() + MAX_SKEW).contains(&time.seconds()) {
+            return Err(Error::Unavailable(format!(
+                "the time stamp says {time}, but this machine's clock says {now}"
+            )));
+        }
+        // PAdES requires DER. Converting to it breaks a token whose signed attributes are not sorted.
+        let converted = CmsContentInfo::from_der(token).and_then(|token| token.to_der()).ok();
+        let converted = converted.filter(|der| der == token || check(der, &[message]).is_ok());
+        Ok(TimestampToken {
+            token: converted.unwrap_or_else(|| token.to_vec()),
+            time,
+            signer: checked.signed.signer.to_vec(),
+            certificates: checked.signed.certificates.iter().map(|der| der.to_vec()).collect(),
+        })
+    };
     let service = http::describe(SERVICE, url);
-    let wrong = |cause: &str| Error::Unavailable(format!("{service} gave no valid time stamp: {cause}"));
-    let token = token_in(&answer).map_err(wrong)?;
-    let checked = check(token, message).map_err(|cause| wrong(&cause))?;
-    if checked.nonce != Some(nonce.as_slice()) {
-        return Err(wrong("the time-stamp response is for another request"));
-    }
-    let now = crate::now();
-    if !(asked.seconds().saturating_sub(MAX_SKEW)..=now.seconds() + MAX_SKEW)
-        .contains(&checked.time.seconds())
-    {
-        return Err(wrong(&format!(
-            "the time stamp says {}, but this machine's clock says {now}",
-            checked.time
-        )));
-    }
-    let certificates = checked.signed.certificates.iter().map(|der| der.to_vec()).collect();
-    Ok(TimestampToken { token: token.to_vec(), time: checked.time, certificates })
+    read().map_err(|error| error.reworded(|cause| format!("{service} gave no valid time stamp: {cause}")))
 }
 
-/// The unverified token in a service's response; the error is the cause.
-pub(super) fn token_in(answer: &[u8]) -> Result<&[u8], &'static str> {
-    let mut fields = elements(answer).next().into_iter().flat_map(|response| response.elements());
-    let status =
-        fields.next().and_then(|info| info.elements().next()).filter(|status| status.is(Tag::Integer));
-    match (status.map(|status| status.content), fields.next()) {
-        (Some([0 | 1]), Some(token)) => Ok(token.whole),
-        (Some(_), _) => Err("the service rejected the time-stamp request"),
-        (None, _) => Err("the answer is not an RFC 3161 response"),
+/// The PKIStatusInfo of a response.
+fn status_in(answer: &[u8]) -> Option<Element<'_>> {
+    elements(answer).next()?.elements().next()
+}
+
+fn has_failure(status: Element<'_>, bit: usize) -> bool {
+    let bits = status.elements().find(|field| field.is(Tag::BitString));
+    bits.and_then(|bits| bits.content.get(1 + bit / 8)).is_some_and(|byte| byte & (0x80 >> (bit % 8)) != 0)
+}
+
+/// The unverified token in a service's response.
+pub(super) fn token_in(answer: &[u8]) -> Result<&[u8], Error> {
+    const WAITING: &[u8] = &[3];
+    let malformed = || Error::Unavailable("the answer is not an RFC 3161 response".to_owned());
+    let status = status_in(answer).ok_or_else(malformed)?;
+    let code = status.elements().next().filter(|code| code.is(Tag::Integer)).ok_or_else(malformed)?.content;
+    if matches!(code, [0 | 1]) {
+        return Ok(elements(answer)
+            .next()
+            .and_then(|all| all.elements().nth(1))
+            .ok_or_else(malformed)?
+            .whole);
     }
+    let (mut message, mut is_temporary) =
+        ("the service rejected the time-stamp request".to_owned(), code == WAITING);
+    for text in
+        status.elements().filter(|field| field.is(Tag::Sequence)).flat_map(|texts| texts.elements()).take(3)
+    {
+        let text: String = String::from_utf8_lossy(text.content).chars().take(300).collect();
+        message += &format!(": \"{}\"", printable(&text));
+    }
+    for (_, meaning, may_pass) in FAILURES.into_iter().filter(|(bit, ..)| has_failure(status, *bit)) {
+        message += &format!(" ({meaning})");
+        is_temporary |= may_pass;
+    }
+    Err(if is_temporary { Error::Unavailable(message) } else { Error::Configuration(message) })
 }
 
 /// A token that is valid under the certificate inside it.
 pub(super) struct VerifiedTimestamp<'c> {
     pub(super) time: Timestamp,
     pub(super) signed: VerifiedSignature<'c>,
-    nonce: Option<&'c [u8]>,
+    policy: Vec<u8>,
+    nonce: Option<Vec<u8>>,
 }
 
-/// Verifies that `token` is a time stamp of `message`; the error is the cause.
-pub(super) fn check<'c>(token: &'c [u8], message: &[u8]) -> Result<VerifiedTimestamp<'c>, String> {
-    let signed = cms::verify(token, None).map_err(|invalid| invalid.to_string())?;
-    let malformed = || VerifyError::Malformed.to_string();
-    let mut fields = elements(signed.content).next().ok_or_else(malformed)?.elements().skip(2);
-    let mut imprint = fields.next().ok_or_else(malformed)?.elements();
-    let hash =
-        imprint.next().and_then(cms::digest_algorithm).ok_or_else(|| VerifyError::Unsupported.to_string())?;
-    if imprint.next().is_none_or(|found| found.content != digest(hash, message).as_ref()) {
-        return Err("the time stamp is for other data: its digest does not match".to_owned());
+#[derive(Debug, thiserror::Error)]
+pub(super) enum TokenError {
+    #[error(transparent)]
+    Signature(#[from] VerifyError),
+    #[error("the time stamp is for other data: its digest does not match")]
+    OtherData,
+    #[error("the time-stamp service's certificate is not for time stamping")]
+    Purpose,
+    #[error("the time-stamp service's certificate is not valid at {0}")]
+    Validity(Timestamp),
+}
+
+impl From<TokenError> for Error {
+    fn from(error: TokenError) -> Self {
+        match error {
+            TokenError::Signature(VerifyError::Unsupported)
+            | TokenError::Purpose
+            | TokenError::Validity(_) => Self::Configuration(error.to_string()),
+            _ => Self::Unavailable(error.to_string()),
+        }
     }
-    let time = fields.nth(1).and_then(der::time).ok_or_else(malformed)?;
-    let authority = x509::parse(signed.signer).ok_or_else(malformed)?;
+}
+
+/// Verifies that `token` is a time stamp of the concatenation of `message`.
+pub(super) fn check<'c>(token: &'c [u8], message: &[&[u8]]) -> Result<VerifiedTimestamp<'c>, TokenError> {
+    use VerifyError::{Malformed, Unsupported};
+    let mut signed = cms::verify(token, None)?;
+    let info = std::mem::take(&mut signed.content);
+    let mut fields = elements(&info).next().ok_or(Malformed)?.elements().skip(1);
+    let policy = fields.next().ok_or(Malformed)?.whole.to_vec();
+    let mut imprint = fields.next().ok_or(Malformed)?.elements();
+    let hash = imprint.next().and_then(algorithm::digest).ok_or(Unsupported)?;
+    if imprint.next().is_none_or(|found| !algorithm::has_digest(hash, message, found.content)) {
+        return Err(TokenError::OtherData);
+    }
+    let time = fields.nth(1).and_then(der::time).ok_or(Malformed)?;
+    let authority = x509::parse(signed.signer).ok_or(Malformed)?;
     if !authority.extended_key_usage().is_ok_and(|usage| usage.is_some_and(|usage| usage.value.time_stamping))
     {
-        return Err("the time-stamp service's certificate is not for time stamping".to_owned());
+        return Err(TokenError::Purpose);
     }
     if !x509::is_valid_at(&authority, time) {
-        return Err(format!("the time-stamp service's certificate is not valid at {time}"));
+        return Err(TokenError::Validity(time));
     }
-    let nonce = fields.find(|field| field.is(Tag::Integer)).map(|nonce| nonce.whole);
-    Ok(VerifiedTimestamp { time, signed, nonce })
+    let nonce = fields.find(|field| field.is(Tag::Integer)).map(|nonce| nonce.whole.to_vec());
+    Ok(VerifiedTimestamp { time, signed, policy, nonce })
 }

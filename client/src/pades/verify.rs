@@ -1,25 +1,31 @@
 //! Verifies the seal on a PDF, offline. Revocation is not checked.
 
-use std::time::Duration;
+use std::ops::Range;
 
 use fairpost_proto::ids::Timestamp;
-use lopdf::{Dictionary, Document, Object};
-use rustls_pki_types::{CertificateDer, UnixTime};
-use webpki::{ALL_VERIFICATION_ALGS, EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter};
+use lopdf::Document;
 
+use super::additions::{Addition, Changes, array, child};
 use super::cms::{self, VerifiedSignature, VerifyError};
-use super::{Error, der, timestamp, x509};
+use super::field::{self, Field};
+use super::path::{self, PathError};
+use super::revocation::ValidationData;
+use super::timestamp::{self, TokenError, VerifiedTimestamp};
+use super::{Error, Level, x509};
 use crate::delivery_certificate::ReadError;
-use crate::delivery_certificate::pdf_loader::CpuTimeBudget;
+use crate::delivery_certificate::pdf_loader::{CpuTimeBudget, PdfLoader};
 
 /// How far a time stamp may be from the signing time that the seal states, in seconds.
 const MAX_DELAY: u64 = 3600;
-/// The longest signature that is read, in hexadecimal digits.
-const MAX_DIGITS: usize = 1 << 20;
+/// The most document time stamps that are verified. Each one covers the whole file.
+const MAX_TIMESTAMPS: usize = 64;
+/// The most entries of each kind that are read from a security store, and their total size.
+const MAX_ENTRIES: usize = 128;
+const MAX_STORE_BYTES: usize = 32 << 20;
 
 /// The CAs that a verifier trusts for seals and time stamps. By default none: the signer is then not checked.
 #[derive(Clone, Debug, Default)]
-pub struct TrustedCas(Vec<Vec<u8>>);
+pub struct TrustedCas(pub(super) Vec<Vec<u8>>);
 
 impl TrustedCas {
     /// All certificates in a PEM text. One may also be the seal certificate itself.
@@ -29,33 +35,6 @@ impl TrustedCas {
     /// [`Error::Configuration`] if there is none, or one is malformed.
     pub fn from_pem(text: &str) -> Result<Self, Error> {
         x509::read_pem(text).map(Self).map_err(Error::Configuration)
-    }
-
-    fn check(&self, signed: &VerifiedSignature<'_>, time: Timestamp) -> Result<(), webpki::Error> {
-        if self.0.iter().any(|der| der == signed.signer) {
-            let is_valid = x509::parse(signed.signer).is_some_and(|own| x509::is_valid_at(&own, time));
-            return if is_valid { Ok(()) } else { Err(webpki::Error::InvalidCertValidity) };
-        }
-        let roots: Vec<_> = self.0.iter().map(|der| CertificateDer::from(der.as_slice())).collect();
-        let anchors: Vec<_> =
-            roots.iter().filter_map(|root| webpki::anchor_from_trusted_cert(root).ok()).collect();
-        let others: Vec<_> = signed.certificates.iter().copied().map(CertificateDer::from).collect();
-        let (own, time) = (
-            CertificateDer::from(signed.signer),
-            UnixTime::since_unix_epoch(Duration::from_secs(time.seconds())),
-        );
-        EndEntityCert::try_from(&own)?
-            .verify_for_usage(ALL_VERIFICATION_ALGS, &anchors, &others, time, AnyPurpose, None, None)
-            .map(drop)
-    }
-}
-
-/// Seal certificates have no common extended key usage, and that of a time-stamp service is checked with its token.
-struct AnyPurpose;
-
-impl ExtendedKeyUsageValidator for AnyPurpose {
-    fn validate(&self, _: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
-        Ok(())
     }
 }
 
@@ -97,13 +76,33 @@ pub struct Report {
     pub is_timestamp_trusted: bool,
     /// Whether OCSP responses or CRLs are embedded.
     pub has_revocation_data: bool,
+    /// The level of the sealed revision. Known only if the signer and any time-stamp service are trusted.
+    pub level: Option<Level>,
+    /// Where the sealed revision is in the file. It is a PDF by itself.
+    pub sealed_revision: Option<Range<usize>>,
+    /// The kinds of what follows the sealed revision.
+    pub additions: Vec<Addition>,
 }
 
-/// Verifies the first signature of a PDF, which must cover the whole file.
+/// Verifies the first signature of a PDF. Only [archival additions](Addition::is_archival) may follow it.
 ///
 /// The seal certificate must be valid at the time of the time stamp if that is trusted, and otherwise at the current
 /// time.
 pub fn verify(pdf: &[u8], trusted: &TrustedCas) -> Report {
+    let mut report = verify_sealed_revision(pdf, trusted);
+    if !report.additions.iter().all(|addition| addition.is_archival()) {
+        report.status = Status::Broken;
+        report.problem = Some(
+            "the file was changed after it was sealed (signed): the seal covers only an earlier revision"
+                .to_owned(),
+        );
+    }
+    report
+}
+
+/// Like [`verify`], but the status is that of [`Report::sealed_revision`] alone. **A viewer may show other pages**,
+/// unless all [`Report::additions`] are archival.
+pub fn verify_sealed_revision(file: &[u8], trusted: &TrustedCas) -> Report {
     let mut report = Report {
         status: Status::Unsealed,
         problem: None,
@@ -113,16 +112,17 @@ pub fn verify(pdf: &[u8], trusted: &TrustedCas) -> Report {
         timestamp_authority: None,
         is_timestamp_trusted: false,
         has_revocation_data: false,
+        level: None,
+        sealed_revision: None,
+        additions: Vec::new(),
     };
     // Mail programs and editors add line ends around a file.
-    let pdf = pdf.trim_ascii_start();
-    let copy = pdf.to_vec();
-    let found = CpuTimeBudget::new().run(pdf.len(), move |loader| {
-        Ok(Field::find(&loader.load(&copy, false).or_else(|_| loader.load(&copy, true))?))
-    });
+    let copy = file.trim_ascii_start().to_vec();
+    // With later revisions, the file is loaded four times.
+    let found = CpuTimeBudget::new().run(4 * file.len(), move |loader| Seal::find(&loader, &copy));
     let result = match found {
         Ok(None) => return report,
-        Ok(Some(field)) => field.verify(pdf, trusted, &mut report),
+        Ok(Some(seal)) => seal.verify(file, trusted, &mut report),
         Err(error @ ReadError::Io(_)) => Err((Status::Unsupported, error.to_string())),
         Err(error) => Err((Status::Broken, error.to_string())),
     };
@@ -133,72 +133,56 @@ pub fn verify(pdf: &[u8], trusted: &TrustedCas) -> Report {
     report
 }
 
-/// What a signature dictionary states.
-struct Field {
-    /// The ByteRange, if it is well-formed.
-    range: Option<[usize; 4]>,
-    is_detached: bool,
-    /// The signer's own clock.
-    stated_time: Option<Timestamp>,
-    has_revocation_data: bool,
+/// An unverified seal.
+struct Seal {
+    field: Field,
+    /// The security stores of the sealed revision and of later ones.
+    store: ValidationData,
+    later_store: ValidationData,
+    changes: Changes,
 }
 
-/// The signed bytes, the signature between them, and what follows.
-type Split<'p> = ([&'p [u8]; 2], Vec<u8>, &'p [u8]);
+type Failure = (Status, String);
 
-impl Field {
-    /// The signature that covers the least of the file, and so was made first.
-    fn find(document: &Document) -> Option<Self> {
-        let store = document
-            .catalog()
-            .and_then(|catalog| catalog.get_deref(b"DSS", document))
-            .and_then(Object::as_dict);
-        let has_revocation_data = store.is_ok_and(|store| store.has(b"OCSPs") || store.has(b"CRLs"));
-        let dictionaries = document.objects.values().filter_map(|object| object.as_dict().ok());
-        let values = dictionaries.map(|field| field.get(b"V").and_then(Object::as_dict).unwrap_or(field));
-        let signatures = values.filter(|value| value.has(b"ByteRange") && !value.has_type(b"DocTimeStamp"));
-        let fields = signatures.map(|signature| Self::read(signature, has_revocation_data));
-        fields.min_by_key(|field| field.range.map(|[_, _, start, length]| start.saturating_add(length)))
-    }
+fn broken(problem: impl ToString) -> Failure {
+    (Status::Broken, problem.to_string())
+}
 
-    fn read(signature: &Dictionary, has_revocation_data: bool) -> Self {
-        let offset = |number: &Object| usize::try_from(number.as_i64().ok()?).ok();
-        let numbers = signature.get(b"ByteRange").and_then(Object::as_array).ok();
-        let time = signature.get(b"M").and_then(Object::as_str).ok();
-        Self {
-            range: numbers
-                .and_then(|numbers| numbers.iter().map(offset).collect::<Option<Vec<_>>>()?.try_into().ok()),
-            is_detached: signature
-                .get(b"SubFilter")
-                .and_then(Object::as_name)
-                .is_ok_and(|name| name.ends_with(b".detached")),
-            stated_time: time.and_then(parse_date),
-            has_revocation_data,
+impl Seal {
+    fn find(loader: &PdfLoader, pdf: &[u8]) -> Result<Option<Self>, ReadError> {
+        let load = |bytes| loader.load(bytes, false).or_else(|_| loader.load(bytes, true));
+        let (whole, mut changes) = (load(pdf)?, Changes::default());
+        let Some(field) = Field::find(&whole) else { return Ok(None) };
+        let Some(revision) = field::earlier_sealed_revision(&whole, pdf) else {
+            return Ok(Some(Self {
+                field,
+                store: read_store(&whole),
+                later_store: ValidationData::default(),
+                changes,
+            }));
+        };
+        let sealed = load(revision)?;
+        // A later revision may have rewritten the signature's dictionary.
+        let field =
+            Field::find(&sealed).filter(|own| own.split(revision).is_some_and(|(.., rest)| rest.is_empty()));
+        let (store, later_store) = (read_store(&sealed), read_store(&whole));
+        changes.add(&sealed, &whole);
+        drop((sealed, whole));
+        // A viewer that repairs the file also finds objects that no cross-reference table lists.
+        match (loader.load(revision, true), loader.load(pdf, true)) {
+            (Ok(sealed), Ok(whole)) if field::is_complete(pdf) => changes.add(&sealed, &whole),
+            _ => changes.kinds.extend([Addition::Other]),
         }
+        Ok(Some(Self { field: field.ok_or(ReadError::Damaged)?, store, later_store, changes }))
     }
 
-    fn split<'p>(&self, pdf: &'p [u8]) -> Option<Split<'p>> {
-        let [0, gap, start, length] = self.range? else { return None };
-        let digits = pdf
-            .get(gap..start)?
-            .strip_prefix(b"<")?
-            .strip_suffix(b">")
-            .filter(|digits| digits.len() <= MAX_DIGITS)?;
-        let (second, rest) = pdf.get(start..)?.split_at_checked(length)?;
-        Some(([pdf.get(..gap)?, second], hex::decode(digits).ok()?, rest))
-    }
-
-    fn verify(
-        &self,
-        pdf: &[u8],
-        trusted: &TrustedCas,
-        report: &mut Report,
-    ) -> Result<Status, (Status, String)> {
-        let broken = |problem: &str| (Status::Broken, problem.to_owned());
+    fn verify(&self, file: &[u8], trusted: &TrustedCas, report: &mut Report) -> Result<Status, Failure> {
+        let pdf = file.trim_ascii_start();
         let (parts, signature, rest) = self
+            .field
             .split(pdf)
             .ok_or_else(|| broken("the file was saved again or truncated after it was sealed"))?;
-        let verified = if self.is_detached {
+        let verified = if self.field.is_detached {
             cms::verify(&signature, Some(&parts))
         } else {
             Err(VerifyError::Unsupported)
@@ -206,37 +190,35 @@ impl Field {
         let signed = verified.map_err(|invalid| match invalid {
             VerifyError::Unsupported => (Status::Unsupported, invalid.to_string()),
             VerifyError::Digest => broken("the file was changed after it was sealed"),
-            _ => broken(&invalid.to_string()),
+            _ => broken(invalid),
         })?;
-        let own = x509::parse(signed.signer).ok_or_else(|| broken(&VerifyError::Malformed.to_string()))?;
+        let own = x509::parse(signed.signer).ok_or_else(|| broken(VerifyError::Malformed))?;
         (report.signer, report.issuer) = (Some(x509::name(own.subject())), Some(x509::name(own.issuer())));
-        if !rest.trim_ascii().is_empty() {
-            return Err(broken(&format!(
-                "the file was changed after it was sealed (signed): {} bytes were appended",
-                rest.len()
-            )));
+        report.additions = self.additions(pdf);
+        if report.additions.is_empty() && !rest.trim_ascii().is_empty() {
+            return Err(broken("the signature covers no complete revision of the file"));
         }
-        report.has_revocation_data = self.has_revocation_data;
-        if let Some(token) = signed.token {
-            let stamp = timestamp::check(token, signed.signature)
-                .map_err(|cause| broken(&format!("the PDF signature's time stamp is not valid: {cause}")))?;
-            if let Some(stated) =
-                self.stated_time.filter(|stated| stated.seconds().abs_diff(stamp.time.seconds()) > MAX_DELAY)
-            {
-                return Err(broken(&format!(
-                    "the PDF signature's time stamp says {}, but its stated signing time is {stated}",
-                    stamp.time
-                )));
-            }
-            report.timestamp = Some(stamp.time);
+        report.sealed_revision = Some(file.len() - pdf.len()..file.len() - rest.len());
+        report.has_revocation_data =
+            self.store.has_revocation_data() || self.later_store.has_revocation_data();
+
+        let stamp = self.timestamp(&signed)?;
+        let mut others = signed.certificates.clone();
+        others.extend(stamp.iter().flat_map(|stamp| &stamp.signed.certificates));
+        others
+            .extend(self.store.certificates.iter().chain(&self.later_store.certificates).map(Vec::as_slice));
+        let mut stamp_path = None;
+        if let Some(VerifiedTimestamp { time, signed, .. }) = &stamp {
+            stamp_path = path::validate(signed.signer, &others, &trusted.0, *time).ok();
+            report.timestamp = Some(*time);
             report.timestamp_authority =
-                x509::parse(stamp.signed.signer).map(|service| x509::name(service.subject()));
-            report.is_timestamp_trusted = trusted.check(&stamp.signed, stamp.time).is_ok();
+                x509::parse(signed.signer).map(|service| x509::name(service.subject()));
+            report.is_timestamp_trusted = stamp_path.is_some();
         }
         if let Some(time) =
-            report.timestamp.or(self.stated_time).filter(|time| !x509::is_valid_at(&own, *time))
+            report.timestamp.or(self.field.stated_time).filter(|time| !x509::is_valid_at(&own, *time))
         {
-            return Err(broken(&format!(
+            return Err(broken(format!(
                 "the PDF signer's certificate was expired or not yet valid at {time}"
             )));
         }
@@ -244,43 +226,76 @@ impl Field {
             return Ok(Status::Intact);
         }
         let time = report.timestamp.filter(|_| report.is_timestamp_trusted).unwrap_or_else(crate::now);
-        let problem = match trusted.check(&signed, time) {
-            Ok(()) if x509::may_sign(&own) => return Ok(Status::Trusted),
-            Ok(()) => "the PDF signer's certificate is not for signing".to_owned(),
+        let problem = match path::validate(signed.signer, &others, &trusted.0, time) {
+            Ok(path) if x509::may_sign(&own) => {
+                report.level = match stamp_path {
+                    None => stamp.is_none().then_some(Level::Basic),
+                    Some(other) if self.store.covers(&path, time) && self.store.covers(&other, time) => {
+                        Some(Level::LongTerm)
+                    }
+                    Some(_) => Some(Level::Timestamped),
+                };
+                return Ok(Status::Trusted);
+            }
+            Ok(_) => "the PDF signer's certificate is not for signing".to_owned(),
             Err(_) if time > x509::validity(&own).1 => {
                 "the PDF signer's certificate has expired, and there is no trusted time stamp".to_owned()
             }
-            Err(webpki::Error::UnknownIssuer) => {
+            Err(PathError::UnknownIssuer) => {
                 "none of the given CAs issued the PDF signer's certificate".to_owned()
             }
             Err(error) => format!("the PDF signer's certificate chain is not valid: {error}"),
         };
         Err((Status::Untrusted, problem))
     }
-}
 
-/// A PDF date with its offset from UTC, such as `D:20261224073304+01'00'`.
-fn parse_date(text: &[u8]) -> Option<Timestamp> {
-    let (local, zone) = std::str::from_utf8(text).ok()?.strip_prefix("D:")?.split_at_checked(14)?;
-    let number =
-        |place| zone.get(place..place + 2).and_then(|digits| digits.parse::<u8>().ok()).map_or(0, i64::from);
-    let offset = number(1) * 3600 + number(4) * 60;
-    let correction = match zone.chars().next()? {
-        '+' => -offset,
-        _ => offset,
-    };
-    Timestamp::from_seconds(der::parse_digits(local.as_bytes())?.seconds().checked_add_signed(correction)?)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn dates_are_converted_to_utc() {
-        for date in ["D:20261224063304Z", "D:20261224120304+05'30'", "D:20261223223304-08'00"] {
-            assert_eq!(parse_date(date.as_bytes()), Timestamp::from_seconds(1_798_093_984), "{date}");
+    fn timestamp<'s>(
+        &self,
+        signed: &VerifiedSignature<'s>,
+    ) -> Result<Option<VerifiedTimestamp<'s>>, Failure> {
+        let Some(token) = signed.token else { return Ok(None) };
+        let stamp = timestamp::check(token, &[&signed.signature]).map_err(|cause| match cause {
+            TokenError::Signature(VerifyError::Unsupported) => {
+                (Status::Unsupported, format!("the PDF signature's time stamp can't be checked: {cause}"))
+            }
+            _ => broken(format!("the PDF signature's time stamp is not valid: {cause}")),
+        })?;
+        match self.field.stated_time {
+            Some(stated) if stated.seconds().abs_diff(stamp.time.seconds()) > MAX_DELAY => {
+                Err(broken(format!(
+                    "the PDF signature's time stamp says {}, but its stated signing time is {stated}",
+                    stamp.time
+                )))
+            }
+            _ => Ok(Some(stamp)),
         }
-        assert_eq!(parse_date(b"D:20261224063304"), None);
     }
+
+    fn additions(&self, pdf: &[u8]) -> Vec<Addition> {
+        let (mut kinds, stamps) = (self.changes.kinds.clone(), &self.changes.timestamps);
+        let is_valid = |stamp: &Field| {
+            stamp.split(pdf).is_some_and(|(parts, token, _)| timestamp::check(&token, &parts).is_ok())
+        };
+        if stamps.len() > MAX_TIMESTAMPS || !stamps.iter().all(is_valid) {
+            kinds.remove(&Addition::Timestamp);
+            kinds.insert(Addition::Other);
+        }
+        kinds.into_iter().collect()
+    }
+}
+
+fn read_store(document: &Document) -> ValidationData {
+    let store = document.catalog().ok().and_then(|catalog| child(document, catalog, "DSS"));
+    let mut room = MAX_STORE_BYTES;
+    let [certificates, ocsp_responses, crls] = ["Certs", "OCSPs", "CRLs"].map(|key| {
+        let entries = store.into_iter().flat_map(|store| array(document, store, key)).take(MAX_ENTRIES);
+        let streams = entries.filter_map(|entry| document.dereference(entry).ok()?.1.as_stream().ok());
+        let contents = streams.map_while(|stream| {
+            let content = stream.get_plain_content_with_limit(room).ok()?;
+            room = room.checked_sub(content.len())?;
+            Some(content)
+        });
+        contents.collect()
+    });
+    ValidationData { certificates, ocsp_responses, crls }
 }

@@ -1,9 +1,18 @@
 //! X.509 helpers for sealing PDFs.
 
 use fairpost_proto::ids::Timestamp;
+use openssl::pkey::{PKey, Public};
+use reqwest::Url;
+use x509_parser::extensions::{DistributionPointName, GeneralName, ParsedExtension};
+use x509_parser::oid_registry::{OID_PKIX_ACCESS_DESCRIPTOR_CA_ISSUERS, OID_PKIX_ACCESS_DESCRIPTOR_OCSP};
 use x509_parser::prelude::{ASN1Time, FromDer as _, X509Certificate, X509Name};
 
+use super::{algorithm, der, http};
 use crate::pem;
+
+pub(super) const OCSP_NO_CHECK: &str = "1.3.6.1.5.5.7.48.1.5";
+/// The most URLs that are tried for one service of one certificate.
+const MAX_URLS: usize = 4;
 
 pub(super) fn parse(der: &[u8]) -> Option<X509Certificate<'_>> {
     X509Certificate::from_der(der).ok().map(|(_, certificate)| certificate)
@@ -52,8 +61,101 @@ pub(super) fn may_sign(certificate: &X509Certificate<'_>) -> bool {
     })
 }
 
-/// Whether `issuer` signed `certificate`.
-pub(super) fn is_issued_by(certificate: &X509Certificate<'_>, issuer: &X509Certificate<'_>) -> bool {
-    certificate.issuer().as_raw() == issuer.subject().as_raw()
-        && certificate.verify_signature(Some(issuer.public_key())).is_ok()
+/// Names a certificate in a message.
+pub(super) fn describe(certificate: &[u8]) -> String {
+    format!("the certificate of {}", parse(certificate).map(|one| name(one.subject())).unwrap_or_default())
+}
+
+pub(super) fn public_key(certificate: &[u8]) -> Option<PKey<Public>> {
+    PKey::public_key_from_der(parse(certificate)?.public_key().raw).ok()
+}
+
+/// Letter case and string types don't matter (RFC 5280 §7.1).
+pub(super) fn is_same_name(one: &X509Name<'_>, other: &X509Name<'_>) -> bool {
+    let [one, other] = [one.as_raw(), other.as_raw()].map(openssl::x509::X509Name::from_der);
+    one.and_then(|one| one.try_cmp(&*other?)).is_ok_and(std::cmp::Ordering::is_eq)
+}
+
+/// Whether the key of `signer` has signed a certificate, a CRL or a BasicOCSPResponse, which all begin alike.
+pub(super) fn is_signed_by(signed: &[u8], signer: &[u8]) -> bool {
+    let check = || {
+        let mut fields = der::elements(signed).next()?.elements();
+        let (message, identifier, signature) =
+            (fields.next()?, fields.next()?, fields.next()?.content.get(1..)?);
+        algorithm::verify(signer, identifier.whole, None, message.whole, signature).ok()
+    };
+    check().is_some()
+}
+
+pub(super) fn is_issued_by(certificate: &[u8], issuer: &[u8]) -> bool {
+    let parsed = parse(certificate).zip(parse(issuer));
+    // Weak signatures count here, so that path validation can name them.
+    let verify = || openssl::x509::X509::from_der(certificate).ok()?.verify(&*public_key(issuer)?).ok();
+    parsed.is_some_and(|(one, issuer)| is_same_name(one.issuer(), issuer.subject())) && verify() == Some(true)
+}
+
+pub(super) fn is_root(certificate: &[u8]) -> bool {
+    is_issued_by(certificate, certificate)
+}
+
+/// Whether its CA has exempted it from revocation checks.
+pub(super) fn needs_no_status(certificate: &[u8]) -> bool {
+    parse(certificate)
+        .is_some_and(|one| one.extensions().iter().any(|one| one.oid.to_id_string() == OCSP_NO_CHECK))
+}
+
+/// A service of a CA that its certificates can name.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Service {
+    Issuers,
+    Ocsp,
+    Crl,
+}
+
+impl Service {
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Issuers => "the CA's repository",
+            Self::Ocsp => "the OCSP responder",
+            Self::Crl => "the CRL distribution point",
+        }
+    }
+}
+
+/// The HTTP URLs of a service.
+pub(super) fn urls(certificate: &[u8], service: Service) -> Vec<Url> {
+    let Some(certificate) = parse(certificate) else { return Vec::new() };
+    let access = |method| {
+        let lists =
+            certificate.extensions().iter().filter_map(|extension| match extension.parsed_extension() {
+                ParsedExtension::AuthorityInfoAccess(list) => Some(list.iter()),
+                _ => None,
+            });
+        lists
+            .flatten()
+            .filter(|entry| entry.access_method == method)
+            .map(|entry| &entry.access_location)
+            .collect()
+    };
+    let names: Vec<_> = match service {
+        Service::Issuers => access(OID_PKIX_ACCESS_DESCRIPTOR_CA_ISSUERS),
+        Service::Ocsp => access(OID_PKIX_ACCESS_DESCRIPTOR_OCSP),
+        Service::Crl => crl_locations(&certificate),
+    };
+    let url =
+        |name: &GeneralName<'_>| if let GeneralName::URI(url) = name { http::parse_url(url) } else { None };
+    names.into_iter().filter_map(url).take(MAX_URLS).collect()
+}
+
+pub(super) fn crl_locations<'c>(certificate: &'c X509Certificate<'c>) -> Vec<&'c GeneralName<'c>> {
+    let mut names = Vec::new();
+    for extension in certificate.extensions() {
+        let ParsedExtension::CRLDistributionPoints(points) = extension.parsed_extension() else { continue };
+        for point in points.iter() {
+            if let Some(DistributionPointName::FullName(full)) = &point.distribution_point {
+                names.extend(full);
+            }
+        }
+    }
+    names
 }

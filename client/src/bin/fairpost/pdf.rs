@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use anyhow::Context as _;
 use clap::builder::{PossibleValuesParser, TypedValueParser as _};
 use clap::{ArgGroup, Args};
-use fairpost::delivery_certificate::{self, Certificate, Language, MAX_SEALED, TimeZone};
+use fairpost::delivery_certificate::{self, Certificate, FallbackFont, Language, MAX_SEALED, TimeZone};
 use fairpost::pades::{PdfSigner, PdfSigningKey};
-use fairpost::{SealedMail, armor, content_proof, file_import};
+use fairpost::{SealedMail, armor, certificates, content_proof};
 use fairpost_proto::ids::ExchangeId;
 use zeroize::Zeroizing;
 
@@ -21,7 +21,7 @@ const MAX_SECRET: u64 = 64 << 10;
 const PIN_VARIABLE: &str = "FAIRPOST_PKCS11_PIN";
 
 #[derive(Debug, Args)]
-#[command(group = ArgGroup::new("key").args(["seal_key", "pkcs11_module"]).requires("seal_cert"))]
+#[command(group = ArgGroup::new("key").args(["seal_key", "pkcs11_module"]).requires("pdf"))]
 pub(crate) struct PdfArgs {
     /// The certificate's language.
     #[arg(long, value_name = "LANGUAGE", requires = "pdf", value_parser = languages())]
@@ -39,16 +39,23 @@ pub(crate) struct PdfArgs {
     /// Print the URL of a verification page, also as a QR code.
     #[arg(long, value_name = "URL", requires = "pdf")]
     verification_page: Option<String>,
-    /// Seal the PDF (PAdES) with this X.509 certificate in PEM, followed by those of its CAs. Exits with 75 and
-    /// writes no PDF if the HSM, the time-stamp service or the revocation service fails, and with 1 if the key or PIN
-    /// is wrong, or the certificate is expired or revoked.
+    /// A TrueType or OpenType font for characters other than Latin, Greek and Cyrillic letters, which are otherwise
+    /// printed as code points. Repeat it for several, in the order of preference.
+    #[arg(long, value_name = "FILE", requires = "pdf", value_parser = named())]
+    font: Vec<PathBuf>,
+    /// Seal the PDF (PAdES) with this X.509 certificate and those of its CAs, in PEM, DER or PKCS #7. Prints the level
+    /// that was reached. Exits with 75 and writes no PDF if the HSM, the time-stamp service or the revocation service
+    /// is down, and with 1 for a permanent fault, such as a wrong PIN, a rejected request or a revoked certificate.
     #[arg(long, value_name = "FILE", requires_all = ["pdf", "key"], value_parser = named())]
     seal_cert: Option<PathBuf>,
-    /// The seal's private key in PEM: RSA or P-256.
+    /// The seal's RSA or ECDSA key, in PEM, DER or PKCS #12. A file with the certificate in it needs no --seal-cert.
     #[arg(long, value_name = "FILE", value_parser = named())]
     seal_key: Option<PathBuf>,
+    /// A file with the password of --seal-key.
+    #[arg(long, value_name = "FILE", requires = "seal_key", value_parser = named())]
+    seal_password_file: Option<PathBuf>,
     /// Use a key in an HSM instead, through this PKCS#11 library.
-    #[arg(long, value_name = "FILE", requires_all = ["pkcs11_token", "pkcs11_key"])]
+    #[arg(long, value_name = "FILE", requires_all = ["seal_cert", "pkcs11_token", "pkcs11_key"])]
     pkcs11_module: Option<PathBuf>,
     /// The label of the PKCS#11 token.
     #[arg(long, value_name = "LABEL", requires = "pkcs11_module")]
@@ -62,9 +69,12 @@ pub(crate) struct PdfArgs {
     /// Time-stamp the seal at this RFC 3161 service, and embed the revocation data that the certificates name. For
     /// HTTP Basic authentication, put `user:password@` before the host. The service's clock must be within five minutes
     /// of this machine's.
-    #[arg(long, value_name = "URL", requires = "seal_cert")]
+    #[arg(long, value_name = "URL", requires = "key")]
     timestamp_url: Option<String>,
-    /// Neither fetch nor embed revocation data.
+    /// The policy to request from the time-stamp service, if it requires one.
+    #[arg(long, value_name = "OID", requires = "timestamp_url")]
+    timestamp_policy: Option<String>,
+    /// Neither fetch nor embed revocation data: level B-T.
     #[arg(long, requires = "timestamp_url")]
     no_revocation_data: bool,
 }
@@ -77,9 +87,10 @@ fn languages() -> impl clap::builder::TypedValueParser<Value = Language> {
 impl PdfArgs {
     /// The files that the flags name.
     pub(crate) fn files(&self) -> impl Iterator<Item = &Path> {
-        [&self.opening, &self.seal_cert, &self.seal_key, &self.pkcs11_pin_file]
+        [&self.opening, &self.seal_cert, &self.seal_key, &self.seal_password_file, &self.pkcs11_pin_file]
             .into_iter()
             .filter_map(Option::as_deref)
+            .chain(self.font.iter().map(PathBuf::as_path))
     }
 
     /// Writes the certificate with `mail` inside if it fits, and seals it if that is asked for.
@@ -90,7 +101,10 @@ impl PdfArgs {
         mail: Option<&mut SealedMail>,
     ) -> anyhow::Result<Vec<u8>> {
         let (sealer, opening) = (self.sealer()?, self.read_opening(exchange)?);
-        let mut certificate = certificate.language(self.language.unwrap_or_default()).describe_mail();
+        let fonts = self.font.iter().map(|path| FallbackFont::read(open(path)?).with_context(|| shown(path)));
+        let fonts = fonts.collect::<anyhow::Result<Vec<_>>>()?;
+        let mut certificate =
+            certificate.fallback_fonts(&fonts).language(self.language.unwrap_or_default()).describe_mail();
         if let Some(zone) = &self.time_zone {
             certificate = certificate.time_zone(zone);
         }
@@ -117,10 +131,16 @@ impl PdfArgs {
             Some(written) => written?,
             None => certificate.write()?,
         };
-        match sealer {
-            Some(sealer) => Ok(sealer.seal(pdf).await?),
-            None => Ok(pdf),
+        let Some(sealer) = sealer else { return Ok(pdf) };
+        let sealed = sealer.seal_with_report(pdf).await?;
+        say!("The PDF is sealed at level PAdES {}.", sealed.level);
+        for gap in &sealed.gaps {
+            say!("fairpost: warning: {gap}");
         }
+        if self.no_revocation_data {
+            say!("fairpost: warning: revocation was not checked, and validators will have to ask the CAs");
+        }
+        Ok(sealed.pdf)
     }
 
     fn read_opening(&self, exchange: ExchangeId) -> anyhow::Result<Option<Vec<u8>>> {
@@ -137,9 +157,18 @@ impl PdfArgs {
     }
 
     fn sealer(&self) -> anyhow::Result<Option<PdfSigner>> {
-        let Some(path) = &self.seal_cert else { return Ok(None) };
-        let chain = file_import::text(open(path)?).with_context(|| shown(path))?;
-        let mut sealer = PdfSigner::new(self.key()?, &chain).with_context(|| shown(path))?;
+        let Some(path) = self.seal_cert.as_ref().or(self.seal_key.as_ref()) else { return Ok(None) };
+        let key = self.key()?;
+        if self.seal_cert.is_none() && key.certificates().is_empty() {
+            return Err(UsageError(format!("{} has no certificate: give --seal-cert", shown(path))).into());
+        }
+        let is_separate = self.seal_key.as_ref() != Some(path);
+        let chain = is_separate.then(|| read(path, certificates::MAX_BYTES as u64 + 1)).transpose()?;
+        let mut sealer =
+            PdfSigner::from_file(key, chain.as_deref().map(Vec::as_slice)).with_context(|| shown(path))?;
+        if let Some(policy) = &self.timestamp_policy {
+            sealer = sealer.with_timestamp_policy(policy)?;
+        }
         if let Some(url) = &self.timestamp_url {
             sealer = sealer.with_timestamps(url)?;
         }
@@ -148,7 +177,13 @@ impl PdfArgs {
 
     fn key(&self) -> anyhow::Result<PdfSigningKey> {
         if let Some(path) = &self.seal_key {
-            return PdfSigningKey::from_pem(&read_secret(path)?).with_context(|| shown(path));
+            let password =
+                self.seal_password_file.as_deref().map(read_secret).transpose()?.unwrap_or_default();
+            return PdfSigningKey::from_file(
+                &read(path, MAX_SECRET)?,
+                password.trim_end_matches(['\r', '\n']),
+            )
+            .with_context(|| shown(path));
         }
         let (Some(module), Some(token), Some(key)) =
             (&self.pkcs11_module, &self.pkcs11_token, &self.pkcs11_key)
@@ -169,7 +204,11 @@ impl PdfArgs {
 
 /// A text in whichever encoding an editor saved it.
 fn read_secret(path: &Path) -> anyhow::Result<Zeroizing<String>> {
+    Ok(armor::secret_text(&read(path, MAX_SECRET)?))
+}
+
+fn read(path: &Path, limit: u64) -> anyhow::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(Vec::new());
-    open(path)?.take(MAX_SECRET).read_to_end(&mut bytes).with_context(|| shown(path))?;
-    Ok(Zeroizing::new(armor::text(&bytes)))
+    open(path)?.take(limit).read_to_end(&mut bytes).with_context(|| shown(path))?;
+    Ok(bytes)
 }

@@ -3,6 +3,7 @@
 mod mail_listing;
 pub(crate) mod proof_bundle;
 mod reliance;
+mod seal;
 mod supporting_evidence;
 
 use std::io::{Seek as _, Write};
@@ -31,6 +32,7 @@ use crate::files::{TrustFileArgs, named, not_both, not_in_place, open, shown, wr
 use crate::output::{OutputFormat, VERSION, meaning, names, table, word};
 use crate::proof_of_posting;
 use proof_bundle::{find_sealed, no_proof, read_evidence, read_together};
+use seal::Seal;
 use supporting_evidence::SupportingEvidenceReport;
 
 /// Verify a proof offline, with only the cluster's trust file.
@@ -39,7 +41,8 @@ use supporting_evidence::SupportingEvidenceReport;
     after_help = "Examples:\n  fairpost verify --cluster cluster.trust proof --mail sealed.eml --output \
                   mail.eml\n  fairpost verify --cluster cluster.trust certificate.pdf posting.pdf\n\n\
                   Of a delivery certificate, only the embedded proof and mail are verified, not the printed page. \
-                  Its seal is reported separately: it shows who issued the page.\n\n\
+                  Its seal is reported separately: it shows who issued the page. Anything but document \
+                  time stamps and validation data that was added after the seal makes it exit with 4.\n\n\
                   A proof relies on the CAs that identified the parties, which the output names.\n\n\
                   A proof of posting shows by when the signed mail existed, not that it was sent.\n\n\
                   A proof of misconduct shows which server signed two contradictory statements.\n\n\
@@ -63,6 +66,10 @@ pub(crate) struct VerifyArgs {
     /// Require a PDF with a seal from a CA in this PEM file. Include the CA of the time-stamp service.
     #[arg(long, value_name = "FILE", value_parser = named())]
     seal_ca: Option<PathBuf>,
+    /// Write the PDF as it was sealed to this file, without what was added later. Nothing is written unless that
+    /// revision is intact.
+    #[arg(long, value_name = "FILE", value_parser = named(), conflicts_with = "more")]
+    save_sealed: Option<PathBuf>,
     /// Exit with 4 unless a second provider confirmed the recipient's answer under the CA with this SHA-256
     /// fingerprint. Repeat it to accept any of several.
     #[arg(long, value_name = "FINGERPRINT", value_parser = confirmation::parse_fingerprint)]
@@ -86,7 +93,10 @@ impl VerifyArgs {
         if let Some(mail) = &self.mail {
             not_both(mail, &self.proof)?;
         }
-        if let Some(output) = &self.output {
+        if self.output.is_some() && self.output == self.save_sealed {
+            return Err(UsageError("--output and --save-sealed name the same file".to_owned()).into());
+        }
+        for output in self.output.iter().chain(&self.save_sealed) {
             let optional =
                 [&self.mail, &self.opening, &self.seal_ca].into_iter().filter_map(Option::as_deref);
             let inputs: Vec<&Path> =
@@ -109,14 +119,27 @@ impl VerifyArgs {
             }
             given => given?,
         };
+        if self.save_sealed.is_some() && evidence.pdfs.len() != 1 {
+            return Err(
+                UsageError("--save-sealed requires exactly one PDF delivery certificate".to_owned()).into()
+            );
+        }
+        let mut is_unsaved = false;
         if !evidence.pdfs.is_empty() {
             say!(
                 "fairpost: verifying the proof inside {}. The printed page is ignored: rely on this output",
                 shown(&self.proof)
             );
             let cas = self.trusted_cas()?;
-            for pdf in &mut evidence.pdfs {
-                annex.add_seal(&std::mem::take(pdf), cas.as_ref());
+            for pdf in evidence.pdfs.iter_mut().map(std::mem::take) {
+                let seal = Seal::verify(&pdf, cas.as_ref());
+                match (&self.save_sealed, seal.revision.clone().and_then(|range| pdf.get(range))) {
+                    (Some(path), Some(revision)) => {
+                        write(Some(OutputPath::find(path)?), &mut Spool::of(revision)?)?
+                    }
+                    (path, _) => is_unsaved = path.is_some(),
+                }
+                annex.add_seal(seal);
             }
         } else if self.seal_ca.is_some() {
             return Err(UsageError(format!(
@@ -137,6 +160,7 @@ impl VerifyArgs {
         checked.map_err(|problem| {
             InvalidPdfOrAttachmentError(format!("the proof itself is valid, but {problem}"))
         })?;
+        anyhow::ensure!(!is_unsaved, "--save-sealed wrote nothing: the PDF has no seal that can be verified");
         Ok(exit)
     }
 

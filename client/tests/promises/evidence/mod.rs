@@ -3,8 +3,11 @@
 //! If `FAIRPOST_KEEP_PDFS` names a directory, the tests save their delivery certificates there for inspection.
 #![allow(clippy::unwrap_used, clippy::indexing_slicing, reason = "a test's helpers fail as tests do")]
 
+mod bought;
 mod opening;
 mod pki;
+mod revisions;
+mod scripts;
 mod seal;
 mod slow;
 mod story;

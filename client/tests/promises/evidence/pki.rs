@@ -26,6 +26,7 @@ default_md = sha256
 default_days = 30
 default_crl_days = 7
 policy = names
+unique_subject = no
 [names]
 commonName = supplied
 [tsa]
@@ -37,6 +38,7 @@ signer_key = tsa.key
 certs = tsa.chain
 signer_digest = sha256
 default_policy = 1.2.3.4
+other_policies = 1.2.3.5
 digests = sha256
 clock_precision_digits = 3
 [stamps]
@@ -52,17 +54,45 @@ authorityInfoAccess = OCSP;URI:URL/down
 crlDistributionPoints = URI:URL/crl
 [down]
 authorityInfoAccess = OCSP;URI:URL/down
+[large]
+crlDistributionPoints = URI:URL/large.crl
+[odd]
+1.2.3.4 = critical,DER:0500
+[authority]
+basicConstraints = critical,CA:true
+keyUsage = critical,keyCertSign,cRLSign,digitalSignature
+authorityInfoAccess = OCSP;URI:URL/ocsp,caIssuers;URI:URL/ca.pem
+[qualified]
+keyUsage = critical,nonRepudiation
+certificatePolicies = critical,0.4.0.194112.1.3
+1.3.6.1.5.5.7.1.3 = critical,DER:300A3008060604008E460101
+authorityInfoAccess = OCSP;URI:URL/sub-ocsp,caIssuers;URI:URL/sub.p7c
+[leaf_stamps]
+extendedKeyUsage = critical,timeStamping
+authorityInfoAccess = caIssuers;URI:URL/sub.p7c,OCSP;URI:URL/sub-ocsp
+[responder]
+extendedKeyUsage = OCSPSigning
+noCheck = yes
+[responder_with_crl]
+extendedKeyUsage = OCSPSigning
+crlDistributionPoints = URI:URL/sub-crl
+[bare_responder]
+extendedKeyUsage = OCSPSigning
 ";
 
+pub(super) fn curve(name: &str) -> String {
+    format!("ec -pkeyopt ec_paramgen_curve:{name}")
+}
+
 pub(super) struct Pki {
-    folder: PathBuf,
+    pub(super) folder: PathBuf,
     pub(super) url: String,
     _server: JoinSet<()>,
 }
 
 impl Pki {
     /// Serves `/tsa`, `/ocsp` and `/crl`. `/replay` repeats the last response, `/down` returns 503, and `/html` returns
-    /// a web page.
+    /// a web page. `/NAME` returns the file `NAME`, or runs the commands in `NAME.route`, whose paragraphs take turns.
     pub(super) async fn start(folder: &Path) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
@@ -102,9 +132,64 @@ impl Pki {
         .unwrap();
     }
 
+    /// Issues an intermediate CA, which then answers for the profiles `qualified` and `leaf_stamps`.
+    pub(super) fn add_ca(&self, name: &str, key: &str) {
+        self.issue(name, key, "-extensions authority");
+        self.openssl(&format!("crl2pkcs7 -nocrl -certfile {name}.pem -outform DER -out sub.p7c"));
+        let signer = format!("-CA {name}.pem -rsigner {name}.pem -rkey {name}.key -rmd sha384 -ndays 7");
+        self.write(
+            "sub-ocsp.route",
+            format!("openssl ocsp -index index.txt {signer} -reqin request.der -respout answer.der"),
+        );
+        self.write(
+            "sub-crl.route",
+            format!(
+                "openssl ca -config openssl.cnf -gencrl -cert {name}.pem -keyfile {name}.key -out answer.der"
+            ),
+        );
+    }
+
+    /// Serves time stamps at `/NAME` that are in BER, and have only the signer's certificate.
+    pub(super) fn stamp_as(&self, name: &str, digest: &str) {
+        let route = format!(
+            "openssl ts -reply -config openssl.cnf -queryfile request.der -token_out -out token.der
+             openssl cms -verify -noverify -binary -inform DER -in token.der -out info.der
+             openssl cms -sign -cades -binary -nodetach -stream -econtent_type id-smime-ct-TSTInfo -in info.der \
+                 -outform DER -out granted.der -signer {name}.pem -inkey {name}.key -md {digest}"
+        );
+        self.write(&format!("{name}.route"), route);
+    }
+
+    /// How often `/NAME` was called.
+    pub(super) fn requests(&self, name: &str) -> usize {
+        requests(&self.folder, name)
+    }
+
+    pub(super) fn write(&self, name: &str, bytes: impl AsRef<[u8]>) {
+        fs::write(self.folder.join(name), bytes).unwrap();
+    }
+
     pub(super) fn read(&self, name: &str) -> String {
         fs::read_to_string(self.folder.join(name)).unwrap()
     }
+}
+
+fn requests(folder: &Path, name: &str) -> usize {
+    fs::read_to_string(folder.join(format!("{name}.count"))).map_or(0, |count| count.parse().unwrap())
+}
+
+fn follow_route(folder: &Path, name: &str, turn: usize) -> Option<Vec<u8>> {
+    let route = fs::read_to_string(folder.join(format!("{name}.route"))).ok()?;
+    for (program, line) in
+        route.split("\n\n").cycle().nth(turn)?.lines().filter_map(|line| line.trim().split_once(' '))
+    {
+        run(folder, program, line).expect(0);
+    }
+    if route.contains("granted.der") {
+        let token = fs::read(folder.join("granted.der")).unwrap();
+        return Some([&b"\x30\x80\x30\x03\x02\x01\x00"[..], &token, b"\0\0"].concat());
+    }
+    fs::read(folder.join("answer.der")).ok()
 }
 
 async fn serve(folder: &Path, stream: TcpStream) {
@@ -118,7 +203,11 @@ async fn serve(folder: &Path, stream: TcpStream) {
         lines.iter().for_each(|line| drop(run(folder, "openssl", line).expect(0)));
         fs::read(folder.join("answer.der")).unwrap()
     };
-    let (status, body) = match head.split(' ').nth(1).unwrap_or_default() {
+    let path = head.split(' ').nth(1).unwrap();
+    let (name, turn) = (&path[1..], requests(folder, &path[1..]));
+    fs::write(folder.join(format!("{name}.count")), (turn + 1).to_string()).unwrap();
+    let (status, body) = match path {
+        _ if folder.join(name).is_file() => (200, fs::read(folder.join(name)).unwrap()),
         "/tsa" => (200, answer(&["ts -reply -config openssl.cnf -queryfile request.der -out answer.der"])),
         "/ocsp" => (
             200,
@@ -135,7 +224,7 @@ async fn serve(folder: &Path, stream: TcpStream) {
         "/replay" => (200, answer(&[])),
         "/html" => (200, b"<html>Log in</html>".to_vec()),
         "/down" => (503, Vec::new()),
-        _ => (404, Vec::new()),
+        _ => follow_route(folder, name, turn).map_or((404, Vec::new()), |body| (200, body)),
     };
     let fields = "Content-Type: application/timestamp-reply\r\nConnection: close";
     let head = format!("HTTP/1.1 {status} X\r\n{fields}\r\nContent-Length: {}\r\n\r\n", body.len());

@@ -1,22 +1,35 @@
 //! Tests PAdES seals against SoftHSM2, OpenSSL's PKI services, pyHanko and pdfsig.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use fairpost::Verdict;
 use fairpost::pades::testing::TimestampServer;
 use fairpost::pades::{self, PdfSigner, PdfSigningKey, Status, TrustedCas};
 use lopdf::{Document, IncrementalDocument};
 
-use super::pki::{P256, Pki, RSA};
+use super::pki::{P256, Pki, RSA, curve};
 use super::story::branded;
 use super::{Case, Outcome, assert_has, attached, keep, replaced, run};
 
 const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
 
+pub(super) fn python() -> PathBuf {
+    Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("pyhanko/bin/python")
+}
+
 fn pyhanko(case: &Case, line: &str) -> Outcome {
-    let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().unwrap();
-    run(&case.folder, target.join("pyhanko/bin/python"), &format!("-m pyhanko {line}"))
+    run(&case.folder, python(), &format!("-m pyhanko {line}"))
+}
+
+/// The level up to which pyHanko validates each file, without a network.
+pub(super) fn pyhanko_levels(folder: &Path, roots: &str, files: &[&str]) -> Vec<String> {
+    fs::write(folder.join("long_term.py"), include_str!("long_term.py")).unwrap();
+    let Outcome { stdout, stderr, .. } =
+        run(folder, python(), &format!("long_term.py {roots} {}", files.join(" ")));
+    eprintln!("{stderr}");
+    assert_eq!(stdout.lines().count(), files.len());
+    stdout.lines().map(|line| line.split_once(' ').unwrap().1.to_owned()).collect()
 }
 
 /// Whether pyHanko, pdfsig and `fairpost verify` accept the seal under `ca.pem`.
@@ -29,7 +42,7 @@ fn accepted(case: &Case, pdf: &[u8]) -> [bool; 3] {
     [said.contains("INTACT:TRUSTED") && said.contains("UNTOUCHED"), is_whole, ours]
 }
 
-fn sealer(pki: &Pki, name: &str) -> PdfSigner {
+pub(super) fn sealer(pki: &Pki, name: &str) -> PdfSigner {
     let key = PdfSigningKey::from_pem(&pki.read(&format!("{name}.key"))).unwrap();
     PdfSigner::new(key, &pki.read(&format!("{name}.chain"))).unwrap()
 }
@@ -76,9 +89,7 @@ async fn validators_accept_a_seal_from_an_hsm() {
         assert_eq!((&seal["status"], &seal["signer"]), (&"trusted".into(), &format!("CN={key}").into()));
         assert_eq!((&seal["timestamp_trusted"], &seal["revocation_data"]), (&true.into(), &true.into()));
         // Without a network, and with revocation data required for the signer and the time-stamp service.
-        case.write("long_term.py", include_str!("long_term.py"));
-        let python = Path::new(env!("CARGO_TARGET_TMPDIR")).with_file_name("pyhanko/bin/python");
-        run(&case.folder, python, "long_term.py out.pdf ca.pem").expect(0);
+        assert_eq!(pyhanko_levels(&case.folder, "ca.pem", &["out.pdf"]), ["B-LT"]);
     }
     assert_has(&proof("rsa", "unplugged", "rsa").expect(75), &["has no token"]);
     assert_has(&proof("rsa", "provider", "other").expect(1), &["has 0 private keys"]);
@@ -86,6 +97,56 @@ async fn validators_accept_a_seal_from_an_hsm() {
     assert_has(&proof("second", "provider", "rsa").expect(1), &["does not belong to the key"]);
     case.write("pin", "4321");
     assert_has(&proof("rsa", "provider", "rsa").expect(1), &["rejected the PIN"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn tokens_with_restrictions_seal() {
+    let case = Case::new().await;
+    let pki = Pki::start(&case.folder).await;
+    token(&case, &[]);
+    case.write("pin", "1234");
+    case.write("sealed", &case.sealed);
+    case.fairpost("withdraw sealed").expect(0);
+    for (name, key, options) in [
+        ("old", RSA, "--label seal"),
+        ("renewed", RSA, "--label seal"),
+        ("p384", &curve("P-384"), "--label seal"),
+        ("card", RSA, "--label card --always-auth"),
+        ("ec-card", P256, "--label ec-card --always-auth"),
+    ] {
+        pki.issue(name, key, "-extensions ocsp");
+        let line =
+            format!("--module {SOFTHSM} --pin 1234 --write-object {name}.key --type privkey {options}");
+        run(&case.folder, "pkcs11-tool", &line).expect(0);
+    }
+    let proof = |name: &str, label: &str| {
+        let hsm = format!(
+            "--pkcs11-module {SOFTHSM} --pkcs11-token provider --pkcs11-key {label} --pkcs11-pin-file pin"
+        );
+        let output = format!("--timestamp-url {}/tsa --output {name}.pdf", pki.url);
+        case.fairpost(&format!("proof --pdf --seal-cert {name}.chain {hsm} {output} sealed"))
+    };
+    // The CA certifies the same key for RSA-PSS only.
+    pki.openssl("pkey -in old.key -pubout -outform DER -out public.der");
+    let (rsa, pss) = (
+        b"\x22\x30\x0D\x06\x09*\x86H\x86\xF7\r\x01\x01\x01\x05\0",
+        b"\x20\x30\x0B\x06\x09*\x86H\x86\xF7\r\x01\x01\x0A",
+    );
+    case.write("public.der", replaced(&case.read("public.der"), rsa, pss));
+    let serial =
+        run(&case.folder, "openssl", "x509 -in old.pem -noout -serial").stdout.replace("serial=", "0x");
+    pki.openssl(&format!(
+        "x509 -in old.pem -CA ca.pem -CAkey ca.key -force_pubkey public.der -set_serial {serial} -out pss.pem"
+    ));
+    case.write("pss.chain", pki.read("pss.pem") + &pki.read("ca.pem"));
+    for (name, label) in [("renewed", "seal"), ("p384", "seal"), ("pss", "seal"), ("card", "card")] {
+        proof(name, label).expect(0);
+    }
+    assert_has(&proof("ec-card", "ec-card").expect(1), &["multi-part signing"]);
+    case.write("softhsm2.conf", pki.read("softhsm2.conf") + "slots.mechanisms = CKM_RSA_PKCS\n");
+    proof("old", "seal").expect(0);
+    let files = ["renewed.pdf", "p384.pdf", "pss.pdf", "card.pdf", "old.pdf"];
+    assert_eq!(pyhanko_levels(&case.folder, "ca.pem", &files), ["B-LT"; 5]);
 }
 
 /// SoftHSM2 reads its configuration from the environment, so the test runs a second time with that.
@@ -139,12 +200,12 @@ async fn one_changed_letter_is_noticed() {
     let (mut update, mut appended) = (IncrementalDocument::load_from(pdf.as_slice()).unwrap(), Vec::new());
     update.new_document.set_object(page, stream);
     update.save_to(&mut appended).unwrap();
-    for changed in [in_place, appended] {
+    for (changed, status) in [(in_place, "broken"), (appended, "amended")] {
         assert_ne!(case.words(&changed), case.words(&pdf));
         assert_eq!(accepted(&case, &changed), [false; 3]);
         let (code, found) = case.verify(&changed, "");
-        assert_eq!((code, &found["valid"], &found["seal"]["status"]), (4, &true.into(), &"broken".into()));
-        assert_has(&case.fairpost("verify given").expect(4), &["changed after it was sealed"]);
+        assert_eq!((code, &found["valid"], &found["seal"]["status"]), (4, &true.into(), &status.into()));
+        assert_has(&case.fairpost("verify given").expect(4), &["after it was sealed"]);
     }
 }
 

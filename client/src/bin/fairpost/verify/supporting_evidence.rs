@@ -4,7 +4,6 @@ use std::io::Seek as _;
 
 use fairpost::authentication::Authentication;
 use fairpost::identification::Parties;
-use fairpost::pades::{self, Status, TrustedCas};
 use fairpost::spool::Spool;
 use fairpost::{PostingProof, Trust, content_proof};
 use fairpost_proto::delivery_terms::DeliveryTerms;
@@ -14,6 +13,7 @@ use serde_json::Value;
 
 use super::mail_listing::MailListing;
 use super::reliance;
+use super::seal::Seal;
 use crate::output::{names, table};
 
 /// Further keys of the JSON form; each is null if there was nothing to verify.
@@ -56,42 +56,8 @@ struct Authenticated {
     name: Option<String>,
 }
 
-#[derive(Debug, Serialize)]
-struct Seal {
-    status: &'static str,
-    problem: Option<String>,
-    signer: Option<String>,
-    issuer: Option<String>,
-    timestamp: Option<String>,
-    timestamp_authority: Option<String>,
-    timestamp_trusted: bool,
-    revocation_data: bool,
-    #[serde(skip)]
-    is_rejected: bool,
-}
-
 impl SupportingEvidenceReport {
-    /// Verifies the seal of a PDF. With `cas`, only a seal from one of them is accepted.
-    pub(super) fn add_seal(&mut self, pdf: &[u8], cas: Option<&TrustedCas>) {
-        let report = pades::verify(pdf, cas.unwrap_or(&TrustedCas::default()));
-        let seal = Seal {
-            status: match report.status {
-                Status::Unsealed => "none",
-                Status::Intact => "intact",
-                Status::Trusted => "trusted",
-                Status::Untrusted => "untrusted",
-                Status::Broken => "broken",
-                _ => "unsupported",
-            },
-            problem: report.problem,
-            signer: report.signer,
-            issuer: report.issuer,
-            timestamp: report.timestamp.map(|time| time.to_string()),
-            timestamp_authority: report.timestamp_authority,
-            timestamp_trusted: report.is_timestamp_trusted,
-            revocation_data: report.has_revocation_data,
-            is_rejected: report.status == Status::Broken || cas.is_some() && report.status != Status::Trusted,
-        };
+    pub(super) fn add_seal(&mut self, seal: Seal) {
         if self.seal.as_ref().is_none_or(|worst| seal.weakness() > worst.weakness()) {
             self.other_seals.extend(self.seal.replace(seal));
         } else {
@@ -155,10 +121,7 @@ impl SupportingEvidenceReport {
 
     /// Fails if anything here is not valid, or if `confirmers` are given and none of them has confirmed.
     pub(super) fn check(&self, confirmers: &[Digest]) -> Result<(), String> {
-        let seal = self.seal.as_ref().filter(|seal| seal.is_rejected).map(|seal| match &seal.problem {
-            Some(problem) => format!("the PDF's digital seal is {}: {problem}", seal.status),
-            None => "the PDF has no seal (digital signature), which --seal-ca requires".to_owned(),
-        });
+        let seal = self.seal.as_ref().and_then(Seal::rejection);
         let posting = self.posting.as_ref().and_then(|posting| posting.problem.clone());
         let problem = posting.or_else(|| self.commitment.as_ref()?.problem.clone()).or(seal);
         let unconfirmed = || match self.parties.as_ref().and_then(Parties::confirmed) {
@@ -206,44 +169,10 @@ Some(Commitment { valid: true, .. }) if self.is_decrypted => {}
 
     /// Whether the PDFs' pages can be believed, to be shown beside the verdict.
     pub(super) fn pages(&self) -> Option<String> {
-        let seal = self.seal.as_ref()?;
-        let signer = seal.signer.as_deref().unwrap_or_default();
-        let pages = match seal.status {
-            "trusted" => format!("sealed by {signer:?}"),
-            "intact" => format!("sealed in the name of {signer:?}, which is NOT VERIFIED without --seal-ca"),
-            "none" => "NOT AUTHENTICATED: the PDF has no seal. Rely only on this output".to_owned(),
-            status => format!("NOT AUTHENTICATED: the PDF's seal is {status}. Rely only on this output"),
-        };
+        let pages = self.seal.as_ref()?.pages();
         Some(match self.other_seals.len() {
             0 => pages,
             others => format!("{pages} (the worst result of {} PDFs)", others + 1),
         })
-    }
-}
-
-impl Seal {
-    /// Higher is worse.
-    fn weakness(&self) -> (bool, bool) {
-        (self.is_rejected, !matches!(self.status, "trusted" | "intact"))
-    }
-
-    fn rows(&self) -> Vec<(&'static str, String)> {
-        let meaning = match self.status {
-            "none" => "the PDF's printed page is only a summary, which anybody could have written",
-            "intact" => "unchanged since it was sealed; the signer was not verified: give --seal-ca",
-            "trusted" => {
-                "unchanged since it was sealed, by a signer whom your CA certified; revocation was not checked"
-            }
-            _ => self.problem.as_deref().unwrap_or_default(),
-        };
-        let mut rows = vec![("Seal", format!("{}: {meaning}", self.status))];
-        rows.extend(self.signer.clone().map(|signer| ("Sealed by", signer)));
-        rows.extend(self.issuer.clone().map(|issuer| ("Issuer", issuer)));
-        if let (Some(time), Some(authority)) = (&self.timestamp, &self.timestamp_authority) {
-            let trust =
-                if self.timestamp_trusted { "trusted" } else { "not verified: its CA is not in --seal-ca" };
-            rows.push(("Time stamp", format!("{time} by {authority} ({trust})")));
-        }
-        rows
     }
 }

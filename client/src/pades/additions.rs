@@ -1,0 +1,199 @@
+//! Tells what later revisions have added to a sealed PDF.
+//!
+//! It compares the objects of the sealed revision with those of the whole file. All that the sealed catalog leads to
+//! must be the same, except in the few places where time stamps and validation data go (ETSI EN 319 142-1 §5.4).
+//! Whatever is not recognized is [`Addition::Other`]. Test: `only_archival_additions_are_accepted`.
+
+use std::collections::BTreeSet;
+
+use lopdf::{Dictionary, Document, Object, ObjectId};
+
+use super::field::Field;
+
+/// The entries that may change. Tools rewrite the XMP metadata whenever they save.
+const CATALOG: &[&str] = &["AcroForm", "DSS", "Extensions", "Metadata", "Version"];
+const PAGE: &[&str] = &["Annots"];
+const FORM: &[&str] = &["Fields", "SigFlags", "DA", "DR"];
+const INFO: &[&str] = &["ModDate", "Producer"];
+/// The entries that a security store and a time stamp's field may have. An action is not among them.
+const STORE: &[&str] = &["Type", "Certs", "OCSPs", "CRLs", "VRI"];
+const WIDGET: &[&str] =
+    &["Type", "Subtype", "FT", "T", "TU", "V", "P", "F", "Ff", "Rect", "AP", "DA", "DR", "MK"];
+/// The types that a new object may have if nothing refers to it, as when a later revision has replaced it.
+const UNREFERENCED: &[&str] = &["XRef", "ObjStm", "DSS", "VRI", "Metadata", "DeveloperExtensions"];
+
+/// What was added to a PDF after it was sealed. The seal covers none of it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Addition {
+    /// Certificates, OCSP responses or CRLs.
+    ValidationData,
+    /// An invisible document time stamp that matches the file. Who issued it is not checked.
+    Timestamp,
+    /// A further signature, which is not verified.
+    Signature,
+    /// Anything else. It may change what the pages show.
+    Other,
+}
+
+impl Addition {
+    /// Whether it only serves long-term validation, and leaves pages and attachments as they are.
+    pub const fn is_archival(self) -> bool {
+        matches!(self, Self::ValidationData | Self::Timestamp)
+    }
+
+    /// Its name in reports.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::ValidationData => "validation data",
+            Self::Timestamp => "document time stamp",
+            Self::Signature => "signature",
+            Self::Other => "other changes",
+        }
+    }
+}
+
+#[derive(Default)]
+pub(super) struct Changes {
+    pub(super) kinds: BTreeSet<Addition>,
+    /// The new document time stamps, not yet verified.
+    pub(super) timestamps: BTreeSet<Field>,
+}
+
+impl Changes {
+    pub(super) fn add(&mut self, sealed: &Document, whole: &Document) {
+        if self.compare(sealed, whole).is_none() || self.kinds.is_empty() {
+            self.kinds.insert(Addition::Other);
+        }
+    }
+
+    /// `None` for any other change.
+    fn compare(&mut self, sealed: &Document, whole: &Document) -> Option<()> {
+        let (root, empty) = (sealed.trailer.get(b"Root").ok()?, Dictionary::new());
+        ensure(whole.trailer.get(b"Root").ok()? == root && !whole.was_encrypted())?;
+        let catalogs = (sealed.catalog().ok()?, whole.catalog().ok()?);
+        let forms = (child(sealed, catalogs.0, "AcroForm")?, child(whole, catalogs.1, "AcroForm")?);
+        let infos = [sealed, whole].map(|one| child(one, &one.trailer, "Info").unwrap_or(&empty));
+        let mut loose = vec![(forms, FORM, "Fields"), (catalogs, CATALOG, ""), (infos.into(), INFO, "")];
+        let mut compared = BTreeSet::from([root.as_reference().ok()?]);
+        for page in sealed.page_iter().filter(|page| compared.insert(*page)) {
+            loose.push((
+                (sealed.get_dictionary(page).ok()?, whole.get_dictionary(page).ok()?),
+                PAGE,
+                "Annots",
+            ));
+        }
+        let mut fixed = Vec::new();
+        for ((old, new), free, list) in loose {
+            let (before, after) = (array(sealed, old, list), array(whole, new, list));
+            ensure(is_same_except(old, new, free))?;
+            after.strip_prefix(before)?.iter().try_for_each(|field| self.add_field(whole, field))?;
+            fixed.extend(
+                old.iter().filter(|(key, _)| !is_among(key, free)).map(|(_, value)| value).chain(before),
+            );
+        }
+        let is_unchanged = |id: &ObjectId| is_same_if_any(sealed.objects.get(id), whole.objects.get(id));
+        if let Ok(store) = catalogs.1.get(b"DSS") {
+            ensure(has_only(child(whole, catalogs.1, "DSS")?, STORE))?;
+            if !reachable(whole, vec![store], &compared).iter().all(is_unchanged) {
+                self.kinds.insert(Addition::ValidationData);
+            }
+        }
+        ensure(reachable(sealed, fixed, &compared).iter().all(is_unchanged))?;
+        let used = reachable(whole, whole.trailer.iter().map(|(_, value)| value).collect(), &BTreeSet::new());
+        let mut unused = whole.objects.iter().filter(|(id, _)| !used.contains(id) && !is_unchanged(id));
+        ensure(
+            unused.all(|(_, object)| object.type_name().ok().is_none_or(|name| is_among(name, UNREFERENCED))),
+        )
+    }
+
+    fn add_field(&mut self, whole: &Document, field: &Object) -> Option<()> {
+        let field = whole.dereference(field).ok()?.1.as_dict().ok()?;
+        let is = |dictionary: &Dictionary, key: &str, name: &str| {
+            dictionary
+                .get(key.as_bytes())
+                .and_then(Object::as_name)
+                .is_ok_and(|found| found == name.as_bytes())
+        };
+        let signature = child(whole, field, "V").filter(|_| is(field, "FT", "Sig"))?;
+        if is(signature, "SubFilter", "ETSI.RFC3161") {
+            self.kinds.insert(Addition::Timestamp);
+            self.timestamps.insert(Field::read(signature));
+        } else {
+            self.kinds.insert(Addition::Signature);
+        }
+        let [left, bottom, right, top] = array(whole, field, "Rect") else { return None };
+        let is_point = left.as_float().ok()? == right.as_float().ok()?
+            && bottom.as_float().ok()? == top.as_float().ok()?;
+        ensure(is_point && is(field, "Subtype", "Widget") && has_only(field, WIDGET))
+    }
+}
+
+fn ensure(condition: bool) -> Option<()> {
+    condition.then_some(())
+}
+
+pub(super) fn child<'d>(document: &'d Document, parent: &'d Dictionary, key: &str) -> Option<&'d Dictionary> {
+    parent.get_deref(key.as_bytes(), document).and_then(Object::as_dict).ok()
+}
+
+pub(super) fn array<'d>(document: &'d Document, parent: &'d Dictionary, key: &str) -> &'d [Object] {
+    parent.get_deref(key.as_bytes(), document).and_then(Object::as_array).map_or(&[], Vec::as_slice)
+}
+
+fn is_among(key: &[u8], names: &[&str]) -> bool {
+    names.iter().any(|name| name.as_bytes() == key)
+}
+
+fn has_only(dictionary: &Dictionary, keys: &[&str]) -> bool {
+    dictionary.iter().all(|(key, _)| is_among(key, keys))
+}
+
+/// The objects that `pending` leads to without passing through `excluded`, including those that are missing.
+fn reachable<'d>(
+    document: &'d Document,
+    mut pending: Vec<&'d Object>,
+    excluded: &BTreeSet<ObjectId>,
+) -> BTreeSet<ObjectId> {
+    let mut found = BTreeSet::new();
+    while let Some(object) = pending.pop() {
+        match object {
+            Object::Reference(id) if !excluded.contains(id) && found.insert(*id) => {
+                pending.extend(document.objects.get(id))
+            }
+            Object::Array(values) => pending.extend(values),
+            Object::Dictionary(dict) | Object::Stream(lopdf::Stream { dict, .. }) => {
+                pending.extend(dict.iter().map(|(_, value)| value));
+            }
+            _ => {}
+        }
+    }
+    found
+}
+
+fn is_same_except(old: &Dictionary, new: &Dictionary, free: &[&str]) -> bool {
+    new.iter().all(|(key, _)| is_among(key, free) || old.has(key))
+        && old
+            .iter()
+            .all(|(key, value)| is_among(key, free) || is_same_if_any(Some(value), new.get(key).ok()))
+}
+
+fn is_same_if_any(old: Option<&Object>, new: Option<&Object>) -> bool {
+    old.zip(new).map_or(old.is_none() && new.is_none(), |(old, new)| is_same(old, new))
+}
+
+/// Equality, however a tool writes strings and numbers.
+fn is_same(old: &Object, new: &Object) -> bool {
+    match (old, new) {
+        (Object::String(old, _), Object::String(new, _)) => old == new,
+        (Object::Real(_), _) | (_, Object::Real(_)) => old.as_float().ok() == new.as_float().ok(),
+        (Object::Array(old), Object::Array(new)) => {
+            old.len() == new.len() && old.iter().zip(new).all(|(old, new)| is_same(old, new))
+        }
+        (Object::Dictionary(old), Object::Dictionary(new)) => is_same_except(old, new, &[]),
+        (Object::Stream(old), Object::Stream(new)) => {
+            old.content == new.content && is_same_except(&old.dict, &new.dict, &[])
+        }
+        _ => old == new,
+    }
+}

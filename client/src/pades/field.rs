@@ -1,0 +1,99 @@
+//! Finds a PDF's seal, and the revision that it covers.
+
+use fairpost_proto::ids::Timestamp;
+use lopdf::{Dictionary, Document, Object};
+
+use super::der;
+
+/// The longest signature that is read, in hexadecimal digits.
+const MAX_DIGITS: usize = 1 << 20;
+
+/// The revision that the seal of `document` claims to cover, if something follows it in `pdf`.
+pub(crate) fn earlier_sealed_revision<'p>(document: &Document, pdf: &'p [u8]) -> Option<&'p [u8]> {
+    let pdf = pdf.trim_ascii_start();
+    let (_, _, rest) = Field::find(document)?.split(pdf)?;
+    let revision = pdf.get(..pdf.len() - rest.len())?;
+    (!rest.trim_ascii().is_empty() && is_complete(revision)).then_some(revision)
+}
+
+/// Whether it ends as a revision does.
+pub(super) fn is_complete(pdf: &[u8]) -> bool {
+    let mut words = pdf.rsplit(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
+    words.next() == Some(b"%%EOF") && words.nth(1).is_some_and(|word| word.ends_with(b"startxref"))
+}
+
+/// What a signature dictionary states.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Field {
+    /// The ByteRange, if it is well-formed.
+    range: Option<[usize; 4]>,
+    pub(super) is_detached: bool,
+    /// The signer's own clock.
+    pub(super) stated_time: Option<Timestamp>,
+}
+
+/// The signed bytes, the signature between them, and what follows.
+type Split<'p> = ([&'p [u8]; 2], Vec<u8>, &'p [u8]);
+
+impl Field {
+    /// The signature that covers the least of the file, and so was made first.
+    pub(super) fn find(document: &Document) -> Option<Self> {
+        let dictionaries = document.objects.values().filter_map(|object| object.as_dict().ok());
+        let values = dictionaries.map(|field| field.get(b"V").and_then(Object::as_dict).unwrap_or(field));
+        let signatures = values.filter(|value| value.has(b"ByteRange") && !value.has_type(b"DocTimeStamp"));
+        let fields = signatures.map(Self::read);
+        fields.min_by_key(|field| field.range.map(|[_, _, start, length]| start.saturating_add(length)))
+    }
+
+    pub(super) fn read(signature: &Dictionary) -> Self {
+        let offset = |number: &Object| usize::try_from(number.as_i64().ok()?).ok();
+        let numbers = signature.get(b"ByteRange").and_then(Object::as_array).ok();
+        let time = signature.get(b"M").and_then(Object::as_str).ok();
+        Self {
+            range: numbers
+                .and_then(|numbers| numbers.iter().map(offset).collect::<Option<Vec<_>>>()?.try_into().ok()),
+            is_detached: signature
+                .get(b"SubFilter")
+                .and_then(Object::as_name)
+                .is_ok_and(|name| name.ends_with(b".detached")),
+            stated_time: time.and_then(parse_date),
+        }
+    }
+
+    pub(super) fn split<'p>(&self, pdf: &'p [u8]) -> Option<Split<'p>> {
+        let [0, gap, start, length] = self.range? else { return None };
+        let digits = pdf
+            .get(gap..start)?
+            .strip_prefix(b"<")?
+            .strip_suffix(b">")
+            .filter(|digits| digits.len() <= MAX_DIGITS)?;
+        let (second, rest) = pdf.get(start..)?.split_at_checked(length)?;
+        Some(([pdf.get(..gap)?, second], hex::decode(digits).ok()?, rest))
+    }
+}
+
+/// A PDF date with its offset from UTC, such as `D:20261224073304+01'00'`.
+fn parse_date(text: &[u8]) -> Option<Timestamp> {
+    let (local, zone) = std::str::from_utf8(text).ok()?.strip_prefix("D:")?.split_at_checked(14)?;
+    let number =
+        |place| zone.get(place..place + 2).and_then(|digits| digits.parse::<u8>().ok()).map_or(0, i64::from);
+    let offset = number(1) * 3600 + number(4) * 60;
+    let correction = match zone.chars().next()? {
+        '+' => -offset,
+        _ => offset,
+    };
+    Timestamp::from_seconds(der::parse_digits(local.as_bytes())?.seconds().checked_add_signed(correction)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dates_are_converted_to_utc() {
+        for date in ["D:20261224063304Z", "D:20261224120304+05'30'", "D:20261223223304-08'00"] {
+            assert_eq!(parse_date(date.as_bytes()), Timestamp::from_seconds(1_798_093_984), "{date}");
+        }
+        assert_eq!(parse_date(b"D:20261224063304"), None);
+    }
+}

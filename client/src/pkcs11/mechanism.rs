@@ -1,0 +1,156 @@
+//! One signature, with whichever mechanism the token offers for it.
+
+use cryptoki::error::{Error as Pkcs11Error, RvError};
+use cryptoki::mechanism::eddsa::{EddsaParams, EddsaSignatureScheme};
+use cryptoki::mechanism::rsa::{PkcsMgfType, PkcsPssParams};
+use cryptoki::mechanism::{Mechanism, MechanismType};
+use cryptoki::object::{Attribute, AttributeType, ObjectHandle};
+use cryptoki::session::{Session, UserType};
+use cryptoki::types::AuthPin;
+use ring::digest::{self, Context, Digest};
+
+use super::{Error, classify};
+use crate::der;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+#[cfg_attr(not(feature = "pdf"), allow(dead_code, reason = "only seals use RSA-PSS"))]
+pub(crate) enum Scheme {
+    Rsa,
+    RsaPss { salt: u16 },
+    Ecdsa,
+    Ed25519,
+}
+
+#[derive(Clone, Copy)]
+pub(crate) enum Hash {
+    Sha256,
+    Sha384,
+    Sha512,
+}
+
+impl Hash {
+    /// The digest of the concatenation of `parts`.
+    pub(crate) fn of(self, parts: &[&[u8]]) -> Digest {
+        let mut context = Context::new(self.select([&digest::SHA256, &digest::SHA384, &digest::SHA512]));
+        parts.iter().for_each(|part| context.update(part));
+        context.finish()
+    }
+
+    /// Its object identifier, with tag and length.
+    pub(crate) const fn oid(self) -> &'static [u8] {
+        match self {
+            Self::Sha256 => b"\x06\x09\x60\x86\x48\x01\x65\x03\x04\x02\x01",
+            Self::Sha384 => b"\x06\x09\x60\x86\x48\x01\x65\x03\x04\x02\x02",
+            Self::Sha512 => b"\x06\x09\x60\x86\x48\x01\x65\x03\x04\x02\x03",
+        }
+    }
+
+    fn select<T>(self, [sha256, sha384, sha512]: [T; 3]) -> T {
+        match self {
+            Self::Sha256 => sha256,
+            Self::Sha384 => sha384,
+            Self::Sha512 => sha512,
+        }
+    }
+}
+
+/// The mechanisms that make the signature, each with its input: one that hashes, and one that takes the digest.
+fn mechanisms(scheme: Scheme, hash: Hash, message: &[u8]) -> Vec<(Mechanism<'static>, Vec<u8>)> {
+    use Mechanism as M;
+    let (digest, message) = (hash.of(&[message]).as_ref().to_vec(), message.to_vec());
+    match scheme {
+        Scheme::Ed25519 => vec![(M::Eddsa(EddsaParams::new(EddsaSignatureScheme::Pure)), message)],
+        Scheme::Ecdsa => {
+            vec![(hash.select([M::EcdsaSha256, M::EcdsaSha384, M::EcdsaSha512]), message), (M::Ecdsa, digest)]
+        }
+        Scheme::Rsa => {
+            let digest_info =
+                der::sequence(&[&der::sequence(&[hash.oid(), der::NULL]), &der::octets(&digest)]);
+            vec![
+                (hash.select([M::Sha256RsaPkcs, M::Sha384RsaPkcs, M::Sha512RsaPkcs]), message),
+                (M::RsaPkcs, digest_info),
+            ]
+        }
+        Scheme::RsaPss { salt } => {
+            let parameters = PkcsPssParams {
+                hash_alg: hash.select([MechanismType::SHA256, MechanismType::SHA384, MechanismType::SHA512]),
+                mgf: hash.select([
+                    PkcsMgfType::MGF1_SHA256,
+                    PkcsMgfType::MGF1_SHA384,
+                    PkcsMgfType::MGF1_SHA512,
+                ]),
+                s_len: std::ffi::c_ulong::from(salt).into(),
+            };
+            let hashing = hash.select([M::Sha256RsaPkcsPss, M::Sha384RsaPkcsPss, M::Sha512RsaPkcsPss]);
+            vec![(hashing(parameters), message), (M::RsaPkcsPss(parameters), digest)]
+        }
+    }
+}
+
+pub(super) struct Connection {
+    session: Session,
+    key: ObjectHandle,
+    /// Whether the key requires the PIN for each signature.
+    always_authenticates: bool,
+}
+
+impl Connection {
+    pub(super) fn new(session: Session, key: ObjectHandle) -> Self {
+        let attributes =
+            session.get_attributes(key, &[AttributeType::AlwaysAuthenticate]).unwrap_or_default();
+        Self { session, key, always_authenticates: attributes.contains(&Attribute::AlwaysAuthenticate(true)) }
+    }
+
+    pub(super) fn sign(
+        &self,
+        scheme: Scheme,
+        hash: Hash,
+        message: &[u8],
+        pin: &AuthPin,
+    ) -> Result<Vec<u8>, Error> {
+        let mut mechanisms = mechanisms(scheme, hash, message);
+        // Few tokens hash for ECDSA.
+        if scheme == Scheme::Ecdsa && !self.always_authenticates {
+            mechanisms.reverse();
+        }
+        let mut signed = Err(Pkcs11Error::NotSupported);
+        for (mechanism, input) in mechanisms {
+            signed = self.sign_with(&mechanism, &input, pin);
+            if !matches!(signed, Err(Pkcs11Error::Pkcs11(RvError::MechanismInvalid, _))) {
+                break;
+            }
+        }
+        match signed {
+            Ok(signature) if scheme == Scheme::Ecdsa => {
+                let (r, s) = signature.split_at(signature.len() / 2);
+                Ok(der::sequence(&[&der::integer(r), &der::integer(s)]))
+            }
+            Err(Pkcs11Error::Pkcs11(RvError::OperationNotInitialized | RvError::FunctionNotSupported, _))
+                if self.always_authenticates =>
+            {
+                Err(Error::Configuration(
+                    "the key requires the PIN for each signature (CKA_ALWAYS_AUTHENTICATE), which is supported only if \
+                     the token offers multi-part signing for it"
+                        .to_owned(),
+                ))
+            }
+            signed => signed.map_err(classify),
+        }
+    }
+
+    fn sign_with(
+        &self,
+        mechanism: &Mechanism<'_>,
+        input: &[u8],
+        pin: &AuthPin,
+    ) -> Result<Vec<u8>, Pkcs11Error> {
+        if !self.always_authenticates {
+            return self.session.sign(mechanism, self.key, input);
+        }
+        // The login must follow C_SignInit, and `cryptoki` has no C_Sign apart from that.
+        self.session.sign_init(mechanism, self.key)?;
+        self.session.login(UserType::ContextSpecific, Some(pin))?;
+        self.session.sign_update(input)?;
+        self.session.sign_final()
+    }
+}

@@ -1,0 +1,132 @@
+//! Tests PDFs that others have added to after they were sealed, and saved PDFs against pyHanko.
+
+use std::fs;
+
+use fairpost::delivery_certificate;
+use fairpost::pades::testing::TimestampServer;
+use fairpost::pades::{self, Addition, Status, TrustedCas};
+use lopdf::{Dictionary, Document, IncrementalDocument, Object, ObjectId, Stream, dictionary};
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::seal::{pyhanko_levels, python};
+use super::{assert_has, replaced, run};
+
+/// The length of the sealed revision of `ltv.pdf` and `countersigned.pdf`, and some of its objects.
+const SEALED_LENGTH: usize = 104_811;
+const PAGE: ObjectId = (119, 0);
+const CONTENT: ObjectId = (120, 0);
+const PROOF: ObjectId = (123, 0);
+const INFO: ObjectId = (129, 0);
+const CATALOG: ObjectId = (131, 0);
+const SEAL_FIELD: ObjectId = (133, 0);
+
+fn inputs() -> TempDir {
+    let folder = tempfile::tempdir().unwrap();
+    for file in
+        fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/verify-page/test/inputs/seals")).unwrap().flatten()
+    {
+        fs::copy(file.path(), folder.path().join(file.file_name())).unwrap();
+    }
+    folder
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sealed_revisions_are_judged_as_by_pyhanko() {
+    let folder = inputs();
+    let verify = |line: String| run(folder.path(), env!("CARGO_BIN_EXE_fairpost"), &format!("verify {line}"));
+    let read = |name: &str| fs::read(folder.path().join(name)).unwrap();
+    let cases = [
+        ("p521-ca.pdf", 0, "trusted", json!([])),
+        ("critical-policy.pdf", 0, "trusted", json!([])),
+        ("tsa-leaf-only.pdf", 0, "intact", json!([])),
+        ("ltv.pdf", 0, "trusted", json!(["validation data"])),
+        ("countersigned.pdf", 4, "amended", json!(["signature"])),
+    ];
+    let levels = pyhanko_levels(folder.path(), "roots.pem", &cases.each_ref().map(|case| case.0));
+    for ((name, code, status, additions), level) in cases.into_iter().zip(levels) {
+        // Without a trusted time stamp, trust would end when the certificate expires.
+        let roots = if status == "intact" { "" } else { "--seal-ca roots.pem" };
+        let outcome = verify(format!("-o json {roots} --save-sealed saved.pdf {name}"));
+        let seal = &serde_json::from_str::<Value>(&outcome.stdout).unwrap()["seal"];
+        assert_eq!(
+            (outcome.code, &seal["status"], &seal["additions"]),
+            (code, &status.into(), &additions),
+            "{name}: {seal}"
+        );
+        assert_eq!(seal["level"].as_str().unwrap_or("B-B"), level, "{name}");
+        let length = if additions == json!([]) { read(name).len() } else { SEALED_LENGTH };
+        assert!(read("saved.pdf") == read(name)[..length], "{name}");
+    }
+    let said = verify("countersigned.pdf".to_owned()).expect(4);
+    assert_has(
+        &said,
+        &["sealed revision is intact", "signature (not covered by the seal)", "NOT AUTHENTICATED"],
+    );
+    assert!(!said.contains("broken"), "{said}");
+
+    fs::write(folder.path().join("edited.pdf"), replaced(&read("ltv.pdf"), b"Fairpost", b"Fairpast"))
+        .unwrap();
+    assert_has(&verify("--save-sealed none.pdf edited.pdf".to_owned()).expect(4), &["broken"]);
+    assert!(!folder.path().join("none.pdf").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_archival_additions_are_accepted() {
+    let (folder, tsa) = (inputs(), TimestampServer::start().await);
+    fs::write(folder.path().join("stamp.py"), include_str!("stamp.py")).unwrap();
+    run(folder.path(), python(), &format!("stamp.py {} ltv.pdf", tsa.url())).expect(0);
+    run(folder.path(), env!("CARGO_BIN_EXE_fairpost"), "verify --seal-ca roots.pem ltv.pdf").expect(0);
+    let pdf = fs::read(folder.path().join("ltv.pdf")).unwrap();
+    let (document, none) = (Document::load_mem(&pdf).unwrap(), TrustedCas::default());
+    let with = |id: ObjectId, object: Object| {
+        let (mut update, mut bytes) = (IncrementalDocument::load_from(pdf.as_slice()).unwrap(), Vec::new());
+        update.new_document.set_object(id, object);
+        update.new_document.max_id += 1;
+        update.save_to(&mut bytes).unwrap();
+        bytes
+    };
+    let set = |id: ObjectId, key: &str, value: Object| {
+        let mut dictionary = document.get_dictionary(id).unwrap().clone();
+        dictionary.set(key, value);
+        with(id, dictionary.into())
+    };
+    let report = pades::verify(&set(INFO, "Producer", Object::string_literal("Archive")), &none);
+    assert_eq!(
+        (report.status, report.additions),
+        (Status::Intact, vec![Addition::ValidationData, Addition::Timestamp])
+    );
+
+    let annotations = document.get_dictionary(PAGE).unwrap().get(b"Annots").unwrap().as_array().unwrap();
+    let (stamp, new) = (annotations[2].as_reference().unwrap(), (document.max_id + 1, 0));
+    let token = document.get_dictionary(stamp).unwrap().get(b"V").unwrap().as_reference().unwrap();
+    let area = || Object::from([0, 0, 500, 500].map(Object::Integer).to_vec());
+    let stream = |dictionary: Dictionary| Object::from(Stream::new(dictionary, b"q Q".to_vec()));
+    let comment = [dictionary! { "Subtype" => "FreeText", "Rect" => area() }.into()];
+    let end = &pdf[pdf.windows(9).rposition(|word| word == b"startxref").unwrap()..];
+    for (name, changed) in [
+        ("page", with(CONTENT, stream(dictionary! {}))),
+        ("proof", with(PROOF, stream(dictionary! {}))),
+        ("hidden file", with(new, stream(dictionary! { "Type" => "EmbeddedFile" }))),
+        ("crop", set(PAGE, "CropBox", area())),
+        ("comment", set(PAGE, "Annots", [&annotations[..], &comment].concat().into())),
+        ("script", set(CATALOG, "OpenAction", dictionary! { "S" => "JavaScript" }.into())),
+        ("title", set(INFO, "Title", Object::string_literal("Refused"))),
+        ("visible seal", set(SEAL_FIELD, "Rect", area())),
+        ("visible stamp", set(stamp, "Rect", area())),
+        ("stamp with an action", set(stamp, "AA", dictionary! {}.into())),
+        ("false stamp", set(token, "ByteRange", area())),
+        ("unlisted object", [&pdf[..], b"120 0 obj\nnull\nendobj\n", end].concat()),
+        ("text", [&pdf[..], b"% a note"].concat()),
+    ] {
+        let report = pades::verify_sealed_revision(&changed, &none);
+        assert!(
+            report.status == Status::Intact && report.additions.contains(&Addition::Other),
+            "{name}: {report:?}"
+        );
+        assert_eq!(pades::verify(&changed, &none).status, Status::Broken, "{name}");
+        let [found, sealed] =
+            [&changed[..], &pdf[..SEALED_LENGTH]].map(|pdf| delivery_certificate::read(pdf).unwrap());
+        assert!(found == sealed, "{name}");
+    }
+}
