@@ -1,4 +1,4 @@
-# Fairpost's four programs, on glibc and libstdc++ alone: no shell, no package manager. See docs/containers.md.
+# Fairpost's four programs, on glibc, libstdc++ and OpenSSL alone: no shell, no package manager. See docs/containers.md.
 #
 #   docker build -f Containerfile -t localhost/fairpost:0.3.0 .      (or: podman build)
 #
@@ -6,7 +6,8 @@
 
 ARG BUILDER=docker.io/library/rust:1.95-bookworm
 FROM ${BUILDER} AS build
-RUN apt-get update && apt-get install -y --no-install-recommends clang libclang-dev mmdebstrap python3
+RUN apt-get update && apt-get install -y --no-install-recommends \
+    clang libclang-dev libssl-dev mmdebstrap pkg-config python3
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
