@@ -34,7 +34,8 @@ fn read_evidence(source: InputSource, cancel: &CancellationSignal) -> Result<Evi
         let seal = pades::verify(&pdf, &TrustedCas::default());
         if seal.status == Status::Broken {
             let problem = seal.problem.unwrap_or_default();
-            return Err(Error::invalid("PROOF", format!("the certificate's seal is broken: {problem}")));
+            let state = if seal.additions.is_empty() { "is broken" } else { "does not cover the whole PDF" };
+            return Err(Error::invalid("PROOF", format!("the certificate's seal {state}: {problem}")));
         }
     }
     Ok(bundle)

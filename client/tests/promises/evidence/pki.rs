@@ -151,10 +151,12 @@ impl Pki {
 
     /// Serves time stamps at `/NAME` that are in BER, and have only the signer's certificate.
     pub(super) fn stamp_as(&self, name: &str, digest: &str) {
+        // OpenSSL 3.0 can't stream with options for the key.
+        let ber = if digest.contains("-keyopt") { "" } else { "-stream" };
         let route = format!(
             "openssl ts -reply -config openssl.cnf -queryfile request.der -token_out -out token.der
              openssl cms -verify -noverify -binary -inform DER -in token.der -out info.der
-             openssl cms -sign -cades -binary -nodetach -stream -econtent_type id-smime-ct-TSTInfo -in info.der \
+             openssl cms -sign -cades -binary -nodetach {ber} -econtent_type id-smime-ct-TSTInfo -in info.der \
                  -outform DER -out granted.der -signer {name}.pem -inkey {name}.key -md {digest}"
         );
         self.write(&format!("{name}.route"), route);

@@ -136,7 +136,8 @@ async fn tokens_with_restrictions_seal() {
     let serial =
         run(&case.folder, "openssl", "x509 -in old.pem -noout -serial").stdout.replace("serial=", "0x");
     pki.openssl(&format!(
-        "x509 -in old.pem -CA ca.pem -CAkey ca.key -force_pubkey public.der -set_serial {serial} -out pss.pem"
+        "x509 -new -subj /CN=pss -CA ca.pem -CAkey ca.key -force_pubkey public.der -set_serial {serial} \
+         -extfile openssl.cnf -extensions ocsp -out pss.pem"
     ));
     case.write("pss.chain", pki.read("pss.pem") + &pki.read("ca.pem"));
     for (name, label) in [("renewed", "seal"), ("p384", "seal"), ("pss", "seal"), ("card", "card")] {
