@@ -100,6 +100,8 @@ services:
   gateway:
     <<: *fairpost
     command: [fairpost-gateway, run]
+    # /tmp is in memory, and mails can be large.
+    environment: {TMPDIR: /var/lib/fairpost-gateway}
     restart: unless-stopped
     stop_grace_period: 60s
     volumes:
