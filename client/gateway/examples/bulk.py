@@ -211,7 +211,7 @@ def main() -> None:
             print(f"row {number}: already sent to {sent['to']} as {sent['id']}", flush=True)
         elif arguments.dry_run:
             print(f"row {number}: would be sent to {mail['to']}\nSubject: {mail['subject']}\n\n{mail['text']}\n")
-            known |= dict.fromkeys(marks(mail), {**mail, "id": f"row {number}"})
+            known |= {mark: {**mail, "id": f"row {number}"} for mark in marks(mail)}
         else:
             try:
                 answer = call("/v1/mails", mail)

@@ -47,6 +47,16 @@ impl Browser {
         self.send("/accept", &format!("code={code}")).await
     }
 
+    /// Accepts a large mail, and follows the pages that ask the reader to wait.
+    pub(crate) async fn accept_and_wait(&self, site: &Site, recipient: &str) {
+        let form = format!("code={}", self.code(site, recipient).await);
+        for (below, form, waiting) in
+            [("/accept", Some(form.as_str()), "being processed"), ("/mail", None, "being prepared")]
+        {
+            while String::from_utf8_lossy(&self.curl(below, form).await.stdout).contains(waiting) {}
+        }
+    }
+
     /// Returns the page at the path `below`, relative to the pickup link.
     pub(crate) async fn read(&self, below: &str) -> String {
         String::from_utf8(self.load(below, None).await).unwrap()
@@ -83,7 +93,7 @@ impl Browser {
             "--fail-with-body",
             "--location",
             "--max-time",
-            "120",
+            "600",
             "-H",
             "Accept-Language: en",
             "-b",

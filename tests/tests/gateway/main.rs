@@ -18,6 +18,7 @@ mod evidence;
 mod gateway;
 mod inbound;
 mod killed;
+mod large;
 mod letters;
 #[path = "../../../client/gateway/src/testing/postgres.rs"]
 mod postgres;

@@ -6,14 +6,14 @@ use serde_json::{Value, json};
 use super::Site;
 use crate::model::{Stage, Task, TaskOutcome, TimelineEventKind};
 
-fn mail(more: Value) -> Value {
+pub(super) fn mail(more: Value) -> Value {
     let mut mail =
         json!({"from": "anna@example.org", "to": "ben@example.net", "subject": "Notice", "text": "June."});
     mail.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
     mail
 }
 
-async fn values(site: &Site, path: &str, list: &str, field: &str) -> Vec<String> {
+pub(super) async fn values(site: &Site, path: &str, list: &str, field: &str) -> Vec<String> {
     let answer = site.get(path).await.json();
     let items = answer[list].as_array().unwrap_or_else(|| panic!("{answer}")).iter();
     items.map(|item| item[field].as_str().unwrap().to_owned()).collect()
@@ -232,4 +232,37 @@ async fn bulk_example_survives_a_kill() {
     assert!(again.status.success() && again.stdout.starts_with(b"row 2: already sent"), "{again:?}");
     let subjects = values(&site, "/v1/mails?limit=100", "mails", "subject").await;
     assert!(subjects.len() == 30 && subjects.contains(&"For Müller; 29".to_owned()), "{subjects:?}");
+}
+
+#[tokio::test]
+async fn a_deadline_can_be_a_date() {
+    let site = Site::with("[provider]\ntime_zone = 'Asia/Tokyo'").await;
+    let day = &fairpost::now().plus(fairpost::Span::from_seconds(20 * 86_400)).to_string()[..10];
+    let whole = format!("From: anna@example.org\nFairpost-Last-Day: {day}\n\nJune.");
+    let by_header = site
+        .ask(Method::POST, "/v1/mails?to=ben@example.net", &[("content-type", "message/rfc822")], whole)
+        .await;
+    for answer in [by_header, site.post("/v1/mails", &mail(json!({"last_day": day}))).await] {
+        assert_eq!(answer.text("expires"), format!("{day}T15:00:00Z"));
+    }
+    for more in [json!({"last_day": day, "days": 3}), json!({"last_day": "2020-01-01"})] {
+        assert_eq!(site.post("/v1/mails", &mail(more)).await.text("field"), "last_day");
+    }
+    let (texts, time) =
+        (site.gateway.presentation(None, "en").1, |text| crate::model::parse_time(text).unwrap());
+    assert_eq!(texts.date(time("2027-03-29T15:00:00Z")), "29 March 2027, 24:00 JST");
+    assert_eq!(texts.remaining(time("2027-03-01T00:00:09Z"), time("2027-03-15")), "in 14 days");
+}
+
+#[tokio::test]
+async fn a_batch_shares_no_phone_number() {
+    let site =
+        Site::with("[relay]\npickup_url = 'https://pickup.example.org'\n[sms]\nurl = 'https://sms.example'")
+            .await;
+    let batch = |to: &[&str]| mail(json!({"to": to, "factor": {"sms": "+41791234567"}}));
+    assert_eq!(site.post("/v1/batches", &batch(&["a@example.net"])).await.status, 201);
+    assert_eq!(
+        site.post("/v1/batches", &batch(&["a@example.net", "b@example.net"])).await.text("field"),
+        "factor.sms"
+    );
 }

@@ -5,10 +5,13 @@ mod evidence;
 mod example;
 mod features;
 mod idempotency;
+mod large_files;
 mod listing;
 mod postgresql;
 mod site;
+mod spreadsheets;
 mod submit;
+mod support;
 mod webhooks;
 
 use site::{ApiResponse, Site};

@@ -26,7 +26,7 @@ pub(super) struct Site {
     pub(super) router: Router,
     /// The secret of an API key for `example.org`.
     pub(super) key: String,
-    provider: Arc<Provider>,
+    pub(super) provider: Arc<Provider>,
     /// What the configuration says besides the provider's own lines.
     settings: String,
 }
@@ -72,6 +72,14 @@ impl Site {
     pub(super) async fn key_for(&self, owner: &str) -> String {
         let database = self.gateway.store.database();
         keys::add(database, &self.gateway.config, owner, "Invoices").await.unwrap().1
+    }
+
+    /// Serves the API on a port, and returns its address.
+    pub(super) async fn listen(&self) -> std::net::SocketAddr {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap();
+        tokio::spawn(axum::serve(listener, self.router.clone()).into_future());
+        address
     }
 
     pub(super) async fn get(&self, path: &str) -> ApiResponse {

@@ -179,7 +179,18 @@ async fn a_bucket_that_cannot_be_used_is_named() {
 async fn a_real_s3_server_keeps_files() {
     let server = seaweed::Server::start("mails", "key", "secret");
     let place = |bucket: &str| format!("s3://{bucket}?endpoint={}", server.endpoint);
-    check_place(&open_bucket(&place("mails")).await.unwrap()).await;
+    let files = open_bucket(&place("mails")).await.unwrap();
+    check_place(&files).await;
+    let large = b"0123456789abcde".repeat(s3::MAX_DOWNLOADED as usize / 14);
+    files.put("large", large.clone()).await.unwrap();
+    assert!(content(&files, "large").await.unwrap() == large);
+    let mut ranged = files.read("large").await.unwrap().unwrap();
+    assert!(format!("{ranged:?}").contains("Lazy"));
+    let end = spawn_blocking(move || {
+        std::io::Seek::seek(&mut ranged, std::io::SeekFrom::End(-3))?;
+        std::io::read_to_string(ranged)
+    });
+    assert_eq!(end.await.unwrap().unwrap(), "cde");
     let stranger = Keys::Known(Credentials::new("key", "wrong"));
     let refused = format!("{:#}", Bucket::open(&place("mails"), stranger).await.unwrap_err());
     assert!(refused.contains("SignatureDoesNotMatch"), "{refused}");

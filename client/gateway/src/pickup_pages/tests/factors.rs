@@ -20,14 +20,14 @@ use crate::testing::submit;
 use crate::{Config, Gateway};
 
 /// A recipient who has typed the code from his mailbox.
-struct Recipient {
-    browser: Browser,
-    link: String,
+pub(super) struct Recipient {
+    pub(super) browser: Browser,
+    pub(super) link: String,
     code: String,
 }
 
 impl World {
-    async fn with_tables(tables: &str) -> Self {
+    pub(super) async fn with_tables(tables: &str) -> Self {
         let mut world = Self::new().await;
         let (path, secret) = (world.folder.path().join("gateway.toml"), world.folder.path().join("secret"));
         std::fs::write(&secret, "s3cret\n").unwrap();
@@ -38,7 +38,7 @@ impl World {
         world
     }
 
-    async fn recipient(&self, field: &str) -> Recipient {
+    pub(super) async fn recipient(&self, field: &str) -> Recipient {
         let mail = format!("From: anna@example.org\r\n{field}\r\nSubject: Notice\r\n\r\nThe lease ends.\r\n");
         let mail = submit(&self.gateway, "anna@example.org", RECIPIENT, &mail).await.unwrap();
         let link = self.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
@@ -49,11 +49,11 @@ impl World {
 }
 
 impl Recipient {
-    async fn accept(&mut self, more: &str) -> Page {
+    pub(super) async fn accept(&mut self, more: &str) -> Page {
         self.browser.post(&format!("/m/{}/accept", self.link), &format!("code={}&{more}", self.code)).await
     }
 
-    async fn can_read(&mut self) -> bool {
+    pub(super) async fn can_read(&mut self) -> bool {
         self.browser.get(&format!("/m/{}/mail", self.link)).await.text().contains("The lease ends.")
     }
 
@@ -66,14 +66,14 @@ impl Recipient {
     }
 }
 
-async fn serve(router: impl FnOnce(String) -> Router) -> String {
+pub(super) async fn serve(router: impl FnOnce(String) -> Router) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(axum::serve(listener, router(url.clone())).into_future());
     url
 }
 
-fn between<'t>(text: &'t str, start: &str, end: char) -> &'t str {
+pub(super) fn between<'t>(text: &'t str, start: &str, end: char) -> &'t str {
     text.split_once(start).unwrap_or_else(|| panic!("{start} in {text}")).1.split(end).next().unwrap()
 }
 
@@ -165,7 +165,7 @@ fn openid_provider(url: String, key: &SigningKey) -> Router {
         .route("/token", post(token))
 }
 
-fn id_token(key: &SigningKey, claims: &Value) -> String {
+pub(super) fn id_token(key: &SigningKey, claims: &Value) -> String {
     let signed = [json!({"alg": "EdDSA"}).to_string(), claims.to_string()]
         .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part))
         .join(".");
@@ -186,7 +186,7 @@ async fn only_the_named_persons_fresh_login_counts() {
         let page = ben.accept("").await;
         let mut claims = json!({
             "iss": url, "aud": "gateway", "sub": "1", "exp": now + 600, "nonce": between(page.text(), "nonce=", '&'),
-            "family_name": "MÜLLER", "name": "Ben <b>Müller\u{202e}",
+            "auth_time": fairpost::now().seconds(), "family_name": "MÜLLER", "name": "Ben <b>Müller\u{202e}",
         });
         claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
         let callback = format!(

@@ -4,8 +4,11 @@
 mod accepting;
 mod chromium;
 mod display;
+mod downloads;
 mod factors;
 mod limits;
+mod logins;
+mod lost_and_late;
 mod obstacles;
 mod pages;
 mod postgresql;

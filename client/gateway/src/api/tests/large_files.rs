@@ -1,0 +1,188 @@
+//! Tests of uploads, limits, quotas and resumed downloads.
+
+use axum::body::Body;
+use axum::http::Method;
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use fairpost::Span;
+use fairpost_proto::ids::Digest;
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+use super::features::mail;
+use super::{ApiResponse, Site};
+use crate::certify_mail::room_for_files;
+use crate::model::{Stage, sealed_file};
+use crate::testing::stored_file;
+
+fn content(size: usize) -> Vec<u8> {
+    b"\r\n--\0\xff\r".repeat(size / 7)
+}
+
+fn form(boundary: &str, more: Value, file: &[u8]) -> Vec<u8> {
+    let part = format!("--{boundary}\r\nContent-Disposition: form-data; name=");
+    let start =
+        format!("{part}\"mail\"\r\n\r\n{}\r\n{part}\"file\"; filename=\"Pläne.zip\"\r\n\r\n", mail(more));
+    [start.as_bytes(), file, format!("\r\n--{boundary}--\r\n").as_bytes()].concat()
+}
+
+async fn upload(site: &Site, key: &str, more: Value, file: &[u8]) -> ApiResponse {
+    let (path, boundary) =
+        (if more["to"].is_array() { "/v1/batches" } else { "/v1/mails" }, crate::model::random_id());
+    let (kind, body) = (format!("multipart/form-data; boundary={boundary}"), form(&boundary, more, file));
+    let headers = [
+        ("content-type", kind.as_str()),
+        ("idempotency-key", key),
+        ("content-length", &body.len().to_string()),
+    ];
+    site.ask(Method::POST, path, &headers, body).await
+}
+
+#[tokio::test]
+async fn uploaded_files_arrive_unchanged() {
+    let (site, file) = (Site::new().await, content(300_000));
+    let json =
+        mail(json!({"attachments": [{"content": BASE64_STANDARD.encode(&file), "name": "Pläne.zip"}]}));
+    let batch = upload(&site, "1", json!({"to": ["a@example.net", "b@example.net"]}), &file).await.json();
+    for sent in [&site.post("/v1/mails", &json).await.json(), &batch["mails"][1]] {
+        let stored = site.gateway.store.mail(sent["id"].as_str().unwrap()).await.unwrap().unwrap();
+        let [listed] = &stored.options.attachments.files[..] else { panic!("one file") };
+        assert_eq!(
+            (listed.name.as_deref(), Digest::new(listed.sha256)),
+            (Some("Pläne.zip"), Digest::of(&file))
+        );
+    }
+}
+
+#[tokio::test]
+async fn refusal_reaches_clients_that_write_first() {
+    let (site, body) = (
+        Site::with("max_bytes = 200000\n[submission]\nlisten = '127.0.0.1:0'\nmax_bytes = 200000").await,
+        vec![b' '; 26_700_000],
+    );
+    let room = room_for_files(200_000);
+    for (key, expected) in
+        [(site.key.as_str(), format!("Attachments may have {room} bytes")), ("fp_wrong", "401".to_owned())]
+    {
+        let (mut stream, mut answer) =
+            (tokio::net::TcpStream::connect(site.listen().await).await.unwrap(), String::new());
+        let head = format!(
+            "POST /v1/mails HTTP/1.1\r\nHost: api\r\nConnection: close\r\nAuthorization: Bearer {key}\r\n\
+             Content-Type: application/json\r\nContent-Length: {}\r\n\r\n",
+            body.len()
+        );
+        stream.write_all(&[head.as_bytes(), &body].concat()).await.unwrap();
+        stream.read_to_string(&mut answer).await.unwrap();
+        assert!(answer.contains(&expected), "{answer}");
+    }
+    assert_eq!(upload(&site, "1", json!({}), &vec![0; room as usize]).await.status, 201);
+}
+
+async fn check_quota(database: &str) {
+    let site = Site::on(database, "[provider]\nquota_bytes = 2000000").await;
+    let (store, file, full) = (&site.gateway.store, content(1_010_000), (413, "quota_exceeded".to_owned()));
+    assert_eq!(
+        upload(&site, "0", json!({"to": ["a@example.net", "b@example.net"]}), &file).await.problem(),
+        full
+    );
+    let first = upload(&site, "1", json!({}), &file).await.text("id");
+    assert_eq!(upload(&site, "1", json!({}), &file).await.text("id"), first);
+    assert_eq!(upload(&site, "2", json!({}), &file[..800_000]).await.problem(), full);
+    let never_sent = Body::from_stream(futures::stream::pending::<std::io::Result<Vec<u8>>>());
+    let headers = [("content-type", "message/rfc822"), ("content-length", "5000000")];
+    assert_eq!(site.ask(Method::POST, "/v1/mails", &headers, never_sent).await.problem(), full);
+    assert_eq!(site.post("/v1/mails", &mail(json!({}))).await.status, 201);
+    assert_eq!(store.stored_bytes("example.com").await.unwrap(), 0);
+
+    store.archive(&store.mail(&first).await.unwrap().unwrap()).await.unwrap();
+    assert_eq!(store.stored_bytes("example.org").await.unwrap(), 0);
+    let (one, other) =
+        tokio::join!(upload(&site, "3", json!({}), &file), upload(&site, "4", json!({}), &file));
+    assert!(
+        [one.status, other.status].contains(&413)
+            && store.stored_bytes("example.org").await.unwrap() < 2_000_000
+    );
+    let ben = fairpost::Address::parse("ben@example.net").unwrap();
+    let readable = store.readable_deliveries(&ben, fairpost::now(), 9).await.unwrap();
+    assert_eq!(store.exchanges_to(&ben, 9).await.unwrap().len(), readable.len() + 1);
+}
+
+#[tokio::test]
+async fn quota_limits_stored_mails() {
+    Box::pin(check_quota("")).await;
+}
+
+#[tokio::test]
+async fn quota_limits_stored_mails_on_postgresql() {
+    let server = crate::testing::postgres::Server::start();
+    Box::pin(check_quota(&format!("database = '{}'", server.database("quota").await))).await;
+}
+
+#[tokio::test]
+async fn broken_submissions_leave_nothing() {
+    let site = Site::new().await;
+    let (store, headers) = (&site.gateway.store, [("content-type", "multipart/form-data; boundary=b")]);
+    let start = form("b", json!({}), &content(300_000))[..200_000].to_vec();
+    let broken = futures::stream::iter([Ok(start.clone()), Err(std::io::Error::other("reset"))]);
+    for body in [Body::from(start), Body::from_stream(broken)] {
+        assert_eq!(site.ask(Method::POST, "/v1/mails", &headers, body).await.status, 400);
+    }
+    assert_eq!(std::fs::read_dir(site.gateway.config.files()).unwrap().count(), 0);
+
+    // As a gateway leaves it that is killed before it records the mail.
+    let kept = site.add_mail("anna@example.org", Stage::Sent, 0).await;
+    for exchange in ["killed", &kept.exchange] {
+        store.count_mail_size(exchange, "example.org", 7).await.unwrap();
+        store.files().put(&sealed_file(exchange), vec![0]).await.unwrap();
+    }
+    for (hours, bytes) in [(1, 14), (7, 7)] {
+        store
+            .discard_abandoned_submissions(fairpost::now().plus(Span::from_seconds(hours * 3600)))
+            .await
+            .unwrap();
+        assert_eq!(store.stored_bytes("example.org").await.unwrap(), bytes);
+    }
+    assert!(
+        stored_file(&site.gateway, "sealed/killed").await.is_none()
+            && stored_file(&site.gateway, &kept.sealed_file()).await.is_some()
+    );
+}
+
+#[tokio::test]
+async fn large_mail_for_another_provider_is_refused() {
+    let site = Site::with("max_bytes = 100000000\n[relay]\npickup_url = 'https://pickup.example.org'").await;
+    let cards = &site.gateway.config.cards.folder;
+    std::fs::create_dir_all(cards).unwrap();
+    std::fs::write(
+        cards.join("ben"),
+        site.provider.certified("ben@example.net").card(fairpost::now()).unwrap(),
+    )
+    .unwrap();
+    let (site, text) = (site.second().await, format!("{}\n", "a".repeat(999)).repeat(18_001));
+    let send = async |field: &str| {
+        let whole = format!("From: anna@example.org\n{field}\n{text}");
+        site.ask(Method::POST, "/v1/mails?to=ben@example.net", &[("content-type", "message/rfc822")], whole)
+            .await
+    };
+    let refused = send("").await;
+    assert!(refused.status == 413 && refused.text("detail").contains("waive to card"), "{}", refused.json());
+    assert_eq!(send("Fairpost-Waive: card\n").await.text("protocol"), "CMP1");
+}
+
+#[tokio::test]
+async fn downloads_resume_only_the_same_file() {
+    let (site, file) = (Site::new().await, content(700_000));
+    let stored = site.add_mail("anna@example.org", Stage::Accepted, 0).await;
+    let (files, path) = (site.gateway.store.files(), format!("/v1/mails/{}/certificate", stored.id));
+    files.put(&stored.certificate_file(), file.clone()).await.unwrap();
+    let whole = site.get(&path).await;
+    let get = async |range| {
+        site.ask(Method::GET, &path, &[("range", range), ("if-range", whole.header("etag").unwrap())], "")
+            .await
+    };
+    let rest = get("bytes=300000-").await;
+    assert_eq!((rest.status, rest.header("content-range")), (206, Some("bytes 300000-699999/700000")));
+    assert!(rest.body == file[300_000..] && get("bytes=700000-").await.status == 416);
+    files.put(&stored.certificate_file(), [&file[..699_999], b"x"].concat()).await.unwrap();
+    assert_eq!(get("bytes=300000-").await.status, 200);
+}

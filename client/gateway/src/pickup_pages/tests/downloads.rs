@@ -1,0 +1,40 @@
+//! Tests of large downloads.
+
+use axum::http::StatusCode;
+use rand::RngCore as _;
+
+use super::World;
+use super::shown::{binary, multipart, part};
+use crate::testing::stored_file;
+
+#[tokio::test]
+async fn downloads_resume_without_decrypting_again() {
+    let (world, mut file) = (World::new().await, vec![0; 3_500_000]);
+    rand::rngs::OsRng.fill_bytes(&mut file);
+    let mail =
+        multipart("mixed", &[part("text/plain", "June."), binary("application/zip; name=a.zip", &file)]);
+    let (delivery, mut stranger) = (world.deliver(&mail).await, world.browser().await);
+    let (path, files) = (|below: &str| format!("/m/{}{below}", delivery.link), world.gateway.store.files());
+    assert!(stranger.get(&path("")).await.text().contains(&path("/sealed")));
+    assert!(
+        stranger.get(&path("/sealed")).await.bytes
+            == stored_file(&world.gateway, &delivery.sealed_file()).await.unwrap()
+    );
+
+    let mut browser = world.accept(&delivery).await;
+    assert_eq!(browser.get(&path("/mail/files/1")).await.header("content-length"), "3500000");
+    files.remove(&delivery.sealed_file()).await.unwrap();
+    files.put(&delivery.certificate_file(), file.clone()).await.unwrap();
+    browser.headers.push(("range", "bytes=3000000-"));
+    for (below, whole) in
+        [("/mail/files/1", &file[..]), ("/mail/whole", mail.as_bytes()), ("/certificate", &file)]
+    {
+        let rest = browser.get(&path(below)).await;
+        assert!(rest.status == StatusCode::PARTIAL_CONTENT && rest.bytes == whole[3_000_000..], "{below}");
+        assert!(rest.header("etag").len() > 60);
+    }
+    browser.cookie = None;
+    for below in ["/mail/files/1", "/sealed"] {
+        assert_eq!(browser.get(&path(below)).await.status, StatusCode::FORBIDDEN);
+    }
+}
