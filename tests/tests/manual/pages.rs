@@ -80,7 +80,7 @@ pages! {
     guide: ["docs/guide.md"],
     evidence: ["docs/evidence.md"],
     gateway: ["docs/gateway.md"],
-    gateway_operation: ["docs/gateway-operation.md"],
+    gateway_operation: ["docs/gateway-operation.md", "docs/gateway-support.md"],
 }
 
 const AT_THE_ROOT: [&str; 5] =

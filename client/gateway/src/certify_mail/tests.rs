@@ -1,6 +1,6 @@
 //! Tests of how a mail's options are derived from its header and from the configuration.
 
-use fairpost::SealedMail;
+use fairpost::{SealedMail, Span};
 
 use super::*;
 use crate::model::SecondFactor;

@@ -32,12 +32,11 @@ async fn work(gateway: Arc<Gateway>) {
                     gateway.store.files().put(&mail.certificate_file(), certificate).await.unwrap();
                     reached(Stage::Accepted)
                 }
-                Task::Follow { .. } | Task::Post { .. } | Task::Remind { .. } => TaskOutcome::Done,
-                Task::Notify { .. } | Task::NotifyPosted { .. } | Task::Report { .. } => TaskOutcome::Done,
                 Task::Withdraw { .. } => reached(Stage::Withdrawn),
                 Task::Call { stage, .. } => {
                     gateway.webhooks.tell(&mail, *stage, fairpost::now()).await.unwrap()
                 }
+                _ => TaskOutcome::Done,
             };
             match progress {
                 TaskOutcome::Again(at) => gateway.store.put_back(&taken, at, false).await.unwrap(),
