@@ -47,14 +47,16 @@ make_packages() {
 make_system() {
     local codename base
     codename=$(. /etc/os-release && echo "$VERSION_CODENAME")
-    base=$work/$codename.tar
+    base=$work/$codename-base.tar
     if [ -z "$(find "$base" -mtime -1 2>/dev/null)" ]; then
         say "fetching Debian's base system ($codename)"
         # Use this machine's mirrors.
         apt-get indextargets 'Created-By: Packages' --format 'deb $(REPO_URI) $(CODENAME) $(COMPONENT) #$(ORIGIN)' |
             grep '#Debian$' | sed 's/ #.*//' | sort -u >"$work/sources.list"
         [ -s "$work/sources.list" ] || fail "apt knows no Debian mirror on this machine"
-        mmdebstrap --quiet --format=tar --variant=apt --include=systemd-standalone-sysusers "$codename" "$base.new" - \
+        # Any system with systemd has libssl3, and apt would install it, but the chroot has no network.
+        mmdebstrap --quiet --format=tar --variant=apt --include=systemd-standalone-sysusers,libssl3 \
+            "$codename" "$base.new" - \
             <"$work/sources.list" || fail "mmdebstrap could not create a base system. See its output above."
         mv "$base.new" "$base"
     fi

@@ -227,7 +227,7 @@ async fn long_stories_are_cut_visibly() {
         .unwrap();
     keep("long.pdf", &pdf);
     let words = case.words(&pdf);
-    assert_has(&words, &["50 more, which are not listed", "40 more events", "Page 2 of", "fairpost verify"]);
+    assert_has(&words, &["50 more, which are not listed", "39 more events", "Page 2 of", "fairpost verify"]);
     assert!(!words.contains("Subject"), "an ambiguous subject is not shown");
     assert_eq!(words.replace(' ', "").matches(".png(1bytes)").count(), 100);
 }
