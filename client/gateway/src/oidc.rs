@@ -130,6 +130,14 @@ impl OpenIdProvider {
         &self.settings.label
     }
 
+    /// Whether a login with this `acr` would satisfy the settings.
+    pub(crate) fn allows_level(&self, level: &str) -> bool {
+        self.settings
+            .claims
+            .get("acr")
+            .is_none_or(|least| claims::matches(&self.settings, "acr", &level.into(), least))
+    }
+
     /// Where the browser goes to sign in, with `more` parameters.
     pub(crate) async fn login_url(
         &self,

@@ -45,7 +45,10 @@ pub(super) async fn ask(
 ) -> anyhow::Result<Response> {
     let ((provider, claims), texts) = (provider(visit)?, &visit.reader.texts);
     let (state, secrets) = (random_id(), LoginSecrets::generate());
-    let level = claims.get("acr").map(|level| ("acr_values", level.as_str()));
+    let level = claims
+        .get("acr")
+        .filter(|level| provider.allows_level(level))
+        .map(|level| ("acr_values", level.as_str()));
     let url = provider.login_url(&redirect_uri(&visit.pickup), &state, &secrets, level.as_slice()).await;
     let facts = [("service", provider.label()), ("sender", visit.delivery.sender.as_str())];
     let error = failed.as_ref().or(url.as_ref().err());
@@ -134,7 +137,7 @@ async fn finish(
     let (ticket, title) = (random_id(), visit.say("factor-title"));
     let signed_in = visit.reader.texts.format(
         "factor-login-done",
-        &[("name", name.as_deref().unwrap_or(visit.delivery.recipient.as_str()))],
+        &[("name", name.as_deref().unwrap_or(&crate::idn::readable(visit.delivery.recipient.as_str())))],
     );
     save(&visit, &ticket, &Login::Finished { name }).await?;
     let content = html! {

@@ -34,6 +34,8 @@ async fn work(gateway: Arc<Gateway>) {
                 }
                 Task::Withdraw { .. } => reached(Stage::Withdrawn),
                 Task::Call { stage, .. } => {
+                    // As the pickup pages do. The first poll would take a minute.
+                    gateway.store.hurry_exchange(&mail.exchange).await.unwrap();
                     gateway.webhooks.tell(&mail, *stage, fairpost::now()).await.unwrap()
                 }
                 _ => TaskOutcome::Done,

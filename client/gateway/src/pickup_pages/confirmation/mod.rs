@@ -38,8 +38,8 @@ fn mail_number(exchange: &str) -> &str {
 fn facts(nro: &Signed<Nro>, texts: &LocalizedTexts) -> Vec<(String, String)> {
     let terms = &nro.payload().terms;
     vec![
-        (texts.get("label-from"), terms.sender.address.to_string()),
-        (texts.get("label-to"), terms.recipient.address.to_string()),
+        (texts.get("label-from"), crate::idn::readable(terms.sender.address.as_str())),
+        (texts.get("label-to"), crate::idn::readable(terms.recipient.address.as_str())),
         (texts.get("label-number"), mail_number(&terms.exchange().to_string()).to_owned()),
         (texts.get("label-until"), texts.date(terms.expires)),
     ]

@@ -81,10 +81,10 @@ async fn whoever_presses_every_button_signs_nothing() {
     while let Some((method, path, form)) = left.pop() {
         if path.starts_with("/m/") && known.insert((method.clone(), path.clone(), form.clone())) {
             let page = browser.ask(method, &path, &form).await;
-            left.extend(everything(page.text()));
+            left.extend(everything(&String::from_utf8_lossy(&page.bytes)));
             let next =
                 browser.get(page.headers.get("location").map_or(&path, |next| next.to_str().unwrap())).await;
-            left.extend(everything(next.text()));
+            left.extend(everything(&String::from_utf8_lossy(&next.bytes)));
         }
     }
     assert!(known.iter().any(|(_, path, _)| path.contains("/accept")), "{known:?}");

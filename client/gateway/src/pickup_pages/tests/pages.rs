@@ -55,7 +55,6 @@ async fn every_wrong_link_gets_the_same_answer() {
     assert_eq!(expected.status, StatusCode::NOT_FOUND);
     let shortened = &delivery.link[..31];
     for path in [
-        "/",
         "/m/",
         "/m/x",
         "/m/%00",

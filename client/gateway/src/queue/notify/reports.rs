@@ -36,7 +36,7 @@ pub(in crate::queue) async fn report(gateway: &Gateway, mail: Mail, id: &str) ->
     if !mail.stage.is_end() && report != DeliveryReport::CertificateRejected {
         notification.say("report-still-open");
     }
-    if is_late && let Some(pdf) = evidence::certificate_without_content(gateway, &mail).await? {
+    if is_late && let Some(pdf) = evidence::certificate_without_mail(gateway, &mail).await? {
         notification.attach_certificate("report-new-certificate", "certificate.pdf", pdf);
     }
     let is_unsigned = original.is_some() && gateway.config.has_unsigned_relay();
