@@ -120,6 +120,11 @@ async fn copy_files(
         let Some(content) = from.read(&file.name).await? else { return anyhow::Ok(Some(file)) };
         to.put(&file.name, content).await.map(|()| None)
     };
+    // A draft may have been sent or discarded since the snapshot.
+    for name in snapshot.draft_file_names().await? {
+        let absent = copy(FileReference { name, exchange: String::new(), is_required: false }).await?;
+        copied.files += u64::from(absent.is_none());
+    }
     let mut after = String::new();
     loop {
         let files = snapshot.files_after(&after).await?;

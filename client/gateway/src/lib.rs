@@ -14,6 +14,7 @@
 //! |---|---|
 //! | [`check`], [`demo`], [`init`] | checks the set-up; runs a demo on one machine; writes a first configuration |
 //! | [`run`], [`backup`], [`export`] | starts and stops the parts; backs up and restores; exports evidence |
+//! | [`portal`] | the front end for senders |
 //! | [`lmtp`], [`api`], [`pickup_pages`] | front ends for Postfix, programs and recipients |
 //! | [`well_known`], [`monitor`] | front ends for other providers and Prometheus |
 //! | [`queue`] | runs tasks: deliver, post, remind, poll, withdraw, notify, clean up |
@@ -65,6 +66,7 @@ pub mod monitor;
 pub mod oidc;
 pub mod pdf_seal;
 pub mod pickup_pages;
+pub mod portal;
 pub mod queue;
 pub mod recipient_keys;
 pub mod run;

@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use crate::{Config, Gateway, api, lmtp, monitor, pickup_pages, queue, well_known};
+use crate::{Config, Gateway, api, lmtp, monitor, pickup_pages, portal, queue, well_known};
 
 /// How long components may take to finish their work at shutdown.
 const GRACE: Duration = Duration::from_secs(20);
@@ -38,13 +38,22 @@ pub enum ListeningService {
     Directory,
     /// The HTTP API.
     Api,
+    /// The senders' portal.
+    Portal,
     /// Metrics and the health check.
     Metrics,
 }
 
 impl ListeningService {
-    pub const ALL: [Self; 6] =
-        [Self::Submission, Self::Inbound, Self::Pickup, Self::Directory, Self::Api, Self::Metrics];
+    pub const ALL: [Self; 7] = [
+        Self::Submission,
+        Self::Inbound,
+        Self::Pickup,
+        Self::Directory,
+        Self::Api,
+        Self::Portal,
+        Self::Metrics,
+    ];
 
     /// The key of its port in the configuration.
     pub const fn key(self) -> &'static str {
@@ -54,6 +63,7 @@ impl ListeningService {
             Self::Pickup => "pickup.listen",
             Self::Directory => "directory.listen",
             Self::Api => "api.listen",
+            Self::Portal => "portal.listen",
             Self::Metrics => "metrics_listen",
         }
     }
@@ -66,6 +76,7 @@ impl ListeningService {
             Self::Pickup => Some(config.pickup.as_ref()?.listen),
             Self::Directory => Some(config.directory.as_ref()?.listen),
             Self::Api => Some(config.api.as_ref()?.listen),
+            Self::Portal => config.portal.as_ref()?.listen,
             Self::Metrics => config.metrics_listen,
         }
     }
@@ -84,6 +95,7 @@ impl ListeningService {
             Self::Pickup => pickup_pages::serve(gateway, listener).await,
             Self::Directory => well_known::serve(gateway, listener).await,
             Self::Api => api::serve(gateway, listener).await,
+            Self::Portal => portal::serve(gateway, listener).await,
             Self::Metrics => monitor::serve(gateway, listener).await,
         }
     }

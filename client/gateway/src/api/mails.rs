@@ -87,6 +87,7 @@ pub(super) async fn list(
         reference: choice.reference,
         created_from: time("created_from", choice.created_from).transpose()?,
         created_before: time("created_before", choice.created_before).transpose()?,
+        ..MailFilter::default()
     };
     let page = PageRequest::read(choice.limit, choice.cursor)?;
     let mut mails = api.gateway.store.mails_of(&key.owner, &filter, page.after.clone(), page.rows()).await?;

@@ -20,6 +20,7 @@ mod deadline;
 mod fuzzing;
 mod letter;
 pub(crate) mod mail_header;
+mod preview;
 mod quota;
 mod rejection;
 mod sender_options;
@@ -45,6 +46,7 @@ use crate::model::{
 };
 use deadline::Deadline;
 pub(crate) use letter::{Letter, LetterFile, Mailbox, room_for_files};
+pub(crate) use preview::{Preview, preview};
 pub(crate) use quota::{check_quota, quota_left};
 pub use rejection::{SmtpStatus, SubmissionRejection};
 pub use sender_options::{MailOptionName, RequestedOptions};

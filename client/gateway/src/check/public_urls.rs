@@ -19,6 +19,9 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
     if let Some(pickup) = &config.pickup {
         checks.push(page("pickup.url", &pickup.url, patience).await);
     }
+    if let Some(url) = config.portal_url() {
+        checks.push(page("portal.url", url, patience).await);
+    }
     if config.directory.is_some() {
         for domain in &config.customers {
             let url = format!("https://fairpost.{domain}/");

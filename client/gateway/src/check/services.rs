@@ -35,7 +35,9 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
             Err(error) => check.fails(format!("{error:#}"), "fix the table [sms]"),
         });
     }
-    for (name, settings) in &config.oidc {
+    let portal_domains = config.portal.iter().flat_map(|portal| &portal.domains);
+    let for_senders = portal_domains.filter_map(|(name, domain)| Some((name, domain.oidc.as_ref()?)));
+    for (name, settings) in config.oidc.iter().chain(for_senders) {
         let check = Check { name: "oidc", subject: name };
         let ask = async {
             anyhow::Ok(
@@ -50,8 +52,7 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
             }
             Err(error) => check.fails(
                 format!("{error:#}"),
-                "recipients who need this login can't accept their mail until the \
-                    OpenID provider works",
+                "those who need this login can't accept or send mail until the OpenID provider works",
             ),
         });
     }

@@ -1,6 +1,7 @@
 //! `fairpost-gateway customer`: the identities that the gateway keeps for customers.
 
 mod remove;
+mod sign_out;
 
 use std::io::Write as _;
 use std::path::PathBuf;
@@ -28,6 +29,7 @@ pub(super) enum Subcommands {
     Export(Export),
     Replace(ReplaceKeys),
     Remove(remove::Remove),
+    SignOut(sign_out::SignOut),
 }
 
 impl Subcommands {
@@ -37,6 +39,7 @@ impl Subcommands {
             Self::Export(verb) => verb.run(),
             Self::Replace(verb) => verb.run(),
             Self::Remove(verb) => verb.run(),
+            Self::SignOut(verb) => verb.run(),
         }
     }
 }

@@ -37,9 +37,6 @@ pub struct PortalDomain {
     pub code: bool,
     /// The customer's OpenID provider.
     pub oidc: Option<Oidc>,
-    /// A claim with the user's address that only the customer's administrator can set. By default `email`, with
-    /// `email_verified`.
-    pub address_claim: Option<String>,
     /// The domain's shared mailboxes, each with the addresses of its users.
     #[serde(default)]
     pub mailboxes: BTreeMap<String, Vec<String>>,

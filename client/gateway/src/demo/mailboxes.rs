@@ -12,35 +12,35 @@ const MAX_BYTES: usize = 64 * 1024 * 1024;
 
 /// A mail in a mailbox.
 #[derive(Clone, Debug)]
-pub(super) struct StoredMail {
-    pub(super) recipient: String,
-    pub(super) mail: Arc<[u8]>,
+pub(crate) struct StoredMail {
+    pub(crate) recipient: String,
+    pub(crate) mail: Arc<[u8]>,
 }
 
-pub(super) struct Mailboxes {
+pub(crate) struct Mailboxes {
     all: Mutex<Vec<StoredMail>>,
     /// How many mails have come.
     count: watch::Sender<usize>,
 }
 
 impl Mailboxes {
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         Self { all: Mutex::default(), count: watch::Sender::new(0) }
     }
 
     /// All mails, the oldest first.
-    pub(super) fn all(&self) -> Vec<StoredMail> {
+    pub(crate) fn all(&self) -> Vec<StoredMail> {
         self.all.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// A recipient's mails, the oldest first, each with its index in `all`.
-    pub(super) fn of(&self, recipient: &str) -> Vec<(usize, StoredMail)> {
+    pub(crate) fn of(&self, recipient: &str) -> Vec<(usize, StoredMail)> {
         let all = self.all().into_iter().enumerate();
         all.filter(|(_, received)| received.recipient.eq_ignore_ascii_case(recipient)).collect()
     }
 
     /// Waits for a mail in this mailbox for which `find` returns a value, and returns that.
-    pub(super) async fn find<T>(&self, recipient: &str, find: impl Fn(&[u8]) -> Option<T>) -> T {
+    pub(crate) async fn find<T>(&self, recipient: &str, find: impl Fn(&[u8]) -> Option<T>) -> T {
         let mut count = self.count.subscribe();
         loop {
             let found = self.of(recipient).into_iter().rev().find_map(|(_, received)| find(&received.mail));
@@ -63,7 +63,7 @@ impl Mailboxes {
     }
 
     /// Accepts mails over SMTP on this listener, indefinitely.
-    pub(super) async fn serve(self: Arc<Self>, listener: TcpListener) {
+    pub(crate) async fn serve(self: Arc<Self>, listener: TcpListener) {
         while let Ok((stream, _)) = listener.accept().await {
             let mailboxes = Arc::clone(&self);
             tokio::spawn(async move {

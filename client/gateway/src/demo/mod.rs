@@ -5,7 +5,7 @@
 //! | `servers` | the cluster's four processes |
 //! | `postfix` | a Postfix with its own configuration and queue; without Postfix, mails go straight to the gateway |
 //! | `mailboxes` | receives and keeps all outgoing mail |
-//! | `pages` | Anna's form for sending, and everybody's mailbox |
+//! | `pages` | Anna's way into the portal, and everybody's mailbox |
 //! | `scripted` | the same without a browser |
 //!
 //! # Guarantees
@@ -13,7 +13,7 @@
 //! Everything listens on loopback addresses only, no mail leaves the machine, and all that the demo starts stops with
 //! it.
 
-mod mailboxes;
+pub(crate) mod mailboxes;
 mod pages;
 mod postfix;
 mod servers;
@@ -104,7 +104,7 @@ async fn play(folder: &Path, form: DemoMode, tell: &impl Fn(&str)) -> anyhow::Re
     let config = configure(folder, &ports, relay, &timestamps).await?;
     let mailboxes = Arc::new(Mailboxes::new());
     tokio::spawn(Arc::clone(&mailboxes).serve(incoming));
-    let desk = PageState { mailboxes, door };
+    let desk = PageState { mailboxes, door, config: Arc::new(config.clone()) };
     let address = web.local_addr()?;
     let serving = axum::serve(web, pages::routes(desk.clone()));
     let (ready, is_ready) = oneshot::channel();
@@ -118,8 +118,9 @@ async fn play(folder: &Path, form: DemoMode, tell: &impl Fn(&str)) -> anyhow::Re
             return Box::pin(without_browser::play(folder, &desk, tell)).await;
         }
         tell(&format!(
-            "\nAnna writes a certified mail:  http://{address}/anna\nBen reads his mail:            http://{address}/ben"
+            "\nAnna sends from the portal:    http://{address}/anna\nBen reads his mail:            http://{address}/ben"
         ));
+        tell(&format!("Anna reads her mail:           http://{address}/mailbox/{ANNA}"));
         tell(&format!("Anybody checks a certificate:  http://{}/verify", ports.pickup));
         tell("\nCtrl-C stops everything.");
         pending().await
@@ -135,6 +136,7 @@ async fn play(folder: &Path, form: DemoMode, tell: &impl Fn(&str)) -> anyhow::Re
 struct Addresses {
     postfix: Ports,
     pickup: SocketAddr,
+    portal: SocketAddr,
     metrics: SocketAddr,
 }
 
@@ -144,15 +146,20 @@ async fn here() -> std::io::Result<TcpListener> {
 
 /// Ports that are free now. All are held until all are found, so that none comes twice.
 async fn free_ports(mailboxes: SocketAddr) -> std::io::Result<Addresses> {
-    let held = [here().await?, here().await?, here().await?, here().await?, here().await?];
-    let [certified, back, gateway, pickup, metrics] = &held;
+    let held = [here().await?, here().await?, here().await?, here().await?, here().await?, here().await?];
+    let [certified, back, gateway, pickup, portal, metrics] = &held;
     let postfix = Ports {
         certified: certified.local_addr()?,
         back: back.local_addr()?,
         gateway: gateway.local_addr()?,
         mailboxes,
     };
-    Ok(Addresses { postfix, pickup: pickup.local_addr()?, metrics: metrics.local_addr()? })
+    Ok(Addresses {
+        postfix,
+        pickup: pickup.local_addr()?,
+        portal: portal.local_addr()?,
+        metrics: metrics.local_addr()?,
+    })
 }
 
 /// The gateway's configuration, as a provider would write it.
@@ -174,7 +181,7 @@ async fn configure(
     fs::write(own.join("seal-ca.crt"), format!("{}{}", seal.ca_pem, timestamps.ca_pem()))?;
     fs::write(own.join("logo.png"), include_bytes!("logo.png"))?;
     let timestamp_url = timestamps.url();
-    let Addresses { postfix, pickup, metrics } = ports;
+    let Addresses { postfix, pickup, portal, metrics } = ports;
     let path = own.join("gateway.toml");
     let gateway = postfix.gateway;
     let text = format!(
@@ -182,6 +189,8 @@ async fn configure(
          [[clusters]]\nname = \"demo\"\ntrust = \"../cluster/cluster.trust\"\n\n[submission]\nlisten = \"{gateway}\"\n\n\
          [relay]\naddress = \"{relay}\"\n\n\
          [pickup]\nlisten = \"{pickup}\"\nurl = \"http://{pickup}\"\nauthority = \"../cluster/ca\"\n\n\
+         [portal]\nlisten = \"{portal}\"\nurl = \"http://{portal}\"\nmax_bytes = 1_000_000_000\n\n\
+         [portal.domains.\"example.org\"]\ncode = true\nmailboxes = {{ \"office@example.org\" = [\"{ANNA}\"] }}\n\n\
          [cards]\nask_providers = false\n\n\
          [provider]\nname = \"Example Post\"\nhelp = \"help@example.org\"\n\n\
          [domains.\"example.org\"]\nname = \"Example Estates\"\nlogo = \"logo.png\"\ncolor = \"#0f6b5c\"\n\n\

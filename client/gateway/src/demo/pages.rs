@@ -1,57 +1,46 @@
-//! The demo's web pages: Anna's form for sending, and everybody's mailbox.
+//! The demo's web pages: Anna's way into the portal, and everybody's mailbox.
 
 use std::sync::Arc;
 
+use anyhow::Context as _;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use axum::http::header::{CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderName};
+use axum::http::header::{
+    CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderName, SET_COOKIE,
+};
 use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
-use axum::{Form, Router, middleware};
+use axum::{Router, middleware};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use mail_builder::MessageBuilder;
-use mail_builder::headers::text::Text;
+use fairpost::Address;
 use mail_parser::{Message, MessageParser, MimeHeaders as _};
 use maud::{DOCTYPE, Markup, html};
-use serde::Deserialize;
 
 use super::mailboxes::Mailboxes;
 use super::submit::DemoMailSubmitter;
-use super::{ANNA, BEN, PASSPHRASE};
-use crate::loopback_and_user;
+use super::{ANNA, BEN};
+use crate::{Config, Gateway, loopback_and_user, portal};
 
-/// No script runs, nothing is loaded, and only this server's own pages are shown in frames.
-const POLICY: (HeaderName, &str) = (
-    CONTENT_SECURITY_POLICY,
-    "default-src 'none'; style-src 'unsafe-inline'; frame-src 'self'; frame-ancestors 'self'",
-);
+/// No script runs, and nothing is loaded.
+const POLICY: (HeaderName, &str) =
+    (CONTENT_SECURITY_POLICY, "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'self'");
 const STYLE: &str = "body{font:16px/1.5 system-ui,sans-serif;max-width:44rem;margin:2rem auto;padding:0 1rem;color-scheme:light dark}\
-                     input,textarea{font:inherit;width:100%;box-sizing:border-box;margin:.2rem 0 .8rem}\
                      article{border:1px solid #8888;border-radius:.4rem;padding:.8rem 1rem;margin:1rem 0}\
-                     pre{white-space:pre-wrap;overflow-wrap:anywhere;font:inherit}iframe{width:100%;height:30rem;border:0}";
+                     pre{white-space:pre-wrap;overflow-wrap:anywhere;font:inherit}";
 
 /// The state that the pages share.
 #[derive(Clone)]
 pub(super) struct PageState {
     pub(super) mailboxes: Arc<Mailboxes>,
     pub(super) door: DemoMailSubmitter,
-}
-
-/// What Anna typed.
-#[derive(Deserialize)]
-struct Typed {
-    to: String,
-    subject: String,
-    text: String,
-    #[serde(default)]
-    passphrase: String,
+    pub(super) config: Arc<Config>,
 }
 
 pub(super) fn routes(desk: PageState) -> Router {
     Router::new()
         .route("/", get(async || Redirect::to("/anna")))
-        .route("/anna", get(form).post(send))
+        .route("/anna", get(open_portal))
         .route("/ben", get(async || Redirect::to(&format!("/mailbox/{BEN}"))))
         .route("/mailbox/{address}", get(mailbox))
         .route("/mail/{number}", get(formatted))
@@ -60,60 +49,21 @@ pub(super) fn routes(desk: PageState) -> Router {
         .with_state(desk)
 }
 
-/// Composes a mail as a mail client would.
-pub(super) fn write(to: &str, subject: &str, text: &str, passphrase: &str) -> std::io::Result<String> {
-    let mut mail = MessageBuilder::new().from(("Anna", ANNA)).to(to).subject(subject).text_body(text);
-    if !passphrase.trim().is_empty() {
-        mail = mail.header("Fairpost-Passphrase", Text::new(passphrase));
-    }
-    mail.write_to_string()
-}
-
-async fn form() -> Response {
-    page(
-        "Anna writes",
-        None,
-        &html! {
-            p { "Whatever Anna sends here goes through her provider's certified port. Ben needs no software: " a href="/ben" target="_blank" { "his mailbox" } "." }
-            form method="post" {
-                label { "To" input name="to" type="email" required value=(BEN); }
-                label { "Subject" input name="subject" required value="Notice of termination"; }
-                label { "Text" textarea name="text" rows="6" required { "Dear Ben,\n\nthe lease ends in June.\n\nAnna" } }
-                label { "Passphrase, which Anna tells Ben on the phone (optional)" input name="passphrase" value=(PASSPHRASE); }
-                button { "Send, certified" }
-            }
-            h2 { "Anna's inbox" }
-            iframe title="Anna's inbox" src=(format!("/mailbox/{ANNA}")) {}
-        },
-    )
-}
-
-async fn send(State(desk): State<PageState>, Form(typed): Form<Typed>) -> Response {
-    let handed_in = async {
-        let mail = write(&typed.to, &typed.subject, &typed.text, &typed.passphrase)?;
-        desk.door.hand_in(ANNA, &typed.to, &mail).await
+/// Signs Anna in. Cookies are valid for all ports of a host.
+async fn open_portal(State(desk): State<PageState>) -> Response {
+    let open = async {
+        let gateway = Box::pin(Gateway::open(Config::clone(&desk.config))).await?;
+        let settings = desk.config.portal.as_ref().context("the demo has no portal")?;
+        let cookie = portal::open_for_demo(&gateway.store, settings, Address::parse(ANNA)?).await?;
+        anyhow::Ok(([(SET_COOKIE, cookie)], Redirect::to(&settings.url)))
     };
-    match handed_in.await {
-        Ok(()) => page(
-            "Sent",
-            None,
-            &html! {
-                p { "The mail is on its way. " a href=(format!("/mailbox/{}", typed.to)) { "The mailbox of " (typed.to) } " · " a href="/anna" { "Back to Anna" } }
-            },
-        ),
-        Err(error) => page(
-            "Not sent",
-            None,
-            &html! { p { (format!("{error:#}")) } p { a href="/anna" { "Back to Anna" } } },
-        ),
-    }
+    open.await.map_err(|error| (StatusCode::INTERNAL_SERVER_ERROR, format!("{error:#}\n"))).into_response()
 }
 
 async fn mailbox(State(desk): State<PageState>, Path(address): Path<String>) -> Response {
     let mails = desk.mailboxes.of(&address);
     page(
         &format!("Mailbox of {address}"),
-        Some(3),
         &html! {
             @if mails.is_empty() { p { "No mail yet. This page reloads automatically." } }
             @for (number, received) in mails.iter().rev() {
@@ -183,14 +133,14 @@ async fn attachment(State(desk): State<PageState>, Path((number, part)): Path<(u
     (headers, found.contents().to_vec()).into_response()
 }
 
-fn page(title: &str, again_after: Option<u8>, content: &Markup) -> Response {
+fn page(title: &str, content: &Markup) -> Response {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
             head {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width";
-                @if let Some(seconds) = again_after { meta http-equiv="refresh" content=(seconds); }
+                meta http-equiv="refresh" content="3";
                 title { (title) }
                 style { (STYLE) }
             }

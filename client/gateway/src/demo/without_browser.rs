@@ -3,11 +3,13 @@
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
+use mail_builder::MessageBuilder;
+use mail_builder::headers::text::Text;
 use mail_parser::{MessageParser, MimeHeaders as _};
 use reqwest::header::{COOKIE, SET_COOKIE};
 use reqwest::{Client, Response, StatusCode, redirect};
 
-use super::pages::{self, PageState};
+use super::pages::PageState;
 use super::{ANNA, BEN, PASSPHRASE, servers};
 
 const SUBJECT: &str = "Notice of termination";
@@ -19,7 +21,13 @@ const TOLD: [&str; 6] = ["Verdict", "Existed", "Recorded", "From", "To", "Seal "
 
 /// Runs the script, with the cluster's files in `folder`. An error says which step failed.
 pub(super) async fn play(folder: &Path, desk: &PageState, tell: &impl Fn(&str)) -> anyhow::Result<()> {
-    let mail = pages::write(BEN, SUBJECT, &format!("Dear Ben,\n\n{SECRET}\n\nAnna\n"), PASSPHRASE)?;
+    let mail = MessageBuilder::new()
+        .from(("Anna", ANNA))
+        .to(BEN)
+        .subject(SUBJECT)
+        .header("Fairpost-Passphrase", Text::new(PASSPHRASE))
+        .text_body(format!("Dear Ben,\n\n{SECRET}\n\nAnna\n"))
+        .write_to_string()?;
     desk.door.hand_in(ANNA, BEN, &mail).await?;
     tell("Anna presses \"send\" in her mail program. The gateway seals the mail, and it goes on to Ben.");
 

@@ -38,7 +38,7 @@ fn every_id_in_the_sources_has_a_text() {
     let known: BTreeSet<&str> = ids(ENGLISH).collect();
     let groups: BTreeSet<&str> = known.iter().filter_map(|id| Some(id.split_once('-')?.0)).collect();
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("src");
-    let sources = ["brand.rs", "i18n", "message", "pickup_pages", "queue"]
+    let sources = ["brand.rs", "i18n", "message", "pickup_pages", "portal", "queue"]
         .map(|name| sources(&root.join(name)))
         .concat();
     let is_id = |word: &&str| {

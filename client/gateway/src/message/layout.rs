@@ -7,7 +7,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use crate::brand::Brand;
 use crate::i18n::LocalizedTexts;
 
-pub(crate) const LOGO_ID: &str = "logo@fairpost";
+pub(super) const LOGO_ID: &str = "logo@fairpost";
 const DARK: &str = "@media(prefers-color-scheme:dark){body{background:#101317!important}\
                     .card{background:#1b2027!important;color:#e8ebef!important}.soft{color:#aab4c0!important}\
                     .box{background:#262d37!important}.link{color:#8ab8ff!important}.button{border-color:#e8ebef!important}}";
@@ -49,7 +49,7 @@ pub(super) fn text(brand: &Brand, texts: &LocalizedTexts, blocks: &[TextBlock]) 
     text
 }
 
-pub(crate) fn html(brand: &Brand, texts: &LocalizedTexts, title: &str, blocks: &[TextBlock]) -> String {
+pub(super) fn html(brand: &Brand, texts: &LocalizedTexts, title: &str, blocks: &[TextBlock]) -> String {
     let heading = brand.heading();
     let card = format!(
         "max-width:560px;margin:0 \

@@ -2,7 +2,7 @@
 //!
 //! No text can inject a header field or an HTML element (test `hostile_text_adds_no_header_or_element`).
 
-pub(crate) mod layout;
+mod layout;
 mod recipient_invitation;
 #[cfg(test)]
 mod tests;

@@ -70,14 +70,16 @@ fn addresses(entry: &str) -> Option<Vec<Address>> {
         _ => entry,
     };
     let words = unquoted.split([' ', ',', '<', '>', '(', ')', '[', ']']).filter(|word| !word.is_empty());
-    let is_marked = unquoted.contains(['<', '(', '[']);
+    // A display name may have dots, but `a.example.net,` is none.
+    let is_name = unquoted.contains(['<', '(', '['])
+        && !unquoted.split(' ').any(|word| {
+            word.strip_suffix(',').is_some_and(|word| word.contains('.') && !word.ends_with('.'))
+        });
     let mut found = Vec::new();
     for word in words.map(|word| word.trim_matches(['\'', '"'])) {
         if word.contains('@') {
             found.push(address::read(word.strip_prefix("mailto:").unwrap_or(word)).ok()?);
-        } else if word.trim_end_matches('.').contains('.')
-            && (!is_marked || unquoted.contains(&format!("{word},")))
-        {
+        } else if word.trim_end_matches('.').contains('.') && !is_name {
             // Probably an address that has lost its at sign.
             return None;
         }

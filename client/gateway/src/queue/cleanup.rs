@@ -33,7 +33,7 @@ pub async fn work(gateway: &Gateway) -> Infallible {
     }
 }
 
-pub(super) async fn remove_old(gateway: &Gateway, now: Timestamp) -> anyhow::Result<usize> {
+pub(crate) async fn remove_old(gateway: &Gateway, now: Timestamp) -> anyhow::Result<usize> {
     let (store, config) = (&gateway.store, &gateway.config);
     let days_ago = |days: u32| {
         let span = Span::from_seconds(u64::from(days) * 86_400);
@@ -41,6 +41,7 @@ pub(super) async fn remove_old(gateway: &Gateway, now: Timestamp) -> anyhow::Res
     };
     store.remove_old_requests(now).await?;
     store.remove_old_logins(now).await?;
+    store.remove_old_portal_data(now).await?;
     store.discard_abandoned_submissions(now).await?;
     store.remove_old_confirmations(now).await?;
     store

@@ -8,6 +8,7 @@ use tokio::task::spawn_blocking;
 
 use crate::files::SpooledBuffer;
 use crate::i18n::LocalizedTexts;
+use crate::idn::readable;
 use crate::message::{Attachment, Message, TextBlock};
 use crate::model::{Mail, Stage, TaskOutcome, TimelineEventKind, sender_label};
 use crate::smtp::{self, MARK, ReturnPath};
@@ -46,7 +47,7 @@ fn copy_message(
         [("outcome", outcome.as_str()), ("sender", &sender), ("recipient", mail.recipient.as_str())];
     let mut message = envelope(gateway, mail, to, texts.format("inform-copy-subject", &variables));
     let mut facts = vec![
-        (texts.get("label-to"), mail.recipient.to_string()),
+        (texts.get("label-to"), readable(mail.recipient.as_str()).to_string()),
         (texts.get("label-sent"), texts.date(mail.created)),
     ];
     facts.extend(mail.decided.map(|decided| (outcome.clone(), texts.date(decided))));

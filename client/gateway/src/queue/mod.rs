@@ -30,7 +30,7 @@ mod remind;
 pub(crate) mod requests;
 mod schedule;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 mod withdraw;
 
 use std::collections::HashMap;

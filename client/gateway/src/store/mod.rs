@@ -15,6 +15,8 @@
 //! | `pickup_logins` | an OpenID Connect login that is in progress or finished |
 //! | `api_events`, `usage_counts` | that a mail reached a stage; a part of a sender's monthly counts |
 //! | `mail_sizes` | the size of a large mail, for its customer's quota |
+//! | `portal_sessions`, `portal_accounts` | a sender's browser; the OpenID account of her address |
+//! | `portal_drafts`, `portal_files` | a draft in the portal; one of its files |
 //! | `directories` | when another provider's card directory last answered |
 //!
 //! SQLite and PostgreSQL get the same SQL: times are milliseconds since 1970 in a `BIGINT`, and placeholders are `$1`.
@@ -26,6 +28,7 @@
 //! - Files, subjects, options, postings, tokens and reports are encrypted by the [`StorageCipher`].
 
 mod api_keys;
+mod attention;
 mod by_recipient;
 mod confirmations;
 pub mod customers;
@@ -44,6 +47,8 @@ mod notices;
 pub(crate) mod one_time_codes;
 pub mod paginated_queries;
 pub mod personal_data_erasure;
+pub(crate) mod portal_drafts;
+pub(crate) mod portal_sessions;
 mod retention;
 pub(crate) mod return_paths;
 pub mod schema;

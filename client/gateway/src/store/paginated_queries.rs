@@ -17,6 +17,10 @@ pub struct MailFilter {
     pub stage: Option<Stage>,
     /// To this address, in any letter case.
     pub recipient: Option<Address>,
+    /// To an address that contains this, in any letter case.
+    pub recipient_part: Option<String>,
+    /// With a failure or a report that the sender has not dismissed.
+    pub needs_attention: bool,
     /// With this reference.
     pub reference: Option<String>,
     /// Submitted at or after this time.
@@ -57,7 +61,16 @@ impl Store {
         ];
         let end = (filter.created_before.map_or(i64::MAX, millis), String::new());
         let (created, id) = after.map_or(end.clone(), |after| after.min(end));
-        let (clause, values) = equalities(conditions, 5);
+        let (mut clause, mut values) = equalities(conditions, 5);
+        if let Some(part) = &filter.recipient_part {
+            // Unlike LIKE, this has no wildcards.
+            clause +=
+                &format!(" AND replace(lower(recipient), ${}, '') <> lower(recipient)", 5 + values.len());
+            values.push(part.to_ascii_lowercase());
+        }
+        if filter.needs_attention {
+            clause += " AND attention = 1";
+        }
         let query = format!(
             "SELECT * FROM mails WHERE (created, id) < ($1, $2) AND created >= $3{clause} ORDER BY created DESC, id \
              DESC LIMIT $4"

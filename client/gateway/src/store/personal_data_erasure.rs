@@ -22,6 +22,8 @@ pub struct PersonalData {
     pub api_keys: u64,
     /// Webhooks for this address alone.
     pub webhooks: u64,
+    /// Sessions, linked accounts, drafts and drafts' files in the portal.
+    pub portal_records: u64,
     /// Mails that other customers sent to this address. They are their senders' evidence, and are not erased.
     pub mails_of_others: u64,
 }
@@ -38,7 +40,12 @@ impl Store {
             let query = format!("SELECT COUNT(*) AS number FROM {rows}");
             number(&self.database.scan(sqlx::query(&query).bind(key)).await?)
         };
+        let mut portal_records = 0;
+        for table in ["sessions", "accounts", "drafts", "files"] {
+            portal_records += count(&format!("portal_{table} WHERE address = $1"), &lower).await?;
+        }
         Ok(PersonalData {
+            portal_records,
             identities: count("customers WHERE hash = $1", &hash).await?
                 + count("retired_identities WHERE hash = $1", &hash).await?,
             sent_mails: count("mails WHERE lower(sender) = $1", &lower).await?,
@@ -62,12 +69,16 @@ impl Store {
         let (lower, hash) = (address.as_str().to_ascii_lowercase(), address_hash(address));
         // The keys go first, so that no program adds mails meanwhile.
         let access = [
+            "DELETE FROM portal_sessions WHERE address = $1",
+            "DELETE FROM portal_accounts WHERE address = $1",
+            "DELETE FROM portal_drafts WHERE address = $1",
             "DELETE FROM api_keys WHERE lower(owner) = $1",
             "DELETE FROM api_calls WHERE webhook IN (SELECT id FROM api_webhooks WHERE lower(owner) = $1)",
             "DELETE FROM api_webhooks WHERE lower(owner) = $1",
             "DELETE FROM api_requests WHERE lower(substr(name, 1, length($1) + 1)) = $1 || ' '",
         ];
         self.delete(access.map(|statement| (statement, lower.clone())).into()).await?;
+        self.remove_draft_files_by("address", &lower).await?;
         loop {
             let sent = sqlx::query("SELECT * FROM mails WHERE lower(sender) = $1 LIMIT $2");
             let sent = self.fetch_mails(sent.bind(&lower).bind(BATCH)).await?;
@@ -84,8 +95,12 @@ impl Store {
             }
         }
         self.delete(usage::ANONYMIZE.map(|statement| (statement, lower.clone())).into()).await?;
-        let identities =
-            ["DELETE FROM retired_identities WHERE hash = $1", "DELETE FROM customers WHERE hash = $1"];
+        let identities = [
+            "DELETE FROM retired_identities WHERE hash = $1",
+            "DELETE FROM customers WHERE hash = $1",
+            "DELETE FROM pickup_codes WHERE link = 'portal:' || $1",
+            "DELETE FROM pickup_logins WHERE link = 'portal:' || $1",
+        ];
         self.delete(identities.map(|statement| (statement, hash.clone())).into()).await?;
         anyhow::ensure!(
             self.database.checkpoint().await?,

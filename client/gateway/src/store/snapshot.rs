@@ -59,6 +59,8 @@ impl Database {
 
     /// Adds all rows of a snapshot, in one transaction.
     pub(crate) async fn load(&self, snapshot: &Self) -> anyhow::Result<()> {
+        // A session that was ended after the backup must not come back.
+        snapshot.execute(sqlx::query("DELETE FROM portal_sessions")).await?;
         copy(snapshot, self, snapshot).await
     }
 

@@ -193,6 +193,9 @@ portal-evidence-opening-hint = Belegt zusammen mit einem Nachweis, was Sie gesch
 portal-kept-until = Verfügbar bis { $time }.
 portal-technical = Technische Dateien
 portal-evidence-sealed = Verschlüsseltes Einschreiben
+portal-keep-sealed =
+    Dieses Einschreiben ist zu groß, um im Nachweis enthalten zu sein. Speichern Sie als Beleg des Inhalts auch diese
+    Datei:
 portal-evidence-proof = Datensatz des Ergebnisses
 portal-evidence-posting = Datensatz der Einlieferung
 portal-remind = Erinnerung senden

@@ -174,6 +174,8 @@ portal-evidence-opening-hint = Together with a certificate, proves what you wrot
 portal-kept-until = Available until { $time }.
 portal-technical = Technical files
 portal-evidence-sealed = Encrypted mail
+portal-keep-sealed =
+    This mail is too large to be included in the certificate. To prove its content, also save this file:
 portal-evidence-proof = Record of the outcome
 portal-evidence-posting = Record of posting
 portal-remind = Send a reminder

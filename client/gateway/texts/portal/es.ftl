@@ -177,6 +177,9 @@ portal-evidence-opening-hint = Junto con un certificado, acredita lo que escribi
 portal-kept-until = Disponible hasta el { $time }.
 portal-technical = Archivos técnicos
 portal-evidence-sealed = Correo cifrado
+portal-keep-sealed =
+    Este correo es demasiado grande para incluirse en el certificado. Para acreditar su contenido, guarde también este
+    archivo:
 portal-evidence-proof = Registro del resultado
 portal-evidence-posting = Registro del envío
 portal-remind = Enviar recordatorio

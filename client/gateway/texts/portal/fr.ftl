@@ -187,6 +187,9 @@ portal-evidence-opening-hint = Avec une attestation, prouve ce que vous avez éc
 portal-kept-until = Disponible jusqu'au { $time }.
 portal-technical = Fichiers techniques
 portal-evidence-sealed = Courrier chiffré
+portal-keep-sealed =
+    Ce courrier est trop volumineux pour figurer dans l'attestation. Pour prouver son contenu, enregistrez aussi ce
+    fichier :
 portal-evidence-proof = Enregistrement de l'issue
 portal-evidence-posting = Enregistrement du dépôt
 portal-remind = Envoyer un rappel

@@ -179,6 +179,9 @@ portal-evidence-opening-hint = Insieme a un certificato prova ciò che ha scritt
 portal-kept-until = Disponibile fino al { $time }.
 portal-technical = File tecnici
 portal-evidence-sealed = Raccomandata cifrata
+portal-keep-sealed =
+    Questa raccomandata è troppo grande per essere inclusa nel certificato. Per provarne il contenuto, salvi anche
+    questo file:
 portal-evidence-proof = Registrazione dell'esito
 portal-evidence-posting = Registrazione dell'invio
 portal-remind = Invia un promemoria

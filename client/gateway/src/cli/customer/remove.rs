@@ -11,7 +11,7 @@ use super::VERSION;
 use crate::cli::output::OutputFormat;
 use crate::cli::{Configured, Exit, block_on};
 
-/// Erase a customer's identities, mails, certificates, API keys and webhooks, and say what is kept elsewhere.
+/// Erase a customer's identities, mails, drafts, certificates, API keys and webhooks, and say what is kept elsewhere.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway customer remove --dry-run anna@example.org\n\n\
     This can't be undone, and the links to the customer's mails stop working for their recipients too. Close the \
@@ -99,6 +99,7 @@ fn text(report: &Report, keep_days: u32) -> String {
         (data.received_mails, "links to received mails".to_owned()),
         (data.api_keys, "API keys".to_owned()),
         (data.webhooks, "webhooks".to_owned()),
+        (data.portal_records, "sessions, linked accounts, drafts and files in the portal".to_owned()),
     ] {
         text.push_str(&format!("{number:>8}  {what}\n"));
     }

@@ -1,3 +1,3 @@
 mod evidence;
 mod runner;
-mod verdicts;
+pub(crate) mod verdicts;

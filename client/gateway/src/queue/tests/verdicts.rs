@@ -1,7 +1,7 @@
 //! Tests of a mail's verdicts and of the notifications to its sender, with an in-process cluster and mail server.
 
 #[path = "../../../../tests/promises/support/mod.rs"]
-pub(super) mod support;
+pub(crate) mod support;
 
 use std::io::Cursor;
 use std::os::unix::fs::PermissionsExt as _;

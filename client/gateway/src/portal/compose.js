@@ -1,0 +1,96 @@
+// Saves the draft while it is typed, and uploads files as they are chosen, with a progress bar.
+
+const find = (selector) => document.querySelector(selector);
+const form = find("#compose");
+// Requests go one after the other, so that older text never overwrites newer text.
+let queue = Promise.resolve();
+let timer;
+let uploads = 0;
+let isUnsaved = false;
+let isLeaving = false;
+
+// Posts the form with these files. Resolves to an error message, which is empty after a success.
+function post(files) {
+  const data = new FormData(form);
+  data.delete("files");
+  for (const file of files) data.append("files", file);
+  const request = new XMLHttpRequest();
+  request.open("POST", `${location.pathname}?stay=1`);
+  request.responseType = "document";
+  request.timeout = files.length ? 0 : 60_000;
+  if (files.length) {
+    showProgress(0);
+    request.upload.onprogress = ({ loaded, total }) => showProgress(loaded / total);
+    find("#upload button").onclick = () => request.abort();
+  }
+  isUnsaved = false;
+  request.send(data);
+  return new Promise((resolve) => {
+    request.onloadend = () => {
+      const attached = request.response?.querySelector("#attached");
+      if (attached && files.length) find("#attached").replaceWith(attached);
+      find("#upload").hidden = true;
+      find("#renew").hidden = request.status !== 403;
+      isUnsaved ||= request.status !== 200;
+      const fallback = files.length ? form.dataset.failed : form.dataset.offline;
+      resolve(request.status === 200 ? "" : (request.response?.querySelector("[role=alert]")?.textContent ?? fallback));
+    };
+  });
+}
+
+function showProgress(fraction) {
+  find("#upload").hidden = false;
+  find("#upload progress").value = fraction;
+  find("#upload output").value = `${Math.floor(fraction * 100)} %`;
+}
+
+async function save() {
+  const error = await post([]);
+  find("#state").textContent = error || form.dataset.saved;
+  find("#state").className = error ? "error" : "hint";
+  return error;
+}
+
+async function upload(files) {
+  const { room, refusal } = find("#attached").dataset;
+  const isTooLarge = files.reduce((sum, file) => sum + file.size, 0) > Number(room);
+  // Saving first finds an expired session before the files are sent.
+  const error = isTooLarge ? refusal : (await save()) || (await post(files));
+  if (error) find("#refusal").textContent = `${files.map((file) => file.name).join(", ")}: ${error}`;
+  uploads -= 1;
+}
+
+form.addEventListener("input", ({ target }) => {
+  if (target.type === "file") return;
+  isUnsaved = true;
+  find("#state").textContent = "";
+  clearTimeout(timer);
+  timer = setTimeout(() => (queue = queue.then(save)), 1500);
+});
+
+find("#files").addEventListener("change", ({ target }) => {
+  const files = [...target.files];
+  target.value = "";
+  find("#refusal").textContent = "";
+  uploads += 1;
+  queue = queue.then(() => upload(files));
+});
+
+// The page is left only once its text and its files are stored.
+form.addEventListener("submit", (event) => {
+  event.preventDefault();
+  clearTimeout(timer);
+  const action = event.submitter?.getAttribute("formaction") ?? location.pathname;
+  const wasUploading = uploads > 0;
+  queue = queue.then(async () => {
+    if (isLeaving || (wasUploading && find("#refusal").textContent) || (await save())) return;
+    isLeaving = true;
+    form.action = action;
+    form.submit();
+  });
+});
+
+addEventListener("pageshow", () => (isLeaving = false));
+addEventListener("beforeunload", (event) => {
+  if (!isLeaving && (isUnsaved || uploads > 0)) event.preventDefault();
+});

@@ -1,0 +1,125 @@
+//! The form in which a mail is written.
+
+use axum::http::StatusCode;
+use axum::response::Response;
+use maud::{Markup, PreEscaped, html};
+
+use super::form::{FormView, Problem};
+use super::upload::Room;
+use super::visit::User;
+use super::{drafts, layout, letter, send};
+use crate::store::portal_drafts::{Draft, DraftFile};
+
+/// Works without the database too, since this page may hold the only copy of the text.
+pub(super) async fn render(user: &User, status: StatusCode, draft: &Draft, problems: &[Problem]) -> Response {
+    let files = match drafts::own(user, &draft.id).await {
+        Ok(own) => user.store().draft_files(&own.id).await.unwrap_or_default(),
+        Err(_) => Vec::new(),
+    };
+    let room = Room::of(user, &files).await.unwrap_or_else(|_| Room::in_mail(user, &files));
+    let sent = send::sent_mails(user, draft).await.unwrap_or_default();
+    let form = FormView { visit: user, fields: &draft.fields, problems };
+    let (title, path) = (user.say("portal-new"), format!("/drafts/{}", draft.id));
+    let senders: Vec<_> =
+        user.mailboxes.iter().map(|mailbox| (mailbox.to_string(), mailbox.to_string())).collect();
+    let content = html! {
+        .heading { h1 { (title) } }
+        (form.summary())
+        (send::partly_sent(user, &sent))
+        form #compose .columns method="post" action=(path) enctype="multipart/form-data"
+            data-saved=(user.say("portal-saved")) data-offline=(user.say("portal-offline"))
+            data-failed=(user.say("portal-upload-failed")) {
+            // The Enter key presses a form's first button.
+            button.default tabindex="-1" aria-hidden="true" {}
+            section.card {
+                .pair {
+                    (form.select("from", "label-from", None, &senders))
+                    (form.input("sender_name", "text", "portal-name", None))
+                }
+                (form.textarea("to", 2, "label-to", Some("portal-to-hint")))
+                (form.input("subject", "text", "portal-subject", None))
+                (form.textarea("text", 10, "portal-text", Some("portal-text-hint")))
+            }
+            section.card.side { (options(user, &form)) }
+            // After all other fields, so that those have arrived when a file is refused.
+            section.card { (attachments(user, &form, &path, &files, &room)) }
+            .actions {
+                button { (user.say("portal-review")) }
+                button.second formaction={ (path) "?stay=1" } { (user.say("portal-save")) }
+                span #state .hint role="status" { @if user.query.filled("saved").is_some() { (user.say("portal-saved")) } }
+                a #renew hidden href="/sign-in?next=/signed-in" target="_blank" { (user.say("portal-sign-in-tab")) }
+            }
+        }
+        script type="module" { (PreEscaped(layout::SCRIPT)) }
+    };
+    layout::page(user, status, &title, &content)
+}
+
+fn options(user: &User, form: &FormView<'_>) -> Markup {
+    let (config, choice) = (&user.gateway().config, |value: &str, id| (value.to_owned(), user.say(id)));
+    let sender = user.mailbox(form.fields.get("from")).unwrap_or(&user.address);
+    let mut factors =
+        Vec::from_iter(letter::required_factor(user, sender).is_none().then(|| choice("", "portal-none")));
+    factors.push(choice("passphrase", "factor-passphrase-label"));
+    factors.extend(config.sms.as_ref().map(|_| choice("sms", "portal-factor-sms")));
+    factors.extend(config.oidc.iter().map(|(name, oidc)| (format!("oidc:{name}"), oidc.label.clone())));
+    let mut confirmers = vec![choice("none", "portal-none")];
+    confirmers
+        .extend(config.confirmers.iter().map(|(name, confirmer)| (name.clone(), confirmer.label.clone())));
+    let waivers = [
+        choice("", "portal-choose"),
+        choice("card", "portal-waive-card"),
+        choice("factor", "portal-waive-factor"),
+    ];
+    let languages: Vec<_> = user
+        .gateway()
+        .texts
+        .iter()
+        .map(|texts| (texts.code().to_owned(), texts.get("language-name")))
+        .collect();
+    html! {
+        h2 { (user.say("portal-options")) }
+        (form.input("last_day", "date", "portal-last-day", None))
+        (form.input("reminders", "text", "portal-reminders", Some("portal-reminders-hint")))
+        @if config.pickup_url().is_some() {
+            (form.select("factor", "portal-factor", Some("portal-factor-hint"), &factors))
+            (form.input("passphrase", "text", "factor-passphrase-label", Some("portal-passphrase-hint")))
+            @if config.sms.is_some() { (form.input("phone", "tel", "portal-phone", None)) }
+        }
+        @if !config.confirmers.is_empty() { (form.select("confirmer", "portal-confirmer", None, &confirmers)) }
+        @if form.problem("waive").or(form.fields.filled("waive")).is_some() {
+            (form.select("waive", "portal-waive", Some("portal-waive-hint"), &waivers))
+        }
+        (form.select("language", "portal-language", None, &languages))
+        (form.input("reference", "text", "portal-reference", Some("portal-reference-hint")))
+        (form.textarea("copy_to", 1, "portal-copy", Some("portal-copy-hint")))
+    }
+}
+
+fn attachments(user: &User, form: &FormView<'_>, path: &str, files: &[DraftFile], room: &Room) -> Markup {
+    html! {
+        h2 { label for="files" { (user.say("read-files")) } }
+        ul #attached .rows data-room=(room.bytes) data-refusal=(room.refusal) {
+            @for file in files {
+                li {
+                    (file_link(user, path, file))
+                    button.link formaction={ (path) "?remove=" (file.id) } { (user.say("portal-remove")) }
+                }
+            }
+        }
+        input #files type="file" name="files" multiple aria-describedby="refusal limit";
+        div #upload hidden {
+            progress aria-label=(user.say("read-files")) {}
+            output {}
+            button.link type="button" { (user.say("portal-cancel")) }
+        }
+        p #refusal .error aria-live="assertive" { (form.problem("files").unwrap_or_default()) }
+        p #limit .hint { (user.say_with("portal-files-hint", "size", user.size(user.portal.settings.max_bytes))) }
+    }
+}
+
+pub(super) fn file_link(user: &User, draft_path: &str, file: &DraftFile) -> Markup {
+    html! {
+        span { a href={ (draft_path) "/files/" (file.id) } download { (file.name) } " " span.hint { (user.size(file.size)) } }
+    }
+}

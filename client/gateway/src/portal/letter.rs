@@ -1,0 +1,267 @@
+//! Reads a draft's fields as submissions for [`certify_mail`], and words its rejections for a clerk.
+
+use std::collections::BTreeMap;
+
+use fairpost::{Address, Timestamp, seal};
+use sha2::{Digest as _, Sha256};
+use tokio::task::spawn_blocking;
+
+use super::form::Problem;
+use super::send;
+use super::visit::{Failure, User};
+use crate::certify_mail::{
+    self, LetterFile, Mailbox, Preview, RequestedOptions, SubmissionRejection, SubmittedMail,
+};
+use crate::model::address_list::AddressListError;
+use crate::model::{
+    DelayAfterSubmission, SecondFactor, WaivedAuthFactor, display_line, domain, is_same, read_address_list,
+};
+use crate::store::portal_drafts::{Draft, DraftFile, Fields, draft_file_name};
+
+const MAX_RECIPIENTS: usize = 100;
+const MAX_COPIES: usize = 10;
+const MAX_CHARS: [(&str, usize); 3] = [("sender_name", 80), ("subject", 300), ("reference", 200)];
+const DAY_MILLIS: u64 = 86_400_000;
+/// The key in a mail's metadata that names the user of a shared mailbox.
+pub(super) const SENT_BY: &str = "sent_by";
+
+/// A draft that the gateway would accept.
+pub(super) struct Letter {
+    pub(super) sender: Address,
+    /// Those who don't have their mail yet.
+    pub(super) recipients: Vec<(Address, Preview)>,
+    pub(super) subject: String,
+    pub(super) language: String,
+    pub(super) files: Vec<DraftFile>,
+}
+
+pub(super) fn required_factor<'u>(user: &'u User, sender: &Address) -> Option<&'u str> {
+    user.gateway()
+        .config
+        .setting(sender, |profile| profile.factor.as_deref())
+        .filter(|factor| *factor != "none")
+}
+
+/// The fields of a new draft, from the settings of the sender's domain.
+pub(super) fn defaults(user: &User) -> Fields {
+    let (config, sender) =
+        (&user.gateway().config, user.mailbox(user.query.get("mailbox")).unwrap_or(&user.address));
+    let days = config.setting(sender, |profile| profile.days);
+    let days = days.map_or(seal::Options::default().lifetime.millis() / DAY_MILLIS, u64::from);
+    // The end of the last day may be too late for the cluster. An empty field means the default number of days.
+    let last_day = (days < u64::from(user.gateway().clusters.max_days())).then(|| {
+        user.local(user.now.plus(fairpost::Span::from_millis(days * DAY_MILLIS))).date().to_string()
+    });
+    let reminders = config.setting(sender, |profile| profile.reminders.clone()).unwrap_or_default();
+    let reminders = reminders.into_iter().filter(|delay| delay.span().millis() < days * DAY_MILLIS);
+    let reminders: Vec<_> = reminders.map(|delay| String::from(delay).replace('d', "")).collect();
+    let fields = [
+        ("from", Some(sender.to_string())),
+        ("sender_name", user.session.as_ref().map(|session| session.name.clone())),
+        ("last_day", last_day),
+        ("reminders", Some(reminders.join(", "))),
+        ("factor", required_factor(user, sender).map(str::to_owned)),
+        ("confirmer", config.setting(sender, |profile| profile.confirmer.clone())),
+        ("language", Some(user.texts.code().to_owned())),
+    ];
+    Fields(fields.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?))).collect())
+}
+
+impl Letter {
+    /// Checks the draft for every recipient, so that none is sent if one would be refused.
+    pub(super) async fn read(user: &User, draft: &Draft) -> Result<Result<Self, Vec<Problem>>, Failure> {
+        let (fields, files) = (&draft.fields, user.store().draft_files(&draft.id).await?);
+        let (sender, mut recipients) = match check_fields(user, fields, &files) {
+            Ok(people) => people,
+            Err(problems) => return Ok(Err(problems)),
+        };
+        let sent = send::sent_mails(user, draft).await?;
+        recipients.retain(|recipient| !sent.iter().any(|mail| is_same(&mail.recipient, recipient)));
+        let (subject, language) =
+            (line(fields, "subject"), user.gateway().texts.get(fields.get("language")).code().to_owned());
+        let file_bytes = files.iter().map(|file| file.size / 57 * 78).sum::<u64>();
+        let mut letter = Self { sender, recipients: Vec::new(), subject, language, files };
+        let quota = certify_mail::check_quota(
+            user.gateway(),
+            domain(&letter.sender),
+            file_bytes,
+            recipients.len() as u64,
+        );
+        if let Err(rejection) = quota.await {
+            return Ok(Err(vec![explain(user, &letter.sender, &rejection)]));
+        }
+        for recipient in recipients {
+            let submission = letter.submission(user, draft, &recipient, Vec::new()).await?;
+            match Box::pin(certify_mail::preview(user.gateway(), submission, file_bytes)).await {
+                Ok(preview) => letter.recipients.push((recipient, preview)),
+                Err(rejection) => return Ok(Err(vec![explain(user, &recipient, &rejection)])),
+            }
+        }
+        Ok(Ok(letter))
+    }
+
+    /// `None` if one is missing, as after a restore.
+    pub(super) async fn open_files(&self, user: &User) -> anyhow::Result<Option<Vec<LetterFile>>> {
+        let mut opened = Vec::new();
+        for DraftFile { id, name, .. } in &self.files {
+            let Some(content) = user.store().files().read(&draft_file_name(id)).await? else {
+                return Ok(None);
+            };
+            let media_type = mime_guess::from_path(name).first_or_octet_stream().to_string();
+            opened.push(LetterFile { name: name.clone(), media_type, content });
+        }
+        Ok(Some(opened))
+    }
+
+    /// The same draft gives the same bytes and the same key.
+    pub(super) async fn submission(
+        &self,
+        user: &User,
+        draft: &Draft,
+        recipient: &Address,
+        mut files: Vec<LetterFile>,
+    ) -> anyhow::Result<SubmittedMail> {
+        let (fields, key) = (&draft.fields, format!("portal {} {recipient}", draft.id));
+        let name = Some(line(fields, "sender_name")).filter(|name| !name.is_empty());
+        let letter = certify_mail::Letter {
+            from: Mailbox { name, address: self.sender.clone() },
+            to: Mailbox { name: None, address: recipient.clone() },
+            reply_to: None,
+            subject: self.subject.clone(),
+            text: Some(fields.typed("text").to_owned()),
+            html: None,
+            seed: Sha256::digest(&key).first_chunk().copied().unwrap_or_default(),
+            time: Timestamp::from_millis(draft.progress.date).unwrap_or(user.now),
+        };
+        let mail = spawn_blocking(move || letter.write(&mut files)).await??;
+        let mut requested = requested(fields);
+        if !is_same(&self.sender, &user.address) {
+            requested.metadata.insert(SENT_BY.to_owned(), user.address.to_string());
+        }
+        Ok(SubmittedMail {
+            language: Some(self.language.clone()),
+            requested,
+            key: Some(key),
+            // The files and the form have met their own limits.
+            max_bytes: Some(u64::MAX),
+            ..SubmittedMail::new(self.sender.clone(), recipient.clone(), mail)
+        })
+    }
+}
+
+fn line(fields: &Fields, name: &str) -> String {
+    display_line(fields.get(name), usize::MAX)
+}
+
+/// Returns the sender and the recipients, or all that is wrong.
+fn check_fields(
+    user: &User,
+    fields: &Fields,
+    files: &[DraftFile],
+) -> Result<(Address, Vec<Address>), Vec<Problem>> {
+    let mut problems = Vec::new();
+    let [recipients, copies] = [("to", MAX_RECIPIENTS), ("copy_to", MAX_COPIES)].map(|(name, limit)| {
+        let problem = match read_address_list(fields.get(name), limit) {
+            Ok(list) if list.is_empty() && name == "to" => user.say("portal-no-recipient"),
+            Ok(list) => return list,
+            Err(AddressListError::Invalid(entry)) => user.say_with("portal-bad-address", "entry", entry),
+            Err(AddressListError::TooMany(limit)) => {
+                user.say_with("portal-too-many-addresses", "limit", limit)
+            }
+        };
+        problems.push((name.to_owned(), problem));
+        Vec::new()
+    });
+    let sender = user.mailbox(fields.get("from"));
+    let is_recipient = |copy| recipients.iter().any(|recipient| is_same(recipient, copy));
+    for (is_wrong, name, id) in [
+        (sender.is_none(), "from", "portal-bad-sender"),
+        (line(fields, "subject").is_empty(), "subject", "portal-no-subject"),
+        (fields.get("text").is_empty() && files.is_empty(), "text", "portal-no-content"),
+        (reminders(fields).is_none(), "reminders", "portal-bad-reminders"),
+        (fields.get("factor") == "sms" && recipients.len() > 1, "to", "portal-sms-one-recipient"),
+        (copies.iter().any(is_recipient), "copy_to", "portal-copy-is-recipient"),
+    ] {
+        problems.extend(is_wrong.then(|| (name.to_owned(), user.say(id))));
+    }
+    for (name, limit) in
+        MAX_CHARS.into_iter().filter(|(name, limit)| fields.get(name).chars().count() > *limit)
+    {
+        problems.push((name.to_owned(), user.say_with("portal-too-long", "limit", limit)));
+    }
+    if files.iter().map(|file| file.size).sum::<u64>() > user.portal.settings.max_bytes {
+        problems.push(("files".to_owned(), super::upload::Room::in_mail(user, files).refusal));
+    }
+    sender.filter(|_| problems.is_empty()).map(|sender| (sender.clone(), recipients)).ok_or(problems)
+}
+
+/// A number without a unit counts days.
+fn reminders(fields: &Fields) -> Option<Vec<DelayAfterSubmission>> {
+    let words = fields.get("reminders").split([',', ';', ' ']).filter(|word| !word.is_empty());
+    words.map(|word| word.parse().or_else(|_| format!("{word}d").parse()).ok()).collect()
+}
+
+fn requested(fields: &Fields) -> RequestedOptions {
+    let text = |name| fields.filled(name).map(str::to_owned);
+    let factor = fields.filled("factor").map(|factor| match factor {
+        // The mail's page shows it, so it needs no notification.
+        "passphrase" => text("passphrase").map_or_else(SecondFactor::generated_passphrase, |passphrase| {
+            SecondFactor::Passphrase { passphrase, is_generated: false }
+        }),
+        "sms" => SecondFactor::Sms { number: line(fields, "phone") },
+        other => SecondFactor::Oidc {
+            provider: other.trim_start_matches("oidc:").to_owned(),
+            claims: BTreeMap::new(),
+        },
+    });
+    RequestedOptions {
+        last_day: text("last_day"),
+        reminders: reminders(fields),
+        factor,
+        confirmer: text("confirmer"),
+        waive: match fields.get("waive") {
+            "card" => Some(WaivedAuthFactor::Card),
+            "factor" => Some(WaivedAuthFactor::Factor),
+            _ => None,
+        },
+        copy_to: Vec::from_iter(text("copy_to")),
+        reference: Some(line(fields, "reference")).filter(|reference| !reference.is_empty()),
+        ..RequestedOptions::default()
+    }
+}
+
+pub(super) fn explain(user: &User, recipient: &Address, rejection: &SubmissionRejection) -> Problem {
+    let mut size = 0;
+    let (field, id) = match rejection {
+        SubmissionRejection::Option { name, .. } => match name.field {
+            "last_day" | "days" => ("last_day", "portal-bad-last-day"),
+            "reminders" => ("reminders", "portal-bad-reminders"),
+            "factor.passphrase" => ("passphrase", "portal-bad-passphrase"),
+            "factor.sms" => ("phone", "portal-bad-phone"),
+            "confirmer" => ("confirmer", "portal-bad-confirmer"),
+            "waive" => ("waive", "portal-has-account"),
+            _ => ("", "portal-refused"),
+        },
+        SubmissionRejection::Quota { .. } => ("files", "portal-quota"),
+        SubmissionRejection::TooLargeToMail { can_waive: true, .. } => {
+            ("waive", "portal-too-large-for-account")
+        }
+        SubmissionRejection::TooLargeToMail { limit, .. } | SubmissionRejection::TooLarge { limit, .. } => {
+            size = certify_mail::room_for_files(*limit);
+            ("files", "portal-files-too-large")
+        }
+        SubmissionRejection::Later(error) => {
+            tracing::error!("temporarily failed to process a submitted certified mail: {error:#}");
+            ("", "portal-unavailable")
+        }
+        _ => ("", "portal-refused"),
+    };
+    let (days, size, reason) = (
+        user.gateway().clusters.max_days().saturating_sub(1).to_string(),
+        user.size(size),
+        rejection.to_string(),
+    );
+    let variables =
+        [("recipient", recipient.as_str()), ("limit", &days), ("size", &size), ("reason", &reason)];
+    (field.to_owned(), user.texts.format(id, &variables))
+}

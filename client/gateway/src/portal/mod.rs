@@ -1,0 +1,108 @@
+//! The senders' portal: web pages on which a customer's staff write certified mail and follow it.
+//!
+//! | module | its job |
+//! |---|---|
+//! | `sign_in`, `openid`, `session` | signs users in by a mailed code or OpenID Connect, and recognizes them |
+//! | `drafts`, `compose_page`, `upload` | saves what is typed and attached |
+//! | `letter`, `preview`, `send` | turns a draft into submissions; shows them; certifies them once |
+//! | `list`, `mail` | the sent mails, also as CSV; one mail with its evidence |
+//!
+//! # Guarantees
+//!
+//! - A user sees the mails of her own address and her shared mailboxes, and only her own drafts. Anything else looks as
+//!   if it did not exist (`tests::access`).
+//! - All state is in the database and the file store, so any gateway can answer any request.
+//! - Every page works without scripts. The only script saves drafts and shows the progress of uploads.
+
+mod compose_page;
+mod drafts;
+mod form;
+mod layout;
+mod letter;
+mod list;
+mod mail;
+mod openid;
+mod preview;
+mod send;
+mod session;
+mod sign_in;
+#[cfg(test)]
+mod tests;
+mod upload;
+mod visit;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use axum::routing::{MethodRouter, get, post};
+use axum::{Router, middleware};
+use tokio::net::TcpListener;
+
+use crate::Gateway;
+use crate::config::PortalConfig;
+use crate::oidc::OpenIdProvider;
+use crate::pickup_pages::idle_timeout::IdleTimeoutListener;
+pub(crate) use session::open_for_demo;
+
+/// Serves the portal until the gateway shuts down.
+///
+/// # Errors
+///
+/// When `[portal]` is missing, or the settings of an OpenID provider can't be used.
+pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
+    let server = axum::serve(IdleTimeoutListener(listener), router(Arc::clone(&gateway))?);
+    Ok(server.with_graceful_shutdown(gateway.stopping()).await?)
+}
+
+struct Portal {
+    gateway: Arc<Gateway>,
+    settings: PortalConfig,
+    /// By customer domain, in lower case.
+    providers: BTreeMap<String, OpenIdProvider>,
+}
+
+fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
+    let settings = gateway.config.portal.clone().context("the configuration has no table [portal]")?;
+    let mut providers = BTreeMap::new();
+    for (name, domain) in &settings.domains {
+        let provider = domain.oidc.as_ref().map(OpenIdProvider::open).transpose();
+        let provider = provider.with_context(|| format!("[portal.domains.{name:?}.oidc]"))?;
+        providers.extend(provider.map(|provider| (name.to_ascii_lowercase(), provider)));
+    }
+    let portal = Arc::new(Portal { gateway, settings, providers });
+    let router =
+        private_routes().into_iter().fold(Router::new(), |router, (path, route)| router.route(path, route));
+    Ok(router
+        .route_layer(middleware::from_fn(session::require))
+        .route("/sign-in", get(sign_in::show).post(sign_in::begin))
+        .route("/sign-in/code", get(sign_in::show).post(sign_in::check_code))
+        .route("/sign-out", post(session::sign_out))
+        .route(openid::CALLBACK, get(openid::callback))
+        .route("/oidc/logout/{domain}", post(openid::back_channel_logout))
+        .fallback(async || visit::Failure::NotFound)
+        .method_not_allowed_fallback(async || visit::Failure::NotFound)
+        .layer(middleware::from_fn_with_state(portal, visit::guard))
+        .layer(middleware::map_request(crate::http_transfer::drain_unread_body)))
+}
+
+/// The routes that need a session.
+fn private_routes() -> Vec<(&'static str, MethodRouter)> {
+    vec![
+        ("/", get(list::show)),
+        ("/export.csv", get(list::export)),
+        ("/signed-in", get(session::signed_in)),
+        ("/new", get(drafts::new)),
+        ("/drafts", get(drafts::list)),
+        ("/drafts/{id}", get(drafts::show).post(drafts::save)),
+        ("/drafts/{id}/files/{file}", get(drafts::download)),
+        ("/drafts/{id}/discard", post(drafts::discard)),
+        ("/drafts/{id}/preview", get(preview::show)),
+        ("/drafts/{id}/send", post(send::send)),
+        ("/mails/{id}", get(mail::show)),
+        ("/mails/{id}/evidence/{kind}", get(mail::download)),
+        ("/mails/{id}/remind", post(mail::remind)),
+        ("/mails/{id}/withdraw", get(mail::confirm_withdrawal).post(mail::withdraw)),
+        ("/mails/{id}/dismiss", post(mail::dismiss)),
+    ]
+}

@@ -1,0 +1,131 @@
+//! Signing in at a customer's OpenID provider, and OpenID Connect Back-Channel Logout 1.0.
+//!
+//! # Guarantees
+//!
+//! - A provider signs in only addresses of the domain that it is configured for.
+//! - An address stays with the account (issuer and `sub`) that used it first, so a user gains nothing by changing hers.
+//! - Each domain has its own redirect URI, so one customer's provider can't obtain another's codes (RFC 9700 §4.4.2.2).
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::{Path, Query, Request};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Response};
+use base64::Engine as _;
+use base64::prelude::BASE64_URL_SAFE_NO_PAD;
+use fairpost::Address;
+use serde::{Deserialize, Serialize};
+
+use super::visit::{Answer, Failure, Visit, local_path, redirect};
+use super::{form, session, sign_in};
+use crate::model::{domain, random_id};
+use crate::oidc::{Callback, Claims, LoginError, LoginSecrets, person_name};
+use crate::store::portal_drafts::Fields;
+use crate::store::portal_sessions::PortalSession;
+
+pub(super) const CALLBACK: &str = "/oidc/callback/{domain}";
+const COOKIE: &str = "login";
+const LOGIN_SECONDS: u64 = 1800;
+const LOGOUT_EVENT: &str = "http://schemas.openid.net/event/backchannel-logout";
+
+/// A login in progress. The browser keeps it in a cookie, which ties the provider's answer to that browser.
+#[derive(Serialize, Deserialize)]
+struct Login {
+    domain: String,
+    state: String,
+    secrets: LoginSecrets,
+    next: String,
+}
+
+fn redirect_uri(visit: &Visit, domain: &str) -> String {
+    format!("{}{}", visit.portal.settings.url.trim_end_matches('/'), CALLBACK.replace("{domain}", domain))
+}
+
+pub(super) async fn begin(visit: &Visit, user: &Address, fields: &Fields) -> Answer {
+    let provider = visit.portal.providers.get(domain(user)).ok_or(Failure::NotFound)?;
+    let (domain, next) = (domain(user).to_owned(), local_path(fields.get("next")).to_owned());
+    let login = Login { domain, state: random_id(), secrets: LoginSecrets::for_single_sign_on(), next };
+    let uri = redirect_uri(visit, &login.domain);
+    Ok(match provider.login_url(&uri, &login.state, &login.secrets, &[("login_hint", user.as_str())]).await {
+        Ok(url) => {
+            let cookie = BASE64_URL_SAFE_NO_PAD.encode(serde_json::to_vec(&login)?);
+            visit.set_cookie(redirect(url.as_str()), COOKIE, &cookie, LOGIN_SECONDS)
+        }
+        Err(error) => failed(visit, &login.domain, fields, &error),
+    })
+}
+
+fn failed(visit: &Visit, domain: &str, fields: &Fields, error: &LoginError) -> Response {
+    tracing::warn!(domain, "a sign-in to the portal failed: {error}");
+    let (status, id) = match error {
+        LoginError::Invalid(_) => (StatusCode::FORBIDDEN, "portal-login-invalid"),
+        LoginError::OtherPerson(_) => (StatusCode::FORBIDDEN, "portal-login-refused"),
+        _ => (StatusCode::SERVICE_UNAVAILABLE, "portal-login-unavailable"),
+    };
+    sign_in::page(visit, status, fields, Some(visit.say(id)))
+}
+
+pub(super) async fn callback(Extension(visit): Extension<Arc<Visit>>, Path(domain): Path<String>) -> Answer {
+    let provider = visit.portal.providers.get(&domain).ok_or(Failure::NotFound)?;
+    let settings = visit.gateway().config.portal_domain(&domain).ok_or(Failure::NotFound)?;
+    let login = visit.cookie(COOKIE).and_then(|cookie| BASE64_URL_SAFE_NO_PAD.decode(cookie).ok());
+    let login = login.and_then(|json| serde_json::from_slice::<Login>(&json).ok());
+    let login = login.filter(|login| login.domain == domain && login.state == visit.query.get("state"));
+    let fields = Fields(login.iter().map(|login| ("next".to_owned(), login.next.clone())).collect());
+    let refuse = |id| Ok(sign_in::page(&visit, StatusCode::FORBIDDEN, &fields, Some(visit.say(id))));
+    let (Some(login), Ok(Query(answer))) = (login, Query::<Callback>::try_from_uri(&visit.uri)) else {
+        return refuse("portal-login-invalid");
+    };
+    let verified = [("email_verified".to_owned(), "true".to_owned())];
+    let (uri, required) = (redirect_uri(&visit, &domain), verified.into());
+    let claims = Box::pin(provider.finish_login(&uri, &answer, &login.secrets, &required)).await;
+    let (user, claims) = match claims.and_then(|claims| Ok((user_of(&claims, &domain)?, claims))) {
+        Ok(found) => found,
+        Err(error) => return Ok(failed(&visit, &domain, &fields, &error)),
+    };
+    let Some(account) = claim_digest(&claims, "sub") else { return refuse("portal-login-invalid") };
+    let issuer = &settings.oidc.as_ref().ok_or(Failure::NotFound)?.issuer;
+    if !visit.store().link_portal_account(&account, &user, issuer.trim_end_matches('/')).await? {
+        tracing::warn!(%user, "the address or the OpenID account has another link: see `customer sign-out --help`");
+        return refuse("portal-login-other-account");
+    }
+    let session = PortalSession {
+        name: person_name(&claims).unwrap_or_default(),
+        issuer: Some(issuer.clone()),
+        account,
+        provider_session: claim_digest(&claims, "sid").unwrap_or_default(),
+        ..session::new(&visit.portal.settings, user, visit.now)
+    };
+    Ok(visit.set_cookie(session::begin(&visit, &session, &login.next).await?, COOKIE, "", 0))
+}
+
+fn user_of(claims: &Claims, own_domain: &str) -> Result<Address, LoginError> {
+    let user = text(claims, "email").filter(|text| !text.contains('<')).and_then(sign_in::user_address);
+    user.filter(|user| domain(user) == own_domain).ok_or_else(|| LoginError::OtherPerson("email".to_owned()))
+}
+
+fn text<'c>(claims: &'c Claims, name: &str) -> Option<&'c str> {
+    claims.get(name)?.as_str().filter(|text| !text.is_empty())
+}
+
+/// `sub` and `sid` are unique only for one issuer.
+fn claim_digest(claims: &Claims, name: &str) -> Option<String> {
+    Some(session::digest(&[text(claims, "iss")?, name, text(claims, name)?]))
+}
+
+pub(super) async fn back_channel_logout(
+    Extension(visit): Extension<Arc<Visit>>,
+    Path(domain): Path<String>,
+    request: Request,
+) -> Answer {
+    let provider = visit.portal.providers.get(&domain).ok_or(Failure::NotFound)?;
+    let (fields, _) = form::read(request).await?;
+    let claims =
+        provider.verify_logout_token(fields.get("logout_token")).await.map_err(|_| Failure::BadForm)?;
+    let is_logout = claims.get("events").is_some_and(|events| events.get(LOGOUT_EVENT).is_some())
+        && !claims.contains_key("nonce");
+    let ended = claim_digest(&claims, "sid").or_else(|| claim_digest(&claims, "sub")).filter(|_| is_logout);
+    visit.store().end_openid_sessions(&ended.ok_or(Failure::BadForm)?).await?;
+    Ok(StatusCode::OK.into_response())
+}

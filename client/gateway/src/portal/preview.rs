@@ -1,0 +1,101 @@
+//! Shows a draft as its first recipient will see it: the invitation, and then the mail.
+
+use axum::Extension;
+use axum::extract::Path;
+use axum::http::StatusCode;
+use fairpost::Address;
+use maud::{Markup, html};
+
+use super::letter::Letter;
+use super::visit::{Answer, User, redirect};
+use super::{compose_page, drafts, layout, mail, send};
+use crate::certify_mail::Preview;
+use crate::files::SpooledBuffer;
+use crate::message::{RecipientInvitationMail, TextBlock};
+
+pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
+    let (draft, path) = (drafts::own(&user, &id).await?, format!("/drafts/{id}"));
+    if !drafts::is_editable(&user, &draft) {
+        return Ok(redirect(&path));
+    }
+    let letter = match Box::pin(Letter::read(&user, &draft)).await? {
+        Ok(letter) => letter,
+        Err(problems) => {
+            return Ok(compose_page::render(&user, StatusCode::UNPROCESSABLE_ENTITY, &draft, &problems).await);
+        }
+    };
+    let (sent, title) = (send::sent_mails(&user, &draft).await?, user.say("portal-review"));
+    let recipients: Vec<_> =
+        letter.recipients.iter().map(|(address, _)| crate::idn::readable(address.as_str())).collect();
+    let mut facts = vec![("label-from", letter.sender.to_string()), ("label-to", recipients.join("\n"))];
+    if let Some((_, preview)) = letter.recipients.first() {
+        facts.extend(mail::option_facts(&user, user.now, preview.expires, &preview.options));
+    }
+    let content = html! {
+        .heading { h1 { (title) } }
+        @if user.query.filled("changed").is_some() { p.alert role="alert" { (user.say("portal-changed")) } }
+        (send::partly_sent(&user, &sent))
+        .columns {
+            div {
+                @if let Some((recipient, preview)) = letter.recipients.first() {
+                    section.card {
+                        h2 { (user.say("portal-preview-invitation")) }
+                        (invitation(&user, &letter, recipient, preview))
+                    }
+                }
+                section.card {
+                    h2 { (user.say("portal-preview-mail")) }
+                    .sheet {
+                        h3 dir="auto" { (letter.subject) }
+                        p.plain { (draft.fields.typed("text")) }
+                        ul.rows { @for file in &letter.files { li { (compose_page::file_link(&user, &path, file)) } } }
+                    }
+                }
+            }
+            section.card.side {
+                h2 { (user.say("portal-details")) }
+                (layout::facts(&user, &facts))
+                form.actions method="post" action={ (path) "/send" } {
+                    input type="hidden" name="revision" value=(draft.changed.millis());
+                    button { (user.say("portal-send")) }
+                    a.button.second href=(path) { (user.say("portal-edit")) }
+                }
+            }
+        }
+    };
+    Ok(layout::page(&user, StatusCode::OK, &title, &content))
+}
+
+fn invitation(user: &User, letter: &Letter, recipient: &Address, preview: &Preview) -> Markup {
+    let (config, (brand, texts)) =
+        (&user.gateway().config, user.gateway().presentation(Some(&letter.sender), &letter.language));
+    let invitation = RecipientInvitationMail {
+        config,
+        texts: &texts,
+        sender: &letter.sender,
+        recipient,
+        options: &preview.options,
+        created: user.now,
+        expires: preview.expires,
+        page: crate::smtp::page(config, "…").filter(|_| preview.opens_here),
+        id: String::new(),
+    };
+    let message =
+        if preview.is_link_only { invitation.link_only() } else { invitation.message(SpooledBuffer::new()) };
+    html! {
+        p.soft { (user.say("portal-subject")) ": " span lang=(texts.code()) { (message.subject) } }
+        .sheet lang=(texts.code()) {
+            p.brand { (layout::logo_and_name(&brand)) }
+            h3 { (message.title) }
+            @for block in &message.blocks {
+                @match block {
+                    TextBlock::Paragraph(text) => p { (text) },
+                    TextBlock::Note(text) => p.hint { (text) },
+                    TextBlock::Facts(facts) => dl { @for (label, value) in facts { dt { (label) } dd { (value) } } },
+                    TextBlock::Link { label, .. } => p { span.button { (label) } },
+                    TextBlock::Code { label, code } => p { (label) " " code { (code) } },
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Sends a draft.
+//!
+//! # Guarantees
+//!
+//! - Only the revision that was previewed is sent, and only one request gets the lease to send it.
+//! - A retry skips the recipients who have their mail. After a crash it composes the same bytes with the same key,
+//!   which [`certify`] recognizes (`tests::sending`).
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use axum::Extension;
+use axum::extract::{Path, Request};
+use axum::http::header::REFRESH;
+use axum::http::{HeaderValue, StatusCode};
+use fairpost::Span;
+use maud::{Markup, html};
+use tokio::time::{sleep, timeout};
+
+use super::form::{self, Problem};
+use super::letter::Letter;
+use super::visit::{Answer, Failure, User, redirect};
+use super::{drafts, layout, list};
+use crate::certify_mail::certify;
+use crate::model::Mail;
+use crate::store::portal_drafts::Draft;
+
+const LEASE: Span = Span::from_seconds(60);
+const RENEWAL: Duration = Duration::from_secs(15);
+/// How long the request waits before it shows that sending continues.
+const WAIT: Duration = Duration::from_secs(5);
+
+pub(super) async fn send(
+    Extension(user): Extension<User>,
+    Path(id): Path<String>,
+    request: Request,
+) -> Answer {
+    let (fields, _) = form::read(request).await?;
+    let (draft, lease) = (drafts::own(&user, &id).await?, fairpost::now().plus(LEASE));
+    if fields.get("revision") != draft.changed.millis().to_string() {
+        return Ok(redirect(&format!("/drafts/{id}/preview?changed=1")));
+    }
+    if drafts::is_editable(&user, &draft) && user.store().lease_draft(&draft, lease).await? {
+        // The outcome is stored with the draft.
+        let _ = timeout(WAIT, tokio::spawn(run(user, Draft { lease, ..draft }))).await;
+    }
+    Ok(redirect(&format!("/drafts/{id}")))
+}
+
+async fn run(user: User, mut draft: Draft) -> Result<(), Failure> {
+    let renewing = Box::pin(keep_lease(&user, draft.clone()));
+    let outcome = tokio::select! {
+        outcome = Box::pin(certify_all(&user, &mut draft)) => outcome,
+        never = renewing => match never {},
+    };
+    match outcome {
+        Ok(problems) if problems.is_empty() => return Ok(user.store().close_draft(&draft.id).await?),
+        Ok(problems) => draft.progress.problems = problems,
+        Err(_) => {}
+    }
+    user.store().save_draft_progress(&draft).await?;
+    Ok(user.store().release_draft(&draft.id).await?)
+}
+
+async fn keep_lease(user: &User, mut draft: Draft) -> Infallible {
+    loop {
+        sleep(RENEWAL).await;
+        let until = fairpost::now().plus(LEASE);
+        if let Ok(true) = user.store().lease_draft(&draft, until).await {
+            draft.lease = until;
+        }
+    }
+}
+
+async fn certify_all(user: &User, draft: &mut Draft) -> Result<Vec<Problem>, Failure> {
+    draft.progress.revision = draft.changed.millis();
+    // What the author reads if this process dies.
+    draft.progress.problems = vec![(String::new(), user.say("portal-interrupted"))];
+    let letter = match Letter::read(user, draft).await? {
+        Ok(letter) => letter,
+        Err(problems) => return Ok(problems),
+    };
+    if draft.progress.date == 0 {
+        draft.progress.date = user.now.millis();
+    }
+    user.store().save_draft_progress(draft).await?;
+    for (recipient, _) in &letter.recipients {
+        let Some(files) = letter.open_files(user).await? else {
+            return Ok(vec![("files".to_owned(), user.say("portal-file-lost"))]);
+        };
+        let submission = letter.submission(user, draft, recipient, files).await?;
+        match Box::pin(certify(user.gateway(), submission)).await {
+            Ok(mail) => draft.progress.mails.push(mail.id),
+            Err(rejection) => {
+                if !rejection.is_temporary() {
+                    // Nothing of this mail was stored, so a later attempt can have its own date.
+                    draft.progress.date = 0;
+                }
+                return Ok(vec![super::letter::explain(user, recipient, &rejection)]);
+            }
+        }
+        user.store().save_draft_progress(draft).await?;
+    }
+    Ok(Vec::new())
+}
+
+/// The mails that were made of this draft, as far as the user may still see them.
+pub(super) async fn sent_mails(user: &User, draft: &Draft) -> Result<Vec<Mail>, Failure> {
+    let ids: Vec<&str> = draft.progress.mails.iter().map(String::as_str).collect();
+    let mut mails = user.store().mails_by_id(&ids).await?;
+    mails.retain(|mail| user.owns(&mail.sender));
+    mails.sort_by_key(|mail| mail.created);
+    Ok(mails)
+}
+
+pub(super) fn partly_sent(user: &User, sent: &[Mail]) -> Markup {
+    let recipients = sent.iter().map(|mail| mail.recipient.as_str()).collect::<Vec<_>>().join(", ");
+    html! { @if !sent.is_empty() { p.note { (user.say_with("portal-partly-sent", "recipients", recipients)) } } }
+}
+
+/// The page of a draft that is being sent, or was.
+pub(super) async fn result(user: &User, draft: &Draft) -> Answer {
+    if !draft.is_sent {
+        let mut page = layout::notice(user, StatusCode::ACCEPTED, "portal-status-sealed", "portal-sending");
+        page.headers_mut().insert(REFRESH, HeaderValue::from_static("2"));
+        return Ok(page);
+    }
+    let (mails, title) = (sent_mails(user, draft).await?, user.say("portal-sent-mail"));
+    if let [mail] = mails.as_slice() {
+        return Ok(redirect(&format!("/mails/{}?done=sent", mail.exchange)));
+    }
+    let content = html! {
+        .heading { h1 { (title) } a.button href="/new" { (user.say("portal-new")) } }
+        p.success role="status" { (user.say("portal-done-sent")) }
+        .card.flush { (list::table(user, &mails, &[])) }
+    };
+    Ok(layout::page(user, StatusCode::OK, &title, &content))
+}

@@ -1,0 +1,127 @@
+//! Sessions. The browser holds 256 random bits in a cookie, and the database their digest.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::Request;
+use axum::http::{Method, StatusCode};
+use axum::middleware::Next;
+use axum::response::Response;
+use fairpost::{Address, Span, Timestamp};
+use maud::html;
+use sha2::{Digest as _, Sha256};
+
+use super::visit::{self, Answer, Failure, User, Visit, link, local_path, redirect};
+use super::{form, layout};
+use crate::config::PortalConfig;
+use crate::model::{domain, random_id};
+use crate::store::portal_sessions::PortalSession;
+use crate::store::{self, Store};
+
+const COOKIE: &str = "session";
+
+pub(super) fn digest(parts: &[&str]) -> String {
+    let hash = parts.iter().fold(Sha256::new(), |hash, part| hash.chain_update(Sha256::digest(part)));
+    hex::encode(hash.finalize())
+}
+
+fn seconds(settings: &PortalConfig) -> u64 {
+    u64::from(settings.session_hours) * 3600
+}
+
+/// A session as a mailed code starts it.
+pub(super) fn new(settings: &PortalConfig, address: Address, now: Timestamp) -> PortalSession {
+    PortalSession {
+        address,
+        name: String::new(),
+        issuer: None,
+        account: String::new(),
+        provider_session: String::new(),
+        created: now,
+        ends: now.plus(Span::from_seconds(seconds(settings))),
+    }
+}
+
+/// Stores the session, and returns its secret.
+pub(super) async fn add(store: &Store, session: &PortalSession) -> store::Result<String> {
+    let secret = random_id() + &random_id();
+    store.add_portal_session(&digest(&[&secret]), session).await?;
+    Ok(secret)
+}
+
+/// Starts a session for a user who was just authenticated, and redirects to `next`.
+pub(super) async fn begin(visit: &Visit, session: &PortalSession, next: &str) -> Answer {
+    end(visit).await?;
+    let secret = add(visit.store(), session).await?;
+    tracing::info!(user = %session.address, issuer = session.issuer, "signed in to the portal");
+    Ok(visit.set_cookie(redirect(local_path(next)), COOKIE, &secret, seconds(&visit.portal.settings)))
+}
+
+/// Starts a session without authentication, and returns its `Set-Cookie` header. No route of the portal calls this.
+pub(crate) async fn open_for_demo(
+    store: &Store,
+    settings: &PortalConfig,
+    user: Address,
+) -> store::Result<String> {
+    let secret = add(store, &new(settings, user, fairpost::now())).await?;
+    Ok(visit::cookie(&settings.url, COOKIE, &secret, seconds(settings)))
+}
+
+/// The request's session, if today's configuration would still grant it.
+pub(super) async fn find(visit: &Visit) -> Result<Option<PortalSession>, Failure> {
+    let Some(secret) = visit.cookie(COOKIE) else { return Ok(None) };
+    Ok(visit.store().portal_session(&digest(&[secret]), visit.now).await?.filter(|session| {
+        let Some(settings) = visit.gateway().config.portal_domain(domain(&session.address)) else {
+            return false;
+        };
+        let is_allowed = match &session.issuer {
+            Some(issuer) => settings.oidc.as_ref().is_some_and(|oidc| oidc.issuer == *issuer),
+            None => settings.code,
+        };
+        is_allowed && visit.now < session.created.plus(Span::from_seconds(seconds(&visit.portal.settings)))
+    }))
+}
+
+async fn end(visit: &Visit) -> store::Result<()> {
+    let Some(secret) = visit.cookie(COOKIE) else { return Ok(()) };
+    visit.store().remove_portal_session(&digest(&[secret])).await
+}
+
+pub(super) async fn sign_out(Extension(visit): Extension<Arc<Visit>>) -> Answer {
+    end(&visit).await?;
+    Ok(visit.set_cookie(redirect("/sign-in"), COOKIE, "", 0))
+}
+
+/// Lets only users pass. Anybody else's form comes back in a page that submits it again, so that nothing is lost, and
+/// nothing is stored for a stranger.
+pub(super) async fn require(
+    Extension(visit): Extension<Arc<Visit>>,
+    mut request: Request,
+    next: Next,
+) -> Answer {
+    if let Some(session) = &visit.session {
+        let (address, mailboxes) =
+            (session.address.clone(), visit.gateway().config.mailboxes_of(&session.address));
+        request.extensions_mut().insert(User { visit, address, mailboxes });
+        return Ok(next.run(request).await);
+    }
+    let target = visit.link_with(visit.uri.path(), &[]);
+    if request.method() != Method::POST {
+        return Ok(redirect(&link("/sign-in", &[("next", if target == "/" { "" } else { &target })])));
+    }
+    let (fields, files) = form::read(request).await?;
+    let content = html! {
+        p role="alert" { (visit.say("portal-expired")) }
+        @if files.has_more() { p.note { (visit.say("portal-attach-again")) } }
+        form.actions method="post" action=(target) {
+            @for (name, value) in &fields.0 { input type="hidden" name=(name) value=(value); }
+            a.button href="/sign-in?next=/signed-in" target="_blank" { (visit.say("portal-sign-in-tab")) }
+            button.second { (visit.say("portal-continue")) }
+        }
+    };
+    Ok(layout::dialog(&visit, StatusCode::FORBIDDEN, "portal-expired-title", &content))
+}
+
+pub(super) async fn signed_in(Extension(user): Extension<User>) -> Response {
+    layout::notice(&user, StatusCode::OK, "portal-signed-in-title", "portal-signed-in")
+}

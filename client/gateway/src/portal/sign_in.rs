@@ -1,0 +1,154 @@
+//! The sign-in page, and signing in with a mailed code.
+//!
+//! The limits on sent and wrong codes are those of the pickup pages. Since this code opens all of a sender's mails, and
+//! anybody can ask for one, it has nine digits, and works once, in the browser that asked.
+
+use std::sync::Arc;
+
+use axum::Extension;
+use axum::extract::Request;
+use axum::http::StatusCode;
+use axum::response::Response;
+use fairpost::{Address, address};
+use maud::html;
+use rand::Rng as _;
+
+use super::form::{self, FormView};
+use super::visit::{Answer, Failure, Visit};
+use super::{layout, openid, session};
+use crate::message::{Message, TextBlock};
+use crate::model::{address_hash, domain, random_id};
+use crate::pickup_pages::one_time_codes::{CodeCheck, IssueResult, LIFETIME, OneTimeCodes};
+use crate::smtp::ReturnPath;
+use crate::store::portal_drafts::Fields;
+
+const BROWSER_COOKIE: &str = "browser";
+
+pub(super) async fn show(Extension(visit): Extension<Arc<Visit>>) -> Response {
+    page(&visit, StatusCode::OK, &visit.query, None)
+}
+
+pub(super) fn page(visit: &Visit, status: StatusCode, fields: &Fields, problem: Option<String>) -> Response {
+    let problems = Vec::from_iter(problem.map(|problem| ("address".to_owned(), problem)));
+    let form = FormView { visit, fields, problems: &problems };
+    let has_choice =
+        visit.portal.settings.domains.values().any(|domain| domain.code && domain.oidc.is_some());
+    let content = html! {
+        p.soft { (visit.say("portal-sign-in-intro")) }
+        form method="post" action="/sign-in" {
+            (form.hidden("next"))
+            (form.input("address", "email", "portal-address", None))
+            .actions {
+                button { (visit.say("portal-continue")) }
+                @if has_choice { button.second name="method" value="code" { (visit.say("portal-use-code")) } }
+            }
+        }
+    };
+    layout::dialog(visit, status, "portal-sign-in", &content)
+}
+
+/// An address in the form in which the portal's tables have it.
+pub(super) fn user_address(typed: &str) -> Option<Address> {
+    address::read(&typed.to_ascii_lowercase()).ok()
+}
+
+pub(super) async fn begin(Extension(visit): Extension<Arc<Visit>>, request: Request) -> Answer {
+    let (fields, _) = form::read(request).await?;
+    let refuse = |id| Ok(page(&visit, StatusCode::UNPROCESSABLE_ENTITY, &fields, Some(visit.say(id))));
+    let Some(user) = user_address(fields.get("address")) else { return refuse("portal-no-account") };
+    match visit.gateway().config.portal_domain(domain(&user)) {
+        Some(settings) if settings.oidc.is_some() && fields.get("method") != "code" => {
+            openid::begin(&visit, &user, &fields).await
+        }
+        Some(settings) if settings.code => Box::pin(send_code(&visit, &user, &fields)).await,
+        Some(_) => refuse("portal-no-code"),
+        None => refuse("portal-no-account"),
+    }
+}
+
+fn limit_key(user: &Address) -> String {
+    format!("portal:{}", address_hash(user))
+}
+
+async fn send_code(visit: &Visit, user: &Address, fields: &Fields) -> Answer {
+    let (limits, key) = (OneTimeCodes::of(visit.gateway()), limit_key(user));
+    if let IssueResult::TooMany(until) | IssueResult::Closed(until) = limits.issue(&key, visit.now).await? {
+        let problem = visit.say_with("portal-code-paused", "time", visit.texts.until(visit.now, until));
+        return Ok(code_page(visit, StatusCode::TOO_MANY_REQUESTS, fields, Some(problem)));
+    }
+    let browser = visit.cookie(BROWSER_COOKIE).map_or_else(random_id, str::to_owned);
+    let groups = [(); 3].map(|()| format!("{:03}", rand::rngs::OsRng.gen_range(0..1000)));
+    let digest = session::digest(&[&browser, user.as_str(), &groups.concat()]);
+    visit.store().add_login(&digest, &key, visit.now.plus(LIFETIME), b"").await?;
+    if let Err(error) = mail_code(visit, user, groups.join(" ")).await {
+        tracing::warn!("cannot send a sign-in code: {error:#}");
+        visit.store().remove_login(&digest).await?;
+        limits.take_back(&key).await?;
+        return Ok(page(visit, StatusCode::SERVICE_UNAVAILABLE, fields, Some(visit.say("code-unsent"))));
+    }
+    let page = code_page(visit, StatusCode::OK, fields, None);
+    Ok(visit.set_cookie(page, BROWSER_COOKIE, &browser, LIFETIME.millis() / 1000))
+}
+
+async fn mail_code(visit: &Visit, user: &Address, code: String) -> anyhow::Result<()> {
+    let (gateway, subject) = (visit.gateway(), visit.say("portal-code-subject"));
+    let ((brand, texts), domain) =
+        (gateway.presentation(Some(user), visit.texts.code()), &gateway.config.domain);
+    let message = Message {
+        trace: Vec::new(),
+        from: (brand.provider.name.clone(), format!("no-reply@{domain}")),
+        to: user.clone(),
+        title: subject.clone(),
+        subject,
+        date: visit.now,
+        id: format!("{}@{domain}", random_id()),
+        fields: vec![("Auto-Submitted", "auto-generated".to_owned())],
+        blocks: vec![
+            TextBlock::Code { label: visit.say("code-mail-code"), code },
+            TextBlock::Note(visit.say_with("portal-code-warning", "url", &visit.portal.settings.url)),
+        ],
+        attachments: Vec::new(),
+    };
+    let from = ReturnPath::Ignored.address(&gateway.config);
+    gateway.relay.send(Some(&from), user, message.write(&brand, &texts)?).await?;
+    Ok(())
+}
+
+fn code_page(visit: &Visit, status: StatusCode, fields: &Fields, problem: Option<String>) -> Response {
+    let problems = Vec::from_iter(problem.map(|problem| ("code".to_owned(), problem)));
+    let form = FormView { visit, fields, problems: &problems };
+    let content = html! {
+        p.soft { (visit.say_with("portal-code-sent", "address", fields.get("address"))) }
+        form method="post" action="/sign-in/code" {
+            (form.hidden("next")) (form.hidden("address"))
+            (form.input("code", "text", "portal-code", None))
+            .actions {
+                button { (visit.say("portal-sign-in")) }
+                button.second formaction="/sign-in" name="method" value="code" { (visit.say("code-again")) }
+            }
+        }
+    };
+    layout::dialog(visit, status, "portal-code-title", &content)
+}
+
+pub(super) async fn check_code(Extension(visit): Extension<Arc<Visit>>, request: Request) -> Answer {
+    let (fields, _) = form::read(request).await?;
+    let allows_code =
+        |user: &Address| visit.gateway().config.portal_domain(domain(user)).is_some_and(|own| own.code);
+    let user = user_address(fields.get("address")).filter(allows_code).ok_or(Failure::BadForm)?;
+    let code: String = fields.get("code").chars().filter(char::is_ascii_digit).collect();
+    let digest = session::digest(&[visit.cookie(BROWSER_COOKIE).unwrap_or_default(), user.as_str(), &code]);
+    let is_right = visit.store().login(&digest, visit.now).await?.is_some();
+    let problem =
+        match OneTimeCodes::of(visit.gateway()).count_try(&limit_key(&user), is_right, visit.now).await? {
+            CodeCheck::Right if visit.store().remove_login(&digest).await? => {
+                let session = session::new(&visit.portal.settings, user, visit.now);
+                return session::begin(&visit, &session, fields.get("next")).await;
+            }
+            CodeCheck::Closed(until) => {
+                visit.say_with("portal-code-paused", "time", visit.texts.until(visit.now, until))
+            }
+            _ => visit.say("portal-code-wrong"),
+        };
+    Ok(code_page(&visit, StatusCode::UNPROCESSABLE_ENTITY, &fields, Some(problem)))
+}

@@ -1,0 +1,134 @@
+use axum::body::Body;
+
+use super::site::{ANNA, BEN, CLERK, LETTER, PARTNER, Site, address};
+use crate::portal::private_routes;
+
+const EVIDENCE: [&str; 6] = ["certificate", "posting-certificate", "opening", "proof", "posting", "sealed"];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_route_serves_anybody_but_the_sender() {
+    let mut site = Site::new().await;
+    site.start_queue();
+    let anna = site.user(ANNA).await;
+    anna.send(&[], &[]).await;
+    let (cookie, _) = site.accept(BEN).await;
+    site.mail_to(ANNA, "Accepted:").await;
+    anna.send(&[("to", "desk@bank.example")], &[]).await;
+    let mails = site.mails_of(ANNA).await;
+    let (draft, preview) = anna.write(&[], &[("a.txt", "Termination")]).await;
+
+    let mut paths = Vec::new();
+    for (route, _) in private_routes() {
+        let route = route.replace("/drafts/{id}", &draft).replace("{file}", preview.between("/files/", "\""));
+        for mail in &mails {
+            paths.extend(EVIDENCE.map(|kind| route.replace("{id}", &mail.exchange).replace("{kind}", kind)));
+        }
+    }
+    paths.dedup();
+    let is_annas =
+        |path: &str| path.starts_with("/drafts/") || path.starts_with("/mails/") || path.contains('?');
+    paths.extend(["/", "/export.csv"].map(|path| format!("{path}?mailbox={ANNA}")));
+
+    let recipient = site.stranger();
+    recipient.keep(&cookie);
+    recipient.keep(&cookie.replace("fairpost-mail", "__Host-fairpost-session"));
+    let mut others = vec![(site.stranger(), false), (recipient, false)];
+    // A colleague, a namesake at another customer, and a recipient who is a customer.
+    for user in ["carla@example.org", "anna@law.example", "desk@bank.example"] {
+        others.push((site.user(user).await, true));
+    }
+    for (other, is_signed_in) in &others {
+        for path in &paths {
+            for page in [other.get(path).await, other.post(path, &preview.revision()).await] {
+                assert!(!page.text.contains("Termination") && !page.text.contains(BEN), "{path}: {page:?}");
+                let is_refused = match is_signed_in {
+                    true => page.status == 404 || !is_annas(path),
+                    false => [403, 404].contains(&page.status) || page.path.starts_with("/sign-in"),
+                };
+                assert!(is_refused, "{path}: {page:?}");
+            }
+        }
+    }
+    for path in &paths {
+        let page = anna.request("POST", path, &[("sec-fetch-site", "same-site")], Body::empty()).await;
+        page.expect(403, "another website");
+    }
+
+    assert_eq!(anna.get(&preview.path).await.revision(), preview.revision());
+    assert_eq!(site.mails_of(ANNA).await.len(), 2);
+    anna.get(&format!("/mails/{}", mails[0].exchange)).await.expect(200, "/withdraw");
+    anna.get(paths.iter().find(|path| path.contains("/files/")).unwrap()).await.expect(200, "Termination");
+    let accepted = anna.get(&format!("/mails/{}", mails[1].exchange)).await;
+    for path in EVIDENCE.map(|kind| format!("{}/evidence/{kind}", accepted.path)) {
+        accepted.expect(200, &path);
+        assert!(anna.get(&path).await.headers["content-disposition"].as_bytes().starts_with(b"attachment"));
+    }
+}
+
+#[tokio::test]
+async fn own_draft_reaches_no_file_of_another() {
+    let site = Site::new().await;
+    let (_, annas) = site.user(ANNA).await.write(&[], &[("a.txt", "secret")]).await;
+    let (carla, file) = (site.user("carla@example.org").await, annas.between("/files/", "\""));
+    let (draft, _) = carla.write(&[], &[]).await;
+    assert_eq!(carla.get(&format!("{draft}/files/{file}")).await.status, 404);
+    carla.post(&format!("{draft}?remove={file}"), &LETTER).await;
+    assert_eq!(site.stored_draft_files(), 1);
+}
+
+#[tokio::test]
+async fn only_listed_users_use_a_shared_mailbox() {
+    let site = Site::new().await;
+    let (clerk, other) = (site.user(CLERK).await, site.user("other@law.example").await);
+    let sent = clerk.send(&[("from", PARTNER)], &[]).await;
+    sent.expect(200, &format!("<dt>Sent by</dt><dd>{CLERK}"));
+    site.user(PARTNER).await.get("/").await.expect(200, "Termination");
+    assert_eq!(other.get(&sent.path).await.status, 404);
+    other.write(&[("from", PARTNER)], &[]).await.1.expect(422, "not permitted");
+
+    let (draft, preview) = clerk.write(&[("from", PARTNER)], &[]).await;
+    let unshared = site.second(|config| {
+        config.portal.as_mut().unwrap().domains.get_mut("law.example").unwrap().mailboxes.clear()
+    });
+    let clerk = clerk.at(&unshared.await);
+    assert_eq!(clerk.get(&sent.path).await.status, 404);
+    clerk.post(&format!("{draft}/send"), &preview.revision()).await.expect(200, "not permitted");
+    assert_eq!(site.mails_of(PARTNER).await.len(), 1);
+
+    let submit =
+        |login| crate::testing::submit(&site.gateway, login, BEN, include_str!("inputs/on-behalf.eml"));
+    assert_eq!(submit(CLERK).await.unwrap().sender, address(PARTNER));
+    assert!(submit("other@law.example").await.unwrap_err().to_string().contains("From address"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn users_text_stays_text() {
+    const TEXT: &str = "=1+1\"></textarea><img src=x>\r\nX-Added: yes;@SUM(1)";
+    let mut site = Site::new().await;
+    site.start_queue();
+    let anna = site.user(ANNA).await;
+    let fields = ["sender_name", "subject", "text", "reference"].map(|name| (name, TEXT));
+    let (draft, preview) = anna.write(&fields, &[("<img src=x>.html", "<p>")]).await;
+    for page in [
+        anna.get(&draft).await,
+        anna.get("/drafts").await,
+        anna.write(&[("to", TEXT)], &[]).await.1,
+        site.stranger().post(&draft, &fields).await,
+        anna.post(&format!("{draft}/send"), &preview.revision()).await,
+        anna.get("/").await,
+        anna.get("/?to=%22%3E%3Cimg+src=x%3E'").await,
+        preview,
+    ] {
+        assert!(page.text.contains("&lt;img src=x") && !page.text.contains("<img src=x"), "{page:?}");
+    }
+    let export = anna.get("/export.csv").await.text;
+    let row = csv::Reader::from_reader(export.as_bytes()).records().next().unwrap().unwrap();
+    assert_eq!([&row[3], &row[4]], ["'=1+1\"></textarea><img src=x> X-Added: yes;'@SUM(1)"; 2]);
+    let (invitation, (_, mail)) = (site.mail_to(BEN, "/m/").await, site.accept(BEN).await);
+    assert!(invitation.header("X-Added").is_none() && mail.header("X-Added").is_none());
+    assert_eq!(mail.subject().unwrap(), TEXT.replace("\r\n", " "));
+    assert_eq!(
+        (mail.body_text(0).unwrap().trim(), mail.attachment(0).unwrap().contents()),
+        (TEXT, &b"<p>"[..])
+    );
+}

@@ -1,0 +1,119 @@
+use std::io;
+
+use axum::body::Body;
+use fairpost::Span;
+use futures::{StreamExt as _, stream};
+
+use super::site::{ANNA, CLERK, LETTER, MAX_BYTES, MULTIPART, Site, address, multipart};
+use crate::backup;
+use crate::model::AddressOrDomain;
+use crate::store::personal_data_erasure::PersonalData;
+use crate::testing::{files_with, postgres};
+
+/// The start of a form, up to this many bytes of its file.
+fn start(bytes: usize) -> io::Result<String> {
+    Ok(multipart(&LETTER, &[("big.bin", &"x".repeat(bytes))]).replace("\r\n--next--\r\n", ""))
+}
+
+#[tokio::test]
+async fn too_large_files_are_refused_before_their_end() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let draft = anna.get("/new").await.path;
+    for (headers, sent) in
+        [(&[MULTIPART, ("content-length", "2000000000")][..], 100), (&[MULTIPART], MAX_BYTES + 100)]
+    {
+        let endless = Body::from_stream(stream::iter([start(sent)]).chain(stream::pending()));
+        anna.request("POST", &draft, headers, endless)
+            .await
+            .expect(422, "exceed 300 kB")
+            .expect(422, "The lease ends.");
+    }
+    assert_eq!(site.stored_draft_files(), 0);
+    anna.write(&[], &[("all.bin", &"x".repeat(MAX_BYTES)), ("more.bin", "x")]).await.1.expect(422, "all.bin");
+    assert_eq!(site.stored_draft_files(), 1);
+}
+
+#[tokio::test]
+async fn drafts_count_towards_the_quota() {
+    let site = Site::with("provider.quota_bytes = 3_000_000").await;
+    let gateway = site.second(|config| config.portal.as_mut().unwrap().max_bytes = 10_000_000).await;
+    let (anna, content) = (site.user(ANNA).await.at(&gateway), "x".repeat(1_200_000));
+    anna.write(&[], &[("a.bin", &content)]).await.1.expect(200, "a.bin");
+    anna.write(&[], &[("a.bin", &content)]).await.1.expect(422, "enough storage");
+    assert_eq!(site.stored_draft_files(), 1);
+    site.user(CLERK).await.at(&gateway).write(&[], &[("a.bin", &content)]).await.1.expect(200, "a.bin");
+}
+
+#[tokio::test]
+async fn a_broken_upload_leaves_only_the_text() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    for end in [Err(io::ErrorKind::ConnectionReset.into()), Ok(String::new())] {
+        let (draft, body) =
+            (anna.get("/new").await.path, Body::from_stream(stream::iter([start(200_000), end])));
+        anna.request("POST", &draft, &[MULTIPART], body).await.expect(400, "not completed");
+        assert!(!anna.get(&draft).await.expect(200, "The lease ends.").text.contains("big.bin"));
+    }
+    assert_eq!(
+        (site.stored_draft_files(), site.gateway.store.draft_bytes(&address(ANNA)).await.unwrap()),
+        (0, 0)
+    );
+}
+
+async fn check_life_cycle(site: Site) {
+    let (anna, store, file) =
+        (site.user(ANNA).await, &site.gateway.store, [("diagnosis.txt", "confidential")]);
+    let (draft, preview) = anna.write(&[], &file).await;
+    for secret in ["diagnosis", "confidential", "The lease ends.", "Termination"] {
+        assert!(files_with(&site.directory.join("data"), secret).is_empty(), "{secret}");
+    }
+    let (saved, mut config) = (site.directory.join("backup"), site.gateway.config.clone());
+    backup::save(&config, &saved).await.unwrap();
+    (config.data, config.database) = (site.directory.join("restored"), None);
+    backup::restore(&config, &saved).await.unwrap();
+    let gateway = site.second(|own| *own = config).await;
+    let restored = anna.at(&gateway);
+    assert_eq!(restored.get("/").await.path, "/sign-in", "a restore must not revive a session");
+    let settings = gateway.config.portal.as_ref().unwrap();
+    restored.keep(&crate::portal::open_for_demo(&gateway.store, settings, address(ANNA)).await.unwrap());
+    let id = preview.between("/files/", "\"");
+    restored.get(&format!("{draft}/files/{id}")).await.expect(200, "confidential");
+
+    anna.post(&format!("{draft}?remove={id}"), &LETTER).await;
+    anna.post(&format!("{}/discard", anna.write(&[], &file).await.0), &[]).await;
+    assert_eq!(site.stored_draft_files(), 0);
+    anna.send(&[], &file).await;
+    anna.get("/?to=BEN").await.expect(200, "Termination");
+    anna.get("/").await.expect(200, "Termination");
+
+    anna.write(&[], &file).await;
+    site.user(CLERK).await.write(&[], &file).await;
+    let link = async |account| store.link_portal_account(account, &address(ANNA), "issuer").await.unwrap();
+    assert!(link("first").await && !link("second").await);
+    store.unlink_portal_accounts(&AddressOrDomain::Domain("example.org".to_owned())).await.unwrap();
+    assert!(link("second").await);
+    assert_eq!(store.personal_data(&address(CLERK)).await.unwrap().portal_records, 3);
+    store.erase(&address(ANNA)).await.unwrap();
+    assert_eq!(store.personal_data(&address(ANNA)).await.unwrap(), PersonalData::default());
+    assert_eq!(anna.get("/").await.path, "/sign-in");
+
+    for (days, files) in [(29, 1), (31, 0)] {
+        let later = fairpost::now().plus(Span::from_seconds(days * 86_400));
+        Box::pin(crate::queue::cleanup::remove_old(&site.gateway, later)).await.unwrap();
+        assert_eq!(site.stored_draft_files(), files);
+    }
+    assert_eq!(store.personal_data(&address(CLERK)).await.unwrap().portal_records, 0);
+}
+
+#[tokio::test]
+async fn drafts_are_encrypted_saved_erased_and_expired() {
+    Box::pin(check_life_cycle(Site::new().await)).await;
+}
+
+#[tokio::test]
+async fn drafts_are_kept_alike_in_postgresql() {
+    let server = postgres::Server::start();
+    let site = Site::with(&format!("database = '{}'", server.database("portal").await)).await;
+    Box::pin(check_life_cycle(site)).await;
+}

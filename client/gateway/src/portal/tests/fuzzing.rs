@@ -1,0 +1,18 @@
+use fairpost_hostile::{Target, run};
+
+use crate::model::read_address_list;
+
+#[test]
+fn address_lists() {
+    let target = Target::new("address-lists", |text| read_address_list(&String::from_utf8_lossy(text), 100));
+    run(vec![
+        target
+            .seed(
+                "Muster, Anna <anna@example.org>; \"Ben; B\" <ben@bücher.example>,\r\n'c@example.net'"
+                    .to_owned(),
+            )
+            .dictionary(b"<|>|\"|;|,|@|mailto:|\t|(|a.b |\xe2\x80\x8b")
+            .places(&["address"])
+            .memory(128, 1 << 20),
+    ]);
+}

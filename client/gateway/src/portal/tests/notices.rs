@@ -1,0 +1,92 @@
+//! Copies of the outcome and notices of withdrawal, by the portal, the API and header fields.
+
+use fairpost::delivery_certificate;
+use serde_json::{Value, json};
+
+use super::site::{ANNA, BEN, Site};
+use crate::api::keys;
+use crate::model::Task;
+use crate::testing::submit;
+
+const COUNSEL: &str = "counsel@example.com";
+
+async fn call(site: &Site, path: &str, body: &Value) -> (u16, Value) {
+    let key = keys::add(site.gateway.store.database(), &site.gateway.config, "example.org", "test")
+        .await
+        .unwrap()
+        .1;
+    let request = reqwest::Client::new().post(format!("{}{path}", site.api)).bearer_auth(key);
+    let response =
+        request.header("content-type", "application/json").body(body.to_string()).send().await.unwrap();
+    (response.status().as_u16(), serde_json::from_slice(&response.bytes().await.unwrap()).unwrap())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_copy_has_the_content_after_acceptance() {
+    let mut site = Site::new().await;
+    site.start_queue();
+    let (carla, tenant) = ("carla@example.org", "tenant@example.net");
+    let text = format!("Fairpost-Copy: {COUNSEL}\r\n{}", include_str!("inputs/with-cc.eml"));
+    submit(&site.gateway, carla, tenant, &text).await.unwrap();
+    site.mail_to(carla, "Sent:").await;
+    assert!(site.mailboxes.of(COUNSEL).is_empty());
+    site.accept(tenant).await;
+    let copy = site.mail_to(COUNSEL, "Accepted: certified mail to tenant@").await;
+    assert!(
+        delivery_certificate::read(copy.attachment(0).unwrap().contents()).unwrap().unwrap().sealed.is_some()
+    );
+    assert_eq!(site.mails_of(carla).await.len(), 1);
+
+    // An address in the envelope gets a certified mail of its own, whatever the header calls it.
+    assert!(submit(&site.gateway, carla, COUNSEL, &text).await.unwrap().options.copy_to.is_empty());
+    site.mail_to(COUNSEL, "/m/").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_portal_reminds_and_withdraws_with_a_notice() {
+    let mut site = Site::new().await;
+    site.start_queue();
+    let anna = site.user(ANNA).await;
+    let path = anna.send(&[("copy_to", COUNSEL)], &[]).await.path.replace("?done=sent", "");
+    site.mail_to(ANNA, &format!("https://send.example.org{path}")).await;
+    anna.post(&format!("{path}/remind"), &[]).await.expect(200, "reminder is on its way");
+    site.mail_to(BEN, "Reminder").await;
+    anna.post(&format!("{path}/withdraw"), &[("notify", "on"), ("reason", "Wrong <b>date")]).await;
+    let (notice, copy) =
+        (site.mail_to(BEN, "Wrong <b>date").await, site.mail_to(COUNSEL, "Withdrawn:").await);
+    assert!(notice.body_html(0).unwrap().contains("Wrong &lt;b&gt;date"));
+    for mail in [&notice, &copy] {
+        assert!(!format!("{:?} {:?}", mail.subject(), mail.body_text(0)).contains("Termination"));
+    }
+    assert!(
+        delivery_certificate::read(copy.attachment(0).unwrap().contents()).unwrap().unwrap().sealed.is_none()
+    );
+    anna.post(&format!("{path}/remind"), &[])
+        .await
+        .expect(200, "no longer possible")
+        .expect(200, "Withdrawn");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_api_notifies_the_recipient_only_on_request() {
+    let mut site = Site::new().await;
+    site.start_queue();
+    let mut new: Value = serde_json::from_str(include_str!("inputs/mail.json")).unwrap();
+    new["cc"] = json!(["nobody"]);
+    assert_eq!(call(&site, "/mails", &new).await.1["field"], "copy_to");
+    for (copy, body) in [
+        ("first@example.com", json!({"reason": "Internal remark"})),
+        (COUNSEL, json!({"notify_recipient": true, "reason": "A correction follows."})),
+    ] {
+        new["cc"] = json!(copy);
+        let (_, mail) = call(&site, "/mails", &new).await;
+        let id = mail["id"].as_str().unwrap();
+        site.mail_to(ANNA, mail["exchange"].as_str().unwrap()).await;
+        assert_eq!(call(&site, &format!("/mails/{id}/withdraw"), &body).await.0, 202);
+        site.mail_to(copy, "Withdrawn:").await;
+        let is_queued =
+            site.gateway.store.has_task(&Task::NotifyWithdrawal { mail: id.to_owned() }).await.unwrap();
+        assert!(copy == COUNSEL || (!is_queued && site.mailboxes.of(BEN).len() == 1));
+    }
+    site.mail_to(BEN, "A correction follows.").await;
+}

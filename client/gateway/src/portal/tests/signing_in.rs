@@ -1,0 +1,103 @@
+use fairpost::Timestamp;
+
+use super::site::{ANNA, BEN, Browser, CLERK, LETTER, Site, address, code_in};
+use crate::Config;
+use crate::model::AddressOrDomain;
+use crate::portal::session;
+use crate::portal::visit::local_path;
+
+async fn is_signed_in(browser: &Browser) -> bool {
+    browser.get("/").await.path == "/"
+}
+
+#[tokio::test]
+async fn a_code_works_once_in_its_browser() {
+    let site = Site::new().await;
+    let browser = site.stranger();
+    browser.post("/sign-in", &[("address", BEN)]).await.expect(422, "cannot sign in");
+    let asked = browser.post("/sign-in", &[("address", " Anna@Example.org")]).await;
+    assert!(asked.headers["set-cookie"].to_str().unwrap().ends_with("HttpOnly; SameSite=Lax; Secure"));
+    let code = code_in(&site.mail_to(ANNA, "sign-in code").await);
+    let form = [("address", ANNA), ("code", &code), ("next", "/drafts")];
+    site.stranger().post("/sign-in/code", &form).await.expect(422, "incorrect");
+    browser.post("/sign-in/code", &[("address", CLERK), ("code", &code)]).await.expect(422, "incorrect");
+    let elsewhere = browser.at(&site.second(|_| ()).await);
+    assert_eq!(elsewhere.post("/sign-in/code", &form).await.expect(200, ANNA).path, "/drafts");
+    browser.post("/sign-in/code", &form).await.expect(422, "incorrect");
+
+    let copy = elsewhere.at(&site.gateway);
+    assert!(is_signed_in(&copy).await);
+    elsewhere.post("/sign-out", &[]).await;
+    assert!(!is_signed_in(&copy).await);
+}
+
+#[tokio::test]
+async fn codes_and_guesses_are_limited() {
+    let site = Site::new().await;
+    let browser = site.stranger();
+    for status in [200, 200, 200, 200, 200, 429] {
+        assert_eq!(browser.post("/sign-in", &[("address", ANNA)]).await.status, status);
+    }
+    let code = code_in(&site.mail_to(ANNA, "sign-in code").await);
+    for _ in 0..10 {
+        browser.post("/sign-in/code", &[("address", ANNA), ("code", "1")]).await;
+    }
+    browser.post("/sign-in/code", &[("address", ANNA), ("code", &code)]).await.expect(422, "Too many");
+}
+
+#[tokio::test]
+async fn sessions_end_by_time_command_and_configuration() {
+    let site = Site::new().await;
+    let (store, settings) = (&site.gateway.store, site.gateway.config.portal.as_ref().unwrap());
+    for (hours, is_valid) in [(9, true), (10, false)] {
+        let began = Timestamp::from_seconds(fairpost::now().seconds() - hours * 3600).unwrap();
+        let secret = session::add(store, &session::new(settings, address(ANNA), began)).await.unwrap();
+        let browser = site.stranger();
+        browser.keep(&format!("__Host-fairpost-session={secret}"));
+        assert_eq!(is_signed_in(&browser).await, is_valid);
+    }
+    let (anna, clerk) = (site.user(ANNA).await, site.user(CLERK).await);
+    let strict = site.second(|config| {
+        config.portal.as_mut().unwrap().domains.get_mut("example.org").unwrap().code = false
+    });
+    let without_codes = anna.at(&strict.await);
+    assert!(!is_signed_in(&without_codes).await);
+    without_codes
+        .post("/sign-in", &[("address", ANNA), ("method", "code")])
+        .await
+        .expect(422, "does not allow codes");
+
+    let draft = anna.get("/new").await.path;
+    store.end_portal_sessions(&AddressOrDomain::Domain("example.org".to_owned())).await.unwrap();
+    assert!(is_signed_in(&clerk).await);
+    anna.post(&draft, &LETTER)
+        .await
+        .expect(403, "name=\"text\" value=\"The lease ends.\"")
+        .expect(403, &draft);
+}
+
+#[test]
+fn signing_in_leads_to_no_other_site() {
+    for next in ["//example.net", "/\\example.net", "/\t/example.net", "https://example.net", ""] {
+        assert_eq!(local_path(next), "/");
+    }
+}
+
+#[tokio::test]
+async fn mistakes_in_the_section_are_named() {
+    let site = Site::new().await;
+    let path = site.directory.join("gateway.toml");
+    let text = std::fs::read_to_string(&path).unwrap();
+    let google = ".oidc = { issuer = 'https://accounts.google.com', label = 'G', client_id = 'a', client_secret_file = 'b' }";
+    for (right, wrong, words) in [
+        ("send.example.org", "example.org/send", "without a path"),
+        (".code = true", ".code = false", "no way to sign in"),
+        (".code = true", google, "private Google accounts"),
+        ("'bank.example'.code", "'example.net'.code", "not in `customers`"),
+        ("partner@law.example", ANNA, "not an address in that domain"),
+        (CLERK, BEN, "not a customer's address"),
+    ] {
+        std::fs::write(&path, text.replace(right, wrong)).unwrap();
+        assert!(Config::read(&path).unwrap_err().to_string().contains(words), "{words}");
+    }
+}

@@ -1,0 +1,261 @@
+//! A gateway with a portal, an in-process cluster and mailboxes, and a client that keeps cookies.
+
+use std::collections::BTreeMap;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use age::secrecy::ExposeSecret as _;
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use axum::http::{HeaderMap, Request};
+use fairpost::Address;
+use mail_parser::{Message, MessageParser};
+use tokio::net::TcpListener;
+use tokio::task::JoinSet;
+use tower::ServiceExt as _;
+
+use crate::demo::mailboxes::Mailboxes;
+use crate::model::{AddressOrDomain, Mail};
+use crate::queue::tests::verdicts::support::{Behaviour, World};
+use crate::{Config, Gateway, api, pickup_pages, portal, queue};
+
+pub(super) const ANNA: &str = "anna@example.org";
+pub(super) const BEN: &str = "ben@example.net";
+pub(super) const CLERK: &str = "clerk@law.example";
+pub(super) const PARTNER: &str = "partner@law.example";
+pub(super) const LETTER: [(&str, &str); 3] =
+    [("to", BEN), ("subject", "Termination"), ("text", "The lease ends.")];
+pub(super) const MULTIPART: (&str, &str) = ("content-type", "multipart/form-data; boundary=next");
+pub(super) const MAX_BYTES: usize = 300_000;
+
+pub(super) struct Site {
+    pub(super) gateway: Arc<Gateway>,
+    pub(super) mailboxes: Arc<Mailboxes>,
+    pub(super) directory: PathBuf,
+    pub(super) api: String,
+    servers: JoinSet<()>,
+    _world: Arc<World>,
+}
+
+pub(super) fn address(text: &str) -> Address {
+    Address::parse(text).unwrap()
+}
+
+impl Site {
+    pub(super) async fn new() -> Self {
+        Box::pin(Self::with("")).await
+    }
+
+    /// `keys` are the first lines of the configuration.
+    pub(super) async fn with(keys: &str) -> Self {
+        let world = World::new();
+        let (mut servers, directory) = (world.serve([Behaviour::Honest; 4]), world.write_files());
+        let listen = async || TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let listeners = [listen().await, listen().await, listen().await];
+        let [smtp, pickup, api] = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
+        let key = directory.join("gateway.key");
+        std::fs::write(&key, age::x25519::Identity::generate().to_string().expose_secret()).unwrap();
+        std::fs::set_permissions(&key, std::fs::Permissions::from_mode(0o600)).unwrap();
+        let text = format!(
+            "{keys}
+            domain = 'certified.example.org'
+            clusters = [{{ name = 'one', trust = 'cluster.trust' }}]
+            relay.address = '{smtp}'
+            cards.ask_providers = false
+            pickup = {{ listen = '{pickup}', url = 'http://{pickup}', authority = 'ca' }}
+            api.listen = '{api}'
+            sms.url = 'http://{api}/sms'
+            {}
+            [portal]
+            url = 'https://send.example.org'
+            max_bytes = {MAX_BYTES}
+            domains.'example.org'.code = true
+            domains.'bank.example'.code = true
+            domains.'law.example' = {{ code = true, mailboxes.'{PARTNER}' = ['{CLERK}'] }}",
+            include_str!("inputs/domains.toml")
+        );
+        std::fs::write(directory.join("gateway.toml"), text).unwrap();
+        let gateway = Gateway::open(Config::read(&directory.join("gateway.toml")).unwrap()).await.unwrap();
+        let (mailboxes, [smtp, pickup, api_listener]) = (Arc::new(Mailboxes::new()), listeners);
+        servers.spawn(Arc::clone(&mailboxes).serve(smtp));
+        let pages = Box::pin(pickup_pages::serve(Arc::clone(&gateway), pickup));
+        let calls = Box::pin(api::serve(Arc::clone(&gateway), api_listener));
+        servers.spawn(async { _ = tokio::try_join!(pages, calls).unwrap() });
+        Self { gateway, mailboxes, directory, api: format!("http://{api}/v1"), servers, _world: world }
+    }
+
+    pub(super) fn start_queue(&mut self) {
+        self.servers.spawn(queue::work(Arc::clone(&self.gateway), || ()));
+    }
+
+    /// Another gateway on the same database.
+    pub(super) async fn second(&self, change: impl FnOnce(&mut Config)) -> Arc<Gateway> {
+        let mut config = self.gateway.config.clone();
+        change(&mut config);
+        Box::pin(Gateway::open(config)).await.unwrap()
+    }
+
+    pub(super) fn stranger(&self) -> Browser {
+        Browser { router: portal::router(Arc::clone(&self.gateway)).unwrap(), cookies: Mutex::default() }
+    }
+
+    pub(super) async fn user(&self, user: &str) -> Browser {
+        let (browser, settings) = (self.stranger(), self.gateway.config.portal.as_ref().unwrap());
+        browser.keep(&portal::open_for_demo(&self.gateway.store, settings, address(user)).await.unwrap());
+        browser
+    }
+
+    /// The newest first.
+    pub(super) async fn mails_of(&self, sender: &str) -> Vec<Mail> {
+        let owner = AddressOrDomain::Address(address(sender));
+        self.gateway.store.mails_of(&owner, &Default::default(), None, 1000).await.unwrap()
+    }
+
+    /// Waits for a mail whose subject or text has these words.
+    pub(super) async fn mail_to(&self, recipient: &str, words: &str) -> Message<'static> {
+        let find = |bytes: &[u8]| {
+            let mail = MessageParser::new().parse(bytes)?.into_owned();
+            (mail.subject()?.contains(words) || mail.body_text(0)?.contains(words)).then_some(mail)
+        };
+        tokio::time::timeout(Duration::from_secs(120), self.mailboxes.find(recipient, find))
+            .await
+            .expect(words)
+    }
+
+    /// Accepts the recipient's mail on the pickup pages. Returns the session's cookie, and the mail.
+    pub(super) async fn accept(&self, recipient: &str) -> (String, Message<'static>) {
+        let client = reqwest::Client::builder().redirect(reqwest::redirect::Policy::none()).build().unwrap();
+        let invitation = self.mail_to(recipient, "/m/").await.body_text(0).unwrap().into_owned();
+        let link = invitation.split_whitespace().find(|word| word.contains("/m/")).unwrap();
+        client.post(format!("{link}/code")).send().await.unwrap();
+        let code = code_in(&self.mail_to(recipient, "Your code").await);
+        let accepted = client.post(format!("{link}/accept")).form(&[("code", code)]).send().await.unwrap();
+        let cookie = accepted.headers()["set-cookie"].to_str().unwrap().split(';').next().unwrap().to_owned();
+        let whole = client.get(format!("{link}/mail/whole")).header("cookie", &cookie).send().await.unwrap();
+        (cookie, MessageParser::new().parse(&whole.bytes().await.unwrap()[..]).unwrap().into_owned())
+    }
+
+    pub(super) fn stored_draft_files(&self) -> usize {
+        std::fs::read_dir(self.directory.join("data/files/drafts")).map_or(0, Iterator::count)
+    }
+}
+
+pub(super) fn code_in(mail: &Message<'_>) -> String {
+    mail.body_text(0).unwrap().lines().next().unwrap().split_once(':').unwrap().1.to_owned()
+}
+
+pub(super) struct Browser {
+    router: Router,
+    cookies: Mutex<BTreeMap<String, String>>,
+}
+
+#[derive(Debug)]
+pub(super) struct Page {
+    pub(super) status: u16,
+    /// After all redirects.
+    pub(super) path: String,
+    pub(super) headers: HeaderMap,
+    /// Without a page's head.
+    pub(super) text: String,
+}
+
+impl Page {
+    pub(super) fn between(&self, before: &str, after: &str) -> &str {
+        self.text
+            .split_once(before)
+            .unwrap_or_else(|| panic!("{before}: {self:?}"))
+            .1
+            .split(after)
+            .next()
+            .unwrap()
+    }
+
+    pub(super) fn revision(&self) -> [(&str, &str); 1] {
+        [("revision", self.between("name=\"revision\" value=\"", "\""))]
+    }
+
+    #[track_caller]
+    pub(super) fn expect(&self, status: u16, words: &str) -> &Self {
+        assert!(self.status == status && self.text.contains(words), "expected {status}, {words:?}: {self:?}");
+        self
+    }
+}
+
+impl Browser {
+    /// A copy that talks to this gateway.
+    pub(super) fn at(&self, gateway: &Arc<Gateway>) -> Self {
+        let cookies = Mutex::new(self.cookies.lock().unwrap().clone());
+        Self { router: portal::router(Arc::clone(gateway)).unwrap(), cookies }
+    }
+
+    pub(super) fn keep(&self, cookie: &str) {
+        let (name, value) = cookie.split(';').next().unwrap().split_once('=').unwrap();
+        self.cookies.lock().unwrap().insert(name.to_owned(), value.to_owned());
+    }
+
+    pub(super) async fn request(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: Body,
+    ) -> Page {
+        let (mut path, mut first) = (path.to_owned(), Some((method, headers, body)));
+        loop {
+            let (method, headers, body) = first.take().unwrap_or(("GET", &[], Body::empty()));
+            let cookies: String = self
+                .cookies
+                .lock()
+                .unwrap()
+                .iter()
+                .map(|(name, value)| format!("{name}={value}; "))
+                .collect();
+            let request = Request::builder().method(method).uri(&path).header("cookie", cookies);
+            let request =
+                headers.iter().fold(request, |request, (name, value)| request.header(*name, *value));
+            let (parts, body) =
+                self.router.clone().oneshot(request.body(body).unwrap()).await.unwrap().into_parts();
+            parts.headers.get_all("set-cookie").iter().for_each(|cookie| self.keep(cookie.to_str().unwrap()));
+            if let Some(location) = parts.headers.get("location") {
+                path = location.to_str().unwrap().to_owned();
+            } else if parts.headers.contains_key("refresh") {
+                tokio::time::sleep(Duration::from_millis(50)).await;
+            } else {
+                let text = String::from_utf8_lossy(&to_bytes(body, usize::MAX).await.unwrap()).into_owned();
+                let text = text.split_once("</head>").map_or(text.as_str(), |(_, body)| body).to_owned();
+                return Page { status: parts.status.as_u16(), path, headers: parts.headers, text };
+            }
+        }
+    }
+
+    pub(super) async fn get(&self, path: &str) -> Page {
+        self.request("GET", path, &[], Body::empty()).await
+    }
+
+    pub(super) async fn post(&self, path: &str, fields: &[(&str, &str)]) -> Page {
+        let body = url::form_urlencoded::Serializer::new(String::new()).extend_pairs(fields).finish();
+        self.request("POST", path, &[], body.into()).await
+    }
+
+    /// Submits a new draft of [`LETTER`] with these changes. Returns its path, and the preview or the errors.
+    pub(super) async fn write(&self, changes: &[(&str, &str)], files: &[(&str, &str)]) -> (String, Page) {
+        let (draft, body) = (self.get("/new").await.path, multipart(&[&LETTER, changes].concat(), files));
+        let page = self.request("POST", &draft, &[MULTIPART], body.into()).await;
+        (draft, page)
+    }
+
+    pub(super) async fn send(&self, changes: &[(&str, &str)], files: &[(&str, &str)]) -> Page {
+        let (draft, preview) = self.write(changes, files).await;
+        self.post(&format!("{draft}/send"), &preview.revision()).await
+    }
+}
+
+pub(super) fn multipart(fields: &[(&str, &str)], files: &[(&str, &str)]) -> String {
+    let fields = fields.iter().map(|(name, value)| (format!("\"{name}\""), value));
+    let files = files.iter().map(|(name, content)| (format!("\"files\"; filename=\"{name}\""), content));
+    let part =
+        |(name, value)| format!("--next\r\nContent-Disposition: form-data; name={name}\r\n\r\n{value}\r\n");
+    fields.chain(files).map(part).collect::<String>() + "--next--\r\n"
+}

@@ -1,0 +1,170 @@
+//! Receives a multipart form, and adds its files to a draft.
+//!
+//! A file that is announced as too large is refused before it is read. A file stays in an unnamed temporary file until
+//! its last byte has arrived, so a broken upload leaves nothing behind (`tests::files`).
+
+use std::io::{self, Write as _};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use axum::extract::Request;
+use axum::http::header::CONTENT_LENGTH;
+use futures::{StreamExt as _, stream};
+use multer::{Field, Multipart};
+use tokio::task::spawn_blocking;
+
+use super::form::{MAX_BYTES, MAX_FIELDS};
+use super::visit::{Failure, User};
+use crate::certify_mail::{quota_left, room_for_files};
+use crate::model::{display_line, domain};
+use crate::store::portal_drafts::{Draft, DraftFile, Fields};
+
+const MAX_FILES: usize = 100;
+const MAX_NAME_CHARS: usize = 220;
+/// The files of a mail that is too small to count towards the quota.
+const FREE_BYTES: u64 = 700_000;
+/// Room for the headers of a form's parts.
+const OVERHEAD_BYTES: u64 = 128_000;
+/// The parser buffers a part's header whatever its size.
+const MAX_BUFFERED_BYTES: usize = 4 << 20;
+
+#[derive(Default)]
+pub(super) struct Upload {
+    parts: Option<Multipart<'static>>,
+    next_file: Option<Field<'static>>,
+    announced_bytes: u64,
+    text_bytes: usize,
+    text_parts: usize,
+    /// What the parser has taken since it last returned something.
+    buffered: Arc<AtomicUsize>,
+}
+
+/// How many more bytes a draft can take, and what a user is told who exceeds that.
+pub(super) struct Room {
+    pub(super) bytes: u64,
+    pub(super) refusal: String,
+}
+
+impl Room {
+    pub(super) fn in_mail(user: &User, files: &[DraftFile]) -> Self {
+        let limit = user.portal.settings.max_bytes;
+        let bytes = limit.saturating_sub(files.iter().map(|file| file.size).sum());
+        Self { bytes, refusal: user.say_with("portal-files-too-large", "size", user.size(limit)) }
+    }
+
+    /// Also considers the customer's quota, of which all drafts take their part.
+    pub(super) async fn of(user: &User, files: &[DraftFile]) -> Result<Self, Failure> {
+        let room = Self::in_mail(user, files);
+        let left = quota_left(user.gateway(), domain(&user.address)).await?;
+        let bytes = room_for_files(left).saturating_sub(user.store().draft_bytes(&user.address).await?);
+        let bytes = bytes.max(FREE_BYTES.saturating_sub(files.iter().map(|file| file.size).sum()));
+        Ok(if bytes < room.bytes { Self { bytes, refusal: user.say("portal-quota") } } else { room })
+    }
+}
+
+impl Upload {
+    pub(super) fn new(request: Request, boundary: String) -> Self {
+        let length =
+            request.headers().get(CONTENT_LENGTH).and_then(|value| value.to_str().ok()?.parse().ok());
+        let buffered = Arc::new(AtomicUsize::new(0));
+        let chunks = stream::unfold(
+            (request.into_body().into_data_stream(), Arc::clone(&buffered)),
+            |(mut body, buffered)| async move {
+                // The parser takes all chunks that are ready before it returns any.
+                tokio::task::yield_now().await;
+                let chunk = body.next().await?.map_err(io::Error::other).and_then(|chunk| {
+                    let is_bounded = buffered.fetch_add(chunk.len(), Ordering::Relaxed) <= MAX_BUFFERED_BYTES;
+                    is_bounded.then_some(chunk).ok_or_else(|| io::ErrorKind::InvalidData.into())
+                });
+                Some((chunk, (body, buffered)))
+            },
+        );
+        let parts = Some(Multipart::new(chunks, boundary));
+        Self { parts, announced_bytes: length.unwrap_or(0), buffered, ..Self::default() }
+    }
+
+    pub(super) const fn has_more(&self) -> bool {
+        self.next_file.is_some()
+    }
+
+    /// Reads text fields up to the next file.
+    pub(super) async fn read_fields(&mut self, fields: &mut Fields) -> Result<(), Failure> {
+        let Some(parts) = &mut self.parts else { return Ok(()) };
+        while let Some(mut part) = parts.next_field().await.map_err(|_| Failure::BadForm)? {
+            self.buffered.store(0, Ordering::Relaxed);
+            if part.file_name().is_some_and(|name| !name.is_empty()) {
+                self.next_file = Some(part);
+                break;
+            }
+            let (name, mut value) =
+                (display_line(part.name().unwrap_or_default(), MAX_NAME_CHARS), Vec::new());
+            self.text_parts += 1;
+            while self.text_bytes <= MAX_BYTES
+                && let Some(chunk) = part.chunk().await.map_err(|_| Failure::BadForm)?
+            {
+                self.buffered.store(0, Ordering::Relaxed);
+                self.text_bytes += chunk.len();
+                value.extend(chunk);
+            }
+            if self.text_bytes > MAX_BYTES || self.text_parts > MAX_FIELDS {
+                return Err(Failure::TooLarge);
+            }
+            // A file input without a file is sent too.
+            if part.file_name().is_none() {
+                fields.0.insert(name, String::from_utf8_lossy(&value).replace('\0', ""));
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the files to the draft, and reads the fields among them. Returns the message for a file that is refused.
+    pub(super) async fn attach(&mut self, user: &User, draft: &mut Draft) -> Result<Option<String>, Failure> {
+        let mut announced = self.announced_bytes.saturating_sub(self.text_bytes as u64 + OVERHEAD_BYTES);
+        while let Some(mut part) = self.next_file.take() {
+            let files = user.store().draft_files(&draft.id).await?;
+            let room = Room::of(user, &files).await?;
+            if files.len() >= MAX_FILES {
+                return Ok(Some(user.say_with("portal-files-too-many", "limit", MAX_FILES)));
+            }
+            if std::mem::take(&mut announced) > room.bytes {
+                return Ok(Some(room.refusal));
+            }
+            let (name, mut content, mut size) =
+                (file_name(&part), user.store().files().writer(self.announced_bytes)?, 0);
+            while let Some(chunk) = part.chunk().await.map_err(|_| Failure::BadForm)? {
+                self.buffered.store(0, Ordering::Relaxed);
+                size += chunk.len() as u64;
+                if size > room.bytes {
+                    return Ok(Some(room.refusal));
+                }
+                content = spawn_blocking(move || content.write_all(&chunk).map(|()| content)).await??;
+            }
+            drop(part);
+            if size == 0 {
+                return Ok(Some(user.say_with("portal-file-empty", "name", name)));
+            }
+            // Other uploads may have ended meanwhile.
+            let files = user.store().draft_files(&draft.id).await?;
+            let room = Room::of(user, &files).await?;
+            if size > room.bytes {
+                return Ok(Some(room.refusal));
+            }
+            if files.iter().any(|file| file.name == name && file.size == size) {
+                return Ok(Some(user.say_with("portal-file-twice", "name", name)));
+            }
+            if !Box::pin(user.store().add_draft_file(draft, &name, size, content)).await? {
+                return Ok(Some(user.say("portal-already-sent")));
+            }
+            self.read_fields(&mut draft.fields).await?;
+        }
+        Ok(None)
+    }
+}
+
+/// Without a directory or invisible characters. A long name keeps its end, which has the extension.
+fn file_name(part: &Field<'_>) -> String {
+    let name = part.file_name().and_then(|path| path.rsplit(['/', '\\']).next()).unwrap_or_default();
+    let name = display_line(&name.replace("%22", "\""), usize::MAX);
+    let name: String = name.chars().skip(name.chars().count().saturating_sub(MAX_NAME_CHARS)).collect();
+    if name.is_empty() { "attachment".to_owned() } else { name }
+}

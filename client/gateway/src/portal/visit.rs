@@ -1,0 +1,236 @@
+//! The context of a request, and the middleware that builds it and secures the response.
+
+use std::ops::Deref;
+use std::sync::Arc;
+
+use axum::extract::{Request, State};
+use axum::http::header::{self, HeaderMap, HeaderValue};
+use axum::http::{StatusCode, Uri};
+use axum::middleware::Next;
+use axum::response::{IntoResponse, Redirect, Response};
+use fairpost::{Address, Timestamp};
+use url::form_urlencoded;
+
+use super::{Portal, form, layout, session};
+use crate::Gateway;
+use crate::brand::Brand;
+use crate::i18n::LocalizedTexts;
+use crate::model::is_same;
+use crate::pickup_pages::middleware::{HEADERS, is_foreign};
+use crate::store::Store;
+use crate::store::portal_drafts::Fields;
+use crate::store::portal_sessions::PortalSession;
+
+const LANGUAGE_COOKIE: &str = "language";
+const YEAR_SECONDS: u64 = 365 * 86_400;
+
+/// A request by anybody.
+#[derive(Clone)]
+pub(super) struct Visit {
+    pub(super) portal: Arc<Portal>,
+    pub(super) texts: LocalizedTexts,
+    pub(super) brand: Arc<Brand>,
+    pub(super) now: Timestamp,
+    pub(super) uri: Uri,
+    pub(super) query: Fields,
+    pub(super) headers: HeaderMap,
+    pub(super) session: Option<Arc<PortalSession>>,
+}
+
+/// A request by a user who is signed in.
+#[derive(Clone)]
+pub(super) struct User {
+    pub(super) visit: Arc<Visit>,
+    pub(super) address: Address,
+    /// Her own address, and then her shared mailboxes.
+    pub(super) mailboxes: Vec<Address>,
+}
+
+/// Why a request gets an error page, which [`guard`] renders.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Failure {
+    NotFound,
+    NotReady,
+    BadForm,
+    TooLarge,
+    CrossSite,
+    Internal,
+}
+
+pub(super) type Answer = Result<Response, Failure>;
+
+impl<E: Into<anyhow::Error>> From<E> for Failure {
+    fn from(error: E) -> Self {
+        tracing::error!(error = format!("{:#}", error.into()), "a request to the portal failed");
+        Self::Internal
+    }
+}
+
+impl IntoResponse for Failure {
+    fn into_response(self) -> Response {
+        axum::Extension(self).into_response()
+    }
+}
+
+impl Failure {
+    fn page(self, visit: &Visit) -> Response {
+        let (status, id) = match self {
+            Self::NotFound => (StatusCode::NOT_FOUND, "portal-not-found"),
+            Self::NotReady => (StatusCode::SERVICE_UNAVAILABLE, "portal-not-ready"),
+            Self::BadForm => (StatusCode::BAD_REQUEST, "portal-bad-form"),
+            Self::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "portal-form-too-large"),
+            Self::CrossSite => (StatusCode::FORBIDDEN, "portal-cross-site"),
+            Self::Internal => (StatusCode::INTERNAL_SERVER_ERROR, "portal-unavailable"),
+        };
+        layout::notice(visit, status, "portal-error-title", id)
+    }
+}
+
+impl Visit {
+    pub(super) fn gateway(&self) -> &Gateway {
+        &self.portal.gateway
+    }
+
+    pub(super) fn store(&self) -> &Store {
+        &self.gateway().store
+    }
+
+    pub(super) fn say(&self, id: &str) -> String {
+        self.texts.get(id)
+    }
+
+    pub(super) fn say_with(&self, id: &str, variable: &str, value: impl ToString) -> String {
+        self.texts.format(id, &[(variable, &value.to_string())])
+    }
+
+    pub(super) fn size(&self, bytes: u64) -> String {
+        crate::pickup_pages::layout::size(bytes, &self.texts)
+    }
+
+    /// The time in the zone of the user's domain.
+    pub(super) fn local(&self, at: Timestamp) -> jiff::ZonedDateTime {
+        let at = jiff::Timestamp::from_millisecond(crate::store::millis(at)).unwrap_or(jiff::Timestamp::MAX);
+        at.to_zoned_datetime(self.brand.zone.clone())
+    }
+
+    pub(super) fn cookie(&self, name: &str) -> Option<&str> {
+        let name = cookie_name(&self.portal.settings.url, name);
+        // Other applications' cookies need not be ASCII.
+        let cookies = self.headers.get_all(header::COOKIE).iter();
+        let mut cookies = cookies.flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
+        cookies.find_map(|cookie| {
+            std::str::from_utf8(cookie).ok()?.trim().strip_prefix(&name)?.strip_prefix('=')
+        })
+    }
+
+    pub(super) fn set_cookie(
+        &self,
+        mut response: Response,
+        name: &str,
+        value: &str,
+        seconds: u64,
+    ) -> Response {
+        if let Ok(cookie) = cookie(&self.portal.settings.url, name, value, seconds).try_into() {
+            response.headers_mut().append(header::SET_COOKIE, cookie);
+        }
+        response
+    }
+
+    /// A link to `path` with this request's query, of which `changes` replace parameters.
+    pub(super) fn link_with(&self, path: &str, changes: &[(&str, &str)]) -> String {
+        let kept = self.query.0.iter().map(|(name, value)| (name.as_str(), value.as_str()));
+        let kept = kept.filter(|(name, _)| changes.iter().all(|(changed, _)| changed != name));
+        link(path, &kept.chain(changes.iter().copied()).collect::<Vec<_>>())
+    }
+}
+
+impl User {
+    pub(super) fn owns(&self, sender: &Address) -> bool {
+        self.mailboxes.iter().any(|mailbox| is_same(mailbox, sender))
+    }
+
+    /// The mailbox that a form names, if she may use it. The default is her own.
+    pub(super) fn mailbox(&self, name: &str) -> Option<&Address> {
+        self.mailboxes.iter().find(|mailbox| name.is_empty() || mailbox.as_str().eq_ignore_ascii_case(name))
+    }
+}
+
+impl Deref for User {
+    type Target = Visit;
+
+    fn deref(&self) -> &Visit {
+        &self.visit
+    }
+}
+
+/// A link with those of the parameters that have a value.
+pub(super) fn link(path: &str, parameters: &[(&str, &str)]) -> String {
+    let parameters = parameters.iter().filter(|(_, value)| !value.is_empty());
+    let query = form_urlencoded::Serializer::new(String::new()).extend_pairs(parameters).finish();
+    if query.is_empty() { path.to_owned() } else { format!("{path}?{query}") }
+}
+
+pub(super) fn redirect(to: &str) -> Response {
+    Redirect::to(to).into_response()
+}
+
+/// The path, unless a browser could read it as another site's address.
+pub(super) fn local_path(path: &str) -> &str {
+    const MAX_BYTES: usize = 1000;
+    let is_plain =
+        path.len() <= MAX_BYTES && path.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'\\');
+    if is_plain && path.starts_with('/') && !path.starts_with("//") { path } else { "/" }
+}
+
+fn is_https(url: &str) -> bool {
+    url.to_ascii_lowercase().starts_with("https:")
+}
+
+/// No other host of the provider's domain can set a cookie with the prefix `__Host-`.
+fn cookie_name(url: &str, name: &str) -> String {
+    format!("{}fairpost-{name}", if is_https(url) { "__Host-" } else { "" })
+}
+
+pub(super) fn cookie(url: &str, name: &str, value: &str, seconds: u64) -> String {
+    let (name, secure) = (cookie_name(url, name), if is_https(url) { "; Secure" } else { "" });
+    format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}")
+}
+
+pub(super) async fn guard(State(portal): State<Arc<Portal>>, mut request: Request, next: Next) -> Response {
+    let (gateway, uri, headers) =
+        (Arc::clone(&portal.gateway), request.uri().clone(), request.headers().clone());
+    let (brand, texts) = gateway.presentation(None, "");
+    let query = form::decode(uri.query().unwrap_or_default().as_bytes());
+    let mut visit = Visit { portal, texts, brand, now: fairpost::now(), uri, query, headers, session: None };
+    // Without the database the user counts as signed out, whose form is kept for another try.
+    visit.session = session::find(&visit).await.unwrap_or_default().map(Arc::new);
+
+    let chosen = gateway.texts.find(visit.query.get("lang"));
+    let language = chosen
+        .or_else(|| gateway.texts.find(visit.cookie(LANGUAGE_COOKIE)?))
+        .or_else(|| gateway.texts.accepted(visit.headers.get(header::ACCEPT_LANGUAGE)?.to_str().ok()?));
+    let customer = visit.session.as_ref().map(|session| &session.address);
+    (visit.brand, visit.texts) = gateway.presentation(customer, language.map_or("", LocalizedTexts::code));
+
+    let visit = Arc::new(visit);
+    let mut response = if is_foreign(&visit.portal.settings.url, request.method(), request.headers()) {
+        Failure::CrossSite.into_response()
+    } else {
+        request.extensions_mut().insert(Arc::clone(&visit));
+        // A browser that leaves must not interrupt a change halfway.
+        tokio::spawn(next.run(request)).await.unwrap_or_else(|error| Failure::from(error).into_response())
+    };
+    if let Some(failure) = response.extensions().get::<Failure>() {
+        response = failure.page(&visit);
+    }
+    if let Some(chosen) = chosen {
+        response = visit.set_cookie(response, LANGUAGE_COOKIE, chosen.code(), YEAR_SECONDS);
+    }
+    let policy = (header::CONTENT_SECURITY_POLICY, "default-src 'none'; frame-ancestors 'none'");
+    let hsts = is_https(&visit.portal.settings.url)
+        .then_some((header::STRICT_TRANSPORT_SECURITY, "max-age=31536000"));
+    for (name, value) in HEADERS.into_iter().chain([policy]).chain(hsts) {
+        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+    }
+    response
+}

@@ -1,0 +1,24 @@
+//! The mark on mails that need their sender's attention. A failure or a report sets it.
+
+use sqlx::Row as _;
+
+use super::{Result, Store};
+use crate::model::Mail;
+
+impl Store {
+    /// The ids of those of these mails that have the mark.
+    pub(crate) async fn needing_attention(&self, mails: &[Mail]) -> Result<Vec<String>> {
+        let places: String = (1..=mails.len()).map(|place| format!(", ${place}")).collect();
+        // Not `= 1`, which would let the planner scan the index of all marked mails.
+        let query = format!("SELECT id FROM mails WHERE id IN (''{places}) AND attention > 0");
+        let query = mails.iter().fold(sqlx::query(&query), |query, mail| query.bind(&mail.id));
+        self.database.fetch_all(query).await?.iter().map(|row| row.try_get("id")).collect()
+    }
+
+    pub(crate) async fn dismiss(&self, id: &str) -> Result<()> {
+        self.database
+            .execute(sqlx::query("UPDATE mails SET attention = 0 WHERE id = $1").bind(id))
+            .await
+            .map(drop)
+    }
+}

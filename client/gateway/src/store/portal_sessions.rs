@@ -1,0 +1,100 @@
+//! The portal's sessions, and the OpenID account that belongs to each address.
+
+use fairpost::{Address, Timestamp};
+use sqlx::Row as _;
+
+use super::{Result, Store, address, millis, time};
+use crate::model::{AddressOrDomain, domain};
+
+#[derive(Clone, Debug)]
+pub(crate) struct PortalSession {
+    /// In lower case.
+    pub(crate) address: Address,
+    pub(crate) name: String,
+    /// `None` after a mailed code.
+    pub(crate) issuer: Option<String>,
+    /// Digests of the issuer with `sub`, and with `sid`; empty if there is none.
+    pub(crate) account: String,
+    pub(crate) provider_session: String,
+    pub(crate) created: Timestamp,
+    pub(crate) ends: Timestamp,
+}
+
+impl Store {
+    pub(crate) async fn add_portal_session(&self, digest: &str, session: &PortalSession) -> Result<()> {
+        let insert = "INSERT INTO portal_sessions (digest, address, domain, account, provider_session, created, ends, \
+                      content) VALUES ($1, $2, $3, $4, $5, $6, $7, $8)";
+        let insert =
+            sqlx::query(insert).bind(digest).bind(session.address.as_str()).bind(domain(&session.address));
+        let insert = insert.bind(&session.account).bind(&session.provider_session);
+        let insert = insert.bind(millis(session.created)).bind(millis(session.ends));
+        self.database
+            .execute(insert.bind(self.encrypt_json(&(&session.name, &session.issuer))?))
+            .await
+            .map(drop)
+    }
+
+    pub(crate) async fn portal_session(&self, digest: &str, now: Timestamp) -> Result<Option<PortalSession>> {
+        let query = sqlx::query("SELECT * FROM portal_sessions WHERE digest = $1 AND ends > $2");
+        let Some(row) = self.database.fetch_optional(query.bind(digest).bind(millis(now))).await? else {
+            return Ok(None);
+        };
+        let (name, issuer) = self.decrypt_json(&row.try_get::<Vec<u8>, _>("content")?)?;
+        Ok(Some(PortalSession {
+            address: address(&row, "address")?,
+            name,
+            issuer,
+            account: row.try_get("account")?,
+            provider_session: row.try_get("provider_session")?,
+            created: time(row.try_get("created")?),
+            ends: time(row.try_get("ends")?),
+        }))
+    }
+
+    pub(crate) async fn remove_portal_session(&self, digest: &str) -> Result<()> {
+        self.database
+            .execute(sqlx::query("DELETE FROM portal_sessions WHERE digest = $1").bind(digest))
+            .await
+            .map(drop)
+    }
+
+    /// Ends the sessions whose `account` or `provider_session` is this digest.
+    pub(crate) async fn end_openid_sessions(&self, digest: &str) -> Result<()> {
+        let delete = sqlx::query("DELETE FROM portal_sessions WHERE account = $1 OR provider_session = $1");
+        self.database.execute(delete.bind(digest)).await.map(drop)
+    }
+
+    /// Ends these users' sessions on all gateways, and returns their number.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be written.
+    pub async fn end_portal_sessions(&self, users: &AddressOrDomain) -> Result<u64> {
+        let delete = sqlx::query("DELETE FROM portal_sessions WHERE address = $1 OR domain = $1");
+        self.database.execute(delete.bind(users.to_string().to_ascii_lowercase())).await
+    }
+
+    /// Links an account and an address at their first sign-in. Returns `false` if either is linked otherwise.
+    pub(crate) async fn link_portal_account(
+        &self,
+        account: &str,
+        user: &Address,
+        issuer: &str,
+    ) -> Result<bool> {
+        let insert = "INSERT INTO portal_accounts (account, address, issuer) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING";
+        self.database.execute(sqlx::query(insert).bind(account).bind(user.as_str()).bind(issuer)).await?;
+        let query = sqlx::query("SELECT 1 FROM portal_accounts WHERE account = $1 AND address = $2");
+        Ok(self.database.fetch_optional(query.bind(account).bind(user.as_str())).await?.is_some())
+    }
+
+    /// Lets other OpenID accounts sign in with these addresses. Returns the number of links that were removed.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be written.
+    pub async fn unlink_portal_accounts(&self, users: &AddressOrDomain) -> Result<u64> {
+        let delete = "DELETE FROM portal_accounts WHERE address = $1 \
+                      OR substr(address, length(address) - length($1)) = '@' || $1";
+        self.database.execute(sqlx::query(delete).bind(users.to_string().to_ascii_lowercase())).await
+    }
+}

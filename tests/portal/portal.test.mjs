@@ -1,0 +1,192 @@
+// A clerk's day in Chromium. The tests build on each other; tools/check-portal runs them.
+
+import assert from "node:assert/strict";
+import { randomBytes } from "node:crypto";
+import { readFileSync, truncateSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+
+import { demo, directory, inspect, issuer, mailTo, newPage, portal, run, stop } from "./site.mjs";
+
+const ANNA = "anna@example.org";
+const LEASE = { name: "Lease – Hafenstraße 12.pdf", mimeType: "application/pdf", buffer: randomBytes(640_000) };
+const TEXT = "Dear Sir or Madam,\n\nWe hereby terminate the lease with effect from 30 June.\n\nYours faithfully";
+const anna = await newPage();
+
+const press = (page, name) => page.getByRole("button", { name }).click();
+const follow = (page, name) => page.getByRole("link", { name }).first().click();
+const shows = (page, text) => page.getByText(text).first().waitFor();
+
+async function signIn(page, account) {
+  await page.getByLabel("Work email address").fill(ANNA);
+  await press(page, "Continue");
+  if (!account) return;
+  await page.fill("[name=login]", account);
+  await press(page, "Sign in");
+}
+
+async function compose(page, fields) {
+  await page.goto("/new");
+  for (const [name, value] of Object.entries({ text: TEXT, ...fields })) await page.fill(`#${name}`, value);
+}
+
+async function download(page, name) {
+  const [file] = await Promise.all([page.waitForEvent("download"), follow(page, name)]);
+  return file.path();
+}
+
+async function enterCode(recipient) {
+  const page = await newPage();
+  await page.goto(await mailTo(recipient, /http:[^"]*\/m\/\w+/));
+  await page.click("form[action$='/code'] button");
+  await page.fill("#code", await mailTo(recipient, /(?<=code: )\d{6}/));
+  return page;
+}
+
+await test("a clerk signs in at her provider", async () => {
+  await anna.goto("/");
+  await inspect(anna, "sign-in", "Work email address");
+  await signIn(anna, "anna");
+  await inspect(anna, "list-empty", "No certified mail yet");
+  await follow(anna, "Drafts");
+  await inspect(anna, "drafts-empty", "no drafts");
+});
+
+await test("a provider speaks only for its own users", async () => {
+  const page = await newPage();
+  const refusals = { outsider: "not have access", unverified: "not have access", namesake: "has changed" };
+  for (const [account, refusal] of Object.entries(refusals)) {
+    await page.context().clearCookies();
+    await page.goto("/");
+    await signIn(page, account);
+    await shows(page, refusal);
+    assert.equal((await page.request.get("/")).url(), `${portal}/sign-in`);
+  }
+  await inspect(page, "sign-in-error", "has changed");
+  await page.goto("/oidc/callback/example.org?state=other&code=other");
+  await shows(page, "cancelled or has expired");
+  await page.fill("#address", "dora@example.com");
+  await press(page, "Continue");
+  await inspect(page, "code", "Check your inbox");
+  await page.fill("#code", await mailTo("dora@example.com", /\d{3} \d{3} \d{3}/));
+  await page.keyboard.press("Enter");
+  await shows(page, "No certified mail yet");
+  await page.context().close();
+});
+
+await test("uploads show progress, and errors lose nothing", async () => {
+  await anna.goto("/new");
+  await inspect(anna, "compose-empty", "Delivery options");
+  const subject = "Notice of termination, Hafenstraße 12";
+  await compose(anna, { to: "Tenant, Ben", subject, reference: "2026/114", reminders: "soon" });
+  const huge = join(directory, "video.mp4");
+  writeFileSync(huge, "");
+  truncateSync(huge, 1_000_000_001);
+  await anna.setInputFiles("#files", huge);
+  await shows(anna, /video.mp4: .* may not exceed/);
+
+  const network = await anna.context().newCDPSession(anna);
+  const throttle = (uploadThroughput) =>
+    network.send("Network.emulateNetworkConditions", { offline: false, latency: 0, downloadThroughput: -1, uploadThroughput });
+  await network.send("Network.enable");
+  await throttle(500_000);
+  truncateSync(huge, 100_000_000);
+  await anna.setInputFiles("#files", huge);
+  await inspect(anna, "compose-upload", /^[1-9]\d? %$/);
+  await press(anna, "Cancel");
+  await shows(anna, "not completed");
+  await throttle(-1);
+
+  await anna.setInputFiles("#files", LEASE);
+  await press(anna, "Review and send");
+  await inspect(anna, "compose-errors", "is not a valid email address");
+  assert.equal(await anna.inputValue("#text"), TEXT);
+  assert.deepEqual(await anna.locator("#attached a").allTextContents(), [LEASE.name]);
+});
+
+await test("a draft survives the end of its session", async () => {
+  assert.match(run("fairpost-gateway", "customer", "sign-out", ANNA, "--config", "gateway/gateway.toml"), /ended: 1/);
+  await anna.fill("#to", "Tenant, Ben <ben@example.net>;");
+  await anna.fill("#reminders", "2");
+  await press(anna, "Review and send");
+  await shows(anna, "Your session has ended");
+  const [tab] = await Promise.all([anna.context().waitForEvent("page"), follow(anna, "Sign in (new tab)")]);
+  await signIn(tab);
+  await shows(tab, "You are signed in");
+  await follow(tab, "Drafts");
+  await inspect(tab, "drafts", "Notice of termination");
+  await tab.close();
+  await anna.press("#subject", "Enter");
+  await inspect(anna, "preview", "The recipient gets this invitation");
+});
+
+await test("an accepted mail has a certificate that verifies", async () => {
+  await anna.getByRole("button", { name: "Send certified mail" }).dblclick();
+  await inspect(anna, "mail-open", "on its way");
+  const ben = await enterCode("ben@example.net");
+  await press(ben, /^Accept/);
+  assert.ok(readFileSync(await download(ben, LEASE.name)).equals(LEASE.buffer));
+  await ben.context().close();
+  await mailTo(ANNA, /Accepted:/);
+  await anna.reload();
+  await inspect(anna, "mail-accepted", "Delivery certificate");
+  const trust = ["--cluster", "cluster/cluster.trust", "--seal-ca", "gateway/seal-ca.crt"];
+  assert.match(run("fairpost", "verify", ...trust, await download(anna, "Delivery certificate")), /Verdict +released/);
+});
+
+await test("sending works without scripts", async () => {
+  const page = await newPage({ javaScriptEnabled: false });
+  const { headers } = await fetch(`${demo}/anna`, { redirect: "manual" });
+  const [name, value] = headers.get("set-cookie").split(/[=;]/);
+  await page.context().addCookies([{ name, value, url: headers.get("location") }]);
+  const to = "accounts@example.net; legal@example.net; facilities@example.net";
+  await compose(page, { to, subject: "Service charge statement 2026", reference: "2026/131" });
+  await page.setInputFiles("#files", LEASE);
+  await press(page, "Review and send");
+  await shows(page, LEASE.name);
+  await press(page, "Send certified mail");
+  await shows(page, "on its way");
+  await anna.goto(page.url());
+  await inspect(anna, "sent-several", "on its way");
+  await page.context().close();
+});
+
+await test("a declined mail comes first in the list", async () => {
+  const recipient = await enterCode("accounts@example.net");
+  await press(recipient, /^Decline/);
+  await recipient.click("button.final");
+  await mailTo(ANNA, /Declined:/);
+  await recipient.context().close();
+  await anna.goto("/");
+  await inspect(anna, "list", "Needs attention");
+  const statuses = await anna.locator(".badge").allTextContents();
+  assert.deepEqual([statuses[0], statuses.length], ["Declined", 4]);
+  await follow(anna, "Service charge");
+  await inspect(anna, "mail-declined", "Mark as handled");
+  await anna.goto("/?since=soon&lang=de");
+  await inspect(anna, "list-error", "gültiges Datum");
+  await anna.goto("/mails/00?lang=en");
+  await inspect(anna, "not-found", "does not exist");
+});
+
+await test("signing out at the provider ends the session", async () => {
+  await anna.goto("/?to=legal");
+  await follow(anna, "Service charge");
+  await follow(anna, "Withdraw");
+  await anna.fill("#reason", "A corrected statement follows.");
+  await inspect(anna, "withdraw", "Withdraw this mail?");
+  assert.equal((await fetch(`${portal}/oidc/logout/example.org`, { method: "POST", body: "logout_token=a.b.c" })).status, 400);
+  const tab = await anna.context().newPage();
+  await tab.goto(`${issuer}/session/end`);
+  await tab.click("[name=logout]");
+  await tab.waitForURL(/success/);
+  await press(anna, "Withdraw");
+  await inspect(anna, "expired", "Please sign in again");
+  await tab.goto("/");
+  await signIn(tab, "anna");
+  await shows(tab, "Sign out");
+  await press(anna, "Continue");
+  await mailTo("legal@example.net", /A corrected statement follows/);
+});
+
+await stop();
