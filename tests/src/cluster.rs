@@ -509,7 +509,7 @@ const STRIDE: u16 = 200;
 
 /// Reserves a range of ports. Returns the base port, which no node uses, and a listener on it that keeps other tests,
 /// in any process, from choosing the same range.
-pub(crate) fn free_ports(nodes: usize) -> anyhow::Result<(u16, TcpListener)> {
+pub fn free_ports(nodes: usize) -> anyhow::Result<(u16, TcpListener)> {
     static NEXT: AtomicU16 = AtomicU16::new(0);
     let slots = (PORTS.end - PORTS.start) / STRIDE;
     // Processes begin at different places.

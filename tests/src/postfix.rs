@@ -19,7 +19,7 @@ use tempfile::TempDir;
 use tokio::io::AsyncWriteExt as _;
 use tokio::net::{TcpStream, UnixStream};
 
-use crate::cluster::free_ports;
+pub use crate::cluster::free_ports;
 use crate::{eventually, within};
 use dkim::Signer;
 
@@ -75,6 +75,14 @@ impl MailServer {
     /// Starts all three servers. Mail to any address at example.org, example.com or example.net is delivered to a local
     /// mailbox.
     pub async fn start() -> anyhow::Result<Self> {
+        Self::with("fairpost", |_| Ok(())).await
+    }
+
+    /// Like `start`, with this DKIM selector. `configure` runs before Postfix starts.
+    pub async fn with(
+        selector: &str,
+        configure: impl FnOnce(&Self) -> anyhow::Result<()>,
+    ) -> anyhow::Result<Self> {
         let (base, reserved) = free_ports(12)?;
         let port = |number: u16| SocketAddr::from((Ipv4Addr::LOCALHOST, base + number));
         let ports = Ports {
@@ -110,9 +118,10 @@ impl MailServer {
             format!("{FULL}:{{PLAIN}}{PASSWORD}::::::userdb_quota_rule=*:bytes=1\n"),
         )?;
         fs::write(path.join("dovecot.conf"), config_files::dovecot_conf(path, &ports))?;
-        let signer = Signer::start(&path.join("dkim"), ports.dkim, SIGNED).await?;
+        let signer = Signer::start(&path.join("dkim"), ports.dkim, SIGNED, selector).await?;
         // Postfix makes the folder in which Dovecot answers whether somebody has logged in.
         let mut server = Self { ports, folder, dovecot: None, signer, _reserved: reserved };
+        configure(&server)?;
         server.postfix("start")?;
         server.dovecot = Some(
             Command::new("dovecot")
@@ -143,7 +152,8 @@ impl MailServer {
         self.swaks(self.ports.outside, from, to, mail, &[]).await
     }
 
-    async fn swaks(
+    /// Sends a mail to any port, with further arguments for swaks.
+    pub async fn swaks(
         &self,
         port: SocketAddr,
         from: &str,
@@ -237,6 +247,30 @@ impl MailServer {
         self.signer.judge(mail)
     }
 
+    /// A path in this server's directory.
+    pub fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    /// Changes one of its files, which is created if it is missing.
+    pub fn edit(&self, name: &str, change: impl FnOnce(String) -> String) -> anyhow::Result<()> {
+        let path = self.path(name);
+        fs::create_dir_all(path.parent().context("no directory")?)?;
+        fs::write(&path, change(fs::read_to_string(&path).unwrap_or_default()))?;
+        // Postfix's tools wait for a file that has just been modified.
+        Ok(fs::File::open(path)?.set_modified(std::time::UNIX_EPOCH)?)
+    }
+
+    /// A file from `ops/postfix`, with this server's ports.
+    pub fn shipped(&self, name: &str) -> anyhow::Result<String> {
+        config_files::shipped(name, self.folder.path(), &self.ports)
+    }
+
+    /// Restarts OpenDKIM with this change to its configuration.
+    pub async fn change_signer(&mut self, from: &str, to: &str) -> anyhow::Result<()> {
+        self.signer.change(self.ports.dkim, from, to).await
+    }
+
     /// Returns Postfix's log so far.
     pub fn log(&self) -> String {
         fs::read_to_string(self.folder.path().join("postfix.log")).unwrap_or_default()
@@ -311,6 +345,10 @@ fn certificate(folder: &Path) -> anyhow::Result<()> {
             "-nodes",
             "-subj",
             "/CN=localhost",
+            "-addext",
+            "subjectAltName=DNS:localhost",
+            "-addext",
+            "basicConstraints=CA:FALSE",
             "-keyout",
         ])
         .args([key.as_os_str(), "-out".as_ref(), certificate.as_os_str()])

@@ -32,6 +32,8 @@ pub enum ListeningService {
     Submission,
     /// Receives incoming mail from Postfix.
     Inbound,
+    /// Receives mail from customers' hosted mail services.
+    Connector,
     /// The pickup pages.
     Pickup,
     /// The key directory for other providers.
@@ -45,9 +47,10 @@ pub enum ListeningService {
 }
 
 impl ListeningService {
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Submission,
         Self::Inbound,
+        Self::Connector,
         Self::Pickup,
         Self::Directory,
         Self::Api,
@@ -60,6 +63,7 @@ impl ListeningService {
         match self {
             Self::Submission => "submission.listen",
             Self::Inbound => "submission.inbound_listen",
+            Self::Connector => "connector.listen",
             Self::Pickup => "pickup.listen",
             Self::Directory => "directory.listen",
             Self::Api => "api.listen",
@@ -73,6 +77,7 @@ impl ListeningService {
         match self {
             Self::Submission => Some(config.submission.as_ref()?.listen),
             Self::Inbound => config.submission.as_ref()?.inbound_listen,
+            Self::Connector => Some(config.connector.as_ref()?.listen),
             Self::Pickup => Some(config.pickup.as_ref()?.listen),
             Self::Directory => Some(config.directory.as_ref()?.listen),
             Self::Api => Some(config.api.as_ref()?.listen),
@@ -92,6 +97,7 @@ impl ListeningService {
         match self {
             Self::Submission => lmtp::serve(gateway, listener).await,
             Self::Inbound => lmtp::serve_inbound(gateway, listener).await,
+            Self::Connector => lmtp::serve_connector(gateway, listener).await,
             Self::Pickup => pickup_pages::serve(gateway, listener).await,
             Self::Directory => well_known::serve(gateway, listener).await,
             Self::Api => api::serve(gateway, listener).await,

@@ -110,3 +110,20 @@ fn reports_error(json: &Value) -> bool {
         _ => false,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn empty_error_fields_are_no_errors() {
+        assert!(!reports_error(&json!({"status": "queued", "error_code": null, "errors": [], "error": "0"})));
+        assert!(
+            [json!({"success": false}), json!([{"Status": "REJECTED"}]), json!({"error": 7})]
+                .iter()
+                .all(reports_error)
+        );
+    }
+}

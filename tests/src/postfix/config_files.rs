@@ -15,7 +15,7 @@ pub(super) fn read_shipped(name: &str) -> anyhow::Result<String> {
 }
 
 /// The same with this server's ports and files in their places.
-fn shipped(name: &str, folder: &Path, ports: &Ports) -> anyhow::Result<String> {
+pub(super) fn shipped(name: &str, folder: &Path, ports: &Ports) -> anyhow::Result<String> {
     let mut text = read_shipped(name)?;
     let senders = folder.join("senders.regexp").display().to_string();
     for (from, to) in [
@@ -25,6 +25,8 @@ fn shipped(name: &str, folder: &Path, ports: &Ports) -> anyhow::Result<String> {
         ("127.0.0.1:10026", ports.sealed.to_string()),
         ("127.0.0.1:10028", ports.incoming.to_string()),
         ("inet:127.0.0.1:8891", format!("inet:{}", ports.dkim)),
+        // No mail leaves, unless a test names the server.
+        ("=fairpost-out", "=DUNNO".to_owned()),
         ("/etc/postfix/fairpost-senders.regexp", senders),
     ] {
         text = text.replace(from, &to);
@@ -50,6 +52,8 @@ inet_interfaces = 127.0.0.1
 inet_protocols = ipv4
 alias_maps =
 alias_database =
+smtp_dns_support_level = disabled
+smtpd_peername_lookup = no
 virtual_mailbox_domains = example.org, example.com, example.net
 virtual_mailbox_maps = static:anybody
 virtual_transport = lmtp:inet:{}

@@ -21,19 +21,24 @@ pub(super) struct Signer {
 
 impl Signer {
     /// Starts OpenDKIM for these domains, with its files in `folder`.
-    pub(super) async fn start(folder: &Path, address: SocketAddr, domains: &str) -> anyhow::Result<Self> {
+    pub(super) async fn start(
+        folder: &Path,
+        address: SocketAddr,
+        domains: &str,
+        selector: &str,
+    ) -> anyhow::Result<Self> {
         fs::create_dir(folder)?;
         let made = Command::new("opendkim-genkey").arg("-D").arg(folder).args(["-s", "fairpost"]).output();
         let made = made.context(MISSING)?;
         ensure!(made.status.success(), "opendkim-genkey: {}", String::from_utf8_lossy(&made.stderr));
         let record = record(&fs::read_to_string(folder.join("fairpost.txt"))?);
-        let keys = domains.split(", ").map(|domain| format!("fairpost._domainkey.{domain} {record}\n"));
+        let keys = domains.split(", ").map(|domain| format!("{selector}._domainkey.{domain} {record}\n"));
         fs::write(folder.join("keys"), keys.collect::<String>())?;
         // Its folder lies in one where everybody may write.
-        let own = format!("RequireSafeKeys no\nPidFile {}\n", folder.join("pid").display());
+        let own = format!("RequireSafeKeys no\nPidFile {0}/pid\nTestPublicKeys {0}/keys\n", folder.display());
         let shipped = read_shipped("opendkim.conf")?
             .replace("inet:8891@127.0.0.1", &format!("inet:{}@{}", address.port(), address.ip()))
-            .replace("example.org, certified.example.org", domains)
+            .replace("%:fairpost:", &format!("%:{selector}:"))
             .replace("/etc/dkimkeys", &folder.display().to_string());
         fs::write(folder.join("sign.conf"), own + &shipped)?;
         fs::write(
@@ -45,6 +50,16 @@ impl Signer {
         let signer = Self { folder: folder.to_owned(), process: command.spawn().context(MISSING)? };
         eventually("OpenDKIM", async || TcpStream::connect(address).await.ok().map(|_| ())).await?;
         Ok(signer)
+    }
+
+    /// Restarts it with this change to its configuration.
+    pub(super) async fn change(&mut self, address: SocketAddr, from: &str, to: &str) -> anyhow::Result<()> {
+        let file = self.folder.join("sign.conf");
+        fs::write(&file, fs::read_to_string(&file)?.replace(from, to))?;
+        self.process.kill()?;
+        self.process.wait()?;
+        self.process = Command::new("opendkim").args(["-f", "-x"]).arg(file).stdin(Stdio::null()).spawn()?;
+        eventually("OpenDKIM", async || TcpStream::connect(address).await.ok().map(drop)).await
     }
 
     /// Verifies a mail's signature against these domains' public keys, and returns OpenDKIM's output.

@@ -28,3 +28,4 @@ mod second;
 mod sent;
 mod signed;
 mod site;
+mod two_servers;

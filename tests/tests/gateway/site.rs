@@ -28,7 +28,16 @@ impl Site {
     /// Like [`Self::start`], with an existing cluster, additional `keys` in the gateway's configuration, and
     /// environment variables for its process.
     pub(crate) async fn with(cluster: Cluster, keys: &str, environment: Environment) -> Self {
-        let mails = MailServer::start().await.unwrap();
+        Self::on(cluster, MailServer::start().await.unwrap(), keys, environment).await
+    }
+
+    /// Like [`Self::with`], with an existing mail server.
+    pub(crate) async fn on(
+        cluster: Cluster,
+        mails: MailServer,
+        keys: &str,
+        environment: Environment,
+    ) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let key = folder.path().join("gateway.key");
         let made =
@@ -40,6 +49,14 @@ impl Site {
         let gateway = Gateway::new(&config, mails.ports.others[0], environment);
         gateway.launch();
         Self { cluster, mails, gateway, folder, keys: keys.to_owned() }
+    }
+
+    /// Changes the gateway's configuration file. The running gateway is not affected.
+    pub(crate) fn edit(&self, from: &str, to: &str) {
+        let config = self.folder.path().join("gateway.toml");
+        let text = std::fs::read_to_string(&config).unwrap();
+        assert!(text.contains(from), "{from}");
+        std::fs::write(config, text.replace(from, to)).unwrap();
     }
 
     /// Runs `fairpost-gateway` with this site's configuration.

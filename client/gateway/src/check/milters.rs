@@ -13,18 +13,6 @@ pub(super) async fn look(postfix: &Postfix, config: &Config, patience: Duration)
     let mut checks = Vec::new();
     if let Some(back) = postfix.way_back(config.relay.address) {
         let milters = postfix.milters(back);
-        if milters.is_empty() {
-            let advice = "give the port `-o smtpd_milters=inet:127.0.0.1:8891` and run OpenDKIM there, unless \
-                          another server signs later";
-            let found = format!(
-                "no milter DKIM-signs the mail that {back} accepts: other providers may refuse certified mail"
-            );
-            checks.push(Check { name: "Postfix", subject: "smtpd_milters" }.is(
-                Severity::Note,
-                found,
-                advice,
-            ));
-        }
         for milter in &milters {
             checks.extend(reached(milter.address, patience).await);
         }
@@ -96,7 +84,7 @@ fn incoming(postfix: &Postfix, config: &Config) -> Finding {
 
 /// An item of `smtpd_milters`.
 pub(super) struct Milter<'p> {
-    address: &'p str,
+    pub(super) address: &'p str,
     default_action: &'p str,
 }
 

@@ -16,11 +16,13 @@
 //! | `public_urls` | the host names in links, and the reverse proxy's certificates |
 //! | `postfix` | whether its configuration routes mail through the gateway, without a loop |
 //! | `milters` | whether the DKIM milter answers, and signs no incoming mail |
+//! | `dkim` | whether each domain's mail is signed, and its key is published |
 
 mod bucket;
 mod cluster_connectivity;
 mod confirmation;
 mod database;
+mod dkim;
 mod files;
 mod milters;
 mod ports;

@@ -11,6 +11,7 @@ use tokio::time::timeout;
 use super::{Check, Finding, Severity};
 use crate::Config;
 use crate::run::ListeningService;
+use crate::smtp::Relay;
 
 pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
     let mut checks = Vec::new();
@@ -19,7 +20,32 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
             checks.push(own(Check { name: "port", subject: part.key() }, address, patience).await);
         }
     }
-    checks.push(relay(config.relay.address, patience).await);
+    match (Relay::open(&config.relay), &config.relay.host) {
+        (Err(error), _) => checks.push(
+            Check { name: "configuration", subject: "[relay]" }
+                .fails(format!("{error:#}"), "see docs/gateway-delivery.md"),
+        ),
+        (Ok(relay), Some(host)) => checks.extend(hosted_relay(config, &relay, host, patience).await),
+        (Ok(_), None) => checks.push(relay(config.relay.address, patience).await),
+    }
+    checks
+}
+
+async fn hosted_relay(config: &Config, relay: &Relay, host: &str, patience: Duration) -> Vec<Finding> {
+    let check = Check { name: "relay", subject: "relay.host" };
+    let connected = match relay.check(patience).await {
+        Ok(()) => check.ok(format!("{host} accepts the connection, and the login if there is one")),
+        Err(error) => {
+            check.fails(error, "compare host, tls, username and password with the mail service's settings")
+        }
+    };
+    let mut checks =
+        vec![connected, super::dkim::unseen(config, &format!("nothing says that {host} signs mail"))];
+    if config.submission.is_none() {
+        let advice =
+            format!("route mail for {} to submission.listen, here or on another gateway", config.domain);
+        checks.push(check.is(Severity::Warning, "this gateway receives no bounces", &advice));
+    }
     checks
 }
 

@@ -4,15 +4,19 @@
 //! |---|---|
 //! | `postconf` | reads the configuration and lookup tables |
 //! | `aliases` | aliases are expanded exactly once around each content filter |
+//! | `connector` | the connector port requires TLS, and no mail brings its own DKIM results |
+//! | `outgoing` | Postfix reports the next server's reply; rules that depend on the envelope sender |
 //! | `domain` | which addresses of the gateway's domain are accepted, and where they go |
 //! | `clients` | gateways on other machines may relay, and their mail is signed |
 //! | `envelope` | the running Postfix accepts a recipient from this machine |
 
 mod aliases;
+mod connector;
 mod domain;
 pub(super) mod envelope;
 pub(super) mod mynetworks;
 mod networks;
+mod outgoing;
 mod postconf;
 
 use std::io::ErrorKind;
@@ -37,6 +41,7 @@ pub(super) async fn look(config: &Config, folder: Option<&Path>, patience: Durat
         Ok(postfix) => {
             checks.extend(postfix.look(config, submission.listen, patience).await);
             checks.extend(milters::look(&postfix, config, patience).await);
+            checks.extend(super::dkim::look(&postfix, config, patience).await);
             checks.extend(mynetworks::look(&postfix, config, Path::new(OPENDKIM)));
         }
         Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -52,13 +57,32 @@ impl Postfix {
     /// Checks the configuration for a gateway whose submission listener is at this address.
     pub(super) async fn look(&self, config: &Config, gateway: SocketAddr, limit: Duration) -> Vec<Finding> {
         let mut checks = self.routing(config, gateway);
+        checks.extend(outgoing::look(self, config, limit).await);
+        checks.extend(connector::look(self, config, limit).await);
         checks.extend(aliases::look(self, config));
         checks.extend(domain::look(self, &config.domain, gateway, limit).await);
         checks
     }
 
     fn size(&self, service: &str) -> u64 {
-        self.value(service, "message_size_limit").parse().unwrap_or(0)
+        let limits = [service, &self.cleanup(service)]
+            .map(|service| self.value(service, "message_size_limit").parse().unwrap_or(0));
+        limits.into_iter().filter(|limit| *limit > 0).min().unwrap_or(0)
+    }
+
+    /// The service that queues this port's mail.
+    fn cleanup(&self, port: &str) -> String {
+        format!("{}/unix", self.value(port, "cleanup_service_name"))
+    }
+
+    /// The value of `key` in the first of these tables that has it and can be read.
+    async fn find(&self, tables: &str, key: &str, limit: Duration) -> Option<String> {
+        for table in list(tables).into_iter().filter(|item| item.contains(':')) {
+            if let Ok(Some(value)) = self.query(table, key, limit).await {
+                return Some(value);
+            }
+        }
+        None
     }
 
     /// The SMTP servers whose content filter is the gateway's listener at this address.
@@ -94,10 +118,10 @@ impl Postfix {
                 checks.push(self.sizes(port, back));
             }
         }
-        checks.push(self.circle(back, gateway, config));
+        checks.extend(config.relay.host.is_none().then(|| self.circle(back, gateway, config)));
         checks.extend(self.lost.iter().map(|(name, value)| {
             let found = format!("{name} is set twice, and \"{value}\" is overridden");
-            let advice = format!("put all values of {name} on one line");
+            let advice = format!("keep one line for {name}, with all values if it is a list");
             Check { name: "Postfix", subject: "main.cf" }.is(Severity::Warning, found, &advice)
         }));
         checks

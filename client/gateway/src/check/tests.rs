@@ -98,6 +98,31 @@ async fn role_addresses_without_a_reader_are_found() {
 }
 
 #[tokio::test]
+async fn rules_that_miss_certified_mail_are_found() {
+    for (parameter, table, words) in [
+        ("sender_bcc_maps", "inline:{ @example.org=archive@example.com }", "copies no"),
+        ("sender_dependent_relayhost_maps", "inline:{ @example.com=[smtp.example.com] }", "example.com"),
+        ("sender_canonical_maps", "static:all@example.org", "return paths"),
+    ] {
+        let line = format!("\n{parameter} = {table}\nrelay_domains =");
+        assert_found(parameter, &[("\nrelay_domains =", &line, Severity::Warning, words)]).await;
+    }
+    let fault = ("=fairpost-out", "=smtp", Severity::Warning, "accepted the invitation");
+    assert_found("sender_dependent_default_transport_maps", &[fault]).await;
+}
+
+#[tokio::test]
+async fn unsigned_mail_fails_unless_signed_later() {
+    let (postfix, _directory) = shipped_postfix(&[("inet:127.0.0.1:8891", "")]).await;
+    for (setting, expected) in [("", Severity::Failure), ("relay.signs_later = true", Severity::Note)] {
+        assert_eq!(
+            level(&dkim::look(&postfix, &Provider::new().config(setting), LIMIT).await, "DKIM"),
+            expected
+        );
+    }
+}
+
+#[tokio::test]
 async fn tables_are_searched_for_the_domain() {
     let literal = "relay_domains = certified.example.org";
     let faults = [
@@ -117,7 +142,7 @@ async fn milter_that_fails_open_is_found() {
         let found = milters::look(&shipped_postfix(&changes).await.0, &config, LIMIT).await;
         found.into_iter().find(|finding| finding.subject == "milter_default_action").unwrap().level
     };
-    let global = ("enable_long_queue_ids = yes", "milter_default_action = accept");
+    let global = ("\nrelay_domains =", "\nmilter_default_action = accept\nrelay_domains =");
     let unpinned = ("  -o milter_default_action=tempfail\n", "");
     let own = ("smtpd_milters=unix:signer", "{ smtpd_milters = { unix:signer, default_action=accept } }");
     assert_eq!(action(&[global]).await, Severity::Ok);
@@ -204,7 +229,12 @@ async fn each_fault_of_postfix_is_found() {
         ),
         ("127.0.0.1:10026 inet", "127.0.0.1:10027 inet", Severity::Failure, "relay.address"),
         ("relay_domains = certified.example.org", "", Severity::Failure, "relay_domains"),
-        ("transport_maps = ", "transport_maps = hash:/old\ntransport_maps = ", Severity::Warning, "main.cf"),
+        (
+            "\ntransport_maps = ",
+            "\ntransport_maps = hash:/old\ntransport_maps = ",
+            Severity::Warning,
+            "main.cf",
+        ),
     ];
     let config = Provider::new().config(SUBMISSION);
     for (from, to, level, subject) in faults {
@@ -228,7 +258,7 @@ async fn silent_and_misplaced_milters_are_found() {
         found.into_iter().map(|finding| finding.level).collect::<Vec<_>>()
     };
     assert_eq!(look("", "").await, [Severity::Ok, Severity::Ok]);
-    assert_eq!(look(&address, "").await, [Severity::Note, Severity::Ok]);
+    assert_eq!(look(&address, "").await, [Severity::Ok]);
     let signed = format!("\n  -o smtpd_milters={address}\n");
     assert_eq!(look(",no_milters\n", &signed).await, [Severity::Ok, Severity::Failure]);
     assert_eq!(look("127.0.0.1:10028 inet", "127.0.0.1:10029 inet").await, [Severity::Ok, Severity::Failure]);

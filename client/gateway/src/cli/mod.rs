@@ -7,6 +7,7 @@ mod check;
 mod completions_and_man;
 mod customer;
 mod demo;
+mod domain;
 mod export;
 mod init;
 mod key;
@@ -47,6 +48,7 @@ pub(crate) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     Init(init::Init),
+    Domain(domain::Domain),
     Ca(ca::NewCa),
     Run(run::Run),
     Check(check::Check),
@@ -115,6 +117,7 @@ pub(crate) fn main() -> ExitCode {
     };
     let exit = match arguments.command {
         Command::Init(verb) => verb.run(),
+        Command::Domain(verb) => verb.run(),
         Command::Ca(verb) => verb.run(),
         Command::Run(verb) => verb.run(),
         Command::Check(verb) => verb.run(),

@@ -112,6 +112,7 @@ fn main(folder: &Path, ports: Ports) -> String {
     let mailboxes = format!("smtp:[{}]:{}", ports.mailboxes.ip(), ports.mailboxes.port());
     let gateway = format!("[{}]:{}", ports.gateway.ip(), ports.gateway.port());
     let shipped = MAIN.replace("certified.example.org", GATEWAY).replace("[127.0.0.1]:10025", &gateway);
+    let shipped = shipped.replace("=fairpost-out", &mailboxes.replace("smtp", "=fairpost-out"));
     format!(
         "compatibility_level = 3.6\nqueue_directory = {folder}/queue\ndata_directory = {folder}/data\nmail_owner = postfix\n\
          setgid_group = postdrop\ninet_interfaces = loopback-only\ninet_protocols = ipv4\nmyhostname = mail.example.org\n\

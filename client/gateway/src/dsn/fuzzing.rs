@@ -18,8 +18,15 @@ const REPORT: &str = "From: MAILER-DAEMON@mx.example.net\r\nSubject: =?utf-8?q?U
 
 /// The texts that go into logs, pages and certificates.
 fn quoted(mail: &[u8]) -> Vec<String> {
+    if let Some(accepted) = super::acceptance(mail, "1") {
+        return vec![accepted.host, accepted.reply];
+    }
     match classify(mail, "ben@example.net") {
-        Classification::Failed(reason) | Classification::Delayed(reason) => vec![reason],
+        Classification::Failed(reason) => {
+            super::cause(mail, &reason);
+            vec![reason]
+        }
+        Classification::Held(reason) | Classification::Delayed(reason) => vec![reason],
         Classification::BranchFailed { address, reason } => vec![address, reason],
         _ => Vec::new(),
     }
@@ -37,7 +44,7 @@ fn bounces() {
     run(vec![
         target
             .seed(FREE_TEXT)
-            .seed(REPORT)
+            .seed(REPORT).seed(REPORT.replace("failed\r\nStatus: 5", "delivered\r\nOriginal-Envelope-Id: 1\r\nStatus: 2"))
             .dictionary(
                 b"\nFinal-Recipient: rfc822; a@b.example\nAction: delayed\n|\nStatus: 4.4.1|\n--B\n|@|<a@b.example>: \
                   |\nAuto-Submitted: auto-replied|\nContent-Transfer-Encoding: base64|will be retried |550 |\xc4\xb0\

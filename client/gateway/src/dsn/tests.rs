@@ -299,3 +299,26 @@ fn deep_nesting_does_not_overflow_the_stack() {
         assert_eq!(classify(mail.as_bytes(), BEN), Classification::Unknown);
     }
 }
+
+#[test]
+fn refusals_are_sorted_by_their_remedy() {
+    use super::Cause::{self, Address, Filter, MailboxFull, Provider, Size};
+    for (reply, cause) in [
+        ("530 5.7.0 Authentication required", Provider),
+        ("550-5.7.26 This mail has been blocked", Provider),
+        ("554 5.7.1 Service unavailable; Client host [192.0.2.5] blocked using list.example", Provider),
+        ("message size 11200000 exceeds size limit 10240000 of server mx.example.net", Size),
+        ("552 Nachricht abgelehnt", Size),
+        ("552-5.7.0 This message was blocked: potential security issue", Filter),
+        ("550 Executable attachments are not accepted", Filter),
+        ("550 5.7.133 RESOLVER.RST.SenderNotAuthenticatedForGroup; authentication required", Filter),
+        ("552 Quota exceeded", MailboxFull),
+        ("550 5.7.1 User unknown", Address),
+        ("550 <spam@dkim.example>: gone, says content.example [5.7.8.9]", Address),
+        ("550 5.4.1 Recipient address rejected: Access denied", Address),
+    ] {
+        assert_eq!(Cause::of(reply), cause, "{reply}");
+    }
+    let only_status = failure_of(BEN).replace("5.1.1", "5.3.4");
+    assert_eq!(super::cause(only_status.as_bytes(), "550 Hafnað"), Size);
+}

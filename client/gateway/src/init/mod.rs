@@ -2,6 +2,10 @@
 //!
 //! It changes nothing outside its own directory but the recovery key's file, and overwrites nothing.
 
+pub mod domain;
+#[cfg(test)]
+mod install_tests;
+
 use std::fs::{self, DirBuilder, File};
 use std::io::Write as _;
 use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};

@@ -21,7 +21,7 @@ use crate::dsn::{Acceptance, Cause, Classification};
 use crate::files::SpooledBuffer;
 use crate::model::{DeliveryReport, Mail, Obstacle, Purpose, Stage, domain, without_secrets};
 use crate::queue::deliver;
-use crate::smtp::{ReturnPath, mx};
+use crate::smtp::{ReturnPath, dns};
 use crate::store::delivery_reports::NewReport;
 use crate::store::return_paths::SentMail;
 use crate::{Gateway, dsn, metrics};
@@ -131,8 +131,8 @@ fn to_report(purpose: Purpose, class: Classification) -> Option<DeliveryReport> 
 async fn accepted(gateway: &Gateway, mail: &Mail, id: &str, acceptance: Acceptance) -> anyhow::Result<bool> {
     let (Acceptance { host, reply, is_delivered, time }, now) = (acceptance, fairpost::now());
     let waited = time.and_then(Timestamp::from_seconds).filter(|time| time.plus(PROMPT) < now);
-    let is_recipients =
-        is_delivered || mx::is_exchanger(gateway.config.relay.resolver, &host, domain(&mail.recipient)).await;
+    let is_recipients = is_delivered
+        || dns::is_exchanger(gateway.config.relay.resolver, &host, domain(&mail.recipient)).await;
     let report = NewReport::new(DeliveryReport::Accepted { host, reply, is_recipients }, id.as_bytes());
     Ok(gateway
         .store

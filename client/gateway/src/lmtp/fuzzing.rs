@@ -55,3 +55,19 @@ fn lmtp() {
             .slow(),
     ]);
 }
+
+#[test]
+fn connector_headers() {
+    let target = Target::lenient("connector-header", |input| {
+        let header = crate::certify_mail::mail_header::MailHeader::read(&mut input.to_vec().into()).unwrap();
+        if header.is_some_and(|header| super::connector::check_origin(&header, "example.org").is_ok()) {
+            assert!(crate::mime::find(input, b"dkim-signature").is_some());
+        }
+    });
+    run(vec![
+        target
+            .seed(super::tests::hosted::ORIGIN)
+            .dictionary(b"(|)|;|dkim=pass |\r\n\t|l=1;")
+            .memory(64, 1 << 20),
+    ]);
+}

@@ -7,11 +7,12 @@
 //!
 //! | recipient, at `listen` | what is done |
 //! |---|---|
-//! | a [return path](crate::smtp::ReturnPath) | `bounce`: a failure withdraws the mail; its sender gets other reports |
+//! | a [return path](crate::smtp::ReturnPath) | `bounce`: the report is recorded, and its remedy applied |
 //! | any other address of the gateway's own domain | refused, unless it has the null sender |
 //! | anybody else | `submission`: sealed, and sent from there on by the gateway's tasks |
 //!
 //! At `inbound_listen`, `inbound` receives customers' incoming mail: sealed mails get a link, and all are forwarded.
+//! At `connector.listen`, `connector` authenticates and seals mail from customers' hosted mail services.
 //!
 //! # Guarantees
 //!
@@ -22,6 +23,7 @@
 //! - Memory does not grow with a mail (`session`).
 
 mod bounce;
+mod connector;
 #[cfg(test)]
 mod fuzzing;
 mod reply;
@@ -42,6 +44,7 @@ use tokio::task::JoinSet;
 
 use crate::Gateway;
 use crate::config::Submission as Settings;
+pub(crate) use connector::dkim_tag;
 use reply::Reply;
 use session::{ListenerKind, Session};
 
@@ -61,6 +64,15 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Resu
 /// When the port can't be served any more.
 pub async fn serve_inbound(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     accept(gateway, listener, ListenerKind::Inbound).await
+}
+
+/// Accepts mail from customers' hosted mail services until the gateway shuts down.
+///
+/// # Errors
+///
+/// When the port can't be served any more.
+pub async fn serve_connector(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
+    accept(gateway, listener, ListenerKind::Connector).await
 }
 
 /// The pause after `accept` fails, usually because there are too many open files.

@@ -20,7 +20,7 @@ use smtp_proto::{Error as Fault, MAIL_SMTPUTF8, MailFrom, Request};
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::reply::Reply;
-use super::{Settings, bounce, inbound, submission};
+use super::{Settings, bounce, connector, inbound, submission};
 use crate::certify_mail::SubmissionRejection;
 use crate::files::SpooledBuffer;
 use crate::{Gateway, metrics};
@@ -34,13 +34,15 @@ const MAX_FAULTS: u32 = 20;
 /// A bounce may return the sealed mail, which is longer than what was sealed, and is no mail that is certified.
 const BOUNCE_BYTES: u64 = 100_000_000;
 
-/// Which of the two LMTP ports a connection came in on.
+/// Which of the LMTP ports a connection came in on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ListenerKind {
     /// Mails by customers, and bounces.
     Submission,
     /// Mails for customers.
     Inbound,
+    /// Mails from customers' hosted mail services.
+    Connector,
 }
 
 /// A mail's LMTP envelope.
@@ -203,6 +205,8 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         match self.door {
             ListenerKind::Submission if from.is_empty() => BOUNCE_BYTES,
             ListenerKind::Submission => self.settings.max_bytes.saturating_add(ROOM),
+            // The size is checked later, where a refusal causes no bounce.
+            ListenerKind::Connector => self.settings.max_bytes.saturating_add(BOUNCE_BYTES),
             ListenerKind::Inbound => self.settings.inbound_max_bytes,
         }
     }
@@ -372,6 +376,7 @@ async fn take(
     mail: SpooledBuffer,
 ) -> Reply {
     match door {
+        ListenerKind::Connector => connector::take(gateway, &envelope.from, to, mail).await,
         ListenerKind::Inbound => inbound::take(gateway, envelope, to, mail).await,
         ListenerKind::Submission if bounce::is_for_gateway(&gateway.config, to) => {
             bounce::take(gateway, to, mail).await

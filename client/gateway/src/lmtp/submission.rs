@@ -4,25 +4,77 @@ use fairpost::{Address, address};
 
 use super::reply::Reply;
 use crate::Gateway;
+use crate::certify_mail::mail_header::{self, MailHeader};
 use crate::certify_mail::{SmtpStatus, SubmissionRejection, SubmittedMail, certify};
 use crate::config::Config;
 use crate::files::SpooledBuffer;
+use crate::model::is_same;
 
 /// Certifies a mail for one recipient, and returns the reply to Postfix.
-pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mail: SpooledBuffer) -> Reply {
-    let (sender, recipient) = match people(&gateway.config, from, to) {
+pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mut mail: SpooledBuffer) -> Reply {
+    let config = &gateway.config;
+    let (sender, recipient) = match people(config, from, to) {
         Ok(people) => people,
         Err(refusal) => return refusal.into(),
     };
-    let original = SubmittedMail::new(sender, recipient, mail);
-    match certify(gateway, original).await {
-        Ok(mail) => Reply::new(250, "2.0.0", format!("certified as {}", mail.id)),
-        Err(refusal) => refusal.into(),
+    let mailbox = untagged(&sender).filter(|_| {
+        let author = MailHeader::read(&mut mail).ok().flatten().and_then(|header| author(&header));
+        author.is_some_and(|author| !is_same(&author, &sender))
+    });
+    let (is_tagged, sender) = (mailbox.is_some(), mailbox.unwrap_or(sender));
+    let refusal = match certify(gateway, SubmittedMail::new(sender.clone(), recipient, mail)).await {
+        Ok(mail) => return Reply::new(250, "2.0.0", format!("certified as {}", mail.id)),
+        Err(refusal) => refusal,
+    };
+    let mut advice = String::new();
+    if lacks_number(config, &sender, &refusal) {
+        advice +=
+            ". Send the mail to this recipient alone, with the number in its subject: [SMS +44 7700 900123]";
     }
+    match (&refusal, config.portal_url_for(&sender)) {
+        (SubmissionRejection::Option { .. }, Some(url)) => {
+            advice += &format!(". You can also send the mail at {url}/new")
+        }
+        (SubmissionRejection::From { .. }, _) if is_tagged => {
+            advice += &format!(" (a mail server rewrote the return path to {from})")
+        }
+        _ => {}
+    }
+    let mut reply = Reply::from(refusal);
+    reply.text += &advice;
+    reply
+}
+
+/// The address in From, which is not authenticated yet.
+pub(super) fn author(header: &MailHeader) -> Option<Address> {
+    address::read(mail_header::parse(&header.bytes())?.from()?.first()?.address()?).ok()
+}
+
+/// Whether a number in the subject would cure this refusal.
+pub(super) fn lacks_number(config: &Config, sender: &Address, refusal: &SubmissionRejection) -> bool {
+    matches!(refusal, SubmissionRejection::Option { name, .. } if name.field == "factor.sms")
+        && config.setting(sender, |profile| profile.factor.as_deref()) == Some("sms")
+}
+
+/// The mailbox behind a BATV tag or a subaddress. Postfix lets only that mailbox's login use one.
+fn untagged(sender: &Address) -> Option<Address> {
+    let (local, domain) = sender.as_str().rsplit_once('@')?;
+    let batv = [("prvs=", "="), ("msprvs1=", "="), ("btv1==", "==")].into_iter().find_map(|(start, end)| {
+        let (tag, mailbox) = local.strip_prefix(start)?.split_once(end)?;
+        (!tag.is_empty() && !tag.contains('=')).then_some(mailbox)
+    });
+    let mailbox = batv.unwrap_or(local).split('+').next().filter(|mailbox| *mailbox != local)?;
+    address::read(&format!("{mailbox}@{domain}")).ok()
 }
 
 /// Checks whether the envelope allows the mail to be certified, before its content is received.
 pub(super) fn check_envelope(config: &Config, from: &str, to: &str) -> Result<(), Reply> {
+    let lower = from.to_ascii_lowercase();
+    if lower.starts_with("srs0=") || lower.starts_with("srs1=") || lower.contains("+srs=") {
+        let text = "a forwarding server rewrote this mail's return path (SRS), so its sender is not authenticated: \
+                    send it directly, or ask your administrator to exempt certified mail from the rewriting";
+        return Err(Reply::new(550, "5.7.1", text));
+    }
     Ok(people(config, from, to).map(|_| ())?)
 }
 

@@ -31,3 +31,14 @@ fn smtp_replies() {
             .places(&[""]),
     ]);
 }
+
+#[test]
+fn dns_replies() {
+    let seed = b"\0\x07\x81\x80\0\x01\0\x01\0\0\0\0\x07example\x03net\0\0\x0f\0\x01\
+                 \xc0\x0c\0\x0f\0\x01\0\0\0\x3c\0\x07\0\x0a\x02mx\xc0\x0c";
+    assert_eq!(super::dns::records(seed, 7).unwrap(), ["mx.example.net"]);
+    // A reply is one datagram, but may announce 65,535 records in each section.
+    let target =
+        Target::lenient("dns-reply", |reply| drop(super::dns::records(&reply[..reply.len().min(4096)], 7)));
+    run(vec![target.seed(seed.to_vec()).memory(64, 32 << 20)]);
+}

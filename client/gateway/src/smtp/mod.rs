@@ -7,9 +7,9 @@
 //! - No address or text can inject an SMTP command or a line (`connection`).
 
 mod connection;
+pub(crate) mod dns;
 #[cfg(test)]
 mod fuzzing;
-pub(crate) mod mx;
 mod return_path;
 mod server;
 
@@ -106,6 +106,11 @@ impl Relay {
             mail: mail.into(),
         })
         .await
+    }
+
+    /// Connects and logs in, without sending a mail.
+    pub(crate) async fn check(&self, patience: Duration) -> Result<(), Error> {
+        self.server.connect(patience).await.map(drop)
     }
 
     /// Like `send`, with an envelope exactly as another server wrote it.

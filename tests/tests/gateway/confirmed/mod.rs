@@ -21,6 +21,7 @@ async fn second_provider_confirms_only_real_answers() {
     Box::pin(obstacles::codes_and_scanners(&providers)).await;
     Box::pin(obstacles::crashes_and_lies(&providers)).await;
     Box::pin(obstacles::unconfirmable_mail_bounces(&providers)).await;
+    Box::pin(obstacles::too_many_mails_are_no_failure(&providers)).await;
     Box::pin(forgery::neither_gateway_suffices(&providers)).await;
     Box::pin(forgery::requests_are_guarded(&providers)).await;
     Box::pin(hsm::keys_stay_in_the_token(&providers)).await;

@@ -92,7 +92,9 @@ pub(super) async fn crashes_and_lies(providers: &Providers) {
     providers.post(&page, &format!("code={code}&choice=accept"), 200, "that you accept");
     crash_both().await;
     accept(200, CONTENT);
-    providers.assert_confirmed(&providers.certificate(recipient).await, "released").await;
+    let certificate = providers.certificate(recipient).await;
+    providers.assert_confirmed(&certificate, "released").await;
+    assert!(providers.words(&certificate).contains("Confirmation by the second provider failed"));
 }
 
 pub(super) async fn unconfirmable_mail_bounces(providers: &Providers) {
@@ -107,4 +109,12 @@ pub(super) async fn unconfirmable_mail_bounces(providers: &Providers) {
     let (link, login) = providers.log_in("finn@example.net", "Fairpost-Confirmer: none\r\n").await;
     providers.post(&format!("{link}/accept"), &login, 200, CONTENT);
     assert!(providers.words(&providers.certificate("finn@example.net").await).contains("No second provider"));
+}
+
+pub(super) async fn too_many_mails_are_no_failure(providers: &Providers) {
+    let recipient = "gus@example.net";
+    let (link, login) = providers.log_in(recipient, "").await;
+    let (accept, again) = (format!("{link}/accept"), format!("{login}&resend=yes"));
+    (0..5).for_each(|_| providers.post(&accept, &again, 200, WAITING));
+    providers.post(&accept, &again, 429, "cannot send another email");
 }

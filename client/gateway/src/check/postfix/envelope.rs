@@ -20,7 +20,8 @@ pub(in crate::check) async fn look(config: &Config, limit: Duration) -> Vec<Find
     let inbound =
         config.has_unsigned_relay().then_some(("relay.inbound_address", config.relay.inbound_address));
     let mut checks = Vec::new();
-    for (subject, relay) in [("relay.address", config.relay.address)].into_iter().chain(inbound) {
+    let own = config.relay.host.is_none().then_some(("relay.address", config.relay.address));
+    for (subject, relay) in own.into_iter().chain(inbound) {
         let check = Check { name: "Postfix", subject };
         checks.push(match timeout(limit, offer(relay, &config.domain)).await {
             Ok(Ok((client, None))) => {

@@ -1,5 +1,9 @@
 //! Tests of the LMTP server's replies to Postfix, with a real store, a real CA, and a known cluster key.
 
+mod delivery;
+pub(super) mod hosted;
+mod obstacles;
+mod office;
 mod reports;
 
 use std::net::SocketAddr;

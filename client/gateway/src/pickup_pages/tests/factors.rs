@@ -128,7 +128,7 @@ async fn sms_outage_is_explained_and_loses_nothing() {
             .unwrap()
             .as_mut()
             .map(|all| all.push(sms))
-            .map_or(StatusCode::BAD_GATEWAY, |()| StatusCode::OK)
+            .map_or(StatusCode::SERVICE_UNAVAILABLE, |()| StatusCode::OK)
     };
     let url = serve(|_| Router::new().route("/", post(service))).await;
     let world = World::with_tables(&format!("[sms]\nurl = '{url}'\ntoken_file = 'secret'")).await;

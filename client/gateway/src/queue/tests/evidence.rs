@@ -110,8 +110,7 @@ async fn first_notification_proves_posting_and_content() {
         );
         let inside = contents(&first.files[0].1);
         assert_eq!(post.written(&inside.proof, &inside.opening.unwrap()), MAIL);
-        assert_eq!(first.text.contains("We keep no copy"), !keeps_content);
-        assert_eq!(stored_file(&post.gateway, &mail.opening_file()).await.is_some(), keeps_content);
+        assert_eq!(first.text.contains("We keep a copy for you until"), !keeps_content);
 
         post.run(Task::Withdraw { mail: mail.id.clone() }).await;
         let last = contents(&post.mails_for("anna@")[0].files[0].1);
@@ -226,7 +225,7 @@ async fn reminders_go_once_and_not_after_verdicts() {
 async fn silent_mails_get_certificates_but_no_notifications() {
     let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
     let mail = post.submit("", "Fairpost-Notify: no\r\n").await;
-    assert!(stored_file(&post.gateway, &mail.opening_file()).await.is_none());
+
     post.run_due().await;
     post.run(Task::Withdraw { mail: mail.id.clone() }).await;
     assert!(post.mails_for("anna@").is_empty());

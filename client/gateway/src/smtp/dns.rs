@@ -1,14 +1,15 @@
-//! Whether a host receives mail for a domain, according to the DNS.
+//! Looks up MX and DKIM records at a recursive resolver.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
 use anyhow::ensure;
-use simple_dns::rdata::RData;
+use simple_dns::rdata::{OPT, RData};
 use simple_dns::{CLASS, Name, Packet, PacketFlag, Question, RCODE, TYPE};
 use tokio::net::UdpSocket;
 use tokio::time::timeout;
 
+const MAX_REPLY: u16 = 4096;
 const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Whether `host` is a mail exchanger of `domain` (RFC 5321 §5.1). `false` if that can't be established.
@@ -16,14 +17,29 @@ pub(crate) async fn is_exchanger(resolver: Option<SocketAddr>, host: &str, domai
     if !host.contains('.') || host.parse::<IpAddr>().is_ok() {
         return false;
     }
-    for resolver in resolver.map_or_else(system_resolvers, |resolver| vec![resolver]) {
-        match timeout(TIMEOUT, ask(resolver, domain)).await.map_err(anyhow::Error::from).flatten() {
-            Ok(names) if names.is_empty() => return host.eq_ignore_ascii_case(domain),
-            Ok(names) => return names.iter().any(|name| name.eq_ignore_ascii_case(host)),
-            Err(error) => tracing::warn!(%resolver, domain, %error, "cannot look up MX records"),
+    match look_up(resolver, domain, TYPE::MX).await {
+        Ok(names) if names.is_empty() => host.eq_ignore_ascii_case(domain),
+        Ok(names) => names.iter().any(|name| name.eq_ignore_ascii_case(host)),
+        Err(error) => {
+            tracing::warn!(domain, %error, "cannot look up MX records");
+            false
         }
     }
-    false
+}
+
+pub(crate) async fn has_dkim_key(resolver: Option<SocketAddr>, name: &str) -> anyhow::Result<bool> {
+    Ok(look_up(resolver, name, TYPE::TXT).await?.iter().any(|record| record.contains("p=")))
+}
+
+async fn look_up(resolver: Option<SocketAddr>, name: &str, kind: TYPE) -> anyhow::Result<Vec<String>> {
+    let mut result = Err(anyhow::anyhow!("/etc/resolv.conf names no resolver"));
+    for resolver in resolver.map_or_else(system_resolvers, |resolver| vec![resolver]) {
+        result = timeout(TIMEOUT, ask(resolver, name, kind)).await.map_err(anyhow::Error::from).flatten();
+        if result.is_ok() {
+            break;
+        }
+    }
+    result
 }
 
 fn system_resolvers() -> Vec<SocketAddr> {
@@ -34,29 +50,35 @@ fn system_resolvers() -> Vec<SocketAddr> {
     addresses.map(|address| SocketAddr::new(address, 53)).collect()
 }
 
-async fn ask(resolver: SocketAddr, domain: &str) -> anyhow::Result<Vec<String>> {
+async fn ask(resolver: SocketAddr, name: &str, kind: TYPE) -> anyhow::Result<Vec<String>> {
     let mut query = Packet::new_query(rand::random());
     query.set_flags(PacketFlag::RECURSION_DESIRED);
-    query.questions.push(Question::new(Name::new(domain)?, TYPE::MX.into(), CLASS::IN.into(), false));
+    query.questions.push(Question::new(Name::new(name)?, kind.into(), CLASS::IN.into(), false));
+    *query.opt_mut() = Some(OPT { opt_codes: Vec::new(), udp_packet_size: MAX_REPLY, version: 0 });
     let any: IpAddr =
         if resolver.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
     let socket = UdpSocket::bind((any, 0)).await?;
     socket.connect(resolver).await?;
     socket.send(&query.build_bytes_vec()?).await?;
-    let mut reply = Vec::with_capacity(4096);
+    let mut reply = Vec::with_capacity(MAX_REPLY.into());
     socket.recv_buf(&mut reply).await?;
-    exchangers(&reply, query.id())
+    records(&reply, query.id())
 }
 
-pub(super) fn exchangers(reply: &[u8], id: u16) -> anyhow::Result<Vec<String>> {
+pub(super) fn records(reply: &[u8], id: u16) -> anyhow::Result<Vec<String>> {
     let reply = Packet::parse(reply)?;
     ensure!(
         reply.id() == id && !reply.has_flags(PacketFlag::TRUNCATION),
         "the reply is truncated or misdirected"
     );
-    ensure!(reply.rcode() == RCODE::NoError, "the resolver answered {:?}", reply.rcode());
+    ensure!(
+        matches!(reply.rcode(), RCODE::NoError | RCODE::NameError),
+        "the resolver answered {:?}",
+        reply.rcode()
+    );
     let names = reply.answers.iter().filter_map(|record| match &record.rdata {
         RData::MX(record) => Some(record.exchange.to_string()),
+        RData::TXT(record) => String::try_from(record.clone()).ok(),
         _ => None,
     });
     Ok(names.collect())

@@ -1,0 +1,42 @@
+//! The instructions for a customer domain: its DNS record, and the rule in its hosted mail service.
+
+use anyhow::{Context as _, ensure};
+use fairpost::address;
+use sha2::{Digest as _, Sha256};
+
+use crate::Config;
+use crate::certify_mail::mail_header::CONNECTOR_SECRET;
+use crate::model::{domain, random_id};
+
+/// What the provider and the customer's administrator must enter. `with_connector` generates a new secret.
+///
+/// # Errors
+///
+/// When the configuration lacks the domain or the connector.
+pub fn instructions(config: &Config, name: &str, with_connector: bool) -> anyhow::Result<String> {
+    let postmaster = address::read(&format!("postmaster@{}", name.trim().trim_end_matches('.')));
+    let postmaster = postmaster.with_context(|| format!("{name:?} is not a valid mail domain"))?;
+    let (domain, own) = (domain(&postmaster), &config.domain);
+    ensure!(config.is_customer(&postmaster), "add {domain} to `customers` in the configuration first");
+    let mut text = format!(
+        "For the administrator of {domain}\n\n\
+         Add this DNS record, unless the name exists already, so that invitations in your name pass DMARC:\n\n    \
+         fairpost._domainkey.{domain}. CNAME fairpost._domainkey.{own}.\n"
+    );
+    if with_connector {
+        let connector = config.connector.as_ref().context("the configuration has no table [connector]")?;
+        let (host, port) = connector.host.split_once(':').unwrap_or((&connector.host, "25"));
+        let secret = random_id();
+        text += &format!(
+            include_str!("connector.txt"),
+            domain = domain,
+            own = own,
+            host = host,
+            port = port,
+            field = CONNECTOR_SECRET,
+            secret = secret,
+            digest = hex::encode(Sha256::digest(&secret)),
+        );
+    }
+    Ok(text)
+}

@@ -1,0 +1,183 @@
+//! Mails that a rule in a customer's hosted mail service, such as Microsoft 365, routes here.
+//!
+//! Such a service does not log in, and its tenants share addresses and certificates. So the sender is the address in
+//! From, and counts only with all of these:
+//!
+//! - the secret of that address's domain, which the rule adds, since a signed mail alone could be replayed;
+//! - a DKIM signature by exactly that domain over the whole body, since the secret alone may leak;
+//! - TLS to Postfix.
+//!
+//! A bounce would return the secret, so a mail that has it is never refused here: its sender is notified instead.
+
+use fairpost::{Address, address};
+use sha2::{Digest as _, Sha256};
+
+use super::reply::Reply;
+use super::{bounce, submission};
+use crate::Gateway;
+use crate::certify_mail::mail_header::{self, CONNECTOR_SECRET, MailHeader};
+use crate::certify_mail::{SubmissionRejection, SubmittedMail, certify};
+use crate::config::Config;
+use crate::files::SpooledBuffer;
+use crate::message::{Message, TextBlock};
+use crate::model::{display_line, domain};
+use crate::smtp::{self, ReturnPath};
+
+/// The selector of this provider's own signatures, which prove nothing about who is submitting.
+const OWN_SELECTOR: &str = "header.s=fairpost";
+
+pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mail: SpooledBuffer) -> Reply {
+    handle(gateway, from, to, mail).await.unwrap_or_else(Reply::from)
+}
+
+async fn handle(
+    gateway: &Gateway,
+    from: &str,
+    to: &str,
+    mut mail: SpooledBuffer,
+) -> Result<Reply, SubmissionRejection> {
+    let header = MailHeader::read(&mut mail)?.ok_or(SubmissionRejection::Header)?;
+    let Some(sender) =
+        submission::author(&header).filter(|sender| has_secret(&gateway.config, &header, sender))
+    else {
+        let text = "this mail was not sent, because it lacks the connector's secret for its From address: please \
+                    forward this report to your administrator";
+        return Ok(Reply::new(550, "5.7.1", text));
+    };
+    // An out-of-office reply may repeat the subject's tag.
+    if from.is_empty() || header.last("auto-submitted").to_ascii_lowercase().starts_with("auto-replied") {
+        return Ok(Reply::new(250, "2.0.0", "dropped: an automatic reply is not certified"));
+    }
+    let (advice, details) = match (check_origin(&header, domain(&sender)), address::read(to)) {
+        (Err(problem), _) => (Some("notify-needs-setting"), Some(problem)),
+        (Ok(()), Ok(recipient)) if !bounce::is_for_gateway(&gateway.config, to) => {
+            match certify(gateway, SubmittedMail::new(sender.clone(), recipient, mail)).await {
+                Ok(mail) => return Ok(Reply::new(250, "2.0.0", format!("certified as {}", mail.id))),
+                Err(refusal) if refusal.is_temporary() => return Err(refusal),
+                Err(refusal) if submission::lacks_number(&gateway.config, &sender, &refusal) => {
+                    (Some("notify-needs-number"), None)
+                }
+                Err(
+                    refusal
+                    @ (SubmissionRejection::Option { .. } | SubmissionRejection::UnknownOption { .. }),
+                ) => (Some("notify-needs-setting"), Some(refusal.to_string())),
+                Err(refusal) => (None, Some(refusal.to_string())),
+            }
+        }
+        (Ok(()), _) => (Some("notify-check-address"), None),
+    };
+    notify(gateway, &header, &sender, to, advice, details.as_deref()).await?;
+    let reason = details.as_deref().or(advice).unwrap_or_default();
+    Ok(Reply::new(250, "2.0.0", format!("not certified, and the sender was notified: {reason}")))
+}
+
+fn has_secret(config: &Config, header: &MailHeader, sender: &Address) -> bool {
+    let secrets = config.connector.iter().flat_map(|connector| &connector.secrets);
+    let mut known = secrets
+        .filter(|(name, _)| name.eq_ignore_ascii_case(domain(sender)))
+        .flat_map(|(_, digests)| digests);
+    let digest = hex::encode(Sha256::digest(header.last(CONNECTOR_SECRET)));
+    header.count(CONNECTOR_SECRET) > 0 && known.any(|known| known.eq_ignore_ascii_case(&digest))
+}
+
+/// Checks what Postfix and OpenDKIM have recorded at the top of the header.
+pub(super) fn check_origin(header: &MailHeader, domain: &str) -> Result<(), String> {
+    let first = |name| header.raw(name).next().unwrap_or_default().to_ascii_lowercase();
+    if !first("received").contains(") with esmtps ") {
+        return Err("the mail did not reach the connector over TLS".to_owned());
+    }
+    let signatures: Vec<String> =
+        header.raw("dkim-signature").map(|value| value.to_ascii_lowercase()).collect();
+    // The verifier quotes these tags in its results, where other characters could pass for a result of their own.
+    let is_plain = |signature: &String| {
+        let mut quoted = tags(signature).filter(|(name, _)| ["a", "d", "i", "s"].contains(name));
+        quoted.all(|(_, value)| {
+            value.bytes().all(|byte| byte.is_ascii_alphanumeric() || b".-_+@".contains(&byte))
+        })
+    };
+    let own: Vec<_> =
+        signatures.iter().filter(|signature| dkim_tag(signature, "d") == Some(domain)).collect();
+    let covers_body = !own.is_empty() && own.iter().all(|signature| dkim_tag(signature, "l").is_none());
+    let (results, signer) = (first("authentication-results"), format!("header.d={domain}"));
+    // OpenDKIM's comments contain semicolons.
+    let results: String = results.split(['(', ')']).step_by(2).collect();
+    let has_passed = results.split(';').skip(1).any(|result| {
+        let words: Vec<&str> = result.split_whitespace().collect();
+        words.first() == Some(&"dkim=pass")
+            && words.contains(&signer.as_str())
+            && !words.contains(&OWN_SELECTOR)
+    });
+    if has_passed && covers_body && signatures.iter().all(is_plain) {
+        return Ok(());
+    }
+    Err(format!(
+        "the mail has no valid DKIM signature by {domain}: enable DKIM for this domain in the mail service"
+    ))
+}
+
+/// The value of a tag in a DKIM signature (RFC 6376 §3.2).
+pub(crate) fn dkim_tag<'s>(signature: &'s str, wanted: &str) -> Option<&'s str> {
+    tags(signature).find(|(name, _)| *name == wanted).map(|(_, value)| value)
+}
+
+fn tags(signature: &str) -> impl Iterator<Item = (&str, &str)> {
+    signature
+        .split(';')
+        .filter_map(|tag| tag.split_once('='))
+        .map(|(name, value)| (name.trim(), value.trim()))
+}
+
+/// Tells the sender, in her language, that the mail was not sent. `advice` is the id of a text.
+async fn notify(
+    gateway: &Gateway,
+    header: &MailHeader,
+    sender: &Address,
+    to: &str,
+    advice: Option<&str>,
+    details: Option<&str>,
+) -> anyhow::Result<()> {
+    let (config, bytes) = (&gateway.config, header.bytes());
+    let language = gateway.texts.accepted(&header.last("content-language"));
+    let (brand, texts) =
+        gateway.presentation(Some(sender), language.map_or(&config.language, |texts| texts.code()));
+    let mut paragraphs = vec![texts.format("notify-not-sent", &[("recipient", &display_line(to, 254))])];
+    paragraphs.extend(advice.map(|id| texts.get(id)));
+    paragraphs.extend(details.map(|reason| texts.format("notify-details", &[("reason", reason)])));
+    let mut blocks: Vec<_> = paragraphs.into_iter().map(TextBlock::Paragraph).collect();
+    blocks.extend(config.portal_url_for(sender).map(|url| TextBlock::Link {
+        label: texts.get("notify-portal-button"),
+        introduction: texts.get("notify-send-in-portal"),
+        url: format!("{url}/new"),
+    }));
+    let subject = mail_header::one_line(&crate::mime::subject(&bytes));
+    let subject =
+        texts.format("notify-subject", &[("outcome", &texts.get("outcome-not-sent")), ("subject", &subject)]);
+    let mut message = Message {
+        trace: Vec::new(),
+        from: (texts.get("service-name"), format!("receipts@{}", config.domain)),
+        to: sender.clone(),
+        title: subject.clone(),
+        subject,
+        date: fairpost::now(),
+        id: format!(
+            "{:.32}@{}",
+            hex::encode(Sha256::digest([&bytes, to.as_bytes()].concat())),
+            config.domain
+        ),
+        fields: vec![("Auto-Submitted", "auto-replied".to_owned())],
+        blocks,
+        attachments: Vec::new(),
+    };
+    message.in_reply_to(&header.last("message-id"));
+    match gateway
+        .relay
+        .send(Some(&ReturnPath::Ignored.address(config)), sender, message.write(&brand, &texts)?)
+        .await
+    {
+        Err(smtp::Error::Permanent(reason)) => {
+            tracing::warn!(reason, "cannot tell a sender that her mail was not sent")
+        }
+        sent => sent?,
+    }
+    Ok(())
+}

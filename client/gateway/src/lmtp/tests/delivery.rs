@@ -1,0 +1,208 @@
+//! Tests of what follows from reports about invitations and notifications.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use serde_json::json;
+
+use super::office::{Office, input};
+use super::*;
+use crate::model::{Attempt, Task};
+use crate::queue::cleanup;
+use crate::testing::files_with;
+
+#[tokio::test]
+async fn a_silent_senders_reports_reach_api_and_webhooks() {
+    let mut office = Office::new("").await;
+    let (mail, invitation) =
+        office.invite(json!({"to": "b.ek@example.net", "days": 1, "notify": false})).await;
+    let bounce = input("api-misses-bounces-bounce");
+    let delay = bounce.replace("failed", "delayed").replace("5.1.1", "4.4.1");
+    let reply = "From: b.ek@example.net\r\nSubject: Out of office\r\n\r\nBack in May.\r\n".to_owned();
+    for (report, kind, detail) in [
+        (bounce, "forwarding_failed", json!("bek@mail.example.net: 550 5.1.1 no such user")),
+        (delay, "delayed", json!("550 4.4.1 no such user")),
+        (reply, "replied", json!(null)),
+    ] {
+        assert!(office.report(&invitation, &report).await);
+        let event = office.event(kind).await;
+        assert_eq!([&event["type"], &event["data"]["stage"]], ["mail.report", "sent"]);
+        assert_eq!(event["report"]["detail"], detail);
+        assert_eq!(office.json("/events?type=mail.report").await["events"][0], event);
+        assert_eq!(office.shown(&mail).await["timeline"].as_array().unwrap().last(), Some(&event["report"]));
+    }
+    assert_eq!(office.json("/events?type=mail.sent").await["events"].as_array().unwrap().len(), 1);
+}
+
+#[tokio::test]
+async fn a_subaddress_counts_as_its_mailbox() {
+    let mut office = Office::new("").await;
+    let (mail, invitation) = office.invite(json!({"to": "plus+law@example.net"})).await;
+    office.report(&invitation, &input("api-misses-bounces-bounce").replace("bek@mail.", "plus@")).await;
+    assert_eq!(office.shown(&mail).await["detail"], "550 5.1.1 no such user");
+}
+
+#[tokio::test]
+async fn contradictory_reports_are_read_as_meant() {
+    let mut office = Office::new("").await;
+    let (mail, invitation) = office.invite(json!({})).await;
+    office.report(&invitation, &input("bounce-misread-held")).await;
+    assert!(office.shown(&mail).await["detail"].is_null());
+    office.letter("held until the sender is approved").await;
+    office.report(&invitation, &input("bounce-misread-warning")).await;
+    assert!(office.shown(&mail).await["detail"].as_str().unwrap().contains("no such user"));
+}
+
+#[tokio::test]
+async fn only_our_postfix_can_report_an_acceptance() {
+    let mut office = Office::new("").await;
+    for (host, kind) in [("mx.example.net", "server_accepted"), ("smtp.example.net", "relayed")] {
+        let (_, invitation) = office.invite(json!({})).await;
+        assert!(invitation.envelope.ends_with(" NOTIFY=SUCCESS,FAILURE,DELAY"));
+        let secret = &invitation.envelope.split_once("ENVID=").unwrap().1[..32];
+        assert!(!invitation.raw.contains(secret) && !invitation.return_path.contains(secret));
+        let bare = input("server-acceptance-relayed").replace("mx.example.net", host);
+        let with =
+            |id: &str| bare.replace("Reporting-MTA", &format!("Original-Envelope-Id: {id}\r\nReporting-MTA"));
+        let own = format!("Received: by mx.example.org (Postfix)\r\n\tid 4abc\r\n{}", with(secret));
+        for forged in [
+            bare.clone(),
+            with(&"0".repeat(32)),
+            format!("Received: from mx.example.net by mx.example.org\r\n{own}"),
+            own.replace("(Postfix)", "(Postfix, from userid 1000)"),
+        ] {
+            assert!(!office.report(&invitation, &forged).await, "{forged}");
+        }
+        // The sender gets replies attached.
+        office.report(&invitation, &format!("From: ben@example.net\r\n\r\nAbout {secret}\r\n")).await;
+        assert!(!office.letter("out-of-office").await.raw.contains(secret));
+
+        assert!(office.report(&invitation, &own).await);
+        let report = office.event(kind).await["report"].take();
+        assert_eq!([&report["host"], &report["detail"]], [host, "250 2.6.0 Queued as 7731"]);
+    }
+}
+
+#[tokio::test]
+async fn a_refused_attachment_is_followed_by_a_link() {
+    let mut office = Office::new("").await;
+    let size = input("invitation-too-large-bounce");
+    let kind =
+        size.replace("5.3.4", "5.7.0").replace("Message size exceeds fixed limit", "Banned attachment");
+    for (bounce, advice) in [(size, "divide the attachments"), (kind, "A mail filter refused")] {
+        let (mail, first) = office.invite(json!({})).await;
+        assert_eq!(first.files, ["message.fairpost"]);
+        assert!(office.report(&first, &bounce).await && office.shown(&mail).await["detail"].is_null());
+        let second = office.letter("has no attachment").await;
+        assert!(second.files.is_empty() && second.text.contains("/m/"));
+        assert!(!office.report(&first, &bounce).await, "a duplicate ends nothing");
+        office
+            .finished(Task::Retry {
+                mail: mail.id.clone(),
+                attempt: Attempt { number: 1, is_link_only: true },
+            })
+            .await;
+        assert_eq!(office.shown(&mail).await["timeline"][2]["type"], "link_sent");
+
+        assert!(office.report(&second, &bounce).await && office.shown(&mail).await["detail"].is_string());
+        office.end(&mail, Stage::Undeliverable).await;
+        office.letter(advice).await;
+    }
+}
+
+#[tokio::test]
+async fn the_relays_size_limit_leads_to_a_link() {
+    let is_first = AtomicBool::new(true);
+    let script =
+        move |command: &str| match command.starts_with("MAIL") && is_first.swap(false, Ordering::Relaxed) {
+            true => Some("552 5.3.4 Message size exceeds fixed limit\r\n"),
+            false => willing(command),
+        };
+    let (_, invitation) = Office::with_relay("", script).await.invite(json!({})).await;
+    assert!(invitation.files.is_empty());
+}
+
+#[tokio::test]
+async fn refusals_of_the_provider_alert_and_are_retried() {
+    let recorder = crate::metrics::recorder().unwrap();
+    let refusals = || {
+        let text = recorder.render();
+        text.lines()
+            .find_map(|line| line.strip_prefix("fairpost_gateway_relay_refusals_total ")?.parse::<u64>().ok())
+    };
+    let mut office = Office::new("").await;
+    let (mail, mut invitation) = office.invite(json!({})).await;
+    for number in 1..3 {
+        let before = refusals();
+        office.report(&invitation, &input("smart-host-refuses-bounce")).await;
+        let retry = Task::Retry { mail: mail.id.clone(), attempt: Attempt { number, is_link_only: false } };
+        assert!(refusals() > before && office.gateway.store.has_task(&retry).await.unwrap());
+        office.gateway.store.hurry(&retry).await.unwrap();
+        invitation = office.letter("/m/").await;
+    }
+    assert!(office.shown(&mail).await["detail"].is_null() && invitation.files == ["message.fairpost"]);
+    office.letter("We will keep trying").await;
+
+    let mut office = Office::with_relay("", |command| match command {
+        "." => Some("554 Message rejected: Email address is not verified\r\n"),
+        other => willing(other),
+    })
+    .await;
+    office.submit(json!({})).await;
+    assert_eq!(office.event("provider_refused").await["data"]["stage"], "sealed");
+}
+
+#[tokio::test]
+async fn a_repeated_invitations_bounce_ends_nothing() {
+    let mut office = Office::new("").await;
+    let (mail, _) = office.invite(json!({})).await;
+    office.gateway.store.hurry(&Task::Resend { mail: mail.id.clone() }).await.unwrap();
+    let again = office.letter("/m/").await;
+    office.report(&again, &input("bounce-misread-warning")).await;
+    assert!(office.shown(&mail).await["detail"].is_null());
+    office.event("reminder_bounced").await;
+}
+
+impl Office {
+    async fn has_opening_after(&self, mail: &Mail, days: u64) -> bool {
+        self.finished(Task::Notify { mail: mail.id.clone(), stage: Stage::Sent }).await;
+        cleanup::remove_old(&self.gateway, fairpost::now().plus(Span::from_seconds(days * 86_400)))
+            .await
+            .unwrap();
+        self.get(&format!("/mails/{}/opening", mail.id))
+            .await
+            .text()
+            .await
+            .unwrap()
+            .contains("The lease ends.")
+    }
+}
+
+#[tokio::test]
+async fn openings_are_kept_encrypted_for_seven_days() {
+    for (notify, keeps_content) in [(true, false), (false, false), (false, true)] {
+        let mut office =
+            Office::new(&format!("[domains.'example.org']\nkeep_content = {keeps_content}")).await;
+        let (mail, _) = office.invite(json!({"notify": notify})).await;
+        assert!(office.has_opening_after(&mail, 6).await);
+        assert!(files_with(office.provider.folder.path(), "The lease ends.").is_empty());
+        assert_eq!(office.has_opening_after(&mail, 8).await, keeps_content);
+    }
+}
+
+#[tokio::test]
+async fn a_lost_notification_costs_no_evidence() {
+    let mut office = Office::new("[provider]\nfactor = 'passphrase'").await;
+    let (mail, _) = office.invite(json!({})).await;
+    let first = office.letter("We keep a copy for you until").await;
+    assert!(
+        office.report(&first, &input("invitation-too-large-bounce").replace("ben@example.net", ANNA)).await
+    );
+    office.event("notification_bounced").await;
+    let (second, shown) = (office.letter("An earlier notification").await, office.shown(&mail).await);
+    assert!(second.files.is_empty() && second.return_path.is_empty() && shown["detail"].is_null());
+    assert!(second.text.contains(shown["generated_passphrase"].as_str().unwrap()));
+    assert!(office.has_opening_after(&mail, 30).await);
+
+    office.gateway.store.erase(&mail.sender).await.unwrap();
+    assert!(office.gateway.store.files().read(&mail.opening_file()).await.unwrap().is_none());
+}

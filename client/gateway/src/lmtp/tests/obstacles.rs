@@ -1,0 +1,100 @@
+//! Tests that the sender learns of a recipient's failed attempts to answer.
+
+use axum::http::StatusCode;
+use axum::routing::post;
+use axum::{Json, Router};
+use serde_json::{Value, json};
+use tokio::sync::mpsc::unbounded_channel;
+
+use super::office::{Letter, Office, input, serve_http};
+use super::*;
+
+fn code_in(text: &str) -> String {
+    let is_code = |word: &&str| word.len() == 6 && word.bytes().all(|byte| byte.is_ascii_digit());
+    text.split_whitespace().find(is_code).unwrap().to_owned()
+}
+
+impl Office {
+    async fn request_code(&mut self, mail: &Mail) -> Letter {
+        self.press(mail, "code", &[]).await;
+        self.letter(&self.gateway.texts.get("en").get("code-mail-code")).await
+    }
+}
+
+#[tokio::test]
+async fn a_bounced_code_reaches_the_sender() {
+    let mut office = Office::new("").await;
+    let (mail, _) = office.invite(json!({"days": 1})).await;
+    // The recipient has asked again by the time that the first mail bounces.
+    let (first, _) = (office.request_code(&mail).await, office.request_code(&mail).await);
+    let quoting = format!("sender blocked ({})", code_in(&first.text));
+    assert!(
+        office
+            .report(&first, &input("tried-and-blocked-code-bounce").replace("sender blocked", &quoting))
+            .await
+    );
+    assert_eq!(office.event("code_failed").await["report"]["detail"], "550 5.7.1 sender blocked (…)");
+    assert!(office.letter("sender blocked").await.files.is_empty());
+    office.end(&mail, Stage::Expired).await;
+    assert!(office.letter("No acceptance").await.text.contains("sender blocked"));
+}
+
+#[tokio::test]
+async fn sms_failures_reach_the_sender_and_keep_codes() {
+    for (answer, page, reason, is_valid) in [
+        (Some((400, "unknown number +447700900123")), "check your mobile number", "unknown number +…", false),
+        (
+            Some((200, r#"{"messages": [{"error-text": "barred"}]}"#)),
+            "check your mobile number",
+            "barred",
+            true,
+        ),
+        (Some((401, "account 17 is closed")), "could not be sent", "401 Unauthorized", false),
+        (None, "If it arrives", "did not answer", true),
+    ] {
+        let (sent, mut texts) = unbounded_channel();
+        let service = async move |Json(sms): Json<Value>| {
+            sent.send(code_in(sms["text"].as_str().unwrap())).unwrap();
+            let Some((status, body)) = answer else { return std::future::pending().await };
+            (StatusCode::from_u16(status).unwrap(), body)
+        };
+        let url = serve_http(Router::new().route("/", post(service))).await;
+        let mut office = Office::new(&format!("[sms]\nurl = '{url}'")).await;
+        let (mail, _) = office.invite(json!({"factor": {"sms": "+44 7700 900123"}})).await;
+        let code = code_in(&office.request_code(&mail).await.text);
+        assert!(office.press(&mail, "accept", &[("code", &code)]).await.contains(page), "{page}");
+        office.event("sms_failed").await;
+        assert!(!office.letter(reason).await.text.contains("account 17"));
+        // With both codes right, the page asks whether he really declines.
+        let next =
+            office.press(&mail, "refuse", &[("code", &code), ("factor", &texts.recv().await.unwrap())]).await;
+        assert_eq!(next.contains("name=\"sure\""), is_valid, "{reason}");
+    }
+}
+
+#[tokio::test]
+async fn the_twilio_adapter_passes_refusals_on() {
+    let twilio = async |headers: axum::http::HeaderMap, form: String| {
+        assert_eq!(headers["authorization"], "Basic QUMxOnB3");
+        if form == "From=Post&To=%2B1&Body=a%26b" {
+            (StatusCode::CREATED, "{}")
+        } else {
+            (StatusCode::BAD_REQUEST, "no mobile")
+        }
+    };
+    let url = serve_http(Router::new().route("/2010-04-01/Accounts/AC1/Messages.json", post(twilio))).await;
+    let mut adapter = tokio::process::Command::new("python3");
+    adapter.args([concat!(env!("CARGO_MANIFEST_DIR"), "/../../ops/examples/twilio_sms.py"), "0"]);
+    adapter.envs([("TWILIO_ACCOUNT_SID", "AC1"), ("TWILIO_AUTH_TOKEN", "pw"), ("TWILIO_FROM", "Post")]);
+    adapter.envs([("SMS_TOKEN", "token"), ("TWILIO_URL", &url), ("no_proxy", "*")]);
+    let mut adapter = adapter.stdout(std::process::Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+    let url = BufReader::new(adapter.stdout.take().unwrap()).lines().next_line().await.unwrap().unwrap();
+    let token = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&token, "token").unwrap();
+    let service =
+        crate::sms::SmsService::open(&crate::config::Sms { url, token_file: Some(token.path().into()) })
+            .unwrap();
+    service.send("+1", "a&b").await.unwrap();
+    let failure = service.send("+2", "a&b").await.unwrap_err();
+    assert!(failure.is_refusal && failure.reason.contains("no mobile"), "{failure:?}");
+}

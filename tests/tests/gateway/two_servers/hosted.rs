@@ -1,0 +1,155 @@
+//! A hosted mail service routes its tenant's mail to the connector, and relays the gateway's mail.
+
+use std::os::unix::fs::PermissionsExt as _;
+
+use fairpost_tests::postfix::{MailServer, PASSWORD, free_ports};
+use fairpost_tests::{Cluster, Settings};
+use serde_json::Value;
+
+use super::{ANNA, BEN, mail_with, resolver, without_gateway};
+use crate::site::Site;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hosted_mail_service_sends_and_relays() {
+    let (base, _reserved) = free_ports(3).unwrap();
+    let [connector, listen, implicit] = [1, 2, 3].map(|number| base + number);
+    let host = MailServer::with("host", |server| {
+        let submissions = format!(
+            "127.0.0.1:{implicit} inet n - n - - smtpd -o smtpd_tls_wrappermode=yes -o smtpd_sasl_auth_enable=yes \
+             -o smtpd_sasl_type=dovecot -o smtpd_sasl_path=private/auth -o smtpd_sasl_mechanism_filter=login\n"
+        );
+        server.edit("postfix/master.cf", |master| without_gateway(master).replace("=reject_sender_login_mismatch", "=") + &submissions)?;
+        // OpenDKIM verifies only mail from outside its InternalHosts.
+        server.edit("postfix/main.cf", |main| {
+            main.replace("example.com, example.net", "example.com").replace("mx.example.org", "host.example")
+                .replace("error:5.1.2 nothing leaves this test", &format!("smtp:[127.0.0.1]:{connector}"))
+                + "smtp_bind_address = 127.0.0.2\nsmtp_tls_security_level = encrypt\n"
+        })
+    }).await.unwrap();
+    let own = MailServer::with("fairpost", |server| {
+        let port = server
+            .shipped("master-connector.cf")?
+            .replace("\n10588", &format!("\n127.0.0.1:{connector}"))
+            .replace("10029", &listen.to_string())
+            .replace("/etc/postfix", &server.path("").display().to_string());
+        let keys = std::fs::read_to_string(host.path("dkim/keys"))?;
+        server.edit("dkim/keys", |own| own + &keys)?;
+        server.edit("fairpost-connector-domains", |_| "example.org OK\n".to_owned())?;
+        server.edit("postfix/master.cf", |master| master + &port)
+    })
+    .await
+    .unwrap();
+    let keys = format!("connector = {{ listen = '127.0.0.1:{listen}', host = 'localhost', secrets = {{}} }}");
+    let mut site = Site::on(Cluster::start(Settings::default()).await.unwrap(), own, &keys, vec![]).await;
+    site.gateway.ready().await;
+    // Without a key directory, `check` looks up no public name.
+    let directory = site.mails.ports.others[2];
+    site.edit(&format!("[directory]\nlisten = '{directory}'"), "");
+    site.edit(&format!("directories = {{ 'example.net' = 'http://{directory}' }}"), "ask_providers = false");
+    site.edit("[relay]", &format!("[relay]\nresolver = '{}'", resolver().await));
+
+    only_the_tenant_sends(&site, &host, connector).await;
+    every_domain_is_signed_or_check_fails(&mut site).await;
+    the_relay_needs_tls_and_a_login(&site, &host, implicit).await;
+}
+
+async fn restart(site: &Site) {
+    site.gateway.kill();
+    site.gateway.launch();
+    site.gateway.ready().await;
+}
+
+/// Asserts the level and some words of what `check` finds about each subject.
+async fn check(site: &Site, expected: &[(&str, &str, &str)]) {
+    let postfix = site.mails.path("postfix").display().to_string();
+    let output =
+        site.command(&["check", "--all", "-o", "json", "--timeout", "60", "--postfix", &postfix]).await;
+    let report: Value = serde_json::from_slice(&output.out).unwrap_or_else(|_| panic!("{output:?}"));
+    for (subject, level, words) in expected {
+        let last =
+            report["checks"].as_array().unwrap().iter().rfind(|one| one["subject"] == *subject).unwrap();
+        assert!(
+            last["level"] == *level && last["found"].as_str().unwrap().contains(words),
+            "{words}: {last}"
+        );
+    }
+}
+
+async fn only_the_tenant_sends(site: &Site, host: &MailServer, connector: u16) {
+    let printed =
+        String::from_utf8(site.command(&["domain", "--connector", "example.org"]).await.out).unwrap();
+    let line = |start: &str| printed[printed.find(start).unwrap()..].lines().next().unwrap();
+    site.edit("secrets = {}", &format!("secrets = {{ {} }}", line("\"example.org\" =")));
+    restart(site).await;
+    let secret = line("X-Fairpost-Connector: ");
+    let mail =
+        format!("{secret}\r\nFrom: {ANNA}\r\nTo: {BEN}\r\nSubject: [certified] Notice\r\n\r\nText\r\n");
+    let (signing, unsigned) = (host.ports.sealed, host.ports.incoming);
+
+    // Another tenant replays a signed mail; or has the secret, and claims a signature.
+    host.swaks(signing, ANNA, &[BEN], &mail.replace(secret, "X-Fairpost-Connector: guess"), &[])
+        .await
+        .unwrap();
+    mail_with(&site.mails, ANNA, "Status: 5.7.1").await;
+    let claimed = "Authentication-Results: other; dkim=pass header.d=example.org\r\n\
+                   DKIM-Signature: v=1; a=rsa-sha256; d=example.org; s=host; h=From; bh=AAAA; b=AAAA\r\n";
+    host.swaks(unsigned, ANNA, &[BEN], &format!("{claimed}{mail}"), &[]).await.unwrap();
+    mail_with(&site.mails, ANNA, "no valid DKIM signature").await;
+    for (from, arguments) in [(ANNA, &[][..]), ("eve@example.net", &["--tls"])] {
+        assert!(
+            host.swaks(([127, 0, 0, 1], connector).into(), from, &[BEN], &mail, arguments).await.is_err()
+        );
+    }
+
+    host.swaks(signing, "SRS0=k3Zp=QX=example.org=anna@mx.example.org", &[BEN], &mail, &[]).await.unwrap();
+    mail_with(&site.mails, BEN, "Subject: Certified mail from anna@example.org").await;
+    mail_with(&site.mails, ANNA, "Subject: Sent: [certified] Notice").await;
+    assert_eq!(site.mails.mailbox(BEN).len(), 1);
+}
+
+async fn every_domain_is_signed_or_check_fails(site: &mut Site) {
+    check(
+        site,
+        &[
+            ("example.org", "ok", "is signed"),
+            ("example.com", "failure", "is signed, but the DNS has no key"),
+            ("connector.listen", "ok", "requires TLS"),
+        ],
+    )
+    .await;
+    site.mails.change_signer("*=fairpost", "example.org=fairpost").await.unwrap();
+    site.mails.edit("postfix/master.cf", |master| master.replace("IGNORE", "INFO")).unwrap();
+    check(site, &[("example.com", "failure", "is not signed"), ("connector.listen", "failure", "forge")])
+        .await;
+}
+
+async fn the_relay_needs_tls_and_a_login(site: &Site, host: &MailServer, implicit: u16) {
+    for (name, password) in [("right", PASSWORD), ("wrong", "guess")] {
+        host.edit(name, |_| format!("{password}\r\n")).unwrap();
+        std::fs::set_permissions(host.path(name), std::fs::Permissions::from_mode(0o600)).unwrap();
+    }
+    let (submission, plain, mut current) =
+        (host.ports.certified.port(), host.ports.outside.port(), "[relay]".to_owned());
+    for (address, tls, password, level, words) in [
+        (format!("localhost:{plain}"), "starttls", "right", "failure", "does not offer STARTTLS"),
+        (format!("127.0.0.1:{submission}"), "starttls", "right", "failure", "not valid for name"),
+        (format!("localhost:{implicit}"), "implicit", "right", "ok", ""),
+        (format!("localhost:{submission}"), "starttls", "wrong", "failure", "535"),
+    ] {
+        let (ca, password) = (host.path("tls.crt"), host.path(password));
+        let next = format!(
+            "[relay]\nhost = '{address}'\ntls = '{tls}'\nca_file = {ca:?}\nusername = 'gateway@example.org'\n\
+             password_file = {password:?}"
+        );
+        site.edit(&current, &next);
+        current = next;
+        check(site, &[("relay.host", level, words)]).await;
+    }
+    site.edit("/wrong", "/right");
+    restart(site).await;
+    site.mails
+        .submit(ANNA, &["bea@example.com"], &format!("From: {ANNA}\r\nSubject: Hi\r\n\r\nText\r\n"))
+        .await
+        .unwrap();
+    assert!(mail_with(host, "bea@example.com", "message.fairpost").await.contains("with ESMTPSA"));
+}

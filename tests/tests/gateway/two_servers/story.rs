@@ -1,0 +1,158 @@
+//! The certificate tells what happened between the provider's Postfix and the recipient's.
+
+use std::process::Stdio;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use fairpost_tests::postfix::MailServer;
+use fairpost_tests::{Cluster, Settings, run, within};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::process::Command;
+
+use super::{ANNA, BEN, mail_with, resolver, without_gateway};
+use crate::letters::header;
+use crate::site::Site;
+
+/// Behind a server that is not his domain's MX, and that refuses the mails with codes.
+const BLOCKED: &str = "carl@other.example";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_certificate_tells_the_whole_story() {
+    let remote = MailServer::with("remote", |server| {
+        server.edit("postfix/master.cf", without_gateway)?;
+        server.edit("postfix/main.cf", |main| {
+            main.replace("mx.example.org", "mx.example.net")
+                .replace("example.org, example.com,", "other.example,")
+                + "smtpd_recipient_restrictions = check_recipient_access inline:{ ben@example.net=OK },\n \
+                   check_sender_access regexp:{ {/^code/ REJECT sender blocked} }\n"
+        })
+    })
+    .await
+    .unwrap();
+    let own = MailServer::with("fairpost", |server| {
+        let route = format!("=fairpost-out:[mx.example.net]:{}", remote.ports.outside.port());
+        // The transport finds that name in its chroot.
+        server.edit("queue/etc/hosts", |_| "127.0.0.1 mx.example.net\n".to_owned())?;
+        server.edit("queue/etc/nsswitch.conf", |_| "hosts: files\n".to_owned())?;
+        server.edit("postfix/master.cf", |master| master.replace("-out unix - - n", "-out unix - - y"))?;
+        server.edit("postfix/main.cf", |main| {
+            main.replace("example.com, example.net", "example.com").replace("=DUNNO", &route)
+                + "recipient_bcc_maps = inline:{ @example.org=archive@example.com }\n"
+                + "smtpd_reject_unlisted_recipient = no\n"
+        })
+    })
+    .await
+    .unwrap();
+    let environment = vec![
+        ("FAIRPOST_GATEWAY_RELAY__RESOLVER".into(), resolver().await.to_string().into()),
+        ("FAIRPOST_GATEWAY_CARDS__ASK_PROVIDERS".into(), "false".into()),
+    ];
+    let site = Site::on(Cluster::start(Settings::default()).await.unwrap(), own, "", environment).await;
+    too_large_and_accepted(&site, &remote).await;
+    blocked_and_unanswered(&site, &remote).await;
+}
+
+async fn too_large_and_accepted(site: &Site, remote: &MailServer) {
+    // 6 MB fit the other server's default limit until they are sealed.
+    let file = (BASE64_STANDARD.encode([7; 57]) + "\r\n").repeat(6_000_000 / 57);
+    let mail = format!(
+        "From: {ANNA}\r\nTo: {BEN}\r\nSubject: Notice\r\nContent-Type: multipart/mixed; boundary=B\r\n\r\n--B\r\n\r\n\
+         The lease ends.\r\n--B\r\nContent-Type: application/pdf; name=lease.pdf\r\n\
+         Content-Transfer-Encoding: base64\r\n\r\n{file}--B--\r\n"
+    );
+    site.mails.submit(ANNA, &[BEN], &mail).await.unwrap();
+    let link = link_in(&mail_with(remote, BEN, "has no attachment").await);
+    let sealed = fairpost::SealedMail::read(curl(&[&format!("{link}/sealed")]).await.as_slice()).unwrap();
+    assert_eq!(sealed.terms().recipient.address.as_str(), BEN);
+    site.mails.idle().await.unwrap();
+
+    let mut chromium = Command::new("python3");
+    chromium.args(["-c", include_str!("chromium.py"), &link]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut chromium = chromium.kill_on_drop(true).spawn().unwrap();
+    let (mut scripts, mut pages) =
+        (chromium.stdin.take().unwrap(), BufReader::new(chromium.stdout.take().unwrap()).lines());
+    let mut page_after = async move |script: &str| {
+        scripts.write_all(script.as_bytes()).await.unwrap();
+        within("a page", pages.next_line()).await.unwrap().unwrap().unwrap()
+    };
+    assert!(page_after("").await.contains(ANNA));
+    page_after("document.querySelector('form[action*=code] button').click()\n").await;
+    let code = mail_with(remote, BEN, "no-reply@").await;
+    let code = code.split_whitespace().find(|word| word.len() == 6 && word.parse::<u32>().is_ok()).unwrap();
+    let page =
+        page_after(&format!("code.value = '{code}'; code.form.querySelector('button').click()\n")).await;
+    assert!(page.contains("The lease ends.") && page.contains("lease.pdf"), "{page}");
+    drop(page_after);
+    within("Chromium's end", chromium.wait()).await.unwrap().unwrap();
+
+    let words =
+        certificate(site, &mail_with(&site.mails, "archive@example.com", "Subject: Accepted").await).await;
+    expect(
+        &words,
+        &[
+            "with attachment refused",
+            "size limit",
+            "as a link only",
+            "recipient's mail server: mx.example.net: 250 2.0.0 Ok: queued as",
+        ],
+    );
+    assert!(!words.contains("obstacle"), "{words}");
+}
+
+async fn blocked_and_unanswered(site: &Site, remote: &MailServer) {
+    site.mails
+        .submit(ANNA, &[BLOCKED], &format!("From: {ANNA}\r\nSubject: Second\r\n\r\nText\r\n"))
+        .await
+        .unwrap();
+    let invitation = mail_with(remote, BLOCKED, "message.fairpost").await;
+    curl(&["--data", "", &format!("{}/code", link_in(&invitation))]).await;
+    mail_with(&site.mails, ANNA, "sender blocked").await;
+    site.mails.idle().await.unwrap();
+
+    let return_path = header(&invitation, "Return-Path").unwrap().trim_matches(['<', '>']);
+    let created = site.command(&["api-key", "new", "--name", "test", ANNA]).await;
+    let created = String::from_utf8(created.out).unwrap();
+    let key = created.split_whitespace().find(|word| word.starts_with("fp_")).unwrap();
+    let url = format!("http://{}/v1/mails/{}/withdraw", site.mails.ports.others[3], &return_path[7..39]);
+    curl(&["-X", "POST", "--oauth2-bearer", key, &url]).await;
+    let words = certificate(site, &mail_with(&site.mails, ANNA, "Subject: Withdrawn").await).await;
+    expect(
+        &words,
+        &["technical obstacle", "not known to be the recipient's", "could not be delivered", "blocked"],
+    );
+    assert!(!words.contains("recipient's mail server"), "{words}");
+
+    let late = format!(
+        "From: MAILER-DAEMON@other.example\r\nSubject: failure notice\r\n\r\n{BLOCKED}: 550 closed down\r\n"
+    );
+    site.mails.hand_in("<>", &[return_path], &late).await.unwrap();
+    let words = certificate(site, &mail_with(&site.mails, ANNA, "includes this report").await).await;
+    expect(&words, &["Invitation bounced", "closed down"]);
+}
+
+fn link_in(invitation: &str) -> String {
+    invitation.replace("=\n", "").lines().find(|line| line.contains("/m/")).unwrap().to_owned()
+}
+
+async fn curl(arguments: &[&str]) -> Vec<u8> {
+    let output =
+        Command::new("curl").args(["-fsS", "--noproxy", "*"]).args(arguments).output().await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    output.stdout
+}
+
+/// Verifies the certificate in a notification, and returns its text.
+async fn certificate(site: &Site, notification: &str) -> String {
+    let (_, part) = notification.split_once("filename=\"certificate.pdf\"").unwrap();
+    let pdf = BASE64_STANDARD.decode(part.split("--").next().unwrap().replace(['\r', '\n'], "")).unwrap();
+    let trust = site.cluster.path().join("cluster.trust").display().to_string();
+    assert_eq!(run("fairpost", ["verify", "--cluster", &trust], &pdf).await.unwrap().code, Some(0));
+    let file = site.mails.path("certificate.pdf");
+    std::fs::write(&file, pdf).unwrap();
+    let text = Command::new("pdftotext").arg("-raw").arg(file).arg("-").output().await.unwrap().stdout;
+    String::from_utf8(text).unwrap().split_whitespace().collect::<Vec<_>>().join(" ")
+}
+
+fn expect(text: &str, parts: &[&str]) {
+    parts.iter().for_each(|part| assert!(text.contains(part), "{part}: {text}"));
+}
