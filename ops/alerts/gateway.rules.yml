@@ -64,7 +64,7 @@ groups:
           severity: critical
         annotations:
           summary: "Postfix rejects mail from {{ $labels.instance }} of {{ $labels.job }}"
-          description: "Postfix has answered with a 5xx that is about the gateway, not about a mail. Invitations and notifications are retried; codes are not sent."
+          description: "Postfix or a later server has refused the provider, not a single mail. Invitations and notifications are retried; codes are not sent."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayrelayrefuses"
 
       - alert: FairpostGatewayDeferred

@@ -197,7 +197,7 @@ tests:
           - exp_labels: {job: mail-gateway, instance: g1, severity: critical}
             exp_annotations:
               summary: "Postfix rejects mail from g1 of mail-gateway"
-              description: "Postfix has answered with a 5xx that is about the gateway, not about a mail. Invitations and notifications are retried; codes are not sent."
+              description: "Postfix or a later server has refused the provider, not a single mail. Invitations and notifications are retried; codes are not sent."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewayrelayrefuses"
   - interval: 15s
     input_series:

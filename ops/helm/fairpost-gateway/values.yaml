@@ -29,6 +29,7 @@ config:
   customers: []
   relay:
     # Postfix's re-injection port as IP:PORT, such as the cluster IP of its Service. Names are not resolved.
+    # For a name, TLS or a login, set it to null, and set `host`: see docs/gateway-delivery.md.
     address: ""
   pickup:
     url: ""

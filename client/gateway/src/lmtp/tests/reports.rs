@@ -93,7 +93,7 @@ async fn a_failure_has_the_mail_withdrawn() {
     assert_eq!(sent.now().await.detail, "552 5.2.2 Quota exceeded");
     // The cluster may find that the deadline came first.
     let told = sent.expire().await;
-    assert!(told.contains("The invitation did not arrive.") && told.contains("said: 552 5.2.2"), "{told}");
+    assert!(told.contains("The invitation did not arrive.") && told.contains("replied: 552 5.2.2"), "{told}");
 }
 
 #[tokio::test]

@@ -123,7 +123,7 @@ impl Post {
         let told = notify::stage(&self.gateway, self.mail.clone(), stage).await.unwrap();
         assert_eq!(told, TaskOutcome::Done);
         let Received { from, to, mail } = self.inbox.recv().await.unwrap();
-        assert_eq!((from.as_str(), to.as_str()), ("<>", "<anna@example.org>"));
+        assert!(from.starts_with("<bounce+") && to == "<anna@example.org>", "{from} {to}");
         let mail = MessageParser::new().parse(&mail).unwrap();
         let outcome = self.gateway.texts.get("de").get(&format!("outcome-{}", stage.name()));
         assert_eq!(mail.subject(), Some(format!("{outcome}: Kündigung").as_str()));
