@@ -6,7 +6,7 @@ use fairpost_proto::ids::{Digest, Timestamp, Verdict};
 
 use super::proved_content::{EmbeddedMailKind, VerifiedFacts};
 use super::summary::Summary;
-use super::{Brand, Certificate, Logo, Texts, TimeZone};
+use super::{Brand, Certificate, EventKind, Logo, Texts, TimeZone};
 
 /// How a certificate is checked. It is the same in every language.
 const COMMAND: &str = "fairpost verify certificate.pdf --cluster cluster.trust";
@@ -248,7 +248,12 @@ impl PageContentBuilder<'_> {
         let mut lines: Vec<_> = events
             .iter()
             .map(|(_, event)| {
-                let detail = event.detail.as_ref().map(|detail| format!(": {}", shortened(detail)));
+                // The reply of a server that has accepted the invitation has its ID for the mail somewhere.
+                let is_whole = matches!(event.kind, EventKind::ServerAccepted | EventKind::InvitationRelayed);
+                let detail = event
+                    .detail
+                    .as_ref()
+                    .map(|detail| format!(": {}", if is_whole { detail.clone() } else { shortened(detail) }));
                 (event.time, texts.get(event.kind.text_id()) + &detail.unwrap_or_default())
             })
             .collect();

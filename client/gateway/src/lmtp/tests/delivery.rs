@@ -122,6 +122,23 @@ async fn the_relays_size_limit_leads_to_a_link() {
 }
 
 #[tokio::test]
+async fn large_files_are_never_attached() {
+    let mut office = Office::new("").await;
+    let (mail, _) = office.invite(json!({})).await;
+    let (store, notify) =
+        (office.gateway.store.clone(), Task::Notify { mail: mail.id.clone(), stage: Stage::Sent });
+    office.finished(notify.clone()).await;
+    let invite = Task::Retry { mail: mail.id.clone(), attempt: Attempt { number: 1, is_link_only: false } };
+    for (file, task, words) in
+        [(mail.sealed_file(), invite, "/m/"), (mail.opening_file(), notify, "could not be attached")]
+    {
+        store.files().put(&file, vec![0; 18_200_000]).await.unwrap();
+        store.hurry(&task).await.unwrap();
+        assert!(office.letter(words).await.files.is_empty());
+    }
+}
+
+#[tokio::test]
 async fn refusals_of_the_provider_alert_and_are_retried() {
     let recorder = crate::metrics::recorder().unwrap();
     let refusals = || {
@@ -191,13 +208,26 @@ async fn openings_are_kept_encrypted_for_seven_days() {
 
 #[tokio::test]
 async fn a_lost_notification_costs_no_evidence() {
-    let mut office = Office::new("[provider]\nfactor = 'passphrase'").await;
+    lose_notification("").await;
+}
+
+#[tokio::test]
+async fn reports_and_openings_work_on_postgresql() {
+    let server = crate::testing::postgres::Server::start();
+    lose_notification(&format!("database = '{}'", server.database("reports").await)).await;
+}
+
+async fn lose_notification(database: &str) {
+    let mut office = Office::new(&format!("{database}\n[provider]\nfactor = 'passphrase'")).await;
     let (mail, _) = office.invite(json!({})).await;
     let first = office.letter("We keep a copy for you until").await;
     assert!(
         office.report(&first, &input("invitation-too-large-bounce").replace("ben@example.net", ANNA)).await
     );
-    office.event("notification_bounced").await;
+    assert_eq!(
+        office.event("notification_bounced").await,
+        office.json("/events?type=mail.report").await["events"][0]
+    );
     let (second, shown) = (office.letter("An earlier notification").await, office.shown(&mail).await);
     assert!(second.files.is_empty() && second.return_path.is_empty() && shown["detail"].is_null());
     assert!(second.text.contains(shown["generated_passphrase"].as_str().unwrap()));

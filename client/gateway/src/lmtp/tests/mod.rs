@@ -386,7 +386,7 @@ async fn sealed_mails_for_customers_get_a_link() {
     let mut next = async || {
         loop {
             if let Heard::Mail(mail) = heard.recv().await.unwrap() {
-                return mail.strip_suffix(".\r\n").unwrap().to_owned();
+                return mail.strip_suffix(".\r\n").unwrap().replace("\r\n..", "\r\n.");
             }
         }
     };

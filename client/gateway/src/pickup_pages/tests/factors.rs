@@ -218,3 +218,19 @@ async fn only_the_named_persons_fresh_login_counts() {
     ben.accept(&ticket).await;
     assert!(ben.can_read().await && ben.certificate(&world).await.contains("Ben <b>Müller"));
 }
+
+#[tokio::test]
+async fn the_providers_own_outages_are_obstacles() {
+    let world = World::with_tables("").await;
+    let mut ben = world.recipient("Fairpost-Days: 1").await;
+    world.set(super::State::Unreachable);
+    for _ in 0..2 {
+        ben.accept("").await;
+    }
+    ben.browser.post(&format!("/m/{}/code", ben.link), "").await;
+    let store = &world.gateway.store;
+    let timeline = store.timeline(&store.delivery(&ben.link).await.unwrap().unwrap().exchange).await.unwrap();
+    let problems: Vec<_> =
+        timeline.iter().filter(|entry| entry.step.is_problem()).map(|entry| entry.step.name()).collect();
+    assert_eq!(problems, ["answer_failed", "code_failed"]);
+}

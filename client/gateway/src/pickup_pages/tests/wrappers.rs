@@ -115,9 +115,12 @@ async fn encrypted_content_is_reported() {
     let world = World::new().await;
     let armor = "-----BEGIN PGP MESSAGE-----\r\n\r\nhQEM\r\n-----END PGP MESSAGE-----";
     let pgp = [part("application/pgp-encrypted", "Version: 1"), part("application/octet-stream", armor)];
-    for (mail, files) in
-        [(binary(SMIME, &cms(3, b"x")), 1), (multipart("encrypted", &pgp), 2), (part("text/plain", armor), 0)]
-    {
+    for (mail, files) in [
+        (include_str!("../../lmtp/tests/inputs/content-elsewhere-protected.eml").to_owned(), 1),
+        (binary(SMIME, &cms(3, b"x")), 1),
+        (multipart("encrypted", &pgp), 2),
+        (part("text/plain", armor), 0),
+    ] {
         let shown = world.show(mail).await;
         assert_eq!((shown.omissions(), shown.files.len()), (vec![read("encrypted")], files));
         assert!(!shown.page.contains(read("empty")));

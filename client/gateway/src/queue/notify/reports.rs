@@ -1,20 +1,35 @@
 //! Words delivery reports and obstacles for the sender.
 
+use fairpost::Span;
+
 use super::notification::Notification;
 use crate::dsn::Cause;
-use crate::model::{DeliveryReport, Mail, Obstacle, Stage, TaskOutcome};
+use crate::model::{DeliveryReport, Mail, Obstacle, Stage, Task, TaskOutcome};
 use crate::queue::deliver::NEVER_SENT;
 use crate::{Gateway, evidence};
 
+/// In place of a report's id: the task only reissues the certificate, whose seal was unavailable.
+const REISSUE: &str = "reissue";
+/// How long a report waits for a mail whose certificate is being written, and may lack it.
+const SETTLING: Span = Span::from_seconds(5);
+
 /// Forwards the report with this id to the sender. If the mail has ended unanswered, its certificate is reissued.
 pub(in crate::queue) async fn report(gateway: &Gateway, mail: Mail, id: &str) -> anyhow::Result<TaskOutcome> {
+    if id == REISSUE {
+        return evidence::reissue(gateway, &mail).await.map(|()| TaskOutcome::Done);
+    }
+    if !mail.stage.is_end() && gateway.store.files().read(&mail.proof_file()).await?.is_some() {
+        return Ok(TaskOutcome::Again(fairpost::now().plus(SETTLING)));
+    }
     let Some((report, original)) = gateway.store.report(&mail.id, id).await? else {
         return Ok(TaskOutcome::Done);
     };
     let is_lost_notification = matches!(report, DeliveryReport::NotificationFailed(_));
-    let is_late = matches!(mail.stage, Stage::Expired | Stage::Withdrawn) && !is_lost_notification;
-    if is_late {
-        evidence::reissue(gateway, &mail).await?;
+    let mut is_reissued = matches!(mail.stage, Stage::Expired | Stage::Withdrawn) && !is_lost_notification;
+    if is_reissued && let Err(error) = evidence::reissue(gateway, &mail).await {
+        tracing::warn!(mail = mail.id, "cannot reissue the delivery certificate yet: {error:#}");
+        gateway.store.hurry(&Task::Report { mail: mail.id.clone(), report: REISSUE.to_owned() }).await?;
+        is_reissued = false;
     }
     if mail.options.is_silent {
         return Ok(TaskOutcome::Done);
@@ -36,7 +51,7 @@ pub(in crate::queue) async fn report(gateway: &Gateway, mail: Mail, id: &str) ->
     if !mail.stage.is_end() && report != DeliveryReport::CertificateRejected {
         notification.say("report-still-open");
     }
-    if is_late && let Some(pdf) = evidence::certificate_without_mail(gateway, &mail).await? {
+    if is_reissued && let Some(pdf) = evidence::certificate_without_mail(gateway, &mail).await? {
         notification.attach_certificate("report-new-certificate", "certificate.pdf", pdf);
     }
     let is_unsigned = original.is_some() && gateway.config.has_unsigned_relay();
