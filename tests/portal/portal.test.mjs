@@ -18,7 +18,7 @@ const follow = (page, name) => page.getByRole("link", { name }).first().click();
 const shows = (page, text) => page.getByText(text).first().waitFor();
 
 async function signIn(page, account) {
-  await page.getByLabel("Work email address").fill(ANNA);
+  await page.getByLabel("Work e-mail address").fill(ANNA);
   await press(page, "Continue");
   if (!account) return;
   await page.fill("[name=login]", account);
@@ -45,7 +45,7 @@ async function enterCode(recipient) {
 
 await test("a clerk signs in at her provider", async () => {
   await anna.goto("/");
-  await inspect(anna, "sign-in", "Work email address");
+  await inspect(anna, "sign-in", "Work e-mail address");
   await signIn(anna, "anna");
   await inspect(anna, "list-empty", "No certified mail yet");
   await follow(anna, "Drafts");
@@ -87,7 +87,12 @@ await test("uploads show progress, and errors lose nothing", async () => {
 
   const network = await anna.context().newCDPSession(anna);
   const throttle = (uploadThroughput) =>
-    network.send("Network.emulateNetworkConditions", { offline: false, latency: 0, downloadThroughput: -1, uploadThroughput });
+    network.send("Network.emulateNetworkConditions", {
+      offline: false,
+      latency: 0,
+      downloadThroughput: -1,
+      uploadThroughput,
+    });
   await network.send("Network.enable");
   await throttle(500_000);
   truncateSync(huge, 100_000_000);
@@ -99,7 +104,7 @@ await test("uploads show progress, and errors lose nothing", async () => {
 
   await anna.setInputFiles("#files", LEASE);
   await press(anna, "Review and send");
-  await inspect(anna, "compose-errors", "is not a valid email address");
+  await inspect(anna, "compose-errors", "is not a valid e-mail address");
   assert.equal(await anna.inputValue("#text"), TEXT);
   assert.deepEqual(await anna.locator("#attached a").allTextContents(), [LEASE.name]);
 });
@@ -175,7 +180,10 @@ await test("signing out at the provider ends the session", async () => {
   await follow(anna, "Withdraw");
   await anna.fill("#reason", "A corrected statement follows.");
   await inspect(anna, "withdraw", "Withdraw this mail?");
-  assert.equal((await fetch(`${portal}/oidc/logout/example.org`, { method: "POST", body: "logout_token=a.b.c" })).status, 400);
+  assert.equal(
+    (await fetch(`${portal}/oidc/logout/example.org`, { method: "POST", body: "logout_token=a.b.c" })).status,
+    400,
+  );
   const tab = await anna.context().newPage();
   await tab.goto(`${issuer}/session/end`);
   await tab.click("[name=logout]");

@@ -50,7 +50,11 @@ const client = {
   backchannel_logout_uri: `${portal}/oidc/logout/example.org`,
 };
 const provider = fileURLToPath(new URL("../oidc-provider/serve.mjs", import.meta.url));
-export const issuer = await start("node", [provider, JSON.stringify({ clients: [client], accounts: ACCOUNTS })], /^http.*/);
+export const issuer = await start(
+  "node",
+  [provider, JSON.stringify({ clients: [client], accounts: ACCOUNTS })],
+  /^http.*/,
+);
 writeFileSync(join(directory, "secret"), client.client_secret, { mode: 0o600 });
 const oidc = `{issuer="${issuer}",label="Example",client_id="portal",client_secret_file="${directory}/secret"}`;
 export const demo = await start("fairpost-gateway", ["demo", "--dir", join(directory, "demo")], /http:.*(?=\/anna$)/, {
@@ -71,7 +75,8 @@ export async function stop() {
   rmSync(directory, { recursive: true });
 }
 
-export const run = (program, ...args) => execFileSync(program, args, { cwd: join(directory, "demo"), encoding: "utf8" });
+export const run = (program, ...args) =>
+  execFileSync(program, args, { cwd: join(directory, "demo"), encoding: "utf8" });
 
 export async function newPage(options = {}) {
   const context = await browser.newContext({ baseURL: portal, locale: "en-GB", ...options });
@@ -93,7 +98,10 @@ export async function inspect(page, name, text) {
   await page.getByText(text).filter({ visible: true }).first().waitFor();
   await page.waitForLoadState();
   await page.evaluate(axe.source);
-  for (const [width, colorScheme] of [[360, "dark"], [1280, "light"]]) {
+  for (const [width, colorScheme] of [
+    [360, "dark"],
+    [1280, "light"],
+  ]) {
     await page.setViewportSize({ width, height: 720 });
     await page.emulateMedia({ colorScheme });
     if (process.env.SCREENSHOTS) {
@@ -101,7 +109,10 @@ export async function inspect(page, name, text) {
     }
     const { violations } = await page.evaluate("axe.run({ resultTypes: ['violations'] })");
     const serious = violations.filter(({ impact }) => ["serious", "critical"].includes(impact));
-    assert.deepEqual(serious.map(({ id, nodes }) => `${name} at ${width}: ${id}: ${nodes[0].html}`), []);
+    assert.deepEqual(
+      serious.map(({ id, nodes }) => `${name} at ${width}: ${id}: ${nodes[0].html}`),
+      [],
+    );
     assert.ok((await page.evaluate("document.documentElement.scrollWidth")) <= width, `${name} overflows at ${width}`);
   }
 }

@@ -2,7 +2,7 @@
 
 use fairpost::Timestamp;
 
-use super::{SubmissionRejection, SubmittedMail, examine, plan};
+use super::{Deadline, SubmissionRejection, SubmittedMail, examine, plan};
 use crate::Gateway;
 use crate::config::MAX_ATTACHED_BYTES;
 use crate::model::MailOptions;
@@ -26,7 +26,10 @@ pub(crate) async fn preview(
     let opens_here = plan.card.is_none() || gateway.config.is_customer(&examined.recipient);
     let is_link_only = opens_here && examined.size > MAX_ATTACHED_BYTES;
     Ok(Preview {
-        expires: now.plus(plan.deadline.lifetime(now)),
+        expires: match plan.deadline {
+            Deadline::At(end) => end,
+            relative => now.plus(relative.lifetime(now)),
+        },
         options: plan.options,
         opens_here,
         is_link_only,

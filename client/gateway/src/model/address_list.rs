@@ -60,7 +60,7 @@ fn entries(text: &str) -> impl Iterator<Item = &str> {
         }
         is_end
     })
-    .map(|entry| entry.trim_end_matches([';', ',']))
+    .map(|entry| entry.trim_matches([';', ',', ' ']))
 }
 
 fn addresses(entry: &str) -> Option<Vec<Address>> {

@@ -2,6 +2,7 @@
 
 const find = (selector) => document.querySelector(selector);
 const form = find("#compose");
+const draft = form.getAttribute("action");
 // Requests go one after the other, so that older text never overwrites newer text.
 let queue = Promise.resolve();
 let timer;
@@ -15,7 +16,7 @@ function post(files) {
   data.delete("files");
   for (const file of files) data.append("files", file);
   const request = new XMLHttpRequest();
-  request.open("POST", `${location.pathname}?stay=1`);
+  request.open("POST", `${draft}?stay=1`);
   request.responseType = "document";
   request.timeout = files.length ? 0 : 60_000;
   if (files.length) {
@@ -80,10 +81,10 @@ find("#files").addEventListener("change", ({ target }) => {
 form.addEventListener("submit", (event) => {
   event.preventDefault();
   clearTimeout(timer);
-  const action = event.submitter?.getAttribute("formaction") ?? location.pathname;
+  const action = event.submitter?.getAttribute("formaction") ?? draft;
   const wasUploading = uploads > 0;
   queue = queue.then(async () => {
-    if (isLeaving || (wasUploading && find("#refusal").textContent) || (await save())) return;
+    if ((wasUploading && find("#refusal").textContent) || (await save())) return;
     isLeaving = true;
     form.action = action;
     form.submit();

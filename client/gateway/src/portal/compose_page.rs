@@ -46,7 +46,9 @@ pub(super) async fn render(user: &User, status: StatusCode, draft: &Draft, probl
             .actions {
                 button { (user.say("portal-review")) }
                 button.second formaction={ (path) "?stay=1" } { (user.say("portal-save")) }
-                span #state .hint role="status" { @if user.query.filled("saved").is_some() { (user.say("portal-saved")) } }
+                span #state .hint role="status" {
+                    @if user.query.filled("saved").is_some() { (user.say("portal-saved")) }
+                }
                 a #renew hidden href="/sign-in?next=/signed-in" target="_blank" { (user.say("portal-sign-in-tab")) }
             }
         }
@@ -120,6 +122,9 @@ fn attachments(user: &User, form: &FormView<'_>, path: &str, files: &[DraftFile]
 
 pub(super) fn file_link(user: &User, draft_path: &str, file: &DraftFile) -> Markup {
     html! {
-        span { a href={ (draft_path) "/files/" (file.id) } download { (file.name) } " " span.hint { (user.size(file.size)) } }
+        span {
+            a href={ (draft_path) "/files/" (file.id) } download { (file.name) } " "
+            span.hint { (user.size(file.size)) }
+        }
     }
 }

@@ -95,7 +95,8 @@ fn footer(visit: &Visit) -> Markup {
     html! {
         footer {
             p {
-                (visit.say_with("label-provider", "provider", &brand.provider.name)) " · " (visit.say("label-help")) ": "
+                (visit.say_with("label-provider", "provider", &brand.provider.name)) " · "
+                (visit.say("label-help")) ": "
                 @if let Some(url) = brand.help_url() { a href=(url) { (brand.help) } } @else { (brand.help) }
                 @for (label, url) in brand.links(&visit.texts) { " · " a href=(url) { (label) } }
             }
@@ -103,7 +104,9 @@ fn footer(visit: &Visit) -> Markup {
                 @for language in visit.gateway().texts.iter() {
                     @let code = language.code();
                     a href=(visit.link_with(local_path(visit.uri.path()), &[("lang", code)])) lang=(code)
-                        aria-current=[(code == visit.texts.code()).then_some("true")] { (language.get("language-name")) }
+                        aria-current=[(code == visit.texts.code()).then_some("true")] {
+                            (language.get("language-name"))
+                        }
                 }
             }
         }

@@ -21,7 +21,7 @@ use crate::model::{AddressOrDomain, Mail, Stage, spreadsheet_cell};
 use crate::store::paginated_queries::{Cursor, MailFilter};
 use crate::store::{self, millis};
 
-pub(super) const PAGE: u32 = 25;
+const PAGE: u32 = 25;
 /// How many of the mails that need attention head the first page.
 const URGENT: u32 = 5;
 const EXPORT_BATCH: u32 = 100;
@@ -105,13 +105,18 @@ pub(super) async fn show(Extension(user): Extension<User>) -> Answer {
     let content = html! {
         .heading {
             h1 { (title) }
-            @if !is_empty { a.button.second href=(user.link_with("/export.csv", &[("after", "")])) { (user.say("portal-export")) } }
+            @if !is_empty {
+                a.button.second href=(user.link_with("/export.csv", &[("after", "")])) { (user.say("portal-export")) }
+            }
             a.button href=(new) { (user.say("portal-new")) }
         }
         @if user.mailboxes.len() > 1 {
             nav.tabs aria-label=(user.say("label-from")) {
                 @for other in &user.mailboxes {
-                    a href=(link("/", &[("mailbox", other.as_str())])) aria-current=[(other == mailbox).then_some("true")] { (other.as_str()) }
+                    a href=(link("/", &[("mailbox", other.as_str())]))
+                        aria-current=[(other == mailbox).then_some("true")] {
+                        (other.as_str())
+                    }
                 }
             }
         }
@@ -120,7 +125,9 @@ pub(super) async fn show(Extension(user): Extension<User>) -> Answer {
                 h2 { (user.say("portal-attention")) }
                 (table(&user, &urgent, &marked))
                 @if more_urgent.is_some() {
-                    p.pages { a href=(user.link_with("/", &[("status", "attention")])) { (user.say("portal-show-all")) } }
+                    p.pages {
+                        a href=(user.link_with("/", &[("status", "attention")])) { (user.say("portal-show-all")) }
+                    }
                 }
             }
         }
@@ -128,14 +135,19 @@ pub(super) async fn show(Extension(user): Extension<User>) -> Answer {
             @if is_filtered || !is_empty { (filters(&user, &problems, is_filtered)) }
             @if !mails.is_empty() { (table(&user, &mails, &marked)) }
             @if is_empty && is_filtered {
-                .empty { h2 { (user.say("portal-no-match")) } p.soft { (user.say("portal-no-match-hint")) } }
+                .empty {
+                    h2 { (user.say("portal-no-match")) }
+                    @if user.query.filled("reference").is_some() { p.soft { (user.say("portal-no-match-hint")) } }
+                }
             } @else if is_empty {
                 .empty { h2 { (user.say("portal-no-mails")) } p.soft { (user.say("portal-no-mails-hint")) } }
             }
             p.pages {
                 @if !is_first { a href=(user.link_with("/", &[("after", "")])) { (user.say("portal-newest")) } }
                 @if let Some((time, id)) = next {
-                    a rel="next" href=(user.link_with("/", &[("after", &format!("{time}-{id}"))])) { (user.say("portal-older")) }
+                    a rel="next" href=(user.link_with("/", &[("after", &format!("{time}-{id}"))])) {
+                        (user.say("portal-older"))
+                    }
                 }
             }
         }
@@ -159,7 +171,9 @@ fn filters(user: &User, problems: &[Problem], is_filtered: bool) -> Markup {
             (form.select("status", "portal-status", None, &statuses))
             .actions {
                 button.second { (user.say("portal-search")) }
-                @if is_filtered { a href=(link("/", &[("mailbox", user.query.get("mailbox"))])) { (user.say("portal-reset")) } }
+                @if is_filtered {
+                    a href=(link("/", &[("mailbox", user.query.get("mailbox"))])) { (user.say("portal-reset")) }
+                }
             }
         }
     }
@@ -170,14 +184,18 @@ pub(super) fn table(user: &User, mails: &[Mail], marked: &[String]) -> Markup {
     html! {
         table {
             thead { tr {
-                @for label in ["portal-subject", "portal-reference", "label-sent", "portal-status"] { th { (user.say(label)) } }
+                @for label in ["portal-subject", "portal-reference", "label-sent", "portal-status"] {
+                    th { (user.say(label)) }
+                }
             } }
             tbody {
                 @for mail in mails {
                     @let remaining = user.texts.remaining(user.now, mail.expires);
                     tr {
                         td {
-                            a.strong href={ "/mails/" (mail.exchange) } { bdi { (layout::subject(user, &mail.subject)) } }
+                            a.strong href={ "/mails/" (mail.exchange) } {
+                                bdi { (layout::subject(user, &mail.subject)) }
+                            }
                             p.hint { (readable(mail.recipient.as_str())) }
                         }
                         td { (mail.options.reference.as_deref().unwrap_or_default()) }

@@ -2,7 +2,8 @@
 
 use axum::Extension;
 use axum::extract::{Path, Request};
-use axum::http::StatusCode;
+use axum::http::header::REFRESH;
+use axum::http::{HeaderValue, StatusCode};
 use axum::response::Response;
 use fairpost::Timestamp;
 use maud::{Markup, html};
@@ -32,6 +33,11 @@ async fn own(user: &User, exchange: &str) -> Result<Mail, Failure> {
         .ok_or(Failure::NotFound)
 }
 
+/// Whether the proof of posting is still to come.
+async fn is_posting(user: &User, mail: &Mail) -> Result<bool, Failure> {
+    Ok(mail.posted.is_none() && user.store().has_task(&Task::Post { mail: mail.id.clone() }).await?)
+}
+
 fn back_to(mail: &Mail, done: &str) -> Response {
     redirect(&link(&format!("/mails/{}", mail.exchange), &[("done", done)]))
 }
@@ -42,6 +48,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     let is_open = !mail.stage.is_end();
     let is_withdrawing = is_open && store.has_task(&Task::Withdraw { mail: mail.id.clone() }).await?;
     let (entries, title) = (store.timeline(&mail.exchange).await?, layout::subject(&user, &mail.subject));
+    let has_posting = mail.posted.is_some() || is_posting(&user, &mail).await?;
     let sealed = match mail.stage {
         Stage::Accepted => store.files().read(&mail.sealed_file()).await.unwrap_or_default(),
         _ => None,
@@ -52,6 +59,9 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
         ("label-to", readable(mail.recipient.as_str()).to_string()),
     ];
     facts.extend(option_facts(&user, mail.created, mail.expires, &mail.options));
+    let files: Vec<_> =
+        mail.options.attachments.files.iter().filter_map(|file| file.name.as_deref()).collect();
+    facts.push(("read-files", files.join("\n")));
     facts.push(("inform-withdrawn-reason", mail.options.withdrawal_notice.clone().unwrap_or_default()));
     facts.push(("label-number", mail.exchange.clone()));
     let content = html! {
@@ -72,7 +82,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
             }
         }
         @for warning in &mail.options.warnings { p.warning { (user.say(warning.text_id())) } }
-        @if let (true, Some(SecondFactor::Passphrase { passphrase, is_generated: true })) = (is_open, &mail.options.factor) {
+        @if let Some(SecondFactor::Passphrase { passphrase, is_generated: true }) = &mail.options.factor {
             p.note { (user.say_with("notify-passphrase", "recipient", &mail.recipient)) " " code { (passphrase) } }
         }
         @if sealed.is_some_and(|sealed| !evidence::can_embed(&sealed)) {
@@ -83,11 +93,13 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
         }
         .columns {
             section.card { h2 { (user.say("portal-timeline")) } (timeline(&user, &mail, &entries)) }
-            section.card { h2 { (user.say("portal-evidence")) } (evidence_links(&user, &mail)) }
+            section.card { h2 { (user.say("portal-evidence")) } (evidence_links(&user, &mail, has_posting)) }
             section.card.side { h2 { (user.say("portal-details")) } (layout::facts(&user, &facts)) }
         }
     };
-    Ok(layout::page(&user, StatusCode::OK, &title, &content))
+    let mut page = layout::page(&user, StatusCode::OK, &title, &content);
+    page.headers_mut().extend(is_withdrawing.then(|| (REFRESH, HeaderValue::from_static("3"))));
+    Ok(page)
 }
 
 fn result_of_action(user: &User, mail: &Mail) -> Markup {
@@ -152,8 +164,8 @@ fn timeline(user: &User, mail: &Mail, entries: &[TimelineEntry]) -> Markup {
     }
 }
 
-fn evidence_links(user: &User, mail: &Mail) -> Markup {
-    let (has_ended, is_posted) = (mail.stage.is_end(), mail.posted.is_some());
+fn evidence_links(user: &User, mail: &Mail, has_posting: bool) -> Markup {
+    let has_ended = mail.stage.is_end();
     let kept_until = user.gateway().config.opening_kept_until(mail);
     let has_opening = !mail.is_archived && kept_until.is_none_or(|until| user.now < until);
     let links = |kinds: [(&'static str, bool); 3]| {
@@ -162,11 +174,14 @@ fn evidence_links(user: &User, mail: &Mail) -> Markup {
             (kind, html! { a href={ "/mails/" (mail.exchange) "/evidence/" (kind) } { (label) } })
         })
     };
+    let documents =
+        links([("certificate", has_ended), ("posting-certificate", has_posting), ("opening", has_opening)]);
+    let technical = links([("proof", has_ended), ("posting", has_posting), ("sealed", !mail.is_archived)]);
     html! {
         @if !has_ended { p.soft { (user.say("portal-evidence-later")) } }
         @if mail.is_archived { p.soft { (user.say("portal-archived")) } }
         ul.rows {
-            @for (kind, link) in links([("certificate", has_ended), ("posting-certificate", is_posted), ("opening", has_opening)]) {
+            @for (kind, link) in documents {
                 li { div {
                     b { (link) }
                     p.hint {
@@ -179,7 +194,9 @@ fn evidence_links(user: &User, mail: &Mail) -> Markup {
             }
             li { p.hint {
                 (user.say("portal-technical"))
-                @for (_, link) in links([("proof", has_ended), ("posting", is_posted), ("sealed", !mail.is_archived)]) { " · " (link) }
+                @for (_, link) in technical {
+                    " · " (link)
+                }
             } }
         }
         @if let Some(url) = user.gateway().config.verification_page() {
@@ -198,6 +215,9 @@ pub(super) async fn download(
         Failure::NotReady
     };
     let (content, media_type, extension) = match kind.as_str() {
+        "posting" | "posting-certificate" if is_posting(&user, &mail).await? => {
+            return Err(Failure::NotReady);
+        }
         "certificate" => {
             (Box::pin(evidence::certificate(gateway, &mail)).await.map_err(delayed)?, PDF, "pdf")
         }
@@ -247,10 +267,14 @@ fn withdrawal_page(
     fields: &Fields,
     problems: &[Problem],
 ) -> Response {
+    let facts = [
+        ("portal-subject", mail.subject.clone()),
+        ("label-to", readable(mail.recipient.as_str()).to_string()),
+    ];
     let form = FormView { visit: user, fields, problems };
     let content = html! {
         p { (user.say("portal-withdraw-meaning")) }
-        (layout::facts(user, &[("portal-subject", mail.subject.clone()), ("label-to", readable(mail.recipient.as_str()).to_string())]))
+        (layout::facts(user, &facts))
         form method="post" {
             label.check { input type="checkbox" name="notify" checked; (user.say("portal-withdraw-notify")) }
             (form.textarea("reason", 3, "portal-reason", Some("portal-reason-hint")))

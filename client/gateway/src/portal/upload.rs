@@ -72,14 +72,13 @@ impl Upload {
             |(mut body, buffered)| async move {
                 // The parser takes all chunks that are ready before it returns any.
                 tokio::task::yield_now().await;
-                let chunk = body.next().await?.map_err(io::Error::other).and_then(|chunk| {
-                    let is_bounded = buffered.fetch_add(chunk.len(), Ordering::Relaxed) <= MAX_BUFFERED_BYTES;
-                    is_bounded.then_some(chunk).ok_or_else(|| io::ErrorKind::InvalidData.into())
-                });
-                Some((chunk, (body, buffered)))
+                // A failure ends the stream: an error would also cost the fields that are still buffered.
+                let chunk = body.next().await?.ok()?;
+                let is_bounded = buffered.fetch_add(chunk.len(), Ordering::Relaxed) <= MAX_BUFFERED_BYTES;
+                is_bounded.then_some((io::Result::Ok(chunk), (body, buffered)))
             },
         );
-        let parts = Some(Multipart::new(chunks, boundary));
+        let parts = Some(Multipart::new(chunks.fuse(), boundary));
         Self { parts, announced_bytes: length.unwrap_or(0), buffered, ..Self::default() }
     }
 

@@ -81,7 +81,8 @@ impl Store {
         user: &Address,
         issuer: &str,
     ) -> Result<bool> {
-        let insert = "INSERT INTO portal_accounts (account, address, issuer) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING";
+        let insert = "INSERT INTO portal_accounts (account, address, issuer) VALUES ($1, $2, $3) \
+                      ON CONFLICT DO NOTHING";
         self.database.execute(sqlx::query(insert).bind(account).bind(user.as_str()).bind(issuer)).await?;
         let query = sqlx::query("SELECT 1 FROM portal_accounts WHERE account = $1 AND address = $2");
         Ok(self.database.fetch_optional(query.bind(account).bind(user.as_str())).await?.is_some())

@@ -3,7 +3,7 @@
 inform-copy-subject = { $outcome }: Einschreiben an { $recipient }
 inform-copy = { $sender } hat uns gebeten, Ihnen das Ergebnis dieses Einschreibens mitzuteilen. Sie müssen nichts tun.
 inform-copy-whole =
-    Der Nachweis ist beigefügt. Behandeln Sie ihn vertraulich: Er legt den Inhalt des Einschreibens offen.
+    Der Nachweis ist beigefügt. Behandeln Sie ihn vertraulich: Er kann den Inhalt des Einschreibens offenlegen.
 inform-copy-without-content = Der Nachweis ist beigefügt, ohne den Inhalt des Einschreibens.
 inform-withdrawn-subject = Zurückgezogen: Einschreiben von { $sender }
 inform-withdrawn =
@@ -207,7 +207,7 @@ portal-withdraw-meaning =
 portal-withdraw-notify = Empfänger benachrichtigen
 portal-reason = Begründung (optional)
 portal-reason-hint = Die Mitteilung ist eine gewöhnliche, unverschlüsselte E-Mail.
-portal-withdrawing = Der Rückzug wird verarbeitet. Laden Sie die Seite neu, um das Ergebnis zu sehen.
+portal-withdrawing = Der Rückzug wird verarbeitet.
 portal-done-sent = Ihr Einschreiben ist unterwegs.
 portal-done-reminded = Die Erinnerung ist unterwegs.
 portal-reminder-limit = Es wurde keine Erinnerung gesendet. Möglich sind eine pro Stunde und zehn pro Einschreiben.

@@ -2,7 +2,7 @@
 
 inform-copy-subject = { $outcome }: certified mail to { $recipient }
 inform-copy = { $sender } has asked us to inform you of the outcome of this certified mail. No action is required.
-inform-copy-whole = The certificate is attached. Treat it as confidential: it discloses the content of the mail.
+inform-copy-whole = The certificate is attached. Treat it as confidential: it can disclose the content of the mail.
 inform-copy-without-content = The certificate is attached, without the content of the mail.
 inform-withdrawn-subject = Withdrawn: certified mail from { $sender }
 inform-withdrawn =
@@ -15,9 +15,9 @@ portal-sign-in = Sign in
 portal-sign-in-intro = Send certified mail, follow its delivery and download the evidence.
 portal-sign-in-tab = Sign in (new tab)
 portal-sign-out = Sign out
-portal-address = Work email address
+portal-address = Work e-mail address
 portal-continue = Continue
-portal-use-code = Email me a code
+portal-use-code = E-mail me a code
 portal-no-account = This address cannot sign in here. Check it, or contact your administrator.
 portal-no-code = Your organisation does not allow codes. Select Continue to sign in with your work account.
 portal-code-title = Check your inbox
@@ -92,7 +92,7 @@ portal-sending = Your mail is being encrypted. Large files can take a few minute
 ## The portal: problems with a mail
 
 portal-no-recipient = Enter at least one recipient.
-portal-bad-address = “{ $entry }” is not a valid email address.
+portal-bad-address = “{ $entry }” is not a valid e-mail address.
 portal-too-many-addresses = Enter at most { $limit } addresses.
 portal-copy-is-recipient = A recipient cannot also get a copy of the outcome.
 portal-bad-sender = You are not permitted to send from this address.
@@ -185,8 +185,8 @@ portal-withdraw-meaning =
     Unless the recipient has already accepted it, the mail can then no longer be opened. This cannot be undone.
 portal-withdraw-notify = Notify the recipient
 portal-reason = Reason (optional)
-portal-reason-hint = The notice is an ordinary, unencrypted email.
-portal-withdrawing = The withdrawal is being recorded. Reload this page to see the result.
+portal-reason-hint = The notice is an ordinary, unencrypted e-mail.
+portal-withdrawing = The withdrawal is being recorded.
 portal-done-sent = Your certified mail is on its way.
 portal-done-reminded = The reminder is on its way.
 portal-reminder-limit = No reminder was sent. The limit is one per hour and ten per mail.

@@ -3,7 +3,7 @@
 inform-copy-subject = { $outcome }: correo certificado a { $recipient }
 inform-copy =
     { $sender } nos ha pedido que le comuniquemos el resultado de este correo certificado. No tiene que hacer nada.
-inform-copy-whole = Se adjunta el certificado. Trátelo como confidencial: revela el contenido del correo.
+inform-copy-whole = Se adjunta el certificado. Trátelo como confidencial: puede revelar el contenido del correo.
 inform-copy-without-content = Se adjunta el certificado, sin el contenido del correo.
 inform-withdrawn-subject = Retirado: correo certificado de { $sender }
 inform-withdrawn =
@@ -190,7 +190,7 @@ portal-withdraw-meaning =
 portal-withdraw-notify = Avisar al destinatario
 portal-reason = Motivo (opcional)
 portal-reason-hint = El aviso es un correo ordinario, sin cifrar.
-portal-withdrawing = Se está registrando la retirada. Recargue la página para ver el resultado.
+portal-withdrawing = Se está registrando la retirada.
 portal-done-sent = Su correo certificado está en camino.
 portal-done-reminded = El recordatorio está en camino.
 portal-reminder-limit = No se ha enviado el recordatorio. El límite es uno por hora y diez por correo.

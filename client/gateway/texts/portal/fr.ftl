@@ -3,7 +3,7 @@
 inform-copy-subject = { $outcome } : courrier recommandé à { $recipient }
 inform-copy =
     { $sender } nous a demandé de vous informer de l'issue de ce courrier recommandé. Aucune action n'est requise.
-inform-copy-whole = L'attestation est jointe. Elle est confidentielle : elle révèle le contenu du courrier.
+inform-copy-whole = L'attestation est jointe. Elle est confidentielle : elle peut révéler le contenu du courrier.
 inform-copy-without-content = L'attestation est jointe, sans le contenu du courrier.
 inform-withdrawn-subject = Retiré : courrier recommandé de { $sender }
 inform-withdrawn =
@@ -200,7 +200,7 @@ portal-withdraw-meaning =
 portal-withdraw-notify = Prévenir le destinataire
 portal-reason = Motif (facultatif)
 portal-reason-hint = L'avis est un e-mail ordinaire, non chiffré.
-portal-withdrawing = Le retrait est en cours d'enregistrement. Actualisez la page pour voir le résultat.
+portal-withdrawing = Le retrait est en cours d'enregistrement.
 portal-done-sent = Votre recommandé est en route.
 portal-done-reminded = Le rappel est en route.
 portal-reminder-limit = Aucun rappel n'a été envoyé. La limite est d'un par heure et de dix par courrier.

@@ -2,7 +2,7 @@
 
 inform-copy-subject = { $outcome }: raccomandata a { $recipient }
 inform-copy = { $sender } ci ha chiesto di comunicarle l'esito di questa raccomandata. Non è richiesta alcuna azione.
-inform-copy-whole = Il certificato è allegato. Lo tratti come riservato: rivela il contenuto della raccomandata.
+inform-copy-whole = Il certificato è allegato. Lo tratti come riservato: può rivelare il contenuto della raccomandata.
 inform-copy-without-content = Il certificato è allegato, senza il contenuto della raccomandata.
 inform-withdrawn-subject = Ritirata: raccomandata di { $sender }
 inform-withdrawn =
@@ -192,7 +192,7 @@ portal-withdraw-meaning =
 portal-withdraw-notify = Avvisa il destinatario
 portal-reason = Motivo (facoltativo)
 portal-reason-hint = L'avviso è una normale e-mail non cifrata.
-portal-withdrawing = Il ritiro è in corso di registrazione. Ricarichi la pagina per vedere il risultato.
+portal-withdrawing = Il ritiro è in corso di registrazione.
 portal-done-sent = La sua raccomandata è in viaggio.
 portal-done-reminded = Il promemoria è in viaggio.
 portal-reminder-limit = Nessun promemoria inviato. Il limite è di uno all'ora e dieci per raccomandata.

@@ -89,11 +89,16 @@ async fn options_reach_the_preview_and_the_mail() {
     let anna = site.user(ANNA).await;
     let day = &fairpost::now().plus(Span::from_seconds(2 * 86_400)).to_string()[..10];
     let options = [("last_day", day), ("reminders", "12h, 1"), ("reference", "2026/17"), ("language", "de")];
-    anna.write(&options, &[]).await.1.expect(200, "Einschreiben von").expect(200, "The lease ends.");
+    anna.write(&options, &[])
+        .await
+        .1
+        .expect(200, "Einschreiben von")
+        .expect(200, "24:00 UTC")
+        .expect(200, "The lease ends.");
     anna.write(&[("confirmer", "unknown")], &[]).await.1.expect(422, "cannot confirm");
     anna.send(&options, &[]).await;
     let mail = site.mails_of(ANNA).await.remove(0);
-    assert!(mail.expires.to_string().starts_with(&format!("{day}T23:59")), "{mail:?}");
+    assert_eq!(mail.expires, crate::model::parse_time(day).unwrap().plus(Span::from_seconds(86_400)));
     assert_eq!(mail.options.reminders, ["12h", "1d"].map(|delay| delay.parse().unwrap()));
     assert_eq!((mail.language.as_str(), mail.options.reference.as_deref()), ("de", Some("2026/17")));
     anna.get("/?lang=fr").await;

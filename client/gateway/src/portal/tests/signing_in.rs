@@ -88,7 +88,8 @@ async fn mistakes_in_the_section_are_named() {
     let site = Site::new().await;
     let path = site.directory.join("gateway.toml");
     let text = std::fs::read_to_string(&path).unwrap();
-    let google = ".oidc = { issuer = 'https://accounts.google.com', label = 'G', client_id = 'a', client_secret_file = 'b' }";
+    let google = ".oidc = { issuer = 'https://accounts.google.com', label = 'G', client_id = 'a', \
+                  client_secret_file = 'b' }";
     for (right, wrong, words) in [
         ("send.example.org", "example.org/send", "without a path"),
         (".code = true", ".code = false", "no way to sign in"),
