@@ -14,10 +14,12 @@
 //! |---|---|
 //! | [`check`], [`demo`], [`init`] | checks the set-up; runs a demo on one machine; writes a first configuration |
 //! | [`run`], [`backup`], [`export`] | starts and stops the parts; backs up and restores; exports evidence |
+//! | [`portal`] | the front end for senders |
 //! | [`lmtp`], [`api`], [`pickup_pages`] | front ends for Postfix, programs and recipients |
 //! | [`well_known`], [`monitor`] | front ends for other providers and Prometheus |
 //! | [`queue`] | runs tasks: deliver, post, remind, poll, withdraw, notify, clean up |
 //! | [`certify_mail`], [`evidence`] | seals and stores a mail; writes its delivery certificates |
+//! | [`support`] | finds a recipient's mails, and has an invitation sent again |
 //! | [`gateway`] | the shared context |
 //! | [`smtp`], [`webhooks`], [`recipient_keys`], [`customers`], [`clusters`] | outgoing adapters |
 //! | [`user_certificate_ca`], [`pdf_seal`], [`sms`], [`oidc`], [`confirmers`] | more outgoing adapters |
@@ -30,8 +32,8 @@
 //! - A mail that got a 250 reply is stored, synced, and reaches a final stage: a mail's stage and its next tasks change
 //!   in one transaction ([`store::Store::complete`]).
 //! - A mail's subject, content and evidence are stored encrypted for the gateway's keys; its addresses, times,
-//!   Message-ID and delivery events are not. Its original is kept only until the sender's first notification, unless
-//!   the sender's domain has opted in.
+//!   Message-ID and delivery events are not. Its original is kept for `evidence.opening_days`, unless the sender's domain
+//!   has opted for longer or a notification has bounced.
 
 pub mod api;
 pub mod backup;
@@ -50,7 +52,9 @@ pub mod evidence;
 pub mod export;
 pub mod files;
 pub mod gateway;
+mod http_transfer;
 pub mod i18n;
+mod idn;
 pub mod init;
 pub mod lmtp;
 mod loopback_and_user;
@@ -62,6 +66,7 @@ pub mod monitor;
 pub mod oidc;
 pub mod pdf_seal;
 pub mod pickup_pages;
+pub mod portal;
 pub mod queue;
 pub mod recipient_keys;
 pub mod run;
@@ -69,6 +74,7 @@ pub mod sms;
 pub mod smtp;
 mod ssrf_guard;
 pub mod store;
+pub mod support;
 #[cfg(test)]
 mod testing;
 pub mod user_certificate_ca;

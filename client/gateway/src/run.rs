@@ -20,7 +20,7 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use crate::{Config, Gateway, api, lmtp, monitor, pickup_pages, queue, well_known};
+use crate::{Config, Gateway, api, lmtp, monitor, pickup_pages, portal, queue, well_known};
 
 /// How long components may take to finish their work at shutdown.
 const GRACE: Duration = Duration::from_secs(20);
@@ -32,28 +32,42 @@ pub enum ListeningService {
     Submission,
     /// Receives incoming mail from Postfix.
     Inbound,
+    /// Receives mail from customers' hosted mail services.
+    Connector,
     /// The pickup pages.
     Pickup,
     /// The key directory for other providers.
     Directory,
     /// The HTTP API.
     Api,
+    /// The senders' portal.
+    Portal,
     /// Metrics and the health check.
     Metrics,
 }
 
 impl ListeningService {
-    pub const ALL: [Self; 6] =
-        [Self::Submission, Self::Inbound, Self::Pickup, Self::Directory, Self::Api, Self::Metrics];
+    pub const ALL: [Self; 8] = [
+        Self::Submission,
+        Self::Inbound,
+        Self::Connector,
+        Self::Pickup,
+        Self::Directory,
+        Self::Api,
+        Self::Portal,
+        Self::Metrics,
+    ];
 
     /// The key of its port in the configuration.
     pub const fn key(self) -> &'static str {
         match self {
             Self::Submission => "submission.listen",
             Self::Inbound => "submission.inbound_listen",
+            Self::Connector => "connector.listen",
             Self::Pickup => "pickup.listen",
             Self::Directory => "directory.listen",
             Self::Api => "api.listen",
+            Self::Portal => "portal.listen",
             Self::Metrics => "metrics_listen",
         }
     }
@@ -63,9 +77,11 @@ impl ListeningService {
         match self {
             Self::Submission => Some(config.submission.as_ref()?.listen),
             Self::Inbound => config.submission.as_ref()?.inbound_listen,
+            Self::Connector => Some(config.connector.as_ref()?.listen),
             Self::Pickup => Some(config.pickup.as_ref()?.listen),
             Self::Directory => Some(config.directory.as_ref()?.listen),
             Self::Api => Some(config.api.as_ref()?.listen),
+            Self::Portal => config.portal.as_ref()?.listen,
             Self::Metrics => config.metrics_listen,
         }
     }
@@ -81,9 +97,11 @@ impl ListeningService {
         match self {
             Self::Submission => lmtp::serve(gateway, listener).await,
             Self::Inbound => lmtp::serve_inbound(gateway, listener).await,
+            Self::Connector => lmtp::serve_connector(gateway, listener).await,
             Self::Pickup => pickup_pages::serve(gateway, listener).await,
             Self::Directory => well_known::serve(gateway, listener).await,
             Self::Api => api::serve(gateway, listener).await,
+            Self::Portal => portal::serve(gateway, listener).await,
             Self::Metrics => monitor::serve(gateway, listener).await,
         }
     }

@@ -1,10 +1,12 @@
 //! Builds the certificate's content as a sequence of layout blocks.
 
-use fairpost_proto::ids::{Timestamp, Verdict};
+use std::collections::HashSet;
+
+use fairpost_proto::ids::{Digest, Timestamp, Verdict};
 
 use super::proved_content::{EmbeddedMailKind, VerifiedFacts};
 use super::summary::Summary;
-use super::{Brand, Certificate, Logo, Texts, TimeZone};
+use super::{Brand, Certificate, EventKind, Logo, Texts, TimeZone};
 
 /// How a certificate is checked. It is the same in every language.
 const COMMAND: &str = "fairpost verify certificate.pdf --cluster cluster.trust";
@@ -64,6 +66,10 @@ impl PageContentBuilder<'_> {
             LayoutBlock::Verdict(self.heading()),
             LayoutBlock::Lead(texts.with(self.outcome(), &[("from", &facts.from), ("to", &facts.to)])),
         ]);
+        let is_unanswered = matches!(facts.verdict, Some((Verdict::Expired | Verdict::Withdrawn, _)));
+        if is_unanswered && self.options.events.iter().any(|event| event.kind.is_obstacle()) {
+            blocks.push(LayoutBlock::Tinted(vec![LayoutBlock::Text(texts.get("obstacle"))]));
+        }
         blocks.extend(self.reliance_note());
         blocks.extend([
             LayoutBlock::Heading(texts.get("proved")),
@@ -175,12 +181,12 @@ impl PageContentBuilder<'_> {
         rows.extend(summary.subject.clone().map(|subject| self.row("subject", subject)));
         rows.extend(summary.message_id.clone().map(|id| self.row("message-id", id)));
         for attachment in summary.attachments.iter().take(MAX_ATTACHMENTS) {
-            // A long name must not push the size off the row.
-            let name = attachment.name.as_ref().map_or_else(|| texts.get("unnamed"), |name| shortened(name));
-            let value =
-                texts.with("attachment-value", &[("name", &name), ("bytes", &attachment.bytes.to_string())]);
-            rows.push(self.row("attachment", value));
-            rows.push(Row { name: "SHA-256".to_owned(), value: attachment.sha256.to_string() });
+            rows.extend(attachment_rows(
+                texts,
+                attachment.name.as_deref(),
+                attachment.bytes as u64,
+                &attachment.sha256,
+            ));
         }
         let omitted = summary.attachments.len().saturating_sub(MAX_ATTACHMENTS);
         if summary.attachments.is_empty() {
@@ -202,8 +208,10 @@ impl PageContentBuilder<'_> {
             facts.subject.as_ref().map(|subject| texts.with("stated-subject", &[("subject", subject)]));
         rows.extend(subject.map(|subject| self.row("subject", subject)));
         let statements = self.options.statements.iter();
-        let statements = statements.filter(|one| !(self.options.is_for_recipient && one.is_for_sender()));
-        rows.extend(statements.map(|statement| statement.row(texts)));
+        let statements = statements.filter(|one| {
+            !(self.options.is_for_recipient && one.is_for_sender(self.outcome() == "released"))
+        });
+        rows.extend(statements.flat_map(|statement| statement.rows(texts)));
         if let Some(authentication) = &facts.authentication {
             rows.push(
                 self.row("authenticated", texts.get(&format!("method-{}", authentication.method.code()))),
@@ -229,14 +237,23 @@ impl PageContentBuilder<'_> {
         let (facts, texts) = (self.facts, self.texts);
         let mut events: Vec<_> = self.options.events.iter().collect();
         events.sort_by_key(|event| event.time);
-        // The first and the last events matter most.
-        let omitted = events.len().saturating_sub(MAX_EVENTS);
-        let gap =
-            (omitted > 0).then(|| events.drain(MAX_EVENTS / 2..MAX_EVENTS / 2 + omitted).next()).flatten();
+        // The first and the last events matter most, but no flood of others may hide a kind of event.
+        let (middle, mut seen) =
+            (MAX_EVENTS / 2..events.len().saturating_sub(MAX_EVENTS / 2), HashSet::new());
+        let (events, omitted): (Vec<_>, Vec<_>) = events
+            .into_iter()
+            .enumerate()
+            .partition(|(place, event)| seen.insert(event.kind) || !middle.contains(place));
+        let (gap, omitted) = (omitted.first().map(|(_, event)| event), omitted.len());
         let mut lines: Vec<_> = events
             .iter()
-            .map(|event| {
-                let detail = event.detail.as_ref().map(|detail| format!(": {}", shortened(detail)));
+            .map(|(_, event)| {
+                // The reply of a server that has accepted the invitation has its ID for the mail somewhere.
+                let is_whole = matches!(event.kind, EventKind::ServerAccepted | EventKind::InvitationRelayed);
+                let detail = event
+                    .detail
+                    .as_ref()
+                    .map(|detail| format!(": {}", if is_whole { detail.clone() } else { shortened(detail) }));
                 (event.time, texts.get(event.kind.text_id()) + &detail.unwrap_or_default())
             })
             .collect();
@@ -313,6 +330,16 @@ impl PageContentBuilder<'_> {
         (!contacts.is_empty())
             .then(|| LayoutBlock::Note(format!("{} · {}", brand.name, contacts.join(" · "))))
     }
+}
+
+pub(super) fn attachment_rows(texts: &Texts, name: Option<&str>, bytes: u64, sha256: &Digest) -> [Row; 2] {
+    // A long name must not push the size off the row.
+    let name = name.map_or_else(|| texts.get("unnamed"), shortened);
+    let value = texts.with("attachment-value", &[("name", &name), ("bytes", &bytes.to_string())]);
+    [
+        Row { name: texts.get("attachment"), value },
+        Row { name: "SHA-256".to_owned(), value: sha256.to_string() },
+    ]
 }
 
 /// `text` with its middle left out if it is long: a file name's extension is at the end.

@@ -29,6 +29,7 @@ config:
   customers: []
   relay:
     # Postfix's re-injection port as IP:PORT, such as the cluster IP of its Service. Names are not resolved.
+    # For a name, TLS or a login, set it to null, and set `host`: see docs/gateway-delivery.md.
     address: ""
   pickup:
     url: ""
@@ -37,6 +38,7 @@ listeners:
   inbound: false # LMTP, 10027
   directory: false # 10081
   api: false # 10082
+  portal: false # 10083; needs config.portal
 # An empty filter is the program's default.
 log: {filter: "", format: json}
 

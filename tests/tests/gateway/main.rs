@@ -18,6 +18,7 @@ mod evidence;
 mod gateway;
 mod inbound;
 mod killed;
+mod large;
 mod letters;
 #[path = "../../../client/gateway/src/testing/postgres.rs"]
 mod postgres;
@@ -27,3 +28,4 @@ mod second;
 mod sent;
 mod signed;
 mod site;
+mod two_servers;

@@ -6,15 +6,18 @@ use fairpost::{Address, Span, seal};
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::SubmissionRejection;
+use super::deadline::Deadline;
 use super::mail_header::MailHeader;
 use crate::config::Config;
 use crate::model::{
-    DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor, display_line, normalize_passphrase,
+    DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor, WaivedAuthFactor, display_line, is_same,
+    spelling,
 };
 
 const MIN_PASSPHRASE_CHARS: usize = 6;
 const MAX_VALUE_CHARS: usize = 200;
 const MAX_NAME_CHARS: usize = 80;
+const MAX_COPIES: usize = 10;
 const MAX_CLAIMS: usize = 10;
 const MAX_METADATA_KEYS: usize = 50;
 const MAX_METADATA_KEY_CHARS: usize = 40;
@@ -26,6 +29,8 @@ const MAX_METADATA_VALUE_CHARS: usize = 500;
 pub struct RequestedOptions {
     /// How many days the recipient has to accept.
     pub days: Option<u32>,
+    /// In place of `days`: the last day on which the recipient can accept, as it was typed.
+    pub last_day: Option<String>,
     /// When reminders go out.
     pub reminders: Option<Vec<DelayAfterSubmission>>,
     /// The second factor. If the passphrase is empty, the gateway generates one.
@@ -36,20 +41,12 @@ pub struct RequestedOptions {
     pub waive: Option<WaivedAuthFactor>,
     /// Whether the sender gets notifications by mail.
     pub notify: Option<bool>,
+    /// Lists of addresses that get a copy of the outcome.
+    pub copy_to: Vec<String>,
     /// The sender's own reference.
     pub reference: Option<String>,
     /// The sender's own keys and values.
     pub metadata: BTreeMap<String, String>,
-}
-
-/// Which protection to give up, since a recipient's own key and a second factor exclude each other.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum WaivedAuthFactor {
-    /// The mail is sealed to a one-time key, and opens on this gateway's pages.
-    Card,
-    /// The mail is sealed to the card, without a second factor or a confirmation.
-    Factor,
 }
 
 /// An option's names in a mail's header and in the API.
@@ -62,6 +59,7 @@ pub struct MailOptionName {
 }
 
 const DAYS: MailOptionName = MailOptionName { header: "Fairpost-Days", field: "days" };
+pub(super) const LAST_DAY: MailOptionName = MailOptionName { header: "Fairpost-Last-Day", field: "last_day" };
 const REMINDERS: MailOptionName = MailOptionName { header: "Fairpost-Reminders", field: "reminders" };
 const PASSPHRASE: MailOptionName =
     MailOptionName { header: "Fairpost-Passphrase", field: "factor.passphrase" };
@@ -72,9 +70,10 @@ pub(super) const CONFIRMER: MailOptionName =
     MailOptionName { header: "Fairpost-Confirmer", field: "confirmer" };
 const NOTIFY: MailOptionName = MailOptionName { header: "Fairpost-Notify", field: "notify" };
 const REFERENCE: MailOptionName = MailOptionName { header: "Fairpost-Reference", field: "reference" };
+const COPY: MailOptionName = MailOptionName { header: "Fairpost-Copy", field: "copy_to" };
 const METADATA: MailOptionName = MailOptionName { header: "metadata", field: "metadata" };
-const HEADERS: [MailOptionName; 9] =
-    [DAYS, REMINDERS, PASSPHRASE, SMS, OIDC, WAIVE, NOTIFY, REFERENCE, CONFIRMER];
+const HEADERS: [MailOptionName; 11] =
+    [DAYS, LAST_DAY, REMINDERS, PASSPHRASE, SMS, OIDC, WAIVE, NOTIFY, REFERENCE, CONFIRMER, COPY];
 
 impl MailOptionName {
     /// The problem goes back to the sender and into Postfix's log, so it never quotes a secret.
@@ -85,7 +84,7 @@ impl MailOptionName {
 
 /// A mail's options as resolved before its recipient's card is known.
 pub(super) struct ResolvedMailOptions {
-    pub(super) lifetime: Span,
+    pub(super) deadline: Deadline,
     pub(super) waive: Option<WaivedAuthFactor>,
     pub(super) options: MailOptions,
     /// Why the second factor that the sender's domain requires is unavailable. It rejects the mail unless the factor is
@@ -126,6 +125,7 @@ impl RequestedOptions {
                     value.parse().map_err(|_| "the value must be a number of days, such as 14")?,
                 )
             }
+            (LAST_DAY, _) => _ = self.last_day.get_or_insert_with(|| value.to_owned()),
             (REMINDERS, "none") => _ = self.reminders.get_or_insert_default(),
             (REMINDERS, _) => {
                 _ = self.reminders.get_or_insert(value.split(',').map(str::parse).collect::<Result<_, _>>()?)
@@ -149,6 +149,7 @@ impl RequestedOptions {
                 self.factor.get_or_insert(SecondFactor::Oidc { provider, claims });
             }
             (CONFIRMER, _) => _ = self.confirmer.get_or_insert_with(|| value.to_owned()),
+            (COPY, _) => self.copy_to.push(value.to_owned()),
             (WAIVE, "card") => _ = self.waive.get_or_insert(WaivedAuthFactor::Card),
             (WAIVE, "factor") => _ = self.waive.get_or_insert(WaivedAuthFactor::Factor),
             (WAIVE, _) => {
@@ -182,6 +183,19 @@ impl RequestedOptions {
         }
         let lifetime = days
             .map_or(seal::Options::default().lifetime, |days| Span::from_seconds(u64::from(days) * 86_400));
+        let now = fairpost::now();
+        let deadline = match &self.last_day {
+            None => Deadline::After(lifetime),
+            Some(_) if self.days.is_some() => {
+                return Err(LAST_DAY.refuse("give either a last day or a number of days"));
+            }
+            Some(day) => {
+                let zone = config.setting(sender, |profile| profile.time_zone.as_deref()).unwrap_or("UTC");
+                let zone = jiff::tz::TimeZone::get(zone).map_err(anyhow::Error::from)?;
+                Deadline::at_end_of(day, &zone, now, max_days).map_err(|problem| LAST_DAY.refuse(problem))?
+            }
+        };
+        let lifetime = deadline.lifetime(now);
         let is_in_time = |delay: &DelayAfterSubmission| delay.span().millis() < lifetime.millis();
         if self.reminders.as_ref().is_some_and(|own| own.len() > MAX_REMINDERS || !own.iter().all(is_in_time))
         {
@@ -199,6 +213,12 @@ impl RequestedOptions {
 
         let is_silent =
             self.notify.or_else(|| config.setting(sender, |profile| profile.notify)) == Some(false);
+        // A default never drops a protection that the sender has asked for herself.
+        let is_requested = self.factor.is_some()
+            || self.confirmer.as_ref().is_some_and(|name| !name.eq_ignore_ascii_case("none"));
+        let default_waive = config.setting(sender, |profile| profile.waive);
+        let waive =
+            self.waive.or(default_waive.filter(|waive| *waive == WaivedAuthFactor::Card || !is_requested));
         let checked = |factor| check_factor(factor, config, recipient, is_silent);
         let (factor, missing_factor) = match (self.factor, default_factor(config, sender)) {
             (Some(own), _) => (Some(checked(own)?), None),
@@ -231,12 +251,19 @@ impl RequestedOptions {
             factor,
             confirmer,
             is_silent,
+            copy_to: check_copies(&self.copy_to, recipient)?,
             reference,
             metadata,
             ..MailOptions::default()
         };
-        Ok(ResolvedMailOptions { lifetime, waive: self.waive, options, missing_factor })
+        Ok(ResolvedMailOptions { deadline, waive, options, missing_factor })
     }
+}
+
+fn check_copies(lists: &[String], recipient: &Address) -> Result<Vec<String>, SubmissionRejection> {
+    let copies = crate::model::read_address_list(&lists.join("\n"), MAX_COPIES);
+    let copies = copies.map_err(|error| COPY.refuse(error.to_string()))?;
+    Ok(copies.iter().filter(|copy| !is_same(copy, recipient)).map(Address::to_string).collect())
 }
 
 fn check_confirmer(name: &str, config: &Config) -> Result<String, SubmissionRejection> {
@@ -286,7 +313,7 @@ fn check_factor(
             Ok(SecondFactor::generated_passphrase())
         }
         SecondFactor::Passphrase { ref passphrase, .. } => {
-            let is_usable = is_line(&normalize_passphrase(passphrase), MIN_PASSPHRASE_CHARS, MAX_VALUE_CHARS);
+            let is_usable = is_line(&spelling::fold(passphrase), MIN_PASSPHRASE_CHARS, MAX_VALUE_CHARS);
             expect(
                 is_usable,
                 &format!(
@@ -298,7 +325,7 @@ fn check_factor(
         }
         SecondFactor::Sms { number } => {
             expect(config.sms.is_some(), "this provider sends no SMS, so choose another second factor")?;
-            let number = phone_number(&number);
+            let number = spelling::phone_number(&number);
             let problem = "this mail needs the recipient's mobile number with its country code, such as +41 79 123 \
                            45 67";
             Ok(SecondFactor::Sms { number: number.ok_or_else(|| name.refuse(problem))? })
@@ -316,6 +343,11 @@ fn check_factor(
                 are_usable && claims.len() <= MAX_CLAIMS,
                 &format!("the login may require at most {MAX_CLAIMS} OpenID claims, each with a value"),
             )?;
+            if let Some(problem) =
+                claims.iter().find_map(|(name, value)| spelling::claim_problem(name, value))
+            {
+                return Err(name.refuse(problem));
+            }
             if claims.is_empty() {
                 claims.insert("email".to_owned(), recipient.to_string());
             }
@@ -326,15 +358,6 @@ fn check_factor(
             Ok(SecondFactor::Oidc { provider, claims })
         }
     }
-}
-
-/// A number as people write it, in E.164 form.
-fn phone_number(typed: &str) -> Option<String> {
-    let typed =
-        display_line(typed, MAX_VALUE_CHARS).replace("(0)", "").replace([' ', '-', '.', '/', '(', ')'], "");
-    let digits = typed.strip_prefix('+').or_else(|| typed.strip_prefix("00"))?;
-    let is_number = (7..=15).contains(&digits.len()) && digits.bytes().all(|byte| byte.is_ascii_digit());
-    (is_number && !digits.starts_with('0')).then(|| format!("+{digits}"))
 }
 
 fn is_line(text: &str, min_chars: usize, max_chars: usize) -> bool {

@@ -7,9 +7,11 @@ mod check;
 mod completions_and_man;
 mod customer;
 mod demo;
+mod domain;
 mod export;
 mod init;
 mod key;
+mod mail;
 mod output;
 mod run;
 mod status;
@@ -46,6 +48,7 @@ pub(crate) struct Arguments {
 #[derive(Debug, Subcommand)]
 enum Command {
     Init(init::Init),
+    Domain(domain::Domain),
     Ca(ca::NewCa),
     Run(run::Run),
     Check(check::Check),
@@ -62,6 +65,8 @@ enum Command {
     ApiKey(api_key::Subcommands),
     #[command(subcommand)]
     Key(key::Subcommands),
+    #[command(subcommand)]
+    Mail(mail::Subcommands),
     Completions(completions_and_man::Completions),
     Man(completions_and_man::Man),
 }
@@ -112,6 +117,7 @@ pub(crate) fn main() -> ExitCode {
     };
     let exit = match arguments.command {
         Command::Init(verb) => verb.run(),
+        Command::Domain(verb) => verb.run(),
         Command::Ca(verb) => verb.run(),
         Command::Run(verb) => verb.run(),
         Command::Check(verb) => verb.run(),
@@ -125,6 +131,7 @@ pub(crate) fn main() -> ExitCode {
         Command::Customer(verb) => verb.run(),
         Command::ApiKey(verb) => verb.run(),
         Command::Key(verb) => verb.run(),
+        Command::Mail(verb) => verb.run(),
         Command::Completions(verb) => verb.run(),
         Command::Man(verb) => verb.run(),
     };

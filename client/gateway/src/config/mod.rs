@@ -5,6 +5,7 @@
 //! override the file.
 
 mod branding_and_defaults;
+mod portal;
 mod services;
 mod toml_sections;
 
@@ -20,12 +21,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{MAX_REMINDERS, domain};
 pub use branding_and_defaults::BrandingAndMailDefaults;
+pub use portal::{PortalConfig, PortalDomain};
 pub use services::{
     ConfirmerConfig, DeliveryEvidenceConfig, Oidc, PdfSigningConfig, Pkcs11, ServedProvider, Sms,
 };
 pub use toml_sections::{
-    Api, Cluster, KeyDirectoryConfig, MAX_BYTES, NotificationMailLimits, PickupPagesConfig,
-    RecipientKeySources, Relay, Submission,
+    Api, Cluster, Connector, KeyDirectoryConfig, MAX_ATTACHED_BYTES, MAX_BYTES, NotificationMailLimits,
+    PickupPagesConfig, RecipientKeySources, Relay, RelayTls, Submission,
 };
 
 /// The prefix of environment variables that override the configuration.
@@ -89,6 +91,8 @@ pub struct Config {
     pub clusters: Vec<Cluster>,
     /// The LMTP server that receives mails from Postfix.
     pub submission: Option<Submission>,
+    /// The port for customers' hosted mail services.
+    pub connector: Option<Connector>,
     /// The SMTP client that submits mails to Postfix.
     #[serde(default)]
     pub relay: Relay,
@@ -104,6 +108,8 @@ pub struct Config {
     pub cards: RecipientKeySources,
     /// The HTTP API.
     pub api: Option<Api>,
+    /// The senders' portal.
+    pub portal: Option<PortalConfig>,
     /// Where metrics and `/healthz` are served over plain HTTP.
     pub metrics_listen: Option<SocketAddr>,
     /// Allows a `metrics_listen` other than loopback.
@@ -218,6 +224,14 @@ impl Config {
         self.setting(sender, |profile| profile.keep_content.then_some(())).is_some()
     }
 
+    /// Until when this mail's opening is kept at least; `None` if as long as the mail.
+    pub fn opening_kept_until(&self, mail: &crate::model::Mail) -> Option<fairpost::Timestamp> {
+        let days = |days: u32| fairpost::Span::from_seconds(u64::from(days) * 86_400);
+        let until =
+            mail.created.plus(days(self.evidence.opening_days)).min(mail.expires.plus(days(self.keep_days)));
+        (!self.keeps_content(&mail.sender)).then_some(until)
+    }
+
     /// The provider's and all domains' settings, each with the name of its table.
     pub fn profiles(&self) -> impl Iterator<Item = (String, &BrandingAndMailDefaults)> {
         let domains = self.domains.iter().map(|(name, profile)| (format!("domains.{name:?}"), profile));
@@ -233,6 +247,11 @@ impl Config {
     /// What recipients are told a confirming provider is called.
     pub(crate) fn confirmer_label<'c>(&'c self, name: &'c str) -> &'c str {
         self.confirmers.get(name).map_or(name, |confirmer| &confirmer.label)
+    }
+
+    /// The largest mail that the provider expects mail servers to carry.
+    pub(crate) fn max_bytes_by_mail(&self) -> u64 {
+        self.submission.as_ref().map_or(0, |settings| settings.max_bytes).max(MAX_BYTES)
     }
 
     /// The public URL of the verification page.
@@ -261,8 +280,14 @@ impl Config {
         }
         let mut paths: Vec<&mut PathBuf> = self.texts.iter_mut().chain(&mut self.provider.logo).collect();
         paths.extend(self.domains.values_mut().flat_map(|profile| &mut profile.logo));
+        paths.extend(self.relay.ca_file.iter_mut().chain(&mut self.relay.password_file));
         paths.extend(self.sms.iter_mut().flat_map(|sms| &mut sms.token_file));
+        paths.extend(self.api.iter_mut().flat_map(|api| &mut api.support_token_file));
         paths.extend(self.oidc.values_mut().map(|oidc| &mut oidc.client_secret_file));
+        let portal_domains = self.portal.iter_mut().flat_map(|portal| portal.domains.values_mut());
+        paths.extend(
+            portal_domains.flat_map(|domain| &mut domain.oidc).map(|oidc| &mut oidc.client_secret_file),
+        );
         paths.extend(self.confirmers.values_mut().map(|confirmer| &mut confirmer.token_file));
         paths.extend(self.confirm_for.values_mut().map(|provider| &mut provider.token_file));
         if let Some(seal) = &mut self.seal {
@@ -291,6 +316,17 @@ impl Config {
         if !self.confirm_for.is_empty() && self.pickup_url().is_none() {
             return Some("[confirm_for] needs the table [pickup], whose pages take the answers".to_owned());
         }
+        if self.connector.is_some() && self.submission.is_none() {
+            return Some("[connector] needs the table [submission], whose limits it shares".to_owned());
+        }
+        if let Some(name) = self
+            .connector
+            .iter()
+            .flat_map(|connector| connector.secrets.keys())
+            .find(|name| !is_customer(name))
+        {
+            return Some(format!("connector.secrets names {name:?}, which is not in `customers`"));
+        }
         if self.provider.keep_content {
             return Some(
                 "keep_content is each customer's choice, and can't be set in [provider]: set it in \
@@ -302,7 +338,7 @@ impl Config {
             return Some(format!("evidence.keep_days is less than keep_days ({})", self.keep_days));
         }
         let problem = |(table, profile)| Some(format!("{table}.{}", self.profile_conflict(profile)?));
-        if let Some(problem) = self.profiles().find_map(problem) {
+        if let Some(problem) = self.profiles().find_map(problem).or_else(|| self.portal_conflict()) {
             return Some(problem);
         }
         let public =

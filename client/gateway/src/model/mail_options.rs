@@ -8,7 +8,9 @@ use fairpost::Span;
 use rand::seq::SliceRandom as _;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq as _;
-use unicode_normalization::UnicodeNormalization as _;
+
+use super::spelling::fold;
+use crate::mime::FileList;
 
 /// The maximum number of scheduled reminders per mail.
 pub const MAX_REMINDERS: usize = 5;
@@ -21,6 +23,9 @@ pub struct MailOptions {
     pub sender_name: String,
     /// Whether the display name was left out because it imitates an address.
     pub is_name_dropped: bool,
+    /// What the evidence does not cover.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<ContentWarning>,
     /// Where replies to the invitation go.
     pub reply_to: Option<String>,
     /// When reminders go out, in ascending order.
@@ -32,16 +37,54 @@ pub struct MailOptions {
     pub confirmer: Option<String>,
     /// Whether the sender gets no notifications by mail.
     pub is_silent: bool,
+    /// Who gets a copy of the outcome.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub copy_to: Vec<String>,
+    /// Set if the recipient is to be told of the withdrawal: the sender's reason, which may be empty.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub withdrawal_notice: Option<String>,
     /// The sender's own reference.
     pub reference: Option<String>,
     /// The sender's own keys and values.
     pub metadata: BTreeMap<String, String>,
+    /// The attachments, for certificates that do not contain the mail.
+    pub attachments: FileList,
 }
 
 impl MailOptions {
     /// Whether the mail can be answered only on this gateway's pages, which enforce these options.
     pub(crate) const fn needs_one_time_key(&self) -> bool {
         self.factor.is_some() || self.confirmer.is_some()
+    }
+}
+
+/// Which protection to give up, since a recipient's own key and a second factor exclude each other.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum WaivedAuthFactor {
+    /// The mail is sealed to a one-time key, and opens on this gateway's pages.
+    Card,
+    /// The mail is sealed to the card, without a second factor or a confirmation.
+    Factor,
+}
+
+/// Content that stays with another service, so that no certificate proves it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ContentWarning {
+    /// The mail links to a file in a cloud service.
+    LinkedFile,
+    /// The mail was encrypted or rights-protected before it was submitted.
+    EncryptedContent,
+}
+
+impl ContentWarning {
+    /// The id of the text for the sender.
+    pub const fn text_id(self) -> &'static str {
+        match self {
+            Self::LinkedFile => "notify-linked-file",
+            Self::EncryptedContent => "notify-encrypted-content",
+        }
     }
 }
 
@@ -97,17 +140,9 @@ impl fmt::Debug for SecondFactor {
     }
 }
 
-/// Normalizes a passphrase for comparison. It is passed on by voice, so letter case, spaces and hyphens are ignored.
-pub(crate) fn normalize_passphrase(typed: &str) -> String {
-    typed
-        .nfkc()
-        .filter(|character| !character.is_whitespace() && *character != '-')
-        .flat_map(char::to_lowercase)
-        .collect()
-}
-
+/// A passphrase is passed on by voice or on paper, so its spelling may vary.
 pub(crate) fn is_same_passphrase(one: &str, other: &str) -> bool {
-    normalize_passphrase(one).as_bytes().ct_eq(normalize_passphrase(other).as_bytes()).into()
+    fold(one).as_bytes().ct_eq(fold(other).as_bytes()).into()
 }
 
 /// A time after submission, written as `3d`, `12h` or `30m`.

@@ -12,7 +12,7 @@ async fn send(replies: &[u8]) -> Result<(), Error> {
     let connection = Connection::greet(stream, "[127.0.0.1]", Duration::from_secs(600)).await;
     let mut connection = connection.map_err(|error| Error::Temporary(error.to_string()))?;
     let (from, to, mail) = (String::new(), "ben@example.net".to_owned(), b"text".to_vec().into());
-    Ok(connection.send(&mut OutgoingMail { from, to, is_utf8: true, mail }).await?)
+    Ok(connection.send(&mut OutgoingMail { from, to, envelope_id: None, is_utf8: true, mail }).await?)
 }
 
 #[test]
@@ -30,4 +30,15 @@ fn smtp_replies() {
             // An error quotes the server, and has no location.
             .places(&[""]),
     ]);
+}
+
+#[test]
+fn dns_replies() {
+    let seed = b"\0\x07\x81\x80\0\x01\0\x01\0\0\0\0\x07example\x03net\0\0\x0f\0\x01\
+                 \xc0\x0c\0\x0f\0\x01\0\0\0\x3c\0\x07\0\x0a\x02mx\xc0\x0c";
+    assert_eq!(super::dns::records(seed, 7).unwrap(), ["mx.example.net"]);
+    // A reply is one datagram, but may announce 65,535 records in each section.
+    let target =
+        Target::lenient("dns-reply", |reply| drop(super::dns::records(&reply[..reply.len().min(4096)], 7)));
+    run(vec![target.seed(seed.to_vec()).memory(64, 32 << 20)]);
 }

@@ -6,6 +6,7 @@
 //! | `deliveries` | the same as its recipient sees it: a link, and what is needed to open the mail |
 //! | `reports` | news about a mail for its sender, such as a delay |
 //! | `postings`, `timeline` | a mail's proof of posting; something that happened on its way |
+//! | `return_paths` | a mail that the gateway sent, and whose reports it follows |
 //! | `tasks` | a queued task, when it is due, and whether a gateway has leased it |
 //! | `customers`, `retired_identities` | a customer's identity, and those that it has replaced |
 //! | `pickup_codes`, `pickup_sessions` | the code for a link, and the browsers that have typed it |
@@ -13,6 +14,9 @@
 //! | `confirmations` | another provider's request for a confirmation, and the recipient's answer |
 //! | `pickup_logins` | an OpenID Connect login that is in progress or finished |
 //! | `api_events`, `usage_counts` | that a mail reached a stage; a part of a sender's monthly counts |
+//! | `mail_sizes` | the size of a large mail, for its customer's quota |
+//! | `portal_sessions`, `portal_accounts` | a sender's browser; the OpenID account of her address |
+//! | `portal_drafts`, `portal_files` | a draft in the portal; one of its files |
 //! | `directories` | when another provider's card directory last answered |
 //!
 //! SQLite and PostgreSQL get the same SQL: times are milliseconds since 1970 in a `BIGINT`, and placeholders are `$1`.
@@ -24,22 +28,29 @@
 //! - Files, subjects, options, postings, tokens and reports are encrypted by the [`StorageCipher`].
 
 mod api_keys;
+mod attention;
+mod by_recipient;
 mod confirmations;
 pub mod customers;
 mod database;
-mod delivery_reports;
+pub(crate) mod delivery_reports;
 mod encryption;
 mod evidence;
 mod group_commit;
 pub(crate) mod idempotent_requests;
 mod key_directories;
 mod logins;
+mod mail_sizes;
 mod mails;
 mod mails_for_pickup;
+mod notices;
 pub(crate) mod one_time_codes;
 pub mod paginated_queries;
 pub mod personal_data_erasure;
+pub(crate) mod portal_drafts;
+pub(crate) mod portal_sessions;
 mod retention;
+pub(crate) mod return_paths;
 pub mod schema;
 mod sessions;
 pub(crate) mod snapshot;
@@ -101,6 +112,14 @@ impl Store {
 
     fn encrypt(&self, secret: &[u8]) -> Result<Vec<u8>> {
         self.vault.encrypt(secret).map_err(|error| Error::Encode(error.into()))
+    }
+
+    fn encrypt_json(&self, value: &impl serde::Serialize) -> Result<Vec<u8>> {
+        self.encrypt(&serde_json::to_vec(value).map_err(|error| Error::Encode(error.into()))?)
+    }
+
+    fn decrypt_json<T: serde::de::DeserializeOwned>(&self, encrypted: &[u8]) -> Result<T> {
+        serde_json::from_slice(&self.decrypt(encrypted)?).map_err(|error| Error::Decode(error.into()))
     }
 
     fn decrypt(&self, encrypted: &[u8]) -> Result<Vec<u8>> {

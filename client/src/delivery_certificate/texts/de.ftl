@@ -3,6 +3,8 @@
 certificate-title = Nachweis zu einem E-Mail-Einschreiben
 certificate-issued-for = Ausgestellt von { $provider } für { $customer }
 certificate-recipient-copy = Ausfertigung für den Empfänger
+certificate-code-points =
+    Zeichen, die in den Schriften fehlen, sind als Unicode-Codepunkte in der Form [U+…] gedruckt.
 certificate-page = Seite { $page } von { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
@@ -94,6 +96,23 @@ certificate-stated-subject = (laut Absender; nicht bewiesen) { $subject }
 certificate-event-proved = { $event } (oben bewiesen)
 certificate-event-submitted = Vom Absender entgegengenommen
 certificate-event-invitation-sent = Einladung an den Mailserver übergeben
+certificate-event-link-sent = Einladung nur als Link versendet, ohne die versiegelte Nachricht
+certificate-event-server-accepted = Einladung vom Mailserver des Empfängers angenommen
+certificate-event-invitation-relayed = Einladung vom nächsten Mailserver angenommen (nicht sicher der des Empfängers)
+certificate-event-invitation-filtered = Einladung mit Anhang abgewiesen
+certificate-event-provider-refused = Ein Mailserver wies E-Mails des Anbieters ab
+certificate-event-invitation-held = Einladung laut Meldung von einem Filter zurückgehalten
+certificate-event-forwarding-failed = Einladung an einer Weiterleitungsadresse unzustellbar
+certificate-event-reminder-bounced = Erinnerung kam als unzustellbar zurück
+certificate-event-reply-received = Antwort auf die Einladung erhalten (Verfasser nicht geprüft)
+certificate-event-report-received = Nicht auswertbare Zustellmeldung erhalten
+certificate-event-code-failed = Code konnte nicht per E-Mail zugestellt werden
+certificate-event-sms-failed = Problem beim Versand des Codes per SMS
+certificate-event-login-failed = Erforderliche Anmeldung fehlgeschlagen
+certificate-event-confirmer-failed = Bestätigung durch den zweiten Anbieter fehlgeschlagen
+certificate-event-answer-failed = Die Antwort des Empfängers konnte nicht erfasst werden
+certificate-obstacle =
+    Laut Anbieter stieß ein Versuch, zu antworten, auf ein technisches Hindernis. Siehe seine Angaben unten.
 certificate-event-invitation-bounced = Einladung kam als unzustellbar zurück
 certificate-event-invitation-delayed = Einladung verzögert
 certificate-event-authenticated = Empfänger authentifiziert

@@ -3,6 +3,8 @@
 certificate-title = Certificate for a certified e-mail
 certificate-issued-for = Issued by { $provider } for { $customer }
 certificate-recipient-copy = Recipient's copy
+certificate-code-points =
+    Characters that the fonts lack are printed as their Unicode code points, in the form [U+…].
 certificate-page = Page { $page } of { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
@@ -90,6 +92,23 @@ certificate-stated-subject = (as the sender states it; not proved) { $subject }
 certificate-event-proved = { $event } (proved above)
 certificate-event-submitted = Received from the sender
 certificate-event-invitation-sent = Invitation handed to the mail server
+certificate-event-link-sent = Invitation sent as a link only, without the sealed mail
+certificate-event-server-accepted = Invitation accepted by the recipient's mail server
+certificate-event-invitation-relayed = Invitation accepted by the next mail server (not known to be the recipient's)
+certificate-event-invitation-filtered = Invitation with attachment refused
+certificate-event-provider-refused = A mail server refused mail from the provider
+certificate-event-invitation-held = Invitation reported as held by a filter
+certificate-event-forwarding-failed = Invitation bounced at a forwarding address
+certificate-event-reminder-bounced = Reminder bounced
+certificate-event-reply-received = Reply to the invitation received (author not verified)
+certificate-event-report-received = Delivery report received that could not be interpreted
+certificate-event-code-failed = Code could not be delivered by e-mail
+certificate-event-sms-failed = Problem sending the code by SMS
+certificate-event-login-failed = Required sign-in failed
+certificate-event-confirmer-failed = Confirmation by the second provider failed
+certificate-event-answer-failed = The recipient's answer could not be recorded
+certificate-obstacle =
+    The provider states that an attempt to answer this mail met a technical obstacle. See its statements below.
 certificate-event-invitation-bounced = Invitation bounced
 certificate-event-invitation-delayed = Invitation delayed
 certificate-event-authenticated = Recipient authenticated

@@ -3,6 +3,8 @@
 certificate-title = Attestation d'un e-mail recommandé
 certificate-issued-for = Émise par { $provider } pour { $customer }
 certificate-recipient-copy = Exemplaire du destinataire
+certificate-code-points =
+    Les caractères absents des polices sont imprimés comme points de code Unicode, sous la forme [U+…].
 certificate-page = Page { $page } sur { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
@@ -91,6 +93,23 @@ certificate-stated-subject = (selon l'expéditeur ; non prouvé) { $subject }
 certificate-event-proved = { $event } (prouvé ci-dessus)
 certificate-event-submitted = Reçu de l'expéditeur
 certificate-event-invitation-sent = Invitation remise au serveur de messagerie
+certificate-event-link-sent = Invitation envoyée sous forme de lien uniquement, sans le courrier scellé
+certificate-event-server-accepted = Invitation acceptée par le serveur de messagerie du destinataire
+certificate-event-invitation-relayed = Invitation acceptée par le serveur suivant (pas forcément celui du destinataire)
+certificate-event-invitation-filtered = Invitation avec pièce jointe refusée
+certificate-event-provider-refused = Un serveur a refusé les messages du prestataire
+certificate-event-invitation-held = Invitation signalée comme retenue par un filtre
+certificate-event-forwarding-failed = Invitation rejetée à une adresse de transfert
+certificate-event-reminder-bounced = Rappel rejeté
+certificate-event-reply-received = Réponse à l’invitation reçue (auteur non vérifié)
+certificate-event-report-received = Rapport de remise non interprétable reçu
+certificate-event-code-failed = Le code n’a pas pu être remis par e-mail
+certificate-event-sms-failed = Problème lors de l’envoi du code par SMS
+certificate-event-login-failed = Échec de la connexion requise
+certificate-event-confirmer-failed = Échec de la confirmation par le second prestataire
+certificate-event-answer-failed = La réponse du destinataire n’a pas pu être enregistrée
+certificate-obstacle =
+    Selon le prestataire, une tentative de réponse a rencontré un obstacle technique. Voir ses déclarations.
 certificate-event-invitation-bounced = Invitation rejetée
 certificate-event-invitation-delayed = Invitation retardée
 certificate-event-authenticated = Destinataire authentifié

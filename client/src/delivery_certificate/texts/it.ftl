@@ -3,6 +3,8 @@
 certificate-title = Certificato di una e-mail raccomandata
 certificate-issued-for = Emesso da { $provider } per { $customer }
 certificate-recipient-copy = Copia per il destinatario
+certificate-code-points =
+    I caratteri che mancano nei font sono stampati come punti di codice Unicode, nella forma [U+…].
 certificate-page = Pagina { $page } di { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
@@ -93,6 +95,23 @@ certificate-stated-subject = (secondo il mittente; non provato) { $subject }
 certificate-event-proved = { $event } (provato sopra)
 certificate-event-submitted = Ricevuta dal mittente
 certificate-event-invitation-sent = Invito consegnato al server di posta
+certificate-event-link-sent = Invito inviato solo come link, senza il messaggio sigillato
+certificate-event-server-accepted = Invito accettato dal server di posta del destinatario
+certificate-event-invitation-relayed = Invito accettato dal server successivo (non è noto se sia del destinatario)
+certificate-event-invitation-filtered = Invito con allegato respinto
+certificate-event-provider-refused = Un server ha respinto i messaggi del fornitore
+certificate-event-invitation-held = Invito segnalato come trattenuto da un filtro
+certificate-event-forwarding-failed = Invito respinto a un indirizzo di inoltro
+certificate-event-reminder-bounced = Promemoria respinto
+certificate-event-reply-received = Risposta all’invito ricevuta (autore non verificato)
+certificate-event-report-received = Ricevuto un rapporto di consegna non interpretabile
+certificate-event-code-failed = Impossibile recapitare il codice via e-mail
+certificate-event-sms-failed = Problema nell’invio del codice via SMS
+certificate-event-login-failed = Accesso richiesto non riuscito
+certificate-event-confirmer-failed = Conferma del secondo fornitore non riuscita
+certificate-event-answer-failed = Impossibile registrare la risposta del destinatario
+certificate-obstacle =
+    Secondo il fornitore, un tentativo di risposta ha incontrato un ostacolo tecnico. Vedere le sue dichiarazioni.
 certificate-event-invitation-bounced = Invito respinto
 certificate-event-invitation-delayed = Invito in ritardo
 certificate-event-authenticated = Destinatario autenticato

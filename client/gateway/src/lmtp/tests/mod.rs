@@ -1,5 +1,9 @@
 //! Tests of the LMTP server's replies to Postfix, with a real store, a real CA, and a known cluster key.
 
+mod delivery;
+pub(super) mod hosted;
+mod obstacles;
+mod office;
 mod reports;
 
 use std::net::SocketAddr;
@@ -382,7 +386,7 @@ async fn sealed_mails_for_customers_get_a_link() {
     let mut next = async || {
         loop {
             if let Heard::Mail(mail) = heard.recv().await.unwrap() {
-                return mail.strip_suffix(".\r\n").unwrap().to_owned();
+                return mail.strip_suffix(".\r\n").unwrap().replace("\r\n..", "\r\n.");
             }
         }
     };

@@ -20,14 +20,14 @@ use crate::testing::submit;
 use crate::{Config, Gateway};
 
 /// A recipient who has typed the code from his mailbox.
-struct Recipient {
-    browser: Browser,
-    link: String,
+pub(super) struct Recipient {
+    pub(super) browser: Browser,
+    pub(super) link: String,
     code: String,
 }
 
 impl World {
-    async fn with_tables(tables: &str) -> Self {
+    pub(super) async fn with_tables(tables: &str) -> Self {
         let mut world = Self::new().await;
         let (path, secret) = (world.folder.path().join("gateway.toml"), world.folder.path().join("secret"));
         std::fs::write(&secret, "s3cret\n").unwrap();
@@ -38,7 +38,7 @@ impl World {
         world
     }
 
-    async fn recipient(&self, field: &str) -> Recipient {
+    pub(super) async fn recipient(&self, field: &str) -> Recipient {
         let mail = format!("From: anna@example.org\r\n{field}\r\nSubject: Notice\r\n\r\nThe lease ends.\r\n");
         let mail = submit(&self.gateway, "anna@example.org", RECIPIENT, &mail).await.unwrap();
         let link = self.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
@@ -49,11 +49,11 @@ impl World {
 }
 
 impl Recipient {
-    async fn accept(&mut self, more: &str) -> Page {
+    pub(super) async fn accept(&mut self, more: &str) -> Page {
         self.browser.post(&format!("/m/{}/accept", self.link), &format!("code={}&{more}", self.code)).await
     }
 
-    async fn can_read(&mut self) -> bool {
+    pub(super) async fn can_read(&mut self) -> bool {
         self.browser.get(&format!("/m/{}/mail", self.link)).await.text().contains("The lease ends.")
     }
 
@@ -66,14 +66,14 @@ impl Recipient {
     }
 }
 
-async fn serve(router: impl FnOnce(String) -> Router) -> String {
+pub(super) async fn serve(router: impl FnOnce(String) -> Router) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let url = format!("http://{}", listener.local_addr().unwrap());
     tokio::spawn(axum::serve(listener, router(url.clone())).into_future());
     url
 }
 
-fn between<'t>(text: &'t str, start: &str, end: char) -> &'t str {
+pub(super) fn between<'t>(text: &'t str, start: &str, end: char) -> &'t str {
     text.split_once(start).unwrap_or_else(|| panic!("{start} in {text}")).1.split(end).next().unwrap()
 }
 
@@ -82,7 +82,7 @@ async fn the_mailbox_alone_signs_and_reads_nothing() {
     let world = World::with_tables("").await;
     let mut ben = world.recipient("Fairpost-Passphrase: Blue Harbour-7").await;
     assert!(ben.accept("").await.text().contains("name=\"factor\""));
-    assert!(ben.accept("factor=blue+harbour").await.text().contains("Tries left: 9"));
+    assert!(ben.accept("factor=blue+harbour").await.text().contains("Attempts remaining: 9"));
     let refusal = format!("code={}&sure=yes", ben.code);
     ben.browser.post(&format!("/m/{}/refuse", ben.link), &refusal).await;
     let without_code = ben.browser.post(&format!("/m/{}/accept", ben.link), "factor=blueharbour7").await;
@@ -128,7 +128,7 @@ async fn sms_outage_is_explained_and_loses_nothing() {
             .unwrap()
             .as_mut()
             .map(|all| all.push(sms))
-            .map_or(StatusCode::BAD_GATEWAY, |()| StatusCode::OK)
+            .map_or(StatusCode::SERVICE_UNAVAILABLE, |()| StatusCode::OK)
     };
     let url = serve(|_| Router::new().route("/", post(service))).await;
     let world = World::with_tables(&format!("[sms]\nurl = '{url}'\ntoken_file = 'secret'")).await;
@@ -165,7 +165,7 @@ fn openid_provider(url: String, key: &SigningKey) -> Router {
         .route("/token", post(token))
 }
 
-fn id_token(key: &SigningKey, claims: &Value) -> String {
+pub(super) fn id_token(key: &SigningKey, claims: &Value) -> String {
     let signed = [json!({"alg": "EdDSA"}).to_string(), claims.to_string()]
         .map(|part| BASE64_URL_SAFE_NO_PAD.encode(part))
         .join(".");
@@ -186,7 +186,7 @@ async fn only_the_named_persons_fresh_login_counts() {
         let page = ben.accept("").await;
         let mut claims = json!({
             "iss": url, "aud": "gateway", "sub": "1", "exp": now + 600, "nonce": between(page.text(), "nonce=", '&'),
-            "family_name": "MÜLLER", "name": "Ben <b>Müller\u{202e}",
+            "auth_time": fairpost::now().seconds(), "family_name": "MÜLLER", "name": "Ben <b>Müller\u{202e}",
         });
         claims.as_object_mut().unwrap().extend(changes.as_object().unwrap().clone());
         let callback = format!(
@@ -202,7 +202,7 @@ async fn only_the_named_persons_fresh_login_counts() {
         (&key, json!({"aud": "another client"}), "could not be verified"),
         (&key, json!({"iss": "https://other.example"}), "could not be verified"),
         (&other_key, json!({}), "could not be verified"),
-        (&key, json!({"family_name": "Meier"}), "not the one that"),
+        (&key, json!({"family_name": "Meier"}), "does not match"),
     ] {
         let (page, _) = login(&mut ben, key, changes).await;
         assert!(page.status == StatusCode::FORBIDDEN && page.text().contains(expected), "{}", page.text());
@@ -211,10 +211,26 @@ async fn only_the_named_persons_fresh_login_counts() {
     }
     let (page, callback) = login(&mut ben, &key, json!({})).await;
     assert!(page.text().contains("signed in as Ben &lt;b&gt;Müller."), "{}", page.text());
-    assert!(ben.browser.get(&callback).await.text().contains("was used before"));
+    assert!(ben.browser.get(&callback).await.text().contains("already been used"));
     let ticket = format!("factor={}", between(page.text(), "name=\"factor\" value=\"", '"'));
     world.recipient("Fairpost-OIDC: eid").await.accept(&ticket).await;
     assert!(world.signed().is_empty());
     ben.accept(&ticket).await;
     assert!(ben.can_read().await && ben.certificate(&world).await.contains("Ben <b>Müller"));
+}
+
+#[tokio::test]
+async fn the_providers_own_outages_are_obstacles() {
+    let world = World::with_tables("").await;
+    let mut ben = world.recipient("Fairpost-Days: 1").await;
+    world.set(super::State::Unreachable);
+    for _ in 0..2 {
+        ben.accept("").await;
+    }
+    ben.browser.post(&format!("/m/{}/code", ben.link), "").await;
+    let store = &world.gateway.store;
+    let timeline = store.timeline(&store.delivery(&ben.link).await.unwrap().unwrap().exchange).await.unwrap();
+    let problems: Vec<_> =
+        timeline.iter().filter(|entry| entry.step.is_problem()).map(|entry| entry.step.name()).collect();
+    assert_eq!(problems, ["answer_failed", "code_failed"]);
 }

@@ -55,7 +55,6 @@ async fn every_wrong_link_gets_the_same_answer() {
     assert_eq!(expected.status, StatusCode::NOT_FOUND);
     let shortened = &delivery.link[..31];
     for path in [
-        "/",
         "/m/",
         "/m/x",
         "/m/%00",
@@ -125,7 +124,7 @@ async fn other_websites_can_press_nothing() {
         browser.headers = vec![foreign];
         let refused = browser.post(&send, "").await;
         assert!(
-            refused.status == StatusCode::FORBIDDEN && refused.text().contains("Nothing was done"),
+            refused.status == StatusCode::FORBIDDEN && refused.text().contains("was not processed"),
             "{foreign:?}"
         );
     }

@@ -239,6 +239,8 @@ impl Walk<'_> {
         } else if media_type == "application/pgp-encrypted"
             || part.has_extension(".pgp")
             || part.has_extension(".gpg")
+            || media_type.contains("rpmsg")
+            || part.has_extension(".rpmsg")
         {
             self.omit(OmittedContent::Encrypted);
         }
@@ -264,6 +266,7 @@ impl Walk<'_> {
             picture_type: attachment_names::sniff(&head).filter(|_| is_picture(&head)),
             content: part.content,
             encoding: part.encoding,
+            index: Default::default(),
         });
         Ok(())
     }
