@@ -4,6 +4,8 @@
 //! The check is part of the DNS resolution for the connection itself, which prevents DNS rebinding
 //! ([`PublicOnlyResolver`]).
 
+pub(crate) mod proxy;
+
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
@@ -18,14 +20,26 @@ pub(crate) struct PublicOnlyResolver;
 impl Resolve for PublicOnlyResolver {
     fn resolve(&self, name: Name) -> Resolving {
         Box::pin(async move {
-            let found = tokio::net::lookup_host((name.as_str(), 0)).await?;
-            let public: Vec<SocketAddr> = found.filter(|address| is_public(address.ip())).collect();
-            if public.is_empty() {
-                return Err(io::Error::new(io::ErrorKind::PermissionDenied, NOT_PUBLIC).into());
-            }
+            let public = resolve(name.as_str(), 0, is_public).await?;
             Ok(Box::new(public.into_iter()) as Addrs)
         })
     }
+}
+
+/// Tells whether an address may be contacted.
+pub(crate) type AddressFilter = fn(IpAddr) -> bool;
+
+/// For hosts that the provider has configured.
+pub(crate) const ANY_ADDRESS: AddressFilter = |_| true;
+
+/// The host's allowed addresses: at least one.
+async fn resolve(host: &str, port: u16, is_allowed: AddressFilter) -> io::Result<Vec<SocketAddr>> {
+    let found = tokio::net::lookup_host((host, port)).await?;
+    let allowed: Vec<SocketAddr> = found.filter(|address| is_allowed(address.ip())).collect();
+    if allowed.is_empty() {
+        return Err(io::Error::new(io::ErrorKind::PermissionDenied, NOT_PUBLIC));
+    }
+    Ok(allowed)
 }
 
 /// Whether this is a public unicast address, according to IANA's special-purpose address registries (RFC 6890).

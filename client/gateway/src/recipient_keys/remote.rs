@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, bail, ensure};
+use anyhow::{Context as _, anyhow, bail, ensure};
 use fairpost::{Address, Card, Span};
 use hashlink::LruCache;
 use reqwest::redirect::Policy;
@@ -12,7 +12,7 @@ use reqwest::{Client, ClientBuilder, StatusCode, Url};
 
 use super::{PATH, Sources};
 use crate::model::{address_hash, is_same};
-use crate::ssrf_guard::PublicOnlyResolver;
+use crate::ssrf_guard::{ANY_ADDRESS, AddressFilter, PublicOnlyResolver, is_public, proxy};
 use crate::store::Store;
 
 /// The timeout of a lookup. Postfix is waiting meanwhile.
@@ -54,10 +54,9 @@ impl RemoteKeyDirectories {
             Ok((domain.to_ascii_lowercase(), url))
         });
         let client = || -> ClientBuilder {
-            let name = concat!("fairpost-gateway/", env!("CARGO_PKG_VERSION"));
             let builder =
-                Client::builder().user_agent(name).timeout(TIMEOUT).connect_timeout(CONNECT_TIMEOUT);
-            // A proxy would resolve names by itself.
+                Client::builder().user_agent(proxy::AGENT).timeout(TIMEOUT).connect_timeout(CONNECT_TIMEOUT);
+            // A proxy would resolve names by itself, so only `proxy::send` uses one.
             builder.redirect(Policy::none()).no_proxy()
         };
         Ok(Self {
@@ -92,7 +91,8 @@ impl RemoteKeyDirectories {
         if let Some((_, why)) = silent.filter(|(at, _)| at.elapsed() < SILENCE_KEPT) {
             return self.without_answer(domain, &why).await;
         }
-        match self.ask(domain, address).await {
+        let answer = tokio::time::timeout(TIMEOUT, self.ask(domain, address)).await;
+        match answer.unwrap_or_else(|_| Err(anyhow!("the request timed out"))) {
             Ok(card) => {
                 lock(&self.answers).insert(key.clone(), (Instant::now(), card.clone()));
                 let believed = card.filter(is_believed);
@@ -109,15 +109,15 @@ impl RemoteKeyDirectories {
 
     /// Asks a directory once. An error is no answer.
     async fn ask(&self, domain: &str, address: &Address) -> anyhow::Result<Option<Card>> {
-        let (client, base) = match self.named.get(domain) {
-            Some(url) => (&self.to_named, url.clone()),
-            None => (&self.to_public, Url::parse(&format!("https://fairpost.{domain}"))?),
+        let (client, base, is_allowed): (_, _, AddressFilter) = match self.named.get(domain) {
+            Some(url) => (&self.to_named, url.clone(), ANY_ADDRESS),
+            None => (&self.to_public, Url::parse(&format!("https://fairpost.{domain}"))?, is_public),
         };
         let mut url = base.join(&format!("{PATH}/{}", address_hash(address)))?;
         let local = address.as_str().rsplit_once('@').map_or("", |(local, _)| local);
         url.query_pairs_mut().append_pair("l", local);
 
-        let mut answer = client.get(url).send().await.map_err(reqwest::Error::without_url)?;
+        let mut answer = proxy::send(client.get(url), is_allowed).await?;
         match answer.status() {
             StatusCode::OK => {}
             StatusCode::NOT_FOUND => return Ok(None),

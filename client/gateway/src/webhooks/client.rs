@@ -12,7 +12,7 @@ use anyhow::Context as _;
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Url};
 
-use crate::ssrf_guard::{NOT_PUBLIC, PublicOnlyResolver, is_public};
+use crate::ssrf_guard::{ANY_ADDRESS, AddressFilter, NOT_PUBLIC, PublicOnlyResolver, is_public, proxy};
 
 /// The timeout of a webhook request.
 pub(super) const PATIENCE: Duration = Duration::from_secs(20);
@@ -46,9 +46,9 @@ impl WebhookClient {
             })
         };
         let client = || -> ClientBuilder {
-            let name = concat!("fairpost-gateway/", env!("CARGO_PKG_VERSION"));
-            let builder = Client::builder().user_agent(name).timeout(PATIENCE).connect_timeout(CONNECTING);
-            // A proxy would resolve names by itself.
+            let builder =
+                Client::builder().user_agent(proxy::AGENT).timeout(PATIENCE).connect_timeout(CONNECTING);
+            // A proxy would resolve names by itself, so only `proxy::send` uses one.
             builder.redirect(Policy::none()).no_proxy()
         };
         Ok(Self {
@@ -58,12 +58,12 @@ impl WebhookClient {
         })
     }
 
-    /// Returns the client that may call this URL.
+    /// Returns the client that may call this URL, and the addresses that it may contact.
     ///
     /// # Errors
     ///
     /// Why the URL is not allowed, in a sentence for the user who supplied it.
-    pub(super) fn client(&self, url: &str) -> Result<(&Client, Url), String> {
+    pub(super) fn client(&self, url: &str) -> Result<(&Client, Url, AddressFilter), String> {
         if url.len() > LONGEST {
             return Err(format!("The URL has {} bytes; the limit is {LONGEST}.", url.len()));
         }
@@ -76,7 +76,7 @@ impl WebhookClient {
             );
         }
         if self.internal.iter().any(|allowed| allowed.origin() == url.origin()) {
-            return Ok((&self.to_internal, url));
+            return Ok((&self.to_internal, url, ANY_ADDRESS));
         }
         if url.scheme() != "https" {
             return Err("The URL must begin with https://.".to_owned());
@@ -86,7 +86,7 @@ impl WebhookClient {
         if host.parse().is_ok_and(|address| !is_public(address)) {
             return Err(NOT_PUBLIC.to_owned());
         }
-        Ok((&self.to_public, url))
+        Ok((&self.to_public, url, is_public))
     }
 }
 

@@ -29,6 +29,7 @@ use tokio::time::timeout;
 
 use crate::encryption_at_rest::StorageCipher;
 use crate::model::{EventTopic, Mail, TaskOutcome};
+use crate::ssrf_guard::proxy;
 use crate::store::Store;
 use crate::store::webhooks::{Endpoint, PendingDelivery, WebhookStore};
 use crate::{config, metrics};
@@ -170,7 +171,7 @@ impl Webhooks {
         event: &str,
         body: &str,
     ) -> anyhow::Result<Result<(), Failure>> {
-        let (client, url) = match self.caller.client(&endpoint.url) {
+        let (client, url, is_allowed) = match self.caller.client(&endpoint.url) {
             Ok(found) => found,
             Err(reason) => return Ok(Err(Failure::new(reason))),
         };
@@ -190,18 +191,16 @@ impl Webhooks {
             .header("webhook-timestamp", seconds)
             .header("webhook-signature", signatures.join(" "))
             .body(body.to_owned());
-        let response = match request.send().await {
-            Ok(response) => response,
-            Err(error) if error.is_timeout() => {
+        let response = match timeout(PATIENCE, proxy::send(request, is_allowed)).await {
+            Ok(Ok(response)) => response,
+            Ok(Err(error))
+                if !error.downcast_ref::<reqwest::Error>().is_some_and(reqwest::Error::is_timeout) =>
+            {
+                return Ok(Err(Failure::new(error.root_cause().to_string())));
+            }
+            _ => {
                 let reason = format!("The webhook endpoint did not answer within {} s.", PATIENCE.as_secs());
                 return Ok(Err(Failure::new(reason)));
-            }
-            Err(error) => {
-                let mut cause: &dyn std::error::Error = &error;
-                while let Some(source) = cause.source() {
-                    cause = source;
-                }
-                return Ok(Err(Failure::new(cause.to_string())));
             }
         };
         let status = response.status();
