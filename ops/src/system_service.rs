@@ -42,6 +42,11 @@ impl SystemService {
 
     /// Creates the directories. `state` belongs to root until the start, so that root can restore a backup into it.
     pub fn create_directories(&self, state: &Path) -> anyhow::Result<()> {
+        ensure!(
+            state.starts_with(&self.state),
+            "--state must be in {}, where the unit can write",
+            self.state.display()
+        );
         let shared = [CONFIGURATION, STATE].map(|path| (Path::new(path), 0o755));
         for (path, mode) in shared.into_iter().chain([(&*self.directory, 0o750), (state, 0o700)]) {
             if !path.exists() {

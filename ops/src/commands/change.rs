@@ -121,7 +121,7 @@ pub(crate) enum ReconfigurationCommand {
         /// down.
         #[arg(long, value_name = "SECONDS", conflicts_with = "dry_run", value_parser = clap::value_parser!(u64).range(1..=86_400))]
         wait: Option<u64>,
-        /// The change file, or several copies of it with different approvals.
+        /// The change file, or several copies of it with different approvals. Name the same files in a rerun.
         #[arg(value_name = "FILE", required = true)]
         copies: Vec<PathBuf>,
     },

@@ -53,7 +53,7 @@ pub(crate) enum KeyShareCommand {
             A server whose share is locked still serves evidence and metrics, but does not sign. Remote use only \
             clears the share from the\nserver's memory. With --keep-open the file is encrypted, and the server keeps \
             signing until it is stopped.\n\n\
-            If locking costs the cluster its quorum, the command warns, and on a terminal it asks first.\n\n\
+            If locking costs the cluster its quorum, the command warns.\n\n\
             Exit codes: 0 locked, 1 error, 64 wrong usage, 75 the server does not answer."
     )]
     Close {
@@ -62,9 +62,6 @@ pub(crate) enum KeyShareCommand {
         /// Only encrypt the file; leave the share unlocked.
         #[arg(long, requires = "config", conflicts_with = "member")]
         keep_open: bool,
-        /// Do not check whether the cluster keeps its quorum.
-        #[arg(long)]
-        force: bool,
     },
     /// Write an encrypted backup of a server's key share and identity key. Store it off the machine: if the disk fails,
     /// the next reconfiguration can use it.
@@ -146,9 +143,9 @@ impl RunCommand for KeyShareCommand {
     fn run(self) -> anyhow::Result<ExitCode> {
         match self {
             Self::Open { which, decrypt_file } => open(&which, decrypt_file)?,
-            Self::Close { which, keep_open, force } => {
-                if !keep_open && !force {
-                    guard_quorum(&which.node)?;
+            Self::Close { which, keep_open } => {
+                if !keep_open {
+                    warn_of_lost_quorum(&which.node)?;
                 }
                 close(&which, keep_open)?;
             }
@@ -251,8 +248,8 @@ fn open(which: &KeyShareArgs, decrypt_file: bool) -> anyhow::Result<()> {
     })
 }
 
-/// Only a person is asked: a script that locks the shares after an intrusion must get through.
-fn guard_quorum(server: &ServerArgs) -> anyhow::Result<()> {
+/// It does not refuse: a script that locks the shares after an intrusion must get through.
+fn warn_of_lost_quorum(server: &ServerArgs) -> anyhow::Result<()> {
     let opened = match &server.config {
         Some(config) => {
             local_servers::as_member(config, DEFAULT_TIMEOUT).ok().map(|(own, cluster)| (own.name, cluster))
@@ -261,16 +258,7 @@ fn guard_quorum(server: &ServerArgs) -> anyhow::Result<()> {
     };
     // Locking reports what is wrong with the files.
     let Some((name, cluster)) = opened else { return Ok(()) };
-    let Some(warning) = block_on(member::quorum_warning(&cluster, &name))? else { return Ok(()) };
-    warn(warning);
-    if io::stdin().is_terminal() && io::stderr().is_terminal() {
-        let mut answer = String::new();
-        write!(io::stderr(), "Lock the key share anyway? [y/N] ")?;
-        io::stdin().read_line(&mut answer)?;
-        if !matches!(answer.trim().to_lowercase().as_str(), "y" | "yes") {
-            bail!("nothing was done");
-        }
-    }
+    block_on(member::quorum_warning(&cluster, &name))?.into_iter().for_each(warn);
     Ok(())
 }
 

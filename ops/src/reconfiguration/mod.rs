@@ -60,7 +60,8 @@ pub enum Error {
     #[error(
         "can't get the server card (its public key and address) of {name} for the new cluster configuration: \
          {problem}. Every member that stays must be running. Start {name}, or take it out in the same change: add \
-         `--replace-member {name}=NEW.card` or `--remove-member {name}` to this command"
+         `--replace-member {name}=NEW.card` or `--remove-member {name}` to this command. Removing can lower the \
+         fault tolerance: three members tolerate no compromised server"
     )]
     NoCard { name: String, problem: String },
     /// A card, a key or a certificate is invalid.

@@ -20,9 +20,9 @@ operators_are_warned() {
     printf '%s\n' "$(head -1 forged.change)" "$body" "$(tail -1 forged.change)" > forged.change
     expect 1 'invalid approval' fairpostctl change show forged.change
 
+    expect 1 'must be in' fairpostctl node init --system --name n9 --address n1.example.org:7409 --state elsewhere
     expect 0 'is locked' fairpostctl share close --member n1
     test -z "$(grep warning said)"
-    expect 1 'nothing was done' script -qec 'fairpostctl share close --member n2' /dev/null <<< n
     expect 0 'warning: without n2' fairpostctl share close --member n2
     stop n1 n2
     start n1 n2
