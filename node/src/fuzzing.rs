@@ -17,7 +17,6 @@ use prost::Message;
 
 use crate::config::Config;
 use crate::keys::KeyShareFile;
-use crate::ledger::tests::Memory as LedgerMemory;
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState, MailIdFile};
 use crate::signing;
 use crate::signing::misbehavior::{AccusationClearedRecord, MisbehaviorKind, MisbehaviorRecord};
@@ -30,7 +29,7 @@ use crate::store::{
     self, ColumnFamilySpec, DataDir, Database, DatabaseKind, Durability, MemberAndClusterId, MemoryBudget,
     WriteOps, Writer, WriterHandle,
 };
-use crate::testing::{World, after};
+use crate::testing::{Memory as LedgerMemory, World, after};
 
 /// How errors of records name the place.
 const RECORDS: &[&str] = &[

@@ -273,8 +273,8 @@ impl LocalServerKeyShare {
     /// If the files cannot be used, or the passphrase is wrong.
     pub fn copy(&self, passphrase: Option<&Passphrase>, for_operators: bool) -> Result<String, Error> {
         let share = KeyShareFile::open(&self.config.share, self.trust.view(), &self.config.name)?;
-        share.unlock(passphrase)?;
-        let share = share.share().ok_or_else(|| keys::Error::Erased { path: self.config.share.clone() })?;
+        let share = share.export_secret(passphrase)?;
+        let share = share.ok_or_else(|| keys::Error::Erased { path: self.config.share.clone() })?;
         let identity = operator::read_key(&self.config.identity)?;
         let copy = EncryptedKeyShareBackup::new(
             self.trust.view(),

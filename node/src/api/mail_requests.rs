@@ -11,12 +11,10 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use ed25519_dalek::SigningKey;
 use fairpost_api::tls::ClientIpPrefix;
 use fairpost_api::v1::exchange_server::Exchange as Service;
 use fairpost_api::v1::{Outcome, PartyRequest, PostingParts, ProofParts, ShareParts, State};
-use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cose::{self, Signed};
+use fairpost_proto::cose;
 use fairpost_proto::delivery_terms::DeliveryTerms;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{self, ExchangeId, Timestamp, Verdict};
@@ -24,6 +22,7 @@ use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::proof_of_posting::PostingConfirmation;
 use fairpost_proto::request::Method;
 use fairpost_proto::vote::QuorumCertificate;
+use fairpost_witness::keys::IdentityKey;
 use futures::stream::BoxStream;
 use tokio::task::unconstrained;
 use tonic::{Request, Response, Status};
@@ -49,7 +48,7 @@ pub struct MailRequestService {
     contact: RequestCoordinator,
     admission: Arc<Admission>,
     watchers: WatchStreamLimiter,
-    identity: Arc<SigningKey>,
+    identity: Arc<IdentityKey>,
     limit: Duration,
 }
 
@@ -68,7 +67,7 @@ impl MailRequestService {
         contact: RequestCoordinator,
         admission: Arc<Admission>,
         watchers: WatchStreamLimiter,
-        identity: Arc<SigningKey>,
+        identity: Arc<IdentityKey>,
         limit: Duration,
     ) -> Self {
         Self { contact, admission, watchers, identity, limit }
@@ -79,7 +78,7 @@ impl MailRequestService {
         let view = &self.contact.view;
         let (cluster, epoch, nro) = (view.cluster(), view.epoch(), admitted.nro.digest());
         let posting = PostingConfirmation { cluster, epoch, nro, time: clock::now() };
-        let signed = Signed::sign(posting, key_id(&self.identity.verifying_key()), &self.identity);
+        let signed = self.identity.sign(posting);
         PostingParts { posting: signed.bytes().to_vec() }
     }
 

@@ -26,15 +26,11 @@ mod fair_queue;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ed25519_dalek::SigningKey;
-pub use fair_queue::QueuePermit;
-use fair_queue::{FairQueue, MemberQuotas, QueuedCommandBatch};
 use fairpost_api::v1::{CommandResult, ForwardResponse};
-use fairpost_proto::cert_chain;
 use fairpost_proto::cluster_config::View;
-use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::log_entry::{self, Command, EntryHeader};
+use fairpost_witness::keys::IdentityKey;
 use prost::Message as _;
 use tokio::sync::{Mutex, MutexGuard, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep, timeout};
@@ -44,6 +40,8 @@ use super::{RaftHandle as Raft, metrics};
 use crate::host::clock;
 use crate::host::trace_spans::TARGET;
 use crate::store::Ledger;
+pub use fair_queue::QueuePermit;
+use fair_queue::{FairQueue, MemberQuotas, QueuedCommandBatch};
 
 /// The longest pause after an entry, during which commands accumulate for the next one.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -74,7 +72,7 @@ pub enum Error {
 
 pub struct Options {
     pub view: Arc<View>,
-    pub identity: Arc<SigningKey>,
+    pub identity: Arc<IdentityKey>,
     pub ledger: Ledger,
     pub raft: Raft,
     pub batch: usize,
@@ -233,7 +231,7 @@ impl SequencerTask {
             batch: Digest::of(&batch),
         };
         let identity = &self.options.identity;
-        let head = Signed::sign(head, cert_chain::key_id(&identity.verifying_key()), identity);
+        let head = identity.sign(head);
         let outcome =
             self.options.raft.propose(log_entry::write(&head, &batch).into()).await.map_err(Error::from)?;
         let answer = ForwardResponse::decode(outcome).map_err(|error| Error::Unknown(error.to_string()))?;

@@ -29,16 +29,16 @@ use std::fmt;
 use std::sync::Arc;
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use ed25519_dalek::{SigningKey, VerifyingKey};
+use ed25519_dalek::VerifyingKey;
 use fairpost_proto::bootstrap_proposal::Proposal;
-use fairpost_proto::cert_chain;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::election_vote::{self, VoteGrant};
 use fairpost_proto::ids::ClusterId;
 use fairpost_proto::leader_suspicion::{self, Suspicion};
 use fairpost_proto::leader_transfer::{self, Transfer};
-use fairpost_proto::log_entry;
+use fairpost_proto::{cert_chain, log_entry};
+use fairpost_witness::keys::IdentityKey;
 use openraft::EntryPayload;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -58,7 +58,7 @@ const MIN_GRANT_BYTES: u64 = 5;
 pub struct VoterSet {
     cluster: ClusterId,
     epoch: u32,
-    identity: Arc<SigningKey>,
+    identity: Arc<IdentityKey>,
     voters: BTreeMap<u64, Voter>,
     faulty: usize,
 }
@@ -71,7 +71,7 @@ struct Voter {
 
 impl VoterSet {
     /// The members of a view, by index. `identity` is this node's identity key.
-    pub fn new(view: &View, identity: Arc<SigningKey>) -> Self {
+    pub fn new(view: &View, identity: Arc<IdentityKey>) -> Self {
         Self {
             cluster: view.cluster(),
             epoch: view.epoch(),
@@ -82,7 +82,7 @@ impl VoterSet {
     }
 
     /// The members of a proposal, which replicate the log of its key ceremony. Its digest serves as the cluster ID.
-    pub fn of_proposal(proposal: &Proposal, identity: Arc<SigningKey>) -> Self {
+    pub fn of_proposal(proposal: &Proposal, identity: Arc<IdentityKey>) -> Self {
         Self {
             cluster: ClusterId::new(*proposal.digest().as_bytes()),
             epoch: 0,
@@ -109,8 +109,7 @@ impl VoterSet {
     pub(super) fn suspect(&self, leader: u64, term: u64) -> Option<Vec<u8>> {
         let suspect = cert_chain::key_id(&self.voters.get(&leader)?.identity);
         let suspicion = Suspicion { cluster: self.cluster, epoch: self.epoch, term, suspect };
-        let signer = cert_chain::key_id(&self.identity.verifying_key());
-        Some(Signed::sign(suspicion, signer, &self.identity).bytes().to_vec())
+        Some(self.identity.sign(suspicion).bytes().to_vec())
     }
 
     /// Verifies a suspicion, and returns its author, suspect and term.
@@ -254,8 +253,7 @@ impl ElectionVoteTracker {
     pub(super) fn give(&self, candidate: u64, term: u64) -> Result<Bytes, RaftProtocolViolation> {
         let grant = self.expected(candidate, term)?;
         let identity = &self.0.electorate.identity;
-        let signer = cert_chain::key_id(&identity.verifying_key());
-        Ok(Bytes::copy_from_slice(Signed::sign(grant, signer, identity).bytes()))
+        Ok(Bytes::copy_from_slice(identity.sign(grant).bytes()))
     }
 
     /// Verifies the grant from `voter` for this node (`own`), and queues it to be written before anything that this
@@ -346,9 +344,8 @@ impl ElectionVoteTracker {
     /// Signs a leadership transfer to `successor`, as leader of this term.
     pub(super) fn transfer(&self, successor: u64, term: u64) -> Result<Bytes, RaftProtocolViolation> {
         let identity = &self.0.electorate.identity;
-        let signer = cert_chain::key_id(&identity.verifying_key());
         let transfer = self.named(successor, term)?;
-        Ok(Bytes::copy_from_slice(Signed::sign(transfer, signer, identity).bytes()))
+        Ok(Bytes::copy_from_slice(identity.sign(transfer).bytes()))
     }
 
     /// Checks that the leader of this term has signed `transfer` for this successor.
@@ -435,8 +432,8 @@ pub(super) mod tests {
     use crate::store::{self, Database, DatabaseKind, Durability, WriteBatchSink, WriteOps, Writer};
 
     /// A node's identity key.
-    pub(in crate::consensus) fn key(id: u64) -> SigningKey {
-        SigningKey::from_bytes(&[id as u8; 32])
+    pub(in crate::consensus) fn key(id: u64) -> ed25519_dalek::SigningKey {
+        ed25519_dalek::SigningKey::from_bytes(&[id as u8; 32])
     }
 
     /// The nodes from 1 to `size`, as `own` sees them.
@@ -444,7 +441,13 @@ pub(super) mod tests {
         let voter = |id| (id, Voter { member: member(id), identity: key(id).verifying_key() });
         let voters = (1..=size).map(voter).collect();
         let faulty = fairpost_proto::quorum::Quorum::most_faults(size as usize);
-        VoterSet { cluster: ClusterId::new([1; 32]), epoch: 0, identity: Arc::new(key(own)), voters, faulty }
+        VoterSet {
+            cluster: ClusterId::new([1; 32]),
+            epoch: 0,
+            identity: Arc::new(key(own).into()),
+            voters,
+            faulty,
+        }
     }
 
     /// The grants of these nodes among so many, for `candidate` in this term.

@@ -215,29 +215,10 @@ impl RequestCoordinator {
     /// Whether this server may answer "undecided". It may not while it lacks entries that it once had, or when an
     /// earlier epoch may have released a token that this one has yet to reproduce.
     pub fn may_deny(&self, exchange: &ExchangeId) -> Result<(), Status> {
-        if self.witness.has_inherited_certificate(exchange).map_err(error::internal)? {
-            return Err(error::unavailable(
-                "the new members are still confirming this mail's outcome after a reconfiguration: retry",
-            ));
-        }
-        // A server that cannot sign never closes its epoch, although the next one has taken over.
-        let is_over = !matches!(self.ledger.tenure().stage(), EpochHandoverStage::Deciding);
-        if self.witness.has_forgotten() || is_over && !self.witness.may_sign() {
-            return Err(error::unavailable(
-                "this server cannot tell whether the mail has an outcome; try another server",
-            ));
-        }
-        if let Some(reason) = self.consensus.recovering() {
-            return Err(error::unavailable(reason));
-        }
-        let applied = self.ledger.state().sequence;
-        let signed = self.witness.voted().map_err(error::internal)?;
-        if applied < signed {
-            let message =
-                format!("this server is catching up (at entry {applied} of {signed}); try another server");
-            return Err(error::unavailable(message));
-        }
-        Ok(())
+        let recovering = self.consensus.recovering();
+        let doubt =
+            self.witness.engine(|engine| engine.doubt(exchange, recovering)).map_err(error::internal)?;
+        doubt.map_or(Ok(()), |doubt| Err(error::unavailable(doubt.to_string())))
     }
 
     /// Whether the grace period has ended, by this node's clock.

@@ -1,10 +1,11 @@
-//! Archives local data in the history store: the ledgers of this member's ended epochs, and archives of version
-//! 0.1.0-2.
+//! Archives the ledgers of this member's ended epochs in the history store.
 //!
 //! A ledger is linked, and only its irregular and later entries are copied. So neither time nor disk space depends on
 //! its size (e2e test `a_reconfiguration_copies_no_stored_mail`).
 
-use std::collections::BTreeMap;
+#[path = "../compat/history_replication/import_archives.rs"]
+mod compat;
+
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{io, iter};
@@ -12,9 +13,9 @@ use std::{io, iter};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::{Entry, VerdictRecord, VoteRecord};
 use fairpost_proto::ids::Timestamp;
-use tracing::{error, info};
+use tracing::info;
 
-use super::{Error, HistoryReplicator, fetch_plan};
+use super::{Error, HistoryReplicator};
 use crate::consensus::RaftHandle;
 use crate::host::background_work;
 use crate::ledger::AppliedEntryRecord;
@@ -23,7 +24,7 @@ use crate::reconfiguration::handover::EpochHandover;
 use crate::signing::vote_tally::Tally;
 use crate::signing::{self, signature_replication};
 use crate::store::{
-    self, AppendPolicy, ArchivedLogEntry, Database, DatabaseKind, EpochImportStatus, Ledger, LegacyArchive,
+    self, AppendPolicy, ArchivedLogEntry, Database, DatabaseKind, EpochImportStatus, Ledger,
     StoredVerdictRecord,
 };
 
@@ -195,76 +196,6 @@ impl HistoryReplicator {
                 verdicts = store.state(epoch).verdicts,
                 "archived the records of the previous cluster configuration (epoch) in the history store"
             );
-        }
-        Ok(())
-    }
-
-    /// Opens the archive of version 0.1.0-2 in `data`, the data directory of `epoch`, unless it is already imported.
-    pub fn add_archive(&self, data: &Path, epoch: u32) {
-        let add = || {
-            let Some(archive) = LegacyArchive::open(data, &self.0.options.memory)? else { return Ok(()) };
-            let (epochs, files) = (archive.epochs()?, EpochFilePaths::new(data));
-            if epochs.iter().any(|(archived, _)| archived + 1 == epoch) {
-                files.put_before_retired()?;
-            }
-            let is_stored =
-                |(epoch, _): &(u32, u64)| self.state(*epoch).completeness != EpochImportStatus::Unfinished;
-            if !files.has_imported(&epochs) || !epochs.iter().all(is_stored) {
-                self.0.archives.lock().insert(data.to_owned(), archive);
-            }
-            Ok::<_, Error>(())
-        };
-        if let Err(problem) = add() {
-            self.0.unread_archives.lock().insert(data.to_owned());
-            error!(%problem, "cannot read an archive of earlier cluster configurations (epochs); its records will be \
-                fetched from the other members");
-        }
-    }
-
-    /// Whether an archive in this data directory is still needed.
-    pub fn needs_archive(&self, data: &Path) -> bool {
-        let is_open = self.0.archives.lock().contains_key(data);
-        let is_unread = self.0.unread_archives.lock().contains(data);
-        is_open || is_unread && !self.missing_epochs(self.trust().view().epoch()).is_empty()
-    }
-
-    pub(super) async fn import_archives(&self) -> Result<(), Error> {
-        let archives = self.0.archives.lock().clone();
-        for (data, archive) in archives {
-            let (store, trust) = (self.store_or_create()?, self.trust());
-            let mut next = Some(Vec::new());
-            while let Some(cursor) = next {
-                self.check_room()?;
-                let (store, archive, trust) = (store.clone(), archive.clone(), Arc::clone(&trust));
-                let imported = background_work::spawn(move || {
-                    let (records, next) = archive.records(&cursor, BATCH)?;
-                    let mut by_epoch = BTreeMap::<u32, Vec<_>>::new();
-                    for record in records {
-                        by_epoch.entry(record.epoch).or_default().push(record);
-                    }
-                    for (epoch, records) in by_epoch {
-                        trust.view_of(epoch).map(|view| store.put_records(view, records)).transpose()?;
-                    }
-                    Ok::<_, store::Error>(next)
-                });
-                next = match imported.await? {
-                    // It would keep its epochs from being fetched.
-                    Err(error @ store::Error::Corrupt { .. }) => {
-                        self.0.unread_archives.lock().insert(data.clone());
-                        self.0.archives.lock().remove(&data);
-                        return Err(error.into());
-                    }
-                    imported => imported?,
-                };
-            }
-            let epochs = archive.epochs()?;
-            for (epoch, size) in &epochs {
-                store.finish(*epoch, fetch_plan::completeness(&trust, *epoch, *size))?;
-            }
-            EpochFilePaths::new(&data).put_imported(&epochs)?;
-            self.0.archives.lock().remove(&data);
-            info!(path = %LegacyArchive::path(&data).display(), "imported the archived records of earlier cluster \
-                configurations (epochs) into the history store");
         }
         Ok(())
     }

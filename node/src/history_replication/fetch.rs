@@ -15,6 +15,7 @@ use fairpost_proto::evidence_log::{
 };
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::trust::Trust;
+use fairpost_witness::records::TokenVerifier;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use rand::rngs::OsRng;
 use tonic::Streaming;
@@ -202,15 +203,7 @@ fn threads() -> usize {
 }
 
 fn verify_records(view: &View, page: &[Vec<u8>]) -> Result<Vec<VerdictRecord>, Error> {
-    let records: Vec<_> =
-        page.iter().map(|bytes| VerdictRecord::parse(bytes)).collect::<Result<_, _>>().map_err(invalid)?;
-    let tokens = records.iter().map(|record| record.verify_except_token(view, clock::now()));
-    if !view.public_key().verify_batch(&tokens.collect::<Result<Vec<_>, _>>().map_err(invalid)?, &mut OsRng) {
-        return Err(invalid(
-            "a fetched delivery record has a threshold signature that was not made with the cluster's key",
-        ));
-    }
-    Ok(records)
+    fairpost_witness::records::verify(view, page, &TokenVerifier::default(), clock::now()).map_err(invalid)
 }
 
 /// The records of a stream, one by one.

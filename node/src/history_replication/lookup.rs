@@ -1,49 +1,13 @@
 //! Finds the record of an exchange that proves most, wherever this member has it.
 //!
-//! Whoever knows a token can write a record without a quorum certificate, with any epoch and time, and mark its
-//! evidence as erased. Such a record establishes the verdict, and hides nothing that this member has elsewhere (test
-//! `false_erasures_cost_no_proof` of the adversary suite).
+//! The witness [ranks them](fairpost_witness::records) (test `false_erasures_cost_no_proof` of the adversary suite).
 
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::ExchangeId;
+use fairpost_witness::records::{better, is_proof};
 
-use super::{Error, HistoryReplicator, OpenDatabases};
-use crate::ledger::DecidedMailRecord;
-use crate::store::{self, LegacyArchive, damage, evidence_rank};
-
-fn better(found: Option<VerdictRecord>, other: Option<VerdictRecord>) -> Option<VerdictRecord> {
-    other.into_iter().chain(found).max_by_key(evidence_rank)
-}
-
-fn is_proof(found: Option<&VerdictRecord>) -> bool {
-    found.is_some_and(|found| found.certificate.is_some() && found.nro.is_some())
-}
-
-impl OpenDatabases {
-    /// This epoch's record of the exchange. A token that is `known` from elsewhere completes a certified verdict.
-    fn record(
-        &self,
-        exchange: &ExchangeId,
-        known: Option<&VerdictRecord>,
-    ) -> Result<Option<VerdictRecord>, Error> {
-        let own = self.witness.verdict_record(exchange)?;
-        let Some(known) = known.filter(|_| own.is_none()) else { return Ok(own) };
-        let decided =
-            self.ledger.exchange(exchange)?.filter(|decided| decided.leaf.verdict == known.leaf.verdict);
-        let Some(decided) = decided else { return Ok(None) };
-        let Some(certificate) = self.witness.certificate(&decided)? else { return Ok(None) };
-        let DecidedMailRecord { nro, evidence, dropped, .. } = decided;
-        Ok(Some(VerdictRecord {
-            epoch: self.view.epoch(),
-            leaf: *certificate.leaf(),
-            nro: dropped.is_none().then_some(nro),
-            evidence,
-            dropped,
-            certificate: Some(certificate.to_bytes()),
-            token: known.token,
-        }))
-    }
-}
+use super::{Error, HistoryReplicator};
+use crate::store::{self, LegacyArchive, damage};
 
 impl HistoryReplicator {
     /// The verdict on this exchange, if a past epoch has one here.
@@ -78,10 +42,7 @@ impl HistoryReplicator {
         is_frozen: bool,
     ) -> Result<Option<VerdictRecord>, Error> {
         for engine in self.engines().iter().filter(|engine| engine.ledger.tenure().is_frozen() == is_frozen) {
-            if !is_proof(found.as_ref()) {
-                let other = engine.record(exchange, found.as_ref())?;
-                found = better(found, other);
-            }
+            found = engine.witness.stored().improve(exchange, found)?;
         }
         Ok(found)
     }

@@ -14,13 +14,12 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ed25519_dalek::SigningKey;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::key_ceremony::{Action, Ceremony, MemberError, MemberSecrets, Transcript};
+use fairpost_witness::keys::IdentityKey;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use rand::rngs::OsRng;
 use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
 use tracing::{debug, error, info, warn};
@@ -38,7 +37,7 @@ const POLL: Duration = Duration::from_secs(1);
 
 pub struct Options {
     pub index: u16,
-    pub identity: Arc<SigningKey>,
+    pub identity: Arc<IdentityKey>,
     pub log: KeyCeremonyStateMachine,
     pub kept: state_file::StateFile,
     pub orderer: RaftProposer,
@@ -118,11 +117,11 @@ async fn act(options: Options) -> Result<CeremonyResult, Error> {
 /// What is to be done now. Rows are checked against commitments, which takes a while where there are many members.
 async fn next(
     state: &State,
-    identity: &Arc<SigningKey>,
+    identity: &Arc<IdentityKey>,
     kept: Option<&MemberSecrets>,
 ) -> Result<Result<Vec<Action>, MemberError>, Error> {
     let (ceremony, identity, kept) = (state.ceremony.clone(), Arc::clone(identity), kept.cloned());
-    let asked = tokio::task::spawn_blocking(move || ceremony.next(&identity, kept.as_ref(), &mut OsRng));
+    let asked = tokio::task::spawn_blocking(move || identity.generate(&ceremony, kept.as_ref()));
     asked.await.map_err(|error| Error::Broken(error.to_string()))
 }
 

@@ -19,8 +19,8 @@ use fairpost_proto::ids::ClusterId;
 use fairpost_proto::key_share_escrow::{self, Escrow, OperatorKeyShare};
 use fairpost_proto::threshold_signing::KeyShare;
 use fairpost_proto::vote;
+use fairpost_witness::keys::{GuardedShare, IdentityKey, backup_content};
 use rand::rngs::OsRng;
-use zeroize::Zeroizing;
 
 use super::passphrase::{self, Passphrase};
 
@@ -91,12 +91,22 @@ impl EncryptedKeyShareBackup {
         share: &KeyShare,
         passphrase: Option<&Passphrase>,
     ) -> Result<Self, Error> {
-        let secret = Zeroizing::new([identity.as_bytes().as_slice(), share.to_bytes().as_slice()].concat());
+        let secret = backup_content(identity, share);
         let (member, _) = view.member_by_key(key_id(&identity.verifying_key())).ok_or(Error::Content)?;
         let encrypted = match passphrase {
             Some(passphrase) => passphrase.encrypt(&secret)?,
             None => Escrow::seal(view, member, &secret, &mut OsRng)?.to_bytes(),
         };
+        Ok(Self { cluster: view.cluster(), epoch: view.epoch(), encrypted })
+    }
+
+    /// Like [`Self::new`] without a passphrase, for a running server.
+    pub(crate) fn for_operators(
+        view: &View,
+        identity: &IdentityKey,
+        share: &GuardedShare,
+    ) -> Result<Self, Error> {
+        let encrypted = identity.escrow(view, share).ok_or(Error::Content)??.to_bytes();
         Ok(Self { cluster: view.cluster(), epoch: view.epoch(), encrypted })
     }
 

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::ClusterId;
 use fairpost_proto::threshold_signing::{KeyShare, PolynomialCommitment, SharePublicKey};
+use fairpost_witness::keys::GuardedShare;
 use parking_lot::RwLock;
 use rand::RngCore as _;
 use rand::rngs::OsRng;
@@ -136,7 +137,7 @@ enum Content {
 /// The share's state in memory.
 enum Memory {
     Locked,
-    Open(Arc<KeyShare>),
+    Open(Arc<GuardedShare>),
     /// `on_disk` stays false for a systemd credential, which cannot be erased there.
     Erased {
         on_disk: bool,
@@ -195,11 +196,24 @@ impl KeyShareFile {
         let owner = Owner::new(view, member);
         let (content, witness) = read(path, &owner)?;
         let share = match content {
-            Content::Share(share) => Memory::Open(Arc::new(share)),
+            Content::Share(share) => Memory::Open(Arc::new(share.into())),
             Content::Encrypted(_) => Memory::Locked,
             Content::Erased => Memory::Erased { on_disk: true },
         };
         Ok(Self { path: path.to_owned(), owner, share: RwLock::new(share), witness })
+    }
+
+    /// Reads the secret itself, for its owner's tools; `None` if it is erased. `tools/check-layers` keeps the server
+    /// from calling this.
+    pub fn export_secret(&self, passphrase: Option<&Passphrase>) -> Result<Option<KeyShare>, Error> {
+        match (read(&self.path, &self.owner)?.0, passphrase) {
+            (Content::Share(share), _) => Ok(Some(share)),
+            (Content::Encrypted(bytes), Some(passphrase)) => {
+                decrypted(&self.path, &self.owner, &bytes, passphrase).map(Some)
+            }
+            (Content::Encrypted(_), None) => Err(Error::Encrypted { path: self.path.clone() }),
+            (Content::Erased, _) => Ok(None),
+        }
     }
 
     /// Encrypts the share in the file. A running node keeps it in memory until it is told to lock it.
@@ -401,7 +415,7 @@ impl KeyShareProvider for KeyShareFile {
         }
     }
 
-    fn share(&self) -> Option<Arc<KeyShare>> {
+    fn share(&self) -> Option<Arc<GuardedShare>> {
         if let Memory::Open(share) = &*self.share.read() { Some(Arc::clone(share)) } else { None }
     }
 
@@ -418,9 +432,9 @@ impl KeyShareProvider for KeyShareFile {
             return Err(Error::Malformed { path: self.path.clone(), problem });
         }
         let share = match (content, passphrase) {
-            (Content::Share(share), _) => Memory::Open(Arc::new(share)),
+            (Content::Share(share), _) => Memory::Open(Arc::new(share.into())),
             (Content::Encrypted(encrypted), Some(passphrase)) => {
-                Memory::Open(Arc::new(decrypted(&self.path, &self.owner, &encrypted, passphrase)?))
+                Memory::Open(Arc::new(decrypted(&self.path, &self.owner, &encrypted, passphrase)?.into()))
             }
             (Content::Erased, _) => Memory::Erased { on_disk: true },
             (Content::Encrypted(_), None) => return Err(Error::Encrypted { path: self.path.clone() }),
@@ -518,7 +532,7 @@ mod tests {
         assert!(matches!(share.unlock(Some(&wrong)), Err(Error::Passphrase { .. })));
         assert_eq!(share.held(), KeyShareAvailability::Locked);
         share.unlock(Some(&right)).unwrap();
-        assert_eq!(*share.share().unwrap().to_bytes(), *world.shares[0].to_bytes());
+        assert_eq!(share.share().unwrap().public_share(), world.shares[0].public_share());
         share.lock();
         assert_eq!((share.held(), share.share().is_some()), (KeyShareAvailability::Locked, false));
 

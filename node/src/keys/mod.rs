@@ -14,7 +14,8 @@ mod tls_file;
 
 use std::sync::Arc;
 
-use fairpost_proto::threshold_signing::{KeyShare, PolynomialCommitment};
+use fairpost_proto::threshold_signing::PolynomialCommitment;
+use fairpost_witness::keys::GuardedShare;
 
 pub use crate::messages::signer;
 pub use key_share_backup::{BackupKey, EncryptedKeyShareBackup};
@@ -44,7 +45,7 @@ pub trait KeyShareProvider: Send {
     fn damage(&self) -> Option<&str> {
         None
     }
-    fn share(&self) -> Option<Arc<KeyShare>>;
+    fn share(&self) -> Option<Arc<GuardedShare>>;
     /// Unlocks the share. Does nothing if it is already unlocked.
     fn unlock(&self, passphrase: Option<&Passphrase>) -> Result<(), Error>;
     /// Removes the share from memory until it is unlocked again.
@@ -82,7 +83,7 @@ impl KeyShareProvider for MissingKeyShare {
         self.damage.as_deref()
     }
 
-    fn share(&self) -> Option<Arc<KeyShare>> {
+    fn share(&self) -> Option<Arc<GuardedShare>> {
         None
     }
 

@@ -1,43 +1,45 @@
-//! Which exchanges an epoch decides: those created in it and those passed on by the previous epoch, until it closes.
+//! Connects the witness's [`Tenure`] to the previous epoch, and lets tasks wait for its changes.
+
+#[path = "../compat/ledger/claims.rs"]
+mod claims;
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::ops::Deref;
 use std::sync::{Arc, OnceLock, Weak};
 
-use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
+pub use fairpost_witness::epoch::tenure::{
+    EpochEndTime, EpochResponsibleForMail, InheritedMailStatus, created,
+};
+use fairpost_witness::epoch::tenure::{HandoverStage, Tenure};
 use futures::future::BoxFuture;
-use parking_lot::RwLock;
 use tokio::sync::watch;
 
 use super::InheritedRevocations;
-use super::mails_kept_by_old_members::{KeptMails, MailIdFile};
+use super::mails_kept_by_old_members::MailIdFile;
 
-/// The range of creation times that an epoch is responsible for, as far as it is known, and the state of its handovers.
-/// The range is initially unbounded.
+pub type EpochHandoverStage = HandoverStage<Arc<MailIdFile>>;
+
+/// An epoch's [`Tenure`], with what it knows of the previous epoch.
 #[derive(Debug, Default)]
 pub struct EpochTimeRange {
-    begins: OnceLock<Beginning>,
-    ends: RwLock<Option<EpochEndTime>>,
-    /// The earliest end that this server has signed, where a quorum may have agreed on that as well as on another.
-    promised_end: OnceLock<Timestamp>,
+    rules: Tenure<MailIdFile>,
+    stage_changed: watch::Sender<()>,
+    revocations: InheritedRevocations,
     /// Set if the previous epoch handed over by state transfer (closings) rather than by claims.
     closings: OnceLock<Weak<dyn PreviousEpochState>>,
     /// The claims of the previous epoch's members, by their index in its view.
     before: watch::Sender<BTreeMap<u16, Arc<MailIdFile>>>,
     /// Whether a quorum of this epoch has enough of those claims to vote.
     is_taken_over: watch::Sender<bool>,
-    stage: watch::Sender<EpochHandoverStage>,
-    revocations: InheritedRevocations,
-    is_forgotten: AtomicBool,
 }
 
-#[derive(Debug)]
-struct Beginning {
-    behind: Timestamp,
-    /// The previous epoch's quorum size.
-    quorum: usize,
+impl Deref for EpochTimeRange {
+    type Target = Tenure<MailIdFile>;
+
+    fn deref(&self) -> &Self::Target {
+        &self.rules
+    }
 }
 
 /// What the previous epoch's members [report](crate::reconfiguration::state_transfer) about its exchanges.
@@ -49,178 +51,21 @@ pub trait PreviousEpochState: Send + Sync {
     fn consult(self: Arc<Self>, exchange: ExchangeId) -> BoxFuture<'static, ()>;
 }
 
-/// Which epoch is responsible for an exchange that was created in an earlier one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum InheritedMailStatus {
-    Unknown,
-    /// An earlier epoch has decided it, or may have done so without any surviving record.
-    Earlier,
-    Inherited,
-}
-
-/// How far this server has got in handing its undecided exchanges over to the next epoch.
-#[derive(Clone, Debug, Default)]
-pub enum EpochHandoverStage {
-    #[default]
-    Deciding,
-    /// It submits no new commands.
-    Stopped,
-    /// It has also stopped voting, until its claims are on disk.
-    Closing,
-    /// It votes for these exchanges, and never for another.
-    Closed(Arc<MailIdFile>),
-    /// Replaces `Closing` and `Closed` from level 4 on: it no longer votes or gives signature shares.
-    Frozen,
-}
-
-impl EpochHandoverStage {
-    pub const fn is_final(&self) -> bool {
-        matches!(self, Self::Closed(_) | Self::Frozen)
-    }
-}
-
-/// When an epoch ends.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct EpochEndTime {
-    pub with: Timestamp,
-    /// Whether a quorum has agreed on this time, rather than only this server.
-    pub is_agreed: bool,
-}
-
-/// Which epoch decides an exchange, relative to this one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum EpochResponsibleForMail {
-    Before,
-    This,
-    Next,
-}
-
 impl EpochTimeRange {
-    /// Sets the time after which the epoch begins, and the previous epoch's quorum size. Only the first call counts.
-    pub fn begin(&self, behind: Timestamp, quorum: usize) {
-        let _ = self.begins.set(Beginning { behind, quorum });
-    }
-
-    /// Sets the epoch's end. An end that a quorum has agreed on is final; one of only this server can be replaced.
-    pub fn end(&self, end: EpochEndTime) {
-        let mut ends = self.ends.write();
-        if !ends.is_some_and(|known| known.is_agreed) {
-            *ends = Some(end);
-        }
-    }
-
-    /// This server votes for nothing that is created after this time, whatever a quorum has agreed.
-    pub fn keep_promised_end(&self, end: Timestamp) {
-        let _ = self.promised_end.set(end);
-    }
-
-    /// Clears the end, unless a quorum has agreed on it.
-    pub fn cancel_end(&self) {
-        let mut ends = self.ends.write();
-        *ends = ends.filter(|known| known.is_agreed);
-    }
-
-    pub fn ends(&self) -> Option<EpochEndTime> {
-        *self.ends.read()
-    }
-
     pub const fn revocations(&self) -> &InheritedRevocations {
         &self.revocations
     }
 
-    /// Records that this server may have taken part in the epoch further than its files show.
-    pub fn forget(&self) {
-        self.is_forgotten.store(true, Ordering::SeqCst);
-    }
-
-    pub fn is_forgotten(&self) -> bool {
-        self.is_forgotten.load(Ordering::SeqCst)
-    }
-
-    /// Whether the epoch has a known predecessor or successor.
-    pub fn is_bounded(&self) -> bool {
-        self.begins.get().is_some() || self.ends().is_some()
-    }
-
-    /// The epoch whose time range contains this creation time.
-    pub fn owner(&self, created: Timestamp) -> EpochResponsibleForMail {
-        if self.begins.get().is_some_and(|begins| created <= begins.behind) {
-            EpochResponsibleForMail::Before
-        } else if self.ends().is_some_and(|ends| created > ends.with)
-            || self.promised_end.get().is_some_and(|end| created > *end)
-        {
-            EpochResponsibleForMail::Next
-        } else {
-            EpochResponsibleForMail::This
-        }
-    }
-
-    /// The epoch that decides the exchange of this NRO. A malformed NRO is assigned to this epoch, which rejects it.
     pub fn owner_of(&self, nro: &[u8]) -> EpochResponsibleForMail {
-        if !self.is_bounded() {
-            return EpochResponsibleForMail::This;
-        }
-        terms(nro)
-            .map_or(EpochResponsibleForMail::This, |(exchange, created)| self.decider(&exchange, created))
+        self.rules.owner_of(nro, |exchange, created| self.ownership(exchange, created))
     }
 
-    fn decider(&self, exchange: &ExchangeId, created: Timestamp) -> EpochResponsibleForMail {
-        match (self.owner(created), self.stage()) {
-            (EpochResponsibleForMail::Next, _) => EpochResponsibleForMail::Next,
-            (EpochResponsibleForMail::Before, _) if !self.was_left(exchange, created) => {
-                EpochResponsibleForMail::Before
-            }
-            (_, EpochHandoverStage::Frozen) => EpochResponsibleForMail::Next,
-            // Claims that can't be read allow no vote.
-            (_, EpochHandoverStage::Closed(own)) if !own.has(exchange).unwrap_or(false) => {
-                EpochResponsibleForMail::Next
-            }
-            _ => EpochResponsibleForMail::This,
-        }
-    }
-
-    /// Whether this server may vote for the exchange of this NRO.
     pub fn votes_for(&self, nro: &[u8]) -> bool {
-        let is_own = |(exchange, created)| self.decider(&exchange, created) == EpochResponsibleForMail::This;
-        !self.is_bounded()
-            || !matches!(self.stage(), EpochHandoverStage::Closing) && terms(nro).is_some_and(is_own)
+        self.rules.votes_for(nro, |exchange, created| self.ownership(exchange, created))
     }
 
-    /// Whether this server refuses to submit requests for the exchange of this NRO, because its epoch is over.
     pub fn rejects(&self, nro: &[u8]) -> bool {
-        match self.stage() {
-            EpochHandoverStage::Deciding => false,
-            EpochHandoverStage::Stopped | EpochHandoverStage::Closing | EpochHandoverStage::Frozen => true,
-            EpochHandoverStage::Closed(_) => self.owner_of(nro) != EpochResponsibleForMail::This,
-        }
-    }
-}
-
-/// Exchanges inherited from the previous epoch.
-impl EpochTimeRange {
-    /// Any quorum that has voted for an exchange has an honest member in common with a quorum that leaves it.
-    fn was_left(&self, exchange: &ExchangeId, created: Timestamp) -> bool {
-        if self.has_closings() {
-            return self.ownership(exchange, created) == InheritedMailStatus::Inherited;
-        }
-        let leave = self.before.borrow().values().filter(|claims| claims.leaves(exchange, created)).count();
-        self.begins.get().is_some_and(|begins| leave >= begins.quorum)
-    }
-
-    /// Records the claims of the member with this index in the previous view.
-    pub fn hear(&self, member: u16, claims: MailIdFile) {
-        self.before.send_modify(|before| {
-            before.entry(member).or_insert_with(|| Arc::new(claims));
-        });
-    }
-
-    pub fn claims_before(&self, member: u16) -> Option<Arc<MailIdFile>> {
-        self.before.borrow().get(&member).cloned()
-    }
-
-    /// Whether any member of the previous epoch claims this exchange.
-    pub fn is_claimed_before(&self, exchange: &ExchangeId) -> bool {
-        self.before.borrow().values().any(|claims| claims.has(exchange).unwrap_or(false))
+        self.rules.rejects(nro, |exchange, created| self.ownership(exchange, created))
     }
 
     /// Whether enough of the previous epoch's `members` keep this exchange that no quorum can pass it on any more.
@@ -228,8 +73,7 @@ impl EpochTimeRange {
         if self.has_closings() {
             return self.ownership(exchange, created) == InheritedMailStatus::Earlier;
         }
-        let keep = self.before.borrow().values().filter(|claims| !claims.leaves(exchange, created)).count();
-        self.begins.get().is_some_and(|begins| members.saturating_sub(keep) < begins.quorum)
+        self.is_kept_by(&self.before.borrow(), members, exchange, created)
     }
 
     /// Whether this server has the claims of a quorum of the previous epoch, or has completed the state transfer.
@@ -237,66 +81,29 @@ impl EpochTimeRange {
         if self.has_closings() {
             return self.closings().is_some_and(|closings| closings.are_complete());
         }
-        self.begins.get().is_some_and(|begins| self.before.borrow().len() >= begins.quorum)
+        self.are_enough_claims(self.before.borrow().len())
     }
 
-    /// Waits until this server has those claims. Never returns in the first epoch.
-    pub async fn taken_over(&self) {
-        let mut heard = self.before.subscribe();
-        while !self.has_taken_over() {
-            let _ = heard.changed().await;
-        }
-    }
-
-    /// Records that a quorum of this epoch reports having taken over.
-    pub fn quorum_has_taken_over(&self) {
-        self.is_taken_over.send_replace(true);
-    }
-
-    /// Waits until a quorum can vote on the exchange of this NRO. Committing it earlier would cost an extra round.
-    pub async fn until_votable(&self, nro: &[u8]) {
-        let is_left = |created| self.owner(created) == EpochResponsibleForMail::Before;
-        let awaits_claims =
-            self.begins.get().is_some() && !self.has_closings() && !*self.is_taken_over.borrow();
-        if awaits_claims && created(nro).is_some_and(is_left) {
-            let _ = self.is_taken_over.subscribe().wait_for(|is_taken_over| *is_taken_over).await;
-        }
-    }
-
-    /// The exchanges that earlier epochs have kept, either by their claims or because they never handed over.
-    pub fn claimed_before(&self) -> KeptMails {
-        let Some(begins) = self.begins.get() else {
-            return KeptMails::until(Timestamp::EPOCH);
-        };
-        let kept = KeptMails::by(self.before.borrow().values().cloned().collect(), begins.quorum);
-        // The members before say what they like of later times.
-        kept.filter(|kept| kept.since < begins.behind).unwrap_or(KeptMails::until(begins.behind))
-    }
-}
-
-/// Exchanges inherited by state transfer, in which old members report each exchange's state (its closing).
-impl EpochTimeRange {
-    /// Switches to inheriting by state transfer. The caller must keep `closings` alive.
+    /// Switches to inheriting by state transfer. Once `closings` is dropped, no older exchange gets a vote.
     pub fn inherit_by(&self, closings: Weak<dyn PreviousEpochState>) {
         let _ = self.closings.set(closings);
-    }
-
-    pub fn has_closings(&self) -> bool {
-        self.closings.get().is_some()
+        self.expect_closings();
     }
 
     fn closings(&self) -> Option<Arc<dyn PreviousEpochState>> {
         self.closings.get()?.upgrade()
     }
 
-    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
+    pub(crate) fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
+        if !self.has_closings() {
+            return self.status_by(&self.before.borrow(), exchange, created);
+        }
         self.closings().map_or(InheritedMailStatus::Unknown, |closings| closings.ownership(exchange, created))
     }
 
     /// Returns `None` unless the exchange of this NRO was created before a handover by state transfer.
     pub fn ownership_of(&self, nro: &[u8]) -> Option<InheritedMailStatus> {
-        let (exchange, created) = self.closings.get().and_then(|_| terms(nro))?;
-        (self.owner(created) == EpochResponsibleForMail::Before).then(|| self.ownership(&exchange, created))
+        self.awaiting_closings(nro).map(|(exchange, created)| self.ownership(&exchange, created))
     }
 
     /// Whether an exchange may be [unknown](InheritedMailStatus::Unknown).
@@ -307,57 +114,22 @@ impl EpochTimeRange {
     /// Queries the previous epoch about the exchange of this NRO, if its status is unknown.
     pub async fn consult(&self, nro: &[u8]) {
         if self.ownership_of(nro) == Some(InheritedMailStatus::Unknown)
-            && let Some((closings, (exchange, _))) = self.closings().zip(terms(nro))
+            && let Some((closings, (exchange, _))) = self.closings().zip(self.awaiting_closings(nro))
         {
             closings.consult(exchange).await;
         }
     }
-}
-
-/// Handover to the next epoch.
-impl EpochTimeRange {
-    pub fn stage(&self) -> EpochHandoverStage {
-        self.stage.borrow().clone()
-    }
 
     /// Moves to `stage`, unless the current stage is final.
     pub fn reach(&self, stage: EpochHandoverStage) {
-        self.stage.send_modify(|reached| {
-            if !reached.is_final() {
-                *reached = stage;
-            }
-        });
-    }
-
-    pub fn is_frozen(&self) -> bool {
-        matches!(*self.stage.borrow(), EpochHandoverStage::Frozen)
+        self.rules.reach(stage);
+        self.stage_changed.send_replace(());
     }
 
     /// Waits until the stage satisfies `is`.
     pub async fn reached(&self, is: impl Fn(&EpochHandoverStage) -> bool) {
-        let _ = self.stage.subscribe().wait_for(is).await;
+        let _ = self.stage_changed.subscribe().wait_for(|()| is(&self.stage())).await;
     }
-
-    /// Waits until this server has closed the epoch, and returns its claims.
-    pub async fn closed(&self) -> Arc<MailIdFile> {
-        let mut stages = self.stage.subscribe();
-        loop {
-            if let EpochHandoverStage::Closed(claims) = self.stage() {
-                return claims;
-            }
-            let _ = stages.changed().await;
-        }
-    }
-}
-
-fn terms(nro: &[u8]) -> Option<(ExchangeId, Timestamp)> {
-    let nro = Signed::<Nro>::parse(nro).ok()?;
-    Some((nro.payload().terms.exchange(), nro.payload().terms.created))
-}
-
-/// The creation time in the terms of this NRO; `None` if it does not parse.
-pub fn created(nro: &[u8]) -> Option<Timestamp> {
-    Signed::<Nro>::parse(nro).ok().map(|nro| nro.payload().terms.created)
 }
 
 #[cfg(test)]

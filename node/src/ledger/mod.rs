@@ -1,58 +1,17 @@
-//! The ledger: the deterministic state machine that turns ordered commands into provisional verdicts and leaves of the
-//! evidence log.
-//!
-//! # Specification
-//!
-//! Every server applies the same entries in the same order, and gets the same leaves:
-//!
-//! - [`decide()`]: the effect of one command on one exchange.
-//! - [`voting_round::open()`]: the leaf that a quorum's statements determine in a later voting round.
-//! - [`apply()`]: the effect of an entry. Its header is checked, each command is verified and decided, and each new
-//!   verdict becomes a leaf.
-//!
-//! A verdict here is *provisional*. It becomes final through the votes, quorum certificate and token of
-//! [`crate::signing`]. After a split vote, a later round gives the exchange a new leaf, possibly with a different
-//! verdict. Nothing outside the cluster depends on a verdict until it has a token.
-//!
-//! # Relies on
-//!
-//! Only its arguments: no clock, disk or network. Time comes from the entry, keys and rules from the view.
-//!
-//! # Guarantees
-//!
-//! - One leaf per exchange and round ([`decide()`], [`voting_round::open()`];
-//!   `no_order_of_commands_decides_an_exchange_twice`, `rounds_follow_one_another`).
-//! - A command that does not verify changes nothing ([`apply()`]; `forged_commands_change_nothing`).
-//! - No new verdict relies on a revoked certificate ([`revoked()`]; `nothing_is_recorded_under_a_revoked_certificate`).
-//! - An entry that does not follow the last one changes nothing ([`apply()`]; `entries_must_follow_one_another`).
+//! The [witness's ledger](fairpost_witness::ledger), and the state of its epoch, for which tasks can wait.
 
-mod apply;
-mod decide;
 mod inherited_revocations;
 pub mod mail_to_epoch_assignment;
+#[path = "../compat/ledger/mails_kept_by_old_members.rs"]
 pub mod mails_kept_by_old_members;
 pub mod metrics;
-mod record;
-mod revocation_check;
-mod snapshot_rebuild;
-#[cfg(test)]
-pub(crate) mod tests;
-pub mod voting_round;
-#[cfg(test)]
-mod voting_round_tests;
 
-pub use apply::{AppliedEntry, CommandOutcome, InvalidEntry, MailOutcomeLookup, RecordedMailOutcome, apply};
-pub use decide::{CommandDecision, decide};
-pub use inherited_revocations::{DatedRevocation, InheritedRevocations, RevocationList};
+pub use fairpost_witness::epoch::revocations::{DatedRevocation, RevocationList};
+pub use fairpost_witness::ledger::*;
+
+pub use inherited_revocations::InheritedRevocations;
 pub use mail_to_epoch_assignment::{
     EpochEndTime, EpochHandoverStage, EpochResponsibleForMail, EpochTimeRange, InheritedMailStatus,
     PreviousEpochState, created,
 };
 pub use mails_kept_by_old_members::MailIdFile;
-pub use record::{AppliedEntryRecord, DecidedMailRecord, Error, LedgerState};
-pub(crate) use record::{read_place, read_time};
-pub use revocation_check::revoked;
-pub use snapshot_rebuild::{
-    LedgerPosition, LedgerRebuilder, MerkleRootAtEntry, RebuildProgress, UnverifiedSnapshotMetadata,
-    VerifiedLogEntry,
-};

@@ -37,7 +37,7 @@ use super::next_epoch::{self, NextEpochPreparer};
 use super::sign_next_config::{self, ConfigSignatureShare, NextConfigSigner, SignatureRequester};
 use crate::host::shutdown::halted;
 use crate::host::{background_work, clock, staggered_start};
-use crate::ledger::{EpochEndTime, EpochHandoverStage, EpochTimeRange, MailIdFile};
+use crate::ledger::{EpochHandoverStage, EpochTimeRange, MailIdFile};
 use crate::members;
 use crate::members::grpc_clients::connect;
 
@@ -295,18 +295,7 @@ pub fn end_epoch(
     signed: Option<&epoch_files::SignedNextConfig>,
     next: Option<&ClusterSignedConfig>,
 ) {
-    if let Some(signed) = signed {
-        tenure.end(EpochEndTime { with: signed.from, is_agreed: false });
-    }
-    if let Some(next) = next {
-        // Where members sign several starts for a view, others may go by the earliest.
-        if let Some(signed) =
-            signed.filter(|signed| next.has_closings() && signed.view.digest() == next.trust.view().digest())
-        {
-            tenure.keep_promised_end(signed.from);
-        }
-        tenure.end(EpochEndTime { with: next.from, is_agreed: true });
-    }
+    tenure.end_with(signed, next);
 }
 
 pub(super) fn timed<T>(message: T) -> Request<T> {

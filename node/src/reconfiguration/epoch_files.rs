@@ -1,5 +1,8 @@
 //! The files in the data directory that describe the previous and the next epoch.
 
+#[path = "../compat/reconfiguration/epoch_files.rs"]
+mod compat;
+
 use std::collections::BTreeSet;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
@@ -7,17 +10,14 @@ use std::path::{Path, PathBuf};
 use fairpost_api::v1::EndEpochRequest;
 use fairpost_proto::cbor::{Reader, Writer};
 use fairpost_proto::cluster_config::View;
-use fairpost_proto::epoch;
-use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::threshold_signing::SignatureShare;
 use fairpost_proto::trust::{self, Trust};
+pub use fairpost_witness::epoch::next_view::{ClusterSignedConfig, SignedNextConfig};
 use prost::Message as _;
 
 use crate::keys::atomic_file;
 use crate::keys::secret_file::sync_names;
-use crate::ledger::MailIdFile;
-use crate::ledger::mails_kept_by_old_members::SortedIds;
 
 /// Why an epoch file cannot be read or written.
 #[derive(Debug, thiserror::Error)]
@@ -26,49 +26,6 @@ pub enum Error {
     Io { path: PathBuf, source: io::Error },
     #[error("{path} is damaged: {problem}")]
     Damaged { path: PathBuf, problem: String },
-}
-
-/// The next view as signed by this server, and its start time.
-#[derive(Clone)]
-pub struct SignedNextConfig {
-    pub view: View,
-    pub from: Timestamp,
-}
-
-/// A view with the cluster's threshold signature, and its start time.
-#[derive(Clone)]
-pub struct ClusterSignedConfig {
-    pub trust: Trust,
-    /// The proof of the start time: a quorum's signatures, or, after a disaster recovery, the approved reconfiguration.
-    pub starts: Vec<u8>,
-    pub from: Timestamp,
-}
-
-impl ClusterSignedConfig {
-    /// Pairs the newest view of `trust` with the start time that `starts` proves.
-    ///
-    /// # Errors
-    ///
-    /// If the view has no predecessor, or `starts` does not verify.
-    pub fn new(trust: Trust, starts: Vec<u8>) -> Result<Self, epoch::Error> {
-        let from = epoch::begins(&trust, &starts)?;
-        Ok(Self { trust, starts, from })
-    }
-
-    /// The latest time at which an exchange of the previous epoch can expire.
-    pub fn last_deadline_before(&self) -> Timestamp {
-        epoch::last_deadline(self.trust.view(), self.from)
-    }
-
-    /// Whether the previous epoch hands over by state transfer (closings) instead of claims.
-    pub fn has_closings(&self) -> bool {
-        self.trust.view().level() >= FeatureLevel::FOURTH && !self.is_after_loss()
-    }
-
-    /// Whether this epoch results from a disaster recovery, in which the previous epoch's servers were lost.
-    pub fn is_after_loss(&self) -> bool {
-        epoch::is_after_loss(&self.starts)
-    }
 }
 
 /// Truncates `trust` to the epoch of the data directory `data`. A server keeps running that epoch even if it was given
@@ -204,29 +161,6 @@ impl EpochFilePaths {
         put(&self.signature, &share.to_bytes())
     }
 
-    /// This server's claims, once it has closed the epoch.
-    pub fn claims(&self) -> Result<Option<MailIdFile>, Error> {
-        claims(&self.claims)
-    }
-
-    /// Durably stores this server's claims.
-    pub fn put_claims(&self, since: Timestamp, exchanges: SortedIds<'_>) -> Result<MailIdFile, Error> {
-        let written = atomic_file::write_with(&self.claims, |file| MailIdFile::write(file, since, exchanges));
-        written
-            .and_then(|()| MailIdFile::open(&self.claims))
-            .map_err(|source| Error::Io { path: self.claims.clone(), source })
-    }
-
-    /// The path for the claims of the member with this index in the previous view.
-    pub fn path_of_claims_before(&self, member: u16) -> PathBuf {
-        self.claims.with_file_name(format!("claims-before-{member}"))
-    }
-
-    /// The claims of a member of the previous view, once they have been fetched.
-    pub fn claims_before(&self, member: u16) -> Result<Option<MailIdFile>, Error> {
-        claims(&self.path_of_claims_before(member))
-    }
-
     /// Whether this server has stopped voting and giving signature shares in this epoch.
     pub fn is_frozen(&self) -> bool {
         self.frozen.exists()
@@ -349,22 +283,6 @@ impl EpochFilePaths {
 
     pub fn put_old_share_forgone(&self, change: Digest) -> Result<(), Error> {
         put(&self.forgone, change.as_bytes())
-    }
-
-    /// Whether the archive of 0.1.0-2 was imported when it had these epochs and log sizes.
-    pub fn has_imported(&self, epochs: &[(u32, u64)]) -> bool {
-        bytes(&self.imported).is_ok_and(|noted| noted == Some(format!("{epochs:?}").into_bytes()))
-    }
-
-    pub fn put_imported(&self, epochs: &[(u32, u64)]) -> Result<(), Error> {
-        put(&self.imported, format!("{epochs:?}").as_bytes())
-    }
-}
-
-fn claims(path: &Path) -> Result<Option<MailIdFile>, Error> {
-    match MailIdFile::open(path) {
-        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
-        opened => opened.map(Some).map_err(|source| Error::Io { path: path.to_owned(), source }),
     }
 }
 

@@ -8,6 +8,7 @@
 //! - No exchange gets two verdicts (e2e test `no_mail_is_decided_on_both_sides`).
 //! - The next epoch needs no old server for open exchanges (e2e test `open_mails_outlive_the_old_servers`).
 
+#[path = "../compat/reconfiguration/handover_by_claims.rs"]
 mod legacy;
 
 use std::future::pending;
@@ -21,6 +22,7 @@ use fairpost_api::v1::{GetNodeStatusRequest, NextEpoch, NodeStatus};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::trust::Trust;
+use fairpost_witness::signing::engine::SigningEngine;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use tonic::Status;
@@ -97,6 +99,9 @@ impl EpochHandover {
         let closer =
             StateExporter::new(ledger.clone(), witness.clone(), history.clone(), inheritance.clone());
         let is_frozen = watch::Sender::new(options.files.is_frozen());
+        if *is_frozen.borrow() {
+            ledger.tenure().freeze_synced();
+        }
         Self { own: Arc::new(options), is_settled, closer, is_frozen }
     }
 
@@ -194,11 +199,7 @@ impl EpochHandover {
     /// Returns the exporter that answers the next epoch's members, once this server has frozen. Waits if the freeze is
     /// imminent.
     pub async fn closer(&self) -> Result<&StateExporter, Status> {
-        let Options { ledger, witness, .. } = &*self.own;
-        let will_freeze = witness.may_sign() && ledger.tenure().ends().is_some_and(|end| end.is_agreed);
-        // Only the share's file shows that the witness store is the one that has recorded all signatures.
-        let lacks_share = witness.is_closed() && !witness.is_share_locked();
-        if witness.has_forgotten() || lacks_share || !will_freeze && !*self.is_frozen.borrow() {
+        if !self.own.witness.engine(SigningEngine::will_close) {
             let message = "this server cannot determine what it signed under the requested cluster \
                 configuration (epoch)";
             return Err(error::precondition("other_epoch", message.into(), &[]));
@@ -280,18 +281,21 @@ impl EpochHandover {
         let _ = timeout(DRAIN, Box::pin(drain)).await;
         ledger.tenure().reach(EpochHandoverStage::Stopped);
         let pauses = Backoff::new();
-        // Only a server that may sign knows all that it has signed.
-        while !witness.may_sign() {
+        let freeze = || async {
+            let _voting = witness.pause_voting().await;
+            witness.engine(SigningEngine::freeze)
+        };
+        while !freeze().await {
             pauses.pause().await;
         }
-        let voting = witness.pause_voting().await;
+        // Wakes the tasks that wait for it.
         ledger.tenure().reach(EpochHandoverStage::Frozen);
-        drop(voting);
         let files = files.clone();
         persist("recording that voting has ended under the old cluster configuration", move || {
             files.put_frozen()
         })
         .await;
+        ledger.tenure().freeze_synced();
         self.is_frozen.send_replace(true);
         info!("epoch closed: the members of the new cluster configuration take over the pending mails");
     }

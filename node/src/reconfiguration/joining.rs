@@ -10,7 +10,6 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use ed25519_dalek::SigningKey;
 use fairpost_api::v1::PendingChange;
 use fairpost_proto::armor;
 use fairpost_proto::cluster_config::View;
@@ -21,8 +20,8 @@ use fairpost_proto::key_ceremony::{
 };
 use fairpost_proto::threshold_signing::SignatureShare;
 use fairpost_proto::trust::Trust;
+use fairpost_witness::keys::IdentityKey;
 use parking_lot::Mutex;
-use rand::rngs::OsRng;
 use tracing::{info, warn};
 
 use super::epoch_files::{self, ClusterSignedConfig, EpochFilePaths};
@@ -149,7 +148,7 @@ fn brought(config: &Config) -> PathBuf {
 /// If the operators have not approved it, it does not include this server, or the disk fails.
 pub fn take_change(
     config: &Config,
-    identity: &SigningKey,
+    identity: &IdentityKey,
     trust: &Trust,
     approved: &ApprovedChange,
 ) -> Result<(), Error> {
@@ -186,7 +185,7 @@ struct Inner {
     config: Config,
     trust: Trust,
     change: ApprovedChange,
-    identity: Arc<SigningKey>,
+    identity: Arc<IdentityKey>,
     /// Its share in the epoch that ends, and what opens it.
     share: Option<KeyShareFile>,
     passphrase: Mutex<Option<Passphrase>>,
@@ -214,7 +213,7 @@ impl JoiningServer {
         config: &Config,
         trust: Trust,
         change: ApprovedChange,
-        identity: Arc<SigningKey>,
+        identity: Arc<IdentityKey>,
     ) -> Result<Self, Error> {
         let before = config.joins.as_ref().and_then(|joins| joins.share.as_ref());
         let share = before.map(|path| old_share(path, &trust, &identity));
@@ -364,7 +363,7 @@ impl JoiningServer {
             return Ok(KeyResharingReply { messages: Vec::new(), lost: Some(Error::Locked.to_string()) });
         }
         let (mut kept, share) = (self.0.kept.lock(), self.old_share().and_then(|share| share.share()));
-        let turn = resharing.next(&self.0.identity, share.as_deref(), kept.as_ref(), &mut OsRng);
+        let turn = self.0.identity.reshare(&resharing, share.as_deref(), kept.as_ref());
         let actions = match turn {
             Ok(actions) => actions,
             Err(lost) => return Ok(KeyResharingReply { messages: Vec::new(), lost: Some(lost.to_string()) }),
@@ -479,7 +478,7 @@ impl JoiningServer {
 pub(crate) fn old_share(
     path: &Path,
     trust: &Trust,
-    identity: &SigningKey,
+    identity: &IdentityKey,
 ) -> Result<Option<KeyShareFile>, Error> {
     let key = fairpost_proto::cert_chain::key_id(&identity.verifying_key());
     let Some((_, member)) = trust.view().member_by_key(key) else { return Ok(None) };

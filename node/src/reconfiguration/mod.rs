@@ -24,6 +24,8 @@ mod backoff;
 pub mod directory_layout;
 pub mod driver;
 pub mod epoch_files;
+
+#[path = "../compat/reconfiguration/fetch_previous_epoch_votes.rs"]
 pub mod fetch_previous_epoch_votes;
 pub mod gradual_file_deletion;
 pub mod handover;

@@ -15,24 +15,26 @@
 //!   `an_approved_change_creates_the_next_directory`).
 //! - Once the next epoch has begun, its directory is never replaced ([`Error::Begun`]).
 
+#[path = "../compat/reconfiguration/epoch_ports.rs"]
+mod compat;
+
 mod rejoin;
 
 use std::collections::BTreeSet;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
-use ed25519_dalek::SigningKey;
 use fairpost_api::v1::PendingChange;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::config_change::{self, ApprovedChange};
-use fairpost_proto::cose::Signed;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::server_identity_file::{self, NodeCard};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::{armor, cluster_config};
+use fairpost_witness::keys::IdentityKey;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tracing::{info, warn};
@@ -79,7 +81,7 @@ pub enum Error {
 pub struct StateKeptAcrossEpochs {
     /// The member's configuration, which is that of its first epoch.
     pub config: Config,
-    pub identity: Arc<SigningKey>,
+    pub identity: Arc<IdentityKey>,
     /// Notified when a directory of an epoch is created, replaced or cancelled.
     pub changed: Notify,
     /// The ports at which this process listens.
@@ -90,7 +92,7 @@ pub struct StateKeptAcrossEpochs {
 }
 
 impl StateKeptAcrossEpochs {
-    pub fn new(config: Config, identity: Arc<SigningKey>) -> Self {
+    pub fn new(config: Config, identity: Arc<IdentityKey>) -> Self {
         let (changed, ports, joining, writing) = Default::default();
         Self { config, identity, changed, ports, joining, writing }
     }
@@ -205,45 +207,16 @@ impl NextEpochPreparer {
     /// If no port is free, or the disk fails.
     pub fn card(&self, level: FeatureLevel) -> Result<Vec<u8>, Error> {
         let _writing = self.succession.writing.lock();
-        let directory = self.directory(level);
-        if level >= FeatureLevel::THIRD {
-            return self.card_at(self.succession.first_member(&self.trust)?.address.clone());
+        if level < FeatureLevel::THIRD {
+            return self.card_with_own_port(level);
         }
-        if let Some((card, member)) = read_card(&directory)?
-            && (directory.join(CONFIG).exists() || self.is_free(&member))
-        {
-            return Ok(card);
-        }
-        let own = self.member()?;
-        let (host, _) = own.address.rsplit_once(':').ok_or(Error::NoMember)?;
-        let first = port(own)? - port(own)? % 100 + port(own)? % STEP;
-        let mut others = (0..STEP).map(|place| format!("{host}:{}", first + place * STEP));
-        let free = others.find(|address| {
-            self.is_free(&cluster_config::Member { address: address.clone(), ..own.clone() })
-        });
-        let card = self.card_at(free.ok_or(Error::NoPort { first, last: first + 9 * STEP })?)?;
-        write(&directory, CARD, &armor::encode(armor::NODE_CARD, &card))?;
-        Ok(card)
+        self.card_at(self.succession.first_member(&self.trust)?.address.clone())
     }
 
     fn card_at(&self, address: String) -> Result<Vec<u8>, Error> {
         let own = self.member()?;
         let card = NodeCard(cluster_config::Member { address, ..own.clone() });
-        Ok(Signed::sign(card, own.key_id(), &self.succession.identity).bytes().to_vec())
-    }
-
-    /// Whether no epoch of this member that still runs has this address, and nobody else listens there.
-    fn is_free(&self, member: &cluster_config::Member) -> bool {
-        let succession = &self.succession;
-        let Ok(listen) = succession.listen(&self.trust, member) else { return false };
-        let has_it = |(_, directory): (u32, PathBuf)| {
-            let card = read_card(&directory).ok().flatten();
-            card.is_some_and(|(_, own)| own == *member)
-                && !EpochFilePaths::new(&directory.join("data")).is_retired()
-        };
-        listen != succession.config.listen
-            && !directory_layout::later_epochs(&succession.config.data).into_iter().any(has_it)
-            && (succession.ports.lock().contains(&listen.port()) || TcpListener::bind(listen).is_ok())
+        Ok(self.succession.identity.sign(card).bytes().to_vec())
     }
 
     fn member(&self) -> Result<&cluster_config::Member, Error> {
@@ -361,8 +334,10 @@ mod tests {
     use crate::testing::World;
 
     fn successor(world: &World, config: Config) -> NextEpochPreparer {
-        let succession =
-            Arc::new(StateKeptAcrossEpochs::new(config.clone(), Arc::new(world.identities[0].clone())));
+        let succession = Arc::new(StateKeptAcrossEpochs::new(
+            config.clone(),
+            Arc::new(world.identities[0].clone().into()),
+        ));
         NextEpochPreparer { succession, config, trust: Arc::new(world.trust()) }
     }
 

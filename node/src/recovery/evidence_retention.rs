@@ -23,6 +23,7 @@ use std::time::Duration;
 
 use anyhow::Error;
 use fairpost_proto::ids::{Span, Timestamp};
+use fairpost_witness::records::is_erasable;
 use metrics::{counter, describe_counter};
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
@@ -168,7 +169,7 @@ impl RetentionTask {
                     for (exchange, deadline) in deadlines.found {
                         // What came after the ledger had dropped its own is not come by again above.
                         let is_over = |last: &RecordedMailOutcome| last.sequence < kept;
-                        if deadline.plus(retention) <= now
+                        if is_erasable(deadline, retention, now)
                             && ledger.standing(&exchange)?.as_ref().is_none_or(is_over)
                         {
                             due.push(exchange);

@@ -36,12 +36,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
-use ed25519_dalek::SigningKey;
-use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::raft_log_reset::{self, EraId, LANDMARKS, LedgerEntryId, ResetStartingPoint, ResetVote};
+use fairpost_witness::keys::IdentityKey;
 use futures::future::join_all;
 use metrics::{Unit, describe_gauge, gauge};
 use parking_lot::Mutex;
@@ -98,7 +97,7 @@ impl UncommittedRequestCounter {
 pub struct Options {
     pub view: Arc<View>,
     pub index: u16,
-    pub identity: Arc<SigningKey>,
+    pub identity: Arc<IdentityKey>,
     pub ledger: Ledger,
     pub log: LogStore,
     pub witness: signing::SigningHandle,
@@ -314,7 +313,7 @@ impl LogResetHandle {
         );
         let call =
             ResetVote { era: EraId::new(view, number), clock: clock::now(), landmarks: self.landmarks()? };
-        *own = Some((Signed::sign(call, key_id(&identity.verifying_key()), identity), now));
+        *own = Some((identity.sign(call), now));
         Ok(())
     }
 
@@ -341,7 +340,7 @@ impl LogResetHandle {
             history(ledger, landmark.sequence).is_ok_and(|history| history == Some(landmark.history))
         };
         let Some(start) = self.0.calls.lock().start(&own, has, now) else { return Ok(()) };
-        let start = Signed::sign(start, key_id(&identity.verifying_key()), identity).bytes().to_vec();
+        let start = identity.sign(start).bytes().to_vec();
         // Those who don't hear of it now are shown it when they ask.
         self.tell(LogResetStatus { start: start.clone(), ..self.news()? }).await;
         self.consider(*index, &start).await;

@@ -11,6 +11,9 @@
 //!
 //! A marker is synced before anything is deleted, so after a crash the epoch either runs or its deletion resumes.
 
+#[path = "../compat/server/manual_retirement.rs"]
+mod compat;
+
 use std::io;
 
 use fairpost_proto::cluster_config::View;
@@ -30,19 +33,6 @@ use crate::reconfiguration::{
 use crate::store::DataDir;
 
 impl Supervisor {
-    /// Records the key shares that `node retire` of version 0.1.0-2 has destroyed.
-    pub(super) fn note_destroyed_shares(&self) -> Result<(), Error> {
-        for SupervisedEpoch { epoch, config, .. } in self.slots.values() {
-            if EpochFilePaths::new(&config.data).is_retired()
-                && !credential::is(&config.share)
-                && !config.share.exists()
-            {
-                self.host.history.note_erased(*epoch)?;
-            }
-        }
-        Ok(())
-    }
-
     /// Below level 3 a downgrade must find everything in its place.
     fn may_delete(&self) -> bool {
         self.engines().next_back().is_some_and(|newest| newest.serving.member.level() >= FeatureLevel::THIRD)
@@ -103,18 +93,6 @@ impl Supervisor {
             "shut down a previous cluster configuration (epoch) permanently and deleted its databases"
         );
         Ok(())
-    }
-
-    /// What version 0.1.0-2 has retired runs only until its ledger is copied.
-    async fn stop_retired(&mut self) {
-        let is_done = |slot: &SupervisedEpoch| {
-            slot.engine().is_some() && !EpochFilePaths::new(&slot.config.data).needs_engine()
-        };
-        let done: Vec<u32> =
-            self.slots.iter().filter(|(_, slot)| is_done(slot)).map(|(key, _)| *key).collect();
-        for key in done {
-            self.stop_engine(key, EpochState::Retired).await;
-        }
     }
 }
 

@@ -8,6 +8,7 @@ use ed25519_dalek::pkcs8::DecodePrivateKey as _;
 use fairpost_proto::cluster_config::{Member, View};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::{armor, cert_chain};
+use fairpost_witness::keys::IdentityKey;
 use tracing::error;
 
 use super::Error;
@@ -28,11 +29,9 @@ pub(super) fn load_trust(config: &Config, known: Option<&Trust>) -> Result<Trust
     parsed.map_err(|source| Error::Trust { path: path.clone(), source })
 }
 
-pub(super) fn read_identity(path: &Path) -> Result<SigningKey, Error> {
-    SigningKey::from_pkcs8_pem(&keys::read_private(path)?).map_err(|error| Error::File {
-        what: "the identity key",
-        path: path.to_owned(),
-        problem: error.to_string(),
+pub(super) fn read_identity(path: &Path) -> Result<IdentityKey, Error> {
+    SigningKey::from_pkcs8_pem(&keys::read_private(path)?).map(IdentityKey::from).map_err(|error| {
+        Error::File { what: "the identity key", path: path.to_owned(), problem: error.to_string() }
     })
 }
 
@@ -42,7 +41,7 @@ pub(super) fn load_identity(
     config: &Config,
     members: &[Member],
     named_in: &Path,
-) -> Result<(u16, Arc<SigningKey>), Error> {
+) -> Result<(u16, Arc<IdentityKey>), Error> {
     let (path, name) = (&config.identity, &config.name);
     let key = read_identity(path)?;
     let Some((index, member)) = (0..).zip(members).find(|(_, member)| member.name == *name) else {

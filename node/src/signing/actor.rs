@@ -1,6 +1,6 @@
 //! The witness's task: feeds events to the `engine`, syncs its decisions, and then sends the resulting messages.
 //!
-//! This order is enforced only here (`SigningTask::sync`). One task ([`SigningTask`]) processes new ledger entries,
+//! The engine signs only what is reported to it as synced. One task ([`SigningTask`]) processes new ledger entries,
 //! votes and acknowledgements, requests missing ones, gives statements, and stores certificate bundles. Callers of the
 //! [`SigningHandle`] use the same engine, but change nothing that must be durable.
 
@@ -8,16 +8,15 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ed25519_dalek::SigningKey;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence_log_leaf::VotingRound;
-use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
-use fairpost_proto::threshold_signing::SignatureShare;
+use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_proto::threshold_signing::{Message, SignatureShare};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
+use fairpost_witness::keys::IdentityKey;
 use futures::StreamExt as _;
-use futures::future::BoxFuture;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use hashlink::LruCache;
 use parking_lot::Mutex;
@@ -65,7 +64,7 @@ const LONGEST: Duration = Duration::from_millis(500);
 pub struct Options {
     pub view: Arc<View>,
     pub index: u16,
-    pub identity: Arc<SigningKey>,
+    pub identity: Arc<IdentityKey>,
     pub share: Box<dyn KeyShareProvider + Sync>,
     pub ledger: Ledger,
     pub log: Arc<dyn LocalRaftLog>,
@@ -101,7 +100,7 @@ pub(super) struct SharedEngine {
     pub(super) past: SignedMessageRebuilder<DiskStorage>,
     pub(super) share: Box<dyn KeyShareProvider + Sync>,
     /// Recent shares, cached because a hedging client makes several contacts request the same one.
-    pub(super) signed: Mutex<LruCache<(ExchangeId, Verdict), SignatureShare>>,
+    pub(super) signed: Mutex<LruCache<Message, SignatureShare>>,
     pub(super) blame: misbehavior::MisbehaviorReporter,
     pub(super) refusals: RecentRefusalsToSign,
     /// The last entry all of whose leaves are certified.
@@ -349,15 +348,15 @@ impl SigningTask {
     /// are sent only then.
     pub(super) async fn sync(&self) -> Result<(), Error> {
         while let Some(write) = self.shared.engine(|engine| engine.take_write()) {
-            let write = self.write(write).await?;
+            self.write(write.content()).await?;
             self.shared.engine(|engine| engine.synced(write))?;
         }
         Ok(())
     }
 
-    async fn write(&self, write: DurableWrite) -> Result<DurableWrite, Error> {
+    async fn write(&self, write: &DurableWrite) -> Result<(), Error> {
         let store = self.shared.store();
-        match &write {
+        match write {
             DurableWrite::Ballots { choices, receipts, .. } => store.choose(choices, receipts).await?,
             DurableWrite::Certificates { tallies, vouched } => {
                 if let Some(sequence) = vouched {
@@ -375,7 +374,7 @@ impl SigningTask {
             }
             DurableWrite::RolledBack { own, found } => store.roll_back(*own, *found).await?,
         }
-        Ok(write)
+        Ok(())
     }
 
     /// Votes on the entries from `next` to at most `last`, with one sync. Returns the next sequence.

@@ -9,18 +9,21 @@ use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
-use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
+use fairpost_proto::ids::{ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::misconduct::{Equivocation, VerdictVote};
 use fairpost_proto::threshold_signing::{Message, SignatureShare};
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
+use fairpost_witness::epoch::next_view::SignedNextConfig;
+use fairpost_witness::keys::{GuardedShare, IdentityKey, Permit};
+use fairpost_witness::signing::engine::{SignedMessageRebuilder, SigningEngine};
 use tokio::sync::{MutexGuard, oneshot, watch};
 use tokio::time::timeout;
 use tracing::debug;
 
 use super::actor::{NewVotingRoundRequest, SharedEngine};
-use super::disk_storage::Error;
+use super::disk_storage::{DiskStorage, Error};
 use super::engine::{DisputedMailSortKey, MemberIdentity, Storage as _};
 use super::misbehavior;
 use super::persistent_state::{ReceiptArrivalRecord, SigningState, UndecidedMailState};
@@ -95,10 +98,10 @@ impl SigningHandle {
     /// Encrypts the key share to this epoch's operators. `None` if it is locked or missing.
     pub fn escrow_share(
         &self,
-        identity: &ed25519_dalek::SigningKey,
+        identity: &IdentityKey,
     ) -> Option<Result<keys::EncryptedKeyShareBackup, keys::key_share_backup::Error>> {
         let share = self.0.share.share()?;
-        Some(keys::EncryptedKeyShareBackup::new(&self.0.past.member.view, identity, &share, None))
+        Some(keys::EncryptedKeyShareBackup::for_operators(&self.0.past.member.view, identity, &share))
     }
 
     pub fn is_share_erased(&self) -> bool {
@@ -121,7 +124,7 @@ impl SigningHandle {
 
     /// Whether this server may have signed more in this epoch than it remembers.
     pub fn has_forgotten(&self) -> bool {
-        self.is_rolled_back() || self.has_lost_store() || self.ledger().tenure().is_forgotten()
+        self.engine(SigningEngine::has_forgotten)
     }
 
     pub fn is_share_locked(&self) -> bool {
@@ -150,45 +153,52 @@ impl SigningHandle {
 impl SigningHandle {
     /// This server's signature share for a decided exchange, subject to the safety rules.
     pub fn share(&self, last: &RecordedMailOutcome) -> Result<(Verdict, SignatureShare), Error> {
-        let verdict = self.0.engine(|engine| engine.release(last))?;
-        self.sign(last.exchange, verdict)
+        self.sign(self.0.engine(|engine| engine.release(last))?)
     }
 
     /// This server's signature share for an exchange, subject to the safety rules. Uses the local log's certificate, or
     /// a bundle's if that is for a later round or the local log has none.
     pub fn share_for(&self, exchange: &ExchangeId) -> Result<(Verdict, SignatureShare), Error> {
-        let verdict = self.0.engine(|engine| engine.release_any(exchange))?;
-        self.sign(*exchange, verdict)
+        self.sign(self.0.engine(|engine| engine.release_any(exchange))?)
     }
 
-    /// Signs a verdict that the engine has approved. This is slow, so it runs outside the engine's lock.
-    fn sign(&self, exchange: ExchangeId, verdict: Verdict) -> Result<(Verdict, SignatureShare), Error> {
-        // The certificate was read before this, so every closing of this server has it.
-        if self.ledger().tenure().is_frozen() {
-            return Err(safety_rules::RefusalToSign::OtherEpoch.into());
-        }
-        let cluster = self.0.past.member.view.cluster();
-        let share =
-            self.0.share.share().ok_or_else(|| Error::Closed("this server has no key share".into()))?;
-        if let Some(signed) = self.0.signed.lock().get(&(exchange, verdict)) {
+    /// This is slow, so it runs outside the engine's lock.
+    fn sign(
+        &self,
+        (verdict, permit): (Verdict, Permit<Message>),
+    ) -> Result<(Verdict, SignatureShare), Error> {
+        let (share, message) = (self.key_share()?, *permit.subject());
+        if let Some(signed) = self.0.signed.lock().get(&message) {
             return Ok((verdict, *signed));
         }
-        let signed = share.sign(&Message::Verdict { cluster, verdict, exchange });
-        self.0.signed.lock().insert((exchange, verdict), signed);
+        let signed = share.sign(permit);
+        self.0.signed.lock().insert(message, signed);
         Ok((verdict, signed))
     }
 
-    /// This server's signature share for the next view. The caller must ensure that there is only one such view.
-    pub fn sign_view(&self, view: &View) -> Result<SignatureShare, Error> {
-        self.0.engine(|engine| engine.check_open()).map_err(|closed| Error::Closed(closed.0))?;
-        let share =
-            self.0.share.share().ok_or_else(|| Error::Closed("this server has no key share".into()))?;
-        Ok(share.sign(&view.message()))
+    fn key_share(&self) -> Result<Arc<GuardedShare>, Error> {
+        self.0.share.share().ok_or_else(|| Error::Closed("this server has no key share".into()))
+    }
+
+    /// This server's signature share for the next view.
+    pub fn sign_view(&self, next: &Permit<SignedNextConfig>) -> Result<SignatureShare, Error> {
+        let permit = self.0.engine(|engine| engine.release_view(next))?;
+        Ok(self.key_share()?.sign(permit))
+    }
+
+    /// Asks the engine, under its lock.
+    pub(crate) fn engine<T>(&self, ask: impl FnOnce(&SigningEngine<DiskStorage>) -> T) -> T {
+        self.0.engine(|engine| ask(engine))
+    }
+
+    /// The rules that need only the stored state.
+    pub(crate) fn stored(&self) -> &SignedMessageRebuilder<DiskStorage> {
+        &self.0.past
     }
 
     /// Whether this server may have voted for an exchange that was created after this time.
     pub fn may_have_voted_since(&self, time: Timestamp, skew: Span) -> Result<bool, Error> {
-        self.0.past.facts.has_any_since(time, skew)
+        self.0.past.has_any_since(time, skew)
     }
 
     /// While the returned guard is held, all of this server's votes are on disk, and it casts no new ones.
@@ -222,12 +232,12 @@ impl SigningHandle {
 
     /// Whether an earlier epoch has certified a verdict for this exchange, and passed it on without a token.
     pub fn has_inherited_certificate(&self, exchange: &ExchangeId) -> Result<bool, Error> {
-        Ok(self.0.past.facts.inherited(exchange)?.is_some_and(|inherited| inherited.certificate.is_some()))
+        self.0.past.has_inherited_certificate(exchange)
     }
 
     /// Whether this exchange in the ledger is known to belong permanently to an earlier epoch.
     pub(super) fn is_of_earlier_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
-        self.0.past.facts.is_of_earlier_epoch(exchange)
+        self.0.past.is_of_earlier_epoch(exchange)
     }
 
     /// This server's statement for a round of an exchange, subject to the safety rules.
@@ -328,18 +338,17 @@ impl SigningHandle {
             .await?)
     }
 
-    /// Records a verified statement for rollback detection, if it is its author's latest signed message.
-    pub fn note(&self, author: KeyId, number: u64, statement: &[u8]) -> Result<(), Error> {
-        self.0.engine(|engine| engine.note(author, number, statement))
+    /// Records a statement for rollback detection, if it is its author's latest signed message.
+    pub fn note(&self, statement: &Cose<RoundChangeStatement>) -> Result<(), Error> {
+        self.0.engine(|engine| engine.note_statement(statement))
     }
 
-    /// Checks whether a voter in this certificate also voted here for a different leaf of the same round. The
-    /// certificate must already be verified.
+    /// Checks whether a voter in this certificate also voted here for a different leaf of the same round.
     pub fn compare(&self, certificate: &QuorumCertificate) -> Result<(), Error> {
         let theirs = certificate.leaf();
         let rounds = self.0.past.facts.rounds(&theirs.exchange)?;
         let Some(ours) = rounds.iter().find(|ours| ours.leaf.round == theirs.round) else { return Ok(()) };
-        if ours.leaf == *theirs || certificate.epoch() != Some(self.member().view.epoch()) {
+        if ours.leaf == *theirs || certificate.check(&self.member().view).is_err() {
             return Ok(());
         }
         let held = self.0.engine(|engine| engine.voted(&ours.into()))?;
@@ -522,26 +531,8 @@ impl SigningHandle {
     /// The stored quorum certificate of a decided exchange, if any: that of its last round, or of an earlier round with
     /// the same verdict and evidence.
     pub fn certificate(&self, exchange: &DecidedMailRecord) -> Result<Option<QuorumCertificate>, Error> {
-        let last = self.certificate_of(exchange)?;
-        if last.is_some() || exchange.leaf.round == VotingRound::FIRST {
-            return Ok(last);
-        }
-        for earlier in self.0.past.facts.rounds(&exchange.leaf.exchange)?.iter().rev() {
-            let (held, last) = (earlier.leaf, exchange.leaf);
-            let same = (held.verdict, held.nro, held.evidence) == (last.verdict, last.nro, last.evidence);
-            if same && let Some(certificate) = self.certificate_of(earlier)? {
-                return Ok(Some(certificate));
-            }
-        }
-        Ok(None)
-    }
-
-    fn certificate_of(&self, exchange: &DecidedMailRecord) -> Result<Option<QuorumCertificate>, Error> {
-        let stood = RecordedMailOutcome::from(exchange);
-        match self.0.engine(|engine| engine.held_certificate(&stood)) {
-            Some(certificate) => Ok(certificate),
-            None => self.0.past.certificate(&stood),
-        }
+        let held = self.engine(|engine| engine.held_certificate(&exchange.into())).flatten();
+        held.map_or_else(|| self.0.past.proving_certificate(exchange), |held| Ok(Some(held)))
     }
 
     /// Builds the bundle for a member that lacks the certificate of this locally certified outcome. Returns `None` if
@@ -558,7 +549,8 @@ impl SigningHandle {
         let Leaf { exchange: id, round, .. } = *certificate.leaf();
         let acknowledgements = self.0.store().acknowledgements(&id, round)?;
         let DecidedMailRecord { nro, evidence, .. } = exchange;
-        Ok(Some(QuorumCertificateBundle::held(certificate, nro, evidence, acknowledgements)))
+        Ok(QuorumCertificateBundle::new(&self.member().view, certificate, nro, evidence, acknowledgements)
+            .ok())
     }
 
     /// The exchange's record and certificate from the latest bundle received, if its evidence is still stored.
@@ -566,47 +558,12 @@ impl SigningHandle {
         &self,
         exchange: &ExchangeId,
     ) -> Result<Option<(DecidedMailRecord, QuorumCertificate)>, Error> {
-        let Some(certificate) = self.0.store().received_bundle(exchange)? else { return Ok(None) };
-        let leaf = *certificate.leaf();
-        let mut evidence = self.0.store().bundle_evidence(exchange)?.into_iter();
-        let named = evidence.find(|demand| {
-            (Digest::of(&demand.nro), demand.evidence.as_deref().map(Digest::of)) == (leaf.nro, leaf.evidence)
-        });
-        // It stands nowhere in the own log.
-        let (sequence, place, dropped) = (0, 0, None);
-        let shown = |ClientCommand { nro, evidence, .. }| DecidedMailRecord {
-            leaf,
-            sequence,
-            place,
-            nro,
-            evidence,
-            dropped,
-        };
-        Ok(named.map(|demand| (shown(demand), certificate)))
+        self.0.past.handed_over(exchange)
     }
 
     /// The verdict on an exchange whose token is here, with its certificate if that is here too.
     pub fn verdict_record(&self, id: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
-        let (ledger, mut found) = (self.ledger(), Vec::new());
-        if let Some(own) = ledger.exchange(id)? {
-            found.push((self.certificate(&own)?, own));
-        }
-        found.extend(self.handed_over(id)?.map(|(exchange, certificate)| (Some(certificate), exchange)));
-        found.sort_by_key(|(certificate, _)| certificate.is_none());
-        for (certificate, DecidedMailRecord { leaf, nro, evidence, dropped, .. }) in found {
-            if let Some(token) = ledger.token(id, leaf.verdict)? {
-                return Ok(Some(VerdictRecord {
-                    epoch: self.member().view.epoch(),
-                    leaf: certificate.as_ref().map_or(leaf, |certificate| *certificate.leaf()),
-                    nro: dropped.is_none().then_some(nro),
-                    evidence,
-                    dropped,
-                    certificate: certificate.as_ref().map(QuorumCertificate::to_bytes),
-                    token: token.to_bytes(),
-                }));
-            }
-        }
-        Ok(None)
+        self.0.past.verdict_record(id)
     }
 
     pub fn stored_votes(&self) -> crate::store::StoredVotes {

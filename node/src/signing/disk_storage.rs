@@ -8,10 +8,13 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::feature_level::FeatureLevel;
-use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp};
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Entry};
+use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::vote::QuorumCertificate;
 use fairpost_proto::voting_round::QuorumCertificateAck;
+use fairpost_witness::epoch::revocations::RevocationsInForce;
+use fairpost_witness::epoch::tenure::Tenure;
 
 use super::engine::{SigningDisabledError, Storage};
 use super::log_divergence::LogDivergenceNotifier;
@@ -24,8 +27,8 @@ use super::store::{self, Store};
 use super::vote_tally::CountedVote;
 use super::wait_for_vote_quorum::QuorumCertificateWaiters;
 use crate::ledger::{
-    AppliedEntryRecord, DecidedMailRecord, InheritedMailStatus, MailOutcomeLookup as _, RecordedMailOutcome,
-    created,
+    AppliedEntryRecord, DecidedMailRecord, InheritedMailStatus, MailIdFile, MailOutcomeLookup as _,
+    RecordedMailOutcome,
 };
 use crate::store::Ledger;
 
@@ -64,7 +67,7 @@ pub trait LocalRaftLog: Send + Sync + 'static {
 
 /// This server's stores and log.
 #[derive(Clone)]
-pub(super) struct DiskStorage {
+pub(crate) struct DiskStorage {
     pub(super) store: Store,
     pub(super) ledger: Ledger,
     pub(super) log: Arc<dyn LocalRaftLog>,
@@ -73,9 +76,6 @@ pub(super) struct DiskStorage {
     /// Tasks that wait for an exchange's quorum certificate.
     pub(super) waiting: Arc<QuorumCertificateWaiters>,
 }
-
-/// Maximum number of entries scanned for a recently created exchange. If there are more, one very likely exists.
-const LOOKED_THROUGH: usize = 10_000;
 
 impl DiskStorage {
     /// Queries the previous epoch about this exchange in the ledger, if necessary.
@@ -88,69 +88,30 @@ impl DiskStorage {
             tenure.consult(&held.nro).await;
         }
     }
-
-    /// Whether an earlier epoch has revoked a certificate on which this record relies. A vote that is already under way
-    /// goes on, because its token may exist.
-    fn is_under_revoked(&self, held: &DecidedMailRecord) -> Result<bool, Error> {
-        let (revocations, exchange) = (self.ledger.tenure().revocations(), &held.leaf.exchange);
-        Ok(revocations.forbid(held.leaf.verdict, &held.nro, held.evidence.as_deref()).is_some()
-            && self.store.voted_round(exchange)?.is_none()
-            && self.store.held(exchange)?.is_none()
-            && self.store.received_bundle(exchange)?.is_none()
-            && self.inherited(exchange)?.is_none_or(|inherited| inherited.certificate.is_none()))
-    }
-
-    /// Whether the ledger or a truncated fork may contain an exchange created after `time`. An exchange's creation time
-    /// is at most `skew` later than its entry's time.
-    pub(super) fn has_any_since(&self, time: Timestamp, skew: Span) -> Result<bool, Error> {
-        let is_later = |nro: &[u8]| created(nro).is_some_and(|created| created > time);
-        for exchange in self.store.all_left()? {
-            if self.store.left(&exchange)?.iter().any(|demand| is_later(&demand.nro)) {
-                return Ok(true);
-            }
-        }
-        let last = self.ledger.last();
-        for sequence in (0..=last).rev().take(LOOKED_THROUGH) {
-            let Some(block) = self.ledger.block(sequence)? else { return Ok(sequence > 0) };
-            if block.time.plus(skew) <= time {
-                return Ok(false);
-            }
-            for leaf in &block.leaves {
-                if self.ledger.exchange(&leaf.exchange)?.is_some_and(|held| is_later(&held.nro)) {
-                    return Ok(true);
-                }
-            }
-        }
-        Ok(last >= LOOKED_THROUGH as u64)
-    }
 }
 
 impl Storage for DiskStorage {
     type Error = Error;
+    type Claims = MailIdFile;
 
-    fn is_of_this_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
-        let tenure = self.ledger.tenure();
-        if tenure.is_forgotten() || !tenure.revocations().is_complete() {
-            return Ok(false);
-        }
-        if !tenure.is_bounded() {
-            return Ok(true);
-        }
-        let Some(held) = self.ledger.exchange(exchange)? else { return Ok(false) };
-        Ok(tenure.votes_for(&held.nro) && !self.is_under_revoked(&held)?)
+    fn tenure(&self) -> &Tenure<MailIdFile> {
+        self.ledger.tenure()
     }
 
-    fn is_of_earlier_epoch(&self, exchange: &ExchangeId) -> Result<bool, Error> {
-        let tenure = self.ledger.tenure();
-        if !tenure.has_closings() && !tenure.revocations().has_revocations() {
-            return Ok(false);
-        }
-        let Some(held) = self.ledger.exchange(exchange)? else { return Ok(false) };
-        Ok(match tenure.ownership_of(&held.nro) {
-            Some(InheritedMailStatus::Earlier) => true,
-            Some(InheritedMailStatus::Unknown) => false,
-            _ => self.is_under_revoked(&held)?,
-        })
+    fn revocations(&self) -> &RevocationsInForce {
+        self.ledger.tenure().revocations()
+    }
+
+    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
+        self.ledger.tenure().ownership(exchange, created)
+    }
+
+    fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, Error> {
+        Ok(self.store.voted_round(exchange)?)
+    }
+
+    fn exchange(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailRecord>, Error> {
+        Ok(self.ledger.exchange(exchange)?)
     }
 
     fn inherited(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Error> {
@@ -237,10 +198,16 @@ impl Storage for DiskStorage {
         Ok(self.store.receipt(exchange)?)
     }
 
-    fn more_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
-        let mut evidence = self.store.left(exchange)?;
-        evidence.extend(self.store.bundle_evidence(exchange)?);
-        Ok(evidence)
+    fn left(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
+        Ok(self.store.left(exchange)?)
+    }
+
+    fn all_left(&self) -> Result<Vec<ExchangeId>, Error> {
+        Ok(self.store.all_left()?)
+    }
+
+    fn bundle_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Error> {
+        Ok(self.store.bundle_evidence(exchange)?)
     }
 
     fn checkpoint(&self) -> u64 {
@@ -283,9 +250,8 @@ impl Storage for DiskStorage {
         Ok(self.ledger.rounds(exchange)?)
     }
 
-    fn has_token(&self, exchange: &ExchangeId) -> Result<bool, Error> {
-        let Some(last) = self.ledger.standing(exchange)? else { return Ok(false) };
-        Ok(self.ledger.token(exchange, last.verdict)?.is_some())
+    fn token(&self, exchange: &ExchangeId, verdict: Verdict) -> Result<Option<[u8; Token::SIZE]>, Error> {
+        Ok(self.ledger.token(exchange, verdict)?.map(|token| token.to_bytes()))
     }
 
     fn first_seen(&self, index: u64) -> Option<Timestamp> {

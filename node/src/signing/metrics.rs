@@ -1,5 +1,6 @@
 //! The witness's metrics.
 
+pub(super) use fairpost_witness::signing::metrics::share_usable;
 use metrics::{counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 
 use super::actor_handle::SigningHandle;
@@ -9,15 +10,13 @@ use super::safety_rules::RefusalToSign;
 /// The states of this node's key share: the values of the label `state`.
 const STATES: [&str; 4] = ["working", "waiting", "closed", "used_up"];
 
-impl SigningState {
-    /// A word for the metric's label. Where the share is used up, no restart helps.
-    const fn word(&self) -> &'static str {
-        match self {
-            Self::Open => "working",
-            Self::Waits { .. } => "waiting",
-            Self::Lost { .. } | Self::RolledBack { .. } => "used_up",
-            _ => "closed",
-        }
+/// A word for the metric's label. Where the share is used up, no restart helps.
+const fn word(state: &SigningState) -> &'static str {
+    match state {
+        SigningState::Open => "working",
+        SigningState::Waits { .. } => "waiting",
+        SigningState::Lost { .. } | SigningState::RolledBack { .. } => "used_up",
+        _ => "closed",
     }
 }
 
@@ -37,7 +36,7 @@ impl SigningHandle {
 
     /// Updates the gauges. `members` lists all members, in the view's order.
     pub fn sample<'a>(&self, members: impl Iterator<Item = (u16, &'a str)>) {
-        let state = self.signing_state().word();
+        let state = word(&self.signing_state());
         for word in STATES {
             gauge!("fairpost_share_state", "state" => word).set(if word == state { 1.0 } else { 0.0 });
         }
@@ -141,20 +140,8 @@ pub fn describe() {
     );
 }
 
-pub(super) fn acknowledged(leaves: usize) {
-    counter!("fairpost_acknowledgements_total").increment(leaves as u64);
-}
-
-pub(super) fn stated() {
-    counter!("fairpost_statements_total").increment(1);
-}
-
 pub(super) fn opened() {
     counter!("fairpost_rounds_opened_total").increment(1);
-}
-
-pub(super) fn certified(leaves: usize) {
-    counter!("fairpost_certificates_total").increment(leaves as u64);
 }
 
 pub(super) fn token_batch(tokens: usize) {
@@ -165,20 +152,8 @@ pub(super) fn refused(refusal: &RefusalToSign) {
     counter!("fairpost_refusals_total", "reason" => refusal.reason()).increment(1);
 }
 
-pub(super) fn skipped(entries: u64) {
-    counter!("fairpost_entries_unseen_total").increment(entries);
-}
-
 pub(super) fn equivocated(member: &str) {
     counter!("fairpost_equivocations_total", "member" => member.to_owned()).increment(1);
-}
-
-pub(super) fn forked() {
-    counter!("fairpost_forks_total").increment(1);
-}
-
-pub(super) fn share_usable(usable: bool) {
-    gauge!("fairpost_share_usable").set(if usable { 1.0 } else { 0.0 });
 }
 
 pub(super) fn blamed(member: &str, blamed: bool) {

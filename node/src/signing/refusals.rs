@@ -12,30 +12,11 @@ use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use parking_lot::Mutex;
 
+pub use super::engine::SigningRequestKind;
 use super::metrics;
 use super::safety_rules::RefusalToSign;
 
 pub const KEPT: usize = 256;
-
-/// What this server was asked to sign.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SigningRequestKind {
-    Vote,
-    Statement,
-    Acknowledgement,
-    Share,
-}
-
-impl SigningRequestKind {
-    pub const fn word(self) -> &'static str {
-        match self {
-            Self::Vote => "vote",
-            Self::Statement => "statement",
-            Self::Acknowledgement => "acknowledgement",
-            Self::Share => "share",
-        }
-    }
-}
 
 /// What was refused, and why.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -137,41 +137,37 @@ impl From<MalformedVoteRecord> for Error {
     }
 }
 
-impl StoredPaxosPromise {
-    fn to_bytes(&self) -> Vec<u8> {
-        let certificate = self.certificate.as_ref().map(QuorumCertificate::to_bytes);
-        let mut writer = Writer::new();
-        writer.array(4).uint(self.number).bytes_or_null(certificate.as_deref());
-        match self.receipt {
-            None => writer.null(),
-            Some(receipt) => writer.uint(receipt.millis()),
-        };
-        writer.uint(self.clock.millis()).finish()
-    }
-
-    fn parse(bytes: &[u8]) -> Result<Self, Error> {
-        let mut reader = Reader::new(bytes);
-        reader.array_of("a request for a new voting round", 4, "4")?;
-        let number = reader.uint()?;
-        let certificate = reader.bytes_or_null()?.map(QuorumCertificate::parse).transpose();
-        let certificate = certificate.map_err(|error| Error::Damaged(error.to_string()))?;
-        let receipt = if reader.null() { None } else { Some(read_time(&mut reader)?) };
-        let clock = read_time(&mut reader)?;
-        reader.finish()?;
-        Ok(Self { number, certificate, receipt, clock })
-    }
+fn write_promise(promise: &StoredPaxosPromise) -> Vec<u8> {
+    let certificate = promise.certificate.as_ref().map(QuorumCertificate::to_bytes);
+    let mut writer = Writer::new();
+    writer.array(4).uint(promise.number).bytes_or_null(certificate.as_deref());
+    match promise.receipt {
+        None => writer.null(),
+        Some(receipt) => writer.uint(receipt.millis()),
+    };
+    writer.uint(promise.clock.millis()).finish()
 }
 
-impl ReceiptArrivalRecord {
-    fn parse(bytes: &[u8]) -> Result<Self, Error> {
-        let mut reader = Reader::new(bytes);
-        reader.array_of("a receipt", 3, "3")?;
-        let seen = read_time(&mut reader)?;
-        let (nro, nrr) = (reader.bytes_or_null()?, reader.bytes_or_null()?);
-        let signed = nro.zip(nrr).map(|(nro, nrr)| (nro.to_vec(), nrr.to_vec()));
-        reader.finish()?;
-        Ok(Self { seen, signed })
-    }
+fn read_promise(bytes: &[u8]) -> Result<StoredPaxosPromise, Error> {
+    let mut reader = Reader::new(bytes);
+    reader.array_of("a request for a new voting round", 4, "4")?;
+    let number = reader.uint()?;
+    let certificate = reader.bytes_or_null()?.map(QuorumCertificate::parse).transpose();
+    let certificate = certificate.map_err(|error| Error::Damaged(error.to_string()))?;
+    let receipt = if reader.null() { None } else { Some(read_time(&mut reader)?) };
+    let clock = read_time(&mut reader)?;
+    reader.finish()?;
+    Ok(StoredPaxosPromise { number, certificate, receipt, clock })
+}
+
+fn read_receipt(bytes: &[u8]) -> Result<ReceiptArrivalRecord, Error> {
+    let mut reader = Reader::new(bytes);
+    reader.array_of("a receipt", 3, "3")?;
+    let seen = read_time(&mut reader)?;
+    let (nro, nrr) = (reader.bytes_or_null()?, reader.bytes_or_null()?);
+    let signed = nro.zip(nrr).map(|(nro, nrr)| (nro.to_vec(), nrr.to_vec()));
+    reader.finish()?;
+    Ok(ReceiptArrivalRecord { seen, signed })
 }
 
 pub struct PageOfMailDeadlines {
@@ -367,10 +363,7 @@ impl Store {
 
     /// The first receipt that this server saw for the exchange.
     pub fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ReceiptArrivalRecord>, Error> {
-        self.database
-            .get(RECEIPTS, exchange.as_bytes())?
-            .map(|bytes| ReceiptArrivalRecord::parse(&bytes))
-            .transpose()
+        self.database.get(RECEIPTS, exchange.as_bytes())?.map(|bytes| read_receipt(&bytes)).transpose()
     }
 
     /// Durably stores a receipt, unless the exchange already has one.
@@ -410,7 +403,7 @@ impl Store {
         for record in records.by_ref().take(most) {
             let (_, value) = record?;
             let nro = if column == RECEIPTS {
-                ReceiptArrivalRecord::parse(&value)?.signed.map(|(nro, _)| nro)
+                read_receipt(&value)?.signed.map(|(nro, _)| nro)
             } else if column == LEFT_OPENINGS {
                 Some(forked_log_entries::read_opening(&value)?.nro)
             } else {
@@ -577,7 +570,7 @@ impl Store {
         round: VotingRound,
     ) -> Result<Option<StoredPaxosPromise>, Error> {
         let bytes = self.database.get(STATEMENTS, round_key(exchange, round))?;
-        bytes.map(|bytes| StoredPaxosPromise::parse(&bytes)).transpose()
+        bytes.map(|bytes| read_promise(&bytes)).transpose()
     }
 
     /// Atomically syncs a statement for an exchange and round, its promise, and the commands that opened earlier
@@ -593,7 +586,7 @@ impl Store {
         let stated = StoredPaxosPromise { number, ..stated };
         let mut ops = WriteOps::new();
         ops.put(PROMISED, exchange.as_bytes(), round.get().to_be_bytes().to_vec());
-        ops.put(STATEMENTS, round_key(exchange, round), stated.to_bytes());
+        ops.put(STATEMENTS, round_key(exchange, round), write_promise(&stated));
         forked_log_entries::put_openings(&mut ops, openings);
         ops.put(META, NUMBER, number.to_be_bytes().to_vec());
         self.writer.write(ops, Durability::Synced).await?;

@@ -25,20 +25,16 @@
 
 mod scheduler;
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use fairpost_proto::cluster_config::View;
-use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::{self, Nro};
-use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::feature_level::FeatureLevel;
-use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
-use fairpost_proto::log_entry::{ClientCommand, Command, NewRoundJustification};
-use fairpost_proto::voting_round::RoundChangeStatement;
+use fairpost_proto::evidence_log_leaf::VotingRound;
+use fairpost_proto::ids::ExchangeId;
+use fairpost_proto::log_entry::Command;
+pub use fairpost_witness::signing::round_opening::{CollectedPaxosPromises, assemble};
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::{mpsc, watch};
@@ -50,9 +46,8 @@ use super::{metrics, voting_round_validation};
 use crate::host::shutdown::halted;
 use crate::host::ticker;
 use crate::ledger::MailOutcomeLookup as _;
-use crate::ledger::voting_round::{self, PaxosPromise, ValueToPropose};
 use crate::members::PeerRpcClient;
-use crate::messages::{EVIDENCE, NewVotingRoundReply};
+use crate::messages::NewVotingRoundReply;
 use crate::signing;
 use scheduler::RoundScheduler;
 
@@ -231,22 +226,24 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
                 continue;
             }
         };
-        let (author, number) = (*answer.statement.signer(), answer.statement.payload().number);
-        let (bytes, certificate) =
-            (answer.statement.bytes().to_vec(), answer.statement.payload().certificate.clone());
+
+        let statement = answer.statement.clone();
         match collected.add(view, exchange, next, answer) {
             // What it holds may show that somebody voted twice.
             Ok(()) => {
-                options.witness.note(author, number, &bytes).map_err(|error| fail(&error))?;
-                certificate
-                    .map_or(Ok(()), |certificate| options.witness.compare(&certificate))
+                options.witness.note(&statement).map_err(|error| fail(&error))?;
+                statement
+                    .payload()
+                    .certificate
+                    .as_ref()
+                    .map_or(Ok(()), |certificate| options.witness.compare(certificate))
                     .map_err(|error| fail(&error))?;
             }
             Err(problem) => {
                 debug!(%exchange, round = %next, member, %problem, "a member sent an invalid request for a new \
                     voting round on a mail's outcome");
                 if problem.is_lie() && member != own_index {
-                    options.witness.blame().statement(member, &exchange, &problem, &bytes);
+                    options.witness.blame().statement(member, &exchange, &problem, statement.bytes());
                 }
             }
         }
@@ -268,397 +265,4 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
          outcome to propose for the mail",
         collected.statements.len()
     ))
-}
-
-/// The statements and evidence collected for one round.
-#[derive(Clone, Debug, Default)]
-pub struct CollectedPaxosPromises {
-    /// Valid statements, by their authors' indices.
-    statements: BTreeMap<u16, Signed<RoundChangeStatement>>,
-    evidence: Vec<ClientCommand>,
-}
-
-impl CollectedPaxosPromises {
-    /// Adds a reply if its statement is valid for this exchange and round, with its first [`EVIDENCE`] evidence items.
-    pub fn add(
-        &mut self,
-        view: &View,
-        exchange: ExchangeId,
-        round: VotingRound,
-        answer: NewVotingRoundReply,
-    ) -> Result<(), voting_round::Error> {
-        voting_round::holds(view, exchange, round, &answer.statement)?;
-        if let Some((index, _)) = view.member_by_key(*answer.statement.signer()) {
-            self.statements.entry(index).or_insert(answer.statement);
-            for demand in answer.evidence.into_iter().take(EVIDENCE) {
-                if !self.evidence.contains(&demand) {
-                    self.evidence.push(demand);
-                }
-            }
-        }
-        Ok(())
-    }
-}
-
-/// A statement's sort key: the round of its certificate, then a number. The lowest comes first.
-type Ranking<'a> = dyn Fn(&Signed<RoundChangeStatement>) -> (std::cmp::Reverse<u32>, u64) + 'a;
-
-/// Builds the command that opens the next round in an entry at time `now`, and its leaf. Returns `None` if no quorum of
-/// the statements determines a leaf.
-///
-/// The choice of statements matters: a receipt that only a few saw, or a slow or fast clock, must not displace a
-/// statement that would decide.
-pub fn assemble(
-    level: FeatureLevel,
-    view: &View,
-    exchange: ExchangeId,
-    last: VotingRound,
-    collected: &CollectedPaxosPromises,
-    now: Timestamp,
-) -> Option<(NewRoundJustification, Leaf)> {
-    let q = view.quorum().q();
-    let all: Vec<&Signed<RoundChangeStatement>> = collected.statements.values().collect();
-    if all.len() < q {
-        return None;
-    }
-    // Whoever states that it saw a receipt submits one that is valid at that time, or lies: such are left out where
-    // others are enough.
-    let is_shown = |statement: &&Signed<RoundChangeStatement>| {
-        let holds = |seen| {
-            collected.evidence.iter().filter(|demand| demand.verdict == Verdict::Released).any(|demand| {
-                let (nro, evidence) = (&demand.nro, demand.evidence.as_deref());
-                evidence::check_at(level, view, demand.verdict, nro, evidence, seen).is_ok()
-            })
-        };
-        statement.payload().receipt.is_none_or(holds)
-    };
-    let shown: Vec<_> = all.iter().copied().filter(is_shown).collect();
-    let all = if shown.len() < q { all } else { shown };
-    let certified = |statement: &Signed<RoundChangeStatement>| {
-        let PaxosPromise { certified, inherited, .. } = PaxosPromise::of(view, statement.payload());
-        certified.map_or(inherited.is_some().into(), |leaf| leaf.round.get().saturating_add(1))
-    };
-    let receipt =
-        |statement: &Signed<RoundChangeStatement>| statement.payload().receipt.unwrap_or(Timestamp::MAX);
-    let first = |order: &Ranking<'_>| {
-        let mut set = all.clone();
-        set.sort_by_key(|statement| order(statement));
-        set.truncate(q);
-        set.sort_by_key(|statement| *statement.signer());
-        set
-    };
-    let highest = |statement: &Signed<RoundChangeStatement>| std::cmp::Reverse(certified(statement));
-    let none = std::cmp::Reverse(0);
-    let (seen, early) = (
-        |statement: &Signed<RoundChangeStatement>| receipt(statement).millis(),
-        |statement: &Signed<RoundChangeStatement>| statement.payload().clock.millis(),
-    );
-    let late = |statement: &Signed<RoundChangeStatement>| u64::MAX - early(statement);
-    let sets = [
-        first(&|statement| (highest(statement), seen(statement))),
-        first(&|statement| (highest(statement), late(statement))),
-        first(&|statement| (highest(statement), early(statement))),
-        // Should nobody have what a certificate names, statements without it may do.
-        first(&|statement| (none, seen(statement))),
-        first(&|statement| (none, late(statement))),
-        first(&|statement| (none, early(statement))),
-    ];
-    // What can be decided by the clocks that were stated comes before an expiry that is due only by now.
-    for now in [Timestamp::EPOCH, now] {
-        for set in &sets {
-            for opening in openings(level, view, exchange, set, &collected.evidence) {
-                let nro = voting_round::nro(&opening).ok();
-                let opened = |nro| voting_round::open(level, view, &nro, last, &opening, now).ok();
-                if let Some(leaf) = nro.and_then(opened) {
-                    return Some((opening, leaf));
-                }
-            }
-        }
-    }
-    None
-}
-
-/// One candidate opening of `set` for each NRO, with the evidence for it that is valid at the resulting leaf's time,
-/// since anybody may have sent invalid evidence. If a certificate decides, uses the evidence that it names.
-fn openings(
-    level: FeatureLevel,
-    view: &View,
-    exchange: ExchangeId,
-    set: &[&Signed<RoundChangeStatement>],
-    evidence: &[ClientCommand],
-) -> Vec<NewRoundJustification> {
-    let mut nros: Vec<(&[u8], Timestamp)> = Vec::new();
-    for demand in evidence {
-        let Ok(nro) = Signed::<Nro>::parse(&demand.nro) else { continue };
-        let terms = &nro.payload().terms;
-        if terms.exchange() == exchange && !nros.iter().any(|(held, _)| *held == demand.nro) {
-            nros.push((demand.nro.as_slice(), terms.expires));
-        }
-    }
-    let known: Vec<PaxosPromise> =
-        set.iter().map(|statement| PaxosPromise::of(view, statement.payload())).collect();
-    let statements: Vec<Vec<u8>> = set.iter().map(|statement| statement.bytes().to_vec()).collect();
-    let opening = |(nro, expires): (&[u8], Timestamp)| {
-        let (certified, time) = match voting_round::choose(&known, expires, view.quorum().f()) {
-            ValueToPropose::Certified(leaf) => (Some(leaf), leaf.time),
-            ValueToPropose::Released(time) | ValueToPropose::Unreleased(time) => (None, time),
-        };
-        let of = |verdict: Verdict| {
-            let mut found = evidence.iter().filter(|demand| demand.nro == nro && demand.verdict == verdict);
-            let counts = |demand: &&ClientCommand| {
-                let evidence = demand.evidence.as_deref();
-                let named = |leaf: Leaf| leaf.verdict != verdict || leaf.evidence == evidence.map(Digest::of);
-                certified.is_none_or(named)
-                    && evidence::check_at(level, view, verdict, nro, evidence, time).is_ok()
-            };
-            found.find(counts).and_then(|demand| demand.evidence.clone())
-        };
-        NewRoundJustification {
-            nro: nro.to_vec(),
-            statements: statements.clone(),
-            receipt: of(Verdict::Released),
-            withdrawal: of(Verdict::Withdrawn),
-            refusal: of(Verdict::Refused),
-        }
-    };
-    nros.into_iter().map(opening).collect()
-}
-
-#[cfg(test)]
-mod tests {
-    use fairpost_proto::ids::Span;
-    use proptest::prelude::*;
-
-    use super::*;
-    use crate::signing::safety_rules::{
-        PriorSignatures as HasSigned, ReasonsToRetryVoting, VotingRoundStatus, may_state,
-    };
-    use crate::testing::{LIFETIME, World, after};
-
-    const DUE: u64 = LIFETIME + 30;
-
-    fn collected(
-        world: &World,
-        statements: Vec<Signed<RoundChangeStatement>>,
-        verdicts: &[Verdict],
-    ) -> CollectedPaxosPromises {
-        let mut collected = CollectedPaxosPromises::default();
-        let exchange = world.exchange(1);
-        let evidence: Vec<ClientCommand> =
-            verdicts.iter().map(|verdict| world.command(1, *verdict)).collect();
-        for statement in statements {
-            let answer = NewVotingRoundReply { statement, evidence: evidence.clone() };
-            collected.add(&world.view, exchange, VotingRound::new(2).unwrap(), answer).unwrap();
-        }
-        collected
-    }
-
-    /// The leaf that they make when it has long been due.
-    fn assembled(world: &World, collected: &CollectedPaxosPromises) -> Option<Leaf> {
-        assembled_at(world, collected, 3 * DUE)
-    }
-
-    fn assembled_at(world: &World, collected: &CollectedPaxosPromises, seconds: u64) -> Option<Leaf> {
-        let (exchange, now) = (world.exchange(1), after(seconds));
-        let found = assemble(FeatureLevel::NEWEST, &world.view, exchange, VotingRound::FIRST, collected, now);
-        found.map(|(opening, leaf)| {
-            let nro = voting_round::nro(&opening).unwrap();
-            assert_eq!(
-                voting_round::open(
-                    FeatureLevel::NEWEST,
-                    &world.view,
-                    &nro,
-                    VotingRound::FIRST,
-                    &opening,
-                    now
-                )
-                .unwrap(),
-                leaf
-            );
-            leaf
-        })
-    }
-
-    /// What comes if members state when they first saw a receipt, and their clocks, and have evidence for this verdict.
-    fn said(world: &World, verdict: Verdict, said: &[(Option<u64>, u64)]) -> CollectedPaxosPromises {
-        let state = |(member, (receipt, clock)): (usize, &(Option<u64>, u64))| {
-            world.statement(member, (1, 2), after(*clock), |statement| {
-                statement.receipt = receipt.map(after);
-            })
-        };
-        let statements = said.iter().enumerate().map(state).collect();
-        collected(world, statements, &[Verdict::Expired, verdict])
-    }
-
-    #[test]
-    fn what_a_certificate_names_is_found_among_what_came() {
-        let world = World::new();
-        let released = world.leaf(1, Verdict::Released, after(10));
-        let certificate = world.certificate(released, &[0, 1, 2]);
-        let statement = |member: usize| {
-            world.statement(member, (1, 2), after(2 * DUE), |statement| {
-                statement.certificate = (member == 3).then(|| certificate.clone());
-            })
-        };
-        let all: Vec<_> = (0..4).map(statement).collect();
-        let found = assembled(&world, &collected(&world, all.clone(), &Verdict::ALL)).unwrap();
-        assert_eq!(found, Leaf { round: VotingRound::new(2).unwrap(), ..released });
-        // Nobody has its evidence: then statements without it make another leaf.
-        let found = assembled(&world, &collected(&world, all.clone(), &[Verdict::Expired])).unwrap();
-        assert_eq!(found.verdict, Verdict::Expired);
-        assert!(
-            assembled(&world, &collected(&world, all[..2].to_vec(), &Verdict::ALL)).is_none(),
-            "two are too few"
-        );
-        assert!(assembled(&world, &collected(&world, all, &[])).is_none(), "no NRO");
-    }
-
-    #[test]
-    fn false_evidence_that_comes_first_spoils_nothing() {
-        let world = World::new();
-        let (exchange, round) = (world.exchange(1), VotingRound::new(2).unwrap());
-        for verdict in [Verdict::Released, Verdict::Withdrawn, Verdict::Refused] {
-            let real = world.command(1, verdict);
-            let lie = ClientCommand { evidence: world.command(2, verdict).evidence, ..real.clone() };
-            let mut collected = CollectedPaxosPromises::default();
-            for (member, demand) in [(3, &lie), (0, &real), (1, &real)] {
-                let statement = world.statement(member, (1, 2), after(20), |statement| {
-                    statement.receipt = (verdict == Verdict::Released).then(|| after(10));
-                });
-                let answer = NewVotingRoundReply { statement, evidence: vec![demand.clone()] };
-                collected.add(&world.view, exchange, round, answer).unwrap();
-            }
-            let found = assembled(&world, &collected).expect("a leaf");
-            assert_eq!(found.verdict, verdict);
-            assert_eq!(found.evidence, real.evidence.as_deref().map(Digest::of));
-        }
-    }
-
-    #[test]
-    fn who_knows_when_a_certificate_ends_spoils_nothing() {
-        let world = World::with_recipient_until(50);
-        // The first one lies. One receipt is too few, and with its own the time would be one at which none holds.
-        let late = [(Some(60), DUE + 2), (Some(40), DUE + 1), (None, DUE), (None, DUE)];
-        let found = assembled(&world, &said(&world, Verdict::Released, &late)).expect("a leaf");
-        assert_eq!((found.verdict, found.time), (Verdict::Expired, after(DUE)));
-        // By its clock the refusal holds no more, and it can't expire yet.
-        let early = [(None, 60), (None, DUE), (None, 40), (None, 45)];
-        let found = assembled(&world, &said(&world, Verdict::Refused, &early)).expect("a leaf");
-        assert_eq!((found.verdict, found.time), (Verdict::Refused, after(45)));
-    }
-
-    #[test]
-    fn where_a_certificate_ends_between_two_statements_the_exchange_expires() {
-        let world = World::with_recipient_until(50);
-        // The first one's refusal held, the second one knew of a receipt alone, and the third had to wait. None says
-        // anything else later.
-        let all = said(&world, Verdict::Refused, &[(None, 45), (Some(40), 60), (None, DUE)]);
-        assert_eq!(assembled_at(&world, &all, DUE - 1), None, "it can't expire yet");
-        let found = assembled_at(&world, &all, DUE + 5).expect("a leaf");
-        assert_eq!((found.verdict, found.time), (Verdict::Expired, after(DUE)));
-    }
-
-    #[test]
-    fn a_statement_that_does_not_hold_is_not_taken() {
-        let world = World::new();
-        let exchange = world.exchange(1);
-        let mut collected = CollectedPaxosPromises::default();
-        let statement = world.statement(0, (1, 3), after(10), |_| {});
-        let answer = NewVotingRoundReply { statement, evidence: vec![world.command(1, Verdict::Withdrawn)] };
-        let refused = collected.add(&world.view, exchange, VotingRound::new(2).unwrap(), answer).unwrap_err();
-        assert!(matches!(refused, voting_round::Error::Round { .. }), "{refused}");
-        assert!(collected.statements.is_empty() && collected.evidence.is_empty());
-    }
-
-    #[test]
-    fn no_member_can_send_evidence_without_end() {
-        let world = World::new();
-        let exchange = world.exchange(1);
-        let mut collected = CollectedPaxosPromises::default();
-        for member in 0..2_usize {
-            let demand = |number: usize| ClientCommand {
-                verdict: Verdict::Withdrawn,
-                nro: member.to_be_bytes().to_vec(),
-                evidence: Some(number.to_be_bytes().to_vec()),
-            };
-            let answer = NewVotingRoundReply {
-                statement: world.statement(member, (1, 2), after(10), |_| {}),
-                evidence: (0..10_000).map(demand).collect(),
-            };
-            collected.add(&world.view, exchange, VotingRound::new(2).unwrap(), answer).unwrap();
-        }
-        assert_eq!(collected.evidence.len(), 2 * EVIDENCE);
-    }
-
-    /// Between the end of the recipient's certificate and the expiry.
-    #[test]
-    fn a_receipt_alone_states_no_ceased_refusal() {
-        let world = World::with_recipient_until(15);
-        let refusal = [world.command(1, Verdict::Refused)];
-        let outlook = |known: &[ClientCommand], clock| {
-            let found = (false, Some(after(12)));
-            ReasonsToRetryVoting::of(
-                FeatureLevel::NEWEST,
-                &world.view,
-                after(LIFETIME),
-                known,
-                found,
-                after(clock),
-            )
-        };
-        assert!(outlook(&refusal, 14).receipt, "while the refusal holds");
-        assert!(outlook(&[], 20).receipt, "without a refusal");
-        assert!(!outlook(&refusal, 20).receipt);
-    }
-
-    proptest! {
-        #![proptest_config(ProptestConfig::with_cases(128))]
-
-        /// Once the last of them has stated: whoever knows of nothing that could decide waits for the expiry.
-        #[test]
-        fn honest_statements_always_make_a_leaf(
-            honest in prop::array::uniform3((prop::option::of(0_u64..1300), 0_u64..1300, any::<bool>())),
-            lie in (prop::option::of(0_u64..1_000_000), 0_u64..1_000_000),
-            lies_first in any::<bool>(),
-            until in 0_u64..1500,
-        ) {
-            // With the recipient's certificate end its receipt, and its refusal, which some of them have.
-            let world = World::with_recipient_until(until);
-            let demand = |verdict| world.command(1, verdict);
-            let (receipt, refusal) = (demand(Verdict::Released), demand(Verdict::Refused));
-            let held = |seen: u64| {
-                let nrr = receipt.evidence.as_deref();
-                evidence::check(&world.view, receipt.verdict, &receipt.nro, nrr, after(seen)).is_ok()
-            };
-            let state = |member: usize, receipt: Option<u64>, clock: u64| {
-                world.statement(member, (1, 2), after(clock), |statement| {
-                    statement.receipt = receipt.map(after);
-                })
-            };
-            let (mut statements, mut now) = (Vec::new(), 0);
-            for (member, (seen, clock, is_refused)) in honest.into_iter().enumerate() {
-                // Nobody has seen what is to come, nor states a receipt that did not hold.
-                let seen = seen.filter(|seen| *seen <= clock && held(*seen));
-                let known: Vec<ClientCommand> = is_refused.then(|| refusal.clone()).into_iter().collect();
-                let may_state_at = |clock: u64| {
-                    let receipt = seen.map(after);
-                    let outlook =
-                        ReasonsToRetryVoting::of(FeatureLevel::NEWEST, &world.view, after(LIFETIME), &known, (false, receipt), after(clock));
-                    let second = Span::from_seconds(1);
-                    let contested =
-                        VotingRoundStatus { last: Some(VotingRound::FIRST), waited: second, token: false, outlook };
-                    may_state(&HasSigned::default(), &contested, VotingRound::new(2).unwrap(), second).is_ok()
-                };
-                let clock = if may_state_at(clock) { clock } else { clock.max(DUE) };
-                prop_assert!(may_state_at(clock));
-                statements.push(state(member, seen, clock));
-                now = now.max(clock);
-            }
-            let place = if lies_first { 0 } else { 3 };
-            statements.insert(place, state(3, lie.0, lie.1));
-            let verdicts = [Verdict::Expired, Verdict::Released, Verdict::Refused];
-            let collected = collected(&world, statements, &verdicts);
-            prop_assert!(assembled_at(&world, &collected, now).is_some());
-        }
-    }
 }

@@ -47,6 +47,7 @@ use fairpost_proto::merkle::MerkleFrontier;
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::voting_round::QuorumCertificateAck;
+pub use fairpost_witness::records::evidence_rank;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
@@ -150,12 +151,6 @@ impl StoredVerdictRecord {
         let certificate = entry.certificate(place, quorum).map(|certificate| certificate.to_bytes());
         Some(VerdictRecord { epoch, leaf, nro, evidence, dropped, certificate, token })
     }
-}
-
-/// Orders the records of one exchange by what they prove. A token covers neither the time nor the epoch, so without a
-/// quorum certificate both are one member's word, and so is an erasure that rests on them.
-pub const fn evidence_rank(record: &VerdictRecord) -> (bool, bool) {
-    (record.certificate.is_some(), record.nro.is_some())
 }
 
 /// How much of an epoch is here.

@@ -48,6 +48,7 @@ mod history;
 mod id_pagination;
 mod ledger;
 mod ledger_truncation;
+#[path = "../compat/store/legacy_archive.rs"]
 mod legacy_archive;
 pub mod metrics;
 mod options;
@@ -62,8 +63,6 @@ mod write_batch;
 mod writer;
 
 pub use block_cache_bypass::without_caching;
-#[cfg(test)]
-pub(crate) use compact_mail_record::pack;
 pub use data_dir::{DataDir, MemberAndClusterId};
 pub use database::{
     ColumnFamilySpec, Database, DatabaseScrub, KeyValue, KeyValueIterator, ReadSnapshot, ScanOrder,
@@ -84,6 +83,9 @@ pub use stored_votes::StoredVotes;
 pub use write_batch::WriteOps;
 pub(crate) use writer::WriteBatchSink;
 pub use writer::{Durability, Writer, WriterHandle};
+
+#[cfg(test)]
+pub(crate) use compact_mail_record::pack;
 
 /// One of a node's three databases.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -8,8 +8,9 @@ use fairpost_proto::cbor::{self, Reader};
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence_log::VoteRecord;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::ids::{Digest, ExchangeId};
+use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::voting_round::QuorumCertificateAck;
+use fairpost_witness::signing::persistent_state::name;
 
 use super::{ColumnFamilySpec, Database, DatabaseScrub, Error, MemoryBudget};
 use crate::ledger::AppliedEntryRecord;
@@ -19,13 +20,6 @@ pub(crate) const CERTIFICATES: ColumnFamilySpec = ColumnFamilySpec::new("certifi
 /// By [`round_key`]: the acknowledgements of a quorum.
 pub(crate) const ACKNOWLEDGEMENTS: ColumnFamilySpec = ColumnFamilySpec::new("acknowledgements");
 const COLUMNS: &[ColumnFamilySpec] = &[CERTIFICATES, ACKNOWLEDGEMENTS];
-
-/// Identifies an entry by all that a vote on it means: the evidence log after it, and which leaves of that log are its
-/// own. Two forks can reach the same log by different entries, and a vote says only which of an entry's leaves it is
-/// for.
-pub fn name(block: &AppliedEntryRecord) -> Digest {
-    Digest::of_parts(&[block.log_root.as_bytes(), &(block.leaves.len() as u64).to_be_bytes()])
-}
 
 pub(crate) fn certificate_key(block: &AppliedEntryRecord) -> Vec<u8> {
     [&block.sequence.to_be_bytes()[..], name(block).as_bytes()].concat()

@@ -167,7 +167,7 @@ fn before_last_hour(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ledger::tests::Memory;
+    use crate::testing::Memory;
     use crate::testing::{World, after};
 
     /// The block of an entry with these verdicts, which can be moved to any minute.

@@ -32,7 +32,7 @@ use fairpost_node::api::auth::Authenticator;
 use fairpost_node::api::raft::RaftTransport;
 use fairpost_node::config::Config;
 use fairpost_node::consensus::message::Vote;
-use fairpost_node::keys::{KeyShareFile, KeyShareProvider as _, read_private};
+use fairpost_node::keys::{KeyShareFile, read_private};
 use fairpost_ops::operator::read_key;
 use fairpost_proto::cert_chain;
 use fairpost_proto::cluster_config::View;
@@ -113,7 +113,7 @@ impl Rogue {
         let identity = read_key(&config.identity)?;
         let credentials = Credentials::from_pem(&read_private(&config.tls)?)?;
         let share = KeyShareFile::open(&config.share, &view, &config.name)?;
-        let share = KeyShare::from_bytes(&share.share().context("it has no share")?.to_bytes())?;
+        let share = share.export_secret(None)?.context("it has no share")?;
         let secret = RogueKeyShare { cluster: view.cluster(), share: Arc::new(share) };
         let wrong = secret.clone();
         let (giving, given) = watch::channel::<ShareHandler>(Arc::new(move |_, exchange| {
@@ -278,7 +278,9 @@ fn secrets(cluster: &Cluster, own: usize) -> anyhow::Result<Vec<(String, [u8; 32
         let config = Config::load(&node.config)?;
         let identity = read_key(&config.identity)?.to_bytes();
         secrets.push((format!("the identity key of {}", node.name), identity));
-        if let Some(share) = KeyShareFile::open(&config.share, cluster.trust.view(), &config.name)?.share() {
+        if let Some(share) =
+            KeyShareFile::open(&config.share, cluster.trust.view(), &config.name)?.export_secret(None)?
+        {
             secrets.push((format!("the key share of {}", node.name), *share.to_bytes()));
         }
     }

@@ -26,21 +26,22 @@ use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::request::Method;
+use fairpost_witness::denial::{PastEpochs, UnprovenAnswer as _};
+use fairpost_witness::records::may_answer;
 use futures::stream::{self, BoxStream, StreamExt as _};
 use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status};
 
 use super::compare_peer_responses::ResponseComparisonKey;
 use super::request_forwarding::{RequestForwarder, TargetEpoch, is_from_legacy_server, watched};
-use super::verify_peer_responses::{is_valid_outcome, may_be_erased};
+use super::verify_peer_responses::is_valid_outcome;
 use super::{claimed_terms, dropped_by_policy, request_timeout, state};
 use crate::api::admission::{Admission, Client};
 use crate::api::epoch_routing::{EpochRoutingTable, GrpcServicesOfEpoch, not_begun};
 use crate::api::error::{self, GrpcResult};
-use crate::coordinator;
-use crate::history_replication;
 use crate::host::clock;
 use crate::ledger::{EpochResponsibleForMail, InheritedMailStatus};
+use crate::{coordinator, history_replication};
 
 /// How long a forwarded watch may last: longer than any server keeps one open.
 const WATCHED: Duration = Duration::from_secs(300);
@@ -101,12 +102,8 @@ impl RequestRouter {
             // Another member may be able to read what this one can't.
             let stored = self.history.find_best(&exchange).ok().flatten();
             is_decided |= stored.is_some();
-            let is_enough = |it: &VerdictRecord| match (&it.certificate, it.dropped) {
-                (Some(_), _) => true,
-                // No quorum has signed the record's time.
-                (None, Some(_)) => may_be_erased(&self.history.trust(), created),
-                (None, None) => method != Method::Proof,
-            };
+            let is_enough =
+                |it: &VerdictRecord| may_answer(it, method, &self.history.trust(), created, clock::now());
             if let Some(record) = stored.filter(is_enough) {
                 return self.admit(method, request, record).await;
             }
@@ -133,7 +130,7 @@ impl RequestRouter {
             (oldest, is_consulted) = (before, false);
         }
         let forwarding = RequestForwarder::new(&self.history, request, &oldest, TargetEpoch::Earlier)?;
-        let is_over = !is_decided && self.is_abandoned(&oldest, &exchange, created);
+        let is_over = self.past_epochs(&oldest, &exchange, created).rule_out_verdict(is_decided);
         Ok(Route::Forward(forwarding.or_else(if is_over { over() } else { self.not_here(oldest.epoch()) })))
     }
 
@@ -168,11 +165,17 @@ impl RequestRouter {
         true
     }
 
-    /// Whether this member has all that earlier epochs decided, and nobody can decide the exchange any more.
-    fn is_abandoned(&self, oldest: &GrpcServicesOfEpoch, exchange: &ExchangeId, created: Timestamp) -> bool {
-        oldest.member.hand_over.can_never_take_over(exchange, created)
-            && self.history.missing_epochs(oldest.epoch()).is_empty()
-            && !(0..oldest.epoch()).any(|epoch| self.history.expects_more(epoch))
+    fn past_epochs(
+        &self,
+        oldest: &GrpcServicesOfEpoch,
+        exchange: &ExchangeId,
+        created: Timestamp,
+    ) -> PastEpochs {
+        PastEpochs {
+            may_hand_over: !oldest.member.hand_over.can_never_take_over(exchange, created),
+            is_any_missing: !self.history.missing_epochs(oldest.epoch()).is_empty(),
+            may_grow: (0..oldest.epoch()).any(|epoch| self.history.expects_more(epoch)),
+        }
     }
 
     fn not_here(&self, before: u32) -> Status {

@@ -9,13 +9,15 @@
 //! it. Version 0.1.0-2 passes on the first answer, so the member that it asks collects the denials instead
 //! ([`RequestForwarder::confirming`]).
 
+#[path = "../../compat/api/confirm_denials.rs"]
+mod compat;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use fairpost_api::v1::exchange_client::ExchangeClient;
 use fairpost_api::v1::{HoldingState, Outcome, PartyRequest};
 use fairpost_api::{FOR_EPOCH, limits};
-use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::trust::Trust;
 use futures::stream::{FuturesUnordered, Stream, StreamExt as _, TryStreamExt as _};
 use rand::seq::SliceRandom as _;
@@ -31,6 +33,7 @@ use super::compare_peer_responses::{ForwardedResponse, ResponseComparisonKey, Re
 use crate::api::epoch_routing::GrpcServicesOfEpoch;
 use crate::api::error;
 use crate::history_replication::{self, Peer};
+pub(super) use compat::is_from_legacy_server;
 
 const FORWARDED: &str = "fairpost-forwarded";
 /// The sender's epoch, by which version 0.1.0-2 tells the direction.
@@ -85,26 +88,6 @@ impl RequestForwarder {
             TargetEpoch::Later => from + 1..trust.view().epoch() + 1,
         };
         Ok(Self { peers, from, tally: ResponseTally::new(trust, epochs), otherwise })
-    }
-
-    /// Creates a forwarder that asks the epoch's other members to confirm an engine's denial of the verdict. Returns
-    /// `None` if the engine's own denial is sufficient.
-    pub(super) fn confirming(
-        history: &history_replication::HistoryReplicator,
-        engine: &GrpcServicesOfEpoch,
-        denial: &ResponseComparisonKey,
-    ) -> Option<Self> {
-        let (from, own) = (engine.epoch(), key_id(&engine.exchange.identity.verifying_key()));
-        let mut tally = ResponseTally::new(history.trust(), from..from + 1);
-        let is_enough = tally.add(own, denial);
-        let mut peers = history.peers();
-        peers.retain(|peer| {
-            let key = peer.member.key_id();
-            key != own && engine.contact.view.member_by_key(key).is_some()
-        });
-        let otherwise =
-            error::unavailable("cannot confirm with enough members that this mail is still pending: retry");
-        (!is_enough).then_some(Self { peers, from, tally, otherwise })
     }
 
     pub(super) fn or_else(self, otherwise: Status) -> Self {
@@ -195,11 +178,6 @@ pub(super) fn watched(
         debug!(%status, "a forwarded watch failed");
         error::unavailable("the watch request was forwarded to another member, and that stream failed: retry")
     })
-}
-
-/// Whether a server of version 0.1.0-2 has forwarded this request, and will pass on any answer.
-pub(super) fn is_from_legacy_server(request: &Request<PartyRequest>) -> bool {
-    request.metadata().contains_key(FROM_EPOCH) && !request.metadata().contains_key(FORWARDED)
 }
 
 /// Version 0.1.0-2 says EPOCH_OVER of whatever it lacks, and a member that waits for its epoch knows no such call.

@@ -86,9 +86,7 @@ impl Handover for ReconfigurationService {
         let has_ended = self.has_ended(epoch);
         off(move || {
             let (ledger, witness) = (&engine.contact.ledger, &engine.contact.witness);
-            let is_whole =
-                !witness.has_forgotten() && witness.voted().is_ok_and(|voted| voted <= ledger.last());
-            let is_complete = ledger.tenure().revocations().is_complete() && (only_inherited || is_whole);
+            let is_complete = witness.engine(|engine| engine.has_all_revocations(only_inherited));
             let dates = revocations::dates(ledger, only_inherited).map_err(error::internal)?;
             let revoked = dates.iter().map(|(certificate, since)| RevokedCertificate {
                 certificate: certificate.as_bytes().to_vec(),

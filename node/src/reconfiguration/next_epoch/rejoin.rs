@@ -4,7 +4,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use fairpost_proto::armor;
-use fairpost_proto::cose::Signed;
 use fairpost_proto::server_identity_file::NodeCard;
 use fairpost_proto::trust::Trust;
 
@@ -61,7 +60,7 @@ impl StateKeptAcrossEpochs {
         files.put_rejoined()?;
         files.set_awaits_revocations(true)?;
         files.put_own(begun)?;
-        let card = Signed::sign(NodeCard(member.clone()), member.key_id(), &self.identity);
+        let card = self.identity.sign(NodeCard(member.clone()));
         write(&directory, CARD, &armor::encode(armor::NODE_CARD, card.bytes()))?;
         write(&directory, TRUST, &armor::encode(armor::TRUST, &begun.trust.to_bytes()))?;
         // Last: with it the directory counts.

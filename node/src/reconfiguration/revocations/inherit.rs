@@ -1,6 +1,5 @@
 //! A member gathers the revocations of earlier epochs, and stores them before it votes.
 
-use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,7 +7,7 @@ use std::time::Duration;
 
 use fairpost_api::tls::Credentials;
 use fairpost_proto::cluster_config::{Member, View};
-use fairpost_proto::ids::{KeyId, Span};
+use fairpost_proto::ids::KeyId;
 use futures::future::join_all;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep, timeout};
@@ -27,10 +26,6 @@ use crate::store::Ledger;
 
 /// The pause between two questions to a member that has answered in full.
 const REST: Duration = Duration::from_secs(2);
-/// Late revocations are taken from the old members, and on the old operators' authority, for this long into the epoch.
-const OVERLAP: Span = Span::from_seconds(60);
-/// Without old members, all new ones are awaited for this long, because any of them may have the restored backup.
-const PATIENCE: Duration = Duration::from_secs(60);
 /// An incomplete list is an alarm after this time.
 const ALARM: Duration = Duration::from_secs(10);
 
@@ -47,19 +42,6 @@ pub(crate) fn load(data: &Path, inherited: &InheritedRevocations) -> Result<(), 
     };
     inherited.set(list.unwrap_or_default(), !files.awaits_revocations());
     Ok(())
-}
-
-/// Whether `list`, into which these answers were merged, has every acknowledged revocation of earlier epochs.
-pub(super) fn is_complete(
-    (before, own): (&View, &View),
-    answers: &BTreeMap<Source, Listing>,
-    list: &RevocationList,
-) -> bool {
-    let of = |epoch| answers.iter().filter(move |(source, it)| source.epoch == epoch && it.is_complete);
-    let is_merged =
-        |listing: &Listing| listing.dates.keys().all(|certificate| list.contains_key(certificate));
-    of(before.epoch()).filter(|(_, it)| it.has_ended).count() >= before.quorum().q()
-        || of(own.epoch()).filter(|(_, it)| is_merged(it)).count() > own.quorum().f()
 }
 
 pub(crate) struct RevocationImporter {
@@ -95,7 +77,7 @@ impl RevocationImporter {
     }
 
     fn is_overlap_over(&self) -> bool {
-        self.inherited().is_complete() && clock::now() > self.begun.from.plus(OVERLAP)
+        self.inherited().is_overlap_over(&self.begun, clock::now())
     }
 
     async fn poll(&self, collector: &Collector, source: Source, server: &Member, news: &Notify) {
@@ -134,26 +116,10 @@ impl RevocationImporter {
             if timeout(REST, news.notified()).await.is_err() && was_complete {
                 continue;
             }
-            let oldest = match (self.begun.is_after_loss(), self.is_overlap_over()) {
-                (true, _) => 0,
-                (false, false) => before.epoch(),
-                (false, true) => view.epoch(),
-            };
-            let mut list = RevocationList::clone(&self.inherited().list());
-            let answers = collector.merge_into(&mut list, oldest);
-            // A server gives no fingerprint before it runs the epoch.
-            let pooled = answers
-                .iter()
-                .filter(|(source, it)| source.epoch == view.epoch() && !it.fingerprint.is_empty());
-            let awaited = if started.elapsed() < PATIENCE { view.quorum().n() } else { view.quorum().q() };
-            let is_pooled = is_abandoned && pooled.count() >= awaited;
-            if was_complete {
-                if list != *self.inherited().list() {
-                    self.store(list).await;
-                }
-            } else if is_pooled || is_complete((before, view), &answers, &list) {
+            let waited = is_abandoned.then(|| started.elapsed());
+            if let Some(list) = collector.conclude(&self.begun, self.inherited(), waited, clock::now()) {
                 self.store(list).await;
-            } else if started.elapsed() > ALARM {
+            } else if !was_complete && started.elapsed() > ALARM {
                 let epoch = if is_abandoned { view.epoch() } else { before.epoch() };
                 let text = format!(
                     "it does not vote until it has the earlier certificate revocations: start the members of \

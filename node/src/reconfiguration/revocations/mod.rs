@@ -27,23 +27,19 @@
 
 mod acknowledge;
 pub mod collector;
+#[path = "../../compat/reconfiguration/copy_revocations_to_log.rs"]
 mod copy_to_log;
 mod inherit;
 pub mod list_file;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
-
-pub(super) use acknowledge::acknowledge;
-pub(super) use copy_to_log::copy_to_log;
-use fairpost_proto::ids::{Digest, Timestamp};
-pub(crate) use inherit::{RevocationImporter, load};
+pub use fairpost_witness::epoch::revocations::Dates;
 
 use crate::store::{self, Ledger};
-
-/// Revoked certificates, and since when.
-pub type Dates = BTreeMap<Digest, Timestamp>;
+pub(super) use acknowledge::acknowledge;
+pub(super) use copy_to_log::copy_to_log;
+pub(crate) use inherit::{RevocationImporter, load};
 
 /// What is revoked in this ledger's epoch.
 pub(crate) fn dates(ledger: &Ledger, only_inherited: bool) -> Result<Dates, store::Error> {

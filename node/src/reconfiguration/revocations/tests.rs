@@ -3,11 +3,12 @@
 use std::io::ErrorKind;
 use std::sync::Arc;
 
+use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::log_entry::Command;
 use fairpost_proto::revocation::ApprovedRevocation;
+use fairpost_witness::epoch::revocations::is_complete;
 
 use super::collector::{Collector, Listing, Source};
-use super::inherit::is_complete;
 use super::*;
 use crate::ledger::{DatedRevocation, RevocationList};
 use crate::testing::{World, after};

@@ -3,22 +3,19 @@
 use std::sync::Arc;
 
 use fairpost_api::v1::{GetClosingResponse, ListExchangeIdsRequest, ListExchangeIdsResponse, LogPrefix};
-use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
-use fairpost_proto::log_entry::Command;
 use parking_lot::Mutex;
 use tokio::task::spawn_blocking;
 use tonic::Status;
 use tracing::warn;
 
 use super::{Error, StateImporter};
-use crate::history_replication;
 use crate::ledger::PreviousEpochState as _;
 use crate::members::error;
 use crate::reconfiguration::backoff::Backoff;
-use crate::signing;
-use crate::signing::persistent_state::{PreviousEpochMailState, UndecidedMailState};
+use crate::signing::persistent_state::PreviousEpochMailState;
 use crate::store::{IdPage, Ledger};
+use crate::{history_replication, signing};
 
 /// The most prefixes in a request that are looked at.
 const PREFIXES: usize = 64;
@@ -123,23 +120,7 @@ impl StateExporter {
             }
         };
         let record = self.history.find(exchange)?;
-        if let Some(record) = record.as_ref().filter(|record| record.certificate.is_some()) {
-            return Ok(Some(GetClosingResponse { record: record.to_bytes(), ..Default::default() }));
-        }
-        let record = record.map(|record| record.to_bytes()).unwrap_or_default();
-        let Some(inherited) = inherited else {
-            return Ok((!record.is_empty()).then(|| GetClosingResponse { record, ..Default::default() }));
-        };
-        let UndecidedMailState { certificate, receipt, evidence } = self.witness.undecided(exchange)?;
-        Ok(Some(GetClosingResponse {
-            record,
-            certificate: certificate.map(|certificate| certificate.to_bytes()).unwrap_or_default(),
-            evidence: evidence.into_iter().map(|demand| Command::Party(demand).to_bytes()).collect(),
-            receipt_millis: receipt.map(Timestamp::millis),
-            voted_round: self.witness.voted_round(exchange)?.max(inherited.voted).map_or(0, VotingRound::get),
-            is_blocked: inherited.is_blocked,
-            since_millis: inherited.since.millis(),
-        }))
+        Ok(self.witness.engine(|engine| engine.closing(exchange, record, inherited))?.map(super::to_wire))
     }
 
     /// Keeps the index that [`Self::list`] needs up to date, for as long as it is polled. The import from the previous

@@ -5,18 +5,14 @@ use std::time::Duration;
 
 use fairpost_api::limits;
 use fairpost_api::tls::Credentials;
+use fairpost_api::v1::GetClosingRequest;
 use fairpost_api::v1::epochs_client::EpochsClient;
-use fairpost_api::v1::{GetClosingRequest, GetClosingResponse};
 use fairpost_proto::cluster_config::View;
-use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::{self, Nro};
-use fairpost_proto::evidence_log::VerdictRecord;
-use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
-use fairpost_proto::log_entry::{ClientCommand, Command};
-use fairpost_proto::threshold_signing::{Message, Token};
+use fairpost_proto::ids::{ExchangeId, KeyId, Timestamp};
 use fairpost_proto::trust::Trust;
-use fairpost_proto::vote::QuorumCertificate;
+use fairpost_witness::epoch::closing;
+use fairpost_witness::epoch::import::{Answers, Finding, ImportRules};
+use fairpost_witness::records::TokenVerifier;
 use futures::future::{BoxFuture, FutureExt as _, select_ok};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use hashlink::LruCache;
@@ -28,14 +24,12 @@ use tonic::transport::Channel;
 use tonic::{Code, Response, Status};
 use tracing::{debug, info};
 
-use super::Error;
-use super::merge_mail_states::{MergedMailState, ReportedMailState, combine, combine_imported};
+use super::{Error, from_wire};
 use crate::host::clock;
 use crate::host::keyed_lock::KeyedLock;
 use crate::ledger::{InheritedMailStatus, PreviousEpochState};
 use crate::members::{self, grpc_clients::connect};
-use crate::messages::EVIDENCE;
-use crate::signing::persistent_state::{PreviousEpochMailState, ReceiptArrivalRecord};
+use crate::signing::persistent_state::PreviousEpochMailState;
 use crate::signing::store::Store;
 use crate::{history_replication, signing};
 
@@ -67,24 +61,6 @@ pub struct StateImporter {
     empty: Mutex<LruCache<ExchangeId, Timestamp>>,
     asking: KeyedLock<ExchangeId>,
     places: Arc<Semaphore>,
-}
-
-#[derive(Clone, Default)]
-pub(super) struct Answers {
-    pub(super) all: Vec<GetClosingResponse>,
-    /// This member's own closing of the previous epoch.
-    pub(super) own: Option<GetClosingResponse>,
-    /// Whether `all` are what members of this epoch have imported, and not the closings of a quorum.
-    pub(super) are_relayed: bool,
-}
-
-pub(super) enum Finding {
-    Decided(VerdictRecord),
-    Undecided {
-        inherited: PreviousEpochMailState,
-        evidence: Vec<ClientCommand>,
-        receipt: Option<ReceiptArrivalRecord>,
-    },
 }
 
 impl StateImporter {
@@ -151,9 +127,10 @@ impl StateImporter {
         }
         let from_old = async { self.conclude(exchange, self.ask(exchange).await?).await };
         let finding = select_ok([from_old.boxed(), self.ask_peers(exchange).boxed()]).await?.0;
+        let is_blank = finding.is_blank();
         let Finding::Undecided { inherited, evidence, receipt } = finding else { return Ok(()) };
-        let PreviousEpochMailState { since, is_blocked, voted, certificate } = &inherited;
-        if !is_blocked && voted.is_none() && certificate.is_none() && receipt.is_none() {
+        let PreviousEpochMailState { since, is_blocked, certificate, .. } = &inherited;
+        if is_blank {
             self.empty.lock().insert(exchange, *since);
             return Ok(());
         }
@@ -170,7 +147,14 @@ impl StateImporter {
     ) -> Result<Finding, Error> {
         let own = Arc::clone(self);
         let judged = spawn_blocking(move || {
-            let finding = own.judge(exchange, &answers)?;
+            let rules = ImportRules {
+                trust: &own.trust,
+                before: &own.before,
+                was_member: own.own.is_some(),
+                now: clock::now(),
+                tokens: &TokenVerifier::default(),
+            };
+            let finding = rules.judge(exchange, &answers).map_err(|problem| Error::Invalid(problem.0))?;
             if let Finding::Decided(record) = &finding
                 && let Some(view) = own.trust.view_of(record.epoch)
             {
@@ -196,10 +180,10 @@ impl StateImporter {
         {
             let is_own = self.own == Some(place);
             is_own_due &= !is_own;
-            match answer {
+            match answer.map(from_wire) {
                 Ok(answer) => {
                     answers.own = answers.own.or(is_own.then(|| answer.clone()));
-                    answers.all.push(answer);
+                    answers.all.insert(place, answer);
                 }
                 Err(status) if is_own && is_transient(&status) => return Err(status.into()),
                 Err(status) => {
@@ -211,159 +195,12 @@ impl StateImporter {
         let found = answers.all.len();
         if found < needed { Err(Error::TooFew { found, needed }) } else { Ok(answers) }
     }
-
-    /// What fails to verify counts as not said: its sender could have kept it back as well.
-    fn judge(
-        &self,
-        exchange: ExchangeId,
-        Answers { all, own, are_relayed }: &Answers,
-    ) -> Result<Finding, Error> {
-        let certificates: Vec<_> = all.iter().map(|answer| self.certificate(exchange, answer)).collect();
-        let evidence = all.iter().flat_map(|answer| answer.evidence.iter().take(EVIDENCE));
-        let evidence: Vec<ClientCommand> = evidence
-            .filter_map(|bytes| {
-                if let Ok(Command::Party(demand)) = Command::parse(bytes) { Some(demand) } else { None }
-            })
-            .collect();
-        let named = |leaf: &Leaf| {
-            let digests = |demand: &ClientCommand| {
-                (Digest::of(&demand.nro), demand.evidence.as_deref().map(Digest::of))
-            };
-            let found = evidence.iter().find(|demand| digests(demand) == (leaf.nro, leaf.evidence));
-            found.map(|demand| ClientCommand { verdict: leaf.verdict, ..demand.clone() })
-        };
-        let records = self.records_with_token(exchange, all);
-        if let Some(shown) = records.first() {
-            // A Byzantine member may show the token without what makes it a proof.
-            let mut proving =
-                certificates.iter().flatten().filter(|it| it.leaf().verdict == shown.leaf.verdict);
-            let assembled = proving.find_map(|certificate| {
-                let (leaf, demand) = (*certificate.leaf(), named(certificate.leaf())?);
-                let (epoch, certificate) = (certificate.epoch()?, Some(certificate.to_bytes()));
-                let (nro, evidence, token) = (Some(demand.nro), demand.evidence, shown.token);
-                Some(VerdictRecord { epoch, leaf, nro, evidence, dropped: None, certificate, token })
-            });
-            let mut records: Vec<_> = records.into_iter().chain(assembled).collect();
-            records.sort_by_key(|record| (record.certificate.is_none(), record.nro.is_none()));
-            let verifies = |record: &VerdictRecord| {
-                self.earlier_view(record.epoch)
-                    .is_some_and(|view| record.verify_except_token(view, clock::now()).is_ok())
-            };
-            let best = records.into_iter().find(verifies);
-            return best.map(Finding::Decided).ok_or(Error::Invalid(
-                "the previous members sent a mail's threshold signature without a \
-                    valid record of its outcome",
-            ));
-        }
-        let summaries = all.iter().zip(&certificates).map(|(answer, certificate)| ReportedMailState {
-            certified: certificate.as_ref().and_then(|it| Some((it.epoch()?, it.leaf().round))),
-            receipt: answer.receipt_millis.and_then(Timestamp::from_millis),
-            is_blocked: answer.is_blocked,
-            since: Timestamp::from_millis(answer.since_millis).unwrap_or(Timestamp::MAX),
-        });
-        let summaries: Vec<ReportedMailState> = summaries.collect();
-        let (faults, combined) = if *are_relayed {
-            (self.trust.view().quorum().f(), self.combine_relayed(exchange, summaries, &evidence)?)
-        } else {
-            (self.before.quorum().f(), combine(&summaries, self.before.quorum().f()))
-        };
-        let certificate = combined.highest.and_then(|place| certificates.get(place)?.clone());
-        let own_receipt = own.as_ref().and_then(|own| Timestamp::from_millis(own.receipt_millis?));
-        let seen = combined.receipt.into_iter().chain(own_receipt).min();
-        let receipt = seen.and_then(|seen| Some((seen, self.timely_receipt(exchange, seen, &evidence)?)));
-        let certified = certificate.as_ref().and_then(|certificate| named(certificate.leaf()));
-        // A member that has forgotten its votes has probably voted where the others have.
-        let mut rounds: Vec<u32> = all.iter().map(|answer| answer.voted_round).collect();
-        rounds.sort_unstable();
-        let presumed = self.own.and(rounds.into_iter().nth_back(faults));
-        let voted = own.as_ref().map(|own| own.voted_round).or(presumed).and_then(VotingRound::new);
-        let inherited = PreviousEpochMailState {
-            since: combined.since,
-            is_blocked: combined.is_blocked,
-            voted,
-            certificate,
-        };
-        let submitted = certified.into_iter().chain(receipt.map(|(_, demand)| demand.clone()));
-        Ok(Finding::Undecided {
-            evidence: submitted.filter(|_| !inherited.is_blocked).collect(),
-            inherited,
-            receipt: receipt.map(|(seen, demand)| ReceiptArrivalRecord {
-                seen,
-                signed: demand.evidence.clone().map(|nrr| (demand.nro.clone(), nrr)),
-            }),
-        })
-    }
-
-    fn combine_relayed(
-        &self,
-        exchange: ExchangeId,
-        mut states: Vec<ReportedMailState>,
-        evidence: &[ClientCommand],
-    ) -> Result<MergedMailState, Error> {
-        let timely = |seen| self.timely_receipt(exchange, seen, evidence).map(|_| seen);
-        // Members may disagree on whether there was a receipt. That is moot if this one is shown it in time.
-        let now = states.iter().any(|state| state.receipt.is_some()).then(clock::now).and_then(timely);
-        for state in &mut states {
-            state.receipt = state.receipt.and_then(timely).or(now);
-        }
-        combine_imported(&states, self.trust.view().quorum().f())
-            .ok_or(Error::Invalid("the other members disagree on the state of a mail"))
-    }
-
-    fn earlier_view(&self, epoch: u32) -> Option<&View> {
-        self.trust.view_of(epoch).filter(|_| epoch < self.epoch())
-    }
-
-    fn certificate(&self, exchange: ExchangeId, answer: &GetClosingResponse) -> Option<QuorumCertificate> {
-        let certificate = QuorumCertificate::parse(&answer.certificate).ok()?;
-        let view = self.earlier_view(certificate.epoch()?)?;
-        (certificate.leaf().exchange == exchange && certificate.check(view).is_ok()).then_some(certificate)
-    }
-
-    /// The records whose tokens verify, whatever else is in them.
-    fn records_with_token(&self, exchange: ExchangeId, answers: &[GetClosingResponse]) -> Vec<VerdictRecord> {
-        let mut records: Vec<_> =
-            answers.iter().filter_map(|it| VerdictRecord::parse(&it.record).ok()).collect();
-        records.dedup();
-        records.retain(|VerdictRecord { leaf, token, .. }| {
-            let message = Message::Verdict { cluster: self.trust.cluster(), verdict: leaf.verdict, exchange };
-            leaf.exchange == exchange
-                && Token::parse(token)
-                    .is_ok_and(|token| self.trust.public_key().verify(&message, &token).is_ok())
-        });
-        records
-    }
-
-    /// A receipt for this exchange that was valid and in time when it was `seen`.
-    fn timely_receipt<'a>(
-        &self,
-        exchange: ExchangeId,
-        seen: Timestamp,
-        all: &'a [ClientCommand],
-    ) -> Option<&'a ClientCommand> {
-        all.iter().filter(|demand| demand.verdict == Verdict::Released).find(
-            |ClientCommand { verdict, nro, evidence }| {
-                let is_timely = |nro: Signed<Nro>| {
-                    nro.payload().terms.exchange() == exchange && seen < nro.payload().terms.expires
-                };
-                Signed::parse(nro).is_ok_and(is_timely)
-                    && evidence::check(self.trust.view(), *verdict, nro, evidence.as_deref(), seen).is_ok()
-            },
-        )
-    }
 }
 
 impl PreviousEpochState for StateImporter {
     fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
         // The history is read last: a token gets there before the completion.
-        match (self.known(exchange), self.history.has(exchange)) {
-            (_, Ok(true)) => InheritedMailStatus::Earlier,
-            (Ok(Some(known)), Ok(false)) if known.is_blocked || created <= known.since => {
-                InheritedMailStatus::Earlier
-            }
-            (Ok(Some(_)), Ok(false)) => InheritedMailStatus::Inherited,
-            _ => InheritedMailStatus::Unknown,
-        }
+        closing::status(self.known(exchange).ok().flatten(), self.history.has(exchange).ok(), created)
     }
 
     fn are_complete(&self) -> bool {

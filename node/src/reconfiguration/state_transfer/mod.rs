@@ -40,15 +40,16 @@
 mod export;
 mod history_backfill;
 mod import;
-pub mod merge_mail_states;
 mod relay;
 
-pub use export::StateExporter;
-pub use import::StateImporter;
-
+use fairpost_api::v1::GetClosingResponse;
+use fairpost_witness::epoch::closing::Closing;
+pub use fairpost_witness::epoch::merge_mail_states;
 use tonic::Status;
 
 use crate::{history_replication, signing, store};
+pub use export::StateExporter;
+pub use import::StateImporter;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -70,4 +71,31 @@ pub enum Error {
     Io(#[from] std::io::Error),
     #[error(transparent)]
     Stopped(#[from] tokio::task::JoinError),
+}
+
+fn to_wire(closing: Closing) -> GetClosingResponse {
+    let Closing { record, certificate, evidence, receipt_millis, voted_round, is_blocked, since_millis } =
+        closing;
+    GetClosingResponse {
+        record,
+        certificate,
+        evidence,
+        receipt_millis,
+        voted_round,
+        is_blocked,
+        since_millis,
+    }
+}
+
+fn from_wire(response: GetClosingResponse) -> Closing {
+    let GetClosingResponse {
+        record,
+        certificate,
+        evidence,
+        receipt_millis,
+        voted_round,
+        is_blocked,
+        since_millis,
+    } = response;
+    Closing { record, certificate, evidence, receipt_millis, voted_round, is_blocked, since_millis }
 }

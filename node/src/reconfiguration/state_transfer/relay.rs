@@ -6,15 +6,14 @@ use std::time::Duration;
 use fairpost_api::limits;
 use fairpost_api::v1::handover_client::HandoverClient;
 use fairpost_api::v1::{GetClosingRequest, GetClosingResponse, ListExchangeIdsResponse};
-use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::ExchangeId;
-use fairpost_proto::log_entry::Command;
+use fairpost_witness::epoch::import::{Answers, Finding};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::sleep;
 use tonic::transport::Channel;
 
-use super::import::{Answers, Finding, answered, client, is_transient};
-use super::{Error, StateImporter};
+use super::import::{answered, client, is_transient};
+use super::{Error, StateImporter, from_wire};
 use crate::signing::store::MailIndex;
 use crate::store::IdPage;
 
@@ -36,23 +35,23 @@ impl StateImporter {
             GetClosingRequest { epoch: self.before.epoch(), exchange: exchange.as_bytes().to_vec() };
         let mut answers = Answers { are_relayed: true, ..Answers::default() };
         let mut asked = FuturesUnordered::new();
-        for peer in &self.peers {
+        for (place, peer) in self.peers.iter().enumerate() {
             let (mut peer, request) = (peer_client(peer), request.clone());
-            asked.push(async move { answered(peer.get_imported_closing(request)).await });
+            asked.push(async move { (place, answered(peer.get_imported_closing(request)).await) });
         }
         let mut found = Err(Error::Invalid("too few members, old or new, have reported the state of a mail"));
         while found.is_err()
-            && let Some(answer) = asked.next().await
+            && let Some((place, answer)) = asked.next().await
         {
-            let Ok(answer) = answer else { continue };
-            answers.all.push(answer);
+            let Ok(answer) = answer.map(from_wire) else { continue };
+            answers.all.insert(place, answer);
             if answers.all.len() > self.trust.view().quorum().f() {
                 if let Some(own) = self.own.and_then(|own| self.members.get(own))
                     && answers.own.is_none()
                 {
                     answers.own = match answered(client(own).get_closing(request.clone())).await {
                         Err(status) if is_transient(&status) => return Err(status.into()),
-                        closing => closing.ok(),
+                        closing => closing.ok().map(from_wire),
                     };
                 }
                 found = self.conclude(exchange, answers.clone()).await;
@@ -66,26 +65,11 @@ impl StateImporter {
         // The history is read last: a token gets there before the completion.
         let known = self.known(exchange)?;
         let record = self.history.find(exchange)?.filter(|record| record.epoch < self.epoch());
-        let record = record.map(|record| record.to_bytes()).unwrap_or_default();
-        // A record that cannot be read must not pass for an undecided exchange.
-        if record.is_empty() && (known.is_none() || self.history.has(exchange)?) {
-            return Ok(None);
-        }
-        // Nor must one that the caller does not accept.
-        let is_blocked = !record.is_empty();
-        let Some(known) = known else {
-            return Ok(Some(GetClosingResponse { record, is_blocked, ..Default::default() }));
-        };
-        let evidence = self.witness.evidence(exchange)?.into_iter();
-        Ok(Some(GetClosingResponse {
-            record,
-            certificate: known.certificate.map(|certificate| certificate.to_bytes()).unwrap_or_default(),
-            evidence: evidence.map(|demand| Command::Party(demand).to_bytes()).collect(),
-            receipt_millis: self.store.receipt(exchange)?.map(|receipt| receipt.seen.millis()),
-            voted_round: known.voted.map_or(0, VotingRound::get),
-            is_blocked: is_blocked || known.is_blocked,
-            since_millis: known.since.millis(),
-        }))
+        let is_unreadable = record.is_none() && known.is_some() && self.history.has(exchange)?;
+        Ok(self
+            .witness
+            .engine(|engine| engine.imported_closing(exchange, record, known, is_unreadable))?
+            .map(super::to_wire))
     }
 
     /// A page of all exchanges of earlier epochs; `None` while the import is incomplete, or if the cursor is malformed.

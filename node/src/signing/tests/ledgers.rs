@@ -11,17 +11,16 @@ use futures::future::BoxFuture;
 use super::single_member::{Node, all, counted, counted_for, idle};
 use super::*;
 use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, SnapshotStager as _};
-use crate::ledger::UnverifiedSnapshotMetadata;
-use crate::ledger::tests::Memory as LedgerMemory;
 use crate::ledger::{
     self, AppliedEntryRecord, DecidedMailRecord, LedgerRebuilder, LedgerState, MailOutcomeLookup as _,
-    MerkleRootAtEntry,
+    MerkleRootAtEntry, UnverifiedSnapshotMetadata,
 };
 use crate::messages::ReceivedVote;
 use crate::signing::log_checkpoint;
 use crate::signing::store::ForkedLogEntry;
 use crate::signing::vote_tally::{Tally, VoteBitmap};
 use crate::state_machine::LedgerStateMachine;
+use crate::testing::Memory as LedgerMemory;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_shows_that_the_log_is_vouched_for_is_there_after_a_restart() {

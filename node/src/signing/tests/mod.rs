@@ -93,7 +93,7 @@ fn witness(
     let mut options = Options {
         view: Arc::new(world.view.clone()),
         index: member as u16,
-        identity: Arc::new(world.identities[member].clone()),
+        identity: Arc::new(world.identities[member].clone().into()),
         share: Box::new(share),
         ledger: ledger.clone(),
         log,

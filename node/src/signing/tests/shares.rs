@@ -226,7 +226,9 @@ async fn a_share_is_computed_only_once() {
     let share = |member: usize| cluster.members[member].witness.share_for(&exchange).unwrap().1;
     let (own, marker) = (share(0), share(1));
     // Signing is deterministic, so only a planted value tells a cached share from a new one.
-    let cached = cluster.members[0].witness.0.signed.lock().insert((exchange, Verdict::Released), marker);
+    let released =
+        fairpost_proto::threshold_signing::Message::released(cluster.world.view.cluster(), exchange);
+    let cached = cluster.members[0].witness.0.signed.lock().insert(released, marker);
     assert_eq!((cached, share(0)), (Some(own), marker));
 }
 

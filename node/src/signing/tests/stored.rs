@@ -10,11 +10,11 @@ use super::*;
 use crate::host::clock;
 use crate::keys::KeyShareProvider as _;
 use crate::ledger::AppliedEntryRecord;
-use crate::ledger::tests::Memory as LedgerMemory;
 use crate::signing::safety_rules;
 use crate::signing::store::{PersistedVoteBatch, ReceiptArrivalRecord, StoredPaxosPromise, name};
 use crate::signing::vote_tally::{Tally, VoteBitmap};
 use crate::store::ColumnFamilySpec;
+use crate::testing::Memory as LedgerMemory;
 
 /// A new store, in a folder that goes with what is given.
 async fn new(world: &World) -> (Store, tempfile::TempDir) {

@@ -6,6 +6,7 @@ use std::sync::atomic::Ordering;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
+use fairpost_witness::records::{is_erasable, stored_rank};
 
 use super::{
     ArchivedEpochMetadata, ArchivedLogEntry, ENTRIES, EpochImportStatus, FRONTIER_EVERY, FRONTIERS, INDEX,
@@ -109,7 +110,7 @@ impl Import<'_> {
     /// The time of erasure, if the retention period of a verdict from `time` has ended.
     fn erasure_of(&self, time: Timestamp) -> Option<Timestamp> {
         let now = Timestamp::from_millis(self.store.0.retention_time.load(Ordering::Relaxed));
-        now.filter(|now| time.plus(self.retention) <= *now)
+        now.filter(|now| is_erasable(time, self.retention, *now))
     }
 
     /// Strips the statements that are past their retention, and gives certified leaves the tokens that the store has
@@ -240,9 +241,8 @@ impl Import<'_> {
     /// Points the index at `new` if that is better: with a certificate, or else with the statements, or else in the
     /// log. Returns whether it is.
     fn index(&mut self, exchange: ExchangeId, new: Location, has_statements: bool) -> Result<bool, Error> {
-        // With a certificate, statements are missing only if they had to be erased.
-        let rank = |it: Location, has_statements: bool| {
-            (it.has_certificate, it.has_certificate || has_statements, it.place.is_some())
+        let rank = |it: Location, has_statements| {
+            (stored_rank(it.has_certificate, has_statements), it.place.is_some())
         };
         let mut locations = self.locations(&exchange)?;
         if let Some(old) = locations.iter().copied().find(|old| old.epoch == self.epoch) {

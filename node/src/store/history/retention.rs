@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use fairpost_proto::ids::{Span, Timestamp};
+use fairpost_witness::records::is_erasable;
 use serde::{Deserialize, Serialize};
 
 use super::{ArchivedEpochMetadata, KEPT, PastEpochStore, RECORDS, StoredVerdictRecord, key};
@@ -41,7 +42,7 @@ impl PastEpochStore {
     /// `None` if nothing more is due.
     pub fn drop_due(&self, epoch: u32, retention: Span, now: Timestamp) -> Result<Option<u64>, Error> {
         self.0.retention_time.fetch_max(now.millis(), Ordering::Relaxed);
-        let is_due = |time: Timestamp| time.plus(retention) <= now;
+        let is_due = |time: Timestamp| is_erasable(time, retention, now);
         self.update(epoch, |state, ops| {
             let before = state.retention;
             let dropped = self.drop_from_log(epoch, state, ops, &is_due, now)?

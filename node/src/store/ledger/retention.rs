@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use fairpost_proto::ids::{Span, Timestamp};
+use fairpost_witness::records::is_erasable;
 
 use super::Ledger;
 use super::records::{BLOCKS, DROPPED, META, of_round, parse, put_record};
@@ -53,9 +54,8 @@ impl Ledger {
         let from = kept_from(database)?;
         for stored in database.range(BLOCKS, &from.to_be_bytes(), None, ScanOrder::Ascending)? {
             let block = parse(database, AppliedEntryRecord::parse(&stored?.1))?;
-            if block.leaves.iter().map(|leaf| leaf.time).fold(block.time, Timestamp::max).plus(retention)
-                > now
-            {
+            let latest = block.leaves.iter().map(|leaf| leaf.time).fold(block.time, Timestamp::max);
+            if !is_erasable(latest, retention, now) {
                 break;
             }
             if seen >= most {

@@ -24,13 +24,11 @@
 use std::cell::RefCell;
 use std::collections::HashMap;
 
-use fairpost_node::ledger::voting_round::{PaxosPromise, ValueToPropose, choose};
-use fairpost_node::reconfiguration::state_transfer::merge_mail_states::{
-    ReportedMailState, combine, combine_imported,
-};
-use fairpost_node::signing::safety_rules::may_vote_on_inherited;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
+use fairpost_witness::epoch::merge_mail_states::{ReportedMailState, combine, combine_imported};
+use fairpost_witness::ledger::voting_round::{PaxosPromise, ValueToPropose, choose};
+use fairpost_witness::signing::safety_rules::may_vote_on_inherited;
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
 
 const EPOCHS: u32 = 3;

@@ -6,12 +6,12 @@
 //! There are four servers, one of which is Byzantine: it signs and votes for whatever helps an attack. Any server may
 //! be asked at any time to end its epoch with any next view and start time, as happens with two concurrent operators or
 //! with an interrupted command. Time advances in steps of ten seconds, and one exchange is created in each step. The
-//! server's production code determines whether a server may sign ([`sign_next_config::is_in_time`]), and which epoch
-//! owns an exchange ([`EpochTimeRange`]).
+//! server's production code determines whether a server may sign ([`next_view::is_in_time`]), and which epoch
+//! owns an exchange ([`Tenure`]).
 
-use fairpost_node::ledger::{EpochEndTime, EpochResponsibleForMail, EpochTimeRange};
-use fairpost_node::reconfiguration::sign_next_config;
 use fairpost_proto::ids::{Span, Timestamp};
+use fairpost_witness::epoch::next_view;
+use fairpost_witness::epoch::tenure::{EpochEndTime, EpochResponsibleForMail, Tenure};
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
 
 const HONEST: usize = 3;
@@ -51,7 +51,7 @@ impl Server {
 
     /// Whether it votes for an exchange that was created then.
     fn votes_for(&self, created: u8, keeps_earliest: bool) -> bool {
-        let tenure = EpochTimeRange::default();
+        let tenure = Tenure::<std::convert::Infallible>::default();
         if let Some((signed, heard)) = self.signed.zip(self.heard)
             && keeps_earliest
             && signed.view == heard.view
@@ -114,7 +114,7 @@ struct Machine(Without);
 impl Machine {
     fn may_sign(&self, state: &State, server: &Server, next: Next) -> bool {
         let is_free = server.signed.is_none() || self.0 == Without::OneWord && server.signed != Some(next);
-        let in_time = sign_next_config::is_in_time(time(next.from), time(state.now), Span::from_seconds(0));
+        let in_time = next_view::is_in_time(time(next.from), time(state.now), Span::from_seconds(0));
         let joins = match self.0 {
             Without::Joining => false,
             Without::LookingBack => true,

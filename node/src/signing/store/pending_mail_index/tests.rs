@@ -87,9 +87,13 @@ async fn every_kind_of_record_is_indexed() {
     server.log_and_vote(1).await;
     store.put_certificates(&[(Tally::new(server.log(2).await), VoteBitmap::of(1, [0]))]).await.unwrap();
     server.truncate(2).await;
-    let leaf = Leaf { exchange: world.exchange(3), ..world.leaf(1, Verdict::Expired, after(10)) };
+    let nro = world.nro(3);
+    let leaf =
+        Leaf { exchange: world.exchange(3), nro: nro.digest(), ..world.leaf(1, Verdict::Expired, after(10)) };
+    let certificate = world.certificate(leaf, &[0, 1, 2]);
     let bundle =
-        QuorumCertificateBundle::held(world.certificate(leaf, &[0, 1, 2]), Vec::new(), None, Vec::new());
+        QuorumCertificateBundle::new(&world.view, certificate, nro.bytes().to_vec(), None, Vec::new())
+            .unwrap();
     store.take_over(&[bundle]).await.unwrap();
     store
         .put_receipt(&world.exchange(4), &ReceiptArrivalRecord { seen: after(1), signed: None })

@@ -1,13 +1,13 @@
 //! The server's production safety rules as lookup tables: each rule is evaluated once for every possible input.
 
-use fairpost_node::ledger::voting_round::{self, PaxosPromise, ValueToPropose};
-use fairpost_node::signing::safety_rules::{
-    MailFirstSeenTimes, PeerAcknowledgementCount, PriorSignatures, ReasonsToRetryVoting, VotingRoundStatus,
-    may_acknowledge, may_share, may_state, may_vote,
-};
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict as Decided};
 use fairpost_proto::quorum::Quorum;
+use fairpost_witness::ledger::voting_round::{self, PaxosPromise, ValueToPropose};
+use fairpost_witness::signing::safety_rules::{
+    MailFirstSeenTimes, PeerAcknowledgementCount, PriorSignatures, ReasonsToRetryVoting, VotingRoundStatus,
+    may_acknowledge, may_share, may_state, may_vote,
+};
 
 use super::state::{EXPIRED, HONEST, Member, RELEASED, ROUNDS, Statement, Verdict, WITHDRAWN};
 

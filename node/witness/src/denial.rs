@@ -1,0 +1,112 @@
+//! When a server may answer that an exchange has no verdict, which no signature can prove.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::Arc;
+
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::ids::{ExchangeId, KeyId};
+use fairpost_proto::trust::Trust;
+
+use crate::epoch::tenure::HandoverStage;
+use crate::signing::engine::{SigningEngine, Storage};
+
+/// Why this server cannot rule out a verdict.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Doubt {
+    #[error("the new members are still confirming this mail's outcome after a reconfiguration: retry")]
+    Inherited,
+    #[error("this server cannot tell whether the mail has an outcome; try another server")]
+    Forgotten,
+    #[error("{0}")]
+    Recovering(String),
+    #[error("this server is catching up (at entry {applied} of {signed}); try another server")]
+    Behind { applied: u64, signed: u64 },
+}
+
+impl<F: Storage> SigningEngine<F> {
+    /// Why this server may not answer "undecided" for an exchange that its ledger lacks. `recovering` is set while its
+    /// Raft log lacks entries that it once had.
+    pub fn doubt(
+        &self,
+        exchange: &ExchangeId,
+        recovering: Option<String>,
+    ) -> Result<Option<Doubt>, F::Error> {
+        let facts = &self.past.facts;
+        if self.past.has_inherited_certificate(exchange)? {
+            return Ok(Some(Doubt::Inherited));
+        }
+        // A server that cannot sign never closes its epoch, although the next one has taken over.
+        let is_over = !matches!(facts.tenure().stage(), HandoverStage::Deciding);
+        if self.has_forgotten() || is_over && !self.may_sign() {
+            return Ok(Some(Doubt::Forgotten));
+        }
+        let (applied, signed) = (facts.last(), facts.last_chosen()?);
+        Ok(recovering
+            .map(Doubt::Recovering)
+            .or((applied < signed).then_some(Doubt::Behind { applied, signed })))
+    }
+}
+
+/// What a member knows of the epochs that it no longer runs.
+pub struct PastEpochs {
+    /// Whether they may still pass the exchange in question on.
+    pub may_hand_over: bool,
+    pub is_any_missing: bool,
+    /// Whether other members have announced records that this one lacks.
+    pub may_grow: bool,
+}
+
+impl PastEpochs {
+    /// Whether the server may answer that the exchange will never have a verdict.
+    pub const fn rule_out_verdict(&self, has_record: bool) -> bool {
+        !(has_record || self.may_hand_over || self.is_any_missing || self.may_grow)
+    }
+}
+
+pub trait UnprovenAnswer: Clone + Eq {
+    /// Whether it implies that there is no verdict.
+    fn is_denial(&self) -> bool;
+}
+
+/// Counts the answers to a forwarded request that the client cannot verify: "undecided" and rejections.
+///
+/// A client trusts such an answer once enough servers give it. If each of them passed on what one member said, a single
+/// lagging or Byzantine member could supply all of those answers. So an answer is passed on only if `f + 1` members
+/// agree on it. If it denies the verdict, [enough](fairpost_proto::quorum::Quorum::denials) members must also deny it.
+pub struct ResponseTally<A> {
+    pub trust: Arc<Trust>,
+    /// The epochs that may own the exchange.
+    epochs: Range<u32>,
+    /// By key, because a member may be asked at several addresses.
+    answers: BTreeMap<KeyId, A>,
+}
+
+impl<A: UnprovenAnswer> ResponseTally<A> {
+    pub const fn new(trust: Arc<Trust>, epochs: Range<u32>) -> Self {
+        Self { trust, epochs, answers: BTreeMap::new() }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.answers.is_empty()
+    }
+
+    /// Records a member's answer. Returns whether that answer may now be passed on.
+    pub fn add(&mut self, member: KeyId, answer: &A) -> bool {
+        self.answers.insert(member, answer.clone());
+        let owners = || self.epochs.clone().filter_map(|epoch| self.trust.view_of(epoch));
+        // Current members answer from their history.
+        let has_honest_source = owners()
+            .chain([self.trust.view()])
+            .any(|view| self.count(view, |other| other == answer) > view.quorum().f());
+        let rules_out_token = |view: &View| self.count(view, A::is_denial) >= view.quorum().denials();
+        has_honest_source && (!answer.is_denial() || owners().any(rules_out_token))
+    }
+
+    fn count(&self, view: &View, matches: impl Fn(&A) -> bool) -> usize {
+        self.answers
+            .iter()
+            .filter(|(key, answer)| view.member_by_key(**key).is_some() && matches(answer))
+            .count()
+    }
+}

@@ -1,0 +1,105 @@
+//! Combines a quorum's reports (closings) on an exchange for which none has a token. Pure.
+
+use fairpost_proto::evidence_log_leaf::VotingRound;
+use fairpost_proto::ids::Timestamp;
+
+/// One member's closing, verified.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReportedMailState {
+    /// The epoch and round of its quorum certificate.
+    pub certified: Option<(u32, VotingRound)>,
+    /// When it first saw a receipt.
+    pub receipt: Option<Timestamp>,
+    pub is_blocked: bool,
+    pub since: Timestamp,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MergedMailState {
+    /// The index of the closing with the highest quorum certificate.
+    pub highest: Option<usize>,
+    pub receipt: Option<Timestamp>,
+    pub is_blocked: bool,
+    pub since: Timestamp,
+}
+
+/// A quorum certificate is self-verifying, so one is enough. Everything else is unproven, and counts only if more than
+/// `faults` members report it.
+pub fn combine(closings: &[ReportedMailState], faults: usize) -> MergedMailState {
+    let certified = closings.iter().zip(0..).filter_map(|(closing, place)| Some((closing.certified?, place)));
+    let mut receipts: Vec<Timestamp> = closings.iter().filter_map(|closing| closing.receipt).collect();
+    receipts.sort_unstable();
+    MergedMailState {
+        highest: certified.max().map(|(_, place)| place),
+        receipt: receipts.get(faults).copied(),
+        is_blocked: closings.iter().filter(|closing| closing.is_blocked).count() > faults,
+        since: since(closings.iter().map(|closing| closing.since).collect(), faults),
+    }
+}
+
+/// Combines what other members of the new epoch have imported, once more than `faults` of them agree on all that is
+/// unproven. One of those is honest, and has the quorum certificate of any token.
+pub fn combine_imported(imported: &[ReportedMailState], faults: usize) -> Option<MergedMailState> {
+    let unproven = imported.iter().map(|it| (it.is_blocked, it.since, it.receipt.is_some()));
+    let (is_blocked, since, _) = agreed(&unproven.collect::<Vec<_>>(), faults)?;
+    Some(MergedMailState { is_blocked, since, ..combine(imported, faults) })
+}
+
+/// A value that more than `faults` members report.
+pub fn agreed<T: Copy + PartialEq>(reports: &[T], faults: usize) -> Option<T> {
+    reports.iter().copied().find(|value| reports.iter().filter(|other| *other == value).count() > faults)
+}
+
+/// The latest time until which more than `faults` members can't tell what was decided.
+pub fn since(mut times: Vec<Timestamp>, faults: usize) -> Timestamp {
+    times.sort_unstable();
+    times.iter().rev().nth(faults).copied().unwrap_or(Timestamp::MAX)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::after;
+
+    const EMPTY: ReportedMailState =
+        ReportedMailState { certified: None, receipt: None, is_blocked: false, since: Timestamp::EPOCH };
+
+    #[test]
+    fn one_member_blocks_and_backdates_nothing() {
+        let false_one =
+            ReportedMailState { receipt: Some(after(1)), is_blocked: true, since: after(99), ..EMPTY };
+        let found = combine(&[EMPTY, false_one, EMPTY], 1);
+        assert_eq!(
+            found,
+            MergedMailState { highest: None, receipt: None, is_blocked: false, since: Timestamp::EPOCH }
+        );
+        let honest =
+            ReportedMailState { receipt: Some(after(5)), is_blocked: true, since: after(7), ..EMPTY };
+        let found = combine(&[honest, false_one, EMPTY], 1);
+        assert_eq!((found.receipt, found.is_blocked, found.since), (Some(after(5)), true, after(7)));
+    }
+
+    #[test]
+    fn imported_states_count_only_when_they_agree() {
+        for other in [
+            ReportedMailState { receipt: Some(after(1)), ..EMPTY },
+            ReportedMailState { is_blocked: true, ..EMPTY },
+            ReportedMailState { since: after(1), ..EMPTY },
+        ] {
+            assert_eq!(combine_imported(&[EMPTY, other], 1), None);
+            for honest in [EMPTY, other] {
+                assert_eq!(combine_imported(&[EMPTY, other, honest], 1), Some(combine(&[honest; 3], 1)));
+            }
+        }
+    }
+
+    #[test]
+    fn a_later_epoch_outranks_a_higher_round() {
+        let certified = |epoch, round| ReportedMailState {
+            certified: Some((epoch, VotingRound::new(round).unwrap())),
+            ..EMPTY
+        };
+        assert_eq!(combine(&[certified(0, 5), certified(1, 1), EMPTY], 1).highest, Some(1));
+        assert_eq!(combine(&[certified(1, 2), certified(1, 1), EMPTY], 1).highest, Some(0));
+    }
+}

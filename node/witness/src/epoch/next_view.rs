@@ -1,0 +1,303 @@
+//! Ends this server's epoch: it signs the next view and the time at which that begins.
+//!
+//! # Specification
+//!
+//! - The start time is later than everything that the signer has voted for.
+//! - Each member signs only one next view, and then asks the other members to sign it too. From level 4 on it must show
+//!   them the operator's own `epoch-start` for that view, because a Byzantine member could otherwise have each member
+//!   sign a different view.
+//! - If the start time has already passed, the members agree on a later one. Each member observes the earliest start
+//!   that it has signed.
+
+use std::sync::OnceLock;
+
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::config_change::ApprovedChange;
+use fairpost_proto::cose::Signed;
+use fairpost_proto::epoch::EpochStart;
+use fairpost_proto::feature_level::FeatureLevel;
+use fairpost_proto::ids::{Digest, Span, Timestamp};
+use fairpost_proto::key_ceremony::{NewShares, NewSharesError};
+use fairpost_proto::threshold_signing::Message;
+use fairpost_proto::trust::Trust;
+use fairpost_proto::{config_change, epoch};
+
+use crate::epoch::tenure::EpochEndTime;
+use crate::keys::Permit;
+use crate::signing::engine::{SignedMessageRebuilder, SigningEngine, Storage};
+
+/// How much later than all that this server can have voted for the next epoch begins, at least.
+const LEAD: Span = Span::from_seconds(5);
+
+/// How much later it may begin.
+const LATEST: Span = Span::from_seconds(3600);
+
+/// How much later than necessary a start is proposed, so that the others can sign it in time.
+const MARGIN: Span = Span::from_seconds(20);
+
+/// Why this server does not sign the next view.
+#[derive(Debug, thiserror::Error)]
+pub enum Error<D, W> {
+    #[error("{problem}")]
+    Malformed { field: &'static str, problem: String },
+    #[error("this server has not signed a new cluster configuration")]
+    Nothing,
+    #[error(transparent)]
+    Change(#[from] config_change::Error),
+    #[error("no operator has requested this new cluster configuration")]
+    Unrequested,
+    #[error("an operator has cancelled this reconfiguration")]
+    Cancelled,
+    #[error(transparent)]
+    Shares(#[from] NewSharesError),
+    #[error(
+        "the new cluster configuration would take effect at {found}, but by this server's clock that time must be \
+         between {from} and {until}"
+    )]
+    Start { found: Timestamp, from: Timestamp, until: Timestamp },
+    #[error(transparent)]
+    Files(D),
+    #[error(transparent)]
+    Witness(W),
+}
+
+/// Whether the start time `from` is safely later than the creation of every mail that a server can have voted for when
+/// its clock reads `now`.
+pub fn is_in_time(from: Timestamp, now: Timestamp, skew: Span) -> bool {
+    from >= earliest(now, skew)
+}
+
+/// The start to propose now.
+pub fn next_start(now: Timestamp, skew: Span) -> Timestamp {
+    let from = now.plus(skew).plus(skew).plus(MARGIN);
+    // What is created in a second belongs to one epoch.
+    Timestamp::from_seconds(from.seconds()).unwrap_or(from)
+}
+
+fn earliest(now: Timestamp, skew: Span) -> Timestamp {
+    now.plus(skew).plus(skew).plus(LEAD)
+}
+
+/// The next view as signed by this server, and its start time.
+#[derive(Clone)]
+pub struct SignedNextConfig {
+    pub view: View,
+    pub from: Timestamp,
+}
+
+/// A view with the cluster's threshold signature, and its start time.
+#[derive(Clone)]
+pub struct ClusterSignedConfig {
+    pub trust: Trust,
+    /// The proof of the start time: a quorum's signatures, or, after a disaster recovery, the approved reconfiguration.
+    pub starts: Vec<u8>,
+    pub from: Timestamp,
+}
+
+impl ClusterSignedConfig {
+    /// Pairs the newest view of `trust` with the start time that `starts` proves.
+    ///
+    /// # Errors
+    ///
+    /// If the view has no predecessor, or `starts` does not verify.
+    pub fn new(trust: Trust, starts: Vec<u8>) -> Result<Self, epoch::Error> {
+        let from = epoch::begins(&trust, &starts)?;
+        Ok(Self { trust, starts, from })
+    }
+
+    /// The latest time at which an exchange of the previous epoch can expire.
+    pub fn last_deadline_before(&self) -> Timestamp {
+        epoch::last_deadline(self.trust.view(), self.from)
+    }
+
+    /// Whether the previous epoch hands over by state transfer (closings) instead of claims.
+    pub fn has_closings(&self) -> bool {
+        self.trust.view().level() >= FeatureLevel::FOURTH && !self.is_after_loss()
+    }
+
+    /// Whether this epoch results from a disaster recovery, in which the previous epoch's servers were lost.
+    pub fn is_after_loss(&self) -> bool {
+        epoch::is_after_loss(&self.starts)
+    }
+}
+
+/// An unverified request for a next view.
+pub struct ProposedView {
+    change: ApprovedChange,
+    shares: NewShares,
+    /// The size and root of the ending epoch's log.
+    log: (u64, Digest),
+    /// Set once the shares are verified, which takes a pairing for each member.
+    view: OnceLock<View>,
+}
+
+impl ProposedView {
+    pub const fn new(change: ApprovedChange, shares: NewShares, log: (u64, Digest)) -> Self {
+        Self { change, shares, log, view: OnceLock::new() }
+    }
+}
+
+/// Who asks a member to sign the next view.
+#[derive(Clone, Copy)]
+pub enum Requester<'a> {
+    Operator,
+    Member { operator_start: &'a [u8] },
+}
+
+/// Where a member keeps its choice of the next view.
+pub trait NextViewStore {
+    type Error;
+
+    fn is_cancelled(&self, change: Digest) -> Result<bool, Self::Error>;
+    fn successor(&self) -> Result<Option<SignedNextConfig>, Self::Error>;
+    /// Returns once the choice is synced.
+    fn put_successor(&self, successor: &SignedNextConfig) -> Result<(), Self::Error>;
+}
+
+type Failure<D, F> = Error<<D as NextViewStore>::Error, <F as Storage>::Error>;
+
+pub struct NextViewRules<'a, D, F> {
+    pub trust: &'a Trust,
+    pub files: &'a D,
+    pub past: &'a SignedMessageRebuilder<F>,
+    pub clock: &'a dyn Fn() -> Timestamp,
+}
+
+impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
+    /// The view that this server has chosen, if any, starting at `from` if it may sign that.
+    pub fn chosen(&self, from: Option<Timestamp>) -> Result<Option<Permit<SignedNextConfig>>, Failure<D, F>> {
+        let _choosing = self.past.facts.tenure().choosing.lock();
+        let signed = self.files.successor().map_err(Error::Files)?;
+        signed.map(|signed| self.move_start(signed, from).map(Permit::new)).transpose()
+    }
+
+    /// Chooses the next view, irrevocably. If this server has already chosen one, returns that view whatever is
+    /// requested.
+    ///
+    /// From then on this server votes for no mail that is created after the next epoch has begun. Everything that it
+    /// has voted for so far was created earlier: no entry is more than the skew ahead of its clock, and no mail more
+    /// than the skew ahead of its entry. A server that was offline while the others signed checks whether it has voted
+    /// for anything later.
+    ///
+    /// # Errors
+    ///
+    /// If the reconfiguration is not approved, its timing is out of range, or the disk fails. No signature is
+    /// released then, but after a disk failure the server may already be committed to this view.
+    pub fn choose(
+        &self,
+        asked: &ProposedView,
+        from: Timestamp,
+        requester: Requester<'_>,
+    ) -> Result<Permit<SignedNextConfig>, Failure<D, F>> {
+        let (trust, tenure) = (self.trust, self.past.facts.tenure());
+        let _choosing = tenure.choosing.lock();
+        if let Some(signed) = self.files.successor().map_err(Error::Files)? {
+            return self.move_start(signed, Some(from)).map(Permit::new);
+        }
+        let change = asked.change.agreed(trust)?;
+        if self.files.is_cancelled(change.digest()).map_err(Error::Files)? {
+            return Err(Error::Cancelled);
+        }
+        change.check_now(trust, self.past.facts.level(trust.view()), (self.clock)())?;
+        let view = match asked.view.get() {
+            Some(view) => view,
+            None => {
+                asked.shares.check(change, trust)?;
+                let view = change.view(trust, asked.shares.commitment().clone(), asked.log.0, asked.log.1)?;
+                asked.view.get_or_init(|| view)
+            }
+        };
+        // A change leaves parts of the view open, and members that sign different views never make a quorum.
+        if let Requester::Member { operator_start } = requester
+            && view.level() >= FeatureLevel::FOURTH
+            && !self.is_requested(view, operator_start)
+        {
+            return Err(Error::Unrequested);
+        }
+        let successor = SignedNextConfig { view: view.clone(), from };
+        self.stop_voting(from)?;
+        if let Err(error) = self.files.put_successor(&successor) {
+            // What fails can have left the file all the same: then this server has given its word, and keeps it.
+            if let Ok(None) = self.files.successor() {
+                tenure.cancel_end();
+            }
+            return Err(Error::Files(error));
+        }
+        Ok(Permit::new(successor))
+    }
+
+    /// The view that this server has signed, with the requested start time if it may sign that too.
+    ///
+    /// Otherwise a reconfiguration would hang if the quorum needed a member that had voted since the first start time.
+    /// Claims need a single boundary between epochs, so this requires level 4.
+    fn move_start(
+        &self,
+        signed: SignedNextConfig,
+        from: Option<Timestamp>,
+    ) -> Result<SignedNextConfig, Failure<D, F>> {
+        let (now, skew) = ((self.clock)(), self.trust.view().parameters().skew);
+        let from = from.filter(|from| {
+            // Nobody decides new exchanges between the earliest start that was signed and the one that counts.
+            let is_soon = *from <= next_start(now, skew).plus(skew).plus(MARGIN);
+            signed.view.level() >= FeatureLevel::FOURTH && is_in_time(*from, now, skew) && is_soon
+        });
+        let Some(from) = from else { return Ok(signed) };
+        let moved = SignedNextConfig { view: signed.view, from };
+        // "Nothing after this time" implies the same of a later one. An earlier one is a new promise.
+        if from < signed.from {
+            if self.past.facts.tenure().ends().is_some_and(|end| end.is_agreed) {
+                return Ok(SignedNextConfig { from: signed.from, ..moved });
+            }
+            self.past.facts.tenure().end(EpochEndTime { with: from, is_agreed: false });
+            self.files.put_successor(&moved).map_err(Error::Files)?;
+        }
+        Ok(moved)
+    }
+
+    /// Whether this shows that an operator wants this view.
+    fn is_requested(&self, view: &View, operator_start: &[u8]) -> bool {
+        let operators = &self.trust.view().constitution().operators;
+        Signed::<EpochStart>::parse(operator_start).is_ok_and(|start| {
+            start.payload().view == view.digest() && operators.iter().any(|key| start.verify(key).is_ok())
+        })
+    }
+
+    /// Stops this server from voting for mails created after `found`. Fails if it may already have done so, or if
+    /// `found` is too far in the future.
+    fn stop_voting(&self, found: Timestamp) -> Result<(), Failure<D, F>> {
+        let (tenure, skew, now) =
+            (self.past.facts.tenure(), self.trust.view().parameters().skew, (self.clock)());
+        let (from, until) = (earliest(now, skew), now.plus(LATEST));
+        // The clock is read each time: on an overloaded host this thread may wait for seconds while the server votes.
+        let is_late = || !is_in_time(found, (self.clock)(), skew);
+        let has_voted = || {
+            if is_late() { self.past.has_any_since(found, skew).map_err(Error::Witness) } else { Ok(false) }
+        };
+        let wrong = Error::Start { found, from, until };
+        if found > until || has_voted()? {
+            return Err(wrong);
+        }
+        tenure.end(EpochEndTime { with: found, is_agreed: false });
+        // What was voted for just before is in the ledger by now.
+        if has_voted()? {
+            tenure.cancel_end();
+            return Err(wrong);
+        }
+        Ok(())
+    }
+}
+
+impl Permit<SignedNextConfig> {
+    /// The permit for the promise to decide nothing that is created after the start.
+    pub fn start(&self) -> Permit<EpochStart> {
+        Permit::new(EpochStart::new(&self.subject().view, self.subject().from))
+    }
+}
+
+impl<F: Storage> SigningEngine<F> {
+    /// The permit for this member's share of the next view's token.
+    pub fn release_view(&self, next: &Permit<SignedNextConfig>) -> Result<Permit<Message>, F::Error> {
+        self.check_open()?;
+        Ok(Permit::new(next.subject().view.message()))
+    }
+}

@@ -1,0 +1,82 @@
+//! Whether this member may vote on an exchange in its ledger, given the epoch's bounds and inherited revocations.
+
+use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
+
+use super::tenure::created;
+use crate::epoch::tenure::InheritedMailStatus;
+use crate::ledger::{DecidedMailRecord, MailOutcomeLookup as _};
+use crate::signing::engine::{SignedMessageRebuilder, Storage};
+
+/// Maximum number of entries scanned for a recently created exchange. If there are more, one very likely exists.
+const LOOKED_THROUGH: usize = 10_000;
+
+impl<F: Storage> SignedMessageRebuilder<F> {
+    /// Whether the members of this epoch decide this exchange.
+    pub fn is_of_this_epoch(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
+        let (facts, tenure) = (&self.facts, self.facts.tenure());
+        if tenure.is_forgotten() || !facts.revocations().is_complete() {
+            return Ok(false);
+        }
+        if !tenure.is_bounded() {
+            return Ok(true);
+        }
+        let Some(held) = facts.exchange(exchange)? else { return Ok(false) };
+        Ok(tenure.votes_for(&held.nro, |id, created| facts.ownership(id, created))
+            && !self.is_under_revoked(&held)?)
+    }
+
+    /// Whether this exchange is known to belong permanently to an earlier epoch, or to rely on a certificate that one
+    /// has revoked.
+    pub fn is_of_earlier_epoch(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
+        let (facts, tenure) = (&self.facts, self.facts.tenure());
+        if !tenure.has_closings() && !facts.revocations().has_revocations() {
+            return Ok(false);
+        }
+        let Some(held) = facts.exchange(exchange)? else { return Ok(false) };
+        Ok(match tenure.awaiting_closings(&held.nro).map(|(id, created)| facts.ownership(&id, created)) {
+            Some(InheritedMailStatus::Earlier) => true,
+            Some(InheritedMailStatus::Unknown) => false,
+            _ => self.is_under_revoked(&held)?,
+        })
+    }
+
+    /// Whether an earlier epoch has revoked a certificate on which this record relies. A vote that is already under way
+    /// goes on, because its token may exist.
+    fn is_under_revoked(&self, held: &DecidedMailRecord) -> Result<bool, F::Error> {
+        let (facts, exchange) = (&self.facts, &held.leaf.exchange);
+        Ok(facts.revocations().forbid(held.leaf.verdict, &held.nro, held.evidence.as_deref()).is_some()
+            && facts.voted_round(exchange)?.is_none()
+            && facts.held(exchange)?.is_none()
+            && facts.received_bundle(exchange)?.is_none()
+            && !self.has_inherited_certificate(exchange)?)
+    }
+
+    /// Whether an earlier epoch has certified a verdict for this exchange, and passed it on without a token.
+    pub fn has_inherited_certificate(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
+        Ok(self.facts.inherited(exchange)?.is_some_and(|inherited| inherited.certificate.is_some()))
+    }
+
+    /// Whether the ledger or a truncated fork may contain an exchange created after `time`. An exchange's creation time
+    /// is at most `skew` later than its entry's time.
+    pub fn has_any_since(&self, time: Timestamp, skew: Span) -> Result<bool, F::Error> {
+        let is_later = |nro: &[u8]| created(nro).is_some_and(|created| created > time);
+        for exchange in self.facts.all_left()? {
+            if self.facts.left(&exchange)?.iter().any(|demand| is_later(&demand.nro)) {
+                return Ok(true);
+            }
+        }
+        let last = self.facts.last();
+        for sequence in (0..=last).rev().take(LOOKED_THROUGH) {
+            let Some(block) = self.facts.block(sequence)? else { return Ok(sequence > 0) };
+            if block.time.plus(skew) <= time {
+                return Ok(false);
+            }
+            for leaf in &block.leaves {
+                if self.facts.exchange(&leaf.exchange)?.is_some_and(|held| is_later(&held.nro)) {
+                    return Ok(true);
+                }
+            }
+        }
+        Ok(last >= LOOKED_THROUGH as u64)
+    }
+}

@@ -1,0 +1,144 @@
+//! A member's two secret keys, as the running server holds them. Neither gives its secret away.
+//!
+//! A vote, statement, acknowledgement, epoch start or signature share takes a [`Permit`]:
+//!
+//! ```
+//! # use {fairpost_proto::{log_entry::EntryHeader, threshold_signing::Message, vote::Vote}, fairpost_witness::keys::*};
+//! fn vote(key: &IdentityKey, vote: Permit<Vote>) { key.sign_permitted(vote); }
+//! fn share(key: &GuardedShare, message: Permit<Message>) { key.sign(message); }
+//! fn lead(key: &IdentityKey, header: EntryHeader) { key.sign(header); }
+//! ```
+//!
+//! None of these compiles:
+//!
+//! ```compile_fail,E0277
+//! # use {fairpost_proto::vote::Vote, fairpost_witness::keys::*};
+//! fn vote(key: &IdentityKey, vote: Vote) { key.sign(vote); }
+//! ```
+//! ```compile_fail,E0308
+//! # use {fairpost_proto::threshold_signing::Message, fairpost_witness::keys::*};
+//! fn share(key: &GuardedShare, message: Message) { key.sign(message); }
+//! ```
+//! ```compile_fail,E0624
+//! fairpost_witness::keys::Permit::new(());
+//! ```
+
+use ed25519_dalek::{SigningKey, VerifyingKey};
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::cose::{Payload, Signed};
+use fairpost_proto::ids::KeyId;
+use fairpost_proto::key_ceremony::{Action, Ceremony, MemberError, MemberSecrets, Resharing};
+use fairpost_proto::key_share_escrow::{self, Escrow};
+use fairpost_proto::threshold_signing::{KeyShare, Message, SharePublicKey, SignatureShare};
+use rand::rngs::OsRng;
+use zeroize::Zeroizing;
+
+/// The witness's decision that `T` may be signed. All writes that justify it are synced.
+#[derive(Debug)]
+pub struct Permit<T>(T);
+
+impl<T> Permit<T> {
+    pub(crate) const fn new(subject: T) -> Self {
+        Self(subject)
+    }
+
+    pub const fn subject(&self) -> &T {
+        &self.0
+    }
+}
+
+mod sealed {
+    /// A message that binds its signer to no verdict, and so needs no permit.
+    pub trait Unrestricted {}
+}
+
+impl sealed::Unrestricted for fairpost_proto::election_vote::VoteGrant {}
+impl sealed::Unrestricted for fairpost_proto::leader_suspicion::Suspicion {}
+impl sealed::Unrestricted for fairpost_proto::leader_transfer::Transfer {}
+impl sealed::Unrestricted for fairpost_proto::log_entry::EntryHeader {}
+impl sealed::Unrestricted for fairpost_proto::proof_of_posting::PostingConfirmation {}
+impl sealed::Unrestricted for fairpost_proto::raft_log_reset::LogResetAnnouncement {}
+impl sealed::Unrestricted for fairpost_proto::raft_log_reset::ResetVote {}
+impl sealed::Unrestricted for fairpost_proto::server_identity_file::NodeCard {}
+
+/// A member's identity key.
+#[derive(Debug)]
+pub struct IdentityKey(SigningKey);
+
+impl From<SigningKey> for IdentityKey {
+    fn from(key: SigningKey) -> Self {
+        Self(key)
+    }
+}
+
+impl IdentityKey {
+    pub fn verifying_key(&self) -> VerifyingKey {
+        self.0.verifying_key()
+    }
+
+    pub fn key_id(&self) -> KeyId {
+        key_id(&self.verifying_key())
+    }
+
+    pub fn sign<P: Payload<Signer = KeyId> + sealed::Unrestricted>(&self, payload: P) -> Signed<P> {
+        self.sign_permitted(Permit(payload))
+    }
+
+    pub fn sign_permitted<P: Payload<Signer = KeyId>>(&self, permit: Permit<P>) -> Signed<P> {
+        Signed::sign(permit.0, self.key_id(), &self.0)
+    }
+
+    /// This member's next steps in the first key generation.
+    pub fn generate(
+        &self,
+        ceremony: &Ceremony,
+        kept: Option<&MemberSecrets>,
+    ) -> Result<Vec<Action>, MemberError> {
+        ceremony.next(&self.0, kept, &mut OsRng)
+    }
+
+    /// This member's next steps in a resharing.
+    pub fn reshare(
+        &self,
+        resharing: &Resharing,
+        share: Option<&GuardedShare>,
+        kept: Option<&MemberSecrets>,
+    ) -> Result<Vec<Action>, MemberError> {
+        resharing.next(&self.0, share.map(|share| &share.0), kept, &mut OsRng)
+    }
+
+    /// Encrypts both keys to the operators of `view`. `None` unless this is one of its members.
+    pub fn escrow(
+        &self,
+        view: &View,
+        share: &GuardedShare,
+    ) -> Option<Result<Escrow, key_share_escrow::Error>> {
+        let (member, _) = view.member_by_key(self.key_id())?;
+        Some(Escrow::seal(view, member, &backup_content(&self.0, &share.0), &mut OsRng))
+    }
+}
+
+/// The plaintext of a share backup.
+pub fn backup_content(identity: &SigningKey, share: &KeyShare) -> Zeroizing<Vec<u8>> {
+    Zeroizing::new([identity.as_bytes().as_slice(), share.to_bytes().as_slice()].concat())
+}
+
+/// A member's share of the cluster's key.
+pub struct GuardedShare(KeyShare);
+
+impl From<KeyShare> for GuardedShare {
+    fn from(share: KeyShare) -> Self {
+        Self(share)
+    }
+}
+
+impl GuardedShare {
+    pub fn public_share(&self) -> SharePublicKey {
+        self.0.public_share()
+    }
+
+    pub fn sign(&self, permit: Permit<Message>) -> SignatureShare {
+        self.0.sign(&permit.0)
+    }
+}

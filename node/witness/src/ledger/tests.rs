@@ -1,0 +1,429 @@
+//! Tests of the ledger's rules, with real signatures.
+
+use std::collections::HashMap;
+
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
+use fairpost_proto::feature_level::FeatureLevel;
+use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
+use fairpost_proto::log_entry::{ClientCommand, Command};
+use proptest::prelude::*;
+
+use super::*;
+use crate::messages::signer::SignerError;
+use crate::testing::{LIFETIME, Memory, World, after};
+
+fn decided(outcome: &CommandOutcome) -> Option<Verdict> {
+    match outcome {
+        CommandOutcome::Decided { verdict, .. } => Some(*verdict),
+        _ => None,
+    }
+}
+
+#[test]
+fn each_command_brings_about_its_verdict() {
+    let world = World::new();
+    for (number, verdict) in (1..).zip(Verdict::ALL) {
+        let mut ledger = Memory::new();
+        let time = after(if verdict == Verdict::Expired { LIFETIME + 30 } else { 10 });
+        let outcomes = ledger.order(&world, time, &[world.command(number, verdict)]);
+        assert_eq!(outcomes.iter().map(decided).collect::<Vec<_>>(), [Some(verdict)]);
+        let leaf = ledger.blocks[0].leaves[0];
+        assert_eq!(
+            (leaf.verdict, leaf.time, leaf.evidence.is_none()),
+            (verdict, time, verdict == Verdict::Expired)
+        );
+    }
+}
+
+#[test]
+fn the_first_verdict_stands_and_later_requests_learn_of_it() {
+    let world = World::new();
+    let mut ledger = Memory::new();
+    let all =
+        [Verdict::Refused, Verdict::Released, Verdict::Withdrawn].map(|verdict| world.command(1, verdict));
+    let outcomes = ledger.order(&world, after(10), &all);
+    assert!(outcomes.iter().all(|outcome| decided(outcome) == Some(Verdict::Refused)));
+    let later = ledger.order(&world, after(5000), &[world.command(1, Verdict::Expired)]);
+    assert!(matches!(later[..], [CommandOutcome::Decided { verdict: Verdict::Refused, sequence: 1 }]));
+    assert_eq!(ledger.state.log.size(), 1);
+}
+
+#[test]
+fn a_receipt_counts_before_the_deadline_and_an_expiry_after_the_grace() {
+    let world = World::new();
+    let outcome = |time, verdict| Memory::new().order(&world, time, &[world.command(1, verdict)]).remove(0);
+    let millisecond_before = Timestamp::from_millis(after(LIFETIME).millis() - 1).unwrap();
+    assert_eq!(decided(&outcome(millisecond_before, Verdict::Released)), Some(Verdict::Released));
+    assert!(matches!(outcome(after(LIFETIME), Verdict::Released), CommandOutcome::TooLate { .. }));
+    assert!(matches!(outcome(after(LIFETIME + 29), Verdict::Expired), CommandOutcome::TooEarly { .. }));
+    assert_eq!(decided(&outcome(after(LIFETIME + 30), Verdict::Expired)), Some(Verdict::Expired));
+    assert_eq!(decided(&outcome(after(LIFETIME + 9), Verdict::Refused)), Some(Verdict::Refused));
+}
+
+#[test]
+fn forged_commands_change_nothing() {
+    let world = World::new();
+    let good = world.command(1, Verdict::Released);
+    let mut forged = good.clone();
+    if let Some(last) = forged.evidence.as_mut().and_then(|evidence| evidence.last_mut()) {
+        *last ^= 1;
+    }
+    let as_receipt = |verdict| ClientCommand { verdict: Verdict::Released, ..world.command(1, verdict) };
+    let swapped = ClientCommand { evidence: world.command(2, Verdict::Released).evidence, ..good.clone() };
+    for bad in [
+        forged,
+        as_receipt(Verdict::Refused),
+        as_receipt(Verdict::Withdrawn),
+        as_receipt(Verdict::Expired),
+        swapped,
+    ] {
+        let mut ledger = Memory::new();
+        let root = ledger.state.log.root();
+        let outcomes = ledger.order(&world, after(10), &[bad]);
+        assert!(matches!(outcomes[..], [CommandOutcome::Invalid(_)]), "{outcomes:?}");
+        assert_eq!((ledger.state.log.root(), ledger.exchanges.len()), (root, 0));
+    }
+}
+
+#[test]
+fn an_upgrade_counts_from_the_next_entry_on() {
+    // Level 1 wants a certificate to say what its key is for.
+    let world = World::with_recipient(|params| params.key_usages.clear());
+    let mut ledger = Memory::new();
+    let receipt: Command = world.command(1, Verdict::Released).into();
+    let outcomes = ledger.order(&world, after(10), &[world.upgrade(2, 2), receipt.clone()]);
+    assert!(
+        matches!(outcomes[..], [CommandOutcome::NotUpgraded(_), CommandOutcome::Invalid(_)]),
+        "{outcomes:?}"
+    );
+    assert_eq!((ledger.state.raised, ledger.state.level(&world.view)), (None, FeatureLevel::FIRST));
+
+    let outcomes = ledger.order(&world, after(11), &[world.upgrade(2, 3), receipt.clone()]);
+    assert!(
+        matches!(outcomes[..], [CommandOutcome::Upgraded(FeatureLevel::SECOND), CommandOutcome::Invalid(_)]),
+        "{outcomes:?}"
+    );
+    let outcomes = ledger.order(&world, after(12), &[receipt, world.upgrade(1, 3)]);
+    assert_eq!(decided(&outcomes[0]), Some(Verdict::Released));
+    assert!(matches!(outcomes[1], CommandOutcome::Upgraded(FeatureLevel::SECOND)), "no cluster goes back");
+    assert_eq!(
+        ledger.blocks.iter().map(|block| block.raised).collect::<Vec<_>>()[1..],
+        [Some(FeatureLevel::SECOND); 2]
+    );
+}
+
+#[test]
+fn entries_must_follow_one_another() {
+    let world = World::new();
+    let mut ledger = Memory::new();
+    ledger.order(&world, after(10), &[world.command(1, Verdict::Released)]);
+    let before = ledger.state.log.root();
+    let command = [world.command(2, Verdict::Released)];
+    let state = ledger.state.clone();
+    let with = |change: &dyn Fn(&mut LedgerState)| {
+        let mut other = state.clone();
+        change(&mut other);
+        world.entry(0, &other, after(11), &command)
+    };
+    let again = with(&|state| state.sequence = 0);
+    assert!(matches!(ledger.apply(&world, &again), Err(InvalidEntry::Sequence { expected: 2, found: 1 })));
+    let elsewhere = with(&|state| state.head = Digest::of(b"another head"));
+    assert!(matches!(ledger.apply(&world, &elsewhere), Err(InvalidEntry::Previous { .. })));
+    let back = world.entry(0, &state, after(9), &command);
+    assert!(matches!(ledger.apply(&world, &back), Err(InvalidEntry::Time { .. })));
+    let mut stranger = World::new();
+    stranger.identities[0] = ed25519_dalek::SigningKey::from_bytes(&[77; 32]);
+    let foreign = stranger.entry(0, &state, after(11), &command);
+    assert!(matches!(ledger.apply(&world, &foreign), Err(InvalidEntry::Head(SignerError::NoMember(_)))));
+    assert_eq!(ledger.state.log.root(), before);
+    let follows = world.entry(3, &state, after(10), &command);
+    assert!(ledger.apply(&world, &follows).is_ok(), "any member may lead, and time may stand still");
+}
+
+#[test]
+fn records_come_back_as_they_were_written() {
+    let world = World::new();
+    let mut ledger = Memory::new();
+    ledger.order(
+        &world,
+        after(10),
+        &[world.command(1, Verdict::Released), world.command(2, Verdict::Refused)],
+    );
+    for block in &ledger.blocks {
+        assert_eq!(AppliedEntryRecord::parse(&block.to_bytes()).unwrap(), *block);
+    }
+    for exchange in ledger.exchanges.values() {
+        assert_eq!(DecidedMailRecord::parse(&exchange.to_bytes()).unwrap(), *exchange);
+    }
+    let state = LedgerState::parse(&ledger.state.to_bytes()).unwrap();
+    assert_eq!(
+        (state.sequence, state.head, state.log.root()),
+        (1, ledger.state.head, ledger.state.log.root())
+    );
+}
+
+/// A snapshot's records: each block with its exchanges.
+#[derive(Clone)]
+struct Told {
+    state: LedgerState,
+    blocks: Vec<(AppliedEntryRecord, Vec<DecidedMailRecord>)>,
+}
+
+impl Memory {
+    fn told(&self) -> Told {
+        let exchange = |leaf: &Leaf| self.exchanges[&leaf.exchange].clone();
+        let blocks =
+            self.blocks.iter().map(|block| (block.clone(), block.leaves.iter().map(exchange).collect()));
+        Told { state: self.state.clone(), blocks: blocks.collect() }
+    }
+}
+
+impl Told {
+    /// Makes places, sizes, roots and histories those of the leaves as they stand, as a liar would.
+    fn fit(&mut self) {
+        let mut state = LedgerState::empty();
+        for (block, exchanges) in &mut self.blocks {
+            for leaf in &block.leaves {
+                state.log.push(leaf.hash());
+            }
+            (state.sequence, state.head, state.time) = (block.sequence, block.head, block.time);
+            *block = state.close(block.index, std::mem::take(&mut block.leaves));
+            for (exchange, place) in exchanges.iter_mut().zip(0..) {
+                (exchange.sequence, exchange.place) = (block.sequence, place);
+            }
+        }
+        self.state = state;
+    }
+
+    fn rebuild(&self, world: &World) -> Result<LedgerState, Error> {
+        self.rebuild_by(world, self.state.time)
+    }
+
+    /// The same, where the sender may have had entries up to this time.
+    fn rebuild_by(&self, world: &World, latest: Timestamp) -> Result<LedgerState, Error> {
+        let retention = world.view.parameters().retention;
+        let mut rebuild = LedgerRebuilder::toward(&self.state.to_bytes(), retention, latest)?;
+        for (block, exchanges) in &self.blocks {
+            assert_eq!(rebuild.block(&block.to_bytes())?.block, *block);
+            for exchange in exchanges {
+                assert_eq!(rebuild.exchange(&exchange.to_bytes())?, *exchange);
+            }
+        }
+        rebuild.finish()
+    }
+}
+
+fn three_exchanges(world: &World) -> Memory {
+    let mut ledger = Memory::new();
+    ledger.order(
+        world,
+        after(10),
+        &[world.command(1, Verdict::Released), world.command(2, Verdict::Refused)],
+    );
+    ledger.order(world, after(11), &[world.command(3, Verdict::Withdrawn)]);
+    ledger
+}
+
+/// Breaks a snapshot.
+type Break<'a> = &'a dyn Fn(&mut Told);
+
+#[test]
+fn a_snapshot_with_any_record_changed_is_refused() {
+    let world = World::new();
+    let whole = three_exchanges(&world).told();
+    assert_eq!(whole.rebuild(&world).unwrap().log.root(), whole.state.log.root());
+    let breaks: [(&str, Break<'_>); 19] = [
+        ("a verdict", &|told| told.blocks[0].0.leaves[0].verdict = Verdict::Withdrawn),
+        ("the first block left out", &|told| _ = told.blocks.remove(0)),
+        ("the last block left out", &|told| _ = told.blocks.pop()),
+        ("an exchange left out", &|told| _ = told.blocks[0].1.remove(0)),
+        ("the last exchange left out", &|told| _ = told.blocks[1].1.pop()),
+        ("exchanges in another order", &|told| told.blocks[0].1.reverse()),
+        ("an exchange twice", &|told| {
+            let again = told.blocks[1].1[0].clone();
+            told.blocks[1].1.push(again);
+        }),
+        ("an NRO", &|told| told.blocks[0].1[1].nro.push(0)),
+        ("evidence", &|told| told.blocks[0].1[1].evidence = Some(vec![1])),
+        ("evidence left out", &|told| told.blocks[0].1[1].evidence = None),
+        ("a block's time", &|told| told.blocks[1].0.time = after(12)),
+        ("a block's index", &|told| told.blocks[1].0.index = told.blocks[0].0.index),
+        ("a block's head", &|told| told.blocks[0].0.head = Digest::of(b"another head")),
+        ("a block's history", &|told| told.blocks[0].0.history = Digest::of(b"another history")),
+        ("the state's head", &|told| told.state.head = Digest::of(b"another head")),
+        ("the state's history", &|told| told.state.history = Digest::of(b"another history")),
+        ("the state's sequence", &|told| told.state.sequence = 1),
+        ("the state's time", &|told| told.state.time = after(12)),
+        ("the state's log", &|told| told.state.log = fairpost_proto::merkle::MerkleFrontier::new()),
+    ];
+    for (what, change) in breaks {
+        let mut told = whole.clone();
+        change(&mut told);
+        let refused = told.rebuild(&world);
+        assert!(matches!(refused, Err(Error::Inconsistent(_))), "{what}: {refused:?}");
+    }
+}
+
+#[test]
+fn a_history_tells_what_came_with_which_entry() {
+    let world = World::new();
+    let (mut ledger, command) = (Memory::new(), world.command(1, Verdict::Released));
+    // The same again decides nothing.
+    for _ in 0..2 {
+        ledger.order(&world, after(10), std::slice::from_ref(&command));
+    }
+    let whole = ledger.told();
+    let lies: [(&str, bool, Break<'_>); 5] = [
+        ("nothing", true, &|_| {}),
+        ("an exchange under the next entry", false, &|told| {
+            let (block, exchanges) = &mut told.blocks[0];
+            let moved = (std::mem::take(&mut block.leaves), std::mem::take(exchanges));
+            (told.blocks[1].0.leaves, told.blocks[1].1) = moved;
+        }),
+        ("the last head", false, &|told| told.blocks[1].0.head = Digest::of(b"another head")),
+        ("the time of an entry that decides nothing", false, &|told| told.blocks[1].0.time = after(11)),
+        ("a place in Raft's log", true, &|told| told.blocks[1].0.index += 1),
+    ];
+    for (what, same, lie) in lies {
+        let mut told = whole.clone();
+        lie(&mut told);
+        told.fit();
+        // All of it fits, and is what a quorum has signed.
+        let rebuilt = told.rebuild(&world).unwrap();
+        assert_eq!(rebuilt.log.root(), whole.state.log.root(), "{what}");
+        assert_eq!(rebuilt.history == whole.state.history, same, "{what}");
+    }
+}
+
+#[test]
+fn a_history_is_a_digest_that_others_can_compute() {
+    let (digest, time) = (|byte| Digest::new([byte; 32]), Timestamp::from_seconds(5).unwrap());
+    let (exchange, round, verdict) = (ExchangeId::new([1; 32]), VotingRound::FIRST, Verdict::Released);
+    let leaf = Leaf { exchange, round, verdict, time, nro: digest(2), evidence: Some(digest(3)) };
+    let (log_root, head, leaves, history) = (digest(4), digest(5), vec![leaf], digest(0));
+    let block = AppliedEntryRecord {
+        sequence: 2,
+        index: 9,
+        time,
+        log_size: 1,
+        log_root,
+        head,
+        leaves,
+        history,
+        raised: None,
+        revocations: vec![],
+    };
+    let expected = "17cefc02e0dc92b5fd862e47eb95e98e352c4392a1002fe89ce7884ead867de7";
+    assert_eq!(block.history_behind(&digest(6)).to_string(), expected);
+}
+
+#[test]
+fn more_than_the_state_says_is_refused_at_once() {
+    let world = World::new();
+    let (whole, mut ledger) = (three_exchanges(&world), three_exchanges(&world));
+    ledger.order(&world, after(11), &[world.command(1, Verdict::Refused)]);
+    let told = Told { state: whole.state, ..ledger.told() };
+    let refused = told.rebuild(&world).unwrap_err().to_string();
+    assert!(
+        refused
+            .contains("received block 3 of a snapshot, but the snapshot declares that block 2 is its last"),
+        "{refused}"
+    );
+}
+
+#[test]
+fn evidence_may_be_missing_only_once_it_need_not_be_kept() {
+    let world = World::new();
+    let mut ledger = three_exchanges(&world);
+    let due = after(10).plus(world.view.parameters().retention);
+    ledger.order(&world, due, &[world.command(1, Verdict::Refused)]);
+    let without = |when: Timestamp, block: usize| {
+        let mut told = ledger.told();
+        told.blocks[block].1[0] = told.blocks[block].1[0].clone().drop_bytes(when);
+        told.rebuild(&world)
+    };
+    without(due, 0).unwrap();
+    let second = Timestamp::from_millis(due.millis() - 1).unwrap();
+    for (when, block) in [(second, 0), (due, 1), (Timestamp::from_millis(due.millis() + 1).unwrap(), 0)] {
+        let refused = without(when, block).unwrap_err().to_string();
+        assert!(refused.contains("deletion is allowed only"), "{refused}");
+    }
+    // Whoever hands on the ledger as it was before the last entry may have dropped by that one's time what was due.
+    let mut before = three_exchanges(&world).told();
+    before.blocks[0].1[0] = before.blocks[0].1[0].clone().drop_bytes(due);
+    before.rebuild(&world).unwrap_err();
+    before.rebuild_by(&world, due).unwrap();
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+
+    #[test]
+    fn no_order_of_commands_decides_an_exchange_twice(
+        batches in prop::collection::vec(
+            (prop::collection::vec((1_u8..4, 0_usize..4), 1..5), 0_u64..600), 1..6)
+    ) {
+        let world = World::new();
+        let (mut one, mut other) = (Memory::new(), Memory::new());
+        let mut time = 0;
+        let mut first: HashMap<ExchangeId, Verdict> = HashMap::new();
+        for (commands, step) in batches {
+            time += step;
+            let commands: Vec<ClientCommand> = commands
+                .into_iter()
+                .map(|(number, verdict)| world.command(number, Verdict::ALL[verdict]))
+                .collect();
+            let entry = world.entry(1, &one.state, after(time), &commands);
+            let (outcomes, same) = (one.apply(&world, &entry).unwrap(), other.apply(&world, &entry).unwrap());
+            prop_assert_eq!(format!("{outcomes:?}"), format!("{same:?}"));
+            for (id, exchange) in &one.exchanges {
+                prop_assert_eq!(*first.entry(*id).or_insert(exchange.leaf.verdict), exchange.leaf.verdict);
+            }
+        }
+        prop_assert_eq!(one.state.log.root(), other.state.log.root());
+        prop_assert_eq!(one.state.log.size() as usize, one.exchanges.len());
+    }
+}
+
+#[test]
+fn nothing_is_recorded_under_a_revoked_certificate() {
+    let world = World::new();
+    let mut ledger = Memory::new();
+    let of = |number, verdict| Command::Party(world.command(number, verdict));
+    let commands = [of(1, Verdict::Released), world.revocation(&world.recipient, 2)];
+    let outcomes = ledger.order(&world, after(1), &commands);
+    assert!(
+        matches!(outcomes[..], [CommandOutcome::Decided { .. }, CommandOutcome::NotRevoked(_)]),
+        "{outcomes:?}"
+    );
+
+    let commands =
+        [world.revocation(&world.recipient, 3), of(2, Verdict::Released), of(3, Verdict::Withdrawn)];
+    let outcomes = ledger.order(&world, after(2), &commands);
+    // What the sender alone signs still counts, and what is on record stands.
+    assert!(
+        matches!(
+            outcomes[..],
+            [CommandOutcome::Revoked(_), CommandOutcome::UnderRevoked(_), CommandOutcome::Decided { .. }]
+        ),
+        "{outcomes:?}"
+    );
+    let again = [world.revocation(&world.recipient, 3), of(1, Verdict::Released), of(2, Verdict::Refused)];
+    let outcomes = ledger.order(&world, after(3), &again);
+    assert!(
+        matches!(
+            outcomes[..],
+            [CommandOutcome::Revoked(_), CommandOutcome::Decided { .. }, CommandOutcome::UnderRevoked(_)]
+        ),
+        "{outcomes:?}"
+    );
+    let revocations: Vec<_> = ledger.blocks.iter().map(|block| block.revocations.len()).collect();
+    assert_eq!(revocations, [0, 1, 0], "once is enough");
+    for block in &ledger.blocks {
+        assert_eq!(AppliedEntryRecord::parse(&block.to_bytes()).unwrap(), *block);
+    }
+    // An exchange of whoever lost a key comes to its end.
+    ledger.order(&world, after(4), &[world.revocation(&world.sender, 3)]);
+    let outcomes = ledger.order(&world, after(LIFETIME + 3600), &[of(2, Verdict::Expired)]);
+    assert!(matches!(outcomes[..], [CommandOutcome::Decided { .. }]), "{outcomes:?}");
+}

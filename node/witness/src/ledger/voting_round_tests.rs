@@ -1,0 +1,325 @@
+//! Tests of later voting rounds, with real signatures.
+
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
+use fairpost_proto::feature_level::FeatureLevel;
+use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
+use fairpost_proto::log_entry::{Command, NewRoundJustification};
+use proptest::prelude::*;
+
+use super::voting_round::{Error, check, nro, open};
+use super::*;
+use crate::testing::{LIFETIME, Memory, World, after};
+
+const GRACE: u64 = 30;
+
+fn second() -> VotingRound {
+    VotingRound::new(2).unwrap()
+}
+
+fn opened(world: &World, last: u32, opening: &NewRoundJustification) -> Result<Leaf, Error> {
+    open(
+        FeatureLevel::NEWEST,
+        &world.view,
+        &nro(opening)?,
+        VotingRound::new(last).unwrap(),
+        opening,
+        Timestamp::EPOCH,
+    )
+}
+
+/// The second round of exchange 1: each member's receipt, if it saw one, and its clock.
+fn round(world: &World, statements: [(Option<u64>, u64); 3], verdicts: &[Verdict]) -> Result<Leaf, Error> {
+    let statements = (0..).zip(statements).map(|(member, (receipt, clock))| {
+        world.statement(member, (1, 2), after(clock), |statement| statement.receipt = receipt.map(after))
+    });
+    opened(world, 1, &world.opening(1, &statements.collect::<Vec<_>>(), verdicts))
+}
+
+/// In order: what comes first decides.
+const ANSWERS: [Verdict; 3] = [Verdict::Released, Verdict::Withdrawn, Verdict::Refused];
+
+#[test]
+fn receipts_in_time_come_first_then_withdrawal_refusal_and_expiry() {
+    let world = World::new();
+    let decided = |statements, verdicts: &[Verdict]| {
+        round(&world, statements, verdicts).map(|leaf| (leaf.round, leaf.verdict, leaf.time))
+    };
+    let clocks = [(None, 1100), (None, 1050), (None, 1070)];
+    let receipts = [(Some(900), 1100), (None, 1050), (Some(850), 1070)];
+    let found = |verdict, seconds| (second(), verdict, after(seconds));
+    assert_eq!(decided(receipts, &ANSWERS).unwrap(), found(Verdict::Released, 900));
+    let all = [(Some(900), 1100), (Some(800), 1050), (Some(850), 1070)];
+    assert_eq!(decided(all, &ANSWERS).unwrap(), found(Verdict::Released, 850), "the second of three");
+    assert_eq!(decided(clocks, &ANSWERS).unwrap(), found(Verdict::Withdrawn, 1070));
+    assert_eq!(decided(clocks, &[Verdict::Refused]).unwrap(), found(Verdict::Refused, 1070));
+    assert_eq!(decided(clocks, &[Verdict::Released]).unwrap(), found(Verdict::Expired, 1070));
+    // One receipt in time is at most a liar's; and one at the deadline is not in time.
+    let one = [(Some(900), 1100), (None, 1050), (Some(LIFETIME), 1070)];
+    assert_eq!(decided(one, &ANSWERS).unwrap(), found(Verdict::Withdrawn, 1070));
+}
+
+#[test]
+fn expiry_takes_deadline_and_grace_by_one_honest_clock_at_least() {
+    let world = World::new();
+    let due = LIFETIME + GRACE;
+    let expiry = |first, second, third| round(&world, [(None, first), (None, second), (None, third)], &[]);
+    assert_eq!(expiry(due, 10, due + 5).unwrap().time, after(due));
+    let early = expiry(due - 1, 10, due + 5_000).unwrap_err();
+    assert!(
+        matches!(early, Error::Nothing { time, due: end } if (time, end) == (after(due - 1), after(due))),
+        "{early}"
+    );
+}
+
+#[test]
+fn what_the_clocks_do_not_decide_expires_by_the_time_of_the_entry() {
+    let (world, mut ledger) = (World::with_recipient_until(50), Memory::new());
+    ledger.order(&world, after(30), &[world.command(1, Verdict::Refused)]);
+    // The refusal held by the first clock alone, and the expiry is due by the last one alone: either may be a liar's.
+    let due = LIFETIME + GRACE;
+    let said = [(0, None, 45), (1, Some(40), 60), (2, None, due)].map(|(member, receipt, clock)| {
+        world.statement(member, (1, 2), after(clock), |statement| statement.receipt = receipt.map(after))
+    });
+    let opening = Command::Round(world.opening(1, &said, &[Verdict::Refused]));
+    let early = ledger.order(&world, after(due - 1), std::slice::from_ref(&opening));
+    assert!(matches!(early[..], [CommandOutcome::NotOpened(Error::Nothing { .. })]), "{early:?}");
+    let outcomes = ledger.order(&world, after(due + 5), &[opening]);
+    assert!(
+        matches!(outcomes[..], [CommandOutcome::Decided { verdict: Verdict::Expired, .. }]),
+        "{outcomes:?}"
+    );
+    let expired = ledger.blocks[2].leaves[0];
+    assert_eq!((expired.round, expired.time), (second(), after(due)), "whenever it is ordered");
+}
+
+#[test]
+fn the_highest_certificate_decides() {
+    let world = World::new();
+    let certificate = |round, verdict| world.certificate(world.leaf(round, verdict, after(10)), &[0, 1, 3]);
+    let statements = |certificates: [Option<(u32, Verdict)>; 3]| {
+        let statements = (0..).zip(certificates).map(|(member, held)| {
+            world.statement(member, (1, 4), after(2000), |statement| {
+                statement.receipt = Some(after(9));
+                statement.certificate = held.map(|(round, verdict)| certificate(round, verdict));
+            })
+        });
+        opened(&world, 3, &world.opening(1, &statements.collect::<Vec<_>>(), &ANSWERS))
+    };
+    let expected = |verdict| world.leaf(4, verdict, after(10));
+    let (low, high) = (Some((1, Verdict::Withdrawn)), Some((3, Verdict::Refused)));
+    for certificates in [[low, None, high], [high, low, None], [None, high, low]] {
+        assert_eq!(statements(certificates).unwrap(), expected(Verdict::Refused));
+    }
+    assert_eq!(statements([None, low, None]).unwrap(), expected(Verdict::Withdrawn));
+    assert_eq!(statements([None; 3]).unwrap().verdict, Verdict::Released);
+    let expired = Some((2, Verdict::Expired));
+    assert_eq!(statements([expired, low, None]).unwrap(), expected(Verdict::Expired));
+}
+
+#[test]
+fn what_the_leaf_names_must_be_handed_in() {
+    let world = World::new();
+    let certified = |verdict, verdicts: &[Verdict]| {
+        let certificate = world.certificate(world.leaf(1, verdict, after(10)), &[0, 1, 2]);
+        let statement = |member| {
+            world.statement(member, (1, 2), after(50), |statement| {
+                statement.certificate = Some(certificate.clone());
+            })
+        };
+        world.opening(1, &[0, 1, 2].map(statement), verdicts)
+    };
+    for verdict in ANSWERS {
+        let whole = certified(verdict, &[verdict]);
+        assert_eq!(opened(&world, 1, &whole).unwrap(), world.leaf(2, verdict, after(10)));
+        let refused = opened(&world, 1, &certified(verdict, &[])).unwrap_err();
+        assert!(matches!(refused, Error::ForeignEvidence { .. }), "{refused}");
+        // Another NRO over the same terms makes the same exchange.
+        let mut payload = world.nro(1).payload().clone();
+        payload.sealed = Digest::of(b"another sealed mail");
+        let other =
+            fairpost_proto::cose::Signed::sign_as(payload, world.sender.chain.clone(), &world.sender.key);
+        let swapped = NewRoundJustification { nro: other.unwrap().bytes().to_vec(), ..whole };
+        let refused = opened(&world, 1, &swapped).unwrap_err();
+        assert!(matches!(refused, Error::ForeignEvidence { .. }), "{refused}");
+    }
+    // Where enough have seen a receipt, somebody has it.
+    let receipts = [(Some(900), 1100), (Some(900), 1100), (Some(900), 1100)];
+    for verdicts in [&[][..], &[Verdict::Withdrawn]] {
+        let refused = round(&world, receipts, verdicts).unwrap_err();
+        assert!(matches!(refused, Error::Evidence { verdict: Verdict::Released, .. }), "{refused}");
+    }
+    // A withdrawal that is not one is as if it were not there.
+    let clocks = [0, 1, 2].map(|member| world.statement(member, (1, 2), after(50), |_| {}));
+    let mut forged = world.opening(1, &clocks, &[Verdict::Withdrawn, Verdict::Refused]);
+    *forged.withdrawal.as_mut().unwrap().last_mut().unwrap() ^= 1;
+    assert_eq!(opened(&world, 1, &forged).unwrap().verdict, Verdict::Refused);
+    forged.refusal = forged.withdrawal.clone();
+    assert!(matches!(opened(&world, 1, &forged).unwrap_err(), Error::Nothing { .. }));
+}
+
+#[test]
+fn a_certificate_in_a_statement_must_be_a_quorums() {
+    let world = World::new();
+    let leaf = world.leaf(1, Verdict::Released, after(10));
+    for members in [&[0, 1][..], &[2], &[0, 1, 1]] {
+        let certificate = world.certificate(leaf, members);
+        let statement = |member| {
+            world.statement(member, (1, 2), after(50), |statement| {
+                statement.certificate = (member == 1).then(|| certificate.clone());
+            })
+        };
+        let refused = opened(&world, 1, &world.opening(1, &[0, 1, 2].map(statement), &ANSWERS)).unwrap_err();
+        let malformed = matches!(refused, Error::Statement { .. }) && members == [0, 1, 1];
+        assert!(matches!(refused, Error::Certificate { .. }) || malformed, "{members:?}: {refused}");
+    }
+}
+
+/// Breaks one member's statement.
+type Break<'a> = &'a dyn Fn(&mut fairpost_proto::voting_round::RoundChangeStatement);
+
+#[test]
+fn only_a_quorums_own_statements_for_this_round_open_it() {
+    let world = World::new();
+    let statement = |member, change: Break<'_>| world.statement(member, (1, 2), after(50), change);
+    let with = |change: Break<'_>| {
+        let statements = [statement(0, &|_| {}), statement(1, change), statement(2, &|_| {})];
+        opened(&world, 1, &world.opening(1, &statements, &[Verdict::Withdrawn]))
+    };
+    assert_eq!(with(&|_| {}).unwrap().verdict, Verdict::Withdrawn);
+    let refused = with(&|statement| statement.epoch = 1).unwrap_err();
+    assert!(matches!(refused, Error::Signer { .. }) && !refused.is_lie(), "{refused}");
+    let refused = with(&|statement| statement.exchange = ExchangeId::new([9; 32])).unwrap_err();
+    assert!(matches!(refused, Error::Exchange { .. }), "{refused}");
+    let refused = with(&|statement| statement.round = VotingRound::new(3).unwrap()).unwrap_err();
+    assert!(matches!(refused, Error::Round { .. }), "{refused}");
+
+    let good = [0, 1, 2, 3].map(|member| statement(member, &|_| {}));
+    let of = |statements: &[_]| opened(&world, 1, &world.opening(1, statements, &[Verdict::Withdrawn]));
+    for statements in [&good[..], &good[..2], &[]] {
+        let (refused, found) = (of(statements).unwrap_err(), statements.len());
+        assert!(matches!(refused, Error::Count { needed: 3, found: count } if count == found), "{refused}");
+    }
+    let refused = of(&[good[0].clone(), good[1].clone(), good[1].clone()]).unwrap_err();
+    assert!(matches!(refused, Error::Order { before, found, .. } if before == found), "{refused}");
+    let other = statement(1, &|statement| statement.number = 2);
+    let refused = of(&[good[0].clone(), good[1].clone(), other]).unwrap_err();
+    assert!(matches!(refused, Error::Order { .. }), "{refused}");
+
+    // The next round is the one after the last in the log, no other.
+    let refused = opened(&world, 2, &world.opening(1, &good[..3], &[Verdict::Withdrawn])).unwrap_err();
+    assert!(matches!(refused, Error::Round { expected, .. } if expected.get() == 3), "{refused}");
+    let refused = opened(&world, u32::MAX, &world.opening(1, &good[..3], &[Verdict::Withdrawn])).unwrap_err();
+    assert!(matches!(refused, Error::NoMore(_)), "{refused}");
+}
+
+#[test]
+fn what_holds_whatever_the_ledger_has_is_known_beforehand() {
+    let world = World::new();
+    let good = [0, 1, 2].map(|member| world.statement(member, (1, 5), after(40), |_| {}));
+    let opening = world.opening(1, &good, &[Verdict::Withdrawn]);
+    check(&world.view, &opening).unwrap();
+    assert!(opened(&world, 1, &opening).is_err(), "its round is not the next");
+    // Nothing to decide yet: that depends on the receipts and clocks, and a leader may have others.
+    check(&world.view, &world.opening(1, &good, &[])).unwrap();
+    let refused = |statements: Vec<Vec<u8>>| {
+        let wrong = NewRoundJustification { statements, ..opening.clone() };
+        let (beforehand, later) =
+            (check(&world.view, &wrong).unwrap_err(), opened(&world, 4, &wrong).unwrap_err());
+        assert_eq!(beforehand.to_string(), later.to_string());
+    };
+    let mut forged = opening.statements.clone();
+    *forged[1].last_mut().unwrap() ^= 1;
+    refused(forged);
+    refused(opening.statements[..2].to_vec());
+    refused(opening.statements.iter().rev().cloned().collect());
+    refused(vec![b"no statement".to_vec(); 3]);
+    let leaf = world.leaf(4, Verdict::Withdrawn, after(10));
+    let few = Some(world.certificate(leaf, &[0, 1]));
+    let holding = world.statement(0, (1, 5), after(40), |statement| statement.certificate = few);
+    refused(world.opening(1, &[holding, good[1].clone(), good[2].clone()], &[]).statements);
+    assert!(
+        check(&world.view, &NewRoundJustification { nro: b"no NRO".to_vec(), ..opening.clone() }).is_err()
+    );
+    let mixed = [world.statement(0, (1, 4), after(40), |_| {}), good[1].clone(), good[2].clone()];
+    assert!(matches!(check(&world.view, &world.opening(1, &mixed, &[])), Err(Error::Round { .. })));
+}
+
+#[test]
+fn rounds_follow_one_another() {
+    let world = World::new();
+    let mut ledger = Memory::new();
+    let opening = |number, next| {
+        let statement = |member| world.statement(member, (number, next), after(40), |_| {});
+        Command::Round(world.opening(number, &[0, 1, 2].map(statement), &[Verdict::Refused]))
+    };
+    let outcomes = ledger.order(&world, after(30), &[opening(1, 2)]);
+    assert!(matches!(outcomes[..], [CommandOutcome::NotOpened(Error::NoFirst(_))]), "{outcomes:?}");
+    let both = [world.command(1, Verdict::Released).into(), opening(1, 2)];
+    let outcomes = ledger.order(&world, after(30), &both);
+    assert!(
+        matches!(
+            outcomes[..],
+            [CommandOutcome::Decided { .. }, CommandOutcome::NotOpened(Error::SameEntry(_))]
+        ),
+        "{outcomes:?}"
+    );
+    let commands = [opening(1, 3), opening(1, 2), world.command(1, Verdict::Withdrawn).into(), opening(1, 3)];
+    let outcomes = ledger.order(&world, after(41), &commands);
+    assert!(
+        matches!(
+            outcomes[..],
+            [
+                CommandOutcome::NotOpened(Error::Round { .. }),
+                CommandOutcome::Decided { verdict: Verdict::Refused, sequence: 3 },
+                CommandOutcome::Decided { verdict: Verdict::Refused, sequence: 3 },
+                CommandOutcome::NotOpened(Error::SameEntry(_))
+            ]
+        ),
+        "{outcomes:?}"
+    );
+    let outcomes = ledger.order(&world, after(42), &[opening(1, 2), opening(1, 3)]);
+    assert!(
+        matches!(
+            outcomes[..],
+            [
+                CommandOutcome::NotOpened(Error::Round { .. }),
+                CommandOutcome::Decided { verdict: Verdict::Refused, sequence: 4 }
+            ]
+        ),
+        "{outcomes:?}"
+    );
+    let leaves: Vec<Leaf> = ledger.blocks.iter().flat_map(|block| block.leaves.clone()).collect();
+    assert_eq!(leaves.iter().map(|leaf| leaf.round.get()).collect::<Vec<_>>(), [1, 2, 3]);
+    assert_eq!((ledger.state.log.size(), leaves[1].time), (3, after(40)));
+    let outcomes = ledger.order(&world, after(50), &[opening(2, 2)]);
+    assert!(matches!(outcomes[..], [CommandOutcome::NotOpened(Error::NoFirst(_))]), "{outcomes:?}");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(64))]
+
+    /// Of `q` statements at most `f` lie, here one: it can't bring about a Released that no honest member saw a receipt
+    /// for, nor a time that lies outside those of the honest, nor an Expired before an honest clock says so.
+    #[test]
+    fn one_liar_decides_nothing_alone(
+        honest in prop::array::uniform2((prop::option::of(0_u64..1200), 0_u64..1200)),
+        lie in (prop::option::of(0_u64..1_000_000), 0_u64..1_000_000),
+        with in prop::sample::subsequence(ANSWERS.to_vec(), 0..=3),
+    ) {
+        let world = World::new();
+        let Ok(leaf) = round(&world, [honest[0], honest[1], lie], &with) else { return Ok(()) };
+        let seconds = leaf.time.seconds() - after(0).seconds();
+        match leaf.verdict {
+            Verdict::Released => {
+                let seen: Vec<u64> = honest.iter().filter_map(|(receipt, _)| *receipt).collect();
+                prop_assert!(seen.iter().any(|seen| *seen < LIFETIME && *seen <= seconds) && seconds < LIFETIME);
+            }
+            verdict => {
+                let clocks = honest.map(|(_, clock)| clock);
+                prop_assert!(clocks.iter().any(|clock| *clock <= seconds));
+                prop_assert!(clocks.iter().any(|clock| *clock >= seconds));
+                prop_assert!(verdict != Verdict::Expired || clocks.iter().any(|clock| *clock >= LIFETIME + GRACE));
+            }
+        }
+    }
+}

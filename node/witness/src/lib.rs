@@ -1,0 +1,28 @@
+//! The witness decides what a member of a Fairpost cluster may sign, accept from others, or deny.
+//!
+//! It has no disk, network, clock or tasks: the server supplies those, and carries out the decisions. docs/safety.md
+//! has the safety argument, and lists what the server is trusted to do.
+//!
+//! | module | decides |
+//! |---|---|
+//! | [`ledger`] | the provisional verdicts that follow from a log entry or a snapshot |
+//! | [`signing`] | votes, statements, acknowledgements and signature shares |
+//! | [`epoch`] | the next view, which epoch owns a mail, and what it inherits |
+//! | [`records`] | which records from peers and backups count, and when evidence may be erased |
+//! | [`denial`] | when a server may answer that there is no verdict |
+//! | [`keys`] | that a member's keys sign nothing else |
+//! | [`compat`] | the hand-over of levels 2 and 3 |
+
+pub mod compat;
+pub mod denial;
+pub mod epoch;
+pub mod keys;
+pub mod ledger;
+pub mod messages;
+pub mod records;
+pub mod signing;
+
+#[cfg(test)]
+mod simulation;
+#[cfg(test)]
+mod testing;

@@ -1,0 +1,100 @@
+//! Which records from other members and from backups count, and when evidence may be erased.
+//!
+//! Whoever knows a token can write a record without a quorum certificate, with any epoch and time, and mark its
+//! evidence as erased. Such a record establishes the verdict, and nothing else.
+
+pub mod forwarded;
+mod own;
+
+use std::cell::RefCell;
+use std::collections::HashMap;
+
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::ids::{Span, Timestamp};
+use fairpost_proto::request::Method;
+use fairpost_proto::threshold_signing::{Message, Token};
+use fairpost_proto::trust::Trust;
+use rand::rngs::OsRng;
+
+/// Verifies each token once, since several members usually send the same one.
+#[derive(Default)]
+pub struct TokenVerifier(RefCell<HashMap<Message, Token>>);
+
+impl TokenVerifier {
+    pub(crate) fn verify(&self, view: &View, mut signed: Vec<(Message, Token)>) -> bool {
+        let mut verified = self.0.borrow_mut();
+        signed.retain(|(message, token)| verified.get(message) != Some(token));
+        let is_valid = match &signed[..] {
+            [] => true,
+            [(message, token)] => view.public_key().verify(message, token).is_ok(),
+            batch => view.public_key().verify_batch(batch, &mut OsRng),
+        };
+        if is_valid {
+            verified.extend(signed);
+        }
+        is_valid
+    }
+}
+
+/// Parses and verifies records of this view's epoch.
+pub fn verify(
+    view: &View,
+    page: &[Vec<u8>],
+    tokens: &TokenVerifier,
+    now: Timestamp,
+) -> Result<Vec<VerdictRecord>, String> {
+    let records = page.iter().map(|bytes| VerdictRecord::parse(bytes).map_err(|error| error.to_string()));
+    let records: Vec<_> = records.collect::<Result<_, _>>()?;
+    let signed = records.iter().map(|record| record.verify_except_token(view, now));
+    let forged =
+        "a fetched delivery record has a threshold signature that was not made with the cluster's key";
+    if tokens.verify(view, signed.collect::<Result<_, _>>()?) { Ok(records) } else { Err(forged.into()) }
+}
+
+/// Orders the records of one exchange by what they prove. A token covers neither the time nor the epoch, so without a
+/// quorum certificate both are one member's word, and so is an erasure that rests on them.
+pub const fn evidence_rank(record: &VerdictRecord) -> (bool, bool) {
+    (record.certificate.is_some(), record.nro.is_some())
+}
+
+/// A stored record is replaced only by one of the same epoch with a higher rank. With a certificate, the statements are
+/// missing only if they had to be erased.
+pub const fn stored_rank(has_certificate: bool, has_statements: bool) -> (bool, bool) {
+    (has_certificate, has_certificate || has_statements)
+}
+
+pub fn better(found: Option<VerdictRecord>, other: Option<VerdictRecord>) -> Option<VerdictRecord> {
+    other.into_iter().chain(found).max_by_key(evidence_rank)
+}
+
+pub fn is_proof(found: Option<&VerdictRecord>) -> bool {
+    found.is_some_and(|found| found.certificate.is_some() && found.nro.is_some())
+}
+
+/// Whether the retention period that began at `time` has ended.
+pub fn is_erasable(time: Timestamp, retention: Span, now: Timestamp) -> bool {
+    time.plus(retention) <= now
+}
+
+/// Whether the retention period of a mail can have ended, judged only by the creation time that its sender signed.
+pub fn may_be_erased(trust: &Trust, created: Timestamp, now: Timestamp) -> bool {
+    let mut rules = (0..=trust.view().epoch()).filter_map(|epoch| Some(trust.view_of(epoch)?.parameters()));
+    rules.any(|rules| is_erasable(created, rules.retention, now.plus(rules.skew)))
+}
+
+/// Whether a server may answer from this record, which includes "evidence dropped", instead of looking further.
+pub fn may_answer(
+    record: &VerdictRecord,
+    method: Method,
+    trust: &Trust,
+    created: Timestamp,
+    now: Timestamp,
+) -> bool {
+    match (&record.certificate, record.dropped) {
+        (Some(_), _) => true,
+        // No quorum has signed the record's time.
+        (None, Some(_)) => may_be_erased(trust, created, now),
+        (None, None) => method != Method::Proof,
+    }
+}

@@ -1,0 +1,115 @@
+//! The records that a member can show from the databases of one epoch.
+
+use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::evidence_log_leaf::VotingRound;
+use fairpost_proto::ids::{Digest, ExchangeId};
+use fairpost_proto::log_entry::ClientCommand;
+use fairpost_proto::threshold_signing::Token;
+use fairpost_proto::vote::QuorumCertificate;
+
+use super::{better, is_proof};
+use crate::ledger::DecidedMailRecord;
+use crate::signing::engine::{SignedMessageRebuilder, Storage};
+
+impl<F: Storage> SignedMessageRebuilder<F> {
+    /// Whether the token for the exchange's current verdict is stored here.
+    pub(crate) fn has_token(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
+        let Some(last) = self.facts.standing(exchange)? else { return Ok(false) };
+        Ok(self.facts.token(exchange, last.verdict)?.is_some())
+    }
+
+    /// The certificate of an exchange's last round, or of an earlier round with the same verdict and evidence.
+    pub fn proving_certificate(
+        &self,
+        exchange: &DecidedMailRecord,
+    ) -> Result<Option<QuorumCertificate>, F::Error> {
+        let last = self.certificate(&exchange.into())?;
+        if last.is_some() || exchange.leaf.round == VotingRound::FIRST {
+            return Ok(last);
+        }
+        for earlier in self.facts.rounds(&exchange.leaf.exchange)?.iter().rev() {
+            let (held, last) = (earlier.leaf, exchange.leaf);
+            let same = (held.verdict, held.nro, held.evidence) == (last.verdict, last.nro, last.evidence);
+            if same && let Some(certificate) = self.certificate(&earlier.into())? {
+                return Ok(Some(certificate));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The exchange's record and certificate from the latest bundle received, if its evidence is still stored.
+    pub fn handed_over(
+        &self,
+        exchange: &ExchangeId,
+    ) -> Result<Option<(DecidedMailRecord, QuorumCertificate)>, F::Error> {
+        let Some(certificate) = self.facts.received_bundle(exchange)? else { return Ok(None) };
+        let leaf = *certificate.leaf();
+        let mut evidence = self.facts.bundle_evidence(exchange)?.into_iter();
+        let named = evidence.find(|demand| {
+            (Digest::of(&demand.nro), demand.evidence.as_deref().map(Digest::of)) == (leaf.nro, leaf.evidence)
+        });
+        // It stands nowhere in the own log.
+        let (sequence, place, dropped) = (0, 0, None);
+        let shown = |ClientCommand { nro, evidence, .. }| DecidedMailRecord {
+            leaf,
+            sequence,
+            place,
+            nro,
+            evidence,
+            dropped,
+        };
+        Ok(named.map(|demand| (shown(demand), certificate)))
+    }
+
+    /// The verdict on an exchange whose token is here, with its certificate if that is here too.
+    pub fn verdict_record(&self, id: &ExchangeId) -> Result<Option<VerdictRecord>, F::Error> {
+        let mut found = Vec::new();
+        if let Some(own) = self.facts.exchange(id)? {
+            found.push((self.proving_certificate(&own)?, own));
+        }
+        found.extend(self.handed_over(id)?.map(|(exchange, certificate)| (Some(certificate), exchange)));
+        found.sort_by_key(|(certificate, _)| certificate.is_none());
+        for (certificate, decided) in found {
+            if let Some(token) = self.facts.token(id, decided.leaf.verdict)? {
+                return Ok(Some(self.record(decided, certificate, token)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The better of `found` and this epoch's record. The token in `found` completes a verdict that is certified here.
+    pub fn improve(
+        &self,
+        id: &ExchangeId,
+        found: Option<VerdictRecord>,
+    ) -> Result<Option<VerdictRecord>, F::Error> {
+        if is_proof(found.as_ref()) {
+            return Ok(found);
+        }
+        let mut own = self.verdict_record(id)?;
+        if let (None, Some(known)) = (&own, &found)
+            && let Some(decided) = self.facts.exchange(id)?.filter(|it| it.leaf.verdict == known.leaf.verdict)
+            && let Some(certificate) = self.proving_certificate(&decided)?
+        {
+            own = Some(self.record(decided, Some(certificate), known.token));
+        }
+        Ok(better(found, own))
+    }
+
+    fn record(
+        &self,
+        DecidedMailRecord { leaf, nro, evidence, dropped, .. }: DecidedMailRecord,
+        certificate: Option<QuorumCertificate>,
+        token: [u8; Token::SIZE],
+    ) -> VerdictRecord {
+        VerdictRecord {
+            epoch: self.member.view.epoch(),
+            leaf: certificate.as_ref().map_or(leaf, |certificate| *certificate.leaf()),
+            nro: dropped.is_none().then_some(nro),
+            evidence,
+            dropped,
+            certificate: certificate.as_ref().map(QuorumCertificate::to_bytes),
+            token,
+        }
+    }
+}

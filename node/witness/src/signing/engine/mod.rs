@@ -1,0 +1,227 @@
+//! One member's voting protocol, without I/O: votes, quorum certificates, acknowledgements, statements and signature
+//! shares.
+//!
+//! # Specification
+//!
+//! Each event is a method call. Its effects go into two lists, returned by [`SigningEngine::take_write`] and
+//! [`SigningEngine::take_messages`]:
+//!
+//! 1. a [`DurableWrite`] must be synced before it is passed to [`SigningEngine::synced`], and only that call produces
+//!    the signatures that depend on it;
+//! 2. an [`OutgoingMessage`] can be sent immediately.
+//!
+//! So no signature can be sent before the decision to sign is durable. The engine hands out one write at a time, and
+//! chooses no ballot or statement while a write on which that depends is outstanding.
+//!
+//! # Relies on
+//!
+//! [`Storage`] for the stores, ledger and log, and [`SigningEngine::at`] for the time. The engine uses no lock, clock,
+//! disk or network, which a check in `tools` enforces.
+//!
+//! # Guarantees
+//!
+//! Those of [`super`], which the simulation checks on this code.
+
+mod disk_rollback_check;
+mod log_fork_detection;
+mod new_voting_round;
+mod rebuild_signed_messages;
+mod side_effects;
+mod signature_shares;
+mod storage;
+mod votes;
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::time::Instant;
+
+use fairpost_proto::evidence_log_leaf::VotingRound;
+use fairpost_proto::ids::{ExchangeId, Timestamp};
+
+use super::metrics;
+use super::persistent_state::SigningState;
+use super::safety_rules::RefusalToSign;
+use super::vote_tally::{ReceivedVote, Tally};
+pub use log_fork_detection::{ForkRecoveryPlan, PARTED_TIME};
+pub use new_voting_round::ROUND_TIME;
+pub use rebuild_signed_messages::{MemberIdentity, SignedMessageRebuilder};
+pub use side_effects::{DurableWrite, OutgoingMessage, PendingWrite, RateLimitedWarning, SigningRequestKind};
+pub use storage::{SigningDisabledError, Storage};
+pub use votes::{AddVoteResult, BATCH as VOTED_TOGETHER};
+
+/// The log target, which operators have in their filters.
+const LOG: &str = "fairpost_node::signing::engine";
+
+/// Sorts contested exchanges by log position: the entry's sequence, then the number of contested exchanges before it in
+/// that entry. The newest is the greatest.
+pub type DisputedMailSortKey = (u64, usize, ExchangeId);
+
+/// The current time on both clocks.
+#[derive(Clone, Copy, Debug)]
+pub struct ClockReading {
+    /// The monotonic clock.
+    pub instant: Instant,
+    /// The wall clock, which is comparable between members.
+    pub clock: Timestamp,
+}
+
+/// One member's state machine for the voting protocol.
+pub struct SigningEngine<F> {
+    pub(crate) past: SignedMessageRebuilder<F>,
+    now: ClockReading,
+    /// Once it is closed for a reason other than a locked share, it is never opened again.
+    state: SigningState,
+    /// For each member that has answered the rollback check, the highest number that it has seen this member sign.
+    told: BTreeMap<u16, u64>,
+    /// The ledger edition that the tallies belong to.
+    edition: u64,
+    /// The tallies in memory, by sequence.
+    tallies: HashMap<u64, Tally>,
+    /// When each incomplete entry became known here.
+    since: HashMap<u64, Instant>,
+    /// Maximum number of tallies that lack a certificate. Beyond that, the oldest without waiters are evicted.
+    incomplete: usize,
+    /// The last entry that has been in memory. Loading an entry up to this one does not make it new.
+    known: u64,
+    /// Votes on entries that this member has not applied yet, by sequence, each with its sender.
+    early: BTreeMap<u64, Vec<(u16, ReceivedVote)>>,
+    /// The ledger's last entry when this engine was made.
+    found: u64,
+    /// The last entry that this member had voted on then.
+    voted: u64,
+    /// Exchanges without a token for which this member has promised a round that is not in the log, and since when.
+    promised: BTreeMap<DisputedMailSortKey, Instant>,
+    /// Each exchange's latest recently opened round after the first, and when it became known here. Outlives the
+    /// eviction of its tally.
+    later: HashMap<ExchangeId, (VotingRound, Instant)>,
+    /// How the other members' votes compare with this ledger.
+    others: log_fork_detection::ForkDetector,
+    /// The last entry whose log root a quorum has signed, whether or not that is on disk yet.
+    vouched: u64,
+    /// The next entry after the last checkpoint whose votes are to be requested.
+    unvouched: u64,
+    writes: VecDeque<DurableWrite>,
+    /// Whether a write was taken, and is not synced yet.
+    is_writing: bool,
+    /// Whether ballots were chosen, and are not synced yet.
+    pub(crate) is_voting: bool,
+    messages: Vec<OutgoingMessage>,
+}
+
+impl<F: Storage> SigningEngine<F> {
+    /// Creates the engine of a member that starts in `state`.
+    pub fn new(
+        past: SignedMessageRebuilder<F>,
+        state: SigningState,
+        incomplete: usize,
+        now: ClockReading,
+    ) -> Self {
+        let (found, vouched, edition) = (past.facts.last(), past.facts.checkpoint(), past.facts.edition());
+        let quorum = past.member.view.quorum();
+        let mut engine = Self {
+            past,
+            now,
+            state: disk_rollback_check::begin(state, quorum),
+            told: BTreeMap::new(),
+            edition,
+            tallies: HashMap::new(),
+            since: HashMap::new(),
+            incomplete,
+            known: 0,
+            early: BTreeMap::new(),
+            found,
+            voted: 0,
+            promised: BTreeMap::new(),
+            later: HashMap::new(),
+            others: log_fork_detection::ForkDetector::default(),
+            vouched,
+            unvouched: 0,
+            writes: VecDeque::new(),
+            is_writing: false,
+            is_voting: false,
+            messages: Vec::new(),
+        };
+        // What else it has lost nobody knows.
+        if matches!(engine.state, SigningState::Lost { .. } | SigningState::RolledBack { .. }) {
+            engine.messages.push(OutgoingMessage::SetBack);
+        }
+        engine
+    }
+
+    /// Sets the time of the next event. Also discards the tallies if the ledger was replaced, because an entry may now
+    /// have different leaves.
+    pub fn at(&mut self, now: ClockReading) {
+        self.now = now;
+        self.refresh();
+    }
+
+    fn refresh(&mut self) {
+        let edition = self.past.facts.edition();
+        if std::mem::replace(&mut self.edition, edition) != edition {
+            self.tallies.clear();
+            self.since.clear();
+            // Each takes up again what it waits for.
+            self.messages.push(OutgoingMessage::WakeAll);
+        }
+    }
+
+    /// Takes the next write to sync, once the previous one is synced.
+    pub fn take_write(&mut self) -> Option<PendingWrite> {
+        if self.is_writing {
+            return None;
+        }
+        self.is_writing = self.has_writes();
+        self.writes.pop_front().map(PendingWrite)
+    }
+
+    pub fn has_writes(&self) -> bool {
+        !self.writes.is_empty()
+    }
+
+    /// Takes the messages that are ready to be sent.
+    pub fn take_messages(&mut self) -> Vec<OutgoingMessage> {
+        std::mem::take(&mut self.messages)
+    }
+
+    /// Reports that `write` is synced, and queues the writes and messages that depend on it.
+    pub fn synced(&mut self, write: PendingWrite) -> Result<(), F::Error> {
+        self.is_writing = false;
+        match write.0 {
+            DurableWrite::Ballots { edition, blocks, .. } => {
+                self.is_voting = false;
+                self.have_voted(edition, blocks)
+            }
+            DurableWrite::Certificates { tallies, .. } => self.have_certified(tallies),
+            DurableWrite::Acknowledged { fresh, leaves } => {
+                metrics::acknowledged(fresh.len());
+                self.send_acknowledgements(leaves)
+            }
+            DurableWrite::Quorums(quorums) => {
+                self.have_confirmed(quorums);
+                Ok(())
+            }
+            DurableWrite::Statement { exchange, .. } => self.have_stated(&exchange),
+            DurableWrite::RolledBack { .. } => Ok(()),
+        }
+    }
+
+    /// Records a refusal to sign, with its reason.
+    fn refuse(
+        &mut self,
+        asked: SigningRequestKind,
+        exchange: &ExchangeId,
+        round: VotingRound,
+        refusal: &RefusalToSign,
+    ) {
+        let (exchange, refusal) = (*exchange, refusal.clone());
+        self.messages.push(OutgoingMessage::Refused { asked, exchange, round, refusal });
+    }
+
+    /// For how long something has been so since then.
+    fn elapsed(&self, since: Instant) -> std::time::Duration {
+        self.now.instant.saturating_duration_since(since)
+    }
+}
+
+fn write_in_progress() -> SigningDisabledError {
+    SigningDisabledError("an earlier database write is still in progress".into())
+}

@@ -1,0 +1,132 @@
+//! The engine's read-only inputs: its member's stored records, the ledger's state, and arrival times.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence_log_leaf::VotingRound;
+use fairpost_proto::feature_level::FeatureLevel;
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
+use fairpost_proto::log_entry::{ClientCommand, Entry};
+use fairpost_proto::threshold_signing::Token;
+use fairpost_proto::vote::QuorumCertificate;
+use fairpost_proto::voting_round::QuorumCertificateAck;
+
+use crate::epoch::revocations::RevocationsInForce;
+use crate::epoch::tenure::{InheritedMailStatus, Tenure};
+use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
+use crate::signing::persistent_state::{
+    PersistedVoteBatch, PreviousEpochMailState, QuorumCertificateLocation, ReceiptArrivalRecord,
+    StoredPaxosPromise,
+};
+use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
+use crate::signing::vote_tally::CountedVote;
+
+/// Signing is currently disabled on this server, for this reason.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("signing is disabled on this server: {0}")]
+pub struct SigningDisabledError(pub String);
+
+/// The engine's read-only access to the witness store, the ledger and the Raft log.
+pub trait Storage {
+    type Error: From<RefusalToSign> + From<SigningDisabledError> + Debug;
+    type Claims: crate::compat::Claims;
+
+    fn tenure(&self) -> &Tenure<Self::Claims>;
+    fn revocations(&self) -> &RevocationsInForce;
+    /// What [`closing::status`](crate::epoch::closing::status), or [`crate::compat`], says of an older exchange.
+    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus;
+
+    /// This member's signature counter: the number of its last signed message.
+    fn number(&self) -> Result<u64, Self::Error>;
+    /// The longest evidence log that it has signed.
+    fn log(&self) -> Result<Option<MerkleTreeHead>, Self::Error>;
+    /// The last entry that it has chosen a ballot for.
+    fn last_chosen(&self) -> Result<u64, Self::Error>;
+    /// `None` if it has chosen no ballot for this sequence, for any block; otherwise whether the ballot has a leaf.
+    fn chose(&self, sequence: u64) -> Result<Option<bool>, Self::Error>;
+    /// The ballot that it chose for exactly this block.
+    fn chosen(&self, block: &AppliedEntryRecord) -> Result<Option<PersistedVoteBatch>, Self::Error>;
+    /// What it has signed about an exchange in this round.
+    fn signed(&self, exchange: &ExchangeId, round: VotingRound) -> Result<PriorSignatures, Self::Error>;
+    /// The highest round in which it has voted on an exchange.
+    fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, Self::Error>;
+    /// The exchanges for which it has promised a round.
+    fn all_promised(&self) -> Result<Vec<ExchangeId>, Self::Error>;
+    /// Its stored statement for an exchange and round.
+    fn stated(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Option<StoredPaxosPromise>, Self::Error>;
+    /// What it has acknowledged for an exchange and round: the number, and the leaf's hash.
+    fn acknowledged(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Option<(u64, Digest)>, Self::Error>;
+
+    /// The stored votes on an entry.
+    fn votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Self::Error>;
+    /// The votes on this entry that arrived with a snapshot, if the snapshot ended at this entry.
+    fn checkpoint_votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Self::Error>;
+    /// The stored acknowledgements of a quorum for an exchange and round.
+    fn acknowledgements(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Vec<Cose<QuorumCertificateAck>>, Self::Error>;
+    /// The location of an exchange's highest-round quorum certificate.
+    fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, Self::Error>;
+    /// The highest-round quorum certificate received in a bundle from another member.
+    fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, Self::Error>;
+    /// A block saved from a truncated fork or with a certificate, by its
+    /// [`name`](crate::signing::persistent_state::name).
+    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, Self::Error>;
+    /// The first receipt that was seen for an exchange.
+    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ReceiptArrivalRecord>, Self::Error>;
+    /// Evidence for an exchange from truncated forks and from the previous epoch.
+    fn left(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Self::Error>;
+    /// The exchanges that have such evidence.
+    fn all_left(&self) -> Result<Vec<ExchangeId>, Self::Error>;
+    fn bundle_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Self::Error>;
+
+    /// The last checkpoint on disk: the last entry whose log root a quorum has signed.
+    fn checkpoint(&self) -> u64;
+    /// The number of consecutive truncations that were not followed by a new checkpoint.
+    fn unsuccessful_truncations(&self) -> Result<u64, Self::Error>;
+    /// Each member's highest known signature number at the time of this member's last truncation.
+    fn heard(&self) -> Result<BTreeMap<KeyId, u64>, Self::Error>;
+
+    /// The ledger's edition, which changes when a snapshot or a truncation may have replaced entries.
+    fn edition(&self) -> u64;
+    fn last(&self) -> u64;
+    /// The last entry that arrived in a snapshot.
+    fn taken(&self) -> u64;
+    /// The feature level that applies to the ledger's next entry.
+    fn level(&self, view: &View) -> FeatureLevel;
+    /// The record of an applied entry.
+    fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Self::Error>;
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, Self::Error>;
+    /// An exchange's record for each of its rounds.
+    fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<DecidedMailRecord>, Self::Error>;
+    /// An exchange's record for its last round.
+    fn exchange(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailRecord>, Self::Error>;
+    fn inherited(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Self::Error>;
+    /// The verified token for this verdict, if it is stored here.
+    fn token(
+        &self,
+        exchange: &ExchangeId,
+        verdict: Verdict,
+    ) -> Result<Option<[u8; Token::SIZE]>, Self::Error>;
+
+    /// When the entry at this Raft index first arrived here.
+    fn first_seen(&self, index: u64) -> Option<Timestamp>;
+    /// The entry at this Raft index, if it is still in the log.
+    fn entry(&self, index: u64) -> Option<Entry>;
+    /// The sequence up to which others may have entries that this member cannot get.
+    fn beyond(&self) -> u64;
+    /// Whether a task is waiting for this exchange.
+    fn is_awaited(&self, exchange: &ExchangeId) -> bool;
+}

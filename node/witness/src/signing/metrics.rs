@@ -1,0 +1,27 @@
+//! The engine's metrics, which the server describes and exports.
+
+use metrics::{counter, gauge};
+
+pub(super) fn acknowledged(leaves: usize) {
+    counter!("fairpost_acknowledgements_total").increment(leaves as u64);
+}
+
+pub(super) fn stated() {
+    counter!("fairpost_statements_total").increment(1);
+}
+
+pub(super) fn certified(leaves: usize) {
+    counter!("fairpost_certificates_total").increment(leaves as u64);
+}
+
+pub(super) fn skipped(entries: u64) {
+    counter!("fairpost_entries_unseen_total").increment(entries);
+}
+
+pub(super) fn forked() {
+    counter!("fairpost_forks_total").increment(1);
+}
+
+pub fn share_usable(usable: bool) {
+    gauge!("fairpost_share_usable").set(if usable { 1.0 } else { 0.0 });
+}

@@ -1,0 +1,152 @@
+//! The witness's persistent records: the server reads and writes them, and `engine` decides by them.
+
+use fairpost_proto::evidence_log_leaf::VotingRound;
+use fairpost_proto::ids::{Digest, Timestamp};
+use fairpost_proto::log_entry::ClientCommand;
+use fairpost_proto::vote::QuorumCertificate;
+
+use super::vote_tally::{self, VoteBitmap};
+use crate::ledger::AppliedEntryRecord;
+
+/// Whether this server may sign at all.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum SigningState {
+    /// Signing is enabled: the store is the one that the key share is bound to.
+    Open,
+    /// This server has no key share: the cluster key was generated without it.
+    NoShare,
+    /// The key share's file is damaged.
+    Damaged { problem: String },
+    /// The key share is encrypted or was locked, and can be unlocked.
+    Locked,
+    /// The share is bound to a store that is not here: this server forgot what it signed.
+    Lost { expected: String, found: Option<String> },
+    /// The key share is unlocked, but too few members have answered the rollback check so far.
+    Waits {
+        /// How many have answered, this server included.
+        told: usize,
+        needed: usize,
+    },
+    /// A member has a signature of this server that it has no record of: its disk or machine was rolled back.
+    RolledBack {
+        /// The last signature number in its own records.
+        own: u64,
+        /// The higher number found on one of its signatures.
+        found: u64,
+    },
+}
+
+impl SigningState {
+    /// Why this server cannot sign; `None` if it can.
+    pub fn problem(&self) -> Option<String> {
+        match self {
+            Self::Open => None,
+            Self::Locked => Some("its key share is locked; unlock it with `fairpostctl share open`".into()),
+            Self::NoShare => Some(
+                "the cluster key was generated without this server; it needs a key share from a resharing"
+                    .into(),
+            ),
+            Self::Damaged { problem } => Some(format!("this server's key share is damaged: {problem}")),
+            Self::Lost { expected, found } => Some(format!(
+                "the key share is bound to the signing record (witness database) {expected}, but found {}; this server \
+                 needs a new key share",
+                found.as_deref().unwrap_or("none")
+            )),
+            Self::Waits { told, needed } => Some(format!(
+                "this server is waiting for members to confirm that it was not rolled back: {told} of {needed} have, \
+                 itself included"
+            )),
+            Self::RolledBack { own, found } => Some(format!(
+                "this server was rolled back: its own records end at signature number {own}, but other members have \
+                 its signature number {found}; this server needs a new key share"
+            )),
+        }
+    }
+}
+
+/// A ballot that this server chose, stored before it was signed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PersistedVoteBatch {
+    pub number: u64,
+    pub leaves: VoteBitmap,
+}
+
+impl PersistedVoteBatch {
+    /// Returns the choice if it was made for exactly this block: the log root is the same, and the leaves still produce
+    /// the chosen ballot. A ledger that was lost and rebuilt may have different leaves at or before the same sequence,
+    /// which were never chosen. Older records have no log root.
+    pub fn of(
+        block: &AppliedEntryRecord,
+        number: u64,
+        leaves: VoteBitmap,
+        ballot: Digest,
+        log: Option<Digest>,
+    ) -> Option<Self> {
+        let same =
+            log.is_none_or(|root| root == block.log_root) && vote_tally::root(block, &leaves) == ballot;
+        same.then_some(Self { number, leaves })
+    }
+}
+
+/// The location of a leaf's quorum certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct QuorumCertificateLocation {
+    pub round: VotingRound,
+    pub sequence: u64,
+    /// The digest that identifies the entry ([`name`]).
+    pub entry: Digest,
+    pub place: u32,
+}
+
+/// The contents of a statement, without its exchange and round. Stored before the statement is signed.
+#[derive(Clone, Debug)]
+pub struct StoredPaxosPromise {
+    pub number: u64,
+    /// The certificate of the highest round.
+    pub certificate: Option<QuorumCertificate>,
+    pub receipt: Option<Timestamp>,
+    pub clock: Timestamp,
+}
+
+/// A receipt that this server saw.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReceiptArrivalRecord {
+    /// When it saw the first one for the exchange.
+    pub seen: Timestamp,
+    /// The NRO and the NRR, if they are kept here; else the ledger has them.
+    pub signed: Option<(Vec<u8>, Vec<u8>)>,
+}
+
+/// The state that an exchange without a token inherits from earlier epochs.
+#[derive(Clone, Debug)]
+pub struct PreviousEpochMailState {
+    /// The exchange cannot be decided if it was created at or before this time.
+    pub since: Timestamp,
+    /// Whether an earlier epoch has kept the exchange through its members' claims.
+    pub is_blocked: bool,
+    /// The highest round in which this member voted on it in earlier epochs.
+    pub voted: Option<VotingRound>,
+    /// The certificate of the highest epoch and round.
+    pub certificate: Option<QuorumCertificate>,
+}
+
+impl PreviousEpochMailState {
+    pub const fn nothing(since: Timestamp) -> Self {
+        Self { since, is_blocked: false, voted: None, certificate: None }
+    }
+}
+
+/// What a member knows about an exchange for which it has no token.
+pub struct UndecidedMailState {
+    pub certificate: Option<QuorumCertificate>,
+    /// When it first saw a receipt.
+    pub receipt: Option<Timestamp>,
+    pub evidence: Vec<ClientCommand>,
+}
+
+/// Identifies an entry by all that a vote on it means: the evidence log after it, and which leaves of that log are its
+/// own. Two forks can reach the same log by different entries, and a vote says only which of an entry's leaves it is
+/// for.
+pub fn name(block: &AppliedEntryRecord) -> Digest {
+    Digest::of_parts(&[block.log_root.as_bytes(), &(block.leaves.len() as u64).to_be_bytes()])
+}

@@ -1,0 +1,174 @@
+//! What all runs share, because it is slow to make: the mails, and sequences of views with reshared keys.
+
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use ed25519_dalek::SigningKey;
+use fairpost_proto::cbor::Writer;
+use fairpost_proto::cluster_config::{Parameters, View};
+use fairpost_proto::config_change::{ApprovedChange, Change};
+use fairpost_proto::feature_level::FeatureLevel;
+use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
+use fairpost_proto::key_ceremony::NewShares;
+use fairpost_proto::log_entry::ClientCommand;
+use fairpost_proto::revocation::ApprovedRevocation;
+use fairpost_proto::threshold_signing::{
+    KeyShare, Message, Polynomial, Token, combine, reshared_commitment, reshared_share,
+};
+use fairpost_proto::trust::Trust;
+use rand::{Rng as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+
+use crate::epoch::next_view::ProposedView;
+use crate::records::TokenVerifier;
+use crate::simulation::{LIAR, MEMBERS, Stage};
+use crate::testing::{LIFETIME, World, after, authority, person, signing_key};
+
+pub(super) const RETENTION: Span = Span::from_seconds(10_000);
+/// When a run's two acts begin, in seconds. The first one's evidence is erased during the second.
+pub(super) const ACTS: [u64; 2] = [0, 9_990];
+/// When an act's mails are created.
+pub(super) const CREATED: [u64; 6] = [0, 0, 0, 0, 50, 100];
+/// Each act has up to three.
+const RECONFIGURATIONS: u8 = 6;
+const OPERATOR: u8 = 80;
+
+pub(super) struct Mail {
+    pub(super) id: ExchangeId,
+    pub(super) created: Timestamp,
+    pub(super) commands: BTreeMap<Verdict, ClientCommand>,
+    /// Of the sender's certificate and the recipient's, which no other mail uses.
+    pub(super) revocations: [ApprovedRevocation; 2],
+    tokens: BTreeMap<Verdict, OnceCell<Token>>,
+}
+
+pub(super) struct PlannedEpoch {
+    pub(super) stage: Stage,
+    pub(super) trust: Arc<Trust>,
+    /// The request that leads to this epoch, and one for a rival view. Empty in the first epoch.
+    pub(super) proposals: Vec<ProposedView>,
+}
+
+pub(super) struct Fixture {
+    world: World,
+    pub(super) mails: Vec<Mail>,
+    plans: [OnceCell<Vec<PlannedEpoch>>; 8],
+    pub(super) verifier: TokenVerifier,
+}
+
+fn genesis() -> World {
+    let world = World::new();
+    let mut config = world.view.constitution().clone();
+    (config.operators, config.agreeing) = (vec![signing_key(OPERATOR).verifying_key()], 1);
+    config.parameters = Parameters {
+        feature_level: FeatureLevel::NEWEST.get(),
+        longest_lifetime: Span::from_seconds(LIFETIME),
+        retention: RETENTION,
+        ..config.parameters
+    };
+    World { view: View::genesis("world", config).unwrap(), ..world }
+}
+
+impl Fixture {
+    pub(super) fn new() -> Self {
+        let (mut world, (_, issuer), mut mails) = (genesis(), authority(|_| {}), Vec::new());
+        for (number, created) in (1..).zip(ACTS.into_iter().flat_map(|act| CREATED.map(|it| act + it))) {
+            world.created = created;
+            world.sender = person(&issuer, "sender@example.org", 100 + number, |_| {});
+            world.recipient = person(&issuer, "recipient@example.org", 150 + number, |_| {});
+            let revocations = [&world.sender, &world.recipient].map(|party| {
+                let certificate = party.chain.certificates()[0].clone();
+                let mut revocation = ApprovedRevocation::new(world.view.cluster(), certificate).unwrap();
+                revocation.approve(&signing_key(OPERATOR));
+                revocation
+            });
+            mails.push(Mail {
+                id: world.exchange(number),
+                created: after(created),
+                commands: Verdict::ALL.map(|verdict| (verdict, world.command(number, verdict))).into(),
+                revocations,
+                tokens: Verdict::ALL.map(|verdict| (verdict, OnceCell::new())).into(),
+            });
+        }
+        Self { world, mails, plans: Default::default(), verifier: TokenVerifier::default() }
+    }
+
+    /// Tokens are unique, so a run counts the permits for shares instead of signing with each.
+    pub(super) fn token(&self, mail: &Mail, verdict: Verdict) -> [u8; Token::SIZE] {
+        mail.tokens[&verdict].get_or_init(|| self.world.token(&mail.id, verdict)).to_bytes()
+    }
+
+    pub(super) fn plan(&self, seed: u64) -> &[PlannedEpoch] {
+        let number = seed % self.plans.len() as u64;
+        self.plans[number as usize].get_or_init(|| {
+            let mut random = ChaCha8Rng::seed_from_u64(number);
+            let mut plan = vec![self.epoch(genesis(), self.world.trust(), Vec::new())];
+            for step in 0..RECONFIGURATIONS {
+                plan.push(self.successor(plan.last().unwrap(), signing_key(20 + step), &mut random));
+            }
+            plan
+        })
+    }
+
+    fn epoch(&self, world: World, trust: Trust, proposals: Vec<ProposedView>) -> PlannedEpoch {
+        let (count, exchanges) = (self.mails.len() as u8, self.mails.iter().map(|mail| mail.id).collect());
+        let stage = Stage { world: Arc::new(world), count, commands: BTreeMap::new(), exchanges };
+        PlannedEpoch { stage, trust: Arc::new(trust), proposals }
+    }
+
+    /// Refreshes the shares. It may also replace a member, and make another one the Byzantine member.
+    fn successor(
+        &self,
+        before: &PlannedEpoch,
+        newcomer: SigningKey,
+        random: &mut ChaCha8Rng,
+    ) -> PlannedEpoch {
+        let (old, mut trust) = (&before.stage.world, Trust::clone(&before.trust));
+        let mut identities = old.identities.clone();
+        if random.gen_bool(0.6) {
+            identities[random.gen_range(0..MEMBERS)] = newcomer;
+        }
+        if random.gen_bool(0.5) {
+            identities.swap(LIAR, random.gen_range(0..LIAR));
+        }
+        let mut draft = old.view.constitution().draft();
+        for (member, key) in draft.members.iter_mut().zip(&identities) {
+            member.identity = key.verifying_key();
+        }
+        let mut change = ApprovedChange::new(Change::new(&trust, draft, after(100_000)).unwrap());
+        change.approve(&trust, &signing_key(OPERATOR)).unwrap();
+        let (shares, proved) = reshare(old, change.change(), random);
+        let logs = [b"one", b"two"].map(|root| (1, Digest::of(root)));
+        let view = change.change().view(&trust, proved.commitment().clone(), logs[0].0, logs[0].1).unwrap();
+        let signed: Vec<_> =
+            (0..).zip(&old.shares).map(|(index, it)| (index, it.sign(&view.message()))).collect();
+        trust.extend(view.clone(), combine(3, &signed).unwrap()).unwrap();
+        let proposals = logs.map(|log| ProposedView::new(change.clone(), proved.clone(), log));
+        self.epoch(World { view, identities, shares, ..World::new() }, trust, proposals.into())
+    }
+}
+
+fn reshare(old: &World, change: &Change, random: &mut ChaCha8Rng) -> (Vec<KeyShare>, NewShares) {
+    let dealt = [0, 1, 2].map(|dealer| Polynomial::of_share(&old.shares[dealer], 3, random).unwrap());
+    let commitments = dealt.each_ref().map(|it| it.commitment().unwrap());
+    let dealings: Vec<_> = (0..).zip(&commitments).collect();
+    let commitment = reshared_commitment(&old.view.constitution().commitment, &dealings).unwrap().to_bytes();
+    let rows = |member| (0..).zip(dealt.iter().map(|it| it.row(member))).collect::<Vec<_>>();
+    let shares: Vec<_> = (0..MEMBERS as u16).map(|member| reshared_share(&rows(member)).unwrap()).collect();
+    let ready = Message::Ready {
+        cluster: change.cluster(),
+        change: change.digest(),
+        commitment: Digest::of(&commitment),
+    };
+    let mut writer = Writer::new();
+    writer.map(3).uint(0).text("fairpost/new-shares/v1").uint(1).array(3);
+    for point in commitment.chunks(48) {
+        writer.bytes(point);
+    }
+    writer.uint(2).array(MEMBERS);
+    for (member, share) in (0..).zip(&shares) {
+        writer.array(2).uint(member).bytes(&share.sign(&ready).to_bytes());
+    }
+    (shares, NewShares::parse(&writer.finish()).unwrap())
+}

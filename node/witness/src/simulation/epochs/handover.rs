@@ -1,0 +1,269 @@
+//! The steps of a reconfiguration, in the server's place: it carries the messages, and the witness decides.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use fairpost_proto::cose::Signed;
+use fairpost_proto::epoch::{EpochStart, write_starts};
+use fairpost_proto::ids::{Span, Timestamp};
+use fairpost_proto::trust::Trust;
+use rand::Rng as _;
+use rand::seq::SliceRandom as _;
+
+use super::fixture::Mail;
+use super::{Cluster, HONEST, Seat};
+use crate::epoch::closing::Closing;
+use crate::epoch::import::{Answers, Finding, ImportRules};
+use crate::epoch::merge_mail_states;
+use crate::epoch::next_view::{
+    ClusterSignedConfig, NextViewRules, NextViewStore as _, Requester, next_start,
+};
+use crate::epoch::revocations::{Listing, RevocationList, RevocationReports, Source};
+use crate::signing::engine::Storage as _;
+use crate::signing::persistent_state::PreviousEpochMailState;
+use crate::simulation::disk::DisabledSafetyRule;
+use crate::simulation::{LIAR, Run, Trouble};
+
+impl Cluster<'_> {
+    /// Has the next view signed, with this many `events` between two members, and starts its epoch.
+    pub(super) fn reconfigure(&mut self, fork: bool, events: usize) {
+        let (old, plan) = (self.newest(), self.plan);
+        let (world, next) = (&plan[old].stage.world, &plan[old + 1]);
+        let (mut starts, mut agreed) = (BTreeMap::<_, BTreeMap<_, _>>::new(), Vec::new());
+        // The first start may be too early for some. The Byzantine member signs all, so several can get a quorum.
+        let mut from = self.now().plus(Span::from_seconds(self.random.gen_range(0..50)));
+        while agreed.is_empty() || self.random.gen_bool(0.2) {
+            for member in self.some_members(0.8).into_iter().filter(|member| *member != LIAR) {
+                self.play(events);
+                if let Some(start) = self.sign_next_view((old, member), from) {
+                    starts.entry(start.payload().from).or_default().insert(member, start);
+                }
+            }
+            let quorums = starts.iter().filter(|(_, honest)| honest.len() >= 2);
+            agreed = Vec::from_iter(quorums.map(|(from, honest)| {
+                let lie = world.sign(LIAR, EpochStart::new(next.trust.view(), *from));
+                let all: Vec<_> = honest.values().cloned().chain([lie]).collect();
+                Rc::new(ClusterSignedConfig::new(Trust::clone(&next.trust), write_starts(&all)).unwrap())
+            }));
+            from = next_start(self.now(), world.view.parameters().skew);
+        }
+        self.start_epoch(fork, agreed);
+    }
+
+    fn sign_next_view(&mut self, seat: Seat, from: Timestamp) -> Option<Signed<EpochStart>> {
+        self.run(seat.0).tell(seat.1);
+        let (member, next) = (self.member(seat), &self.plan[seat.0 + 1]);
+        let clock = &|| member.now(self.clock).clock;
+        let rules = NextViewRules {
+            trust: &self.plan[seat.0].trust,
+            files: &member.place,
+            past: &member.past,
+            clock,
+        };
+        let unrequested = rules.choose(&next.proposals[1], from, Requester::Member { operator_start: &[] });
+        let permit = rules.choose(&next.proposals[0], from, Requester::Operator).ok()?;
+        let second = rules.choose(&next.proposals[1], from, Requester::Operator);
+        for permit in unrequested.iter().chain(&second).chain([&permit]) {
+            assert_eq!(
+                *member.engine.release_view(permit).unwrap().subject(),
+                next.trust.view().message(),
+                "two next views"
+            );
+        }
+        Some(member.past.member.identity.sign_permitted(permit.start()))
+    }
+
+    pub(super) fn start_epoch(&mut self, fork: bool, starts: Vec<Rc<ClusterSignedConfig>>) {
+        let stage = &self.plan[self.runs.len()].stage;
+        let mut run = Run::new(stage, Trouble { liar: true, fork, mutant: self.mutant }, self.random.r#gen());
+        run.clock = self.clock;
+        for member in HONEST {
+            run.members[member].offset = self.random.gen_range(-4_000..4_000);
+            run.members[member].place.disk(|disk| {
+                disk.epoch.begun = starts.choose(&mut self.random).cloned();
+                disk.epoch.history = self.histories.entry(stage.world.key(member)).or_default().clone();
+            });
+            run.restart(member);
+        }
+        self.runs.push(run);
+        self.starts.push(starts);
+    }
+
+    /// The member learns of the next epoch, and freezes if that has begun.
+    pub(super) fn end_epoch(&mut self, seat: Seat, crashes: bool) {
+        let Some(next) = self.starts.get(seat.0 + 1).and_then(|all| all.choose(&mut self.random)) else {
+            return;
+        };
+        let member = self.member(seat);
+        let next = member.place.disk(|disk| Rc::clone(disk.epoch.next.get_or_insert(Rc::clone(next))));
+        member.place.tenure().end_with(member.place.successor().unwrap().as_ref(), Some(&next));
+        if member.now(self.clock).clock > next.from && member.engine.freeze() {
+            if crashes {
+                // Somebody may ask before the crash.
+                self.import((seat.0 + 1, seat.1), self.focus, &[seat.1, (seat.1 + 1) % LIAR, LIAR], false);
+                return self.run(seat.0).restart(seat.1);
+            }
+            member.place.disk(|disk| disk.epoch.is_frozen = true);
+            member.place.tenure().freeze_synced();
+        }
+    }
+
+    /// What the member has revoked: by inheritance, and in its ledger.
+    pub(super) fn revoked_at(&self, seat: Seat) -> RevocationList {
+        let place = &self.member(seat).place;
+        place
+            .logged_revocations()
+            .into_iter()
+            .chain(RevocationList::clone(&place.revocations().list()))
+            .collect()
+    }
+
+    /// Asks these members of the previous epoch, or of the own one. The Byzantine member hides all.
+    pub(super) fn inherit_revocations(&self, seat: Seat, asked: &[usize], is_relayed: bool) {
+        let place = &self.member(seat).place;
+        let Some(begun) = place.disk(|disk| disk.epoch.begun.clone()) else { return };
+        let reports =
+            RevocationReports::new(Arc::clone(&self.plan[seat.0].trust), None, &place.revocations().list());
+        let epoch = seat.0 - usize::from(!is_relayed);
+        for &other in asked.iter().filter(|_| epoch >= self.oldest) {
+            let source = Source { epoch: epoch as u32, member: other as u16 };
+            let mut listing = Listing { is_complete: true, has_ended: true, ..Listing::default() };
+            if other != LIAR {
+                let member = self.member((epoch, other));
+                let list = if is_relayed {
+                    member.place.revocations().list()
+                } else {
+                    self.revoked_at((epoch, other)).into()
+                };
+                assert!(
+                    reports.accept(source, list.iter().map(|(id, it)| (*id, it.approved.to_vec())).collect())
+                );
+                listing.dates = Arc::new(list.iter().map(|(id, it)| (*id, it.since)).collect());
+                listing.is_complete = member.engine.has_all_revocations(is_relayed);
+                listing.has_ended = member.place.disk(|disk| disk.epoch.next.is_some());
+            }
+            reports.put(source, listing);
+        }
+        if let Some(list) = reports.conclude(&begun, place.revocations(), None, self.now()) {
+            place.disk(|disk| disk.epoch.revocations = Some(list.clone()));
+            place.revocations().set(list, true);
+        }
+    }
+
+    fn closing(&mut self, seat: Seat, mail: &Mail, is_relayed: bool) -> Option<Closing> {
+        if seat.0 < self.oldest {
+            return None;
+        }
+        if seat.1 == LIAR {
+            return Some(self.false_closing(mail));
+        }
+        let (member, record) = (self.member(seat), self.find(seat, mail));
+        let known = member
+            .place
+            .known(&mail.id)
+            .or((seat.0 == 0).then_some(PreviousEpochMailState::nothing(Timestamp::EPOCH)));
+        if is_relayed {
+            let record = record.filter(|it| (it.epoch as usize) < seat.0);
+            let is_unreadable = record.is_none() && self.history(seat).has(&mail.id);
+            return member.engine.imported_closing(&mail.id, record, known, is_unreadable).unwrap();
+        }
+        member.engine.closing(&mail.id, record, known).unwrap()
+    }
+
+    /// Returns whether the member has the mail's state afterwards.
+    pub(super) fn import(&mut self, seat: Seat, mail: &Mail, asked: &[usize], are_relayed: bool) -> bool {
+        let (place, (epoch, member)) = (self.member(seat).place.clone(), seat);
+        if epoch == 0 || self.history(seat).has(&mail.id) || place.known(&mail.id).is_some() {
+            return true;
+        }
+        let mut answers = Answers { are_relayed, ..Answers::default() };
+        let own = self.seat_in(epoch - 1, seat);
+        if let Some(own) = own.filter(|own| own.1 != LIAR && own.0 >= self.oldest) {
+            answers.own = self.closing(own, mail, false);
+            if answers.own.is_none() && self.member(own).engine.will_close() {
+                return false;
+            }
+        }
+        for &other in asked.iter().filter(|other| !are_relayed || **other != member) {
+            let closing = self.closing((epoch - usize::from(!are_relayed), other), mail, are_relayed);
+            answers.all.extend(closing.map(|closing| (other, closing)));
+        }
+        if self.mutant == Some(DisabledSafetyRule::InheritedCertificates) {
+            answers.all.values_mut().for_each(|closing| closing.certificate.clear());
+        }
+        let rules = ImportRules {
+            trust: &self.plan[epoch].trust,
+            before: self.plan[epoch - 1].trust.view(),
+            was_member: own.is_some(),
+            now: self.member(seat).now(self.clock).clock,
+            tokens: &self.fixture.verifier,
+        };
+        let Ok(finding) = rules.judge(mail.id, &answers) else { return false };
+        match (finding.is_blank(), finding) {
+            (_, Finding::Decided(record)) => self.history(seat).put(record),
+            (true, Finding::Undecided { inherited, .. }) => {
+                place.state().blank.borrow_mut().insert(mail.id, inherited.since);
+            }
+            (false, Finding::Undecided { inherited, evidence, receipt }) => place.disk(|disk| {
+                self.pending += 1;
+                disk.epoch.inherited.insert(mail.id, inherited);
+                disk.epoch.evidence.insert(mail.id, evidence);
+                let earlier =
+                    receipt.filter(|it| disk.receipts.get(&mail.id).is_none_or(|own| own.seen > it.seen));
+                disk.receipts.extend(earlier.map(|receipt| (mail.id, receipt)));
+            }),
+        }
+        true
+    }
+
+    pub(super) fn completion(&self, seat: Seat) -> Option<Timestamp> {
+        self.member(seat)
+            .place
+            .disk(|disk| disk.epoch.completion)
+            .or((seat.0 == 0).then_some(Timestamp::EPOCH))
+    }
+
+    /// Imports all that a quorum of the old members lists. The Byzantine member lists nothing.
+    pub(super) fn backfill(&mut self, seat: Seat, asked: &[usize]) {
+        if self.completion(seat).is_some() || asked.len() < 3 {
+            return;
+        }
+        let mut times = Vec::from_iter(asked.contains(&LIAR).then_some(Timestamp::MAX));
+        for lister in asked.iter().filter(|other| **other != LIAR).map(|other| (seat.0 - 1, *other)) {
+            let place = self.member(lister).place.clone();
+            let Some(since) = self.completion(lister).filter(|_| place.tenure().is_freeze_synced()) else {
+                return;
+            };
+            for mail in &self.fixture.mails {
+                let is_listed = self.history(lister).has(&mail.id)
+                    || place.inherited(&mail.id).unwrap().is_some()
+                    || !self.member(lister).evidence(&mail.id).is_empty();
+                if is_listed && !self.import(seat, mail, asked, false) {
+                    return;
+                }
+            }
+            times.push(since);
+        }
+        self.member(seat).place.disk(|disk| disk.epoch.completion = Some(merge_mail_states::since(times, 1)));
+    }
+
+    /// Switches the oldest epoch off, if the next one has taken over.
+    pub(super) fn retire(&mut self) {
+        let (old, new) = (self.oldest, self.oldest + 1);
+        let has_taken_over = |member| {
+            self.completion((new, member)).is_some()
+                && self.member((new, member)).place.revocations().is_complete()
+        };
+        if new > self.newest() || !HONEST.into_iter().all(has_taken_over) {
+            return;
+        }
+        for member in HONEST {
+            self.archive((old, member));
+            for other in HONEST {
+                self.offer((new, other), &self.history((old, member)).all());
+            }
+        }
+        self.oldest = new;
+    }
+}

@@ -1,0 +1,133 @@
+//! How records reach a server's history and are served from it, and what the Byzantine member forges.
+
+use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
+use fairpost_proto::ids::{Digest, Timestamp, Verdict};
+use fairpost_proto::log_entry::{ClientCommand, Command};
+use fairpost_proto::request::Method;
+use fairpost_proto::vote::QuorumCertificate;
+use rand::Rng as _;
+use rand::seq::SliceRandom as _;
+
+use super::fixture::{Mail, RETENTION};
+use super::storage::History;
+use super::{Cluster, Seat};
+use crate::epoch::closing::Closing;
+use crate::records;
+use crate::signing::engine::Storage as _;
+use crate::simulation::LIAR;
+use crate::simulation::disk::DisabledSafetyRule;
+use crate::testing::after;
+
+impl Cluster<'_> {
+    pub(super) fn history(&self, seat: Seat) -> &History {
+        &self.histories[&self.plan[seat.0].stage.world.key(seat.1)]
+    }
+
+    /// The server's best record in its history and its frozen epochs.
+    pub(super) fn find(&self, seat: Seat, mail: &Mail) -> Option<VerdictRecord> {
+        self.improve(seat, mail, self.history(seat).find(&mail.id), true)
+    }
+
+    fn improve(
+        &self,
+        seat: Seat,
+        mail: &Mail,
+        found: Option<VerdictRecord>,
+        is_frozen: bool,
+    ) -> Option<VerdictRecord> {
+        let seats = (self.oldest..self.runs.len()).filter_map(|epoch| self.seat_in(epoch, seat));
+        let engines = seats.filter(|seat| seat.1 != LIAR).map(|seat| self.member(seat));
+        engines
+            .filter(|it| it.place.tenure().is_frozen() == is_frozen)
+            .fold(found, |found, it| it.past.improve(&mail.id, found).unwrap())
+    }
+
+    /// What the server answers itself to a request for the proof.
+    pub(super) fn proof(&self, seat: Seat, mail: &Mail) -> Option<VerdictRecord> {
+        let found = self.find(seat, mail);
+        if found.is_some() && self.mutant == Some(DisabledSafetyRule::UncertifiedRecord) {
+            return found;
+        }
+        let (trust, now) = (&self.plan[seat.0].trust, self.now());
+        self.improve(seat, mail, found, false)
+            .filter(|it| records::may_answer(it, Method::Proof, trust, mail.created, now))
+    }
+
+    pub(super) fn archive(&self, seat: Seat) {
+        let (member, history) = (self.member(seat), self.history(seat));
+        for mail in self.fixture.mails.iter().filter(|_| member.place.tenure().is_freeze_synced()) {
+            member
+                .past
+                .improve(&mail.id, history.find(&mail.id))
+                .unwrap()
+                .into_iter()
+                .for_each(|it| history.put(it));
+        }
+    }
+
+    /// Records of past epochs arrive from a peer or from a backup.
+    pub(super) fn offer(&self, seat: Seat, offered: &[VerdictRecord]) {
+        let history = self.history(seat);
+        for record in offered.iter().filter(|it| (it.epoch as usize) < seat.0 && history.wants(it)) {
+            self.verified(record).into_iter().for_each(|record| history.put(record));
+        }
+    }
+
+    pub(super) fn verified(&self, record: &VerdictRecord) -> Option<VerdictRecord> {
+        let view = self.plan[record.epoch as usize].trust.view();
+        records::verify(view, &[record.to_bytes()], &self.fixture.verifier, self.now()).ok()?.pop()
+    }
+
+    /// A record without a certificate. Its token is valid if one can exist.
+    pub(super) fn false_record(&mut self, mail: &Mail) -> Option<VerdictRecord> {
+        let made = self.verdict(mail);
+        // Rarely without, because its rejection takes a pairing.
+        let verdict = made.or(self.random.gen_bool(0.02).then_some(Verdict::Withdrawn))?;
+        let ClientCommand { nro, evidence, .. } = mail.commands[&verdict].clone();
+        let leaf = Leaf {
+            exchange: mail.id,
+            round: VotingRound::FIRST,
+            verdict,
+            time: mail.created,
+            nro: Digest::of(&nro),
+            evidence: evidence.as_deref().map(Digest::of),
+        };
+        let mut record = VerdictRecord {
+            epoch: self.random.gen_range(0..self.newest().max(1)) as u32,
+            leaf,
+            nro: Some(nro),
+            evidence,
+            dropped: None,
+            certificate: None,
+            token: self.fixture.token(mail, made.unwrap_or(Verdict::Expired)),
+        };
+        if self.random.gen_bool(0.7) {
+            (record.nro, record.evidence, record.dropped) = (None, None, Some(after(0)));
+        }
+        if self.random.gen_bool(0.7) {
+            record.leaf.time = Timestamp::from_millis(after(0).millis() - RETENTION.millis()).unwrap();
+        }
+        Some(record)
+    }
+
+    /// Any certificate that the Byzantine member has seen for the mail, however outdated.
+    pub(super) fn any_certificate(&mut self, mail: &Mail) -> Option<QuorumCertificate> {
+        self.certificates.get(&mail.id)?.choose(&mut self.random).cloned()
+    }
+
+    pub(super) fn false_closing(&mut self, mail: &Mail) -> Closing {
+        let mut closing = Closing::default();
+        match self.random.gen_range(0..8) {
+            0 => closing.record = self.false_record(mail).map(|it| it.to_bytes()).unwrap_or_default(),
+            1 => closing.certificate = self.any_certificate(mail).map(|it| it.to_bytes()).unwrap_or_default(),
+            2 => (closing.is_blocked, closing.since_millis, closing.voted_round) = (true, u64::MAX, 1000),
+            3 => {
+                closing.receipt_millis = Some(mail.created.millis());
+                closing.evidence = vec![Command::Party(mail.commands[&Verdict::Released].clone()).to_bytes()];
+            }
+            _ => {}
+        }
+        closing
+    }
+}

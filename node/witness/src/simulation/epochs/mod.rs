@@ -1,0 +1,226 @@
+//! The simulation across reconfigurations: one [`Run`] for each epoch, each with its own Byzantine member.
+//!
+//! A seed has two acts. In each, the cluster is reconfigured twice amid [`events`], and then left in peace. [`checks`]
+//! asserts that no mail gets two verdicts, that every token leaves a proof, that a revoked key decides nothing, and
+//! that every mail ends.
+
+mod checks;
+mod events;
+mod fixture;
+mod handover;
+mod history;
+pub(super) mod storage;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::rc::Rc;
+use std::time::Instant;
+
+use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
+use fairpost_proto::vote::QuorumCertificate;
+use rand::seq::SliceRandom as _;
+use rand::{Rng as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+
+use self::events::{Event, WEIGHTS};
+use self::fixture::{ACTS, CREATED, Fixture, Mail, PlannedEpoch};
+use self::storage::History;
+use super::disk::DisabledSafetyRule;
+use super::members::HonestMember;
+use super::{MEMBERS, Run, first_seed, seconds};
+use crate::epoch::next_view::ClusterSignedConfig;
+use crate::testing::after;
+
+const HONEST: [usize; 3] = [0, 1, 2];
+
+/// An epoch, and a member's index in it.
+type Seat = (usize, usize);
+
+struct Cluster<'f> {
+    fixture: &'f Fixture,
+    plan: &'f [PlannedEpoch],
+    mutant: Option<DisabledSafetyRule>,
+    random: ChaCha8Rng,
+    weights: Vec<(Event, u32)>,
+    /// The mail that most events concern.
+    focus: &'f Mail,
+    clock: u64,
+    runs: Vec<Run<'f>>,
+    /// The oldest epoch that has not retired.
+    oldest: usize,
+    /// For each epoch, all starts that a quorum has signed.
+    starts: Vec<Vec<Rc<ClusterSignedConfig>>>,
+    histories: BTreeMap<KeyId, History>,
+    backups: Vec<Vec<VerdictRecord>>,
+    certificates: BTreeMap<ExchangeId, Vec<QuorumCertificate>>,
+    /// The epoch that has acknowledged each revocation.
+    revoked: BTreeMap<Digest, usize>,
+    /// The commands that were signed before a revocation forbade them.
+    authorized: BTreeSet<(ExchangeId, Verdict)>,
+    /// How often a member has imported a pending mail.
+    pending: usize,
+    /// How many mails needed another epoch because of a revocation.
+    blocked: usize,
+}
+
+impl<'f> Cluster<'f> {
+    fn new(fixture: &'f Fixture, mutant: Option<DisabledSafetyRule>, seed: u64) -> Self {
+        Self {
+            fixture,
+            plan: fixture.plan(seed),
+            mutant,
+            random: ChaCha8Rng::seed_from_u64(seed),
+            weights: Vec::new(),
+            focus: &fixture.mails[0],
+            clock: 0,
+            runs: Vec::new(),
+            oldest: 0,
+            starts: Vec::new(),
+            histories: BTreeMap::new(),
+            backups: Vec::new(),
+            certificates: BTreeMap::new(),
+            revoked: BTreeMap::new(),
+            authorized: BTreeSet::new(),
+            pending: 0,
+            blocked: 0,
+        }
+    }
+
+    fn play_acts(&mut self) {
+        let fork = self.random.gen_bool(0.3);
+        self.start_epoch(fork, Vec::new());
+        for (act, begins) in (1..).zip(ACTS) {
+            self.clock = begins * 1000;
+            self.focus = self.any_mail();
+            for may_fork in [true, false] {
+                self.phase(50);
+                let fork = may_fork && self.random.gen_bool(0.4);
+                self.reconfigure(fork, 4);
+                let from = self.starts[self.newest()][0].from;
+                self.clock = self.clock.max((from.millis() - after(0).millis()).saturating_sub(2_000));
+                self.phase(100);
+            }
+            self.phase(60);
+            self.settle(&self.fixture.mails[..act * CREATED.len()]);
+        }
+    }
+
+    fn phase(&mut self, events: usize) {
+        self.weights =
+            WEIGHTS.map(|(event, it)| (event, it * [0, 1, 1, 1, 2, 4][self.random.gen_range(0..6)])).into();
+        self.play(events);
+    }
+
+    fn now(&self) -> Timestamp {
+        after(0).plus(Span::from_millis(self.clock))
+    }
+
+    const fn newest(&self) -> usize {
+        self.runs.len() - 1
+    }
+
+    fn run(&mut self, epoch: usize) -> &mut Run<'f> {
+        self.runs[epoch].clock = self.clock;
+        &mut self.runs[epoch]
+    }
+
+    fn member(&self, (epoch, member): Seat) -> &HonestMember {
+        &self.runs[epoch].members[member]
+    }
+
+    /// The same server's seat in another epoch.
+    fn seat_in(&self, epoch: usize, seat: Seat) -> Option<Seat> {
+        let key = self.plan[seat.0].stage.world.key(seat.1);
+        Some((epoch, self.plan[epoch].trust.view().member_by_key(key)?.0.into()))
+    }
+
+    fn some_members(&mut self, chance: f64) -> Vec<usize> {
+        let mut members: Vec<usize> = (0..MEMBERS).filter(|_| self.random.gen_bool(chance)).collect();
+        members.shuffle(&mut self.random);
+        members
+    }
+
+    /// Mostly one of the newer mails. A sender's clock may be ahead.
+    fn any_mail(&mut self) -> &'f Mail {
+        let count =
+            self.fixture.mails.partition_point(|it| it.created <= self.now().plus(Span::from_seconds(10)));
+        let first = if self.random.gen_bool(0.8) { count.saturating_sub(4) } else { 0 };
+        &self.fixture.mails[self.random.gen_range(first..count)]
+    }
+}
+
+fn play(fixture: &Fixture, mutant: Option<DisabledSafetyRule>, seed: u64) -> Result<Cluster<'_>, String> {
+    let mut cluster = Cluster::new(fixture, mutant, seed);
+    match catch_unwind(AssertUnwindSafe(|| cluster.play_acts())) {
+        Ok(()) => Ok(cluster),
+        Err(panic) => Err(format!(
+            "FAIRPOST_SIMULATION_SEED={seed}: {}",
+            fairpost_hostile::panic_message(panic.as_ref())
+        )),
+    }
+}
+
+#[test]
+fn with_reconfigurations_fairness_holds() {
+    let (fixture, began, mut failures) = (Fixture::new(), Instant::now(), Vec::new());
+    let (mut seeds, mut reconfigurations, mut pending, mut blocked) = (0, 0, 0, 0);
+    while (seeds < 200 || began.elapsed() < seconds()) && failures.len() < 20 {
+        match play(&fixture, None, first_seed() + seeds) {
+            Ok(run) => {
+                reconfigurations += run.newest();
+                pending += run.pending;
+                blocked += run.blocked;
+            }
+            Err(failure) => failures.push(failure),
+        }
+        seeds += 1;
+    }
+    println!(
+        "{seeds} seeds from {} and {reconfigurations} reconfigurations in {:?}",
+        first_seed(),
+        began.elapsed()
+    );
+    println!("{pending} imports of pending mails; {blocked} mails blocked for an epoch by a revoked key");
+    assert!(failures.is_empty(), "{}", failures.join("\n"));
+    assert!(pending > 0, "no mail was pending during a hand-over");
+}
+
+/// Runs without a rule until a seed fails with this `violation`, and passes with the rule.
+fn is_found(mutant: DisabledSafetyRule, violation: &str) {
+    let fixture = Fixture::new();
+    let fails = |seed: &u64| play(&fixture, Some(mutant), *seed).is_err_and(|it| it.contains(violation));
+    let seed = (1..1_000).find(fails).expect("no seed shows the violation");
+    assert_eq!(play(&fixture, None, seed).err(), None);
+    println!("{mutant:?} is found by seed {seed}");
+}
+
+#[test]
+fn the_revocation_gap_is_found() {
+    is_found(DisabledSafetyRule::RevocationGap, "a revoked key has decided");
+}
+
+#[test]
+fn the_uncertified_record_is_found() {
+    is_found(DisabledSafetyRule::UncertifiedRecord, "evidence is denied before its time");
+}
+
+#[test]
+fn votes_without_closings_are_found() {
+    is_found(DisabledSafetyRule::Closings, "two verdicts");
+}
+
+#[test]
+fn ignored_inherited_certificates_are_found() {
+    is_found(DisabledSafetyRule::InheritedCertificates, "two verdicts");
+}
+
+#[test]
+fn a_lifted_freeze_is_found() {
+    is_found(DisabledSafetyRule::Freeze, "two verdicts");
+}
+
+#[test]
+fn a_second_next_view_is_found() {
+    is_found(DisabledSafetyRule::NextView, "two next views");
+}

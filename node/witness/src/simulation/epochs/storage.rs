@@ -1,0 +1,120 @@
+//! What a simulated member stores about reconfigurations, and its history of past epochs.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, HashMap};
+use std::convert::Infallible;
+use std::rc::Rc;
+
+use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
+use fairpost_proto::log_entry::ClientCommand;
+
+use super::fixture::RETENTION;
+use crate::epoch::next_view::{ClusterSignedConfig, NextViewStore, SignedNextConfig};
+use crate::epoch::revocations::{RevocationList, RevocationsInForce};
+use crate::epoch::tenure::{HandoverStage, Tenure};
+use crate::records::{evidence_rank, is_erasable, stored_rank};
+use crate::signing::persistent_state::PreviousEpochMailState;
+use crate::simulation::disk::{DisabledSafetyRule, MemberStorage};
+
+/// The synced state of one epoch.
+#[derive(Clone, Default)]
+pub(crate) struct EpochFiles {
+    pub(crate) begun: Option<Rc<ClusterSignedConfig>>,
+    successor: Option<SignedNextConfig>,
+    pub(crate) next: Option<Rc<ClusterSignedConfig>>,
+    pub(crate) is_frozen: bool,
+    pub(crate) revocations: Option<RevocationList>,
+    pub(crate) inherited: HashMap<ExchangeId, PreviousEpochMailState>,
+    pub(crate) evidence: HashMap<ExchangeId, Vec<ClientCommand>>,
+    /// Set once all exchanges are imported.
+    pub(crate) completion: Option<Timestamp>,
+    pub(crate) history: History,
+}
+
+/// The state that a crash loses.
+#[derive(Default)]
+pub(crate) struct EpochState {
+    pub(crate) tenure: Tenure<Infallible>,
+    pub(crate) revocations: RevocationsInForce,
+    /// Imported exchanges for which there was nothing to store.
+    pub(crate) blank: RefCell<HashMap<ExchangeId, Timestamp>>,
+}
+
+impl EpochState {
+    pub(in crate::simulation) fn load(files: &EpochFiles, mutant: Option<DisabledSafetyRule>) -> Self {
+        let state = Self::default();
+        state.tenure.end_with(files.successor.as_ref(), files.next.as_deref());
+        if files.is_frozen && mutant != Some(DisabledSafetyRule::Freeze) {
+            state.tenure.reach(HandoverStage::Frozen);
+            state.tenure.freeze_synced();
+        }
+        if let Some(begun) = &files.begun {
+            state.tenure.begin(begun.from, begun.trust.view().quorum().q());
+            state.tenure.expect_closings();
+            let is_complete =
+                files.revocations.is_some() || mutant == Some(DisabledSafetyRule::RevocationGap);
+            state.revocations.set(files.revocations.clone().unwrap_or_default(), is_complete);
+        }
+        state
+    }
+}
+
+impl NextViewStore for MemberStorage {
+    type Error = Infallible;
+
+    fn is_cancelled(&self, _: Digest) -> Result<bool, Infallible> {
+        Ok(false)
+    }
+
+    fn successor(&self) -> Result<Option<SignedNextConfig>, Infallible> {
+        Ok(self
+            .disk(|disk| disk.epoch.successor.clone())
+            .filter(|_| self.mutant() != Some(DisabledSafetyRule::NextView)))
+    }
+
+    fn put_successor(&self, successor: &SignedNextConfig) -> Result<(), Infallible> {
+        self.disk(|disk| disk.epoch.successor = Some(successor.clone()));
+        Ok(())
+    }
+}
+
+/// A server's records by exchange and epoch, which all its epochs share.
+#[derive(Clone, Default)]
+pub(crate) struct History(Rc<RefCell<BTreeMap<(ExchangeId, u32), VerdictRecord>>>);
+
+impl History {
+    pub(crate) fn has(&self, exchange: &ExchangeId) -> bool {
+        self.0.borrow().range((*exchange, 0)..=(*exchange, u32::MAX)).next().is_some()
+    }
+
+    pub(crate) fn find(&self, exchange: &ExchangeId) -> Option<VerdictRecord> {
+        self.0
+            .borrow()
+            .range((*exchange, 0)..=(*exchange, u32::MAX))
+            .map(|(_, it)| it.clone())
+            .max_by_key(evidence_rank)
+    }
+
+    pub(crate) fn all(&self) -> Vec<VerdictRecord> {
+        self.0.borrow().values().cloned().collect()
+    }
+
+    pub(crate) fn wants(&self, record: &VerdictRecord) -> bool {
+        let rank = |it: &VerdictRecord| stored_rank(it.certificate.is_some(), it.nro.is_some());
+        self.0.borrow().get(&(record.leaf.exchange, record.epoch)).map(rank) < Some(rank(record))
+    }
+
+    pub(crate) fn put(&self, record: VerdictRecord) {
+        if self.wants(&record) {
+            self.0.borrow_mut().insert((record.leaf.exchange, record.epoch), record);
+        }
+    }
+
+    pub(crate) fn erase(&self, now: Timestamp) {
+        for record in self.0.borrow_mut().values_mut().filter(|it| is_erasable(it.leaf.time, RETENTION, now))
+        {
+            (record.nro, record.evidence, record.dropped) = (None, None, record.dropped.or(Some(now)));
+        }
+    }
+}

@@ -1,0 +1,491 @@
+//! A simulated member that wraps the production engine, and the messages in flight between members.
+
+use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
+use fairpost_proto::log_entry::ClientCommand;
+use fairpost_proto::threshold_signing::Token;
+use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
+
+use super::MEMBERS;
+use super::disk::{DisabledSafetyRule, Disk, ForkedLogs, MemberStorage};
+use crate::messages::ReceivedVote;
+use crate::signing::engine::{
+    AddVoteResult, ClockReading, DurableWrite, MemberIdentity, OutgoingMessage, SignedMessageRebuilder,
+    SigningEngine, Storage as _,
+};
+use crate::signing::persistent_state::{ReceiptArrivalRecord, SigningState};
+use crate::testing::{World, after};
+
+/// The maximum number of incomplete tallies.
+pub(super) const INCOMPLETE: usize = 16;
+
+#[derive(Clone)]
+pub(super) struct InFlightMessage {
+    pub(super) to: usize,
+    from: usize,
+    content: Content,
+}
+
+#[derive(Clone)]
+enum Content {
+    Vote(ReceivedVote),
+    Acknowledgement(Cose<QuorumCertificateAck>),
+}
+
+impl InFlightMessage {
+    pub(super) const fn vote(vote: ReceivedVote) -> Self {
+        Self { to: 0, from: 0, content: Content::Vote(vote) }
+    }
+
+    pub(super) const fn acknowledgement(acknowledgement: Cose<QuorumCertificateAck>) -> Self {
+        Self { to: 0, from: 0, content: Content::Acknowledgement(acknowledgement) }
+    }
+}
+
+/// The messages in flight, and a record of every vote that was ever sent.
+pub(super) struct SimulatedNetwork {
+    logs: ForkedLogs,
+    parcels: Vec<InFlightMessage>,
+    known: HashSet<Digest>,
+    /// By author: the vote, and its leaves.
+    votes: Vec<(usize, ReceivedVote, Vec<Leaf>)>,
+    /// By author: all statements that somebody was given.
+    statements: Vec<(usize, Cose<RoundChangeStatement>)>,
+    /// The highest number of a vote of each that has come to somebody, who may not have looked at it yet.
+    arrived: HashMap<KeyId, u64>,
+}
+
+impl SimulatedNetwork {
+    pub(super) fn new(logs: &ForkedLogs) -> Self {
+        let (parcels, known, votes, statements, arrived) = Default::default();
+        Self { logs: logs.clone(), parcels, known, votes, statements, arrived }
+    }
+
+    pub(super) const fn len(&self) -> usize {
+        self.parcels.len()
+    }
+
+    pub(super) fn take(&mut self, place: usize) -> InFlightMessage {
+        self.parcels.swap_remove(place)
+    }
+
+    pub(super) fn copy(&self, place: usize) -> InFlightMessage {
+        self.parcels[place].clone()
+    }
+
+    /// A vote was given, whether or not it will ever be sent.
+    fn record(&mut self, received: &ReceivedVote) {
+        if self.known.insert(Digest::of(received.vote.bytes())) {
+            let (author, leaves) = self.logs.read_vote(received);
+            self.votes.push((author, received.clone(), leaves));
+        }
+    }
+
+    pub(super) fn send(&mut self, from: usize, to: usize, parcel: &InFlightMessage) {
+        if let Content::Vote(received) = &parcel.content {
+            self.record(received);
+        }
+        self.parcels.push(InFlightMessage { from, to, ..parcel.clone() });
+    }
+
+    pub(super) fn send_all(&mut self, from: usize, parcel: &InFlightMessage) {
+        for to in (0..MEMBERS).filter(|to| *to != from) {
+            self.send(from, to, parcel);
+        }
+    }
+
+    pub(super) fn record_statement(&mut self, author: usize, statement: &Cose<RoundChangeStatement>) {
+        self.statements.push((author, statement.clone()));
+    }
+
+    /// Drops `member`'s messages in flight, and erases from the record what it signed after signature number `known`,
+    /// the newest that other members know.
+    pub(super) fn forget(&mut self, member: usize, known: u64) {
+        self.parcels.retain(|parcel| parcel.from != member);
+        self.votes.retain(|(author, vote, _)| *author != member || vote.vote.payload().number <= known);
+        self.statements.retain(|(author, said)| *author != member || said.payload().number <= known);
+    }
+
+    /// Returns the votes on `exchange`, as pairs of voter and leaf.
+    pub(super) fn votes_for(&self, exchange: &ExchangeId) -> impl Iterator<Item = (usize, Leaf)> {
+        self.votes.iter().flat_map(|(author, _, leaves)| {
+            leaves.iter().filter(|leaf| leaf.exchange == *exchange).map(|leaf| (*author, *leaf))
+        })
+    }
+
+    /// Asserts that no honest member has signed two logs of the same size, voted twice in a round, or made two
+    /// different statements for a round.
+    pub(super) fn check_signatures(&self, is_honest: impl Fn(usize) -> bool) {
+        let (mut roots, mut leaves, mut numbers) = (HashMap::new(), HashMap::new(), HashMap::new());
+        for (author, received, voted) in self.votes.iter().filter(|(author, ..)| is_honest(*author)) {
+            let vote = received.vote.payload();
+            let sequence = numbers.entry((author, vote.number)).or_insert(vote.sequence);
+            assert_eq!(*sequence, vote.sequence, "an honest member used a number twice");
+            let root = roots.entry((author, vote.log_size)).or_insert(vote.log_root);
+            assert_eq!(*root, vote.log_root, "an honest member signed two logs of one size");
+            for leaf in voted {
+                let held = leaves.entry((author, leaf.exchange, leaf.round)).or_insert(leaf.hash());
+                assert_eq!(*held, leaf.hash(), "an honest member voted twice");
+            }
+        }
+        let mut stated = HashMap::new();
+        for (author, statement) in self.statements.iter().filter(|(author, _)| is_honest(*author)) {
+            let said = statement.payload();
+            let held = stated.entry((author, said.exchange, said.round)).or_insert(statement.bytes());
+            assert_eq!(*held, statement.bytes(), "an honest member stated two things for one round");
+        }
+    }
+}
+
+pub(super) struct HonestMember {
+    world: Arc<World>,
+    index: usize,
+    pub(super) place: MemberStorage,
+    pub(super) past: SignedMessageRebuilder<MemberStorage>,
+    pub(super) engine: SigningEngine<MemberStorage>,
+    start: Instant,
+    /// The member's clock offset, in milliseconds.
+    pub(super) offset: i64,
+    /// The next entry to vote on.
+    next: u64,
+    /// After how many further steps it crashes.
+    crash: Option<u32>,
+    /// Its disk as it was a while ago.
+    before: Disk,
+    asked: Vec<u64>,
+}
+
+impl HonestMember {
+    pub(super) fn new(
+        world: &Arc<World>,
+        logs: &ForkedLogs,
+        index: usize,
+        log: usize,
+        offset: i64,
+        start: Instant,
+        mutant: Option<DisabledSafetyRule>,
+    ) -> Self {
+        let place = MemberStorage::new(logs, log, mutant);
+        let member = MemberIdentity {
+            view: Arc::new(world.view.clone()),
+            index: index as u16,
+            identity: Arc::new(world.identities[index].clone().into()),
+        };
+        let past = SignedMessageRebuilder { member, facts: place.clone() };
+        let now = ClockReading { instant: start, clock: after(0) };
+        let mut engine = SigningEngine::new(past.clone(), SigningState::Open, INCOMPLETE, now);
+        for other in (0..MEMBERS as u16).filter(|other| usize::from(*other) != index) {
+            engine.hear(other, None).unwrap();
+        }
+        let (world, before, asked) = (Arc::clone(world), Disk::default(), Vec::new());
+        Self { world, index, place, past, engine, start, offset, next: 1, crash: None, before, asked }
+    }
+
+    pub(super) fn now(&self, clock: u64) -> ClockReading {
+        let time = after(0).millis().saturating_add(clock).saturating_add_signed(self.offset);
+        let instant = self.start + Duration::from_millis(clock);
+        ClockReading { instant, clock: Timestamp::from_millis(time).unwrap() }
+    }
+
+    /// Applies up to `few` entries and votes on all applied entries. `crash` is the number of steps until it crashes.
+    pub(super) fn work(&mut self, clock: u64, few: usize, crash: Option<u32>, post: &mut SimulatedNetwork) {
+        let now = self.now(clock);
+        self.engine.at(now);
+        self.place.apply(few, now.clock);
+        self.crash = crash;
+        let last = self.place.last();
+        if self.engine.is_waiting() && !self.count_early(last, 0..0, post) {
+            return self.restart(clock, false, post);
+        }
+        while !self.engine.is_waiting() && self.next <= last {
+            let next = self.engine.skip(self.next, last);
+            let behind = self.engine.vote(next, last).unwrap();
+            if !self.sync(post) {
+                return self.restart(clock, false, post);
+            }
+            self.next = behind;
+            if !self.count_early(behind - 1, next..behind, post) {
+                return self.restart(clock, false, post);
+            }
+            self.engine.forget();
+        }
+        self.crash = None;
+    }
+
+    fn count_early(&mut self, last: u64, also: std::ops::Range<u64>, post: &mut SimulatedNetwork) -> bool {
+        let mut touched: Vec<u64> = also.collect();
+        for (from, received) in self.engine.take_early(last) {
+            touched.push(received.vote.payload().sequence);
+            self.engine.count(from, received).unwrap();
+        }
+        self.engine.certify(touched);
+        self.sync(post)
+    }
+
+    /// As the server does it: on disk, and then sent. Whether it is still alive.
+    fn sync(&mut self, post: &mut SimulatedNetwork) -> bool {
+        while let Some(write) = self.engine.take_write() {
+            let skew = self.world.view.parameters().skew;
+            let log = self.place.log();
+            self.place.disk(|disk| disk.check_sight(log, write.content(), skew));
+            if self.place.mutant() == Some(DisabledSafetyRule::Sync) {
+                let disk = self.place.disk(|disk| disk.clone());
+                self.place.disk(|disk| disk.write(write.content()));
+                self.engine.synced(write).unwrap();
+                self.send(post);
+                if self.dies() {
+                    self.place.disk(|held| *held = disk);
+                    return false;
+                }
+                continue;
+            }
+            if self.dies() {
+                return false;
+            }
+            self.place.disk(|disk| disk.write(write.content()));
+            self.record(write.content(), post);
+            if self.dies() {
+                return false;
+            }
+            self.engine.synced(write).unwrap();
+            self.send(post);
+        }
+        self.send(post);
+        true
+    }
+
+    fn record(&self, write: &DurableWrite, post: &mut SimulatedNetwork) {
+        if let DurableWrite::Ballots { choices, .. } = write {
+            for (block, _) in choices {
+                let own = self.past.own_vote(block).unwrap();
+                own.iter().for_each(|own| post.record(&own.into()));
+            }
+        }
+    }
+
+    fn dies(&mut self) -> bool {
+        match &mut self.crash {
+            Some(0) => true,
+            Some(left) => {
+                *left -= 1;
+                false
+            }
+            None => false,
+        }
+    }
+
+    fn send(&mut self, post: &mut SimulatedNetwork) {
+        for message in self.engine.take_messages() {
+            match message {
+                OutgoingMessage::Cast(votes) => {
+                    votes
+                        .into_iter()
+                        .for_each(|vote| post.send_all(self.index, &InFlightMessage::vote(vote)));
+                }
+                OutgoingMessage::Acknowledge(all) => {
+                    all.into_iter()
+                        .for_each(|said| post.send_all(self.index, &InFlightMessage::acknowledgement(said)));
+                }
+                OutgoingMessage::Ask(sequence) => self.asked.push(sequence),
+                OutgoingMessage::Note { signer, number, bytes } => {
+                    self.place.disk(|disk| disk.note(signer, number, bytes));
+                }
+                _ => {}
+            }
+        }
+    }
+
+    /// Restarts the member, which loses its volatile state. With `set_back`, its disk is also rolled back to the copy
+    /// from the previous restart.
+    pub(super) fn restart(&mut self, clock: u64, set_back: bool, post: &mut SimulatedNetwork) {
+        if set_back {
+            self.place.disk(|disk| *disk = self.before.clone());
+        }
+        self.place.crash();
+        self.past.facts = self.place.clone();
+        self.before = self.place.disk(|disk| disk.clone());
+        let now = self.now(clock);
+        let state = match self.place.disk(|disk| disk.rolled_back()) {
+            Some((own, found)) => SigningState::RolledBack { own, found },
+            None => SigningState::Open,
+        };
+        self.engine = SigningEngine::new(self.past.clone(), state, INCOMPLETE, now);
+        self.crash = None;
+        let resumed = self.engine.resume().unwrap();
+        self.next = resumed.end;
+        self.sync(post);
+        self.engine.acknowledge(resumed).unwrap();
+        self.sync(post);
+    }
+
+    pub(super) fn change_log(&mut self, clock: u64, post: &mut SimulatedNetwork) {
+        self.place.change_log();
+        if self.place.mutant() != Some(DisabledSafetyRule::Edition) {
+            self.restart(clock, false, post);
+        }
+    }
+
+    pub(super) const fn is_waiting(&self) -> bool {
+        self.engine.is_waiting()
+    }
+
+    /// Handles `other`'s reply to the rollback check: the newest message that it has from this member.
+    pub(super) fn hear(
+        &mut self,
+        clock: u64,
+        other: usize,
+        newest: Option<&[u8]>,
+        post: &mut SimulatedNetwork,
+    ) {
+        self.engine.at(self.now(clock));
+        let newest = newest.filter(|_| self.place.mutant() != Some(DisabledSafetyRule::SetBack));
+        if self.engine.hear(other as u16, newest).unwrap() {
+            let touched = self.engine.add_own_votes().unwrap();
+            self.engine.certify(touched);
+        }
+        self.sync(post);
+    }
+
+    pub(super) fn newest_of(&self, member: usize) -> Option<Vec<u8>> {
+        let key = self.world.key(member);
+        self.place.disk(|disk| disk.newest(&key))
+    }
+
+    /// Returns the member's last signature number at the time when its disk was copied.
+    pub(super) const fn number_before(&self) -> u64 {
+        self.before.number()
+    }
+
+    /// Returns whether another member has received a vote of this one with a signature number above `number`.
+    pub(super) fn is_ahead(&self, number: u64, post: &SimulatedNetwork) -> bool {
+        post.arrived.get(&self.world.key(self.index)).is_some_and(|arrived| *arrived > number)
+    }
+
+    /// Returns the signature number of the newest message that this member has from `member`, or 0 if it has none.
+    pub(super) fn newest_number(&self, member: usize) -> u64 {
+        let key = self.world.key(member);
+        self.place.disk(|disk| disk.newest_number(&key))
+    }
+
+    /// Records a statement that this member has collected from `member`.
+    pub(super) fn note(&self, member: usize, statement: &Cose<RoundChangeStatement>) {
+        let (key, number) = (self.world.key(member), statement.payload().number);
+        self.place.disk(|disk| disk.note(key, number, statement.bytes().to_vec()));
+    }
+
+    pub(super) fn receive(&mut self, clock: u64, parcel: InFlightMessage, post: &mut SimulatedNetwork) {
+        self.engine.at(self.now(clock));
+        let from = parcel.from as u16;
+        match parcel.content {
+            Content::Vote(received) => {
+                let newest = post.arrived.entry(*received.vote.signer()).or_default();
+                *newest = received.vote.payload().number.max(*newest);
+                let sequence = received.vote.payload().sequence;
+                if self.engine.count(from, received).unwrap() == AddVoteResult::New {
+                    self.engine.certify([sequence]);
+                }
+            }
+            Content::Acknowledgement(said) => {
+                let quorum = self.engine.confirm(from, said).unwrap().ok().flatten();
+                self.engine.keep_quorums(quorum.into_iter().collect());
+            }
+        }
+        self.sync(post);
+    }
+
+    /// Returns the verdict for which the member releases its signature share, if any.
+    pub(super) fn share(
+        &mut self,
+        clock: u64,
+        exchange: &ExchangeId,
+        post: &mut SimulatedNetwork,
+    ) -> Option<Verdict> {
+        self.engine.at(self.now(clock));
+        let released = self.engine.release_any(exchange).ok().map(|(verdict, _)| verdict);
+        self.sync(post);
+        released
+    }
+
+    /// Describes why the member gives no share and no statement, for a failure message.
+    pub(super) fn explain(&mut self, clock: u64, exchange: &ExchangeId, last: VotingRound) -> String {
+        self.engine.at(self.now(clock));
+        let (share, state) = (self.engine.release_any(exchange), self.engine.state().clone());
+        let stated = self.engine.state_round(exchange, last.next().unwrap());
+        format!("member {} is {state:?}; share: {share:?}; statement: {stated:?}", self.index)
+    }
+
+    pub(super) fn keep_token(&self, exchange: &ExchangeId, verdict: Verdict) {
+        self.place.disk(|disk| disk.keep_token(exchange, verdict, [0; Token::SIZE]));
+    }
+
+    pub(super) fn see_receipt(&self, clock: u64, exchange: &ExchangeId, demand: &ClientCommand) {
+        let signed = demand.evidence.clone().map(|nrr| (demand.nro.clone(), nrr));
+        let receipt = ReceiptArrivalRecord { seen: self.now(clock).clock, signed };
+        self.place.disk(|disk| disk.see_receipt(exchange, receipt));
+    }
+
+    /// Returns the member's statement for `round`, unless it refuses or crashes first.
+    pub(super) fn state(
+        &mut self,
+        clock: u64,
+        exchange: &ExchangeId,
+        round: VotingRound,
+        crash: Option<u32>,
+        post: &mut SimulatedNetwork,
+    ) -> Option<Cose<RoundChangeStatement>> {
+        self.engine.at(self.now(clock));
+        if self.place.mutant() == Some(DisabledSafetyRule::Statements) {
+            self.place.disk(|disk| disk.forget_statement(exchange, round));
+        }
+        self.crash = crash;
+        let decided = self.engine.state_round(exchange, round);
+        if !self.sync(post) {
+            self.restart(clock, false, post);
+            return None;
+        }
+        self.crash = None;
+        decided.ok()?;
+        self.engine.statement(exchange, round).ok().flatten()
+    }
+
+    pub(super) fn evidence(&self, exchange: &ExchangeId) -> Vec<ClientCommand> {
+        self.past.evidence(exchange).unwrap()
+    }
+
+    /// Runs the member's periodic maintenance. Returns the entries for which it requests votes.
+    pub(super) fn look_after(&mut self, clock: u64, post: &mut SimulatedNetwork) -> Vec<u64> {
+        self.engine.at(self.now(clock));
+        self.engine.drop_those_of_earlier_epochs().unwrap();
+        let lacking = self.engine.unacknowledged();
+        self.engine.acknowledge(lacking).unwrap();
+        self.sync(post);
+        self.engine.repair();
+        self.send(post);
+        std::mem::take(&mut self.asked)
+    }
+
+    /// Sends member `to` the votes and acknowledgements that this member has for entry `sequence`.
+    pub(super) fn answer(&mut self, clock: u64, to: usize, sequence: u64, post: &mut SimulatedNetwork) {
+        self.engine.at(self.now(clock));
+        let Some(block) = self.past.facts.block(sequence).unwrap() else { return };
+        let tally = self.engine.held_tally(&block);
+        let mut tally =
+            tally.unwrap_or_else(|| self.past.tally(block.clone(), self.engine.may_sign()).unwrap());
+        if self.engine.may_sign()
+            && let Some(own) = self.past.own_vote(&block).unwrap()
+        {
+            tally.add_own(&self.world.view, own);
+        }
+        for vote in tally.shown() {
+            post.send(self.index, to, &InFlightMessage::vote(vote.into()));
+        }
+        for said in tally.all_acknowledgements() {
+            post.send(self.index, to, &InFlightMessage::acknowledgement(said.clone()));
+        }
+    }
+}
