@@ -58,6 +58,12 @@ impl HistoryReplicator {
         Ok(has)
     }
 
+    /// Like `has`, but a token counts only with its quorum certificate.
+    pub fn has_certified(&self, exchange: &ExchangeId) -> Result<bool, store::Error> {
+        let is_certified = self.store().is_some_and(|store| store.has_certified(exchange).unwrap_or(false));
+        if is_certified { Ok(true) } else { self.has(exchange).map(|_| false) }
+    }
+
     /// Records `error` if it shows corruption in the store. Readers report their errors here, because the database
     /// itself notices only wrong checksums.
     pub fn note_failure(&self, error: &store::Error) {

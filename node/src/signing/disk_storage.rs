@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
@@ -220,6 +221,15 @@ impl Storage for DiskStorage {
 
     fn heard(&self) -> Result<BTreeMap<KeyId, u64>, Error> {
         Ok(self.store.heard()?)
+    }
+
+    fn is_revoked_in_ledger(
+        &self,
+        verdict: Verdict,
+        nro: &Cose<Nro>,
+        evidence: Option<&[u8]>,
+    ) -> Result<bool, Self::Error> {
+        Ok(crate::ledger::revoked(&self.ledger, &[], verdict, nro, evidence)?.is_some())
     }
 
     fn edition(&self) -> u64 {

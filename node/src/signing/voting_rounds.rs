@@ -247,10 +247,9 @@ async fn attempt(options: &Options, exchange: ExchangeId) -> Result<(), String> 
                 }
             }
         }
-        let (shared, set, now) = (Arc::clone(view), collected.clone(), options.witness.now());
-        let level = options.witness.level();
-        let work = move || assemble(level, &shared, exchange, last, &set, now);
-        let assembled = tokio::task::spawn_blocking(work).await;
+        let (witness, set) = (options.witness.clone(), collected.clone());
+        let work = move || witness.stored().next_round(exchange, last, &set, witness.now());
+        let assembled = tokio::task::spawn_blocking(work).await.map_err(|error| fail(&error))?;
         if let Some((opening, leaf)) = assembled.map_err(|error| fail(&error))? {
             options.lead.order(Command::Round(opening)).await?;
             let (round, verdict) = (leaf.round, leaf.verdict);

@@ -314,6 +314,11 @@ impl PastEpochStore {
         self.0.epochs.read().get(&epoch).cloned().unwrap_or_default()
     }
 
+    /// Whether a readable epoch has a token of this exchange with its quorum certificate.
+    pub fn has_certified(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+        Ok(self.readable_locations(exchange)?.0.iter().any(|location| location.has_certificate))
+    }
+
     /// The [best](evidence_rank) record of this exchange. An unreadable epoch does not keep another from answering.
     pub fn find(&self, trust: &Trust, exchange: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {
         let (mut records, (locations, failure)) = (Vec::new(), self.readable_locations(exchange)?);

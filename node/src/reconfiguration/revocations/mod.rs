@@ -18,7 +18,8 @@
 //! # Guarantees
 //!
 //! No verdict of a later epoch relies on a certificate whose revocation was acknowledged, unless it repeats an earlier
-//! quorum certificate (e2e tests in `epochs::revocations`; `inherited_revocations_get_no_vote`).
+//! quorum certificate (e2e tests in `epochs::revocations`; `inherited_revocations_get_no_vote`; the witness's
+//! simulation).
 //!
 //! # Limits
 //!

@@ -207,7 +207,7 @@ impl StateImporter {
     async fn inherit_all(self: &Arc<Self>, exchanges: Vec<ExchangeId>) -> Result<(), Error> {
         let history = self.history.clone();
         let lacking = background_work::spawn_for(exchanges.len() as u64 + 1, move || {
-            let lacking = exchanges.into_iter().filter_map(|id| match history.has(&id) {
+            let lacking = exchanges.into_iter().filter_map(|id| match history.has_certified(&id) {
                 Ok(has) => (!has).then_some(Ok(id)),
                 Err(error) => Some(Err(error)),
             });

@@ -122,7 +122,8 @@ impl StateImporter {
     /// Imports an exchange: afterwards either the history has its token, or its state is [known](Self::known).
     pub(super) async fn inherit(self: &Arc<Self>, exchange: ExchangeId) -> Result<(), Error> {
         let _asking = self.asking.lock(exchange).await;
-        if self.history.has(&exchange)? || self.known(&exchange)?.is_some() {
+        // One member may have supplied a token without the certificate that the old members have.
+        if self.history.has_certified(&exchange)? || self.known(&exchange)?.is_some() {
             return Ok(());
         }
         let from_old = async { self.conclude(exchange, self.ask(exchange).await?).await };

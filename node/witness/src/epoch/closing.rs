@@ -69,9 +69,8 @@ impl<F: Storage> SigningEngine<F> {
             return Ok(Some(Closing { record: record.to_bytes(), ..Default::default() }));
         }
         let record = record.map(|record| record.to_bytes()).unwrap_or_default();
-        let Some(inherited) = inherited else {
-            return Ok((!record.is_empty()).then(|| Closing { record, ..Default::default() }));
-        };
+        // A token alone would let the next epoch stop looking for its certificate.
+        let Some(inherited) = inherited else { return Ok(None) };
         let UndecidedMailState { certificate, receipt, evidence } =
             self.undecided(exchange, &self.past.facts.rounds(exchange)?)?;
         Ok(Some(Closing {
@@ -98,9 +97,10 @@ impl<F: Storage> SigningEngine<F> {
         known: Option<PreviousEpochMailState>,
         is_record_unreadable: bool,
     ) -> Result<Option<Closing>, F::Error> {
+        let is_certified = record.as_ref().is_some_and(|record| record.certificate.is_some());
         let record = record.map(|record| record.to_bytes()).unwrap_or_default();
         // A record that cannot be read must not pass for an undecided exchange.
-        if self.has_forgotten() || is_record_unreadable || record.is_empty() && known.is_none() {
+        if self.has_forgotten() || is_record_unreadable || !is_certified && known.is_none() {
             return Ok(None);
         }
         // Nor must one that the caller does not accept.

@@ -1,5 +1,6 @@
 //! What a new member concludes from the closings of `q` old members, or from what `f + 1` new ones have imported.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use fairpost_proto::cluster_config::View;
@@ -7,8 +8,8 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log::VerdictRecord;
-use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
+use fairpost_proto::evidence_log_leaf::VotingRound;
+use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::trust::Trust;
@@ -18,7 +19,7 @@ use super::merge_mail_states::{combine, combine_imported};
 use crate::epoch::closing::Closing;
 use crate::epoch::merge_mail_states::{MergedMailState, ReportedMailState};
 use crate::messages::EVIDENCE;
-use crate::records::TokenVerifier;
+use crate::records::{TokenVerifier, assemble, evidence_rank, named_by};
 use crate::signing::persistent_state::{PreviousEpochMailState, ReceiptArrivalRecord};
 
 #[derive(Clone, Default)]
@@ -81,26 +82,12 @@ impl ImportRules<'_> {
                 if let Ok(Command::Party(demand)) = Command::parse(bytes) { Some(demand) } else { None }
             })
             .collect();
-        let named = |leaf: &Leaf| {
-            let digests = |demand: &ClientCommand| {
-                (Digest::of(&demand.nro), demand.evidence.as_deref().map(Digest::of))
-            };
-            let found = evidence.iter().find(|demand| digests(demand) == (leaf.nro, leaf.evidence));
-            found.map(|demand| ClientCommand { verdict: leaf.verdict, ..demand.clone() })
-        };
         let records = self.records_with_token(exchange, &all);
         if let Some(shown) = records.first() {
             // A Byzantine member may show the token without what makes it a proof.
-            let mut proving =
-                certificates.iter().flatten().filter(|it| it.leaf().verdict == shown.leaf.verdict);
-            let assembled = proving.find_map(|certificate| {
-                let (leaf, demand) = (*certificate.leaf(), named(certificate.leaf())?);
-                let (epoch, certificate) = (certificate.epoch()?, Some(certificate.to_bytes()));
-                let (nro, evidence, token) = (Some(demand.nro), demand.evidence, shown.token);
-                Some(VerdictRecord { epoch, leaf, nro, evidence, dropped: None, certificate, token })
-            });
+            let assembled = certificates.iter().flatten().find_map(|it| assemble(shown, it, &evidence));
             let mut records: Vec<_> = records.into_iter().chain(assembled).collect();
-            records.sort_by_key(|record| (record.certificate.is_none(), record.nro.is_none()));
+            records.sort_by_key(|record| Reverse(evidence_rank(record)));
             let verifies = |record: &VerdictRecord| {
                 self.earlier_view(record.epoch)
                     .is_some_and(|view| record.verify_except_token(view, self.now).is_ok())
@@ -127,7 +114,7 @@ impl ImportRules<'_> {
         let own_receipt = own.as_ref().and_then(|own| Timestamp::from_millis(own.receipt_millis?));
         let seen = combined.receipt.into_iter().chain(own_receipt).min();
         let receipt = seen.and_then(|seen| Some((seen, self.timely_receipt(exchange, seen, &evidence)?)));
-        let certified = certificate.as_ref().and_then(|certificate| named(certificate.leaf()));
+        let certified = certificate.as_ref().and_then(|certificate| named_by(certificate.leaf(), &evidence));
         // A member that has forgotten its votes has probably voted where the others have.
         let mut rounds: Vec<u32> = all.iter().map(|answer| answer.voted_round).collect();
         rounds.sort_unstable();

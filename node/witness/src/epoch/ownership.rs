@@ -1,5 +1,6 @@
 //! Whether this member may vote on an exchange in its ledger, given the epoch's bounds and inherited revocations.
 
+use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
 
 use super::tenure::created;
@@ -40,11 +41,12 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         })
     }
 
-    /// Whether an earlier epoch has revoked a certificate on which this record relies. A vote that is already under way
-    /// goes on, because its token may exist.
+    /// Whether an earlier epoch has revoked a certificate on which this first round relies, and nothing else is known of
+    /// the exchange. No further round is spent on it then.
     fn is_under_revoked(&self, held: &DecidedMailRecord) -> Result<bool, F::Error> {
         let (facts, exchange) = (&self.facts, &held.leaf.exchange);
-        Ok(facts.revocations().forbid(held.leaf.verdict, &held.nro, held.evidence.as_deref()).is_some()
+        Ok(held.leaf.round == VotingRound::FIRST
+            && facts.revocations().forbid(held.leaf.verdict, &held.nro, held.evidence.as_deref()).is_some()
             && facts.voted_round(exchange)?.is_none()
             && facts.held(exchange)?.is_none()
             && facts.received_bundle(exchange)?.is_none()

@@ -8,6 +8,7 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, Timestamp};
+use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::merkle::{self, MerkleFrontier};
 
 /// Why a record is invalid.
@@ -255,6 +256,10 @@ pub struct DecidedMailRecord {
 }
 
 impl DecidedMailRecord {
+    pub(crate) fn command(&self) -> ClientCommand {
+        ClientCommand { verdict: self.leaf.verdict, nro: self.nro.clone(), evidence: self.evidence.clone() }
+    }
+
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut writer = Writer::new();
         writer.array(6).bytes(&self.leaf.to_bytes()).uint(self.sequence).uint(u64::from(self.place));

@@ -352,3 +352,10 @@ pub fn opening(view: &View, leaf: &Leaf, entry: &Entry) -> Option<NewRoundJustif
         refusal: named(Verdict::Refused),
     })
 }
+
+/// Whether the statements that opened this leaf's round left no choice, because they report a quorum certificate.
+pub(crate) fn repeats_certificate(view: &View, leaf: &Leaf, opening: &NewRoundJustification) -> bool {
+    statements(view, leaf.exchange, leaf.round, &opening.statements).is_ok_and(|known| {
+        matches!(choose(&known, Timestamp::MAX, view.quorum().f()), ValueToPropose::Certified(_))
+    })
+}

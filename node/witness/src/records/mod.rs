@@ -11,10 +11,13 @@ use std::collections::HashMap;
 
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::VerdictRecord;
-use fairpost_proto::ids::{Span, Timestamp};
+use fairpost_proto::evidence_log_leaf::Leaf;
+use fairpost_proto::ids::{Digest, Span, Timestamp};
+use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::request::Method;
 use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::trust::Trust;
+use fairpost_proto::vote::QuorumCertificate;
 use rand::rngs::OsRng;
 
 /// Verifies each token once, since several members usually send the same one.
@@ -97,4 +100,23 @@ pub fn may_answer(
         (None, Some(_)) => may_be_erased(trust, created, now),
         (None, None) => method != Method::Proof,
     }
+}
+
+/// The NRO and evidence that the leaf names, if they are among these.
+pub(crate) fn named_by(leaf: &Leaf, all: &[ClientCommand]) -> Option<ClientCommand> {
+    let digests = |it: &ClientCommand| (Digest::of(&it.nro), it.evidence.as_deref().map(Digest::of));
+    let found = all.iter().find(|it| digests(it) == (leaf.nro, leaf.evidence))?;
+    Some(ClientCommand { verdict: leaf.verdict, ..found.clone() })
+}
+
+/// Makes a proof of the token in `bare`, if the certificate is for its verdict and the evidence is among `all`.
+pub(crate) fn assemble(
+    bare: &VerdictRecord,
+    certificate: &QuorumCertificate,
+    all: &[ClientCommand],
+) -> Option<VerdictRecord> {
+    let leaf = Some(*certificate.leaf()).filter(|leaf| leaf.verdict == bare.leaf.verdict)?;
+    let ClientCommand { nro, evidence, .. } = named_by(&leaf, all)?;
+    let (epoch, certificate, token) = (certificate.epoch()?, Some(certificate.to_bytes()), bare.token);
+    Some(VerdictRecord { epoch, leaf, nro: Some(nro), evidence, dropped: None, certificate, token })
 }

@@ -2,12 +2,12 @@
 
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::evidence_log_leaf::VotingRound;
-use fairpost_proto::ids::{Digest, ExchangeId};
+use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::vote::QuorumCertificate;
 
-use super::{better, is_proof};
+use super::{assemble, better, is_proof, named_by};
 use crate::ledger::DecidedMailRecord;
 use crate::signing::engine::{SignedMessageRebuilder, Storage};
 
@@ -44,10 +44,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
     ) -> Result<Option<(DecidedMailRecord, QuorumCertificate)>, F::Error> {
         let Some(certificate) = self.facts.received_bundle(exchange)? else { return Ok(None) };
         let leaf = *certificate.leaf();
-        let mut evidence = self.facts.bundle_evidence(exchange)?.into_iter();
-        let named = evidence.find(|demand| {
-            (Digest::of(&demand.nro), demand.evidence.as_deref().map(Digest::of)) == (leaf.nro, leaf.evidence)
-        });
+        let named = named_by(&leaf, &self.facts.bundle_evidence(exchange)?);
         // It stands nowhere in the own log.
         let (sequence, place, dropped) = (0, 0, None);
         let shown = |ClientCommand { nro, evidence, .. }| DecidedMailRecord {
@@ -93,7 +90,19 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         {
             own = Some(self.record(decided, Some(certificate), known.token));
         }
-        Ok(better(found, own))
+        let best = better(found, own);
+        let Some(bare) = best.as_ref().filter(|best| best.certificate.is_none()) else { return Ok(best) };
+        Ok(self.certify_record(bare)?.or(best))
+    }
+
+    /// Completes a record with a certificate from outside the ledger, such as an inherited one. Nobody votes on an
+    /// exchange whose token is in the history, so no other certificate would follow.
+    fn certify_record(&self, bare: &VerdictRecord) -> Result<Option<VerdictRecord>, F::Error> {
+        let id = &bare.leaf.exchange;
+        let Ok(Some(certificate)) = self.highest_certificate(id, &self.facts.rounds(id)?, false) else {
+            return Ok(None);
+        };
+        Ok(assemble(bare, &certificate, &self.evidence(id)?))
     }
 
     fn record(

@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
@@ -585,13 +586,9 @@ impl Storage for MemberStorage {
             let rounds = written.rounds.get(exchange).into_iter().flatten();
             rounds.filter(move |held| seen.contains_key(&(log, held.sequence)))
         });
-        let demand = |held: &DecidedMailRecord| ClientCommand {
-            verdict: held.leaf.verdict,
-            nro: held.nro.clone(),
-            evidence: held.evidence.clone(),
-        };
+
         let inherited = local.disk.epoch.evidence.get(exchange).into_iter().flatten().cloned();
-        Ok(inherited.chain(rounds.map(demand)).collect())
+        Ok(inherited.chain(rounds.map(DecidedMailRecord::command)).collect())
     }
 
     fn checkpoint(&self) -> u64 {
@@ -604,6 +601,17 @@ impl Storage for MemberStorage {
 
     fn heard(&self) -> Result<BTreeMap<KeyId, u64>, SigningError> {
         Ok(BTreeMap::new())
+    }
+
+    fn is_revoked_in_ledger(
+        &self,
+        verdict: Verdict,
+        nro: &Cose<Nro>,
+        evidence: Option<&[u8]>,
+    ) -> Result<bool, Self::Error> {
+        let logged = RevocationsInForce::default();
+        logged.set(self.logged_revocations(), true);
+        Ok(logged.forbid(verdict, nro.bytes(), evidence).is_some())
     }
 
     fn edition(&self) -> u64 {

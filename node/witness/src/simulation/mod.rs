@@ -40,7 +40,9 @@ use rand_chacha::ChaCha8Rng;
 use self::disk::{DisabledSafetyRule, ForkedLogs};
 use self::members::{HonestMember, InFlightMessage, SimulatedNetwork};
 use crate::messages::NewVotingRoundReply;
+use crate::signing::engine::Storage as _;
 use crate::signing::round_opening::{self, CollectedPaxosPromises};
+use crate::signing::vote_tally::VoteBitmap;
 use crate::testing::{LIFETIME, World, after};
 
 const MEMBERS: usize = 4;
@@ -271,10 +273,20 @@ impl<'s> Run<'s> {
                 .add(&world.view, exchange, next, answer)
                 .expect("an honest member stated an invalid certificate");
         }
-        let now = self.time();
-        if let Some((opening, _)) =
-            round_opening::assemble(FeatureLevel::NEWEST, &world.view, exchange, last, &collected, now)
-        {
+        let opened = match asked.first().filter(|leader| !self.lies(**leader)) {
+            Some(leader) => {
+                self.members[*leader].past.next_round(exchange, last, &collected, self.time()).unwrap()
+            }
+            None => round_opening::assemble(
+                FeatureLevel::NEWEST,
+                &world.view,
+                exchange,
+                last,
+                &collected,
+                self.time(),
+            ),
+        };
+        if let Some((opening, _)) = opened {
             let only = self.trouble.fork.then_some(log);
             self.append(only, &[Command::Round(opening)]);
         }
@@ -307,6 +319,9 @@ impl<'s> Run<'s> {
 
     /// The others tell a member what they hold of it.
     fn tell(&mut self, member: usize) {
+        if !self.members[member].is_waiting() {
+            return;
+        }
         for other in (0..MEMBERS).filter(|other| *other != member) {
             let newest = (!self.lies(other)).then(|| self.members[other].newest_of(member)).flatten();
             let clock = self.clock;
@@ -351,6 +366,34 @@ impl<'s> Run<'s> {
                 self.post.send(LIAR, to, &InFlightMessage::acknowledgement(acknowledgement));
             }
         }
+    }
+
+    /// These members and the liar vote on the exchange's last round, hear each other, and are asked for shares.
+    fn rush(&mut self, pair: [usize; 2], exchange: &ExchangeId) {
+        let delayed = self.post.len();
+        for member in pair {
+            self.tell(member);
+            self.members[member].work(self.clock, usize::MAX, None, &mut self.post);
+            let (place, world) = (&self.members[member].place, &self.stage.world);
+            let Some(held) = place.exchange(exchange).unwrap() else { continue };
+            let block = place.block(held.sequence).unwrap().unwrap();
+            let all = VoteBitmap::of(block.leaves.len(), 0..block.leaves.len());
+            self.post.send(LIAR, member, &InFlightMessage::vote(world.ballot(LIAR, &block, &all, 1)));
+            if held.leaf.round > VotingRound::FIRST {
+                self.post.send(
+                    LIAR,
+                    member,
+                    &InFlightMessage::acknowledgement(world.acknowledgement(LIAR, &held.leaf, |_| {})),
+                );
+            }
+        }
+        while self.post.len() > delayed {
+            let parcel = self.post.take(delayed);
+            if pair.contains(&parcel.to) {
+                self.hand(parcel);
+            }
+        }
+        [pair[0], pair[1], LIAR].into_iter().for_each(|member| self.ask_for_share(member, exchange));
     }
 
     /// The liar votes for all that there is, and everybody gets it.

@@ -1,12 +1,16 @@
 //! Scripted scenarios that random runs rarely reach, each with and without the rule that it exercises.
 
 use fairpost_proto::evidence_log_leaf::VotingRound;
-use fairpost_proto::ids::Verdict;
+use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::log_entry::Command;
 
 use super::disk::DisabledSafetyRule;
-use super::members::INCOMPLETE;
+use super::members::{HonestMember, INCOMPLETE};
 use super::{FEW, LIAR, MEMBERS, Run, Stage, Trouble};
+use crate::denial::Doubt;
+use crate::epoch::tenure::EpochEndTime;
+use crate::signing::engine::{SigningEngine, Storage as _};
+use crate::signing::persistent_state::PreviousEpochMailState;
 
 struct Outcome {
     verdict: Option<Verdict>,
@@ -158,4 +162,51 @@ fn who_has_another_log_votes_once_longer() {
     run.check();
     let votes = [1, 2, 3, 4].map(|number| run.post.votes_for(&stage.exchanges[number - 1]).count());
     assert_eq!(votes, [1, 1, 1, 1], "for three in the one log, and for the fourth in the other");
+}
+
+#[test]
+fn a_frozen_member_gets_no_permit() {
+    let stage = Stage::new(FEW);
+    let mut run = with_steady_clocks(&stage, None);
+    run.withdraw_the_first(&[]);
+    let (HonestMember { engine, place, .. }, first) = (&mut run.members[0], &stage.exchanges[0]);
+    let closing = |engine: &SigningEngine<_>| {
+        engine.closing(first, None, Some(PreviousEpochMailState::nothing(Timestamp::EPOCH))).unwrap()
+    };
+    place.tenure().end(EpochEndTime { with: Timestamp::MAX, is_agreed: true });
+    assert!(engine.release_any(first).is_ok() && engine.freeze());
+    assert!(engine.release_any(first).is_err());
+    assert!(closing(engine).is_none(), "a crash would lift the freeze");
+    place.tenure().freeze_synced();
+    assert!(!closing(engine).unwrap().certificate.is_empty(), "the earlier permit may still be used");
+}
+
+#[test]
+fn nothing_overtakes_an_unsynced_ballot() {
+    let stage = Stage::new(FEW);
+    let mut run = with_steady_clocks(&stage, None);
+    run.withdraw_the_first(&[]);
+    run.append(None, &[stage.commands[&(2, Verdict::Released)].clone().into()]);
+    let now = run.members[0].now(run.clock + 2_000);
+    let (HonestMember { engine, place, .. }, second) = (&mut run.members[0], VotingRound::new(2).unwrap());
+    place.apply(1, now.clock);
+    engine.at(now);
+    engine.vote(2, 2).unwrap();
+    let write = engine.take_write().unwrap();
+    assert!(engine.take_messages().is_empty() && engine.vote(2, 2).is_err());
+    assert!(engine.state_round(&stage.exchanges[0], second).is_err() && !engine.freeze());
+    place.disk(|disk| disk.write(write.content()));
+    engine.synced(write).unwrap();
+    assert!(engine.state_round(&stage.exchanges[0], second).is_ok() && engine.freeze());
+}
+
+#[test]
+fn who_may_have_forgotten_denies_nothing() {
+    let stage = Stage::new(FEW);
+    let mut run = with_steady_clocks(&stage, None);
+    run.withdraw_the_first(&[]);
+    run.members[1].place.tenure().forget();
+    run.change_log(2);
+    let doubts = [0, 1, 2].map(|member| run.members[member].engine.doubt(&stage.exchanges[1], None).unwrap());
+    assert_eq!(doubts, [None, Some(Doubt::Forgotten), Some(Doubt::Behind { applied: 0, signed: 1 })]);
 }

@@ -408,6 +408,7 @@ impl<F: Storage> SigningEngine<F> {
     fn look_at(&mut self, id: &ExchangeId) -> Result<(VotingRoundStatus, StoredPaxosPromise), F::Error> {
         let (clock, rounds) = (self.now.clock, self.past.facts.rounds(id)?);
         let UndecidedMailState { certificate, receipt, evidence } = self.undecided(id, &rounds)?;
+        let evidence = self.past.without_void(evidence, &rounds)?;
         let (mut waited, mut token) = (Duration::ZERO, false);
         if let Some(last) = rounds.last() {
             self.load_tally(last.sequence)?;
@@ -438,7 +439,8 @@ impl<F: Storage> SigningEngine<F> {
     ) -> Result<UndecidedMailState, F::Error> {
         let certificate = self.past.highest_certificate(id, rounds, self.may_sign())?;
         let evidence = self.past.evidence(id)?;
-        Ok(UndecidedMailState { certificate, receipt: self.first_receipt(id, rounds, &evidence)?, evidence })
+        let receipt = self.first_receipt(id, rounds, &self.past.without_void(evidence.clone(), rounds)?)?;
+        Ok(UndecidedMailState { certificate, receipt, evidence })
     }
 
     /// When this member first saw a receipt: the stored time, or else the arrival time of an entry that contains one. A

@@ -165,13 +165,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
     pub fn evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, F::Error> {
         let rounds = self.facts.rounds(exchange)?;
         let rounds = rounds.into_iter().filter(|exchange| exchange.dropped.is_none());
-        let mut more: Vec<ClientCommand> = rounds
-            .map(|DecidedMailRecord { leaf, nro, evidence, .. }| ClientCommand {
-                verdict: leaf.verdict,
-                nro,
-                evidence,
-            })
-            .collect();
+        let mut more: Vec<ClientCommand> = rounds.map(|held| held.command()).collect();
         more.extend(self.facts.left(exchange)?);
         more.extend(self.facts.bundle_evidence(exchange)?);
         if let Some((nro, nrr)) = self.facts.receipt(exchange)?.and_then(|receipt| receipt.signed) {

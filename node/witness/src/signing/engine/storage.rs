@@ -5,6 +5,7 @@ use std::fmt::Debug;
 
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
@@ -111,6 +112,13 @@ pub trait Storage {
     fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, Self::Error>;
     /// An exchange's record for each of its rounds.
     fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<DecidedMailRecord>, Self::Error>;
+    /// What [`revoked`](crate::ledger::revoked) says for the ledger.
+    fn is_revoked_in_ledger(
+        &self,
+        verdict: Verdict,
+        nro: &Cose<Nro>,
+        evidence: Option<&[u8]>,
+    ) -> Result<bool, Self::Error>;
     /// An exchange's record for its last round.
     fn exchange(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailRecord>, Self::Error>;
     fn inherited(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Self::Error>;

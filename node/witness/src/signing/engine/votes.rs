@@ -149,7 +149,7 @@ impl<F: Storage> SigningEngine<F> {
         let mut leaves = VoteBitmap::none(block.leaves.len());
         let entry = self.past.facts.first_seen(block.index);
         for (place, leaf) in block.leaves.iter().enumerate() {
-            if !self.past.is_of_this_epoch(&leaf.exchange)? {
+            if !self.past.is_of_this_epoch(&leaf.exchange)? || self.past.is_forbidden(leaf, block.index)? {
                 self.refuse(SigningRequestKind::Vote, &leaf.exchange, leaf.round, &RefusalToSign::OtherEpoch);
                 continue;
             }

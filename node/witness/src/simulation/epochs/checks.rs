@@ -36,6 +36,25 @@ impl Cluster<'_> {
         record.nro.is_none() || record.certificate.is_some() && self.verified(&record).is_some()
     }
 
+    /// A client believes that there is no verdict if two honest members and the Byzantine one say so.
+    pub(super) fn check_denials(&self, epoch: usize, mail: &Mail) {
+        let denies = |member: &usize| {
+            let member = self.member((epoch, *member));
+            let (place, nro) = (&member.place, &mail.commands[&Verdict::Expired].nro);
+            place.tenure().votes_for(nro, |id, created| place.ownership(id, created))
+                && place.standing(&mail.id).unwrap().is_none()
+                && place.received_bundle(&mail.id).unwrap().is_none()
+                && member.engine.doubt(&mail.id, None).unwrap().is_none()
+        };
+        if self.verdict(mail).is_some() && !self.runs[epoch].trouble.fork {
+            assert!(
+                HONEST.into_iter().filter(denies).count() < 2,
+                "a verdict is denied{}",
+                self.describe(mail)
+            );
+        }
+    }
+
     /// The faults stop, and the Byzantine member falls silent. The newest epoch alone must then prove all `mails`.
     pub(super) fn settle(&mut self, mails: &[Mail]) {
         let mut open = self.finish(mails.iter().collect());
@@ -87,10 +106,10 @@ impl Cluster<'_> {
         let run = self.run(epoch);
         for member in HONEST {
             run.tell(member);
-            // After a fork, the leader's empty entries make the log as long as any that the member has signed.
+            // After a fork, entries that decide nothing make the log as long as any that the member has signed.
             let place = &run.members[member].place;
             for _ in place.last()..place.last_chosen().unwrap() {
-                run.logs.append(place.log(), run.time(), &[]);
+                run.logs.append(place.log(), run.time(), &[Command::Upgrade(vec![0])]);
             }
             run.members[member].work(run.clock, usize::MAX, None, &mut run.post);
         }
@@ -100,6 +119,8 @@ impl Cluster<'_> {
     fn finish<'m>(&mut self, mut open: Vec<&'m Mail>) -> Vec<&'m Mail> {
         self.finish_handovers();
         let epoch = self.newest();
+        let records = HONEST.map(|member| self.history((epoch, member)).all()).concat();
+        HONEST.into_iter().for_each(|member| self.offer((epoch, member), &records));
         self.clock += (LIFETIME + 200) * 1000;
         for _ in 0..24 {
             self.catch_up(epoch);

@@ -17,6 +17,8 @@ use crate::testing::LIFETIME;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
     Submit,
+    /// Two honest members and the Byzantine one hurry through a vote.
+    Rush,
     SeeReceipt,
     Work,
     Deliver,
@@ -43,7 +45,8 @@ pub(super) enum Event {
 }
 
 /// Each run scales these weights, and leaves some events out, which reaches states that an even mix does not.
-pub(super) const WEIGHTS: [(Event, u32); 24] = [
+pub(super) const WEIGHTS: [(Event, u32); 25] = [
+    (Event::Rush, 8),
     (Event::Submit, 30),
     (Event::SeeReceipt, 12),
     (Event::Work, 120),
@@ -92,6 +95,18 @@ impl Cluster<'_> {
                 let command = self.sign(epoch, mail, verdict);
                 self.run(epoch).append((is_forked && !coin).then_some(log), &[command.into()]);
             }
+            Event::Rush => {
+                let command = self.sign(epoch, mail, verdict);
+                let pair = [member, (member + 1) % LIAR];
+                for member in pair {
+                    self.import((epoch, member), mail, &asked, false);
+                }
+                let run = self.run(epoch);
+                if run.logs.last(log, &mail.id).is_none() {
+                    run.append(None, &[command.into()]);
+                }
+                run.rush(pair, &mail.id);
+            }
             Event::SeeReceipt => self.show_receipt(seat, mail),
             Event::Work => self.run(epoch).work(member),
             Event::Deliver => (0..4).for_each(|_| self.run(epoch).deliver()),
@@ -105,6 +120,10 @@ impl Cluster<'_> {
                 // Otherwise the Byzantine member and the recipient keep the token to themselves.
                 if let Some(verdict) = self.runs[epoch].token(&mail.id).filter(|_| coin) {
                     self.keep_token(seat, mail, verdict);
+                }
+                // Otherwise a mutant would be stopped before its worst effect.
+                if self.mutant.is_none() {
+                    self.check_denials(epoch, mail);
                 }
                 self.verdict(mail);
             }

@@ -174,7 +174,8 @@ impl Cluster<'_> {
     /// Returns whether the member has the mail's state afterwards.
     pub(super) fn import(&mut self, seat: Seat, mail: &Mail, asked: &[usize], are_relayed: bool) -> bool {
         let (place, (epoch, member)) = (self.member(seat).place.clone(), seat);
-        if epoch == 0 || self.history(seat).has(&mail.id) || place.known(&mail.id).is_some() {
+        let is_certified = self.history(seat).find(&mail.id).is_some_and(|it| it.certificate.is_some());
+        if epoch == 0 || is_certified || place.known(&mail.id).is_some() {
             return true;
         }
         let mut answers = Answers { are_relayed, ..Answers::default() };

@@ -57,12 +57,7 @@ impl Cluster<'_> {
     pub(super) fn archive(&self, seat: Seat) {
         let (member, history) = (self.member(seat), self.history(seat));
         for mail in self.fixture.mails.iter().filter(|_| member.place.tenure().is_freeze_synced()) {
-            member
-                .past
-                .improve(&mail.id, history.find(&mail.id))
-                .unwrap()
-                .into_iter()
-                .for_each(|it| history.put(it));
+            member.past.verdict_record(&mail.id).unwrap().into_iter().for_each(|it| history.put(it));
         }
     }
 
