@@ -1,13 +1,14 @@
 //! Scripted scenarios that random runs rarely reach, each with and without the rule that it exercises.
 
 use fairpost_proto::evidence_log_leaf::VotingRound;
-use fairpost_proto::ids::{Timestamp, Verdict};
+use fairpost_proto::ids::{Digest, Timestamp, Verdict};
 use fairpost_proto::log_entry::Command;
 
 use super::disk::DisabledSafetyRule;
 use super::members::{HonestMember, INCOMPLETE};
 use super::{FEW, LIAR, MEMBERS, Run, Stage, Trouble};
 use crate::denial::Doubt;
+use crate::epoch::revocations::{DatedRevocation, RevocationList};
 use crate::epoch::tenure::EpochEndTime;
 use crate::signing::engine::{SigningEngine, Storage as _};
 use crate::signing::persistent_state::PreviousEpochMailState;
@@ -209,4 +210,19 @@ fn who_may_have_forgotten_denies_nothing() {
     run.change_log(2);
     let doubts = [0, 1, 2].map(|member| run.members[member].engine.doubt(&stage.exchanges[1], None).unwrap());
     assert_eq!(doubts, [None, Some(Doubt::Forgotten), Some(Doubt::Behind { applied: 0, signed: 1 })]);
+}
+
+#[test]
+fn a_certificate_is_repeated_despite_a_revocation() {
+    let stage = Stage::new(FEW);
+    let mut run = with_steady_clocks(&stage, None);
+    run.withdraw_the_first(&[]);
+    let sender = Digest::of(&stage.world.sender.chain.certificates()[0]);
+    let list =
+        RevocationList::from([(sender, DatedRevocation { since: run.time(), approved: Default::default() })]);
+    run.members.iter().for_each(|member| member.place.revocations().set(list.clone(), true));
+    run.clock += 10_000;
+    run.open(1, 0, &[0, 1, 2], 0.0);
+    let outcome = run.outcome();
+    assert_eq!((outcome.verdict, outcome.certificates), (Some(Verdict::Withdrawn), 2));
 }

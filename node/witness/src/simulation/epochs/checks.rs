@@ -46,7 +46,8 @@ impl Cluster<'_> {
                 && place.received_bundle(&mail.id).unwrap().is_none()
                 && member.engine.doubt(&mail.id, None).unwrap().is_none()
         };
-        if self.verdict(mail).is_some() && !self.runs[epoch].trouble.fork {
+        // A mutant is not stopped before its worst effect.
+        if self.verdict(mail).is_some() && self.mutant.is_none() && !self.runs[epoch].trouble.fork {
             assert!(
                 HONEST.into_iter().filter(denies).count() < 2,
                 "a verdict is denied{}",
@@ -93,9 +94,16 @@ impl Cluster<'_> {
         for old in self.oldest..self.newest() {
             self.catch_up(old);
             HONEST.into_iter().for_each(|member| self.end_epoch((old, member), false));
+        }
+        for old in self.oldest..self.newest() {
             for member in HONEST {
                 self.inherit_revocations((old + 1, member), &HONEST, false);
                 self.backfill((old + 1, member), &HONEST);
+                // Closings with a verdict of the late member's own epoch, or a later one, are of no use to it.
+                if self.completion((old + 1, member)).is_none() {
+                    self.replicate_frozen_epochs((old + 1, member));
+                    self.backfill((old + 1, member), &HONEST);
+                }
             }
             self.retire();
             assert_eq!(self.oldest, old + 1, "a hand-over never ends");
@@ -119,6 +127,7 @@ impl Cluster<'_> {
     fn finish<'m>(&mut self, mut open: Vec<&'m Mail>) -> Vec<&'m Mail> {
         self.finish_handovers();
         let epoch = self.newest();
+        open.iter().for_each(|mail| self.check_denials(epoch, mail));
         let records = HONEST.map(|member| self.history((epoch, member)).all()).concat();
         HONEST.into_iter().for_each(|member| self.offer((epoch, member), &records));
         self.clock += (LIFETIME + 200) * 1000;

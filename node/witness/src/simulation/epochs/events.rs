@@ -19,6 +19,8 @@ pub(super) enum Event {
     Submit,
     /// Two honest members and the Byzantine one hurry through a vote.
     Rush,
+    /// The Byzantine leader spoils a round, and opens the next with evidence from a key that was revoked meanwhile.
+    UseStolenKey,
     SeeReceipt,
     Work,
     Deliver,
@@ -45,7 +47,8 @@ pub(super) enum Event {
 }
 
 /// Each run scales these weights, and leaves some events out, which reaches states that an even mix does not.
-pub(super) const WEIGHTS: [(Event, u32); 25] = [
+pub(super) const WEIGHTS: [(Event, u32); 26] = [
+    (Event::UseStolenKey, 1),
     (Event::Rush, 8),
     (Event::Submit, 30),
     (Event::SeeReceipt, 12),
@@ -107,6 +110,7 @@ impl Cluster<'_> {
                 }
                 run.rush(pair, &mail.id);
             }
+            Event::UseStolenKey => self.use_stolen_key(member),
             Event::SeeReceipt => self.show_receipt(seat, mail),
             Event::Work => self.run(epoch).work(member),
             Event::Deliver => (0..4).for_each(|_| self.run(epoch).deliver()),
@@ -121,11 +125,7 @@ impl Cluster<'_> {
                 if let Some(verdict) = self.runs[epoch].token(&mail.id).filter(|_| coin) {
                     self.keep_token(seat, mail, verdict);
                 }
-                // Otherwise a mutant would be stopped before its worst effect.
-                if self.mutant.is_none() {
-                    self.check_denials(epoch, mail);
-                }
-                self.verdict(mail);
+                self.check_denials(epoch, mail);
             }
             Event::SendBundle => self.send_bundle(seat, mail, &asked),
             Event::OpenRound => {
@@ -178,6 +178,18 @@ impl Cluster<'_> {
             }
             Event::SwitchBranch | Event::LongPause => {}
         }
+    }
+
+    fn use_stolen_key(&mut self, member: usize) {
+        let (epoch, mail, pair) = (self.newest(), self.any_mail(), [member, (member + 1) % LIAR]);
+        let refusal = self.sign(epoch, mail, Verdict::Refused);
+        self.run(epoch).append(None, &[refusal.into()]);
+        self.clock += 15_000;
+        self.revoke(&mail.revocations[0], (member + 2) % LIAR);
+        self.clock += 2_000;
+        self.runs[epoch].planted = (None, vec![self.sign(epoch, mail, Verdict::Withdrawn)]);
+        self.open_round(epoch, mail, 0, &[LIAR, pair[0], pair[1]], 0.0);
+        self.run(epoch).rush(pair, &mail.id);
     }
 
     /// A party, or whoever has its key, signs a command for this epoch.

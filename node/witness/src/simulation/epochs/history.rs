@@ -11,7 +11,7 @@ use rand::seq::SliceRandom as _;
 
 use super::fixture::{Mail, RETENTION};
 use super::storage::History;
-use super::{Cluster, Seat};
+use super::{Cluster, HONEST, Seat};
 use crate::epoch::closing::Closing;
 use crate::records;
 use crate::signing::engine::Storage as _;
@@ -58,6 +58,14 @@ impl Cluster<'_> {
         let (member, history) = (self.member(seat), self.history(seat));
         for mail in self.fixture.mails.iter().filter(|_| member.place.tenure().is_freeze_synced()) {
             member.past.verdict_record(&mail.id).unwrap().into_iter().for_each(|it| history.put(it));
+        }
+    }
+
+    /// The server gets the verdicts of its epoch and of later ones that have ended.
+    pub(super) fn replicate_frozen_epochs(&self, seat: Seat) {
+        for source in (seat.0..self.newest()).flat_map(|epoch| HONEST.map(|member| (epoch, member))) {
+            let records = self.fixture.mails.iter().filter_map(|mail| self.find(source, mail));
+            records.filter(|it| it.epoch as usize >= seat.0).for_each(|it| self.history(seat).put(it));
         }
     }
 
