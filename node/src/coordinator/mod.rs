@@ -216,8 +216,8 @@ impl RequestCoordinator {
     /// earlier epoch may have released a token that this one has yet to reproduce.
     pub fn may_deny(&self, exchange: &ExchangeId) -> Result<(), Status> {
         let recovering = self.consensus.recovering();
-        let doubt =
-            self.witness.engine(|engine| engine.doubt(exchange, recovering)).map_err(error::internal)?;
+        let state = self.witness.engine(|engine| engine.state().clone());
+        let doubt = self.witness.stored().doubt(exchange, &state, recovering).map_err(error::internal)?;
         doubt.map_or(Ok(()), |doubt| Err(error::unavailable(doubt.to_string())))
     }
 

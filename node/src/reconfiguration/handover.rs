@@ -1,7 +1,7 @@
 //! The handover at both ends of an epoch: from the previous epoch, and to the next.
 //!
 //! From level 4 on, the server briefly drains what is in flight, freezes, and erases its key share
-//! ([`super::state_transfer`]). Lower levels use claims (`legacy`).
+//! ([`super::state_transfer`]). Lower levels use claims (`compat`).
 //!
 //! # Guarantees
 //!

@@ -549,8 +549,9 @@ impl SigningHandle {
         let Leaf { exchange: id, round, .. } = *certificate.leaf();
         let acknowledgements = self.0.store().acknowledgements(&id, round)?;
         let DecidedMailRecord { nro, evidence, .. } = exchange;
-        Ok(QuorumCertificateBundle::new(&self.member().view, certificate, nro, evidence, acknowledgements)
-            .ok())
+        let bundle =
+            QuorumCertificateBundle::new(&self.member().view, certificate, nro, evidence, acknowledgements);
+        Ok(bundle.inspect_err(|error| debug!(%id, %error, "cannot pass on a quorum certificate")).ok())
     }
 
     /// The exchange's record and certificate from the latest bundle received, if its evidence is still stored.

@@ -9,7 +9,8 @@ use fairpost_proto::ids::{ExchangeId, KeyId};
 use fairpost_proto::trust::Trust;
 
 use crate::epoch::tenure::HandoverStage;
-use crate::signing::engine::{SigningEngine, Storage};
+use crate::signing::engine::{SignedMessageRebuilder, Storage};
+use crate::signing::persistent_state::SigningState;
 
 /// Why this server cannot rule out a verdict.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -24,21 +25,27 @@ pub enum Doubt {
     Behind { applied: u64, signed: u64 },
 }
 
-impl<F: Storage> SigningEngine<F> {
+impl<F: Storage> SignedMessageRebuilder<F> {
+    pub(crate) fn has_forgotten(&self, state: &SigningState) -> bool {
+        matches!(state, SigningState::RolledBack { .. } | SigningState::Lost { .. })
+            || self.facts.tenure().is_forgotten()
+    }
+
     /// Why this server may not answer "undecided" for an exchange that its ledger lacks. `recovering` is set while its
     /// Raft log lacks entries that it once had.
     pub fn doubt(
         &self,
         exchange: &ExchangeId,
+        state: &SigningState,
         recovering: Option<String>,
     ) -> Result<Option<Doubt>, F::Error> {
-        let facts = &self.past.facts;
-        if self.past.has_inherited_certificate(exchange)? {
+        let facts = &self.facts;
+        if self.has_inherited_certificate(exchange)? {
             return Ok(Some(Doubt::Inherited));
         }
         // A server that cannot sign never closes its epoch, although the next one has taken over.
         let is_over = !matches!(facts.tenure().stage(), HandoverStage::Deciding);
-        if self.has_forgotten() || is_over && !self.may_sign() {
+        if self.has_forgotten(state) || is_over && *state != SigningState::Open {
             return Ok(Some(Doubt::Forgotten));
         }
         let (applied, signed) = (facts.last(), facts.last_chosen()?);

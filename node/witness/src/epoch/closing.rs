@@ -42,8 +42,7 @@ impl<F: Storage> SigningEngine<F> {
 
     /// Whether this member may have signed more in this epoch than it remembers.
     pub fn has_forgotten(&self) -> bool {
-        matches!(self.state(), SigningState::RolledBack { .. } | SigningState::Lost { .. })
-            || self.past.facts.tenure().is_forgotten()
+        self.past.has_forgotten(self.state())
     }
 
     /// Whether this member gives closings, or will once it has frozen.

@@ -41,8 +41,8 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         })
     }
 
-    /// Whether an earlier epoch has revoked a certificate on which this first round relies, and nothing else is known of
-    /// the exchange. No further round is spent on it then.
+    /// Whether an earlier epoch has revoked a certificate on which this first round relies, and nothing else is known
+    /// of the exchange. No further round is spent on it then.
     fn is_under_revoked(&self, held: &DecidedMailRecord) -> Result<bool, F::Error> {
         let (facts, exchange) = (&self.facts, &held.leaf.exchange);
         Ok(held.leaf.round == VotingRound::FIRST

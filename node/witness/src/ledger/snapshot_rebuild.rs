@@ -90,8 +90,7 @@ impl LedgerPosition {
 /// A snapshot's claim about the state of every member's ledger at one position of the Raft log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnverifiedSnapshotMetadata {
-    /// The position up to which the Raft log was committed and applied
-    /// ([`AppliedEntry::position`](crate::consensus::state_machine_trait::AppliedPosition::position)).
+    /// The position up to which the Raft log was committed and applied.
     pub position: Bytes,
     /// Sequence of the ledger's last entry at that position.
     pub sequence: u64,

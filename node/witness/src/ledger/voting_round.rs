@@ -6,7 +6,7 @@
 //! in the applied log. The leaf is
 //!
 //! 1. that of the highest-round quorum certificate among them, if any, with only the round changed; else
-//! 2. the leaf that `f + 1` of them have [imported](crate::reconfiguration::state_transfer) from an earlier epoch,
+//! 2. the leaf that `f + 1` of them have [imported](crate::epoch::import) from an earlier epoch,
 //!    likewise; else
 //! 3. Released, if `f + 1` of them first saw a receipt in time; its time is the (f+1)-th earliest of these; else
 //! 4. Withdrawn, if there is a valid withdrawal; else Refused, if there is a valid refusal; else Expired, if the

@@ -6,7 +6,7 @@
 //! Votes count only against a server's own log. A Byzantine leader can permanently leave a server with a log in which
 //! the others' votes do not count, yet its share may be needed for the sender to get the token that the recipient has.
 //! So a collector with too few shares sends the certificate to members that have none, or one from an earlier round
-//! with a different verdict ([`crate::signing::collect_signature_shares`]). It adds the NRO and evidence that the leaf
+//! with a different verdict (the server's `collect_signature_shares`). It adds the NRO and evidence that the leaf
 //! names, and in a later round a quorum's acknowledgements. The member verifies and syncs them, and gives its share by
 //! the usual rule ([`safety_rules::may_share`](crate::signing::safety_rules::may_share)), for its highest-round
 //! certificate. Its ledger, votes and promises do not change.

@@ -11,7 +11,7 @@ use crate::denial::Doubt;
 use crate::epoch::revocations::{DatedRevocation, RevocationList};
 use crate::epoch::tenure::EpochEndTime;
 use crate::signing::engine::{SigningEngine, Storage as _};
-use crate::signing::persistent_state::PreviousEpochMailState;
+use crate::signing::persistent_state::{PreviousEpochMailState, SigningState};
 
 struct Outcome {
     verdict: Option<Verdict>,
@@ -208,7 +208,9 @@ fn who_may_have_forgotten_denies_nothing() {
     run.withdraw_the_first(&[]);
     run.members[1].place.tenure().forget();
     run.change_log(2);
-    let doubts = [0, 1, 2].map(|member| run.members[member].engine.doubt(&stage.exchanges[1], None).unwrap());
+    let doubts = [0, 1, 2].map(|member| {
+        run.members[member].past.doubt(&stage.exchanges[1], &SigningState::Open, None).unwrap()
+    });
     assert_eq!(doubts, [None, Some(Doubt::Forgotten), Some(Doubt::Behind { applied: 0, signed: 1 })]);
 }
 

@@ -40,7 +40,7 @@ use crate::messages::signer::signed_by;
 /// How long more than `f` members must differ before the first truncation. Delayed messages have arrived by then.
 pub const PARTED_TIME: Duration = Duration::from_secs(1);
 /// Number of unsuccessful truncations after which this server leaves recovery to a log reset
-/// ([`crate::recovery::raft_log_reset`]), if the cluster supports one.
+/// (`recovery::raft_log_reset`), if the cluster supports one.
 const BEFORE_ERA: u64 = 2;
 /// Maximum number of times that `PARTED_TIME` doubles.
 const DOUBLINGS: u64 = 10;

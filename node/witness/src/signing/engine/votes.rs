@@ -462,7 +462,7 @@ impl<F: Storage> SigningEngine<F> {
         tally.block().leaves.iter().any(|leaf| self.past.facts.is_awaited(&leaf.exchange))
     }
 
-    /// Evicts tallies, oldest first: complete ones down to [`KEPT`], and incomplete ones without waiters down to their
+    /// Evicts tallies, oldest first: complete ones down to `KEPT`, and incomplete ones without waiters down to their
     /// limit.
     pub fn forget(&mut self) {
         let most = self.incomplete;

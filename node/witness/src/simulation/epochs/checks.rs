@@ -44,7 +44,7 @@ impl Cluster<'_> {
             place.tenure().votes_for(nro, |id, created| place.ownership(id, created))
                 && place.standing(&mail.id).unwrap().is_none()
                 && place.received_bundle(&mail.id).unwrap().is_none()
-                && member.engine.doubt(&mail.id, None).unwrap().is_none()
+                && member.past.doubt(&mail.id, member.engine.state(), None).unwrap().is_none()
         };
         // A mutant is not stopped before its worst effect.
         if self.verdict(mail).is_some() && self.mutant.is_none() && !self.runs[epoch].trouble.fork {
