@@ -368,6 +368,7 @@ impl MemberStorage {
     /// What this member has imported of an exchange; `None` if it has to ask.
     pub(super) fn known(&self, exchange: &ExchangeId) -> Option<PreviousEpochMailState> {
         let since = self.disk(|disk| disk.epoch.completion).or(self.1.blank.borrow().get(exchange).copied());
+        let since = since.or(self.is(DisabledSafetyRule::Closings).then_some(Timestamp::EPOCH));
         self.inherited(exchange).unwrap().or(since.map(PreviousEpochMailState::nothing))
     }
 
@@ -444,11 +445,8 @@ impl Storage for MemberStorage {
     }
 
     fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
-        let assumed = self
-            .is(DisabledSafetyRule::Closings)
-            .then_some(PreviousEpochMailState::nothing(Timestamp::EPOCH));
         closing::status(
-            self.known(exchange).or(assumed),
+            self.known(exchange),
             Some(self.disk(|disk| disk.epoch.history.has(exchange))),
             created,
         )

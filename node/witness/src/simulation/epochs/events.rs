@@ -21,6 +21,8 @@ pub(super) enum Event {
     Rush,
     /// The Byzantine leader spoils a round, and opens the next with evidence from a key that was revoked meanwhile.
     UseStolenKey,
+    /// The recipient turns to the old epoch and the sender to the new one, and old members restart in between.
+    Straddle,
     SeeReceipt,
     Work,
     Deliver,
@@ -47,7 +49,8 @@ pub(super) enum Event {
 }
 
 /// Each run scales these weights, and leaves some events out, which reaches states that an even mix does not.
-pub(super) const WEIGHTS: [(Event, u32); 26] = [
+pub(super) const WEIGHTS: [(Event, u32); 27] = [
+    (Event::Straddle, 2),
     (Event::UseStolenKey, 1),
     (Event::Rush, 8),
     (Event::Submit, 30),
@@ -98,18 +101,8 @@ impl Cluster<'_> {
                 let command = self.sign(epoch, mail, verdict);
                 self.run(epoch).append((is_forked && !coin).then_some(log), &[command.into()]);
             }
-            Event::Rush => {
-                let command = self.sign(epoch, mail, verdict);
-                let pair = [member, (member + 1) % LIAR];
-                for member in pair {
-                    self.import((epoch, member), mail, &asked, false);
-                }
-                let run = self.run(epoch);
-                if run.logs.last(log, &mail.id).is_none() {
-                    run.append(None, &[command.into()]);
-                }
-                run.rush(pair, &mail.id);
-            }
+            Event::Rush => self.rush(seat, mail, verdict, &asked),
+            Event::Straddle if self.oldest < self.newest() => self.straddle(member),
             Event::UseStolenKey => self.use_stolen_key(member),
             Event::SeeReceipt => self.show_receipt(seat, mail),
             Event::Work => self.run(epoch).work(member),
@@ -176,7 +169,35 @@ impl Cluster<'_> {
                 self.runs.iter().for_each(|run| run.logs.erase(self.now()));
                 self.history(seat).erase(self.now());
             }
-            Event::SwitchBranch | Event::LongPause => {}
+            Event::SwitchBranch | Event::LongPause | Event::Straddle => {}
+        }
+    }
+
+    fn rush(&mut self, (epoch, member): Seat, mail: &Mail, verdict: Verdict, asked: &[usize]) {
+        let (command, pair) = (self.sign(epoch, mail, verdict), [member, (member + 1) % LIAR]);
+        for member in pair {
+            self.import((epoch, member), mail, asked, false);
+        }
+        let run = self.run(epoch);
+        if run.logs.last(run.members[member].place.log(), &mail.id).is_none() {
+            run.append(None, &[command.into()]);
+        }
+        run.rush(pair, &mail.id);
+        self.verdict(mail);
+    }
+
+    fn straddle(&mut self, member: usize) {
+        let (new, mail, is_old_first) = (self.newest(), self.any_mail(), self.random.gen_bool(0.5));
+        let quorum = [member, (member + 2) % LIAR, LIAR];
+        if is_old_first {
+            self.rush((new - 1, member), mail, Verdict::Released, &quorum);
+        }
+        HONEST.into_iter().for_each(|member| self.end_epoch((new - 1, member), false));
+        HONEST.into_iter().for_each(|member| self.inherit_revocations((new, member), &quorum, false));
+        self.rush((new, member), mail, Verdict::Withdrawn, &quorum);
+        if !is_old_first {
+            HONEST.into_iter().for_each(|member| self.run(new - 1).restart(member));
+            self.rush((new - 1, member), mail, Verdict::Released, &quorum);
         }
     }
 
