@@ -32,6 +32,7 @@ const LEEWAY: f64 = 10.0;
 
 /// An OpenID provider, as a table `[oidc.NAME]` describes it.
 pub struct OpenIdProvider {
+    is_second_factor: bool,
     settings: config::Oidc,
     secret: Zeroizing<String>,
     client: Client,
@@ -123,7 +124,7 @@ impl OpenIdProvider {
         secure_url(&settings.issuer).context("issuer")?;
         let secret = secret_file::read(&settings.client_secret_file).context("client_secret_file")?;
         let client = Client::builder().timeout(TIMEOUT).redirect(redirect::Policy::none()).build()?;
-        Ok(Self { settings: settings.clone(), secret, client })
+        Ok(Self { is_second_factor: true, settings: settings.clone(), secret, client })
     }
 
     pub(crate) fn label(&self) -> &str {
@@ -138,6 +139,17 @@ impl OpenIdProvider {
             .is_none_or(|least| claims::matches(&self.settings, "acr", &level.into(), least))
     }
 
+    /// Anybody can start and fail a sign-in to the portal, so those stay out of the second factors' metric and alert.
+    pub(crate) fn open_for_portal(settings: &config::Oidc) -> anyhow::Result<Self> {
+        Ok(Self { is_second_factor: false, ..Self::open(settings)? })
+    }
+
+    fn count_call(&self, is_success: bool) {
+        if self.is_second_factor {
+            metrics::factor_service_called("oidc", is_success);
+        }
+    }
+
     /// Where the browser goes to sign in, with `more` parameters.
     pub(crate) async fn login_url(
         &self,
@@ -148,7 +160,7 @@ impl OpenIdProvider {
     ) -> Result<Url, LoginError> {
         let url = self.discover().await.and_then(|discovery| endpoint(&discovery.authorization_endpoint));
         // A success is counted only at the end of a login, where it could otherwise outweigh the failure.
-        let mut url = url.inspect_err(|_| metrics::factor_service_called("oidc", false))?;
+        let mut url = url.inspect_err(|_| self.count_call(false))?;
         url.query_pairs_mut().extend_pairs(more).extend_pairs([
             ("response_type", "code"),
             ("client_id", &self.settings.client_id),
@@ -182,7 +194,7 @@ impl OpenIdProvider {
         let required: Vec<_> = self.settings.claims.iter().chain(required).collect();
         let names: Vec<_> = required.iter().map(|(name, _)| name.as_str()).collect();
         let claims = Box::pin(self.claims(redirect_uri, callback, secrets, &names)).await;
-        metrics::factor_service_called("oidc", !claims.as_ref().is_err_and(LoginError::is_service_fault));
+        self.count_call(!claims.as_ref().is_err_and(LoginError::is_service_fault));
         let claims = claims?;
         for (name, wanted) in required {
             if !claims.get(name).is_some_and(|found| claims::matches(&self.settings, name, found, wanted)) {

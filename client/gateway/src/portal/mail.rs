@@ -48,7 +48,8 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     let is_open = !mail.stage.is_end();
     let is_withdrawing = is_open && store.has_task(&Task::Withdraw { mail: mail.id.clone() }).await?;
     let (entries, title) = (store.timeline(&mail.exchange).await?, layout::subject(&user, &mail.subject));
-    let has_posting = mail.posted.is_some() || is_posting(&user, &mail).await?;
+    // In this order: the task ends after it has stored the proof.
+    let has_posting = is_posting(&user, &mail).await? || store.posting(&mail.exchange).await?.is_some();
     let sealed = match mail.stage {
         Stage::Accepted => store.files().read(&mail.sealed_file()).await.unwrap_or_default(),
         _ => None,

@@ -66,7 +66,7 @@ fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
     let settings = gateway.config.portal.clone().context("the configuration has no table [portal]")?;
     let mut providers = BTreeMap::new();
     for (name, domain) in &settings.domains {
-        let provider = domain.oidc.as_ref().map(OpenIdProvider::open).transpose();
+        let provider = domain.oidc.as_ref().map(OpenIdProvider::open_for_portal).transpose();
         let provider = provider.with_context(|| format!("[portal.domains.{name:?}.oidc]"))?;
         providers.extend(provider.map(|provider| (name.to_ascii_lowercase(), provider)));
     }

@@ -26,6 +26,7 @@ use crate::model::Mail;
 use crate::store::portal_drafts::Draft;
 
 const LEASE: Span = Span::from_seconds(60);
+const RETRY_WINDOW: Span = Span::from_seconds(3600);
 const RENEWAL: Duration = Duration::from_secs(15);
 /// How long the request waits before it shows that sending continues.
 const WAIT: Duration = Duration::from_secs(5);
@@ -73,6 +74,10 @@ async fn keep_lease(user: &User, mut draft: Draft) -> Infallible {
 }
 
 async fn certify_all(user: &User, draft: &mut Draft) -> Result<Vec<Problem>, Failure> {
+    // An edit long after a failed attempt makes a new letter, with a new date.
+    if draft.changed.millis() > draft.progress.date + RETRY_WINDOW.millis() {
+        draft.progress.date = 0;
+    }
     draft.progress.revision = draft.changed.millis();
     // What the author reads if this process dies.
     draft.progress.problems = vec![(String::new(), user.say("portal-interrupted"))];

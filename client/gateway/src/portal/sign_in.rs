@@ -136,19 +136,21 @@ pub(super) async fn check_code(Extension(visit): Extension<Arc<Visit>>, request:
     let allows_code =
         |user: &Address| visit.gateway().config.portal_domain(domain(user)).is_some_and(|own| own.code);
     let user = user_address(fields.get("address")).filter(allows_code).ok_or(Failure::BadForm)?;
+    let browser = visit.cookie(BROWSER_COOKIE).unwrap_or_default();
+    // Counted per browser, so that a stranger's guesses lock nobody else out.
+    let tries = format!("portal:{}", session::digest(&[browser, user.as_str()]));
     let code: String = fields.get("code").chars().filter(char::is_ascii_digit).collect();
-    let digest = session::digest(&[visit.cookie(BROWSER_COOKIE).unwrap_or_default(), user.as_str(), &code]);
+    let digest = session::digest(&[browser, user.as_str(), &code]);
     let is_right = visit.store().login(&digest, visit.now).await?.is_some();
-    let problem =
-        match OneTimeCodes::of(visit.gateway()).count_try(&limit_key(&user), is_right, visit.now).await? {
-            CodeCheck::Right if visit.store().remove_login(&digest).await? => {
-                let session = session::new(&visit.portal.settings, user, visit.now);
-                return session::begin(&visit, &session, fields.get("next")).await;
-            }
-            CodeCheck::Closed(until) => {
-                visit.say_with("portal-code-paused", "time", visit.texts.until(visit.now, until))
-            }
-            _ => visit.say("portal-code-wrong"),
-        };
+    let problem = match OneTimeCodes::of(visit.gateway()).count_try(&tries, is_right, visit.now).await? {
+        CodeCheck::Right if visit.store().remove_login(&digest).await? => {
+            let session = session::new(&visit.portal.settings, user, visit.now);
+            return session::begin(&visit, &session, fields.get("next")).await;
+        }
+        CodeCheck::Closed(until) => {
+            visit.say_with("portal-code-paused", "time", visit.texts.until(visit.now, until))
+        }
+        _ => visit.say("portal-code-wrong"),
+    };
     Ok(code_page(&visit, StatusCode::UNPROCESSABLE_ENTITY, &fields, Some(problem)))
 }

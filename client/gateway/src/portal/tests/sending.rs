@@ -32,6 +32,7 @@ async fn sending_again_after_a_crash_repeats_nothing() {
     draft.progress.date = fairpost::now().millis() - 60_000;
     store.save_draft_progress(&draft).await.unwrap();
     anna.post(&send, &anna.get(&preview).await.revision()).await;
+    assert_eq!(store.draft(id).await.unwrap().unwrap().progress.date, draft.progress.date);
 
     // As if the gateway had died between storing the second mail and noting that.
     draft.progress.mails = vec![store.draft(id).await.unwrap().unwrap().progress.mails.remove(0)];

@@ -19,7 +19,10 @@ async fn a_code_works_once_in_its_browser() {
     assert!(asked.headers["set-cookie"].to_str().unwrap().ends_with("HttpOnly; SameSite=Lax; Secure"));
     let code = code_in(&site.mail_to(ANNA, "sign-in code").await);
     let form = [("address", ANNA), ("code", &code), ("next", "/drafts")];
-    site.stranger().post("/sign-in/code", &form).await.expect(422, "incorrect");
+    let stranger = site.stranger();
+    for _ in 0..11 {
+        assert_eq!(stranger.post("/sign-in/code", &form).await.status, 422);
+    }
     browser.post("/sign-in/code", &[("address", CLERK), ("code", &code)]).await.expect(422, "incorrect");
     let elsewhere = browser.at(&site.second(|_| ()).await);
     assert_eq!(elsewhere.post("/sign-in/code", &form).await.expect(200, ANNA).path, "/drafts");
