@@ -123,8 +123,9 @@ impl Post {
         let told = notify::stage(&self.gateway, self.mail.clone(), stage).await.unwrap();
         assert_eq!(told, TaskOutcome::Done);
         let Received { from, to, mail } = self.inbox.recv().await.unwrap();
-        assert!(from.starts_with("<bounce+") && to == "<anna@example.org>", "{from} {to}");
         let mail = MessageParser::new().parse(&mail).unwrap();
+        let return_path = if mail.attachment_count() > 0 { "<bounce+" } else { "<>" };
+        assert!(from.starts_with(return_path) && to == "<anna@example.org>", "{from} {to}");
         let outcome = self.gateway.texts.get("de").get(&format!("outcome-{}", stage.name()));
         assert_eq!(mail.subject(), Some(format!("{outcome}: Kündigung").as_str()));
         assert_eq!(mail.in_reply_to().as_text(), Some("one@example.org"));
