@@ -24,6 +24,8 @@ const DEFAULT_COLOR: [u8; 3] = [0x0b, 0x57, 0xc2];
 pub struct Brands {
     provider: Arc<Brand>,
     domains: BTreeMap<String, Arc<Brand>>,
+    /// For all certificates.
+    pub(crate) fonts: Vec<delivery_certificate::FallbackFont>,
 }
 
 /// How one customer domain's mails look.
@@ -83,7 +85,11 @@ impl Brands {
             ))
         });
         let domains = domains.collect::<anyhow::Result<_>>()?;
-        Ok(Self { provider, domains })
+        let fonts = config.evidence.fonts.iter().map(|path| {
+            let read = || anyhow::Ok(delivery_certificate::FallbackFont::read(std::fs::File::open(path)?)?);
+            read().with_context(|| format!("evidence.fonts: {}", path.display()))
+        });
+        Ok(Self { provider, domains, fonts: fonts.collect::<anyhow::Result<_>>()? })
     }
 
     /// The brand of a customer's mails. Without a sender, as for mails from other providers, the provider's own.

@@ -1,16 +1,20 @@
 //! The provider's PAdES seal on delivery certificates.
 
 use anyhow::{Context as _, bail};
-use fairpost::pades::{PdfSigner, PdfSigningKey};
-use fairpost::{Timestamp, armor, secret_file};
+use fairpost::pades::{self, Level, PdfSigner, PdfSigningKey, SealedPdf};
+use fairpost::{Timestamp, secret_file};
+use tokio::sync::Mutex;
 
 use crate::circuit_breaker::CircuitBreaker;
+use crate::config::SealLevel;
 use crate::{config, metrics};
 
 /// Seals PDF files.
 pub struct PdfSealer {
     sealer: PdfSigner,
     breaker: CircuitBreaker,
+    /// The level of the last seal.
+    logged: Mutex<Option<Level>>,
 }
 
 impl PdfSealer {
@@ -22,8 +26,11 @@ impl PdfSealer {
     pub fn open(settings: &config::PdfSigningConfig) -> anyhow::Result<Self> {
         let key = match (&settings.key, &settings.pkcs11) {
             (Some(path), None) => {
-                let text = secret_file::read(path).context("key")?;
-                PdfSigningKey::from_pem(&text).with_context(|| format!("key: {}", path.display()))?
+                let file = secret_file::read_bytes(path).context("key")?;
+                let password = settings.password_file.as_deref().map(secret_file::read).transpose();
+                let password = password.context("password_file")?.unwrap_or_default();
+                PdfSigningKey::from_file(&file, password.trim_end_matches(['\r', '\n']))
+                    .with_context(|| format!("key: {}", path.display()))?
             }
             (None, Some(hsm)) => {
                 let pin = secret_file::read(&hsm.pin_file).context("pkcs11.pin_file")?;
@@ -31,24 +38,47 @@ impl PdfSealer {
             }
             _ => bail!("configure exactly one key for signing PDFs: either `key` or the table [seal.pkcs11]"),
         };
-        let name = || format!("certificate: {}", settings.certificate.display());
-        let chain = armor::text(&std::fs::read(&settings.certificate).with_context(name)?);
-        let mut sealer = PdfSigner::new(key, &chain).with_context(name)?;
+        let path = settings.certificate.as_ref().filter(|path| Some(*path) != settings.key.as_ref());
+        let name = || {
+            path.map_or_else(|| "certificate".to_owned(), |path| format!("certificate: {}", path.display()))
+        };
+        let chain = path.map(std::fs::read).transpose().with_context(name)?;
+        let mut sealer = PdfSigner::from_file(key, chain.as_deref()).with_context(name)?;
         if let Some(url) = &settings.timestamp_url {
             sealer = sealer.with_timestamps(url).context("timestamp_url")?;
+        } else if settings.level.is_some() || settings.timestamp_policy.is_some() {
+            bail!("`level` and `timestamp_policy` require `timestamp_url`");
         }
-        Ok(Self { sealer, breaker: CircuitBreaker::default() })
+        if let Some(policy) = &settings.timestamp_policy {
+            sealer = sealer.with_timestamp_policy(policy).context("timestamp_policy")?;
+        }
+        sealer = match settings.level {
+            Some(SealLevel::Timestamped) => sealer.without_revocation_data(),
+            Some(SealLevel::LongTerm) => sealer.requiring(Level::LongTerm),
+            None => sealer,
+        };
+        Ok(Self { sealer, breaker: CircuitBreaker::default(), logged: Mutex::default() })
     }
 
     pub(crate) async fn apply(&self, pdf: Vec<u8>) -> anyhow::Result<Vec<u8>> {
-        let sealed = self.breaker.call(async { Ok(Box::pin(self.sealer.seal(pdf)).await?) }).await;
+        let sealed =
+            self.breaker.call(async { Ok(Box::pin(self.sealer.seal_with_report(pdf)).await?) }).await;
         metrics::sealed(sealed.is_ok());
-        sealed.context("cannot sign (seal) a PDF delivery certificate")
+        let SealedPdf { pdf, level, gaps, .. } =
+            sealed.context("cannot sign (seal) a PDF delivery certificate")?;
+        if self.logged.lock().await.replace(level) != Some(level) {
+            if level == Level::LongTerm {
+                tracing::info!("PDFs are sealed at level {level}");
+            } else {
+                tracing::warn!(?gaps, "PDFs are sealed at level {level}, without complete revocation data");
+            }
+        }
+        Ok(pdf)
     }
 
-    /// Makes a trial signature, with its time stamp.
-    pub(crate) async fn check(&self) -> anyhow::Result<()> {
-        Ok(Box::pin(self.sealer.check()).await?)
+    /// Makes a trial seal, and validates it.
+    pub(crate) async fn trial(&self) -> Result<SealedPdf, pades::Error> {
+        Box::pin(self.sealer.trial()).await
     }
 
     pub(crate) fn name(&self) -> &str {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
+use fairpost::pades::Level;
 use tokio::time::timeout;
 
 use super::{Check, Finding, Severity};
@@ -17,6 +18,7 @@ use crate::sms::SmsService;
 
 /// The seal's certificate should be renewed if it expires within this many days.
 const SEAL_RENEWAL_DAYS: u64 = 30;
+const SEAL_DELAYED: &str = "delivery certificates are delayed until PDF signing works again; nothing is lost";
 
 pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
     let mut checks = vec![profiles(config)];
@@ -107,30 +109,69 @@ async fn seal(settings: &crate::config::PdfSigningConfig, patience: Duration) ->
             );
         }
     };
-    if let Err(error) =
-        timeout(patience, seal.check()).await.context("signing a test PDF timed out").flatten()
-    {
-        return check.fails(
-            format!("{error:#}"),
-            "delivery certificates are delayed until PDF signing works again; nothing is lost",
-        );
-    }
+    // It calls several services in turn.
+    let trial = match timeout(4 * patience, seal.trial()).await {
+        Ok(Ok(trial)) => trial,
+        Ok(Err(error)) if !error.is_temporary() => {
+            return check
+                .fails(error, "this fault is permanent: no delivery certificate is issued until you fix it");
+        }
+        Ok(Err(error)) => return check.fails(error, SEAL_DELAYED),
+        Err(_) => return check.fails("signing a test PDF timed out", SEAL_DELAYED),
+    };
     let days = seal.expires().seconds().saturating_sub(fairpost::now().seconds()) / 86_400;
     let found = format!(
-        "a test PDF signature (seal) by {:?} succeeded; its certificate has {days} days left",
-        seal.name()
+        "a test PDF signature (seal) by {:?} is valid at level {}; its certificate has {days} days left",
+        seal.name(),
+        trial.level
     );
-    match settings.timestamp_url {
+    match trial.level {
         _ if days < SEAL_RENEWAL_DAYS => check.is(
             Severity::Warning,
             found,
             "renew the seal's certificate, which signs PDFs: once it has expired, no delivery certificate is issued",
         ),
-        None => check.is(
+        _ if !trial.gaps.is_empty() => check.is(Severity::Warning, found, &trial.gaps.join("; ")),
+        Level::Basic => check.is(
             Severity::Note,
             found,
             "without `timestamp_url`, readers can't validate a PDF's signature after its certificate has expired",
         ),
-        Some(_) => check.ok(found),
+        Level::Timestamped => check.is(
+            Severity::Note,
+            found,
+            "at this level a revocation goes unnoticed, and readers have to ask the CAs, which may not answer after \
+             the certificate has expired",
+        ),
+        _ => check.ok(found),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use fairpost::pades::testing::TimestampServer;
+
+    use super::*;
+    use crate::testing::write_seal;
+
+    #[tokio::test]
+    async fn trial_seal_reports_its_level() {
+        let (folder, tsa) = (tempfile::tempdir().unwrap(), TimestampServer::start().await);
+        let table = write_seal(folder.path(), tsa.url()).replace("[seal]", "");
+        let table = table.replace("'seal.", &format!("'{}/seal.", folder.path().display()));
+        let expect = async |more: &str, severity, words: &str| {
+            let finding =
+                seal(&toml::from_str(&format!("{table}{more}")).unwrap(), Duration::from_secs(60)).await;
+            assert!(finding.level == severity && format!("{finding:?}").contains(words), "{finding:?}");
+        };
+        expect("", Severity::Warning, "names no OCSP responder").await;
+        expect("level = 'B-T'", Severity::Note, "valid at level B-T").await;
+        expect("level = 'B-LT'", Severity::Failure, "permanent").await;
+        expect("timestamp_policy = '1.2.3'", Severity::Failure, "another policy").await;
+        let chain = std::fs::read_to_string(folder.path().join("seal.crt")).unwrap();
+        std::fs::write(folder.path().join("seal.crt"), &chain[..chain.rfind("-----BEGIN").unwrap()]).unwrap();
+        expect("level = 'B-T'", Severity::Warning, "the CA CN=Test Provider CA").await;
+        tsa.set_down(true);
+        expect("", Severity::Failure, "nothing is lost").await;
     }
 }

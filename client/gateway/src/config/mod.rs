@@ -23,7 +23,7 @@ use crate::model::{MAX_REMINDERS, domain};
 pub use branding_and_defaults::BrandingAndMailDefaults;
 pub use portal::{PortalConfig, PortalDomain};
 pub use services::{
-    ConfirmerConfig, DeliveryEvidenceConfig, Oidc, PdfSigningConfig, Pkcs11, ServedProvider, Sms,
+    ConfirmerConfig, DeliveryEvidenceConfig, Oidc, PdfSigningConfig, Pkcs11, SealLevel, ServedProvider, Sms,
 };
 pub use toml_sections::{
     Api, Cluster, Connector, KeyDirectoryConfig, MAX_ATTACHED_BYTES, MAX_BYTES, NotificationMailLimits,
@@ -290,8 +290,11 @@ impl Config {
         );
         paths.extend(self.confirmers.values_mut().map(|confirmer| &mut confirmer.token_file));
         paths.extend(self.confirm_for.values_mut().map(|provider| &mut provider.token_file));
+        paths.extend(&mut self.evidence.fonts);
         if let Some(seal) = &mut self.seal {
-            paths.extend(seal.key.iter_mut().chain([&mut seal.certificate]));
+            paths.extend(
+                [&mut seal.key, &mut seal.certificate, &mut seal.password_file].into_iter().flatten(),
+            );
             paths.extend(seal.pkcs11.iter_mut().flat_map(|hsm| [&mut hsm.module, &mut hsm.pin_file]));
         }
         for path in paths {

@@ -12,13 +12,15 @@ pub struct DeliveryEvidenceConfig {
     pub posting: bool,
     /// How many days after a mail's deadline its evidence is kept without the content; by default as long as the mail.
     pub keep_days: Option<u32>,
+    /// Fonts for the characters that the certificates' own font lacks.
+    pub fonts: Vec<PathBuf>,
     /// How many days after submission a mail's opening is kept for its sender.
     pub opening_days: u32,
 }
 
 impl Default for DeliveryEvidenceConfig {
     fn default() -> Self {
-        Self { posting: true, keep_days: None, opening_days: 7 }
+        Self { posting: true, keep_days: None, fonts: Vec::new(), opening_days: 7 }
     }
 }
 
@@ -26,14 +28,30 @@ impl Default for DeliveryEvidenceConfig {
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct PdfSigningConfig {
-    /// The seal's X.509 certificate, followed by those of its CAs, in PEM.
-    pub certificate: PathBuf,
-    /// Its RSA or P-256 key in PEM; mode 0600.
+    /// The seal's X.509 certificate and those of its CAs, unless they are in the file `key`.
+    pub certificate: Option<PathBuf>,
+    /// Its key in PEM, DER or PKCS #12; mode 0600.
     pub key: Option<PathBuf>,
+    /// A file with the password of `key`; mode 0600.
+    pub password_file: Option<PathBuf>,
     /// Its key in an HSM.
     pub pkcs11: Option<Pkcs11>,
     /// An RFC 3161 time-stamp authority.
     pub timestamp_url: Option<String>,
+    /// The OID of the policy to request from it.
+    pub timestamp_policy: Option<String>,
+    /// By default, the highest that the certificates allow.
+    pub level: Option<SealLevel>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, Serialize)]
+pub enum SealLevel {
+    /// Without revocation data.
+    #[serde(rename = "B-T")]
+    Timestamped,
+    /// With complete revocation data, or no seal at all.
+    #[serde(rename = "B-LT")]
+    LongTerm,
 }
 
 #[derive(Clone, Debug, Deserialize, Serialize)]

@@ -194,7 +194,7 @@ async fn configure(
          [cards]\nask_providers = false\n\n\
          [provider]\nname = \"Example Post\"\nhelp = \"help@example.org\"\n\n\
          [domains.\"example.org\"]\nname = \"Example Estates\"\nlogo = \"logo.png\"\ncolor = \"#0f6b5c\"\n\n\
-         [seal]\ncertificate = \"seal.crt\"\nkey = \"seal.key\"\ntimestamp_url = \"{timestamp_url}\"\n"
+         [seal]\nlevel = \"B-T\"\ncertificate = \"seal.crt\"\nkey = \"seal.key\"\ntimestamp_url = \"{timestamp_url}\"\n"
     );
     fs::write(&path, text)?;
     Ok(Config::read(&path)?)

@@ -4,6 +4,7 @@ use std::io::Read as _;
 use std::num::NonZero;
 use std::sync::LazyLock;
 use std::thread::available_parallelism;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use fairpost::authentication::Method;
@@ -28,6 +29,18 @@ static CORES: LazyLock<Semaphore> =
 #[derive(Debug, thiserror::Error)]
 #[error("the certificate is waiting for its seal")]
 pub(crate) struct SealUnavailable;
+
+/// Gives up on `work`, which seals certificates, before it delays a notification. An outcome waits for this twice.
+pub(crate) async fn promptly<T>(
+    gateway: &Gateway,
+    work: impl Future<Output = anyhow::Result<T>>,
+) -> anyhow::Result<T> {
+    const PATIENCE: Duration = Duration::from_secs(20);
+    if gateway.seal.is_none() {
+        return work.await;
+    }
+    tokio::time::timeout(PATIENCE, work).await.context(SealUnavailable)?
+}
 
 /// The exchange that a certificate is about.
 pub(super) struct CertifiedMailDetails<'c> {
@@ -105,6 +118,7 @@ pub(super) async fn write(
     let (brand, texts) = gateway.presentation(case.submission.map(|(sender, _)| sender), case.language);
     let (page, will_be_sealed) = (gateway.config.verification_page(), gateway.seal.is_some());
     let (is_undeliverable, is_inbound) = (case.is_undeliverable, case.submission.is_none());
+    let fonts = gateway.brands.fonts.clone();
 
     let work = move || {
         let (provider, customer) = brand.for_certificate(&texts);
@@ -119,6 +133,7 @@ pub(super) async fn write(
         };
         certificate = certificate.texts(texts.certificate()).events(&events).provider(&provider);
         certificate = certificate.time_zone(&brand.certificate_zone).describe_mail().statements(&stated);
+        certificate = certificate.fallback_fonts(&fonts);
         certificate = subject.as_deref().into_iter().fold(certificate, Certificate::subject);
         if let Some(mut opening) = opening {
             opening.read_to_end(&mut opening_bytes)?;

@@ -30,7 +30,7 @@ use crate::files::SpooledBuffer;
 use crate::mime::FileList;
 use crate::model::{Mail, MailForPickup, Stage};
 use certificate_pdf::{CertifiedMailDetails, DeliveryCertificateInputs};
-pub(crate) use certificate_pdf::{SealUnavailable, method};
+pub(crate) use certificate_pdf::{SealUnavailable, method, promptly};
 pub(crate) use origin::Origin;
 
 /// A larger opening is not put into a certificate, which is made in memory. It is a file of its own.

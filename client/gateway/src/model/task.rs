@@ -40,6 +40,11 @@ pub enum Task {
         /// The mail's id.
         mail: String,
     },
+    /// Make the delivery certificate that missed the final notification, and send it to the sender.
+    NotifyCertificate {
+        /// The mail's id.
+        mail: String,
+    },
     /// Remind the recipient.
     Remind {
         /// The mail's id.
@@ -87,6 +92,7 @@ impl Task {
             Self::Resend { mail } => format!("resend:{mail}"),
             Self::CallReport { mail, report } => format!("call-report:{mail}:{report}"),
             Self::Post { mail } => format!("post:{mail}"),
+            Self::NotifyCertificate { mail } => format!("notify:{mail}:certificate"),
             Self::NotifyPosted { mail } => format!("notify:{mail}:posted"),
             Self::NotifyCopy { mail, number } => format!("copy:{mail}:{number}"),
             Self::NotifyWithdrawal { mail } => format!("notify:{mail}:recipient"),
@@ -111,6 +117,7 @@ impl Task {
             ("resend", None) => Self::Resend { mail },
             ("call-report", _) => Self::CallReport { mail, report: last?.to_owned() },
             ("post", None) => Self::Post { mail },
+            ("notify", None) if last == Some("certificate") => Self::NotifyCertificate { mail },
             ("notify", None) if last == Some("posted") => Self::NotifyPosted { mail },
             ("copy", None) => Self::NotifyCopy { mail, number: last?.parse().ok()? },
             ("notify", None) if last == Some("recipient") => Self::NotifyWithdrawal { mail },
@@ -133,6 +140,7 @@ impl Task {
             Self::Remind { .. } => "remind",
             Self::Notify { .. }
             | Self::NotifyPosted { .. }
+            | Self::NotifyCertificate { .. }
             | Self::NotifyCopy { .. }
             | Self::NotifyWithdrawal { .. }
             | Self::Report { .. } => "notify",
@@ -149,6 +157,7 @@ impl Task {
             | Self::CallReport { mail, .. }
             | Self::Post { mail }
             | Self::NotifyPosted { mail }
+            | Self::NotifyCertificate { mail }
             | Self::NotifyCopy { mail, .. }
             | Self::NotifyWithdrawal { mail }
             | Self::Remind { mail, .. }

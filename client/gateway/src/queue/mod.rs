@@ -182,6 +182,7 @@ async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::
         }
         Task::Post { .. } => proof_of_posting::post(gateway, mail).await,
         Task::Remind { number, .. } => remind::remind(gateway, mail, *number).await,
+        Task::NotifyCertificate { .. } => Box::pin(notify::certificate(gateway, mail)).await,
         Task::NotifyPosted { .. } => notify::posted(gateway, mail).await,
         Task::NotifyCopy { number, .. } => Box::pin(inform::copy(gateway, mail, *number)).await,
         Task::NotifyWithdrawal { .. } => Box::pin(inform::withdrawal(gateway, mail)).await,

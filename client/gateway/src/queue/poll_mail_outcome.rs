@@ -86,8 +86,10 @@ impl<'g> MailOutcomeQuery<'g> {
             );
         }
         let ended = Mail { stage: stage(report.verdict, &current.detail), ..current };
-        // The verdict is not held back for a seal. The notification tries again until there is one.
-        if let Err(error) = evidence::store_certificates(gateway, &ended).await {
+        // The verdict is not held back for a seal. The notification tries again.
+        if let Err(error) =
+            evidence::promptly(gateway, Box::pin(evidence::store_certificates(gateway, &ended))).await
+        {
             tracing::warn!(
                 mail = mail.id,
                 "cannot create the delivery certificate (PDF) yet, will retry: {error:#}"

@@ -13,7 +13,8 @@ const NOTIFICATION_GRACE: Span = Span::from_seconds(365 * 86_400);
 
 /// Mails that have ended, with a deadline before `$1`; of those whose last notification is pending, before `$2`.
 const IS_OLD: &str = "expires < $1 AND stage NOT IN ('sealed', 'sent') AND (expires < $2 \
-                      OR NOT EXISTS (SELECT 1 FROM tasks WHERE name = 'notify:' || mails.id || ':' || mails.stage))";
+                      OR NOT EXISTS (SELECT 1 FROM tasks WHERE name IN \
+                      ('notify:' || mails.id || ':' || mails.stage, 'notify:' || mails.id || ':certificate')))";
 
 impl Store {
     /// Removes the mails whose deadline was before this time, with their evidence, and returns their number.

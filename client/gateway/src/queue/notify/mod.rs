@@ -3,6 +3,7 @@
 //! # Guarantees
 //!
 //! - A notification is retried until Postfix accepts it, whatever Postfix answers.
+//! - An outcome is not held back by a seal that fails or hangs: the certificate then follows.
 //! - It is marked as automatic, so that no machine answers it. A retry has the same Message-ID.
 //! - One with evidence has a return path of its own. Its bounce is reported by one without, so there is no loop.
 //! - The opening goes with the first one if it fits, and is kept for `evidence.opening_days` in any case.
@@ -27,10 +28,6 @@ const POSTING_POLL: Span = Span::from_seconds(600);
 
 /// Tells the sender that the mail has reached this stage.
 pub(super) async fn stage(gateway: &Gateway, mail: Mail, stage: Stage) -> anyhow::Result<TaskOutcome> {
-    if stage.is_end() {
-        // Also for a sender who wants no mail: this task is the retry of a seal that failed.
-        evidence::store_certificates(gateway, &mail).await?;
-    }
     // A mail that could never be sent has its end as its first notification.
     let is_first = !stage.is_end()
         || !gateway
@@ -39,20 +36,64 @@ pub(super) async fn stage(gateway: &Gateway, mail: Mail, stage: Stage) -> anyhow
             .await?
             .iter()
             .any(|entry| entry.step == TimelineEventKind::Invited);
-    if !mail.options.is_silent {
-        let write = async |is_small| match stage.is_end() {
-            true => end(gateway, &mail, stage, is_first, is_small).await,
-            false => sent(gateway, &mail, is_small).await,
-        };
-        let notification = write(false).await?;
-        let has_content = notification.has_content;
-        match notification.send(&gateway.relay).await? {
-            // Postfix may accept less than the configuration says.
-            Err(smtp::Error::Permanent(reason)) if has_content && is_about_content(&reason) => {
-                write(true).await?.send(&gateway.relay).await??
-            }
-            sent => sent?,
+    if !stage.is_end() {
+        return send(gateway, &mail, |is_small| sent(gateway, &mail, is_small)).await;
+    }
+    // Also for a sender who wants no mail, whose certificate is then only stored.
+    let is_sealed = sealed_or_later(gateway, &mail, evidence::store_certificates(gateway, &mail)).await?;
+    send(gateway, &mail, |is_small| end(gateway, &mail, stage, is_sealed, is_first, is_small)).await
+}
+
+/// Sends the delivery certificate that missed the final notification.
+pub(super) async fn certificate(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
+    let mail = &mail;
+    evidence::store_certificates(gateway, mail).await?;
+    let write = |is_small| async move {
+        let mut notification = Notification::new(gateway, mail, "certificate", "outcome-certificate");
+        notification.say(end_texts(mail.stage).1);
+        attach_certificate(gateway, mail, &mut notification, false, is_small).await?;
+        Ok(notification)
+    };
+    send(gateway, mail, write).await
+}
+
+/// Returns whether `work` got its seals promptly. If not, a task of its own sends the certificate.
+async fn sealed_or_later(
+    gateway: &Gateway,
+    mail: &Mail,
+    work: impl Future<Output = anyhow::Result<()>>,
+) -> anyhow::Result<bool> {
+    match evidence::promptly(gateway, Box::pin(work)).await {
+        Err(error) if error.is::<evidence::SealUnavailable>() => {
+            tracing::warn!(
+                mail = mail.id,
+                "the delivery certificate will follow the notification: {error:#}"
+            );
+            let task = Task::NotifyCertificate { mail: mail.id.clone() };
+            gateway.store.add_task_at(task, fairpost::now().plus(Span::from_seconds(5))).await?;
+            Ok(false)
         }
+        done => done.map(|()| true),
+    }
+}
+
+/// Sends what `write` returns, whose argument asks for the form without the mail's content.
+async fn send<'n, F: Future<Output = anyhow::Result<Notification<'n>>>>(
+    gateway: &Gateway,
+    mail: &Mail,
+    write: impl Fn(bool) -> F,
+) -> anyhow::Result<TaskOutcome> {
+    if mail.options.is_silent {
+        return Ok(TaskOutcome::Done);
+    }
+    let notification = write(false).await?;
+    let has_content = notification.has_content;
+    match notification.send(&gateway.relay).await? {
+        // Postfix may accept less than the configuration says.
+        Err(smtp::Error::Permanent(reason)) if has_content && is_about_content(&reason) => {
+            write(true).await?.send(&gateway.relay).await??
+        }
+        sent => sent?,
     }
     Ok(TaskOutcome::Done)
 }
@@ -74,8 +115,11 @@ async fn sent<'n>(gateway: &'n Gateway, mail: &'n Mail, is_small: bool) -> anyho
     let store = &gateway.store;
     let is_expected = store.has_task(&Task::Post { mail: mail.id.clone() }).await?
         || store.posting(&mail.exchange).await?.is_some();
-    let certificate =
-        if is_small { Ok(None) } else { evidence::posting_certificate(gateway, mail, true).await };
+    let certificate = if is_small {
+        Ok(None)
+    } else {
+        evidence::promptly(gateway, Box::pin(evidence::posting_certificate(gateway, mail, true))).await
+    };
     let certificate = certificate.unwrap_or_else(|error| {
         tracing::warn!(mail = mail.id, "cannot create the PDF certificate of posting yet: {error:#}");
         None
@@ -126,10 +170,11 @@ async fn end<'n>(
     gateway: &'n Gateway,
     mail: &'n Mail,
     stage: Stage,
+    is_sealed: bool,
     is_first: bool,
     is_small: bool,
 ) -> anyhow::Result<Notification<'n>> {
-    let (outcome, text, proves) = end_texts(stage);
+    let (outcome, text, _) = end_texts(stage);
     let mut notification = Notification::new(gateway, mail, stage.name(), outcome);
     notification.say(text);
     if stage == Stage::Undeliverable {
@@ -139,6 +184,31 @@ async fn end<'n>(
     if matches!(stage, Stage::Expired | Stage::Withdrawn) {
         reports::explain_silence(gateway, mail, &mut notification).await?;
     }
+    if !is_sealed
+        || !sealed_or_later(
+            gateway,
+            mail,
+            attach_certificate(gateway, mail, &mut notification, is_first, is_small),
+        )
+        .await?
+    {
+        notification.say("notify-certificate-later");
+    }
+    if is_first {
+        attach_opening(gateway, mail, &mut notification, is_small).await?;
+    } else if stage != Stage::Accepted {
+        notification.say("notify-content-in-posting");
+    }
+    Ok(notification)
+}
+
+async fn attach_certificate(
+    gateway: &Gateway,
+    mail: &Mail,
+    notification: &mut Notification<'_>,
+    is_first: bool,
+    is_small: bool,
+) -> anyhow::Result<()> {
     // Base64 makes four bytes of three, and its lines end with two more. Two copies of a mail are one too many.
     let max_bytes = gateway.config.receipts.max_bytes as u64;
     let opening_size = match gateway.store.files().read(&mail.opening_file()).await? {
@@ -148,7 +218,7 @@ async fn end<'n>(
     let fits = |pdf: &SpooledBuffer| {
         pdf.size().is_ok_and(|size| (size + opening_size) / 57 * 78 + ROOM_FOR_TEXT <= max_bytes)
     };
-    let is_separate = stage == Stage::Accepted
+    let is_separate = mail.stage == Stage::Accepted
         && gateway
             .store
             .files()
@@ -157,7 +227,7 @@ async fn end<'n>(
             .is_some_and(|sealed| !evidence::can_embed(&sealed));
     let (proves, without_mail) = match is_separate {
         true => ("notify-certificate-large", "notify-certificate-large"),
-        false => (proves, "notify-certificate-without-mail"),
+        false => (end_texts(mail.stage).2, "notify-certificate-without-mail"),
     };
     if let Some(whole) = evidence::certificate(gateway, mail).await?.filter(|pdf| !is_small && fits(pdf)) {
         notification.attach_certificate(proves, "certificate.pdf", whole);
@@ -168,12 +238,7 @@ async fn end<'n>(
     if is_separate {
         notification.say_with("notify-sealed-kept", "days", &gateway.config.keep_days.to_string());
     }
-    if is_first {
-        attach_opening(gateway, mail, &mut notification, is_small).await?;
-    } else if stage != Stage::Accepted {
-        notification.say("notify-content-in-posting");
-    }
-    Ok(notification)
+    Ok(())
 }
 
 /// `receipts.max_bytes` does not apply: the opening is no larger than the invitation was.

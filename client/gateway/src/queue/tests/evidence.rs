@@ -149,6 +149,28 @@ async fn without_quorum_the_posting_follows_later() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn hanging_seal_counts_as_unavailable() {
+    let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
+    let tsa = TimestampServer::start().await;
+    post.submit(&write_seal(post.gateway.config.keys.parent().unwrap(), tsa.url()), "").await;
+    let error = evidence::promptly::<()>(&post.gateway, std::future::pending()).await.unwrap_err();
+    assert!(error.is::<evidence::SealUnavailable>());
+}
+
+mod system {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn certificates_use_the_fallback_fonts() {
+        let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
+        let fonts = "[evidence]\nfonts = ['/usr/share/fonts/truetype/dejavu/DejaVuSans.ttf']";
+        post.submit(&format!("{fonts}\n[provider]\nname = 'بريد'"), "").await;
+        post.run_due().await;
+        assert!(String::from_utf8_lossy(&post.mails_for("anna@")[0].files[0].1).contains("+DejaVuSans"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn timestamp_outage_delays_certificates_and_loses_nothing() {
     let (mut post, tsa) = (Post::new([Honest; 4], 86_400, usize::MAX).await, TimestampServer::start().await);
     let tables = write_seal(post.gateway.config.keys.parent().unwrap(), tsa.url());
@@ -157,17 +179,21 @@ async fn timestamp_outage_delays_certificates_and_loses_nothing() {
     post.run_due().await;
     post.run(Task::Withdraw { mail: mail.id.clone() }).await;
     assert_eq!(post.current(&mail).await.stage, Stage::Withdrawn);
-    let [first] = &post.mails_for("anna@")[..] else { panic!("only the first notification") };
+    let [first, outcome] = &post.mails_for("anna@")[..] else { panic!("both notifications") };
+    assert!(outcome.subject.starts_with("Withdrawn") && outcome.files.is_empty(), "{}", outcome.subject);
+    assert!(outcome.text.contains("certificate is delayed"), "{}", outcome.text);
+    post.run(Task::NotifyCertificate { mail: mail.id.clone() }).await;
+    assert!(post.mails_for("anna@").is_empty());
+    assert_eq!(cleanup::remove_old(&post.gateway, days_later(200)).await.unwrap(), 0);
     assert_eq!(first.files.iter().map(|(name, _)| name).collect::<Vec<_>>(), [content_proof::FILE_NAME]);
     assert!(stored_file(&post.gateway, &mail.certificate_file()).await.is_none());
     let unsealed = evidence::certificate_without_content(&post.gateway, &post.current(&mail).await).await;
     assert!(unsealed.err().unwrap().is::<evidence::SealUnavailable>(), "this must not delay archiving");
 
     tsa.set_down(false);
-    for task in [
-        Task::NotifyPosted { mail: mail.id.clone() },
-        Task::Notify { mail: mail.id.clone(), stage: Stage::Withdrawn },
-    ] {
+    for task in
+        [Task::NotifyPosted { mail: mail.id.clone() }, Task::NotifyCertificate { mail: mail.id.clone() }]
+    {
         assert!(post.gateway.store.has_task(&task).await.unwrap());
         post.run(task).await;
     }
