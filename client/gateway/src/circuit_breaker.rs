@@ -18,6 +18,11 @@ pub(crate) struct CircuitBreaker {
 }
 
 impl CircuitBreaker {
+    /// Records the failure of a call that was cancelled.
+    pub(crate) fn open(&self) {
+        self.is_open.store(true, Ordering::Relaxed);
+    }
+
     pub(crate) async fn call<T>(&self, call: impl Future<Output = anyhow::Result<T>>) -> anyhow::Result<T> {
         let mut probe = None;
         if self.is_open.load(Ordering::Relaxed) {

@@ -12,7 +12,7 @@ use crate::{config, metrics};
 /// Seals PDF files.
 pub struct PdfSealer {
     sealer: PdfSigner,
-    breaker: CircuitBreaker,
+    pub(crate) breaker: CircuitBreaker,
     /// The level of the last seal.
     logged: Mutex<Option<Level>>,
 }

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use lopdf::xref::XrefEntry;
 use lopdf::{Dictionary, Document, Object, ObjectId};
 
 use super::field::Field;
@@ -20,7 +21,7 @@ const STORE: &[&str] = &["Type", "Certs", "OCSPs", "CRLs", "VRI"];
 const WIDGET: &[&str] =
     &["Type", "Subtype", "FT", "T", "TU", "V", "P", "F", "Ff", "Rect", "AP", "DA", "DR", "MK"];
 /// The types that a new object may have if nothing refers to it, as when a later revision has replaced it.
-const UNREFERENCED: &[&str] = &["XRef", "ObjStm", "DSS", "VRI", "Metadata", "DeveloperExtensions"];
+const UNREFERENCED: &[&str] = &["XRef", "DSS", "VRI", "Metadata", "DeveloperExtensions"];
 
 /// What was added to a PDF after it was sealed. The seal covers none of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,7 +100,11 @@ impl Changes {
                 self.kinds.insert(Addition::ValidationData);
             }
         }
-        ensure(reachable(sealed, fixed, &compared).iter().all(is_unchanged))?;
+        // Parsers may disagree on where a stream ends, so not even an equal one may replace it.
+        let stays = |id: &ObjectId| {
+            !matches!(sealed.objects.get(id), Some(Object::Stream(_))) || has_same_place(sealed, whole, id.0)
+        };
+        ensure(reachable(sealed, fixed, &compared).iter().all(|id| is_unchanged(id) && stays(id)))?;
         let used = reachable(whole, whole.trailer.iter().map(|(_, value)| value).collect(), &BTreeSet::new());
         let mut unused = whole.objects.iter().filter(|(id, _)| !used.contains(id) && !is_unchanged(id));
         ensure(
@@ -127,6 +132,35 @@ impl Changes {
             && bottom.as_float().ok()? == top.as_float().ok()?;
         ensure(is_point && is(field, "Subtype", "Widget") && has_only(field, WIDGET))
     }
+}
+
+/// Whether `lopdf` has loaded the objects that a viewer finds. It repairs a table silently, believes an object's header
+/// rather than the table, and fills gaps from object streams.
+pub(super) fn has_sound_table(sealed: &Document, whole: &Document, pdf: &[u8]) -> bool {
+    let is_plain_object = |id: ObjectId, offset: u32| {
+        let header = format!("{} {} obj", id.0, id.1);
+        pdf.get(offset as usize..).is_some_and(|rest| rest.trim_ascii_start().starts_with(header.as_bytes()))
+            && whole
+                .objects
+                .get(&id)
+                .is_some_and(|object| !object.type_name().is_ok_and(|name| name == b"ObjStm"))
+    };
+    whole.xref_recovery.is_none()
+        && whole.reference_table.entries.iter().all(|(&number, entry)| match *entry {
+            _ if has_same_place(sealed, whole, number) => true,
+            XrefEntry::Normal { offset, generation } => is_plain_object((number, generation), offset),
+            XrefEntry::Compressed { .. } => false,
+            XrefEntry::Free | XrefEntry::UnusableFree => true,
+        })
+}
+
+fn has_same_place(sealed: &Document, whole: &Document, number: u32) -> bool {
+    let place = |document: &Document| match *document.reference_table.get(number)? {
+        XrefEntry::Normal { offset, generation } => Some((false, offset, generation)),
+        XrefEntry::Compressed { container, index } => Some((true, container, index)),
+        XrefEntry::Free | XrefEntry::UnusableFree => None,
+    };
+    place(sealed) == place(whole)
 }
 
 fn ensure(condition: bool) -> Option<()> {

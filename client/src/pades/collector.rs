@@ -130,7 +130,8 @@ impl Collector {
         }
         let name = x509::parse(certificate).map(|one| x509::name(one.issuer())).unwrap_or_default();
         Err(format!(
-            "the certificate of the CA {name}, which issued {}, is missing{cause}: add it to the seal's certificate file",
+            "the certificate of the CA {name}, which issued {}, is missing{cause}: add it to the seal's \
+             certificate file",
             x509::describe(certificate)
         ))
     }

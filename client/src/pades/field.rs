@@ -1,9 +1,11 @@
 //! Finds a PDF's seal, and the revision that it covers.
 
+use std::io::BufRead as _;
+
 use fairpost_proto::ids::Timestamp;
 use lopdf::{Dictionary, Document, Object};
 
-use super::der;
+use super::{cms, der};
 
 /// The longest signature that is read, in hexadecimal digits.
 const MAX_DIGITS: usize = 1 << 20;
@@ -11,9 +13,27 @@ const MAX_DIGITS: usize = 1 << 20;
 /// The revision that the seal of `document` claims to cover, if something follows it in `pdf`.
 pub(crate) fn earlier_sealed_revision<'p>(document: &Document, pdf: &'p [u8]) -> Option<&'p [u8]> {
     let pdf = pdf.trim_ascii_start();
-    let (_, _, rest) = Field::find(document)?.split(pdf)?;
+    let split = Field::find(document).and_then(|field| field.split(pdf));
+    let (_, _, rest) = split.or_else(|| unlisted_seal(pdf))?;
     let revision = pdf.get(..pdf.len() - rest.len())?;
     (!rest.trim_ascii().is_empty() && is_complete(revision)).then_some(revision)
+}
+
+/// A seal whose dictionary a later revision has removed or obscured. It counts only if it verifies, since an embedded
+/// mail can have any bytes.
+fn unlisted_seal(pdf: &[u8]) -> Option<Split<'_>> {
+    const MAX_CANDIDATES: usize = 4;
+    let mut rest = pdf;
+    let names = std::iter::from_fn(|| (rest.skip_until(b'/').ok()? > 0).then_some(rest));
+    names.filter_map(|name| name.strip_prefix(b"ByteRange")).take(MAX_CANDIDATES).find_map(|text| {
+        let text = String::from_utf8_lossy(text.get(..96)?);
+        let numbers: Vec<usize> =
+            text.split(['[', ']']).nth(1)?.split_whitespace().flat_map(str::parse::<usize>).collect();
+        let split =
+            Field { range: numbers.try_into().ok(), is_detached: true, stated_time: None }.split(pdf)?;
+        let is_valid = cms::verify(&split.1, Some(&split.0)).is_ok();
+        is_valid.then_some(split)
+    })
 }
 
 /// Whether it ends as a revision does.

@@ -9,11 +9,11 @@
 //! |---|---|---|
 //! | B-B | always | the signature and the certificate chain |
 //! | B-T | [`PdfSigner::with_timestamps`] | an RFC 3161 time stamp of the signature |
-//! | B-LT | also, each certificate has its issuer and a usable OCSP response or CRL | these, in the document security store |
+//! | B-LT | also, each certificate has its issuer and a usable OCSP response or CRL | these, in the security store |
 //!
-//! [`PdfSigner::seal_with_report`] tells the level that was reached. The store is part of the signed revision, so a seal
-//! covers the whole file. [`verify_sealed_revision`] tells what others have added since. The seal is only the provider's
-//! statement. The proof inside does not depend on it.
+//! [`PdfSigner::seal_with_report`] tells the level that was reached. The store is part of the signed revision, so a
+//! seal covers the whole file. [`verify_sealed_revision`] tells what others have added since. The seal is only the
+//! provider's statement. The proof inside does not depend on it.
 
 mod additions;
 mod algorithm;

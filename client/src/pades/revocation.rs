@@ -183,7 +183,8 @@ pub(super) fn read_crl(bytes: &[u8], certificate: &[u8], issuer: Option<&[u8]>) 
 fn is_in_scope(certificate: &X509Certificate<'_>, crl: &CertificateRevocationList<'_>) -> bool {
     crl.extensions().iter().all(|extension| match extension.parsed_extension() {
         ParsedExtension::IssuingDistributionPoint(scope) => {
-            let is_other_kind = if certificate.is_ca() { scope.only_contains_user_certs } else { scope.only_contains_ca_certs };
+            let is_other_kind =
+                if certificate.is_ca() { scope.only_contains_user_certs } else { scope.only_contains_ca_certs };
             let is_other_part = matches!(&scope.distribution_point, Some(DistributionPointName::FullName(names))
                 if !x509::crl_locations(certificate).iter().any(|name| names.contains(name)));
             !is_other_kind && !is_other_part && scope.only_some_reasons.is_none()

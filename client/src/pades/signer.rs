@@ -101,7 +101,7 @@ impl PdfSigner {
         Self::with_certificates(key, x509::read_pem(chain_pem).map_err(unreadable)?)
     }
 
-    /// Like [`PdfSigner::new`], for a file in PEM, DER or PKCS #7. None is needed if the key's file had the certificate.
+    /// Like [`PdfSigner::new`], for a file in PEM, DER or PKCS #7. Optional if the key's file had the certificate.
     ///
     /// # Errors
     ///

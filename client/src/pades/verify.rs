@@ -5,7 +5,7 @@ use std::ops::Range;
 use fairpost_proto::ids::Timestamp;
 use lopdf::Document;
 
-use super::additions::{Addition, Changes, array, child};
+use super::additions::{Addition, Changes, array, child, has_sound_table};
 use super::cms::{self, VerifiedSignature, VerifyError};
 use super::field::{self, Field};
 use super::path::{self, PathError};
@@ -150,10 +150,11 @@ fn broken(problem: impl ToString) -> Failure {
 
 impl Seal {
     fn find(loader: &PdfLoader, pdf: &[u8]) -> Result<Option<Self>, ReadError> {
-        let load = |bytes| loader.load(bytes, false).or_else(|_| loader.load(bytes, true));
-        let (whole, mut changes) = (load(pdf)?, Changes::default());
-        let Some(field) = Field::find(&whole) else { return Ok(None) };
+        let (listed, mut changes) = (loader.load(pdf, false), Changes::default());
+        let has_table = listed.is_ok();
+        let whole = listed.or_else(|_| loader.load(pdf, true))?;
         let Some(revision) = field::earlier_sealed_revision(&whole, pdf) else {
+            let Some(field) = Field::find(&whole) else { return Ok(None) };
             return Ok(Some(Self {
                 field,
                 store: read_store(&whole),
@@ -161,16 +162,17 @@ impl Seal {
                 changes,
             }));
         };
-        let sealed = load(revision)?;
+        let sealed = loader.load(revision, false)?;
         // A later revision may have rewritten the signature's dictionary.
         let field =
             Field::find(&sealed).filter(|own| own.split(revision).is_some_and(|(.., rest)| rest.is_empty()));
         let (store, later_store) = (read_store(&sealed), read_store(&whole));
         changes.add(&sealed, &whole);
+        let is_sound = has_table && field::is_complete(pdf) && has_sound_table(&sealed, &whole, pdf);
         drop((sealed, whole));
         // A viewer that repairs the file also finds objects that no cross-reference table lists.
         match (loader.load(revision, true), loader.load(pdf, true)) {
-            (Ok(sealed), Ok(whole)) if field::is_complete(pdf) => changes.add(&sealed, &whole),
+            (Ok(sealed), Ok(whole)) if is_sound => changes.add(&sealed, &whole),
             _ => changes.kinds.extend([Addition::Other]),
         }
         Ok(Some(Self { field: field.ok_or(ReadError::Damaged)?, store, later_store, changes }))
@@ -187,6 +189,10 @@ impl Seal {
         } else {
             Err(VerifyError::Unsupported)
         };
+        // Anybody can replace a signature by one of an unknown kind.
+        if matches!(verified, Ok(_) | Err(VerifyError::Unsupported)) {
+            report.additions = self.additions(pdf);
+        }
         let signed = verified.map_err(|invalid| match invalid {
             VerifyError::Unsupported => (Status::Unsupported, invalid.to_string()),
             VerifyError::Digest => broken("the file was changed after it was sealed"),
@@ -194,7 +200,6 @@ impl Seal {
         })?;
         let own = x509::parse(signed.signer).ok_or_else(|| broken(VerifyError::Malformed))?;
         (report.signer, report.issuer) = (Some(x509::name(own.subject())), Some(x509::name(own.issuer())));
-        report.additions = self.additions(pdf);
         if report.additions.is_empty() && !rest.trim_ascii().is_empty() {
             return Err(broken("the signature covers no complete revision of the file"));
         }

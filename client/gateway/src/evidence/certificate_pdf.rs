@@ -36,10 +36,11 @@ pub(crate) async fn promptly<T>(
     work: impl Future<Output = anyhow::Result<T>>,
 ) -> anyhow::Result<T> {
     const PATIENCE: Duration = Duration::from_secs(20);
-    if gateway.seal.is_none() {
-        return work.await;
-    }
-    tokio::time::timeout(PATIENCE, work).await.context(SealUnavailable)?
+    let Some(seal) = &gateway.seal else { return work.await };
+    tokio::time::timeout(PATIENCE, work)
+        .await
+        .inspect_err(|_| seal.breaker.open())
+        .context(SealUnavailable)?
 }
 
 /// The exchange that a certificate is about.
@@ -106,7 +107,7 @@ pub(super) async fn write(
     stated.extend(statements::cluster(gateway, &trust));
     let size = |file: &Option<SpooledBuffer>| file.as_ref().map_or(Ok(0), SpooledBuffer::size);
     // Each file, its encoding, and the PDF with it.
-    let _reserved = reserve(3 * (size(&sealed)? + size(&opening)?)).await?;
+    let reserved = reserve(3 * (size(&sealed)? + size(&opening)?)).await?;
     let timeline = gateway.store.timeline(case.exchange).await?;
     let submitted = case.submission.map(|(_, created)| Event::new(created, EventKind::Submitted));
     let events: Vec<Event> =
@@ -157,9 +158,10 @@ pub(super) async fn write(
         })
     };
     let core = CORES.acquire().await?;
-    let written = spawn_blocking(work).await??;
+    // The thread holds the permits, since it goes on if this call is cancelled.
+    let (written, core, _reserved) = spawn_blocking(move || (work(), core, reserved)).await?;
     drop(core);
-    match (written, &gateway.seal) {
+    match (written?, &gateway.seal) {
         (Ok(pdf), Some(seal)) => seal.apply(pdf).await.map(Some).context(SealUnavailable),
         (Ok(pdf), None) => Ok(Some(pdf)),
         (Err(error), _) => give_up(&error),
