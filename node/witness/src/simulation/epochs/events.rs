@@ -201,6 +201,14 @@ impl Cluster<'_> {
         }
     }
 
+    /// The withdrawal is the first thing that the new epoch sees.
+    pub(super) fn withdraw_at_start(&mut self, mail: &Mail) {
+        let new = self.newest();
+        self.clock += 7_000;
+        HONEST.into_iter().for_each(|member| self.end_epoch((new - 1, member), false));
+        self.rush((new, 0), mail, Verdict::Withdrawn, &HONEST);
+    }
+
     fn use_stolen_key(&mut self, member: usize) {
         let (epoch, mail, pair) = (self.newest(), self.any_mail(), [member, (member + 1) % LIAR]);
         let refusal = self.sign(epoch, mail, Verdict::Refused);
@@ -235,7 +243,7 @@ impl Cluster<'_> {
     }
 
     /// The revocation is acknowledged, although one honest member is `lagging`.
-    fn revoke(&mut self, revocation: &ApprovedRevocation, lagging: usize) {
+    pub(super) fn revoke(&mut self, revocation: &ApprovedRevocation, lagging: usize) {
         let (epoch, clock) = (self.newest(), self.clock);
         let run = self.run(epoch);
         // What a truncation loses, the server resubmits, which is not simulated.

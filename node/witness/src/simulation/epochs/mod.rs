@@ -96,9 +96,16 @@ impl<'f> Cluster<'f> {
             for may_fork in [true, false] {
                 self.phase(50);
                 let fork = may_fork && self.random.gen_bool(0.4);
+                let stolen = self.random.gen_bool(0.15).then(|| self.any_mail());
+                if let Some(mail) = stolen {
+                    self.revoke(&mail.revocations[0], 0);
+                }
                 self.reconfigure(fork, 4);
                 let from = self.starts[self.newest()][0].from;
                 self.clock = self.clock.max((from.millis() - after(0).millis()).saturating_sub(2_000));
+                if let Some(mail) = stolen {
+                    self.withdraw_at_start(mail);
+                }
                 self.phase(100);
             }
             self.phase(60);
