@@ -31,7 +31,10 @@ async fn three_recipients_get_what_each_can() {
     let arrived = site.mails.arrived("ben@example.net", 1).await.unwrap().remove(0);
     let page = format!("http://{}/m/", site.mails.ports.others[1]);
     assert!(arrived.contains("Return-Path: <bounce+") && arrived.contains(&page), "{arrived}");
-    assert!(!arrived.contains("lease") && !arrived.contains("Lease"), "{arrived}");
+    assert!(
+        !arrived.contains("lease.pdf") && !arrived.contains("The lease") && !arrived.contains("Lease"),
+        "{arrived}"
+    );
     let mut sealed = SealedMail::read(arrived.as_bytes()).unwrap();
     assert_eq!(sealed.terms().protocol, Protocol::Cmp1);
     let ben = certified(&site.cluster.ca(), "ben@example.net", 30, fairpost::now()).unwrap();

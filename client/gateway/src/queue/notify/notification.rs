@@ -23,6 +23,8 @@ pub(super) struct Notification<'n> {
     texts: LocalizedTexts,
     message: Message,
     has_certificate: bool,
+    /// Whether its bounce is reported. That of a report is not, so that there is no loop.
+    pub(super) is_tracked: bool,
     /// Whether the mail's content is attached, so that there is a smaller form to fall back on.
     pub(super) has_content: bool,
 }
@@ -52,7 +54,16 @@ impl<'n> Notification<'n> {
             attachments: Vec::new(),
         };
         message.in_reply_to(&mail.message_id);
-        Self { gateway, mail, brand, texts, message, has_certificate: false, has_content: false }
+        Self {
+            gateway,
+            mail,
+            brand,
+            texts,
+            message,
+            has_certificate: false,
+            has_content: false,
+            is_tracked: true,
+        }
     }
 
     pub(super) fn say(&mut self, id: &str) {
@@ -107,7 +118,7 @@ impl<'n> Notification<'n> {
 
     /// The inner result is Postfix's answer.
     pub(super) async fn send(self, relay: &Relay) -> anyhow::Result<Result<(), smtp::Error>> {
-        let Self { gateway, mail, brand, texts, mut message, has_certificate, .. } = self;
+        let Self { gateway, mail, brand, texts, mut message, has_certificate, is_tracked, .. } = self;
         if let Some(url) = gateway.config.verification_page().filter(|_| has_certificate) {
             let (label, introduction) = (texts.get("notify-verify-button"), texts.get("notify-verify"));
             message.blocks.push(TextBlock::Link { label, introduction, url });
@@ -116,9 +127,7 @@ impl<'n> Notification<'n> {
             let (label, introduction) = (texts.get("notify-portal-button"), texts.get("notify-portal"));
             message.blocks.push(TextBlock::Link { label, introduction, url });
         }
-        let has_evidence =
-            message.attachments.iter().any(|attachment| matches!(attachment, Attachment::File { .. }));
-        let from = if has_evidence {
+        let from = if is_tracked {
             let id = random_id();
             gateway.store.add_return_path(&id, &mail.exchange, Purpose::Notification).await?;
             Some(ReturnPath::Invitation(id).address(&gateway.config))

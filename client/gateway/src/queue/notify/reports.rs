@@ -43,6 +43,7 @@ pub(in crate::queue) async fn report(gateway: &Gateway, mail: Mail, id: &str) ->
         _ => "outcome-problem",
     };
     let mut notification = Notification::new(gateway, &mail, id, outcome);
+    notification.is_tracked = is_reissued;
     describe(&mut notification, &report);
     if is_lost_notification {
         notification.say(if mail.stage.is_end() { super::end_texts(mail.stage).1 } else { "notify-sent" });
