@@ -66,7 +66,7 @@ pub(super) fn examine(
     if requested.factor.is_none()
         && config.setting(&sender, |profile| profile.factor.as_deref()) == Some("sms")
     {
-        requested.factor = number_in_subject(&parsed).map(|number| SecondFactor::Sms { number });
+        requested.factor = number_in_subject(&parsed, &recipient).map(|number| SecondFactor::Sms { number });
     }
     let has_subject = parsed.subject().is_some_and(|subject| !mail_header::is_empty(subject));
     if !has_subject && header.is_blank(&mut mail)? {
@@ -114,9 +114,11 @@ pub(super) fn examine(
 }
 
 /// The number in a tag such as `[SMS +44 7700 900123]`, for senders who can add no header field. It is one person's.
-fn number_in_subject(parsed: &Message<'_>) -> Option<String> {
-    let recipients = [parsed.to(), parsed.cc()].into_iter().flatten().flat_map(|list| list.iter()).count();
-    let subject = parsed.subject().filter(|_| recipients <= 1)?.to_ascii_lowercase();
+fn number_in_subject(parsed: &Message<'_>, recipient: &Address) -> Option<String> {
+    let mut named = [parsed.to(), parsed.cc()].into_iter().flatten().flat_map(|list| list.iter());
+    let first = address::read(named.next()?.address()?).ok()?;
+    let is_alone = crate::model::is_same(&first, recipient) && named.next().is_none();
+    let subject = parsed.subject().filter(|_| is_alone)?.to_ascii_lowercase();
     Some(subject.split_once("[sms")?.1.split_once(']')?.0.trim_start_matches([' ', ':', '=']).to_owned())
 }
 

@@ -42,6 +42,7 @@ pub(super) async fn look(config: &Config, folder: Option<&Path>, patience: Durat
             checks.extend(postfix.look(config, submission.listen, patience).await);
             checks.extend(milters::look(&postfix, config, patience).await);
             checks.extend(super::dkim::look(&postfix, config, patience).await);
+            checks.extend(postfix.inbound_size(config));
             checks.extend(mynetworks::look(&postfix, config, Path::new(OPENDKIM)));
         }
         Err(error) if error.kind() == ErrorKind::NotFound => {
@@ -185,6 +186,21 @@ impl Postfix {
              accepts only {out}"
         );
         check.fails(found, &advice)
+    }
+
+    /// Other providers' certified mail is subject to the limit for ordinary mail.
+    pub(super) fn inbound_size(&self, config: &Config) -> Option<Finding> {
+        let ports = self.filtered_by(config.submission.as_ref()?.inbound_listen?);
+        let needed = crate::config::MAX_BYTES * GROWTH_PERCENT / 100;
+        let port = ports
+            .chain(self.way_back(config.relay.inbound_address))
+            .find(|port| (1..needed).contains(&self.size(port)))?;
+        let found = format!("{port} refuses other providers' certified mail above {} bytes", self.size(port));
+        Some(Check { name: "Postfix", subject: "message_size_limit" }.is(
+            Severity::Warning,
+            found,
+            "set message_size_limit = 25000000 in main.cf",
+        ))
     }
 
     /// What the gateway sends does not come to it again.

@@ -123,6 +123,14 @@ async fn unsigned_mail_fails_unless_signed_later() {
 }
 
 #[tokio::test]
+async fn a_low_limit_for_incoming_mail_is_found() {
+    let config = Provider::new().config(&format!("{SUBMISSION}{INBOUND}"));
+    assert!(shipped_postfix(&[]).await.0.inbound_size(&config).is_some());
+    let raised = ("\nrelay_domains =", "\nmessage_size_limit = 25000000\nrelay_domains =");
+    assert!(shipped_postfix(&[raised]).await.0.inbound_size(&config).is_none());
+}
+
+#[tokio::test]
 async fn tables_are_searched_for_the_domain() {
     let literal = "relay_domains = certified.example.org";
     let faults = [

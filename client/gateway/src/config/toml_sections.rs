@@ -40,6 +40,10 @@ pub struct Submission {
     /// The size limit for incoming mail, in bytes. It must not be below Postfix's limit, or larger mails bounce.
     #[serde(default = "default_inbound_max_bytes")]
     pub inbound_max_bytes: u64,
+    /// Whether an envelope sender with a BATV tag or a subaddress stands for its mailbox. Postfix must then let only
+    /// that mailbox's login use it.
+    #[serde(default)]
+    pub tagged_senders: bool,
     /// The maximum number of recipients per transaction; Postfix retries the others.
     #[serde(default = "default_recipients")]
     pub recipients: usize,

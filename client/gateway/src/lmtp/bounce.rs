@@ -94,12 +94,14 @@ async fn note(gateway: &Gateway, id: &str, report: SpooledBuffer) -> anyhow::Res
     }
     // Whoever has answered had the invitation and the code, and a withdrawn mail needs neither.
     let is_moot = mail.stage.is_end() && mail.stage != Stage::Expired;
+    // A failure is no duplicate of the warning before it.
+    let occasion = format!("{id} {}", cause.is_some());
     Ok(match to_report(purpose, class) {
         Some(DeliveryReport::Delayed(_) | DeliveryReport::Blocked(..)) if is_moot => is_code,
         Some(report @ (DeliveryReport::AutoReply | DeliveryReport::Unknown)) => {
             store.add_report(&mail.id, &report, Some(&text)).await?
         }
-        Some(report) => store.file_report(&mail.id, NewReport::new(report, id.as_bytes())).await?,
+        Some(report) => store.file_report(&mail.id, NewReport::new(report, occasion.as_bytes())).await?,
         None => false,
     })
 }

@@ -21,6 +21,12 @@ pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mut mail: Spoo
         let author = MailHeader::read(&mut mail).ok().flatten().and_then(|header| author(&header));
         author.is_some_and(|author| !is_same(&author, &sender))
     });
+    if mailbox.is_some() && !config.submission.as_ref().is_some_and(|settings| settings.tagged_senders) {
+        let text = format!(
+            "a mail server rewrote the return path to {from}: ask your provider to set submission.tagged_senders"
+        );
+        return Reply::new(550, "5.7.1", text);
+    }
     let (is_tagged, sender) = (mailbox.is_some(), mailbox.unwrap_or(sender));
     let refusal = match certify(gateway, SubmittedMail::new(sender.clone(), recipient, mail)).await {
         Ok(mail) => return Reply::new(250, "2.0.0", format!("certified as {}", mail.id)),

@@ -111,6 +111,10 @@ pub(crate) async fn refused(
         due = due.plus(Span::from_millis(
             pause.min(mail.expires.distance(mail.created).millis() / PAUSES_PER_LIFETIME),
         ));
+        // A mail whose every invitation bounced must not end as if it had been ignored.
+        if due >= mail.expires {
+            return Ok(store.mark_undeliverable(&mail.id, &reason).await?);
+        }
         DeliveryReport::ProviderRefused(reason)
     } else {
         next.is_link_only = true;

@@ -158,6 +158,20 @@ async fn refusals_of_the_provider_alert_and_are_retried() {
     }
     assert!(office.shown(&mail).await["detail"].is_null() && invitation.files == ["message.fairpost"]);
     office.letter("We will keep trying").await;
+    let (late, last) = (
+        Mail { created: fairpost::Timestamp::EPOCH, ..mail.clone() },
+        Attempt { number: 12, is_link_only: false },
+    );
+    crate::queue::deliver::refused(
+        &office.gateway,
+        &late,
+        last,
+        crate::dsn::Cause::Provider,
+        "530".to_owned(),
+    )
+    .await
+    .unwrap();
+    assert_eq!(office.shown(&mail).await["detail"], "530", "no retry fits before the deadline");
 
     let mut office = Office::with_relay("", |command| match command {
         "." => Some("554 Message rejected: Email address is not verified\r\n"),

@@ -19,7 +19,8 @@ pub(in crate::lmtp) const ORIGIN: &str = "Authentication-Results: mx.example.org
 async fn connector(tables: &str) -> (Office, Postfix) {
     let [first, second] = ["first-secret", "second-secret"].map(|secret| hex::encode(Sha256::digest(secret)));
     let office = Office::new(&format!(
-        "[connector]\nlisten = '127.0.0.1:0'\nhost = 'connector.example.org'\n\
+        "submission.tagged_senders = true\n\
+         [connector]\nlisten = '127.0.0.1:0'\nhost = 'connector.example.org'\n\
          secrets = {{ 'example.org' = ['{first}'], 'example.com' = ['{second}'] }}\n\
          [portal]\nurl = 'https://send.example.org'\ndomains.'example.org'.code = true\n{tables}"
     ))
@@ -36,6 +37,8 @@ async fn tagged_return_paths_work_but_authenticate_nobody() {
         let refusal = office.postfix.send(&from.replace("anna", "eve"), &BEN, &mail).await.remove(0);
         assert!(refusal.starts_with("550") && refusal.contains("rewrote"), "{refusal}");
     }
+    let mut upgraded = Office::new("").await;
+    assert!(upgraded.postfix.send(TAGGED[2], &BEN, &mail).await[0].contains("tagged_senders"));
     let refusal = office.postfix.send(SRS, &BEN, &mail).await.remove(0);
     assert!(refusal.starts_with("550") && refusal.contains("(SRS)"), "{refusal}");
     for from in TAGGED.into_iter().chain([SRS]) {
@@ -95,6 +98,7 @@ async fn a_clerk_can_supply_a_missing_number() {
     let mail = mail.replace("Notice", "Notice [sms: +44 7700 900123]");
     let factor = port.certify(&office.gateway, BEN[0], &mail).await.options.factor;
     assert_eq!(factor, Some(crate::model::SecondFactor::Sms { number: "+447700900123".to_owned() }));
+    assert!(port.send(ANNA, &["bcc@example.net"], &mail).await[0].contains("not certified"));
     let to_two = mail.replace("Subject:", "Cc: carl@example.net\r\nSubject:");
     assert!(port.send(ANNA, &BEN, &to_two).await[0].contains("not certified"));
 }

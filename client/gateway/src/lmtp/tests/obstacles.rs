@@ -26,7 +26,7 @@ async fn a_bounced_code_reaches_the_sender() {
     let mut office = Office::new("").await;
     let (mail, _) = office.invite(json!({"days": 1})).await;
     // The recipient has asked again by the time that the first mail bounces.
-    let (first, _) = (office.request_code(&mail).await, office.request_code(&mail).await);
+    let (first, second) = (office.request_code(&mail).await, office.request_code(&mail).await);
     let quoting = format!("sender blocked ({})", code_in(&first.text));
     assert!(
         office
@@ -35,6 +35,11 @@ async fn a_bounced_code_reaches_the_sender() {
     );
     assert_eq!(office.event("code_failed").await["report"]["detail"], "550 5.7.1 sender blocked (…)");
     assert!(office.letter("sender blocked").await.files.is_empty());
+    let failure = input("tried-and-blocked-code-bounce");
+    for report in [failure.replace("failed", "delayed"), failure] {
+        office.report(&second, &report).await;
+        office.event("code_failed").await;
+    }
     office.end(&mail, Stage::Expired).await;
     assert!(office.letter("No acceptance").await.text.contains("sender blocked"));
 }

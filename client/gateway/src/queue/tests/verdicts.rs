@@ -124,8 +124,7 @@ impl Post {
         assert_eq!(told, TaskOutcome::Done);
         let Received { from, to, mail } = self.inbox.recv().await.unwrap();
         let mail = MessageParser::new().parse(&mail).unwrap();
-        let return_path = if mail.attachment_count() > 0 { "<bounce+" } else { "<>" };
-        assert!(from.starts_with(return_path) && to == "<anna@example.org>", "{from} {to}");
+        assert!(from.starts_with("<bounce+") && to == "<anna@example.org>", "{from} {to}");
         let outcome = self.gateway.texts.get("de").get(&format!("outcome-{}", stage.name()));
         assert_eq!(mail.subject(), Some(format!("{outcome}: Kündigung").as_str()));
         assert_eq!(mail.in_reply_to().as_text(), Some("one@example.org"));
