@@ -26,7 +26,7 @@ async fn a_bounced_code_reaches_the_sender() {
     let mut office = Office::new("").await;
     let (mail, _) = office.invite(json!({"days": 1})).await;
     // The recipient has asked again by the time that the first mail bounces.
-    let (first, second) = (office.request_code(&mail).await, office.request_code(&mail).await);
+    let (first, _) = (office.request_code(&mail).await, office.request_code(&mail).await);
     let quoting = format!("sender blocked ({})", code_in(&first.text));
     assert!(
         office
@@ -35,6 +35,8 @@ async fn a_bounced_code_reaches_the_sender() {
     );
     assert_eq!(office.event("code_failed").await["report"]["detail"], "550 5.7.1 sender blocked (…)");
     assert!(office.letter("sender blocked").await.files.is_empty());
+    // After a bounce, the next code has a new return path.
+    let second = office.request_code(&mail).await;
     let failure = input("tried-and-blocked-code-bounce");
     for report in [failure.replace("failed", "delayed"), failure] {
         office.report(&second, &report).await;
