@@ -35,6 +35,13 @@ async fn a_bounced_code_reaches_the_sender() {
     );
     assert_eq!(office.event("code_failed").await["report"]["detail"], "550 5.7.1 sender blocked (…)");
     assert!(office.letter("sender blocked").await.files.is_empty());
+    // After a bounce, the next code has a new return path.
+    let second = office.request_code(&mail).await;
+    let failure = input("tried-and-blocked-code-bounce");
+    for report in [failure.replace("failed", "delayed"), failure] {
+        office.report(&second, &report).await;
+        office.event("code_failed").await;
+    }
     office.end(&mail, Stage::Expired).await;
     assert!(office.letter("No acceptance").await.text.contains("sender blocked"));
 }
