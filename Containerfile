@@ -1,4 +1,5 @@
-# Fairpost's four programs, on glibc, libstdc++ and OpenSSL alone: no shell, no package manager. See docs/containers.md.
+# Fairpost's four programs, on glibc, libstdc++ and OpenSSL alone: no shell, no package manager. See
+# docs/operating/containers.md.
 #
 #   docker build -f Containerfile -t localhost/fairpost:0.3.0 .      (or: podman build)
 #

@@ -18,7 +18,7 @@ help:
 	@echo "make lint        check formatting, clippy, dependencies, layers and Python"
 	@echo "make advisories  check the dependencies for known vulnerabilities; needs a network"
 	@echo "make docs        build the API documentation into $(TARGET)/doc"
-	@echo "make bench       run the benchmarks and write docs/performance.md; takes about 90 minutes"
+	@echo "make bench       run the benchmarks and write docs/reference/performance.md; takes about 90 minutes"
 	@echo "make deb         build the Debian package into target/debian"
 	@echo "make dist        build the package, container image, wheel, SBOM and checksums into $(TARGET)/dist"
 

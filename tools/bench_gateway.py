@@ -1,4 +1,5 @@
-"""Benchmarks the mail gateway against Postfix alone, and prints that section of docs/performance.md for tools/bench.
+"""Benchmarks the mail gateway against Postfix alone, and prints that section of docs/reference/performance.md for
+tools/bench.
 
     sudo python3 tools/bench_gateway.py
 
@@ -326,7 +327,7 @@ class Reader:
 
 
 def section(turns: Turns, answers: Answers, peaks: dict[int, int]) -> str:
-    """Renders the gateway's section of docs/performance.md."""
+    """Renders the gateway's section of docs/reference/performance.md."""
     alone, plain, certified = turns.alone, turns.plain, turns.certified
     median = statistics.median
 

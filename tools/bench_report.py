@@ -1,4 +1,4 @@
-"""Renders the first sections of docs/performance.md, and their plots, from the results of tools/bench."""
+"""Renders the first sections of docs/reference/performance.md, and their plots, from the results of tools/bench."""
 
 import math
 from typing import Any

@@ -1,5 +1,5 @@
 # A trial setup: four members, a gateway, a mailbox, Prometheus and Grafana. Anybody who controls this machine has all
-# keys. See docs/containers.md.
+# keys. See docs/operating/containers.md.
 #
 #   docker compose -f ops/compose/compose.yaml up -d
 #

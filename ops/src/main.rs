@@ -193,10 +193,10 @@ mod tests {
     #[test]
     fn every_json_form_is_described() {
         fn section(verb: &str) -> Option<&'static str> {
-            let sections = include_str!("../../docs/json-fairpostctl.md").split("\n## ");
+            let sections = include_str!("../../docs/reference/json-fairpostctl.md").split("\n## ");
             let mut of_it = sections.filter(|section| section.starts_with(&format!("`{verb}`\n")));
             let found = of_it.next();
-            assert!(of_it.next().is_none(), "{verb} is in docs/json-fairpostctl.md twice");
+            assert!(of_it.next().is_none(), "{verb} is in docs/reference/json-fairpostctl.md twice");
             found
         }
         fn check(command: &Command, verb: &str) -> usize {
@@ -209,7 +209,10 @@ mod tests {
                 let (group, last) = verb.rsplit_once(' ').unwrap();
                 let shared =
                     section(group).is_some_and(|text| text.contains(&format!("subcommand `{last}` prints")));
-                assert!(shared || section(verb).is_some(), "{verb} is not in docs/json-fairpostctl.md");
+                assert!(
+                    shared || section(verb).is_some(),
+                    "{verb} is not in docs/reference/json-fairpostctl.md"
+                );
             }
             let verbs = command.get_subcommands();
             let below = verbs.map(|command| check(command, &format!("{verb} {}", command.get_name())));

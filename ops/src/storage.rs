@@ -87,7 +87,7 @@ impl MemberStorage {
         }
         let advice = match self.error {
             Some(_) => "run it again when the server answers",
-            None => "check the disk, and see docs/runbooks-storage.md#data-is-damaged",
+            None => "check the disk, and see docs/operating/runbooks-storage.md#data-is-damaged",
         };
         Finding::new(Severity::Warning, "scrub", &self.name, self.summary(), advice)
     }

@@ -9,7 +9,7 @@
 //! canonical or of small order.
 //!
 //! Fields that are not evaluated may be malformed, and a FALSE that DER omits may be encoded explicitly, because real
-//! CAs do so. docs/protocol.md lists what other verifiers must accept.
+//! CAs do so. docs/internals/protocol.md lists what other verifiers must accept.
 //!
 //! [`Chain::verify`] accepts that the key belongs to an address, at a given time, if
 //!

@@ -138,7 +138,7 @@ def check(runtime, directory):
     web = dict.fromkeys(["pickup", "directory", "api"], PEERS["ingress"])
     assert admitted(rendered["gateway"]) == lmtp | web | {"metrics": PEERS["prometheus"]}
     check_text_stays_text()
-    example = (ROOT / "docs/kubernetes.md").read_text().split("```yaml\n")[1].split("```")[0]
+    example = (ROOT / "docs/operating/kubernetes.md").read_text().split("```yaml\n")[1].split("```")[0]
     validate(render("gateway", yaml.safe_load(example), "--set", "clusters.post.trust=text"))
     for chart, values, word in REFUSED:
         refused = helm("template", CHARTS / f"fairpost-{chart}", values=merge(MINIMAL[chart], values), codes=[1])

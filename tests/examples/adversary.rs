@@ -1,8 +1,8 @@
 //! Runs the chaos test, which combines random Byzantine attacks with crashes and partitions, for any length of time:
 //! `adversary [--seed S] [--minutes M]`.
 //!
-//! Like the fault tests, it needs root on Linux (docs/testing.md). It prints its seed first, and stops at the first
-//! violation.
+//! Like the fault tests, it needs root on Linux (docs/internals/testing.md). It prints its seed first, and stops at the
+//! first violation.
 
 use std::process::Command;
 use std::time::Duration;

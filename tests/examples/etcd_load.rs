@@ -1,5 +1,5 @@
-//! A load generator for etcd, the baseline in docs/performance.md. It uses the client pattern of `fairpostctl bench` to
-//! measure the cost of a replicated, synced write without signing, voting or verification.
+//! A load generator for etcd, the baseline in docs/reference/performance.md. It uses the client pattern of
+//! `fairpostctl bench` to measure the cost of a replicated, synced write without signing, voting or verification.
 //!
 //! It declares the two fields of etcd's put request itself, because the etcd client crates depend on other versions of
 //! the gRPC library, and going through etcd's JSON gateway would measure the gateway.

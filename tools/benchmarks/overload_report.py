@@ -1,4 +1,4 @@
-"""Renders the overload section of docs/performance.md, and its plot."""
+"""Renders the overload section of docs/reference/performance.md, and its plot."""
 
 from itertools import takewhile
 

@@ -1,4 +1,4 @@
-"""Validates users' X.509 certificate chains by the newest rules of docs/protocol.md.
+"""Validates users' X.509 certificate chains by the newest rules of docs/internals/protocol.md.
 
 Only the fields that the rules use are parsed. A library parses the whole certificate, and rejects some that other
 libraries accept, so a party could invalidate the other's proof by choosing such a certificate.

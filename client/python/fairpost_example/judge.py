@@ -1,4 +1,4 @@
-"""Verifies a proof offline, against a cluster's trust file. See docs/protocol.md."""
+"""Verifies a proof offline, against a cluster's trust file. See docs/internals/protocol.md."""
 
 from contextlib import contextmanager
 from dataclasses import dataclass

@@ -1,4 +1,5 @@
-//! Tests that the Rust code in `docs/guide.md` compiles as pasted: each block alone, and all blocks in one file.
+//! Tests that the Rust code in `docs/developing/rust.md` compiles as pasted: each block alone, and all blocks in one
+//! file.
 //!
 //! Every block must be a whole example, or one or more whole items of an example, and the examples are compiled. If a
 //! block consists of items, their example may have imports only inside its functions, and no item may call a function
@@ -56,7 +57,7 @@ fn rust_code_in_the_guide_compiles_as_pasted() {
     let complete = examples.iter().filter(|example| !example.lines().any(|line| line.starts_with("use ")));
     let items: Vec<String> = complete.flat_map(|example| items(&code(example))).collect();
     let all: BTreeSet<&str> = items.iter().flat_map(|item| functions(item)).collect();
-    let guide = fs::read_to_string(folder().join("../docs/guide.md")).unwrap();
+    let guide = fs::read_to_string(folder().join("../docs/developing/rust.md")).unwrap();
     let blocks: Vec<&str> =
         guide.split("```rust\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
     assert!(blocks.len() >= 4, "{}", blocks.len());

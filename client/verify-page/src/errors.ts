@@ -1,6 +1,6 @@
 // Why input is rejected. Any other exception is a failure of the page, and says nothing about the evidence.
 
-/** The steps of verification (docs/protocol.md, "Verifying a proof"). */
+/** The steps of verification (docs/internals/protocol.md, "Verifying a proof"). */
 export type Step = "trust" | "nro" | "evidence" | "votes" | "token" | "opening";
 
 /** What the user is told. Each has a text in every language. */

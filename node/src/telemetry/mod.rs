@@ -7,7 +7,7 @@
 //! | `/metrics` | Prometheus' text format |
 //! | `/livez` | 200 as long as the process's runtime answers |
 //! | `/readyz` | 200, or 503 with the reason; `?verbose` lists the checks |
-//! | `/v1/status` | this server's status as JSON: see docs/json-fairpostctl.md |
+//! | `/v1/status` | this server's status as JSON: see docs/reference/json-fairpostctl.md |
 //! | `/` | the status page: the cluster's health as seen by this server |
 //!
 //! The listener runs for the whole life of the process, including while the server waits for the key ceremony or its

@@ -156,7 +156,7 @@ async fn readyz(State(node): State<TelemetryHandle>, RawQuery(query): RawQuery) 
     respond(status, TEXT, body)
 }
 
-/// How this node is: docs/json-fairpostctl.md.
+/// How this node is: docs/reference/json-fairpostctl.md.
 #[derive(Serialize)]
 struct Form {
     version: u32,

@@ -1,4 +1,4 @@
-# Deploys the mail gateway. You provide Postfix and an ingress with TLS. See docs/kubernetes.md.
+# Deploys the mail gateway. You provide Postfix and an ingress with TLS. See docs/operating/kubernetes.md.
 
 image:
   # Required: the registry to which you pushed the image.
@@ -29,7 +29,7 @@ config:
   customers: []
   relay:
     # Postfix's re-injection port as IP:PORT, such as the cluster IP of its Service. Names are not resolved.
-    # For a name, TLS or a login, set it to null, and set `host`: see docs/gateway-delivery.md.
+    # For a name, TLS or a login, set it to null, and set `host`: see docs/gateway/delivery.md.
     address: ""
   pickup:
     url: ""

@@ -1,4 +1,5 @@
-# Deploys one member. Four members in one Kubernetes cluster are a single point of compromise. See docs/kubernetes.md.
+# Deploys one member. Four members in one Kubernetes cluster are a single point of compromise. See
+# docs/operating/kubernetes.md.
 
 image:
   # Required: the registry to which you pushed the image.

@@ -1,4 +1,4 @@
-//! The benchmark report. Its JSON format is described in docs/json-fairpostctl.md.
+//! The benchmark report. Its JSON format is described in docs/reference/json-fairpostctl.md.
 
 use serde::Serialize;
 

@@ -96,7 +96,7 @@ fn member(node: &MemberStatus) -> Finding {
 fn share_backups(status: &Report) -> Vec<Finding> {
     let what = "share backup";
     let advice = "each of these servers' owners runs `fairpostctl share copy`; see \
-        docs/backup.md#back-up-the-key-shares";
+        docs/operating/backup.md#back-up-the-key-shares";
     let stale = status.share_backups(ShareBackup::Stale).into_iter().chain(status.escrow_problems());
     // Not a warning: the backup may be older than its record, or a copy of the share file.
     let missing = status.share_backups(ShareBackup::Missing);

@@ -1,4 +1,4 @@
-"""Runs the code examples in docs/python.md."""
+"""Runs the code examples in docs/developing/python.md."""
 
 import os
 import re

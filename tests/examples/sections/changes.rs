@@ -52,7 +52,8 @@ pub(super) async fn section(small: usize, large: usize) -> anyhow::Result<String
         "## Reconfiguration\n\nOne client accepts a mail every {} ms, while {OPEN} other mails are pending. The \
          benchmark restarts the servers one at a time, waits {} s, and then rotates the key shares twice. It times \
          each rotation until the servers have deleted the old Raft group's databases. One test cluster already has \
-         the [archives of {MAX_LINKED_LEDGERS} earlier reconfigurations](reconfiguration.md#epochs), the most that a \
+         the [archives of {MAX_LINKED_LEDGERS} earlier reconfigurations](../operating/reconfiguration.md#epochs), \
+         the most that a \
          server keeps open. A reconfiguration needs extra disk space mostly because the new Raft group has its own \
          emergency reserve.\n\n\
          | servers | stored | archived databases | longest wait in the restart (s) | in the two changes (s) | \

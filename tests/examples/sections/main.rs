@@ -1,4 +1,4 @@
-//! Measures one section of `docs/performance.md` for `tools/bench`, and prints it:
+//! Measures one section of `docs/reference/performance.md` for `tools/bench`, and prints it:
 //! `sections background|maintenance EXCHANGES` or `sections changes|history SMALL LARGE`.
 
 mod background;

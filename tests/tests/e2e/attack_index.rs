@@ -1,4 +1,5 @@
-//! The attacks within the threat model (docs/threat-model.md), each with its defence and the tests that show it.
+//! The attacks within the threat model (docs/internals/threat-model.md), each with its defence and the tests that show
+//! it.
 //!
 //! Some attacks are stopped by more than one safety check, so their tests still pass if a single check is disabled.
 //! `leader/standstill.rs` describes the three known attacks that force a cluster of four to reset its Raft log.

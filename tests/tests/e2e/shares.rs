@@ -119,7 +119,7 @@ async fn after_a_false_alarm_the_manuals_commands_come_to_their_end(cluster: &mu
     cluster.launch(node).unwrap();
     cluster.ready(node).await.unwrap();
 
-    let page = "../docs/runbooks-security.md";
+    let page = "../docs/operating/runbooks-security.md";
     let page = fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(page)).unwrap();
     let (_, section) = page.split_once("## Clear the blame after a false alarm\n").unwrap();
     let section = section.split("\n## ").next().unwrap();

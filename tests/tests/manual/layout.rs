@@ -1,4 +1,4 @@
-//! Tests that the manual's prose is wrapped.
+//! Tests that the manual's prose is wrapped, and that its table of contents is complete.
 
 use crate::pages::{manual, read};
 
@@ -34,4 +34,13 @@ fn prose_is_wrapped_at_120_columns() {
     let lines = |page: String| unwrapped(&read(&page)).into_iter().map(move |line| format!("{page}:{line}"));
     let too_long: Vec<String> = manual().into_iter().flat_map(lines).collect();
     assert!(too_long.is_empty(), "wrap these lines: {too_long:?}");
+}
+
+#[test]
+fn the_contents_list_every_page() {
+    let contents = read("docs/README.md");
+    for page in manual() {
+        let Some(name) = page.strip_prefix("docs/").filter(|name| *name != "README.md") else { continue };
+        assert!(contents.contains(&format!("]({name})")) || read(&page).starts_with("Moved to ["), "{page}");
+    }
 }

@@ -1,24 +1,31 @@
-//! Tests that the pages and headings still exist to which the alerts, systemd units and programs of releases 8b220a6
-//! and 2a01ecd link.
+//! Tests that the pages and headings still exist to which the alerts, dashboards, systemd units and messages of
+//! releases 8b220a6, 2a01ecd and a84b2e03 link.
 
 use crate::page::anchor;
-use crate::pages::{manual, read};
+use crate::pages::read;
 
-/// Anchors in `docs/incidents.md`. The changelog maps each `docs/runbooks/ALERT.md` of 8b220a6 to one of these.
+/// Anchors in `docs/incidents.md`.
 const ANCHORS: &str = "\
-    a-compromised-server a-dead-server a-full-disk a-lost-share a-wrong-clock another-view \
+    a-compromised-server a-dead-server a-full-disk a-lost-share a-stalled-change a-wrong-clock another-view \
     ended-certificates fairpostbadshares fairpostcertificateexpiry fairpostclockskew fairpostdiskfilling \
     fairpostdiskfull fairpostdiskfullsoon fairpostepochhalfended fairpostepochnotretired \
     fairpostequivocation fairpostexchangesstuck fairpostforks fairpostgatewayauthorityexpiry \
     fairpostgatewayclusterslow fairpostgatewaycodeswrong fairpostgatewaydeferred fairpostgatewaydown \
-    fairpostgatewaymissing fairpostgatewaytasksfail fairpostgatewaytasksoverdue fairpostgatewayunhealthy \
-    fairpostleaderchanges fairpostmemberblamed fairpostmemberdown fairpostnewera fairpostnextserverfails \
-    fairpostnoleader fairpostnotready fairpostproofsmissing fairpostquorummarginzero fairpostrejectedspike \
-    fairpostrestarts fairpostshareclosed fairpostsharenoterased fairpostshareusedup fairpostslowfsync \
-    fairpostslowrelease fairpostsnapshotfork \
+    fairpostgatewayfactorservicefails fairpostgatewaymissing fairpostgatewayrelayrefuses \
+    fairpostgatewaysealexpiry fairpostgatewaysealfails fairpostgatewaytasksfail fairpostgatewaytasksoverdue \
+    fairpostgatewayunhealthy fairposthistoryatrisk fairpostleaderchanges fairpostmemberblamed \
+    fairpostmemberdown fairpostnewera fairpostnextserverfails fairpostnoleader fairpostnotready \
+    fairpostoverloaded fairpostproofsmissing fairpostquorummarginzero fairpostrejectedspike fairpostrestarts \
+    fairpostshareclosed fairpostsharenoterased fairpostshareusedup fairpostslowfsync fairpostslowrelease \
+    fairpostsnapshotfork lost-history \
 ";
-const PAGES: &str =
-    "cluster gateway guide incidents json metrics operating performance protocol reference threat-model";
+const PAGES: &str = "gateway gateway-configuration metrics operating operators/day-2 runbooks";
+/// Release 8b220a6 had a page for each of these.
+const ALERTS: &str = "\
+    BadShares CertificateExpiry ClockSkew DiskFilling Equivocation ExchangesStuck Forks LeaderChanges \
+    MemberBlamed MemberDown NoLeader NotReady QuorumMarginZero RejectedSpike Restarts ShareClosed \
+    ShareUsedUp SlowFsync SlowRelease SnapshotFork \
+";
 
 #[test]
 fn released_anchors_lead_to_runbooks() {
@@ -29,14 +36,14 @@ fn released_anchors_lead_to_runbooks() {
         let text =
             lines.find(|line| !line.is_empty() && !line.starts_with("### ") && *line != "**Critical.**");
         let text = text.unwrap_or_else(|| panic!("docs/incidents.md has no entry for #{wanted}"));
-        assert!(text.contains("](runbooks-"), "#{wanted} links to no runbook");
+        assert!(text.contains("/runbooks"), "#{wanted} links to no runbook");
     }
 }
 
 #[test]
-fn released_page_names_still_exist() {
-    let pages = manual();
-    for page in PAGES.split_whitespace() {
-        assert!(pages.contains(&format!("docs/{page}.md")), "docs/{page}.md is missing");
+fn released_page_names_lead_on() {
+    let alerts = ALERTS.split_whitespace().map(|alert| format!("runbooks/Fairpost{alert}"));
+    for page in PAGES.split_whitespace().map(str::to_owned).chain(alerts) {
+        assert!(read(&format!("docs/{page}.md")).starts_with("Moved to ["), "{page}");
     }
 }

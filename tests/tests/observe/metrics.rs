@@ -1,4 +1,4 @@
-//! Checks that the metrics that a node exports match the list in docs/metrics.md.
+//! Checks that the metrics that a node exports match the list in docs/reference/metrics.md.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -10,7 +10,7 @@ use crate::prometheus::{promtool, root};
 /// What the names of mail gateways' metrics begin with. No server has them.
 const GATEWAY: &str = "fairpost_gateway_";
 
-/// A metric's row in docs/metrics.md.
+/// A metric's row in docs/reference/metrics.md.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Row {
     kind: &'static str,
@@ -37,7 +37,7 @@ fn quoted(cell: &str) -> BTreeSet<String> {
 }
 
 fn text() -> String {
-    fs::read_to_string(root().join("docs/metrics.md")).unwrap()
+    fs::read_to_string(root().join("docs/reference/metrics.md")).unwrap()
 }
 
 /// The cells of all tables' rows with so many of them.
@@ -46,7 +46,7 @@ fn rows(text: &str, cells: usize) -> impl Iterator<Item = Vec<&str>> {
     rows.map(|row| row.split('|').map(str::trim).collect::<Vec<_>>()).filter(move |row| row.len() == cells)
 }
 
-/// All metrics in docs/metrics.md, by name.
+/// All metrics in docs/reference/metrics.md, by name.
 pub(super) fn documented() -> BTreeMap<String, Row> {
     let text = text();
     let mut found = BTreeMap::new();
@@ -94,7 +94,7 @@ fn every_reason_for_a_rejection_is_listed_and_counted_from_the_start() {
     assert!(found.len() > 20, "{found:?}");
     let listed = reasons();
     let missing: Vec<_> = found.difference(&listed).collect();
-    assert!(missing.is_empty(), "not in docs/metrics.md: {missing:?}");
+    assert!(missing.is_empty(), "not in docs/reference/metrics.md: {missing:?}");
     let counted = fs::read_to_string(root().join("node/src/api/metrics.rs")).unwrap();
     let (_, counted) = counted.split_once("const REASONS").unwrap();
     let (counted, _) = counted.split_once("];").unwrap();
@@ -139,7 +139,7 @@ pub(super) fn check(scraped: &str, members: &[&str]) {
     let described = scraped.lines().filter_map(|line| Some(line.strip_prefix("# HELP ")?.split_once(' ')?.0));
     assert_eq!(described.collect::<BTreeSet<_>>(), kinds.keys().copied().collect(), "each has a description");
     for (name, kind) in &kinds {
-        let row = known.get(*name).unwrap_or_else(|| panic!("{name} is not in docs/metrics.md"));
+        let row = known.get(*name).unwrap_or_else(|| panic!("{name} is not in docs/reference/metrics.md"));
         assert_eq!(row.kind, *kind, "{name}");
     }
     // The first suspicion begins this one.
@@ -147,7 +147,7 @@ pub(super) fn check(scraped: &str, members: &[&str]) {
         .keys()
         .filter(|name| !kinds.contains_key(name.as_str()) && *name != "fairpost_suspicions_total")
         .collect();
-    assert!(missing.is_empty(), "in docs/metrics.md, and not served: {missing:?}");
+    assert!(missing.is_empty(), "in docs/reference/metrics.md, and not served: {missing:?}");
 
     let mut labelled: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
     for line in scraped.lines().filter(|line| !line.starts_with('#') && !line.is_empty()) {

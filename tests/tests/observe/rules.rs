@@ -100,7 +100,10 @@ fn each_alert_leads_to_its_section() {
 fn each_command_on_a_page_exists() {
     let mut commands = BTreeSet::new();
     let docs = fs::read_dir(root().join("docs")).unwrap().map(|entry| entry.unwrap().path());
-    let docs = docs.filter(|path| path.extension().is_some_and(|extension| extension == "md"));
+    let docs = docs.filter(|path| path.is_dir()).flat_map(|directory| fs::read_dir(directory).unwrap());
+    let docs = docs
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "md"));
     for page in docs.chain([root().join("README.md")]) {
         let text = fs::read_to_string(page).unwrap().replace("\\\n", "");
         for rest in text.split("fairpostctl ").skip(1) {

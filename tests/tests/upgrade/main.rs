@@ -1,6 +1,6 @@
 //! Tests a rolling upgrade from a released version to the current one, a downgrade, and a second upgrade, as described
-//! in docs/upgrade.md, under load from clients of both versions. No client may get an error, and no verdict may be
-//! lost.
+//! in docs/operating/upgrade.md, under load from clients of both versions. No client may get an error, and no verdict
+//! may be lost.
 
 #![allow(
     clippy::unwrap_used,

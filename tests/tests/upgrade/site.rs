@@ -1,4 +1,4 @@
-//! A cluster whose servers change versions as described in docs/upgrade.md.
+//! A cluster whose servers change versions as described in docs/operating/upgrade.md.
 
 use std::path::Path;
 use std::sync::Arc;

@@ -34,7 +34,7 @@ async fn reached(milter: &str, patience: Duration) -> Option<Finding> {
             let found = format!("{milter} does not answer, so the gateway's mail is not signed");
             check.fails(
                 found,
-                "start OpenDKIM at the milter's address: docs/gateway.md shows its configuration",
+                "start OpenDKIM at the milter's address: docs/gateway/setup.md shows its configuration",
             )
         }
     })
@@ -70,7 +70,7 @@ fn incoming(postfix: &Postfix, config: &Config) -> Finding {
     let check = Check { name: "Postfix", subject: "relay.inbound_address" };
     let address = config.relay.inbound_address;
     let Some(back) = postfix.way_back(address) else {
-        let advice = "add master-inbound.cf to master.cf: see docs/gateway.md";
+        let advice = "add master-inbound.cf to master.cf: see docs/gateway/setup.md";
         return check.fails(format!("no service in master.cf listens on {address}"), advice);
     };
     if !postfix.milters(back).is_empty() {

@@ -85,7 +85,7 @@ pub async fn run(subject: &CheckOptions) -> Report {
     let config = match Config::read(&subject.config) {
         Ok(config) => config,
         Err(error) => {
-            let advice = "fix the configuration file; docs/gateway-configuration.md lists all keys";
+            let advice = "fix the configuration file; docs/reference/gateway-configuration.md lists all keys";
             return Report::new(vec![check.fails(error, advice)]);
         }
     };

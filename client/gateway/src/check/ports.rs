@@ -23,7 +23,7 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
     match (Relay::open(&config.relay), &config.relay.host) {
         (Err(error), _) => checks.push(
             Check { name: "configuration", subject: "[relay]" }
-                .fails(format!("{error:#}"), "see docs/gateway-delivery.md"),
+                .fails(format!("{error:#}"), "see docs/gateway/delivery.md"),
         ),
         (Ok(relay), Some(host)) => checks.extend(hosted_relay(config, &relay, host, patience).await),
         (Ok(_), None) => checks.push(relay(config.relay.address, patience).await),
@@ -82,8 +82,8 @@ fn near(mut address: SocketAddr) -> SocketAddr {
 /// Whether a mail server greets there.
 async fn relay(address: SocketAddr, patience: Duration) -> Finding {
     let check = Check { name: "Postfix", subject: "relay.address" };
-    let advice =
-        "start Postfix, and check that its master.cf has this port (`postconf -M`): docs/gateway.md shows it";
+    let advice = "start Postfix, and check that its master.cf has this port (`postconf -M`): \
+            docs/gateway/setup.md shows it";
     let greeting = async {
         let mut greeting = [0; 4];
         TcpStream::connect(near(address)).await?.read_exact(&mut greeting).await?;

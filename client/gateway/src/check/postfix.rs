@@ -108,7 +108,8 @@ impl Postfix {
         let certified: Vec<&str> = self.filtered_by(gateway).collect();
         if certified.is_empty() {
             let check = Check { name: "Postfix", subject: "content_filter" };
-            let advice = "give the certified port's smtpd `-o content_filter=fairpost:[ADDRESS]:PORT`: see docs/gateway.md";
+            let advice = "give the certified port's smtpd `-o \
+                content_filter=fairpost:[ADDRESS]:PORT`: see docs/gateway/setup.md";
             checks.push(check.fails(format!("no service in master.cf routes mail to {gateway}"), advice));
         }
         let back = self.way_back(config.relay.address);
@@ -207,8 +208,8 @@ impl Postfix {
     fn circle(&self, back: Option<&str>, gateway: SocketAddr, config: &Config) -> Finding {
         let check = Check { name: "Postfix", subject: "relay.address" };
         let Some(back) = back else {
-            let advice =
-                "master.cf needs a separate re-injection port for mail from the gateway: see docs/gateway.md";
+            let advice = "master.cf needs a separate re-injection port for mail from the gateway: see \
+                    docs/gateway/setup.md";
             return check
                 .fails(format!("no service in master.cf listens on {}", config.relay.address), advice);
         };

@@ -390,7 +390,7 @@ fn the_manual_names_every_key() {
     let mut all = Vec::new();
     keys(&serde_json::to_value(Provider::new().config(&tables)).unwrap(), "", &mut all);
     let manual = std::fs::read_to_string(
-        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/gateway-configuration.md"),
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/gateway-configuration.md"),
     )
     .unwrap();
     let missing: Vec<_> = all.iter().filter(|key| !manual.contains(&format!("`{key}`"))).collect();

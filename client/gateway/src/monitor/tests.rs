@@ -31,7 +31,7 @@ async fn the_manual_lists_what_is_counted() {
     let served = recorder.render();
     let kinds = served.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));
     let served: BTreeSet<&str> = kinds.map(|(name, _)| name).collect();
-    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/metrics.md");
+    let manual = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/metrics.md");
     let manual = std::fs::read_to_string(manual).unwrap();
     let rows = manual.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     let listed: BTreeSet<&str> = rows.filter(|name| name.starts_with("fairpost_gateway_")).collect();

@@ -1,4 +1,4 @@
-// Ed25519 by the rules of docs/protocol.md, "Signatures".
+// Ed25519 by the rules of docs/internals/protocol.md, "Signatures".
 
 import { ed25519 } from "@noble/curves/ed25519.js";
 import { bytesToNumberLE } from "@noble/curves/utils.js";

@@ -1,4 +1,5 @@
-// The lock that a token opens: Boneh-Franklin encryption of the file key (docs/protocol.md, "Token and lock").
+// The lock that a token opens: Boneh-Franklin encryption of the file key (docs/internals/protocol.md, "Token and
+// lock").
 
 import { bls12_381 as bls } from "@noble/curves/bls12-381.js";
 import { bytesToNumberBE, numberToBytesBE } from "@noble/curves/utils.js";

@@ -1,4 +1,4 @@
-// How large a file may be, and how much work searching it may take. docs/verify.md states the main limits.
+// How large a file may be, and how much work searching it may take. docs/evidence/verify.md states the main limits.
 
 import { MIB } from "../bytes.ts";
 import { Rejection } from "../errors.ts";

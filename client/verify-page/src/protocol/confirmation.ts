@@ -1,4 +1,5 @@
-// A second provider's confirmation, inside the certificate that signed a receipt or a refusal (docs/evidence.md).
+// A second provider's confirmation, inside the certificate that signed a receipt or a refusal
+// (docs/evidence/certificates.md).
 
 import { ascii, equal } from "../bytes.ts";
 import { ensure, Invalid } from "../errors.ts";

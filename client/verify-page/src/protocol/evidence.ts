@@ -58,7 +58,7 @@ export async function checkAnswer(
   return { ...answer, identified: await checkSigner(view, answer, verdict === "withdrawn" ? sender : recipient, at) };
 }
 
-/** The subject's attributes `description` and `name` (docs/evidence.md). */
+/** The subject's attributes `description` and `name` (docs/evidence/certificates.md). */
 export function authenticationOf({ signer: { signer } }: Answer): Authentication | undefined {
   const description = attribute(signer.subject, "55040d");
   const method = METHODS.find((code) => description === `fairpost-authentication:${code}`);

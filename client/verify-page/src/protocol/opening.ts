@@ -1,4 +1,4 @@
-// The opening of a mail's commitment (docs/evidence.md): the mail and the salt that the terms commit to.
+// The opening of a mail's commitment (docs/evidence/certificates.md): the mail and the salt that the terms commit to.
 
 import { ascii, type Bytes, digest, equal, hex } from "../bytes.ts";
 import { ensure } from "../errors.ts";

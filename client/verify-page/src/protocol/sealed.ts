@@ -1,4 +1,5 @@
-// The sealed mail: its container, and the age file with Fairpost's one stanza (docs/protocol.md, "The sealed mail").
+// The sealed mail: its container, and the age file with Fairpost's one stanza (docs/internals/protocol.md, "The sealed
+// mail").
 
 import { ascii, type Bytes, digest, equal, fromBase64 } from "../bytes.ts";
 import { type Lock, parseLock } from "../crypto/lock.ts";

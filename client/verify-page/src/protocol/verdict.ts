@@ -1,4 +1,4 @@
-// Proofs of a verdict and claims of fraud: the six steps of docs/protocol.md, "Verifying a proof".
+// Proofs of a verdict and claims of fraud: the six steps of docs/internals/protocol.md, "Verifying a proof".
 
 import { type Bytes, digest, equal, hex } from "../bytes.ts";
 import { type Lock, parseLock } from "../crypto/lock.ts";

@@ -1,4 +1,4 @@
-// One X.509 certificate: the fields that count in docs/protocol.md, "X.509 certificates".
+// One X.509 certificate: the fields that count in docs/internals/protocol.md, "X.509 certificates".
 
 import { ascii, type Bytes, equal, hex } from "../bytes.ts";
 import { ensure } from "../errors.ts";

@@ -1,4 +1,4 @@
-// NameConstraints (RFC 5280 §4.2.1.10), as docs/protocol.md evaluates them.
+// NameConstraints (RFC 5280 §4.2.1.10), as docs/internals/protocol.md evaluates them.
 
 import { ascii, type Bytes } from "../bytes.ts";
 import { ensure, Invalid } from "../errors.ts";

@@ -1,7 +1,7 @@
 # Runs real proxies, with the configurations that the manual prints.
 
 # Prints the manual's code block in this language.
-printed() { sed -n "/^\`\`\`$1\$/,/^\`\`\`\$/{//!p}" "$OPS/../docs/proxies.md"; }
+printed() { sed -n "/^\`\`\`$1\$/,/^\`\`\`\$/{//!p}" "$OPS/../docs/operating/proxies.md"; }
 
 start_http_proxy() {
     echo '127.0.0.1 proxy.example.org' >> /etc/hosts

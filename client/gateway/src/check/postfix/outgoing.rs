@@ -52,7 +52,7 @@ pub(super) async fn look(postfix: &Postfix, config: &Config, limit: Duration) ->
         checks.push(Check { name: "Postfix", subject: "sender_bcc_maps" }.is(
             level,
             "it copies no customer's certified mail, whose envelope sender is the gateway's",
-            "archive the sender's notifications with recipient_bcc_maps: see docs/gateway-delivery.md",
+            "archive the sender's notifications with recipient_bcc_maps: see docs/gateway/delivery.md",
         ));
     }
     for parameter in ["sender_dependent_relayhost_maps", TRANSPORTS] {
