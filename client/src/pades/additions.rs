@@ -146,12 +146,40 @@ pub(super) fn has_sound_table(sealed: &Document, whole: &Document, pdf: &[u8]) -
                 .is_some_and(|object| !object.type_name().is_ok_and(|name| name == b"ObjStm"))
     };
     whole.xref_recovery.is_none()
+        && check_added_tables(sealed, whole, pdf).is_some()
         && whole.reference_table.entries.iter().all(|(&number, entry)| match *entry {
             _ if has_same_place(sealed, whole, number) => true,
             XrefEntry::Normal { offset, generation } => is_plain_object((number, generation), offset),
             XrefEntry::Compressed { .. } => false,
             XrefEntry::Free | XrefEntry::UnusableFree => true,
         })
+}
+
+/// Accepts only plain cross-reference tables. Viewers disagree on repeated entries, wrong counts and hybrid tables.
+fn check_added_tables(sealed: &Document, whole: &Document, pdf: &[u8]) -> Option<()> {
+    let (mut start, mut limit) = (whole.xref_start, pdf.len());
+    while start > sealed.xref_start {
+        let rest = pdf.get(start..limit)?.trim_ascii_start().strip_prefix(b"xref")?;
+        let end = rest.windows(10).position(|word| matches!(word, b"\nstartxref" | b"\rstartxref"))?;
+        let text = String::from_utf8_lossy(rest.get(..end)?);
+        let (table, trailer) = text.split_once("trailer")?;
+        let (mut words, mut seen) = (table.split_ascii_whitespace(), BTreeSet::new());
+        while let Some(first) = words.next() {
+            let first: u32 = first.parse().ok()?;
+            for number in first..first.checked_add(words.next()?.parse().ok()?)? {
+                words.next()?.parse::<u32>().ok()?;
+                words.next()?.parse::<u16>().ok()?;
+                ensure(matches!(words.next()?, "n" | "f") && seen.insert(number))?;
+            }
+        }
+        // An escape or a comment could hide or fake a key.
+        let hides = |line: &str| line.contains('#') || line.contains('%') && line.contains("/Prev");
+        ensure(!trailer.lines().any(hides) && !trailer.contains("XRefStm"))?;
+        let (_, previous) = trailer.split_once("/Prev").filter(|(_, rest)| !rest.contains("/Prev"))?;
+        let previous = previous.trim_start().split(|next: char| !next.is_ascii_digit()).next()?;
+        (start, limit) = (previous.parse().ok()?, start);
+    }
+    ensure(start == sealed.xref_start)
 }
 
 fn has_same_place(sealed: &Document, whole: &Document, number: u32) -> bool {

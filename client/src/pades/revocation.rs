@@ -66,6 +66,8 @@ pub(super) struct Answer {
     /// The certificate of the OCSP responder, unless the CA has signed itself.
     pub(super) responder: Option<Vec<u8>>,
     is_weak: bool,
+    /// Whether it is a CRL for other certificates, or only for some reasons.
+    is_out_of_scope: bool,
 }
 
 impl Answer {
@@ -75,6 +77,9 @@ impl Answer {
 
     /// Why a validator would not accept it at `time`.
     pub(super) fn flaw(&self, time: Timestamp) -> Option<String> {
+        if self.is_out_of_scope {
+            return Some("its CRL does not cover this certificate".to_owned());
+        }
         if time > self.expires() || self.this_update.seconds() > time.seconds() + MAX_SKEW {
             return Some(format!("its answer is not current: it is dated {}", self.this_update));
         }
@@ -138,7 +143,10 @@ pub(super) fn read_ocsp_for(bytes: &[u8], id: &[u8], issuer: &[u8]) -> Result<An
         let responder =
             if x509::is_signed_by(basic.whole, issuer) { None } else { Some(delegate(basic, issuer)?) };
         let (is_revoked, is_weak) = (!status.is_numbered(0), algorithm::is_weak(basic.elements().nth(1)?));
-        Some((status.is_numbered(2), Answer { is_revoked, this_update, next_update, responder, is_weak }))
+        Some((
+            status.is_numbered(2),
+            Answer { is_revoked, this_update, next_update, responder, is_weak, is_out_of_scope: false },
+        ))
     };
     let (is_unknown, answer) = read().ok_or_else(invalid)?;
     if is_unknown { Err(Error::Configuration(says("unknown certificate"))) } else { Ok(answer) }
@@ -167,14 +175,12 @@ pub(super) fn read_crl(bytes: &[u8], certificate: &[u8], issuer: Option<&[u8]>) 
     let certificate = certificate.ok_or_else(invalid)?;
     let is_revoked =
         crl.iter_revoked_certificates().any(|entry| entry.raw_serial() == certificate.raw_serial());
-    if !is_revoked && !is_in_scope(&certificate, &crl) {
-        return Err(Error::Configuration("its CRL does not cover this certificate".to_owned()));
-    }
     Ok(Answer {
         is_revoked,
         this_update: x509::timestamp(crl.last_update()),
         next_update: crl.next_update().map(x509::timestamp),
         responder: None,
+        is_out_of_scope: !is_in_scope(&certificate, &crl),
         is_weak: elements(bytes).next().and_then(|crl| crl.elements().nth(1)).is_some_and(algorithm::is_weak),
     })
 }

@@ -104,18 +104,29 @@ async fn only_archival_additions_are_accepted() {
     let stream = |dictionary: Dictionary| Object::from(Stream::new(dictionary, b"q Q".to_vec()));
     let comment = [dictionary! { "Subtype" => "FreeText", "Rect" => area() }.into()];
     let end = &pdf[pdf.windows(9).rposition(|word| word == b"startxref").unwrap()..];
+    let offset_of = |id: ObjectId| {
+        let header = format!("\n{} 0 obj", id.0);
+        pdf.windows(header.len()).rposition(|bytes| bytes == header.as_bytes()).unwrap() + 1
+    };
+    let revised = |body: &str, table: String| {
+        let trailer = format!("<</Size 901/Root 131 0 R/Info 129 0 R/Prev {}>>", document.xref_start);
+        let end = format!("trailer\n{trailer}\nstartxref\n{}\n%%EOF\n", pdf.len() + body.len());
+        [&pdf[..], format!("{body}xref\n{table}{end}").as_bytes()].concat()
+    };
     // The table frees an object, and lists its bytes under another number.
     let disguised = |id: ObjectId| {
-        let header = format!("\n{} 0 obj", id.0);
-        let offset = pdf.windows(header.len()).rposition(|bytes| bytes == header.as_bytes()).unwrap() + 1;
-        let table = format!("xref\n{} 1\n0000000000 00001 f \n900 1\n{offset:010} 00000 n \n", id.0);
-        let trailer = format!("<</Size 901/Root 131 0 R/Info 129 0 R/Prev {}>>", document.xref_start);
-        [&pdf[..], format!("{table}trailer\n{trailer}\nstartxref\n{}\n%%EOF\n", pdf.len()).as_bytes()]
-            .concat()
+        revised("", format!("{} 1\n0000000000 00001 f \n900 1\n{:010} 00000 n \n", id.0, offset_of(id)))
     };
+    let listed_twice = revised(
+        &format!("null {} 0 obj <</Length 3>>\nstream\nq Q\nendstream\nendobj\n", CONTENT.0),
+        [pdf.len() + 5, offset_of(CONTENT)]
+            .map(|at| format!("{} 1\n{at:010} 00000 n \n", CONTENT.0))
+            .concat(),
+    );
     let unknown = replaced(&set(PAGE, "CropBox", area()), b"CAdES.detached", b"CAdES.whatever");
     assert_eq!(pades::verify(&unknown, &none).status, Status::Broken);
     for (name, changed) in [
+        ("content listed twice", listed_twice),
         ("disguised content", disguised(CONTENT)),
         ("disguised field", disguised(SEAL_FIELD)),
         ("unreadable table", [&pdf[..], b"xref\nnone\nstartxref\n7\n%%EOF\n"].concat()),
