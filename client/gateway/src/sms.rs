@@ -94,8 +94,8 @@ fn is_error_word(text: &str) -> bool {
 /// Whether a response has one of the fields with which SMS services report an error despite a 2xx status.
 fn reports_error(json: &Value) -> bool {
     let is_set = |value: &Value| {
-        !["null", "false", "0", "", "[]", "{}", "ok", "none"]
-            .contains(&value.to_string().to_lowercase().trim_matches('"'))
+        !["null", "false", "", "[]", "{}", "ok", "none", "success", "done", "no error", "no_error"]
+            .contains(&value.to_string().to_lowercase().trim_matches('"').trim_start_matches('0'))
     };
     match json {
         Value::Array(items) => items.iter().any(reports_error),
@@ -120,6 +120,9 @@ mod tests {
     #[test]
     fn empty_error_fields_are_no_errors() {
         assert!(!reports_error(&json!({"status": "queued", "error_code": null, "errors": [], "error": "0"})));
+        assert!(!reports_error(
+            &json!({"ErrorCode": "000", "ErrorMessage": "Success", "error_text": "No error"})
+        ));
         assert!(
             [json!({"success": false}), json!([{"Status": "REJECTED"}]), json!({"error": 7})]
                 .iter()

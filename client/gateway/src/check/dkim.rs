@@ -81,7 +81,10 @@ async fn key_name(
             match milter.address.split_once(':').context("its address has no type")? {
                 ("inet", address) => signatures(TcpStream::connect(address).await?, &steps).await,
                 (_, path) => {
-                    let path = Path::new(postfix.value("", "queue_directory")).join(path);
+                    // For a chrooted smtpd, even an absolute path is inside the queue directory.
+                    let queue = Path::new(postfix.value("", "queue_directory"));
+                    let jailed = queue.join(path.trim_start_matches('/'));
+                    let path = if jailed.exists() { jailed } else { queue.join(path) };
                     signatures(UnixStream::connect(path).await?, &steps).await
                 }
             }

@@ -35,7 +35,13 @@ const GROWTH_PERCENT: u64 = 137;
 
 pub(super) async fn look(config: &Config, folder: Option<&Path>, patience: Duration) -> Vec<Finding> {
     let mut checks = envelope::look(config, patience).await;
-    let Some(submission) = &config.submission else { return checks };
+    let Some(submission) = &config.submission else {
+        // Mail from the API and the portal needs signatures too.
+        if let Ok(postfix) = Postfix::read(folder).await {
+            checks.extend(super::dkim::look(&postfix, config, patience).await);
+        }
+        return checks;
+    };
     let check = Check { name: "Postfix", subject: "configuration" };
     match Postfix::read(folder).await {
         Ok(postfix) => {

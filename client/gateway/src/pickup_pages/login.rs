@@ -52,7 +52,7 @@ pub(super) async fn ask(
     let url = provider.login_url(&redirect_uri(&visit.pickup), &state, &secrets, level.as_slice()).await;
     let facts = [("service", provider.label()), ("sender", visit.delivery.sender.as_str())];
     let error = failed.as_ref().or(url.as_ref().err());
-    if let Some(reason) = error.and_then(obstacle) {
+    if let Some(reason) = error.map(obstacle) {
         visit.pickup.gateway.store.add_obstacle(&visit.delivery.exchange, Obstacle::Login, &reason).await?;
     }
     let problem = error.map(|error| {
@@ -83,17 +83,18 @@ pub(super) async fn ask(
     ))
 }
 
-/// What the sender and the certificate are told. A login that was cancelled, or can simply be repeated, is no obstacle.
-fn obstacle(error: &LoginError) -> Option<String> {
+/// What the sender and the certificate are told.
+fn obstacle(error: &LoginError) -> String {
     match error {
-        LoginError::Unavailable(_) => Some("the login service was unavailable".to_owned()),
+        LoginError::Unavailable(_) => "the login service was unavailable".to_owned(),
         LoginError::Misconfigured(_) => {
-            Some("the login service did not work with the provider's settings".to_owned())
+            "the login service did not work with the provider's settings".to_owned()
         }
         LoginError::OtherPerson(claim) => {
-            Some(format!("the account that signed in did not have the required {claim}"))
+            format!("the account that signed in did not have the required {claim}")
         }
-        LoginError::Invalid(_) => None,
+        // Providers answer `access_denied` in both cases.
+        LoginError::Invalid(_) => "a login was attempted, and was refused or cancelled".to_owned(),
     }
 }
 

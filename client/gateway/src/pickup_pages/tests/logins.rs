@@ -169,7 +169,11 @@ async fn broken_registration_is_the_services_fault() {
         let timeline =
             store.timeline(&store.delivery(&ben.link).await.unwrap().unwrap().exchange).await.unwrap();
         let is_recorded = timeline.iter().any(|entry| entry.step == TimelineEventKind::LoginFailed);
-        assert_eq!([page.text().contains("a fault in our service"), is_recorded], [is_fault; 2], "{entry}");
+        assert_eq!(
+            [page.text().contains("a fault in our service"), is_recorded],
+            [is_fault, true],
+            "{entry}"
+        );
     }
     let counted = recorder.handle().render();
     assert!(

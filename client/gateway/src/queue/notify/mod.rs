@@ -14,7 +14,7 @@ mod reports;
 
 use fairpost::{Span, content_proof};
 
-use crate::config::MAX_ATTACHED_BYTES;
+use crate::config::{MAX_ATTACHED_BYTES, MAX_BYTES};
 use crate::files::SpooledBuffer;
 use crate::model::{Mail, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::{Gateway, evidence, smtp};
@@ -248,8 +248,10 @@ async fn attach_opening(
     notification: &mut Notification<'_>,
     is_small: bool,
 ) -> anyhow::Result<()> {
+    // A sender by SMTP may have no other way to get it.
+    let limit = gateway.config.max_bytes_by_mail().saturating_add(MAX_ATTACHED_BYTES - MAX_BYTES);
     match gateway.store.files().read(&mail.opening_file()).await? {
-        Some(file) if is_small || file.size()? > MAX_ATTACHED_BYTES => {
+        Some(file) if is_small || file.size()? > limit => {
             let is_kept = gateway.config.opening_kept_until(mail).is_none_or(|until| fairpost::now() < until);
             notification.say(if is_kept { "notify-opening-fetch" } else { "notify-opening-refused" });
             notification.state_retention();
