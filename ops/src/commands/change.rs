@@ -385,9 +385,10 @@ fn apply(
     print(&next_steps(&change, &applied, &out))?;
     let Some(seconds) = wait else { return Ok(ExitCode::SUCCESS) };
     if change.change().loss().is_some() {
-        // The servers are ready before then, but a mail that is sealed earlier never gets a verdict.
+        // The servers are ready before then, but a mail that is sealed earlier never gets a verdict. Its creation
+        // time is rounded down to a second.
         std::thread::sleep(Duration::from_millis(
-            applied.from.millis().saturating_sub(operator::now().millis()),
+            (applied.from.millis() + 1000).saturating_sub(operator::now().millis()),
         ));
     }
     let (line, code) = health::wait_after_change(applied.trust, operator, seconds)?;
