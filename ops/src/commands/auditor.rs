@@ -23,7 +23,8 @@ pub(crate) enum AuditorKeyCommand {
         out: PathBuf,
     },
     /// Propose adding an auditor.
-    #[command(after_help = format!("Example:\n  fairpostctl auditor add --cluster cluster.trust --operator ada.key monitor.pub > cluster.change\n\n{PROPOSE_HELP}"))]
+    #[command(after_help = format!("Example:\n  fairpostctl auditor add --cluster cluster.trust --operator ada.key \
+        monitor.pub > cluster.change\n\n{PROPOSE_HELP}"))]
     Add {
         #[command(flatten)]
         proposing: ReconfigurationArgs,
@@ -31,7 +32,8 @@ pub(crate) enum AuditorKeyCommand {
         key: PathBuf,
     },
     /// Propose removing an auditor.
-    #[command(after_help = format!("Example:\n  fairpostctl auditor remove --cluster cluster.trust --operator ada.key monitor.pub > cluster.change\n\n{PROPOSE_HELP}"))]
+    #[command(after_help = format!("Example:\n  fairpostctl auditor remove --cluster cluster.trust --operator ada.key \
+        monitor.pub > cluster.change\n\n{PROPOSE_HELP}"))]
     Remove {
         #[command(flatten)]
         proposing: ReconfigurationArgs,

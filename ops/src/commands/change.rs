@@ -119,7 +119,8 @@ pub(crate) enum ReconfigurationCommand {
         timeout: u64,
         /// Afterwards, wait up to this many seconds until the cluster is healthy, so that departed members can be shut
         /// down.
-        #[arg(long, value_name = "SECONDS", conflicts_with = "dry_run", value_parser = clap::value_parser!(u64).range(1..=86_400))]
+        #[arg(long, value_name = "SECONDS", conflicts_with = "dry_run")]
+        #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
         wait: Option<u64>,
         /// The change file, or several copies of it with different approvals. Name the same files in a rerun.
         #[arg(value_name = "FILE", required = true)]

@@ -57,7 +57,8 @@ pub(crate) enum Storage {
         #[arg(long)]
         force: bool,
         /// How many seconds to wait for a member.
-        #[arg(long, value_name = "SECONDS", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..=300))]
+        #[arg(long, value_name = "SECONDS", default_value_t = 10)]
+        #[arg(value_parser = clap::value_parser!(u64).range(1..=300))]
         timeout: u64,
         /// The database to rebuild.
         database: Rebuildable,

@@ -48,7 +48,8 @@ pub enum Error {
         members: String,
     },
     /// There is no such operator or auditor.
-    #[error("{key} is not an {role} of this cluster; give the public key file, or one of these IDs: [{}]", known.join(", "))]
+    #[error("{key} is not an {role} of this cluster; give the public key file, or one of these IDs: [{}]",
+        known.join(", "))]
     NoKey { key: String, role: &'static str, known: Vec<String> },
     /// The cluster does not trust this CA.
     #[error("{path} is not the certificate of a CA that this cluster trusts")]

@@ -58,7 +58,11 @@ async fn certificates_name_files_of_any_size() {
     }
     shell(&format!("{curl}/{id}/sealed -r 0-999999 -o sealed; {curl}/{id}/sealed -C - -o sealed")).await;
     let (fairpost, trust) = (binary("fairpost"), site.cluster.path().join("cluster.trust"));
-    shell(&format!("{fairpost:?} verify --cluster {trust:?} --mail sealed --output eml certificate.pdf; grep -q plans eml")).await;
+    shell(&format!(
+        "{fairpost:?} verify --cluster {trust:?} --mail sealed --output eml certificate.pdf; grep -q plans \
+        eml"
+    ))
+    .await;
 
     eprintln!("the gateway's peak memory: {} kB", site.gateway.memory());
 

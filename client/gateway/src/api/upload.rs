@@ -106,7 +106,8 @@ pub(super) fn read_form(
     mut form: impl Read + Seek,
 ) -> Result<Upload, Problem> {
     let invalid = || {
-        let detail = "Send a complete form, with the JSON in one part named `mail`, and a file name on every other part.";
+        let detail = "Send a complete form, with the JSON in one part named `mail`, and a file name on every other \
+            part.";
         Problem::new(Code::InvalidRequest, detail)
     };
     let head = [b"Content-Type: ", content_type, b"\r\n\r\n"].concat();

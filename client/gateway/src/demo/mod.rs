@@ -118,7 +118,8 @@ async fn play(folder: &Path, form: DemoMode, tell: &impl Fn(&str)) -> anyhow::Re
             return Box::pin(without_browser::play(folder, &desk, tell)).await;
         }
         tell(&format!(
-            "\nAnna sends from the portal:    http://{address}/anna\nBen reads his mail:            http://{address}/ben"
+            "\nAnna sends from the portal:    http://{address}/anna\nBen reads his mail:            \
+             http://{address}/ben"
         ));
         tell(&format!("Anna reads her mail:           http://{address}/mailbox/{ANNA}"));
         tell(&format!("Anybody checks a certificate:  http://{}/verify", ports.pickup));

@@ -44,7 +44,8 @@ fn bounces() {
     run(vec![
         target
             .seed(FREE_TEXT)
-            .seed(REPORT).seed(REPORT.replace("failed\r\nStatus: 5", "delivered\r\nOriginal-Envelope-Id: 1\r\nStatus: 2"))
+            .seed(REPORT)
+            .seed(REPORT.replace("failed\r\nStatus: 5", "delivered\r\nOriginal-Envelope-Id: 1\r\nStatus: 2"))
             .dictionary(
                 b"\nFinal-Recipient: rfc822; a@b.example\nAction: delayed\n|\nStatus: 4.4.1|\n--B\n|@|<a@b.example>: \
                   |\nAuto-Submitted: auto-replied|\nContent-Transfer-Encoding: base64|will be retried |550 |\xc4\xb0\

@@ -84,19 +84,29 @@ impl Store {
         let original = original.map(|original| self.encrypt(original)).transpose()?;
         let change = self.database.change(move |connection| {
             Box::pin(async move {
-                let (query, now) = (|text: &'static str| sqlx::query(text).bind(mail.clone()), fairpost::now());
+                let (query, now) =
+                    (|text: &'static str| sqlx::query(text).bind(mail.clone()), fairpost::now());
                 let count = query("SELECT COUNT(*) AS number FROM reports WHERE mail = $1 AND kind = $2");
                 let earlier = number(&count.bind(report.kind()).fetch_all(&mut *connection).await?)?;
-                let insert = query(INSERT_REPORT).bind(id.clone()).bind(report.kind()).bind(content).bind(original);
-                if earlier >= MAX_PER_KIND || insert.bind(millis(at)).execute(&mut *connection).await?.rows_affected() == 0 {
+                let insert =
+                    query(INSERT_REPORT).bind(id.clone()).bind(report.kind()).bind(content).bind(original);
+                if earlier >= MAX_PER_KIND
+                    || insert.bind(millis(at)).execute(&mut *connection).await?.rows_affected() == 0
+                {
                     return Ok(false);
                 }
-                query(INSERT_ENTRY).bind(step.name()).bind(millis(at)).bind(detail).execute(&mut *connection).await?;
+                query(INSERT_ENTRY)
+                    .bind(step.name())
+                    .bind(millis(at))
+                    .bind(detail)
+                    .execute(&mut *connection)
+                    .await?;
                 let topic = EventTopic::Report(id.clone()).name();
                 query(INSERT_EVENT).bind(topic).bind(millis(now)).execute(&mut *connection).await?;
                 if step.is_problem() {
-                    let flag = "UPDATE mails SET attention = 1 WHERE id = $1 AND stage NOT IN ('accepted', 'withdrawn')";
-query(flag).execute(&mut *connection).await?;
+                    let flag = "UPDATE mails SET attention = 1 \
+                                WHERE id = $1 AND stage NOT IN ('accepted', 'withdrawn')";
+                    query(flag).execute(&mut *connection).await?;
                 }
                 let mut next = vec![Task::CallReport { mail: mail.clone(), report: id.clone() }];
                 next.extend((earlier == 0 || !report.recurs()).then_some(Task::Report { mail, report: id }));

@@ -216,7 +216,8 @@ pub(super) async fn advance(
         Stage::Refused | Stage::Expired | Stage::Undeliverable => "1",
     };
     let query = format!(
-        "UPDATE mails SET stage = $2, decided = $3, attention = {attention} WHERE id = $1 AND stage IN {from} RETURNING *"
+        "UPDATE mails SET stage = $2, decided = $3, attention = {attention} WHERE id = $1 AND stage IN {from} \
+         RETURNING *"
     );
     let changed = sqlx::query(&query).bind(id).bind(stage.name()).bind(decided.map(millis));
     let Some(row) = changed.fetch_optional(&mut *connection).await? else { return Ok(None) };
