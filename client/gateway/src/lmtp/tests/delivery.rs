@@ -139,6 +139,18 @@ async fn large_files_are_never_attached() {
 }
 
 #[tokio::test]
+async fn openings_are_mailed_up_to_the_smtp_limit() {
+    let mut office = Office::new("submission.max_bytes = 19_000_000").await;
+    let (mail, _) = office.invite(json!({})).await;
+    let notify = Task::Notify { mail: mail.id.clone(), stage: Stage::Sent };
+    office.letter("message.opening").await;
+    office.finished(notify.clone()).await;
+    office.gateway.store.files().put(&mail.opening_file(), vec![0; 18_200_000]).await.unwrap();
+    office.gateway.store.hurry(&notify).await.unwrap();
+    assert_eq!(office.letter("message.opening").await.files, ["message.opening"]);
+}
+
+#[tokio::test]
 async fn refusals_of_the_provider_alert_and_are_retried() {
     let recorder = crate::metrics::recorder().unwrap();
     let refusals = || {
