@@ -167,6 +167,11 @@ impl ImportRules<'_> {
     fn records_with_token(&self, exchange: ExchangeId, answers: &[&Closing]) -> Vec<VerdictRecord> {
         let mut records: Vec<_> =
             answers.iter().filter_map(|it| VerdictRecord::parse(&it.record).ok()).collect();
+        // Only a certificate proves a record's epoch. A later one, which an honest member may have been told, would
+        // make the token useless here, and the hand-over would never end.
+        for record in records.iter_mut().filter(|record| record.certificate.is_none()) {
+            record.epoch = record.epoch.min(self.before.epoch());
+        }
         records.dedup();
         records.retain(|VerdictRecord { leaf, token, .. }| {
             let message = Message::Verdict { cluster: self.trust.cluster(), verdict: leaf.verdict, exchange };

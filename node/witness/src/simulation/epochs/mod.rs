@@ -193,6 +193,15 @@ fn with_reconfigurations_fairness_holds() {
     assert!(pending > 0, "no mail was pending during a hand-over");
 }
 
+/// In these seeds, a late member gets a closing whose record has no certificate and claims that member's own epoch.
+#[test]
+fn a_misdated_token_stalls_no_hand_over() {
+    let fixture = Fixture::new();
+    for seed in [1257, 2423, 2516] {
+        assert_eq!(play(&fixture, None, seed).err(), None);
+    }
+}
+
 /// Runs without a rule until a seed fails with this `violation`, and passes with the rule.
 fn is_found(mutant: DisabledSafetyRule, violation: &str) {
     let fixture = Fixture::new();
