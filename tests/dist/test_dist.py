@@ -87,7 +87,7 @@ class Dist(unittest.TestCase):
 
     def test_sbom_lists_only_what_ships(self):
         shipped = {"fairpost", "fairpost-gateway", "fairpost-node", "fairpost-ops", "fairpost-python", "pyo3"}
-        shipped |= {"fairpost-witness", "openraft", "blst", "SQLite", "Noto Sans", "@noble/curves"}
+        shipped |= {"fairpost-witness", "openraft", "blst", "OpenSSL", "SQLite", "Noto Sans", "@noble/curves"}
         self.assertEqual(shipped - self.components.keys(), set())
         unshipped = {"fairpost-tests", "proptest", "stateright", "bindgen", "serde_derive", "esbuild"}
         self.assertEqual(unshipped & self.components.keys(), set())
