@@ -59,12 +59,13 @@ pub(crate) async fn serve(
                     continue;
                 }
                 stream.write_all(answer.unwrap().as_bytes()).await.unwrap();
-                let mut mail = String::new();
-                while !mail.ends_with("\r\n.\r\n")
-                    && mail != ".\r\n"
-                    && stream.read_line(&mut mail).await.unwrap_or(0) > 0
+                // `read_line` would validate the whole mail again for each line.
+                let mut mail = Vec::new();
+                while !mail.ends_with(b"\r\n.\r\n")
+                    && mail != b".\r\n"
+                    && stream.read_until(b'\n', &mut mail).await.unwrap_or(0) > 0
                 {}
-                let _ = heard.send(Heard::Mail(mail));
+                let _ = heard.send(Heard::Mail(String::from_utf8(mail).unwrap()));
                 answer = script(".").map(str::to_owned);
             }
         }
