@@ -9,8 +9,16 @@
 //! e(PK, sum of r H) = e(P, sum of r T)          P the generator of G1
 //! ```
 //!
+//! A member that has signed a message need not hash it again. Its share is S = s H and its share key K = s P, so the
+//! token is right if and only if e(PK, S) = e(K, T). Such tokens, T', join the same equation:
+//!
+//! ```text
+//! e(PK, sum of r H + sum of r S) = e(P, sum of r T) e(K, sum of r T')
+//! ```
+//!
 //! # Relies on
 //!
+//! - The verifier has made each S itself, for that message.
 //! - The weights are drawn after the tokens are fixed, by a generator that their makers can't predict.
 //! - Tokens lie in the subgroup of prime order, which [`Token`] guarantees.
 //!
@@ -19,13 +27,13 @@
 //! If any token is wrong, the answer is `false`, but for a chance of 2⁻⁶³ for each try
 //! (`one_wrong_token_spoils_a_batch`, `wrong_tokens_that_cancel_out_do_not_pass`).
 
-use blst::{MultiPoint as _, blst_fp12, blst_p2, blst_p2_affine, p2_affines};
-use rand::{CryptoRng, RngCore};
+use blst::{MultiPoint as _, blst_fp12, blst_p2, blst_p2_affine};
+use rand::{CryptoRng, Rng as _, RngCore};
 use threshold_crypto::group::prime::PrimeCurveAffine as _;
 use threshold_crypto::group::{Curve as _, Group as _};
 use threshold_crypto::{G1Affine, G2Affine, G2Projective};
 
-use super::{Message, PublicKey, SUITE, Token};
+use super::{Message, PublicKey, SUITE, SharePublicKey, SignatureShare, Token};
 
 /// The length of a weight.
 const WEIGHT_BITS: usize = 64;
@@ -34,26 +42,73 @@ impl PublicKey {
     /// Whether every token is the cluster's signature on its message. To find an invalid one, use
     /// [`PublicKey::verify`].
     pub fn verify_batch<R: RngCore + CryptoRng>(&self, signed: &[(Message, Token)], rng: &mut R) -> bool {
-        match signed {
-            [] => return true,
-            [(message, token)] => return self.verify(message, token).is_ok(),
-            _ => {}
+        let signed = signed.iter().map(|(message, token)| (message, token, None));
+        self.verify_together(&G1Affine::generator(), signed, rng)
+    }
+
+    /// Like [`PublicKey::verify_batch`], and faster for a member that has signed some of the messages.
+    ///
+    /// A share stands in for its message, and is not checked. So pass only shares that the caller has made itself, for
+    /// that message, with the key share of `own_key`.
+    pub fn verify_batch_with_own_shares<R: RngCore + CryptoRng>(
+        &self,
+        own_key: &SharePublicKey,
+        signed: &[(Message, Token, Option<SignatureShare>)],
+        rng: &mut R,
+    ) -> bool {
+        let signed = signed.iter().map(|(message, token, share)| (message, token, share.as_ref()));
+        self.verify_together(&own_key.0, signed, rng)
+    }
+
+    fn verify_together<'s>(
+        &self,
+        own_key: &G1Affine,
+        signed: impl ExactSizeIterator<Item = (&'s Message, &'s Token, Option<&'s SignatureShare>)>,
+        rng: &mut impl RngCore,
+    ) -> bool {
+        let mut weights = vec![0_u64; signed.len()];
+        // A single token has no other to cancel out with.
+        if weights.len() > 1 {
+            rng.fill(weights.as_mut_slice());
         }
-        let mut weights = Vec::with_capacity(signed.len() * WEIGHT_BITS / 8);
-        for _ in signed {
+        let [mut messages, mut by_hash, mut by_share] = <[WeightedSum; 3]>::default();
+        for ((message, token, share), weight) in signed.zip(weights) {
+            let (point, tokens) = match share {
+                Some(share) => (share.0, &mut by_share),
+                None => {
+                    (G2Projective::hash_to_curve(&message.to_bytes(), SUITE, &[]).to_affine(), &mut by_hash)
+                }
+            };
             // A weight of 0 would leave its token out.
-            weights.extend((rng.next_u64() | 1).to_le_bytes());
+            messages.add(&point, weight | 1);
+            tokens.add(token.point(), weight | 1);
         }
-        let hashes: Vec<blst_p2> = signed
-            .iter()
-            .map(|(message, _)| *G2Projective::hash_to_curve(&message.to_bytes(), SUITE, &[]).as_ref())
-            .collect();
-        let tokens: Vec<blst_p2_affine> = signed.iter().map(|(_, token)| *token.point().as_ref()).collect();
-        let hashes = affine(p2_affines::from(&hashes).mult(&weights, WEIGHT_BITS));
-        let tokens = affine(tokens.mult(&weights, WEIGHT_BITS));
-        let left = blst_fp12::miller_loop(hashes.as_ref(), self.point().as_ref());
-        let right = blst_fp12::miller_loop(tokens.as_ref(), G1Affine::generator().as_ref());
-        blst_fp12::finalverify(&left, &right)
+        let right = by_hash.pair(&G1Affine::generator()) * by_share.pair(own_key);
+        messages.points.is_empty() || blst_fp12::finalverify(&messages.pair(self.point()), &right)
+    }
+}
+
+#[derive(Default)]
+struct WeightedSum {
+    points: Vec<blst_p2_affine>,
+    weights: Vec<u8>,
+}
+
+impl WeightedSum {
+    fn add(&mut self, point: &G2Affine, weight: u64) {
+        self.points.push(*point.as_ref());
+        self.weights.extend(weight.to_le_bytes());
+    }
+
+    /// The Miller loop of the sum with `key`.
+    fn pair(&self, key: &G1Affine) -> blst_fp12 {
+        let sum = match self.points.as_slice() {
+            // The default is one.
+            [] => return blst_fp12::default(),
+            [point] if self.weights == 1_u64.to_le_bytes() => *point,
+            points => *affine(points.mult(&self.weights, WEIGHT_BITS)).as_ref(),
+        };
+        blst_fp12::miller_loop(&sum, key.as_ref())
     }
 }
 
@@ -101,6 +156,38 @@ mod tests {
         }
         let (other, _) = signed(1, &mut rng);
         assert!(!other.verify_batch(&right, &mut rng), "another key");
+    }
+
+    #[test]
+    fn own_shares_stand_in_for_hashes() {
+        let mut rng = ChaCha20Rng::seed_from_u64(10);
+        let (commitment, keys) = deal(2, 3, &mut rng).unwrap();
+        let signed = |place: u8| {
+            let message = Message::released(ClusterId::new([1; 32]), ExchangeId::new([place; 32]));
+            let token = combine(2, &[(0, keys[0].sign(&message)), (1, keys[1].sign(&message))]).unwrap();
+            (message, token, (place % 3 < 2).then(|| keys[2].sign(&message)))
+        };
+        let mut passes = |member, batch: &[_]| {
+            commitment.public_key().verify_batch_with_own_shares(
+                &commitment.share_key(member),
+                batch,
+                &mut rng,
+            )
+        };
+        for count in [1, 2, 3, 7] {
+            let right: Vec<_> = (0..count).map(signed).collect();
+            assert!(passes(2, &right), "{count}");
+            assert!(!passes(1, &right), "the shares are used, and belong to one key");
+            for (place, (message, ..)) in right.iter().enumerate() {
+                for token in [signed(99).1, Token(keys[2].sign(message).0)] {
+                    let mut wrong = right.clone();
+                    wrong[place].1 = token;
+                    assert!(!passes(2, &wrong), "{place} of {count}");
+                }
+            }
+        }
+        let (one, two) = (signed(0), signed(1));
+        assert!(!passes(2, &[(one.0, two.1, one.2), (two.0, one.1, two.2)]), "right only in sum");
     }
 
     #[test]
