@@ -105,6 +105,11 @@ impl Proof {
         Self::read(bytes, |trust| Trust::parse_for(trust, trusted))
     }
 
+    /// Like [`Proof::parse_for`], but does not verify again the views that `known` has.
+    pub fn parse_with(bytes: &[u8], known: &Trust) -> Result<Self, Error> {
+        Self::read(bytes, |trust| Trust::parse_update(trust, known))
+    }
+
     fn read(bytes: &[u8], trust: impl FnOnce(&[u8]) -> Result<Trust, trust::Error>) -> Result<Self, Error> {
         if bytes.len() > MAX_BYTES {
             return Err(Error::TooLarge { found: bytes.len() });

@@ -237,6 +237,19 @@ impl PostingProof {
     ///
     /// If it is malformed.
     pub fn parse_for(bytes: &[u8], trusted: ClusterId) -> Result<Self, Error> {
+        Self::read(bytes, |trust| Trust::parse_for(trust, trusted))
+    }
+
+    /// Like [`PostingProof::parse_for`], but does not verify again the views that `known` has.
+    ///
+    /// # Errors
+    ///
+    /// If it is malformed.
+    pub fn parse_with(bytes: &[u8], known: &Trust) -> Result<Self, Error> {
+        Self::read(bytes, |trust| Trust::parse_update(trust, known))
+    }
+
+    fn read(bytes: &[u8], trust: impl FnOnce(&[u8]) -> Result<Trust, trust::Error>) -> Result<Self, Error> {
         if bytes.len() > MAX_BYTES {
             return Err(Error::TooLarge { found: bytes.len() });
         }
@@ -244,7 +257,7 @@ impl PostingProof {
         let mut map = reader.map()?;
         map.tagged(&mut reader, TAG)?;
         map.key(&mut reader, 1)?;
-        let trust = Trust::parse_for(reader.bytes()?, trusted)?;
+        let trust = trust(reader.bytes()?)?;
         map.key(&mut reader, 2)?;
         let nro = reader.bytes()?.to_vec();
         map.key(&mut reader, 3)?;

@@ -144,7 +144,8 @@ impl Client {
             };
             tokio::select! {
                 biased;
-                () = client.superseded(max_age, POLL) => {}
+                // This only ends a call to former members early, so concurrent calls may share one poll.
+                () = client.superseded(max_age.max(POLL), POLL) => {}
                 result = confirmed => if let Some(result) = result {
                     return result;
                 }

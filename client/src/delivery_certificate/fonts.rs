@@ -1,12 +1,13 @@
 //! The fonts of certificates: Noto Sans for Latin, Greek and Cyrillic letters, then the provider's fallback fonts. A
 //! character that all of them lack is printed as its code point, such as `[U+5951]`.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell, RefCell};
+use std::collections::HashMap;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
-use krilla::text::Font;
-use rustybuzz::{Direction, Face, UnicodeBuffer};
+use krilla::text::{Font, GlyphId, KrillaGlyph};
+use rustybuzz::{Direction, Face, Script, ShapePlan, UnicodeBuffer};
 use unicode_bidi::{Level, ParagraphBidiInfo};
 
 use super::{Error, SettingError};
@@ -14,6 +15,9 @@ use crate::escape_control_characters::printable;
 
 static REGULAR: &[u8] = include_bytes!("fonts/NotoSans-Regular.ttf");
 static BOLD: &[u8] = include_bytes!("fonts/NotoSans-Bold.ttf");
+/// Making a `Font` hashes its whole file.
+static BUILT_IN: LazyLock<[(Option<Font>, &[u8]); 2]> =
+    LazyLock::new(|| [REGULAR, BOLD].map(|bytes| (Font::new(bytes.into(), 0), bytes)));
 
 /// A text with code points gets this many times its lines, as long as their font sizes add up to no more than fits on
 /// a page.
@@ -65,17 +69,30 @@ impl FallbackFont {
 struct Typeface<'f> {
     font: Font,
     face: Face<'f>,
+    /// Which of the first characters of Unicode it has.
+    covered: [OnceCell<bool>; 256],
+    /// A plan takes longer to make than a line takes to shape.
+    plans: RefCell<HashMap<(Direction, Script), ShapePlan>>,
 }
 
 impl<'f> Typeface<'f> {
     fn new(font: Option<Font>, bytes: &'f [u8]) -> Option<Self> {
-        Some(Self { font: font?, face: Face::from_slice(bytes, 0)? })
+        Some(Self {
+            font: font?,
+            face: Face::from_slice(bytes, 0)?,
+            covered: [const { OnceCell::new() }; 256],
+            plans: RefCell::default(),
+        })
     }
 
     fn has(&self, character: char) -> bool {
+        let has_glyph = || self.face.glyph_index(character).is_some_and(|glyph| glyph.0 != 0);
         // PDF/A forbids private characters and byte order marks.
         !matches!(character, '\u{E000}'..='\u{F8FF}' | '\u{FEFF}' | '\u{FFFE}' | '\u{F0000}'..)
-            && self.face.glyph_index(character).is_some_and(|glyph| glyph.0 != 0)
+            && self
+                .covered
+                .get(character as usize)
+                .map_or_else(has_glyph, |known| *known.get_or_init(has_glyph))
     }
 
     /// At size 1.
@@ -89,7 +106,7 @@ impl<'f> Typeface<'f> {
 pub(super) struct Run<'r> {
     typeface: &'r Typeface<'r>,
     pub(super) text: String,
-    pub(super) is_right_to_left: bool,
+    is_right_to_left: bool,
 }
 
 impl Run<'_> {
@@ -97,17 +114,35 @@ impl Run<'_> {
         self.typeface.font.clone()
     }
 
-    pub(super) fn width(&self, size: f32) -> f32 {
-        let (mut buffer, face) = (UnicodeBuffer::new(), &self.typeface.face);
+    /// Its glyphs from left to right, at size 1. krilla's `draw_text` would parse the font again for each run.
+    pub(super) fn glyphs(&self) -> Vec<KrillaGlyph> {
+        let (mut buffer, Typeface { face, plans, .. }) = (UnicodeBuffer::new(), self.typeface);
+        let direction = if self.is_right_to_left { Direction::RightToLeft } else { Direction::LeftToRight };
         buffer.push_str(&self.text);
-        buffer.set_direction(if self.is_right_to_left {
-            Direction::RightToLeft
-        } else {
-            Direction::LeftToRight
+        buffer.set_direction(direction);
+        buffer.guess_segment_properties();
+        let (script, mut plans) = (buffer.script(), plans.borrow_mut());
+        let plan = plans.entry((direction, script)).or_insert_with(|| {
+            ShapePlan::new(
+                face,
+                direction,
+                Some(script).filter(|it| *it != rustybuzz::script::UNKNOWN),
+                None,
+                &[],
+            )
         });
-        let shaped = rustybuzz::shape(face, &[], buffer);
-        let units: f32 = shaped.glyph_positions().iter().map(|glyph| glyph.x_advance as f32).sum();
-        units * size / face.units_per_em() as f32
+        let shaped = rustybuzz::shape_with_plan(face, plan, buffer);
+        // A glyph stands for the text up to the next cluster.
+        let mut clusters: Vec<u32> = shaped.glyph_infos().iter().map(|glyph| glyph.cluster).collect();
+        clusters.sort_unstable();
+        let glyphs = shaped.glyph_infos().iter().zip(shaped.glyph_positions()).map(|(glyph, at)| {
+            let next = clusters.get(clusters.partition_point(|cluster| *cluster <= glyph.cluster));
+            let text = glyph.cluster as usize..next.map_or(self.text.len(), |next| *next as usize);
+            let [advance, x, y] = [at.x_advance, at.x_offset, at.y_offset]
+                .map(|units| units as f32 / face.units_per_em() as f32);
+            KrillaGlyph::new(GlyphId::new(glyph.glyph_id), advance, x, y, 0.0, text, None)
+        });
+        glyphs.collect()
     }
 }
 
@@ -115,6 +150,8 @@ impl Run<'_> {
 pub(super) struct Weight<'f> {
     typefaces: Vec<Typeface<'f>>,
     has_used_code_points: Cell<bool>,
+    /// The widths of the first characters of Unicode, which a layout asks for thousands of times.
+    widths: [OnceCell<f32>; 256],
 }
 
 pub(super) struct Fonts<'f> {
@@ -124,7 +161,9 @@ pub(super) struct Fonts<'f> {
 
 impl<'f> Fonts<'f> {
     pub(super) fn load(fallbacks: &'f [FallbackFont]) -> Result<Self, Error> {
-        Ok(Self { regular: Weight::load(REGULAR, fallbacks)?, bold: Weight::load(BOLD, fallbacks)? })
+        let [regular, bold] =
+            BUILT_IN.clone().map(|(font, bytes)| Weight::load(Typeface::new(font, bytes), fallbacks));
+        Ok(Self { regular: regular?, bold: bold? })
     }
 
     pub(super) const fn weight(&self, is_bold: bool) -> &Weight<'f> {
@@ -138,12 +177,16 @@ impl<'f> Fonts<'f> {
 }
 
 impl<'f> Weight<'f> {
-    fn load(bytes: &'static [u8], fallbacks: &'f [FallbackFont]) -> Result<Self, Error> {
+    fn load(built_in: Option<Typeface<'f>>, fallbacks: &'f [FallbackFont]) -> Result<Self, Error> {
         let fallbacks = fallbacks.iter().map(|one| Typeface::new(Some(one.font.clone()), &one.bytes));
-        let all = std::iter::once(Typeface::new(Font::new(bytes.into(), 0), bytes)).chain(fallbacks);
+        let all = std::iter::once(built_in).chain(fallbacks);
         let typefaces =
             all.collect::<Option<_>>().ok_or_else(|| Error::Document("a font is damaged".to_owned()))?;
-        Ok(Self { typefaces, has_used_code_points: Cell::new(false) })
+        Ok(Self {
+            typefaces,
+            has_used_code_points: Cell::new(false),
+            widths: [const { OnceCell::new() }; 256],
+        })
     }
 
     fn typeface(&self, character: char) -> Option<&Typeface<'f>> {
@@ -156,7 +199,11 @@ impl<'f> Weight<'f> {
             Some(typeface) => typeface.advance(character).unwrap_or(0.0),
             None => code_point(character).chars().filter_map(|one| self.typeface(one)?.advance(one)).sum(),
         };
-        text.chars().map(width).sum::<f32>() * size
+        let cached = |character: char| match self.widths.get(character as usize) {
+            Some(known) => *known.get_or_init(|| width(character)),
+            None => width(character),
+        };
+        text.chars().map(cached).sum::<f32>() * size
     }
 
     /// Wraps `text` into at most `most` lines no wider than `width`, and marks truncation with `…`. Overlong words,
@@ -254,4 +301,40 @@ impl<'f> Weight<'f> {
 
 fn code_point(character: char) -> String {
     format!("[U+{:04X}]", u32::from(character))
+}
+
+#[cfg(test)]
+mod tests {
+    use krilla::geom::Point;
+    use krilla::surface::Surface;
+    use krilla::text::TextDirection;
+
+    use super::*;
+
+    #[test]
+    fn shared_plans_shape_as_the_library_does() {
+        let (fonts, start) = (Fonts::load(&[]).unwrap(), Point::from_xy(50.0, 50.0));
+        let pdf = |draw: &dyn Fn(&mut Surface<'_>)| {
+            let mut document = krilla::Document::new();
+            draw(&mut document.start_page().surface());
+            document.finish().unwrap()
+        };
+        let typeface = &fonts.regular.typefaces[0];
+        for text in ["AVATAR office", "Zu\u{308}rich q\u{301}", "Grüße", "Ελλάδα", "Київ", "12:30 (4)"]
+        {
+            for direction in [TextDirection::LeftToRight, TextDirection::RightToLeft] {
+                let run = Run {
+                    typeface,
+                    text: text.into(),
+                    is_right_to_left: direction == TextDirection::RightToLeft,
+                };
+                let ours = pdf(&|page| page.draw_glyphs(start, &run.glyphs(), run.font(), text, 9.0, false));
+                assert!(
+                    ours == pdf(&|page| page.draw_text(start, run.font(), 9.0, text, false, direction)),
+                    "{text}"
+                );
+            }
+        }
+        assert_eq!(typeface.plans.borrow().len(), 8, "one for each script and direction");
+    }
 }

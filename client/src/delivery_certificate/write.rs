@@ -252,12 +252,17 @@ impl Canvas<'_> {
             }
             DrawingElement::QrCode { code, side } => {
                 let step = side / code.size() as f32;
-                let modules = (0..code.size()).flat_map(|y| (0..code.size()).map(move |x| (x, y)));
-                let squares = modules.filter(|&(x, y)| code.get_module(x, y)).map(|(x, y)| {
-                    let (left, top) = (mark.x + x as f32 * step, mark.y + y as f32 * step);
-                    [left, top, left + step, top + step]
-                });
-                self.fill(squares, [0; 3]);
+                // In whole modules, and one rectangle for adjacent ones: there is far less to write and compress.
+                let starts = (0..code.size()).flat_map(|y| (0..code.size()).map(move |x| (x, y)));
+                let bars = starts.filter(|&(x, y)| code.get_module(x, y) && !code.get_module(x - 1, y)).map(
+                    |(x, y)| {
+                        let end = (x..code.size()).find(|x| !code.get_module(*x, y)).unwrap_or(code.size());
+                        [x, y, end, y + 1].map(|modules| modules as f32)
+                    },
+                );
+                self.surface.push_transform(&Transform::from_row(step, 0.0, 0.0, step, mark.x, mark.y));
+                self.fill(bars, [0; 3]);
+                self.surface.pop();
             }
         }
         self.surface.end_tagged();
@@ -266,14 +271,10 @@ impl Canvas<'_> {
 
     fn text(&mut self, mut start: Point, text: &str, size: f32, is_bold: bool, ink: TextStyle) {
         self.set_color(self.color(ink));
-        let mut runs = self.fonts.weight(is_bold).runs(text).into_iter().peekable();
-        while let Some(run) = runs.next() {
-            let direction =
-                if run.is_right_to_left { TextDirection::RightToLeft } else { TextDirection::LeftToRight };
-            self.surface.draw_text(start, run.font(), size, &run.text, false, direction);
-            if runs.peek().is_some() {
-                start.x += run.width(size);
-            }
+        for run in self.fonts.weight(is_bold).runs(text) {
+            let glyphs = run.glyphs();
+            self.surface.draw_glyphs(start, &glyphs, run.font(), &run.text, size, false);
+            start.x += glyphs.iter().map(|glyph| glyph.x_advance).sum::<f32>() * size;
         }
     }
 

@@ -436,6 +436,19 @@ fn a_judge_reads_no_views_of_another_cluster() {
 }
 
 #[test]
+fn known_views_are_not_verified_again() {
+    let (known, file) = (&world().trust, good().to_bytes());
+    let proof = Proof::parse_with(&file, known).unwrap();
+    assert_eq!(proof.to_bytes(), file);
+    assert!(
+        std::ptr::eq(proof.trust.view().share_keys(), known.view().share_keys()),
+        "a copy of the known view"
+    );
+    let forged = Item::decode(&known.to_bytes()).with(2, bytes(proof.token.to_bytes())).encode();
+    assert!(Proof::parse_with(&Item::decode(&file).with(1, bytes(&forged)).encode(), known).is_err());
+}
+
+#[test]
 fn an_oversized_proof_is_not_read() {
     let found = fairpost_proto::proof::MAX_BYTES + 1;
     let outcome = Proof::parse(&vec![0; found]);

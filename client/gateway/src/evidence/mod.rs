@@ -210,8 +210,10 @@ async fn proofs(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Deliver
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
     let posting = posting(gateway, &CertifiedMailDetails::of_mail(mail)).await?;
+    // A proof of unknown origin is reported when the certificate is written.
+    let known = Origin::of(&bytes, &mail.exchange).and_then(|origin| origin.trust(&gateway.clusters));
     Ok(Some(DeliveryCertificateInputs {
-        proof: Some(Proof::parse(&bytes)?),
+        proof: Some(known.map_or_else(|_| Proof::parse(&bytes), |known| Proof::parse_with(&bytes, &known))?),
         posting,
         ..DeliveryCertificateInputs::default()
     }))
@@ -219,7 +221,8 @@ async fn proofs(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Deliver
 
 async fn posting(gateway: &Gateway, case: &CertifiedMailDetails<'_>) -> anyhow::Result<Option<PostingProof>> {
     let Some(bytes) = gateway.store.posting(case.exchange).await? else { return Ok(None) };
-    Ok(Some(PostingProof::parse_for(&bytes, Origin::of(&bytes, case.exchange)?.cluster)?))
+    let known = Origin::of(&bytes, case.exchange)?.trust(&gateway.clusters)?;
+    Ok(Some(PostingProof::parse_with(&bytes, &known)?))
 }
 
 async fn small_opening(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SpooledBuffer>> {

@@ -116,7 +116,12 @@ fn postings_are_proved_as_in_the_vectors() {
     );
     made.keep("posting.json", |vector| {
         let found = field(vector, "posting_proof");
-        let proof = PostingProof::parse_for(&found, world.cluster()).map_err(show)?;
+        let proof = PostingProof::parse_for(&found, world.cluster()).map_err(show);
+        assert_eq!(
+            PostingProof::parse_with(&found, &world.trust).ok().map(|it| it.to_bytes()),
+            proof.is_ok().then(|| found.clone())
+        );
+        let proof = proof?;
         assert_eq!(proof.to_bytes(), found);
         assert!(PostingProof::is(&found));
         same(vector, "time", proof.verify(&world.trust).map_err(show)?.time)
