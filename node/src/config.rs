@@ -34,6 +34,8 @@ const MAX_BYTES: u64 = 64 * 1024;
 /// for shares and with commands run concurrently with it. If they queued behind each other, nothing would be decided in
 /// time.
 const LEAST_REQUESTS: u32 = 32;
+/// The minimum of `cache_bytes`. With less, a database would be flushed after a few writes.
+const LEAST_CACHE: usize = 32 << 20;
 /// How many characters of what figment says are shown.
 const SHOWN: usize = 600;
 
@@ -196,8 +198,7 @@ impl RaftLogConfig {
     }
 }
 
-/// The space that a node reserves on its data disk, so that it can keep serving proofs when the disk is full: see
-/// [`crate::disk_space`].
+/// The data disk's cache, and the [reserve](crate::disk_space) with which a node keeps serving proofs when it is full.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Serialize, PartialEq, Eq)]
 #[serde(deny_unknown_fields, default)]
 pub struct DiskConfig {
@@ -205,6 +206,9 @@ pub struct DiskConfig {
     /// less than half of this. The default is a sixteenth of the disk, between 48 and 256 MiB, but at most a quarter of
     /// a small disk.
     pub reserve_bytes: Option<u64>,
+    /// The memory for the databases' cache and write buffers. The default is 64 MiB for each
+    /// [core](crate::host::cores::with_memory).
+    pub cache_bytes: Option<usize>,
 }
 
 /// Raft's timeouts. All nodes of a cluster should have the same values.
@@ -258,7 +262,7 @@ pub struct Limits {
     /// How many of them one party may have. A sender's recipients without a certificate count as one party, and each of
     /// them gets at most 1/32 of this limit.
     pub watchers_per_party: usize,
-    /// How many commands are ordered in one entry.
+    /// The most commands in one entry. One entry is ordered per round trip, so this bounds the throughput.
     pub batch: usize,
 }
 
@@ -279,7 +283,7 @@ impl Default for Limits {
             idle_millis: 300_000,
             watchers: 4096,
             watchers_per_party: 256,
-            batch: 256,
+            batch: fairpost_proto::log_entry::MAX_COMMANDS,
         }
     }
 }
@@ -456,6 +460,9 @@ impl Config {
                 raft.election_min_millis, raft.election_max_millis
             ));
         }
+        if let Some(bytes) = self.disk.cache_bytes.filter(|bytes| *bytes < LEAST_CACHE) {
+            return Err(format!("disk.cache_bytes is {bytes}; expected {LEAST_CACHE} (32 MiB) or more"));
+        }
         self.limits.check()
     }
 }
@@ -469,6 +476,14 @@ mod tests {
         let path = folder.path().join("fairpostd.toml");
         std::fs::write(&path, text).unwrap();
         Config::load(&path).map_err(|error| error.to_string())
+    }
+
+    #[test]
+    fn a_cache_in_mebibytes_is_refused() {
+        let with =
+            |size| load(&format!("name = 'n1'\nlisten = '127.0.0.1:7401'\n[disk]\ncache_bytes = {size}"));
+        assert!(with(512).unwrap_err().contains("disk.cache_bytes is 512; expected 33554432"));
+        assert_eq!(with(512 << 20).unwrap().disk.cache_bytes, Some(512 << 20));
     }
 
     #[test]

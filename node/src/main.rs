@@ -113,7 +113,7 @@ fn run(config: PathBuf, log: &str, format: LogFormat) -> anyhow::Result<()> {
     Err(error)
 }
 
-/// Restarts the program with a limit on glibc's malloc arenas, unless the operator has set one.
+/// Restarts the program with one malloc arena of glibc for each core, unless the operator has set a limit.
 ///
 /// By default there are up to eight for each core, and each keeps the most memory that it ever needed. The databases
 /// allocate from many threads, so the process would grow to several times their budget. The variable is the only way to
@@ -125,7 +125,8 @@ fn limit_malloc_arenas() {
         // By its real path, from which `ps` takes the name.
         && let Ok(program) = std::env::current_exe()
     {
-        let _ = same_command(program).env(VARIABLE, "2").exec();
+        let _ =
+            same_command(program).env(VARIABLE, fairpost_node::host::cores::with_memory().to_string()).exec();
     }
 }
 

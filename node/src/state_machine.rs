@@ -33,9 +33,13 @@ use crate::consensus::state_machine_trait::{
 };
 use crate::host::clock;
 use crate::host::log_throttle::{LogThrottle, throttled};
+use crate::host::stages::Stage;
 use crate::ledger::{self, CommandOutcome, InvalidEntry, LedgerPosition, UnverifiedSnapshotMetadata};
 use crate::members::PeerRpcClient;
 use crate::store::{self, Ledger, SnapshotRecord};
+
+/// Verifying this many commands takes much longer than starting a thread.
+const COMMANDS_PER_THREAD: usize = 16;
 
 /// The ledger as Raft's state machine.
 #[derive(Clone)]
@@ -101,9 +105,10 @@ impl LedgerStateMachine {
         };
         let this = self.clone();
         // Checking signatures takes a while: not on the threads that keep the network going.
-        let decided = tokio::task::spawn_blocking(move || this.decide(&proposal, index))
-            .await
-            .map_err(|error| Error::new("applying a Raft log entry", error))??;
+        let decided =
+            tokio::task::spawn_blocking(move || Stage::Apply.serial(|| this.decide(&proposal, index)))
+                .await
+                .map_err(|error| Error::new("applying a Raft log entry", error))??;
         let (applied, results) = match decided {
             Ok(applied) => {
                 let results =
@@ -120,7 +125,11 @@ impl LedgerStateMachine {
     }
 
     /// Computes the entry's effects. If the entry is ignored, the inner error is its number of commands.
-    fn decide(&self, proposal: &[u8], index: u64) -> Result<Result<ledger::AppliedEntry, usize>, Error> {
+    pub(crate) fn decide(
+        &self,
+        proposal: &[u8],
+        index: u64,
+    ) -> Result<Result<ledger::AppliedEntry, usize>, Error> {
         let entry = match Entry::parse(proposal) {
             Ok(entry) if self.ledger.level(&self.view) == FeatureLevel::FIRST && revokes(&entry) => {
                 // For the servers that know the first level alone, it is none.
@@ -137,8 +146,15 @@ impl LedgerStateMachine {
                 return Ok(Err(0));
             }
         };
-        let applied = ledger::apply(&self.view, &self.ledger.state(), &entry, index, &self.ledger)
-            .map_err(|error| Error::new("reading the ledger", error))?;
+        let applied = ledger::apply_in_parts(
+            &self.view,
+            &self.ledger.state(),
+            &entry,
+            index,
+            &self.ledger,
+            |commands, check| Stage::Apply.parallel(commands, COMMANDS_PER_THREAD, check),
+        )
+        .map_err(|error| Error::new("reading the ledger", error))?;
         // What the others judge from now on, this server can't: it would come to other verdicts.
         let outcomes = applied.iter().flat_map(|applied| &applied.outcomes);
         for outcome in outcomes {

@@ -30,10 +30,6 @@ pub(super) fn describe() {
         "Completed gRPC calls, by service, method and status code. A call that the client abandoned counts as \
          cancelled."
     );
-    describe_counter!(
-        "fairpost_grpc_early_rejections_total",
-        "Shed requests that were rejected at low cost, without decoding their HTTP/2 headers."
-    );
     describe_histogram!(
         "fairpost_grpc_request_seconds",
         Unit::Seconds,
@@ -108,7 +104,6 @@ const fn word(code: Code) -> &'static str {
 pub struct CallMetricsLayer {
     methods: Arc<HashMap<String, Arc<Method>>>,
     other: Arc<Method>,
-    early_rejections: Counter,
 }
 
 impl CallMetricsLayer {
@@ -128,15 +123,7 @@ impl CallMetricsLayer {
             }
         }
         let other = Arc::new(Method::new(OTHER.into(), OTHER.into(), true));
-        let early_rejections = counter!("fairpost_grpc_early_rejections_total");
-        early_rejections.absolute(0);
-        Self { methods: Arc::new(methods), other, early_rejections }
-    }
-
-    /// Counts a call that was shed before it reached this layer.
-    pub(super) fn count_early_rejection(&self, path: &str) {
-        self.early_rejections.increment(1);
-        self.method(path).end(Code::ResourceExhausted, Instant::now());
+        Self { methods: Arc::new(methods), other }
     }
 
     fn method(&self, path: &str) -> &Arc<Method> {

@@ -2,8 +2,8 @@
 
 mod compare_peer_responses;
 pub mod epoch_router;
+pub mod load_shedding;
 mod request_forwarding;
-pub mod shed_before_parsing;
 mod verify_peer_responses;
 
 use std::pin::pin;
@@ -29,7 +29,7 @@ use tonic::{Request, Response, Status};
 use tracing::field::Empty;
 use tracing::{Instrument as _, Span};
 
-use super::admission::concurrency_limit::{AdmissionPermit, OverloadResponse};
+use super::admission::concurrency_limit::AdmissionPermit;
 use super::admission::layer::InFlightRequestPermit;
 use super::admission::{Admission, Client, ClientId, WorkPermit};
 use super::coordinator::{RequestCoordinator, VerifiedRequest};
@@ -152,12 +152,7 @@ impl MailRequestService {
     }
 
     /// The rejection that [`Self::enter_early`] would return at once for a new exchange, if any.
-    fn shed_at_once(
-        &self,
-        source: ClientIpPrefix,
-        method: Method,
-        request: &PartyRequest,
-    ) -> Option<OverloadResponse> {
+    fn shed_at_once(&self, source: ClientIpPrefix, method: Method, request: &PartyRequest) -> Option<Status> {
         let exchange = self.queued_unverified(method, request)?;
         if self.contact.stands(&exchange).ok()? {
             return None;

@@ -337,18 +337,18 @@ impl Peer for PeerService {
             .collect();
         let (witness, admission) = (self.contact.witness.clone(), Arc::clone(&self.admission));
         let place = Arc::new((place, spans));
-        // Those that are ready together are signed together, on one thread of those for long work.
-        let shares = decided.ready_chunks(SIGNED_TOGETHER).then(move |all| {
+        // Those that are ready together are signed together, each chunk on a thread of its own.
+        let shares = decided.ready_chunks(SIGNED_TOGETHER).map(move |all| {
             let (witness, admission, place) = (witness.clone(), Arc::clone(&admission), Arc::clone(&place));
-            async move {
+            // In a task, or a member that does not read its stream would keep the turns that it was granted.
+            let signed = tokio::spawn(async move {
                 let _place = place;
-                let signed = admission.share(member, move || {
-                    all.into_iter().map(|(id, ready)| give(&witness, id, ready)).collect()
-                });
-                Ok(GetSharesResponse { shares: signed.await? })
-            }
+                let sign = move || all.into_iter().map(|(id, ready)| give(&witness, id, ready)).collect();
+                admission.share(member, sign).await
+            });
+            async move { Ok(GetSharesResponse { shares: signed.await.map_err(error::internal)?? }) }
         });
-        Ok(Response::new(shares.boxed()))
+        Ok(Response::new(shares.buffer_unordered(crate::host::cores::count()).boxed()))
     }
 }
 

@@ -75,7 +75,11 @@ impl Tokens for SignatureReplicationService {
             return Err(too_many(tokens.len(), TOKENS));
         }
         let copies = tokens.iter().map(token_copy).collect::<Result<_, _>>()?;
-        self.copies.ingest(member, copies).map_err(error::internal)?;
+        let handle = self.copies.clone();
+        spawn_blocking(move || handle.ingest(member, copies))
+            .await
+            .map_err(error::internal)?
+            .map_err(error::internal)?;
         Ok(Response::new(HandInTokensResponse {}))
     }
 

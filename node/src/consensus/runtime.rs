@@ -7,6 +7,8 @@ use std::time::Duration;
 
 use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
 
+use crate::host::stages::Stage;
+
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Runtime;
 
@@ -41,7 +43,7 @@ impl AsyncRuntime for Runtime {
         T: Future + OptionalSend + 'static,
         T::Output: OptionalSend + 'static,
     {
-        TokioRuntime::spawn(future)
+        TokioRuntime::spawn(Stage::Order.task(future))
     }
 
     fn sleep(duration: Duration) -> Self::Sleep {

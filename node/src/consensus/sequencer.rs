@@ -7,9 +7,10 @@
 //! (`fair_queue`). Each entry gets the next sequence number, the digest of the previous header and the local time
 //! (never earlier than the previous entry's), and is signed with this server's identity key.
 //!
-//! After an entry with several commands, which indicates load, the next one also waits for its quorum certificate, at
-//! most as long as the commit took, and then half as long again (at most 100 ms). This spreads the fixed cost of an
-//! entry over more commands. A lone command never waits.
+//! A batch thus grows with the round-trip time, up to `limits.batch`. It also grows when the servers are short of CPU,
+//! which shows as a commit that takes longer than the fastest one. The next entry then waits for the quorum
+//! certificate, at most for that excess, and then half as long again (at most 100 ms). This spreads the fixed cost of
+//! an entry over more commands. Nothing waits after an entry with a single command, or after a large or full one.
 //!
 //! # Guarantees
 //!
@@ -45,6 +46,8 @@ use fair_queue::{FairQueue, MemberQuotas, QueuedCommandBatch};
 
 /// The longest pause after an entry, during which commands accumulate for the next one.
 const PAUSE: Duration = Duration::from_millis(100);
+/// Beside this many commands, the fixed cost of an entry is not worth a pause.
+const LARGE_ENTRY: usize = 128;
 /// An upper bound on the size of an entry's signed header.
 const HEAD_BYTES: usize = 4096;
 
@@ -112,6 +115,19 @@ impl Stamps {
     }
 }
 
+/// Tells load from the latency of network and disks, for which a pause would gain nothing.
+struct Pacing {
+    fastest: Duration,
+}
+
+impl Pacing {
+    /// How much longer than necessary a commit `took`, if the next entry is to wait.
+    fn excess(&mut self, took: Duration, commands: usize, is_full: bool) -> Option<Duration> {
+        self.fastest = self.fastest.min(took);
+        ((2..LARGE_ENTRY).contains(&commands) && !is_full).then(|| took - self.fastest)
+    }
+}
+
 /// How long to wait for an entry in flight to be applied before the commands are resubmitted.
 const APPLY_TIME: Duration = Duration::from_secs(1);
 
@@ -130,6 +146,7 @@ impl SequencerTask {
     }
 
     pub async fn run(mut self) {
+        let mut pacing = Pacing { fastest: Duration::MAX };
         loop {
             if self.waiting.is_empty() {
                 let Some(first) = self.queue.recv().await else { return };
@@ -145,15 +162,18 @@ impl SequencerTask {
                 continue;
             }
             let commands: usize = calls.iter().map(|call| call.commands.len()).sum();
-            let (started, shared) = (Instant::now(), commands > 1);
+            let (started, before) = (Instant::now(), self.options.ledger.last());
             self.order(calls).await;
             drop(ordering);
-            if shared {
-                let last = self.options.ledger.state().sequence;
+            let (last, committed) = (self.options.ledger.last(), Instant::now());
+            let is_full = !self.waiting.is_empty();
+            if last > before
+                && let Some(excess) = pacing.excess(committed - started, commands, is_full)
+            {
                 let certified = self.options.certified.wait_for(|certified| *certified >= last);
                 // Whether it came or not: this only makes batches larger.
-                let _ = timeout(started.elapsed(), certified).await;
-                sleep((started.elapsed() / 2).min(PAUSE)).await;
+                let _ = timeout(excess, certified).await;
+                sleep(((excess + committed.elapsed()) / 2).min(PAUSE)).await;
             }
         }
     }
@@ -290,6 +310,16 @@ impl SequencerHandle {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn entries_wait_for_load_not_for_distance() {
+        let (mut pacing, millis) = (Pacing { fastest: Duration::MAX }, Duration::from_millis);
+        assert_eq!(pacing.excess(millis(80), 1, false), None);
+        assert_eq!(pacing.excess(millis(82), 50, false), Some(millis(2)));
+        assert_eq!(pacing.excess(millis(300), 50, false), Some(millis(220)));
+        assert_eq!(pacing.excess(millis(300), 50, true), None);
+        assert_eq!(pacing.excess(millis(300), 500, false), None);
+    }
 
     #[test]
     fn no_place_is_stamped_twice() {

@@ -3,6 +3,7 @@
 pub(crate) mod background_work;
 pub mod clock;
 pub mod conditions;
+pub mod cores;
 pub(crate) mod drain;
 pub(crate) mod fair_queue;
 pub(crate) mod fair_semaphore;
@@ -12,6 +13,7 @@ pub(crate) mod log_throttle;
 pub(crate) mod pause_aware_timers;
 pub mod resource_usage;
 pub(crate) mod shutdown;
+pub(crate) mod stages;
 pub(crate) mod staggered_start;
 pub mod systemd_notify;
 pub mod ticker;

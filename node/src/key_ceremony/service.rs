@@ -2,7 +2,6 @@
 
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::thread::available_parallelism;
 
 use fairpost_api::v1::ceremony_server::Ceremony as Service;
 use fairpost_api::v1::{
@@ -62,7 +61,7 @@ impl RaftProposer {
     ) -> Self {
         let quorum = log.ceremony().proposal().quorum();
         let one = RequestLimits { working: 1, held: WAITING };
-        let cores = available_parallelism().map_or(1, usize::from);
+        let cores = crate::host::cores::count();
         let all = RequestLimits { working: cores, held: usize::MAX };
         Self {
             consensus,

@@ -60,6 +60,12 @@ impl EpochTimeRange {
         self.rules.owner_of(nro, |exchange, created| self.ownership(exchange, created))
     }
 
+    /// Whether the NRO is older than this epoch, so that finding its owner may read the disk.
+    pub fn may_be_in_history(&self, nro: &[u8]) -> bool {
+        self.is_bounded()
+            && created(nro).is_some_and(|time| self.owner(time) == EpochResponsibleForMail::Before)
+    }
+
     pub fn votes_for(&self, nro: &[u8]) -> bool {
         self.rules.votes_for(nro, |exchange, created| self.ownership(exchange, created))
     }

@@ -32,7 +32,7 @@ use crate::messages::{
 const VOTES: usize = 1024;
 /// Maximum number of signature shares requested in one call.
 const BATCH: usize = 256;
-/// How long new commands are batched while an earlier forwarding call is in flight.
+/// How long new commands are batched while an earlier forwarding call is in flight, unless they fill a call.
 const HOLD: Duration = Duration::from_millis(20);
 /// How many commands are forwarded with one call.
 const COMMANDS: usize = 64;
@@ -165,7 +165,9 @@ pub(super) async fn forward(client: PeerClient<EpochChannel>, mut queue: mpsc::R
             // The leader answers when an entry is applied, and orders the next ones together: they may as well come
             // together. On a slow network the next batch does not wait for the answer. The call goes on, and answers
             // for itself.
-            let _ = timeout(HOLD, call).await;
+            if queue.len() < COMMANDS {
+                let _ = timeout(HOLD, call).await;
+            }
         }
     }
 }

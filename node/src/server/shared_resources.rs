@@ -43,13 +43,14 @@ use crate::api::cluster::ClusterService;
 use crate::api::epoch_routing::EpochRoutingTable;
 use crate::api::history::HistoryService;
 use crate::api::mail_requests::epoch_router::RequestRouter;
-use crate::api::mail_requests::shed_before_parsing::EarlyLoadShedder;
+use crate::api::mail_requests::load_shedding::LoadSheddingLayer;
 use crate::api::reconfiguration::ReconfigurationService;
 use crate::api::revocation_status::RevocationsService;
 use crate::api::storage::StorageService;
 use crate::config::Config;
 use crate::history_replication;
 use crate::host::conditions::Conditions;
+use crate::host::cores;
 use crate::host::drain::DrainState;
 use crate::host::systemd_notify::SystemdNotifier;
 use crate::keys::{TlsFile, load_credentials};
@@ -106,7 +107,7 @@ impl SharedServerResources {
         let credentials = load_credentials(&config.tls, &config.name, &identity.verifying_key())?;
         let listener = bind(config.listen)?;
         let gate = Authenticator::new(trust.view()).with_evidence_readers(&config.evidence_readers);
-        let memory = MemoryBudget::default();
+        let memory = MemoryBudget::for_cores(cores::with_memory(), config.disk.cache_bytes);
         let (learns, newest) = watch::channel(Arc::new(trust));
         let conditions = Conditions::default();
         let history = history_replication::HistoryReplicator::open(history_replication::Options {
@@ -189,13 +190,12 @@ impl SharedServerResources {
             fairpost_api::FILE_DESCRIPTOR_SET,
             tonic_health::pb::FILE_DESCRIPTOR_SET,
         ]);
-        let incoming = incoming.with_load_shedder(Arc::new(EarlyLoadShedder {
-            admission: Arc::clone(&self.admission),
-            engines: self.engines.clone(),
-            calls: calls.clone(),
-        }));
         let router = server(limits)
             .layer(calls)
+            .layer(LoadSheddingLayer {
+                admission: Arc::clone(&self.admission),
+                engines: self.engines.clone(),
+            })
             .layer(arrivals)
             .add_routes(self.add_services(with_reflection(routes)?, halted));
         let mut halted = halted.clone();

@@ -12,13 +12,11 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
-use fairpost_proto::threshold_signing::{Message, SignatureShare};
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 use fairpost_witness::keys::IdentityKey;
 use futures::StreamExt as _;
 use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
-use hashlink::LruCache;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{self, sleep_until, timeout};
@@ -32,6 +30,7 @@ use super::engine::{
 };
 use super::inbox::{VoteInbox, VoteInboxSender, inbox};
 use super::log_divergence::LogDivergenceNotifier;
+use super::own_shares::OwnShares;
 use super::persistent_state::SigningState;
 use super::quorum_certificate::QuorumCertificateBundle;
 use super::refusals::{RecentRefusalsToSign, SigningRequestKind};
@@ -41,6 +40,7 @@ use super::wait_for_vote_quorum::QuorumCertificateWaiters;
 use super::{metrics, misbehavior};
 use crate::host::log_throttle::{LogThrottle, throttled};
 use crate::host::shutdown::halted;
+use crate::host::stages::Stage;
 use crate::host::ticker;
 use crate::keys::KeyShareProvider;
 use crate::members::PeerRpcClient;
@@ -54,8 +54,6 @@ const REST: Duration = Duration::from_secs(1);
 const QUEUE: usize = 1024;
 /// Maximum number of certificate bundles stored with one sync.
 const BATCH: usize = 64;
-/// How many shares are cached.
-const SIGNED: usize = 2048;
 /// Initial delay before retrying a member that did not answer the rollback check. It doubles with each retry.
 const PAUSE: Duration = Duration::from_millis(50);
 /// Upper limit of that delay.
@@ -99,8 +97,7 @@ pub(super) struct SharedEngine {
     /// The storage that the engine reads, for callers that do not need the engine itself.
     pub(super) past: SignedMessageRebuilder<DiskStorage>,
     pub(super) share: Box<dyn KeyShareProvider + Sync>,
-    /// Recent shares, cached because a hedging client makes several contacts request the same one.
-    pub(super) signed: Mutex<LruCache<Message, SignatureShare>>,
+    pub(super) signed: Arc<OwnShares>,
     pub(super) blame: misbehavior::MisbehaviorReporter,
     pub(super) refusals: RecentRefusalsToSign,
     /// The last entry all of whose leaves are certified.
@@ -128,7 +125,7 @@ impl SharedEngine {
         let (outcome, messages, has_writes) = {
             let mut engine = self.engine.lock();
             engine.at(ClockReading { instant: Instant::now(), clock: (self.clock)() });
-            let outcome = event(&mut engine);
+            let outcome = Stage::Witness.serial(|| event(&mut engine));
             (outcome, engine.take_messages(), engine.has_writes())
         };
         messages.into_iter().for_each(|message| self.deliver(message));
@@ -243,13 +240,14 @@ impl SigningTask {
         }
         let disk =
             DiskStorage { store, ledger, log, signs, waiting: Arc::<QuorumCertificateWaiters>::default() };
+        let signed = OwnShares::new(Arc::clone(&view), index);
         let past = SignedMessageRebuilder { member: MemberIdentity { view, index, identity }, facts: disk };
         let now = ClockReading { instant: Instant::now(), clock: clock() };
         let shared = Arc::new(SharedEngine {
             engine: Mutex::new(SigningEngine::new(past.clone(), state, incomplete, now)),
             past,
             share: options.share,
-            signed: Mutex::new(LruCache::new(SIGNED)),
+            signed,
             blame: options.blame,
             refusals: RecentRefusalsToSign::default(),
             certified: watch::Sender::new(0),

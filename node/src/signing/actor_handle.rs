@@ -26,6 +26,7 @@ use super::actor::{NewVotingRoundRequest, SharedEngine};
 use super::disk_storage::{DiskStorage, Error};
 use super::engine::{DisputedMailSortKey, MemberIdentity, Storage as _};
 use super::misbehavior;
+use super::own_shares::OwnShares;
 use super::persistent_state::{ReceiptArrivalRecord, SigningState, UndecidedMailState};
 use super::quorum_certificate::{OWN, QuorumCertificateBundle};
 use super::refusals::RefusalRecord;
@@ -167,13 +168,11 @@ impl SigningHandle {
         &self,
         (verdict, permit): (Verdict, Permit<Message>),
     ) -> Result<(Verdict, SignatureShare), Error> {
-        let (share, message) = (self.key_share()?, *permit.subject());
-        if let Some(signed) = self.0.signed.lock().get(&message) {
-            return Ok((verdict, *signed));
-        }
-        let signed = share.sign(permit);
-        self.0.signed.lock().insert(message, signed);
-        Ok((verdict, signed))
+        Ok((verdict, self.0.signed.sign(&*self.key_share()?, permit)))
+    }
+
+    pub fn own_shares(&self) -> Arc<OwnShares> {
+        Arc::clone(&self.0.signed)
     }
 
     fn key_share(&self) -> Result<Arc<GuardedShare>, Error> {

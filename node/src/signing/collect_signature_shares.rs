@@ -36,7 +36,6 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::pin;
 use std::sync::Arc;
 use std::task::Poll;
-use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
 use fairpost_proto::cluster_config::View;
@@ -169,7 +168,7 @@ impl SignatureShareCollector {
         let (member, ledger, blame) = (witness.member(), witness.ledger().clone(), witness.blame().clone());
         let (view, index) = (Arc::clone(&member.view), member.index);
         let (collecting, slow) = Default::default();
-        let signing = Arc::new(Semaphore::new(available_parallelism().map_or(1, usize::from)));
+        let signing = Arc::new(Semaphore::new(crate::host::cores::count()));
         Self { view, index, ledger, witness, combiner, copies, others, blame, collecting, slow, signing }
     }
 

@@ -3,17 +3,15 @@
 //! # Specification
 //!
 //! While one batch is processed the next accumulates, and waits briefly for collections in progress. Collectors
-//! register themselves ([`CombinerHandle::expect`]), so a lone request never waits. All tokens of a batch are verified
-//! together ([`PublicKey::verify_batch`]). Only if that fails is each verified individually, and only the shares of
-//! invalid tokens are checked, to identify their senders.
+//! register themselves ([`CombinerHandle::expect`]), so a lone request never waits. A large batch is spread over the
+//! cores, and the tokens of each part are verified together. Only the shares of invalid tokens are checked, to identify
+//! their senders.
 //!
 //! # Guarantees
 //!
 //! - A returned token is the cluster's signature on its verdict, whatever the shares were
 //!   (`one_wrong_share_does_not_spoil_the_others`).
 //! - A member is reported only if its share does not verify under its own key (same test).
-//!
-//! [`PublicKey::verify_batch`]: fairpost_proto::threshold_signing::PublicKey::verify_batch
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -23,16 +21,19 @@ use std::time::Duration;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::{self, Message, SignatureShare, Token};
-use rand::rngs::OsRng;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 use super::metrics;
+use super::own_shares::OwnShares;
+use crate::host::stages::Stage;
 
 /// How many sets of shares may be queued before callers have to wait.
 const QUEUE: usize = 1024;
-/// How many tokens are verified together.
-const BATCH: usize = 128;
+/// The largest batch.
+const BATCH: usize = 1024;
+/// Each part of a batch costs a pairing equation, which takes as long as five tokens.
+const TOKENS_PER_THREAD: usize = 24;
 /// How long a batch waits for shares that are on their way.
 const GATHER: Duration = Duration::from_millis(15);
 
@@ -85,18 +86,18 @@ impl CombinerHandle {
 }
 
 pub struct CombinerTask {
-    view: Arc<View>,
+    own: Arc<OwnShares>,
     queue: mpsc::Receiver<Work>,
     expected: Arc<AtomicUsize>,
 }
 
 impl CombinerTask {
-    pub fn new(view: Arc<View>) -> (Self, CombinerHandle) {
+    pub fn new(own: Arc<OwnShares>) -> (Self, CombinerHandle) {
         let (sender, queue) = mpsc::channel(QUEUE);
         let expected = Arc::<AtomicUsize>::default();
         let handle =
-            CombinerHandle { view: Arc::clone(&view), queue: sender, expected: Arc::clone(&expected) };
-        (Self { view, queue, expected }, handle)
+            CombinerHandle { view: Arc::clone(&own.view), queue: sender, expected: Arc::clone(&expected) };
+        (Self { own, queue, expected }, handle)
     }
 
     pub async fn run(mut self) {
@@ -105,9 +106,9 @@ impl CombinerTask {
             if work.is_empty() {
                 return;
             }
-            metrics::token_batch(work.len());
-            let view = Arc::clone(&self.view);
-            let done = tokio::task::spawn_blocking(move || finish(&view, work)).await;
+            let own = Arc::clone(&self.own);
+            let done =
+                tokio::task::spawn_blocking(move || Stage::Combine.serial(|| finish(&own, work))).await;
             if done.is_err() {
                 tracing::error!("failed to combine a batch of signature shares: their requests fail");
             }
@@ -132,26 +133,23 @@ impl CombinerTask {
     }
 }
 
-fn finish(view: &View, work: Vec<Work>) {
-    let combined: Vec<Option<(Message, Token)>> = work.iter().map(|work| combine(view, work)).collect();
-    let tokens: Vec<(Message, Token)> = combined.iter().flatten().copied().collect();
-    let key = view.public_key();
-    let all_right = key.verify_batch(&tokens, &mut OsRng);
-    for (work, combined) in work.into_iter().zip(combined) {
-        let right = combined.filter(|(message, token)| all_right || key.verify(message, token).is_ok());
-        let result = match right {
-            Some((_, token)) => Ok(token),
-            None => Err(wrong(view, &work)),
-        };
+fn finish(own: &OwnShares, work: Vec<Work>) {
+    let results = Stage::Combine.parallel(&work, TOKENS_PER_THREAD, |part| {
+        metrics::token_batch(part.len());
+        let combined: Vec<_> = part.iter().map(|work| (work.message, combine(&own.view, work))).collect();
+        let tokens = own.verify(&combined).into_iter().zip(part);
+        tokens.map(|(token, work)| token.ok_or_else(|| wrong(&own.view, work))).collect()
+    });
+    for (work, result) in work.into_iter().zip(results) {
         // Whoever asked may have given up.
         let _ = work.answer.send(result);
     }
 }
 
-fn combine(view: &View, work: &Work) -> Option<(Message, Token)> {
+fn combine(view: &View, work: &Work) -> Option<Token> {
     let shares: Vec<(u16, SignatureShare)> =
         work.shares.iter().map(|(member, share)| (*member, *share)).collect();
-    Some((work.message, threshold_signing::combine(view.quorum().q(), &shares).ok()?))
+    threshold_signing::combine(view.quorum().q(), &shares).ok()
 }
 
 /// The members whose shares do not verify.
@@ -171,11 +169,29 @@ mod tests {
     use super::*;
     use crate::testing::World;
 
+    #[test]
+    fn a_large_batch_is_combined_in_parallel() {
+        let world = World::new();
+        let work = |number| {
+            let message = Message::released(world.view.cluster(), ExchangeId::new([number; 32]));
+            let shares =
+                (0..3).zip(&world.shares).map(|(member, key)| (member, key.sign(&message))).collect();
+            let (answer, token) = oneshot::channel();
+            (Work { message, shares, answer }, (message, token))
+        };
+        let (work, tokens): (_, Vec<_>) = (0..100).map(work).unzip();
+        finish(&OwnShares::new(Arc::new(world.view.clone()), 0), work);
+        assert_eq!(crate::host::stages::WIDEST.get(), 4);
+        for (message, mut token) in tokens {
+            world.view.public_key().verify(&message, &token.try_recv().unwrap().unwrap()).unwrap();
+        }
+    }
+
     #[tokio::test]
     async fn one_wrong_share_does_not_spoil_the_others() {
         let world = World::new();
         let view = Arc::new(world.view.clone());
-        let (service, handle) = CombinerTask::new(Arc::clone(&view));
+        let (service, handle) = CombinerTask::new(OwnShares::new(Arc::clone(&view), 0));
         let message = |number, verdict| Message::Verdict {
             cluster: view.cluster(),
             verdict,

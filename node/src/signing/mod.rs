@@ -11,6 +11,7 @@ pub mod log_checkpoint;
 mod log_divergence;
 pub mod metrics;
 pub mod misbehavior;
+pub mod own_shares;
 pub mod refusals;
 pub mod signature_replication;
 pub mod store;

@@ -396,6 +396,13 @@ impl Database {
         self.0.db.property_int_value("rocksdb.background-errors").ok().flatten().unwrap_or_default()
     }
 
+    /// RocksDB's estimate of the bytes that overdue compactions have to rewrite.
+    pub(super) fn compaction_backlog(&self) -> u64 {
+        let (db, property) = (&self.0.db, "rocksdb.estimate-pending-compaction-bytes");
+        let columns = self.0.columns.iter().filter_map(|column| db.cf_handle(column.name));
+        columns.filter_map(|column| db.property_int_value_cf(&column, property).ok()?).sum()
+    }
+
     /// A snapshot of the current state, unaffected by later writes.
     ///
     /// It keeps old versions on disk, so hold it no longer than needed.

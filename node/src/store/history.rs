@@ -493,7 +493,7 @@ impl PastEpochStore {
     /// One for each epoch that has a token for the exchange, nearly always one at most; and the error of a linked
     /// ledger that could not be searched.
     fn readable_locations(&self, exchange: &ExchangeId) -> Result<(Vec<Location>, Option<Error>), Error> {
-        self.search(exchange, self.linked_epochs())
+        crate::host::cores::blocking(|| self.search(exchange, self.linked_epochs()))
     }
 
     /// What the index has for the exchange, and this epoch's linked ledger.

@@ -254,6 +254,10 @@ impl Ledger {
         *self.0.sequence.borrow()
     }
 
+    pub(crate) fn compaction_backlog(&self) -> u64 {
+        self.generation().database.compaction_backlog()
+    }
+
     /// Paces background work by this ledger's verdicts.
     pub(crate) fn pace(&self) -> BackgroundThrottle {
         let ledger = Arc::downgrade(self.0.paced_by.read().upgrade().as_ref().unwrap_or(&self.0));

@@ -9,6 +9,8 @@ use rocksdb::{
 /// Each database's write buffers get this fraction of the budget. An epoch has three databases, so during a
 /// reconfiguration there are seven with the history.
 const BUFFER_SHARES: usize = 12;
+/// The budget for two cores. Write buffers do not grow beyond it, because the disk's reserve must hold their flush.
+const DEFAULT_BYTES: usize = 128 << 20;
 
 /// Where a column has Bloom filters, which speed up lookups of absent keys.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -25,6 +27,8 @@ pub struct MemoryBudget {
     bytes: usize,
     /// For each database.
     open_files: i32,
+    /// Concurrent flushes and compactions. Their threads are shared by all databases.
+    background_jobs: usize,
     /// Whether a database opens although some of its files do not.
     is_for_salvage: bool,
 }
@@ -32,7 +36,18 @@ pub struct MemoryBudget {
 impl MemoryBudget {
     /// About `bytes` in all.
     pub fn new(bytes: usize) -> Self {
-        Self { cache: Cache::new_lru_cache(bytes), bytes, open_files: 256, is_for_salvage: false }
+        Self {
+            cache: Cache::new_lru_cache(bytes),
+            bytes,
+            open_files: 256,
+            background_jobs: 2,
+            is_for_salvage: false,
+        }
+    }
+
+    /// A background job for each core, and 64 MiB for each unless `bytes` are given.
+    pub fn for_cores(cores: usize, bytes: Option<usize>) -> Self {
+        Self { background_jobs: cores, ..Self::new(bytes.unwrap_or(cores * DEFAULT_BYTES / 2)) }
     }
 
     /// The same memory, for one of many databases that are rarely read.
@@ -60,9 +75,12 @@ impl MemoryBudget {
     pub(super) fn database_options(&self) -> Options {
         let mut options = self.column_options(BloomFilterPolicy::Files);
         options.set_paranoid_checks(!self.is_for_salvage);
+        options.set_max_background_jobs(self.background_jobs as i32);
+        // With random keys all files of level 0 overlap, so their compaction is a single job.
+        options.set_max_subcompactions(self.background_jobs.div_ceil(4) as u32);
         // Not shared: a manager only flushes the database that is being written. If others had used up its limit, that
         // one would flush after every write. Charged to the cache, so that one number bounds both.
-        let (bytes, cache) = (self.bytes / BUFFER_SHARES, self.cache.clone());
+        let (bytes, cache) = (self.bytes.min(DEFAULT_BYTES) / BUFFER_SHARES, self.cache.clone());
         options.set_write_buffer_manager(&WriteBufferManager::new_write_buffer_manager_with_cache(
             bytes, false, cache,
         ));
@@ -110,7 +128,7 @@ impl MemoryBudget {
 impl Default for MemoryBudget {
     /// 128 MiB.
     fn default() -> Self {
-        Self::new(128 << 20)
+        Self::new(DEFAULT_BYTES)
     }
 }
 
@@ -160,6 +178,21 @@ mod tests {
         assert_eq!(newest_write_ahead_log(busy.path()), before);
         (0..2000).for_each(|key| put(&busy, columns[key as usize % 12], key, vec![1; 10_000]));
         assert!(newest_write_ahead_log(busy.path()) > before, "its own write buffers are still limited");
+    }
+
+    #[test]
+    fn cache_and_jobs_grow_with_the_cores() {
+        for (cores, bytes, expected) in
+            [(2, None, 128 << 20), (16, None, 1 << 30), (4, Some(50 << 20), 50 << 20)]
+        {
+            let dir = tempfile::tempdir().unwrap();
+            let path = dir.path().join("db");
+            drop(Database::open(&path, &[A], &MemoryBudget::for_cores(cores, bytes)).unwrap());
+            let log = std::fs::read_to_string(path.join("LOG")).unwrap();
+            for line in [format!("max_background_jobs: {cores}\n"), format!("capacity : {expected}\n")] {
+                assert!(log.contains(&line), "{line}");
+            }
+        }
     }
 
     #[test]

@@ -25,6 +25,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
 use super::{Database, DatabaseKind, Error, WriteOps, metrics};
+use crate::host::stages::Stage;
 
 /// The capacity of the queue. When it is full, callers wait.
 const QUEUE: usize = 1024;
@@ -198,7 +199,8 @@ fn run(
         }
         let durability = batch.iter().map(|write| write.durability).max().unwrap_or(Durability::Synced);
         let started = Instant::now();
-        let written = sink.write(&mut batch.iter().map(|write| &write.ops), durability);
+        let written =
+            Stage::Write.serial(|| sink.write(&mut batch.iter().map(|write| &write.ops), durability));
         metrics::wrote(store, durability, started.elapsed());
         if let Err(error) = &written {
             // In this order: whoever learns of the failure finds that later writes are refused.

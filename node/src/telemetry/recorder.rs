@@ -62,7 +62,7 @@ pub struct PrometheusExporter {
 impl PrometheusExporter {
     /// In Prometheus' text format.
     pub fn render(&self) -> String {
-        self.totals.handle().render() + &self.shown.load().handle().render()
+        self.totals.handle().render() + &crate::host::stages::render() + &self.shown.load().handle().render()
     }
 
     pub fn show(&self, gauges: &Gauges) {

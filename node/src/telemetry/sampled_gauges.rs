@@ -134,6 +134,7 @@ impl GaugeSamplingTask {
         contact.consensus.sample(others.map(|(index, name)| (u64::from(index), name)));
         contact.witness.sample(names(&contact.view));
         ledger::metrics::sample(&contact.ledger.state());
+        gauge!("fairpost_compaction_backlog_bytes").set(contact.ledger.compaction_backlog() as f64);
         self.own.history.sample();
         let until = self.own.epoch_before_until().map_or(0, |until| until.seconds());
         gauge!("fairpost_epoch_before_until_timestamp_seconds").set(until as f64);
@@ -169,6 +170,10 @@ fn ends(kind: &'static str, not_after: Option<Timestamp>) {
 
 /// Describes this file's metrics to the exporter, and sets their initial values.
 pub fn describe() {
+    describe_gauge!(
+        "fairpost_compaction_backlog_bytes",
+        "Bytes of the ledger that RocksDB is due to compact."
+    );
     describe_gauge!("fairpost_build_info", "Always 1; the label gives the running version.");
     gauge!("fairpost_build_info", "version" => env!("CARGO_PKG_VERSION")).set(1.0);
     describe_gauge!(

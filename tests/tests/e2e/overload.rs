@@ -124,7 +124,7 @@ async fn an_outage_under_load_sheds_and_recovers() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_is_shed_before_the_grpc_server() {
+async fn a_flood_is_shed_before_admission() {
     let mut cluster = Cluster::make(Settings::default()).unwrap();
     cluster.limit(|limits| limits.request_millis = 600_000).unwrap();
     (0..4).for_each(|node| cluster.launch(node).unwrap());

@@ -17,7 +17,7 @@
 //!
 //! Requests that need a verdict or a token also pass the `concurrency_limit`, which sheds load by latency. Under
 //! overload they pass it before the check, so that a rejection costs no signature verification. Those that it would
-//! shed at once skip all four stages ([`shed_before_parsing`](super::mail_requests::shed_before_parsing)).
+//! shed at once skip all four stages ([`load_shedding`](super::mail_requests::load_shedding)).
 //!
 //! All stages but the first queue requests round-robin: among sources, then among the clients of a source. Limits apply
 //! per connection until its first valid signature, because anybody can put another's name on a request, and then per
@@ -44,7 +44,6 @@ mod tests;
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::sync::Arc;
-use std::thread::available_parallelism;
 use std::time::{Duration, Instant};
 
 use fairpost_api::tls::{ClientIpPrefix, ConcurrencyLimit, ConnectInfo, Connection};
@@ -149,7 +148,7 @@ impl Admission {
 
     /// The same, where this clock says who was told to come later, and does not.
     fn by_clock(limits: &Limits, clock: fn() -> Instant) -> Arc<Self> {
-        let cores = available_parallelism().map_or(1, usize::from);
+        let cores = crate::host::cores::count();
         let (all, source, party) =
             (limits.concurrent_requests, limits.requests_per_source, limits.requests_per_party);
         let bound = |working: usize, held| RequestLimits { working: working.max(1), held };

@@ -121,7 +121,7 @@ async fn checks_and_work_are_bounded_for_each_client_each_source_and_in_all() {
 #[tokio::test]
 async fn one_client_has_half_of_the_cores_and_so_many_of_its_requests_at_work() {
     let (_end, ends) = endless();
-    let cores = available_parallelism().map_or(1, usize::from);
+    let cores = crate::host::cores::count();
     let limits = Limits { working_per_party: 3, ..Limits::default() };
     let (admission, client) = (at_once(&limits), client(1));
     let checks = (0..cores + 1).map(|_| {
@@ -144,7 +144,7 @@ async fn one_client_has_half_of_the_cores_and_so_many_of_its_requests_at_work() 
 #[tokio::test]
 async fn members_share_the_cores_and_so_many_shares_wait() {
     let (_end, ends) = endless();
-    let cores = available_parallelism().map_or(1, usize::from);
+    let cores = crate::host::cores::count();
     let admission = at_once(&Limits::default());
     let asked = (0..SHARES.held + 3).map(|number| {
         let ends = Arc::clone(&ends);

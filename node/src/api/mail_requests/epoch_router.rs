@@ -29,6 +29,7 @@ use fairpost_proto::request::Method;
 use fairpost_witness::denial::{PastEpochs, UnprovenAnswer as _};
 use fairpost_witness::records::may_answer;
 use futures::stream::{self, BoxStream, StreamExt as _};
+use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout};
 use tonic::{Request, Response, Status};
 
@@ -39,7 +40,7 @@ use super::{claimed_terms, dropped_by_policy, request_timeout, state};
 use crate::api::admission::{Admission, Client};
 use crate::api::epoch_routing::{EpochRoutingTable, GrpcServicesOfEpoch, not_begun};
 use crate::api::error::{self, GrpcResult};
-use crate::host::clock;
+use crate::host::{clock, cores};
 use crate::ledger::{EpochResponsibleForMail, InheritedMailStatus};
 use crate::{coordinator, history_replication};
 
@@ -91,7 +92,12 @@ macro_rules! routed {
 impl RequestRouter {
     async fn route(&self, method: Method, request: &Request<PartyRequest>) -> Result<Route, Status> {
         let (newest, nro) = (self.engines.newest().ok_or_else(not_begun)?, &request.get_ref().nro);
-        let owner = newest.contact.ledger.tenure().owner_of(nro);
+        let tenure = newest.contact.ledger.tenure();
+        let owner = if tenure.may_be_in_history(nro) {
+            look_up(|| tenure.owner_of(nro)).await
+        } else {
+            tenure.owner_of(nro)
+        };
         // What is no NRO is for the engine to refuse.
         let parsed =
             (owner != EpochResponsibleForMail::This).then(|| Signed::<Nro>::parse(nro).ok()).flatten();
@@ -100,14 +106,14 @@ impl RequestRouter {
         let (mut oldest, mut is_decided, mut is_consulted) = (newest, false, false);
         loop {
             // Another member may be able to read what this one can't.
-            let stored = self.history.find_best(&exchange).ok().flatten();
+            let stored = look_up(|| self.history.find_best(&exchange)).await.ok().flatten();
             is_decided |= stored.is_some();
             let is_enough =
                 |it: &VerdictRecord| may_answer(it, method, &self.history.trust(), created, clock::now());
             if let Some(record) = stored.filter(is_enough) {
                 return self.admit(method, request, record).await;
             }
-            match oldest.contact.ledger.tenure().owner_of(nro) {
+            match look_up(|| oldest.contact.ledger.tenure().owner_of(nro)).await {
                 EpochResponsibleForMail::This => return Ok(Route::Engine(oldest)),
                 EpochResponsibleForMail::Next if owner == EpochResponsibleForMail::Next => {
                     return RequestForwarder::new(&self.history, request, &oldest, TargetEpoch::Later)
@@ -277,6 +283,13 @@ impl Service for RequestRouter {
         })?;
         engine.exchange.get_share(request).await
     }
+}
+
+/// Reads the history for an unverified request. A flood of those must not take the threads that verdicts need.
+async fn look_up<T>(read: impl FnOnce() -> T) -> T {
+    static THREADS: Semaphore = Semaphore::const_new(32);
+    let _thread = THREADS.acquire().await;
+    cores::blocking(read)
 }
 
 fn over() -> Status {

@@ -148,6 +148,16 @@ mod tests {
     }
 
     #[test]
+    fn an_entry_takes_a_round_trips_commands() {
+        // 12,000 commands a second, for so many milliseconds.
+        for round_trip in [1, 10, 80] {
+            let (rooms, mut callers, mut queue) = (MemberQuotas::new(4), Vec::new(), FairQueue::default());
+            (0..round_trip).for_each(|time| queue.add(call(&rooms, &mut callers, time % 4, 12).unwrap()));
+            assert_eq!(queue.take(crate::config::Limits::default().batch).len(), usize::from(round_trip));
+        }
+    }
+
+    #[test]
     fn whoever_floods_fills_its_own_room_and_takes_no_turn_of_others() {
         let (rooms, mut turns, mut callers) = (MemberQuotas::new(3), FairQueue::default(), Vec::new());
         let mut call = |from, count| call(&rooms, &mut callers, from, count);

@@ -17,6 +17,7 @@ use crate::coordinator::RequestCoordinator;
 use crate::coordinator::leader_progress_probes::{self, LeaderProbes};
 use crate::coordinator::leader_stall_timers::ProgressTimers;
 use crate::host::clock;
+use crate::host::stages::Stage;
 use crate::key_ceremony::CeremonyFilePaths;
 use crate::keys::{KeyShareAvailability, KeyShareProvider};
 use crate::ledger::EpochHandoverStage;
@@ -288,7 +289,7 @@ fn start_contact(
     (consensus, peers, witness): (consensus::RaftHandle, Arc<MemberClients>, signing::SigningHandle),
     tasks: &mut Tasks,
 ) -> (RequestCoordinator, signature_replication::ReplicationHandle) {
-    let Setting { host, config, index, disks, .. } = *setting;
+    let Setting { host, config, disks, .. } = *setting;
     let (ledger, members) = (&disks.ledger, Arc::clone(&peers) as Arc<dyn PeerRpcClient>);
     let (sequencing, sequencer) = sequencer::SequencerTask::new(sequencer::Options {
         view: Arc::clone(view),
@@ -298,18 +299,12 @@ fn start_contact(
         batch: config.limits.batch,
         certified: witness.watch_certified(),
     });
-    let (combining, combiner) = combine_signature_shares::CombinerTask::new(Arc::clone(view));
-    let (copying, copies) = signature_replication::ReplicationTask::new(
-        Arc::clone(view),
-        index,
-        ledger.clone(),
-        witness.blame().clone(),
-        Arc::clone(&members),
-    );
+    let (combining, combiner) = combine_signature_shares::CombinerTask::new(witness.own_shares());
+    let (copying, copies) = signature_replication::ReplicationTask::new(&witness, Arc::clone(&members));
     let collector =
         SignatureShareCollector::new(witness.clone(), combiner, copies.clone(), Arc::clone(&members));
     let (stuck, reports) = voting_rounds::reports();
-    tasks.spawn(sequencing.run());
+    tasks.spawn(Stage::Order.task(sequencing.run()));
     tasks.spawn(combining.run());
     tasks.spawn(copying.run(collector.clone(), witness.clone(), tasks.halted()));
     tasks.spawn(leader_progress_probes::pass_on(consensus.clone(), Arc::clone(&peers)));

@@ -11,7 +11,7 @@ use crate::ledger::{EpochHandoverStage, EpochTimeRange};
 use crate::members::PeerRpcClient;
 use crate::messages::{ReplicatedThresholdSignature, TOKENS};
 
-/// How long tokens are batched.
+/// How long tokens are batched, unless they fill a call already.
 const GATHER: Duration = Duration::from_millis(400);
 
 /// Broadcasts new tokens until the channel is closed.
@@ -22,7 +22,7 @@ pub(super) async fn run(
     ownership: &EpochTimeRange,
 ) {
     while let Some(first) = made.recv().await {
-        gather(GATHER, ownership).await;
+        gather(GATHER, made.len(), ownership).await;
         let mut copies = vec![first];
         while copies.len() < TOKENS
             && let Ok(more) = made.try_recv()
@@ -45,7 +45,10 @@ pub(super) async fn run(
 }
 
 /// Ends early in a handover: the members wait for the last tokens before they freeze, and clients wait for that.
-async fn gather(longest: Duration, ownership: &EpochTimeRange) {
+async fn gather(longest: Duration, queued: usize, ownership: &EpochTimeRange) {
+    if queued >= TOKENS {
+        return;
+    }
     let _ = timeout(
         longest,
         ownership.reached(|stage| matches!(stage, EpochHandoverStage::Stopped | EpochHandoverStage::Frozen)),
@@ -60,9 +63,15 @@ mod tests {
     use super::*;
 
     #[tokio::test]
+    async fn a_full_call_is_sent_without_delay() {
+        let ownership = EpochTimeRange::default();
+        assert!(poll!(Box::pin(gather(Duration::from_secs(3600), TOKENS, &ownership))).is_ready());
+    }
+
+    #[tokio::test]
     async fn a_handover_sends_tokens_without_delay() {
         let ownership = EpochTimeRange::default();
-        let mut gathering = std::pin::pin!(gather(Duration::from_secs(3600), &ownership));
+        let mut gathering = std::pin::pin!(gather(Duration::from_secs(3600), 0, &ownership));
         assert!(poll!(gathering.as_mut()).is_pending());
         ownership.reach(EpochHandoverStage::Stopped);
         assert!(poll!(gathering).is_ready());

@@ -6,6 +6,7 @@ use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 
 const MISSING: &str = "fairpost_proofs_missing";
 const OLDEST: &str = "fairpost_oldest_missing_proof_seconds";
+const WAITING: &str = "fairpost_token_copies_waiting";
 const COPIED: &str = "fairpost_tokens_copied_total";
 
 pub fn describe() {
@@ -20,6 +21,8 @@ pub fn describe() {
         "How long the oldest missing token or quorum certificate has been missing; 0 if none is."
     );
     describe_counter!(COPIED, "Verified tokens that this server has received from other members.");
+    describe_gauge!(WAITING, "Tokens from other members that this server has yet to verify and store.");
+    waiting(0);
     missing(0, Duration::ZERO);
     counter!(COPIED).absolute(0);
 }
@@ -27,6 +30,10 @@ pub fn describe() {
 pub(super) fn missing(count: usize, oldest: Duration) {
     gauge!(MISSING).set(count as f64);
     gauge!(OLDEST).set(oldest.as_secs_f64());
+}
+
+pub(super) fn waiting(tokens: usize) {
+    gauge!(WAITING).set(tokens as f64);
 }
 
 pub(super) fn copied(tokens: usize) {

@@ -3,8 +3,8 @@
 //! # Specification
 //!
 //! The server that makes a token sends it to all other members, in batches (`broadcast`). Received tokens wait in
-//! memory (`pending`) and are verified in batches, in idle time (`verification`), so a release never waits for that. A
-//! pending token that somebody requests is verified immediately.
+//! memory (`pending`) and are verified in batches (`verification`). A pending token that somebody requests is verified
+//! immediately.
 //!
 //! A token can be missed because a server was down or its buffer full, or because it predates replication. A scan of
 //! the ledger finds those (`repair`): once in full, then incrementally. It also finds missing quorum certificates,
@@ -30,13 +30,14 @@ use std::time::Duration;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::Token;
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{mpsc, watch};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep_until;
 use tracing::{debug, warn};
 
 use super::collect_signature_shares::SignatureShareCollector;
 use super::misbehavior;
+use super::own_shares::OwnShares;
 use crate::host::shutdown::halted;
 use crate::host::{background_work, ticker};
 use crate::ledger::MailOutcomeLookup as _;
@@ -46,7 +47,7 @@ use crate::signing;
 use crate::store::{self, Ledger, StoredVotes, VerifiedThresholdSignature};
 use pending::VerificationQueue;
 use repair::MissingSignatureScanner;
-use verification::VerificationResult;
+use verification::{Senders, VerificationResult};
 
 /// Maximum number of tokens queued for broadcast. A member that misses one requests it.
 const QUEUE: usize = 16 * 1024;
@@ -57,7 +58,7 @@ struct Inner {
     ledger: Ledger,
     blame: misbehavior::MisbehaviorReporter,
     pending: VerificationQueue,
-    arrived: Notify,
+    own: Arc<OwnShares>,
     made: mpsc::Sender<ReplicatedThresholdSignature>,
 }
 
@@ -83,7 +84,7 @@ impl ReplicationHandle {
         }
         let (inner, copies) = (Arc::clone(&self.0), self.0.pending.of(exchange));
         // It is not joined only where the process ends.
-        let Ok(checked) = spawn_blocking(move || verification::check(&inner.view, copies)).await else {
+        let Ok(checked) = spawn_blocking(move || verification::check(&inner.own, copies)).await else {
             return Ok(None);
         };
         let is_asked = |(id, of, _): &&(ExchangeId, Verdict, Token)| id == exchange && *of == verdict;
@@ -134,7 +135,6 @@ impl ReplicationHandle {
                 );
             }
         }
-        self.0.arrived.notify_one();
         Ok(())
     }
 
@@ -142,10 +142,10 @@ impl ReplicationHandle {
     pub async fn check_all(&self) -> Result<(), store::Error> {
         let all = self.0.pending.all();
         for copies in all.chunks(verification::TOGETHER) {
-            let (view, copies) = (Arc::clone(&self.0.view), copies.to_vec());
+            let (own, copies) = (Arc::clone(&self.0.own), copies.to_vec());
             let checked =
-                background_work::spawn_for(all.len() as u64, move || verification::check(&view, copies));
-            // What stays unchecked here is checked in idle time.
+                background_work::spawn_for(all.len() as u64, move || verification::check(&own, copies));
+            // What stays unchecked here is checked by the task.
             let Ok(checked) = checked.await else { return Ok(()) };
             self.0.settle(checked).await?;
         }
@@ -197,17 +197,19 @@ pub struct ReplicationTask {
 }
 
 impl ReplicationTask {
-    /// Creates the task and its handle for the member at `index`.
     pub fn new(
-        view: Arc<View>,
-        index: u16,
-        ledger: Ledger,
-        blame: misbehavior::MisbehaviorReporter,
+        witness: &signing::SigningHandle,
         members: Arc<dyn PeerRpcClient>,
     ) -> (Self, ReplicationHandle) {
-        let (sender, made) = mpsc::channel(QUEUE);
-        let (pending, arrived) = (VerificationQueue::default(), Notify::new());
-        let inner = Arc::new(Inner { view, ledger, blame, pending, arrived, made: sender });
+        let ((sender, made), index) = (mpsc::channel(QUEUE), witness.member().index);
+        let inner = Arc::new(Inner {
+            view: Arc::clone(&witness.member().view),
+            ledger: witness.ledger().clone(),
+            blame: witness.blame().clone(),
+            pending: VerificationQueue::default(),
+            own: witness.own_shares(),
+            made: sender,
+        });
         (Self { inner: Arc::clone(&inner), made, index, members }, ReplicationHandle(inner))
     }
 
@@ -225,7 +227,9 @@ impl ReplicationTask {
         tokio::select! {
             () = halted(&mut stop) => {}
             () = broadcast::run(made, others, members, inner.ledger.tenure()) => {}
-            () = verification::run(&inner, index) => {}
+            () = verification::run(&inner, Senders::Unsuspected) => {}
+            () = verification::run(&inner, Senders::Blamed) => {}
+            () = inner.pending.report() => {}
             () = survey.run() => {}
             () = Box::pin(summarize_proofs(&inner, &votes)) => {}
         }

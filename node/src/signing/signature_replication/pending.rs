@@ -3,10 +3,10 @@
 //! Each member has its own slot for each verdict of each exchange, so none can displace another's token.
 
 use std::collections::BTreeMap;
-use std::ops::Bound;
 
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use parking_lot::Mutex;
+use tokio::sync::watch;
 
 use super::ReplicatedThresholdSignature;
 
@@ -16,15 +16,14 @@ const EACH: usize = 32 * 1024;
 type Key = (ExchangeId, Verdict, u16);
 pub(super) type UnverifiedSignature = (u16, ReplicatedThresholdSignature);
 
+/// The tokens, and their number.
 #[derive(Default)]
-pub(super) struct VerificationQueue(Mutex<Waiting>);
+pub(super) struct VerificationQueue(Mutex<Waiting>, watch::Sender<usize>);
 
 #[derive(Default)]
 struct Waiting {
     copies: BTreeMap<Key, ReplicatedThresholdSignature>,
     counts: BTreeMap<u16, usize>,
-    /// The last that was given out to be checked: the next ones come after it.
-    last: Option<Key>,
 }
 
 impl VerificationQueue {
@@ -41,11 +40,22 @@ impl VerificationQueue {
         }
         *count += 1;
         waiting.copies.insert(key, copy);
+        self.1.send_replace(waiting.copies.len());
         true
     }
 
-    pub(super) fn count(&self) -> usize {
-        self.0.lock().copies.len()
+    /// Waits until a token is pending.
+    pub(super) async fn any(&self) {
+        let _ = self.1.subscribe().wait_for(|count| *count > 0).await;
+    }
+
+    /// Keeps the gauge up to date. It has to be set from the epoch's own task.
+    pub(super) async fn report(&self) {
+        let mut count = self.1.subscribe();
+        count.mark_changed();
+        while count.changed().await.is_ok() {
+            super::metrics::waiting(*count.borrow_and_update());
+        }
     }
 
     /// Whether a token for this verdict is pending.
@@ -66,23 +76,6 @@ impl VerificationQueue {
         self.0.lock().copies.iter().map(|((_, _, from), copy)| (*from, *copy)).collect()
     }
 
-    /// The next batch, round-robin. Tokens stay pending until they are removed.
-    pub(super) fn next(&self, most: usize) -> Vec<UnverifiedSignature> {
-        let waiting = &mut *self.0.lock();
-        let start = waiting.last.map_or(Bound::Unbounded, Bound::Excluded);
-        let mut next: Vec<(Key, ReplicatedThresholdSignature)> = waiting
-            .copies
-            .range((start, Bound::Unbounded))
-            .take(most)
-            .map(|(key, copy)| (*key, *copy))
-            .collect();
-        if next.is_empty() {
-            next = waiting.copies.iter().take(most).map(|(key, copy)| (*key, *copy)).collect();
-        }
-        waiting.last = next.last().map(|(key, _)| *key);
-        next.into_iter().map(|((_, _, from), copy)| (from, copy)).collect()
-    }
-
     /// Removes tokens that have been checked.
     pub(super) fn remove(&self, checked: &[UnverifiedSignature]) {
         let waiting = &mut *self.0.lock();
@@ -93,6 +86,7 @@ impl VerificationQueue {
                 *count = count.saturating_sub(1);
             }
         }
+        self.1.send_replace(waiting.copies.len());
     }
 }
 
@@ -109,20 +103,34 @@ mod tests {
     }
 
     #[test]
-    fn all_copies_have_their_turn_and_their_places() {
+    fn each_sender_has_its_own_place() {
         let pending = VerificationQueue::default();
         for (number, from) in [(1, 0), (2, 0), (3, 0), (1, 2)] {
             assert!(pending.insert(from, copy(number, from as u8)));
         }
         assert_eq!(pending.of(&ExchangeId::new([1; 32])), [(0, copy(1, 0)), (2, copy(1, 2))]);
-        assert_eq!(pending.next(3), [(0, copy(1, 0)), (2, copy(1, 2)), (0, copy(2, 0))]);
-        assert_eq!(pending.all().len(), 4, "wherever the turn is");
-        assert_eq!(pending.next(3), [(0, copy(3, 0))]);
-        assert_eq!(pending.next(1), [(0, copy(1, 0))], "they wait on");
+        assert_eq!(pending.all().len(), 4);
         pending.remove(&[(0, copy(1, 0)), (2, copy(1, 2))]);
         assert!(!pending.has(&ExchangeId::new([1; 32]), Verdict::Released));
         assert!(pending.has(&ExchangeId::new([2; 32]), Verdict::Released));
         assert!(!pending.has(&ExchangeId::new([2; 32]), Verdict::Refused));
+    }
+
+    #[test]
+    fn the_gauge_follows_the_waiting_copies() {
+        use futures::FutureExt as _;
+        let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+        let pending = VerificationQueue::default();
+        let mut report = Box::pin(pending.report());
+        let mut shows = |count: usize| {
+            metrics::with_local_recorder(&recorder, || report.as_mut().now_or_never());
+            recorder.handle().render().contains(&format!("fairpost_token_copies_waiting {count}\n"))
+        };
+        assert!(shows(0));
+        assert!(pending.insert(1, copy(1, 0)) && pending.insert(2, copy(1, 0)));
+        assert!(shows(2));
+        pending.remove(&[(1, copy(1, 0))]);
+        assert!(shows(1));
     }
 
     #[test]

@@ -492,10 +492,9 @@ async fn member(
         });
     tokio::spawn(blaming.run(stop.clone()));
     tokio::spawn(actor.run(stop));
-    let (combining, combiner) = combine_signature_shares::CombinerTask::new(Arc::clone(&view));
+    let (combining, combiner) = combine_signature_shares::CombinerTask::new(witness.own_shares());
     tokio::spawn(combining.run());
-    let (copying, copies) =
-        Copying::new(Arc::clone(&view), own, ledger.clone(), witness.blame().clone(), link());
+    let (copying, copies) = Copying::new(&witness, link());
     let collector = SignatureShareCollector::new(witness.clone(), combiner, copies.clone(), link());
     let rounds = voting_rounds::Options {
         witness: witness.clone(),

@@ -412,3 +412,19 @@ async fn what_opened_a_round_is_kept_by_who_promises_the_next() {
         node.close().await;
     }
 }
+
+#[tokio::test]
+async fn an_entry_is_verified_in_parallel() {
+    let cluster = super::cluster::Cluster::start().await;
+    let (world, (machine, ledger)) = (&cluster.world, cluster.net.machines.lock()[0].clone());
+    let mut commands: Vec<_> = (0..70).map(|number| world.command(number, Verdict::Released)).collect();
+    *commands[40].evidence.as_mut().unwrap().last_mut().unwrap() ^= 1;
+    commands[69] = world.command(0, Verdict::Withdrawn);
+
+    let applied = machine.decide(&world.entry(0, &ledger.state(), after(10), &commands), 1).unwrap().unwrap();
+    assert_eq!(crate::host::stages::WIDEST.get(), 4);
+    let decided: Vec<_> = applied.block.leaves.iter().map(|leaf| (leaf.exchange, leaf.verdict)).collect();
+    let expected =
+        (0..69).filter(|number| *number != 40).map(|number| (world.exchange(number), Verdict::Released));
+    assert_eq!(decided, Vec::from_iter(expected));
+}

@@ -228,7 +228,7 @@ async fn a_share_is_computed_only_once() {
     // Signing is deterministic, so only a planted value tells a cached share from a new one.
     let released =
         fairpost_proto::threshold_signing::Message::released(cluster.world.view.cluster(), exchange);
-    let cached = cluster.members[0].witness.0.signed.lock().insert(released, marker);
+    let cached = cluster.members[0].witness.0.signed.shares.lock().insert(released, marker);
     assert_eq!((cached, share(0)), (Some(own), marker));
 }
 

@@ -118,3 +118,29 @@ async fn a_wrong_copy_keeps_no_right_one_out() {
     assert_eq!(found.to_bytes(), copy(Verdict::Released).token);
     assert!(!witness.blame().is_blamed(2));
 }
+
+#[tokio::test]
+async fn each_member_hashes_a_message_once() {
+    let cluster = Cluster::start().await;
+    let exchange = cluster.order(1, Verdict::Released).await;
+    cluster.token(1, &exchange).await.unwrap();
+    cluster.copy_tokens();
+    cluster.can_prove(&[0, 1, 2, 3], &exchange).await;
+    let hashes: Vec<_> =
+        cluster.members.iter().map(|member| *member.witness.own_shares().hashes.lock()).collect();
+    assert_eq!(hashes, [1; 4]);
+}
+
+#[tokio::test]
+async fn copies_from_a_blamed_member_still_count() {
+    let cluster = Cluster::start().await;
+    cluster.copy_tokens();
+    let (Member { copies, ledger, witness, .. }, verdict) = (&cluster.members[0], Verdict::Released);
+    let [bad, exchange] = [1, 2].map(|number| cluster.world.exchange(number));
+    let token = cluster.world.token(&exchange, verdict).to_bytes();
+    copies.ingest(1, vec![ReplicatedThresholdSignature { exchange: bad, verdict, token }]).unwrap();
+    until("blame", || witness.blame().is_blamed(1)).await;
+    copies.ingest(1, vec![ReplicatedThresholdSignature { exchange, verdict, token }]).unwrap();
+    until("the token", || ledger.token(&exchange, verdict).unwrap().is_some()).await;
+    assert_eq!(ledger.token(&bad, verdict).unwrap(), None);
+}

@@ -186,3 +186,19 @@ fn imports_strip_evidence_after_its_retention() {
         assert_eq!([1, 2].map(is_kept), [false, true]);
     }
 }
+
+#[test]
+fn a_slow_lookup_blocks_no_other_task() {
+    let directory = tempfile::tempdir().unwrap();
+    let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(1).build().unwrap();
+    let (history, (ran, has_run)) = (open(&directory), std::sync::mpsc::channel());
+    let (reader, stall) = (history.clone(), history.0.epochs.write());
+    let lookup = runtime.spawn(async move {
+        tokio::spawn(async move { ran.send(()) });
+        reader.has(&ExchangeId::new([1; 32]))
+    });
+    has_run.recv_timeout(std::time::Duration::from_secs(60)).unwrap();
+    assert!(!lookup.is_finished());
+    drop(stall);
+    assert!(!runtime.block_on(lookup).unwrap().unwrap());
+}

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 
 use fairpost_proto::cluster_config::View;
-use fairpost_proto::evidence;
+use fairpost_proto::evidence::{self, VerifiedEvidence};
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
@@ -120,6 +120,32 @@ pub fn apply<E: MailOutcomeLookup>(
     index: u64,
     exchanges: &E,
 ) -> Result<Result<AppliedEntry, InvalidEntry>, E::Error> {
+    apply_in_parts(view, state, entry, index, exchanges, |commands, check| check(commands))
+}
+
+/// A command, with the result of those checks that do not depend on earlier commands. Only this module makes one.
+pub struct CheckedCommand<'e>(Checked<'e>);
+
+enum Checked<'e> {
+    Party(&'e ClientCommand, Box<Result<VerifiedEvidence, evidence::Error>>),
+    Round(&'e NewRoundJustification),
+    Upgrade(&'e [u8]),
+    Revoke(&'e [u8]),
+}
+
+/// Like [`apply()`], for a caller with several threads. `spread` gets the commands and the function that verifies their
+/// signatures. It may call that for parts of them, and must return all results in order.
+pub fn apply_in_parts<'e, E: MailOutcomeLookup>(
+    view: &View,
+    state: &LedgerState,
+    entry: &'e Entry,
+    index: u64,
+    exchanges: &E,
+    spread: impl FnOnce(
+        &'e [Command],
+        &(dyn Fn(&'e [Command]) -> Vec<CheckedCommand<'e>> + Sync),
+    ) -> Vec<CheckedCommand<'e>>,
+) -> Result<Result<AppliedEntry, InvalidEntry>, E::Error> {
     if let Err(void) = check_head(view, state, entry) {
         return Ok(Err(void));
     }
@@ -133,12 +159,24 @@ pub fn apply<E: MailOutcomeLookup>(
     let mut batch =
         Batch { view, exchanges, level, state: next, fresh, decided, nodes, revoked, revocations };
     let mut outcomes = Vec::with_capacity(entry.commands.len());
-    for command in &entry.commands {
-        outcomes.push(match command {
-            Command::Party(demand) => batch.decide(demand)?,
-            Command::Round(opening) => batch.open(opening)?,
-            Command::Upgrade(approved) => batch.upgrade(approved),
-            Command::Revoke(approved) => batch.revoke(approved)?,
+    let check = |command: &'e Command| match command {
+        Command::Party(demand @ ClientCommand { verdict, nro, evidence }) => {
+            let checked = evidence::check_at(level, view, *verdict, nro, evidence.as_deref(), head.time);
+            Checked::Party(demand, Box::new(checked))
+        }
+        Command::Round(opening) => Checked::Round(opening),
+        Command::Upgrade(approved) => Checked::Upgrade(approved),
+        Command::Revoke(approved) => Checked::Revoke(approved),
+    };
+    for command in spread(&entry.commands, &|part| part.iter().map(check).map(CheckedCommand).collect()) {
+        outcomes.push(match command.0 {
+            Checked::Party(demand, checked) => match *checked {
+                Ok(checked) => batch.decide(demand, &checked)?,
+                Err(error) => CommandOutcome::Invalid(error),
+            },
+            Checked::Round(opening) => batch.open(opening)?,
+            Checked::Upgrade(approved) => batch.upgrade(approved),
+            Checked::Revoke(approved) => batch.revoke(approved)?,
         });
     }
     let Batch { mut state, decided, nodes, revocations, .. } = batch;
@@ -164,13 +202,12 @@ struct Batch<'a, E> {
 }
 
 impl<E: MailOutcomeLookup> Batch<'_, E> {
-    fn decide(&mut self, demand: &ClientCommand) -> Result<CommandOutcome, E::Error> {
-        let time = self.state.time;
-        let (nro, evidence) = (&demand.nro, demand.evidence.as_deref());
-        let checked = match evidence::check_at(self.level, self.view, demand.verdict, nro, evidence, time) {
-            Ok(checked) => checked,
-            Err(error) => return Ok(CommandOutcome::Invalid(error)),
-        };
+    fn decide(
+        &mut self,
+        demand: &ClientCommand,
+        checked: &VerifiedEvidence,
+    ) -> Result<CommandOutcome, E::Error> {
+        let (time, evidence) = (self.state.time, demand.evidence.as_deref());
         let standing = match self.fresh.get(&checked.exchange) {
             Some(standing) => Some(*standing),
             None => self.exchanges.standing(&checked.exchange)?,
@@ -182,7 +219,7 @@ impl<E: MailOutcomeLookup> Batch<'_, E> {
         {
             return Ok(CommandOutcome::UnderRevoked(certificate));
         }
-        Ok(match decide(self.view.parameters(), verdict, &checked, time) {
+        Ok(match decide(self.view.parameters(), verdict, checked, time) {
             CommandDecision::Decided(leaf) => self.add(leaf, &demand.nro, demand.evidence.as_deref()),
             CommandDecision::Stands(verdict) => {
                 let sequence = standing.map_or(self.state.sequence, |standing| standing.sequence);

@@ -37,7 +37,10 @@ pub mod voting_round;
 #[cfg(test)]
 mod voting_round_tests;
 
-pub use apply::{AppliedEntry, CommandOutcome, InvalidEntry, MailOutcomeLookup, RecordedMailOutcome, apply};
+pub use apply::{
+    AppliedEntry, CheckedCommand, CommandOutcome, InvalidEntry, MailOutcomeLookup, RecordedMailOutcome,
+    apply, apply_in_parts,
+};
 pub use decide::{CommandDecision, decide};
 pub use record::{AppliedEntryRecord, DecidedMailRecord, Error, LedgerState, read_place, read_time};
 pub use revocation_check::revoked;

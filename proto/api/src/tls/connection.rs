@@ -1,7 +1,7 @@
 //! The server's state for an open connection.
 
 use std::collections::VecDeque;
-use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
@@ -9,12 +9,8 @@ use std::time::{Duration, Instant};
 use fairpost_proto::ids::KeyId;
 use futures::task::AtomicWaker;
 
-use super::io_batching::tick_millis;
-
 /// How many parties' keys are remembered for one connection. The oldest is evicted first.
 const KEYS: usize = 256;
-/// For how many ticks reads are batched after a request was shed.
-pub(super) const BATCHED_TICKS: u8 = 5;
 
 /// A connection's activity, and the keys that have signed requests on it.
 #[derive(Debug)]
@@ -25,8 +21,6 @@ pub struct Connection {
     usage: Mutex<Usage>,
     proven: Mutex<VecDeque<KeyId>>,
     cut: AtomicBool,
-    batched_ticks: AtomicU8,
-    tick_millis: AtomicU64,
     /// Of the task that reads and writes.
     driver: AtomicWaker,
 }
@@ -57,8 +51,6 @@ impl Connection {
             usage: Mutex::new(usage),
             proven: Mutex::new(VecDeque::new()),
             cut: AtomicBool::new(false),
-            batched_ticks: AtomicU8::new(0),
-            tick_millis: AtomicU64::new(tick_millis(Duration::ZERO)),
             driver: AtomicWaker::new(),
         })
     }
@@ -108,21 +100,6 @@ impl Connection {
     /// Whether any key has signed a request on this connection.
     pub fn has_proven_any(&self) -> bool {
         !self.proven.lock().unwrap_or_else(PoisonError::into_inner).is_empty()
-    }
-
-    /// Batches reads for a short time, which makes rejections cheaper and adds some latency: a small
-    /// part of `latency`, which is how long the server takes to serve a request.
-    pub fn batch_io(&self, latency: Duration) {
-        self.tick_millis.store(tick_millis(latency), Ordering::Relaxed);
-        self.batched_ticks.store(BATCHED_TICKS, Ordering::Relaxed);
-    }
-
-    /// Uses up one of the batched ticks. Returns its length in milliseconds, if one was left.
-    pub(super) fn take_batched_tick(&self) -> Option<u64> {
-        self.batched_ticks
-            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
-            .ok()?;
-        Some(self.tick_millis.load(Ordering::Relaxed))
     }
 
     /// Closes the connection at once, aborting all requests in progress.

@@ -23,8 +23,6 @@ use tonic::transport::server::Connected;
 
 use super::concurrency::{ClientIpPrefix, ConcurrencyLimit, ConnectionCounts, ConnectionSlot};
 use super::connection::Connection;
-use super::io_batching::BatchingStream;
-use super::load_shedding::{LoadShedder, SheddingStream};
 use super::log_throttle::LogThrottle;
 use super::peer::{Error, PeerCertificate};
 use super::proxy_protocol::{self, TrustedProxies};
@@ -187,17 +185,6 @@ impl Incoming {
             Some((stream, acceptor))
         });
         Self { streams: Box::pin(streams), connections }
-    }
-
-    /// Lets `shedder` reject the calls of clients that are not [known](IsKnownPeer).
-    pub fn with_load_shedder(self, shedder: Arc<dyn LoadShedder>) -> Self {
-        let streams = self.streams.map(move |mut stream| {
-            if stream.cut.is_some() {
-                stream.stream.get_mut().set_shedder(Arc::clone(&shedder), stream.info.clone());
-            }
-            stream
-        });
-        Self { streams: Box::pin(streams), connections: self.connections }
     }
 
     /// A handle to the live connection counters.
@@ -422,7 +409,6 @@ async fn shake_hands(
         look: Box::pin(sleep(options.first_request)),
     });
     let info = ConnectInfo { remote_addr, peer, connection: Connection::at(port, is_former) };
-    let stream = SheddingStream::new(BatchingStream::new(stream, Arc::clone(&info.connection)));
     let stream = TaskYieldingReader::new(stream, if cut.is_some() { PORTION } else { usize::MAX });
     Ok(TlsStream { stream, info, cut, _seat: seat })
 }
@@ -456,7 +442,7 @@ fn of_one_connection(error: &io::Error) -> bool {
 
 /// A connection with a finished handshake.
 pub struct TlsStream {
-    stream: TaskYieldingReader<SheddingStream<BatchingStream<tokio_rustls::server::TlsStream<TcpStream>>>>,
+    stream: TaskYieldingReader<tokio_rustls::server::TlsStream<TcpStream>>,
     info: ConnectInfo,
     /// None for whom the server knows: those may be silent, and are found dead by pings.
     cut: Option<Cut>,

@@ -36,10 +36,9 @@ mod concurrency;
 mod config;
 mod connection;
 mod credentials;
+mod deprecated;
 mod http_proxy;
 mod incoming;
-mod io_batching;
-mod load_shedding;
 mod log_throttle;
 mod peer;
 mod proxy_protocol;
@@ -53,9 +52,10 @@ pub use concurrency::{ClientIpPrefix, ConcurrencyLimit, ConcurrencyPermit, Conne
 pub use config::{ExpectedPeer, client_config, server_config};
 pub use connection::{Connection, InFlightRequestGuard};
 pub use credentials::{Credentials, CredentialsError};
+#[allow(deprecated)]
+pub use deprecated::{EncodedGrpcError, LoadShedder};
 pub use http_proxy::HttpProxy;
 pub use incoming::{ConnectInfo, Incoming, IncomingOptions, IsKnownPeer, TlsStream};
-pub use load_shedding::{EncodedGrpcError, LoadShedder};
 pub use peer::{Error, PeerCertificate};
 pub use proxy_protocol::TrustedProxies;
 

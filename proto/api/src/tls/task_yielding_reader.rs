@@ -23,10 +23,6 @@ impl<S> TaskYieldingReader<S> {
         let portion = portion.max(1);
         Self { stream, portion, left: portion }
     }
-
-    pub(super) const fn get_mut(&mut self) -> &mut S {
-        &mut self.stream
-    }
 }
 
 impl<S: AsyncRead + Unpin> AsyncRead for TaskYieldingReader<S> {

@@ -8,6 +8,7 @@
     reason = "a test stops at the first surprise"
 )]
 
+mod deprecated;
 mod proxies;
 
 use std::sync::Arc;

@@ -58,10 +58,6 @@ impl AdaptiveLimit {
         (self.base * TOLERANCE).clamp(TARGETS.0, TARGETS.1)
     }
 
-    pub(super) const fn latency(&self) -> Duration {
-        self.recent
-    }
-
     /// The mean time between two verdicts while the window is full, by Little's law.
     pub(super) fn interval(&self) -> Duration {
         self.recent.div_f64(self.size as f64).max(Duration::from_micros(1))

@@ -14,7 +14,6 @@
 
 mod adaptive_limit;
 mod queue;
-mod rejection;
 #[cfg(test)]
 mod tests;
 
@@ -32,7 +31,6 @@ use tokio::time::timeout;
 use tonic::Status;
 
 use self::queue::{AdmissionQueue, AdmissionRequest};
-pub(crate) use self::rejection::OverloadResponse;
 use crate::api::error;
 
 /// How long a request waits in the queue at most: longer than an election takes.
@@ -137,7 +135,7 @@ impl ConcurrencyWindow {
         answer
             .unwrap_or(Err(LONGEST_WAIT))
             .map(|number| self.permit(number))
-            .map_err(|retry| self.reject(retry).into())
+            .map_err(|retry| self.reject(retry))
     }
 
     /// Whether the queue is full too.
@@ -146,15 +144,11 @@ impl ConcurrencyWindow {
     }
 
     /// The rejection that [`Self::enter`] would return at once for a request that is not urgent, if any.
-    pub(crate) fn shed_if_last(&self, source: ClientIpPrefix, what: impl Hash) -> Option<OverloadResponse> {
+    pub(crate) fn shed_if_last(&self, source: ClientIpPrefix, what: impl Hash) -> Option<Status> {
         let request = AdmissionRequest { source, key: self.0.keys.hash_one(what), is_urgent: false };
         let retry = self.0.state.lock().queue.shed_if_last(request, jitter(), Instant::now())?;
+        counter!(EARLY).increment(1);
         Some(self.reject(retry))
-    }
-
-    /// The recent mean latency of a verdict.
-    pub(crate) fn latency(&self) -> Duration {
-        self.0.state.lock().queue.size.latency()
     }
 
     pub(crate) fn is_full(&self) -> bool {
@@ -164,7 +158,7 @@ impl ConcurrencyWindow {
     /// Rejects a non-essential request while the node is overloaded, with a longer retry delay than other requests get.
     pub(crate) fn shed(&self) -> Status {
         let retry = self.0.state.lock().queue.retry(Instant::now());
-        self.reject(retry.mul_f64(3.0 * jitter())).into()
+        self.reject(retry.mul_f64(3.0 * jitter()))
     }
 
     /// The numbers of queued requests and of requests in progress.
@@ -184,10 +178,14 @@ impl ConcurrencyWindow {
         AdmissionPermit { window: self.clone(), number, has_verdict: false }
     }
 
-    fn reject(&self, retry: Duration) -> OverloadResponse {
+    fn reject(&self, retry: Duration) -> Status {
         self.0.shed.increment(1);
         self.0.rejected.increment(1);
-        OverloadResponse::new(retry)
+        // Rounded up for clients that count in milliseconds: a retry that comes early loses its place in the queue.
+        error::overloaded_status(
+            "this server is overloaded",
+            Duration::from_millis(retry.as_millis() as u64 + 1),
+        )
     }
 
     fn finish(&self, number: u64, has_verdict: bool) {
@@ -225,6 +223,7 @@ fn jitter() -> f64 {
     rand::thread_rng().gen_range(0.75..1.25)
 }
 
+const EARLY: &str = "fairpost_grpc_early_rejections_total";
 const OUTCOMES: [&str; 2] = ["admitted", "shed"];
 
 fn outcome(outcome: &'static str) -> Counter {
@@ -237,6 +236,8 @@ pub(crate) fn describe() {
         "Requests that reached admission control, by outcome: admitted or shed."
     );
     OUTCOMES.into_iter().for_each(|name| outcome(name).absolute(0));
+    describe_counter!(EARLY, "Shed requests that were rejected on arrival, without being queued.");
+    counter!(EARLY).absolute(0);
     describe_gauge!(
         "fairpost_admission_window",
         "Current concurrency limit for requests that need a verdict."

@@ -1,0 +1,65 @@
+//! How many cores this process may use.
+
+use std::path::Path;
+use std::sync::LazyLock;
+
+/// A core gets caches and threads of its own only if there is this much memory for it.
+const BYTES_PER_CORE: u64 = 256 << 20;
+
+/// The number of cores, within the CPU affinity and quota.
+pub fn count() -> usize {
+    static COUNT: LazyLock<usize> =
+        LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
+    *COUNT
+}
+
+/// The number of cores, from 2 to 16, by which to size what takes memory. A container often sees all cores of a large
+/// host, but has little of its memory.
+pub fn with_memory() -> usize {
+    affordable(count(), |path| std::fs::read_to_string(path).ok())
+}
+
+fn affordable(cores: usize, read: impl Fn(&Path) -> Option<String>) -> usize {
+    let line = |file: &str, prefix: &str| {
+        read(Path::new(file))?.lines().find_map(|line| Some(line.strip_prefix(prefix)?.to_owned()))
+    };
+    let installed = line("/proc/meminfo", "MemTotal:")
+        .and_then(|text| text.split_whitespace().next()?.parse::<u64>().ok())
+        .map_or(0, |kibibytes| kibibytes << 10);
+    let group = Path::new("/sys/fs/cgroup").join(line("/proc/self/cgroup", "0::/").unwrap_or_default());
+    // The last is a container's limit with version 1 of cgroups.
+    let files = ["memory.max", "memory.high", "memory/memory.limit_in_bytes"];
+    let limits =
+        group.ancestors().flat_map(|group| files.map(|file| read(&group.join(file))?.trim().parse().ok()));
+    let bytes = limits.flatten().fold(installed, u64::min);
+    cores.min((bytes / BYTES_PER_CORE) as usize).clamp(2, 16)
+}
+
+/// Runs `read`, which may wait for the disk, in code that can't await. Other tasks move to another thread meanwhile.
+pub(crate) fn blocking<T>(read: impl FnOnce() -> T) -> T {
+    match tokio::runtime::Handle::try_current().map(|runtime| runtime.runtime_flavor()) {
+        Ok(tokio::runtime::RuntimeFlavor::MultiThread) => tokio::task::block_in_place(read),
+        _ => read(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn memory_limits_bound_the_cores_that_count() {
+        for (cores, limit, expected) in
+            [(1, "max", 2), (8, "max", 8), (64, "max", 12), (64, "536870912\n", 2), (64, "1073741824\n", 4)]
+        {
+            let read = |path: &Path| match path.to_str()? {
+                "/proc/meminfo" => Some("MemTotal:  3145728 kB\nMemFree: 1 kB\n".into()),
+                "/proc/self/cgroup" => Some("0::/system.slice/fairpostd.service\n".into()),
+                "/sys/fs/cgroup/system.slice/memory.max" => Some(limit.into()),
+                _ => None,
+            };
+            assert_eq!(affordable(cores, read), expected, "{cores} cores, {limit}");
+        }
+        assert_eq!(affordable(64, |_| None), 2, "the memory is unknown");
+    }
+}

@@ -1,0 +1,76 @@
+//! The signature shares that this member has made recently.
+//!
+//! They save work twice. A hedging client makes several contacts request the same share. And a token is verified
+//! against the share, so that no member hashes a message to the curve again (`each_member_hashes_a_message_once`).
+
+use std::sync::Arc;
+
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::threshold_signing::{Message, SignatureShare, Token};
+use fairpost_witness::keys::{GuardedShare, Permit};
+use hashlink::LruCache;
+use parking_lot::Mutex;
+use rand::rngs::OsRng;
+
+use crate::host::cores;
+
+/// A core makes these in some seconds. A token arrives within one.
+const KEPT_PER_CORE: usize = 2048;
+
+pub struct OwnShares {
+    pub(super) view: Arc<View>,
+    index: u16,
+    pub(super) shares: Mutex<LruCache<Message, SignatureShare>>,
+    /// How many messages were hashed to the curve.
+    #[cfg(test)]
+    pub(super) hashes: Mutex<usize>,
+}
+
+impl OwnShares {
+    pub(super) fn new(view: Arc<View>, index: u16) -> Arc<Self> {
+        Arc::new(Self {
+            view,
+            index,
+            shares: Mutex::new(LruCache::new(KEPT_PER_CORE * cores::with_memory())),
+            #[cfg(test)]
+            hashes: Mutex::default(),
+        })
+    }
+
+    pub(super) fn sign(&self, key: &GuardedShare, permit: Permit<Message>) -> SignatureShare {
+        let message = *permit.subject();
+        self.get(&message).unwrap_or_else(|| {
+            let share = key.sign(permit);
+            self.shares.lock().insert(message, share);
+            share
+        })
+    }
+
+    /// Verifies tokens, and returns them in order with `None` for each invalid one. They are verified individually only
+    /// if the batch fails.
+    pub(super) fn verify(&self, tokens: &[(Message, Option<Token>)]) -> Vec<Option<Token>> {
+        let (key, own_key) = (self.view.public_key(), self.view.share_keys().get(usize::from(self.index)));
+        let batch: Vec<_> = tokens
+            .iter()
+            .filter_map(|&(message, token)| Some((message, token?, self.get(&message))))
+            .collect();
+        let are_valid = own_key.is_some_and(|own| key.verify_batch_with_own_shares(own, &batch, &mut OsRng));
+        #[cfg(test)]
+        if !are_valid {
+            *self.hashes.lock() += batch.len();
+        }
+        let valid = |(message, token): &(Message, Option<Token>)| {
+            token.filter(|token| are_valid || key.verify(message, token).is_ok())
+        };
+        tokens.iter().map(valid).collect()
+    }
+
+    fn get(&self, message: &Message) -> Option<SignatureShare> {
+        let share = self.shares.lock().peek(message).copied();
+        #[cfg(test)]
+        if share.is_none() {
+            *self.hashes.lock() += 1;
+        }
+        share
+    }
+}
