@@ -74,6 +74,7 @@ class Site:
         (self.mailboxes,) = re.findall(
             r"^default_transport = smtp:\[127\.0\.0\.1\]:(\d+)", (folder / "postfix/main.cf").read_text(), re.MULTILINE
         )
+        self.queue = pathlib.Path(output("postconf", "-c", folder / "postfix", "-h", "queue_directory"))
         self.delivered = Delivered(folder / "postfix/postfix.log")
 
     @contextlib.contextmanager
@@ -108,14 +109,16 @@ class Site:
         """Runs the gateway and waits until it is ready. `has_evidence` enables proofs of posting and the PDF seal."""
         text = (self.folder / "gateway/gateway.toml").read_text()
         # The demo's time-stamp authority has exited with the demo. A real one runs on another machine.
-        text = re.sub(r"^timestamp_url = .*\n", "", text, flags=re.MULTILINE)
+        text = re.sub(r"^(timestamp_url|level) = .*\n", "", text, flags=re.MULTILINE)
         if not has_evidence:
             text = text[: text.index("[seal]")] + "[evidence]\nposting = false\n"
         configuration = self.folder / "gateway/bench.toml"
         configuration.write_text(text)
         (metrics,) = re.findall(r'^metrics_listen = "(.*)"', configuration.read_text(), re.MULTILINE)
         with self.running(self.binaries / "fairpost-gateway", "run", "--config", configuration) as process:
-            until("the gateway", lambda: is_up(metrics))
+            until("the gateway", lambda: process.poll() is not None or is_up(metrics))
+            if process.returncode is not None:
+                sys.exit(f"bench: the gateway has exited:\n{(self.folder / 'bench.log').read_text()[-1000:]}")
             yield process
 
     def sink(self, *options: str, folder: pathlib.Path | None = None) -> AbstractContextManager[object]:
@@ -125,7 +128,7 @@ class Site:
     def send(self, port: str, count: int, size: int) -> tuple[float, float]:
         """Submits mails over ten connections.
 
-        Returns the seconds until the last one is delivered, and until its sender is notified.
+        Returns the seconds until the last one is delivered, and until all senders are notified and nothing is queued.
         """
         counts, began = self.delivered.counts(), time.monotonic()
         mails = ["-s", "10", "-m", str(count), "-l", str(size), "-S", "Notice", "-f", SENDER, "-t", RECIPIENT]
@@ -134,7 +137,13 @@ class Site:
         delivered = time.monotonic() - began
         if port == self.certified:
             until("all notices", lambda: self.delivered.counts()[SENDER] >= counts[SENDER] + count)
+        # Delivery reports for the gateway may be left.
+        until("an empty queue", self.is_queue_empty)
         return delivered, time.monotonic() - began
+
+    def is_queue_empty(self) -> bool:
+        queues = (os.walk(self.queue / name) for name in ("incoming", "active", "deferred"))
+        return not any(files for queue in queues for _, _, files in queue)
 
     def used(self) -> Counter[str]:
         """Returns the CPU time in milliseconds that Postfix, the gateway and the cluster have used so far."""
@@ -217,7 +226,7 @@ def throughput(site: Site, rounds: int, count: int) -> Turns:
                     site.send(site.certified, 20, SIZE)
                     found.append(turn(site, site.certified, count))
             turns.alone.append(turn(site, site.alone, count))
-            alone, plain, certified = (found[-1].delivered for found in (turns.alone, turns.plain, turns.certified))
+            alone, plain, certified = (found[-1].told for found in (turns.alone, turns.plain, turns.certified))
             say(f"{alone:.0f} mails a minute alone, {plain:.0f} certified, {certified:.0f} with posting and sealing")
     return turns
 
@@ -339,8 +348,7 @@ def section(turns: Turns, answers: Answers, peaks: dict[int, int]) -> str:
     work = median(turn.used["master"] for turn in certified) / median(turn.used["master"] for turn in alone)
     rows = [
         row("Postfix alone", [turn.delivered for turn in alone], alone),
-        row("certified, until recipients have them", [turn.delivered for turn in certified], certified),
-        row("certified, until senders are notified", [turn.told for turn in certified], certified),
+        row("certified", [turn.told for turn in certified], certified),
     ]
 
     def cost(name: str, rate: Callable[[Turn], float]) -> str:
@@ -353,20 +361,19 @@ def section(turns: Turns, answers: Answers, peaks: dict[int, int]) -> str:
 
     memory = [f"| {size / 1e6:g} MB | {peak / 1e6:.0f} MB |" for size, peak in peaks.items()]
     return f"""{HEADING}
-Postfix, gateway, a cluster of four and the clients share {len(os.sched_getaffinity(0))} cores. Postfix alone and Postfix with the gateway had {len(alone)} alternating runs each, and the table shows the medians.
+Postfix, gateway, a cluster of four and the clients share {len(os.sched_getaffinity(0))} cores. Postfix alone and Postfix with the gateway had {len(alone)} alternating runs each, and the table shows the medians. A run ends when all queues are empty: each recipient has the invitation, and each sender the notification.
 
 | mails of {SIZE // 1000} kB | a minute | of Postfix alone | Postfix's CPU (ms) | the gateway's |
 | --- | --: | --: | --: | --: |
 {chr(10).join(rows)}
 
-A certified mail passes through Postfix's queue twice, before and after encryption, and the notification to its sender passes once. Postfix itself uses {work:.1f} times as much CPU time for a certified mail as for an ordinary one. If Postfix is CPU-bound, even an infinitely fast gateway could therefore deliver certified mail at only {1 / work:.2f} times the rate of ordinary mail.
+A certified mail passes through Postfix's queue twice, before and after encryption. Its delivery report and the notification to its sender pass once each. Postfix itself uses {work:.1f} times as much CPU time for a certified mail as for an ordinary one. If Postfix is CPU-bound, even an infinitely fast gateway could therefore deliver certified mail at only {1 / work:.2f} times the rate of ordinary mail.
 
 In the table above, each sender gets a proof of posting as a signed (sealed) PDF, with the signing key in a file and no time-stamp service. The next table repeats the run without proofs of posting and PDF signatures:
 
 | mails a minute | without posting and sealing | with them | ratio |
 | --- | --: | --: | --: |
-{cost("until recipients have them", lambda turn: turn.delivered)}
-{cost("until senders are notified", lambda turn: turn.told)}
+{cost("certified", lambda turn: turn.told)}
 
 Proofs of posting and PDF signatures raise the CPU time per mail {cpu("fairpost-gateway")} in the gateway, and {cpu("fairpostd")} in the cluster.
 

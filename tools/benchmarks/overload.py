@@ -17,8 +17,6 @@ CLIENTS = (1, 10, 30)
 SECONDS, WARM_UP = 8, 4
 # A verdict takes seconds on a starved host, so a short run would measure only the window's first adjustment.
 STARVED_FACTOR = 3
-# A run on a starved host spans only some 40 log entries, so its rate is noisy.
-STARVED_ROUNDS = 3
 LOAD = ("--people", 250, "--connections", 16, "--no-proof")
 
 Host = Callable[[Cluster], AbstractContextManager[None]]
@@ -39,10 +37,11 @@ def on_one_core(binaries: pathlib.Path, directory: pathlib.Path) -> Iterator[Clu
         yield cluster
 
 
-def sweep(binaries: pathlib.Path, directory: pathlib.Path, name: str) -> Report:
+def sweep(binaries: pathlib.Path, directory: pathlib.Path, name: str, starved_rounds: int) -> Report:
     """Measures closed-loop and open-loop load on one kind of host."""
-    rounds = STARVED_ROUNDS if name == "starved" else 1
-    return medians([sweep_once(binaries, directory, name) for _ in range(rounds)])
+    # A run on a starved host spans only some 40 log entries, so its rate is noisy.
+    rounds = starved_rounds if name == "starved" else 1
+    return medians([sweep_once(binaries, directory, name) for _ in range(rounds)]) | {"rounds": rounds}
 
 
 def medians(rounds: list[Report]) -> Report:
@@ -63,7 +62,7 @@ def sweep_once(binaries: pathlib.Path, directory: pathlib.Path, name: str) -> Re
     duration = ("--seconds", SECONDS * factor, "--warm-up", WARM_UP * factor)
 
     def load(*options: object) -> Report:
-        # On a shared cluster, a point would pay for the token checks that earlier ones deferred.
+        # On a shared cluster, a point would inherit the admission window and the timeouts of the one before.
         with (
             tempfile.TemporaryDirectory(dir=directory) as parent,
             on_one_core(binaries, pathlib.Path(parent) / "cluster") as cluster,

@@ -4,7 +4,7 @@ from itertools import takewhile
 
 from bench_report import ETCD, FAIRPOST, Series, document, panel, table
 
-from .overload import RATES, SECONDS, STARVED_FACTOR, STARVED_ROUNDS
+from .overload import RATES, SECONDS, STARVED_FACTOR
 from .servers import Report
 
 COLOURS = {"quiet": FAIRPOST, "starved": "#1f5fa8", "slow disk": "#9a6700", "etcd, starved": ETCD}
@@ -34,14 +34,17 @@ def plot(sweeps: dict[str, Report]) -> str:
 
 
 def section(sweeps: dict[str, Report], recipes: list[Report]) -> str:
+    def answered(report: Report) -> str:
+        return f"{rate(report):.0f}" + ("" if report.get("sustained", True) else " †")
+
     rows = []
     for name, sweep in sweeps.items():
         for report in sweep.get("closed", []):
-            row = [name, f"{report['clients']} clients", f"{rate(report):.0f}", f"{rate(report) / peak(sweep):.2f}"]
+            row = [name, f"{report['clients']} clients", answered(report), f"{rate(report) / peak(sweep):.2f}"]
             rows.append([*row, ""])
         for times, report in zip(RATES, sweep["open"], strict=True):
             if times >= 10:
-                row = [name, f"{times} times, open", f"{rate(report):.0f}", f"{rate(report) / peak(sweep):.2f}"]
+                row = [name, f"{times} times, open", answered(report), f"{rate(report) / peak(sweep):.2f}"]
                 rows.append([*row, f"{report['latency_seconds']['p99']:.1f}" if rate(report) else ""])
     ours = [sweep for sweep in sweeps.values() if "eras" in sweep]
     elections, eras = (sum(sweep[key] for sweep in ours) for key in ("elections", "eras"))
@@ -55,17 +58,20 @@ def section(sweeps: dict[str, Report], recipes: list[Report]) -> str:
         ]
         for result in recipes
     ]
+    unsustained = "† A backlog grew, or the servers answered too rarely to tell. " if "†" in str(rows) else ""
+    rounds = sweeps["starved"]["rounds"]
+    repeated = f", and the median of {rounds} is shown" if rounds > 1 else ""
     return f"""## Overload
 
 All four servers share one core, and the load comes from another. In the scenario *starved*, 16 CPU-bound processes compete with the servers and leave them a fifth of one core. The scenario *slow disk* adds 100 ms to each sync of the leader. Each measurement uses a new
-cluster and lasts {SECONDS} s. Under CPU starvation, each measurement lasts {SECONDS * STARVED_FACTOR} s and is made {STARVED_ROUNDS} times, and the run with the median throughput is shown. The peak is the best throughput at any load.
+cluster and lasts {SECONDS} s. Under CPU starvation, each measurement lasts {SECONDS * STARVED_FACTOR} s{repeated}. The peak is the best throughput at any load.
 
 ![Goodput and p99 by offered load](overload.svg)
 
 The plot shows an open loop (`fairpostctl bench --rate`), in which requests are sent at a fixed rate and never retried. In the runs with a fixed number of clients (closed loop), a client retries a rejected request after the delay that the server asks for. No p99 latency is given for clients that retry, because many are still waiting when the measurement ends. Unlike Fairpost, etcd queues the requests that it can't serve.
 
 {table(["host", "load", "answered/s", "of the peak", "p99 (s)"], rows)}
-Across all these overload tests, Fairpost held {elections:.0f} leader elections and discarded its Raft log (began a new era) {eras:.0f} times.
+{unsustained}Across all these overload tests, Fairpost held {elections:.0f} leader elections and discarded its Raft log (began a new era) {eras:.0f} times.
 
 For the next table, clients send requests for {recipes[0]["seconds"]} s to servers that are starved of CPU or repeatedly paused. To simulate a host that keeps freezing (*frozen*), each server process alternately runs for 0.1 s and is suspended for 0.25 to 0.75 s. The benchmark then stops the clients, keeps slowing the servers down, and times one delivery.
 

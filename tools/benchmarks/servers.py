@@ -29,10 +29,10 @@ def say(text: str) -> None:
 
 
 def free_ports() -> int:
-    """Returns a base port for a cluster: base + 1 to + 4, and base + 101 to + 104, are free."""
+    """Returns a base port for a cluster: seven ports from each of base + 1, + 51 and + 101 are free."""
     for base in PORTS:
         with contextlib.ExitStack() as stack, contextlib.suppress(OSError):
-            for offset in (first + member for first in (1, 101) for member in range(MEMBERS)):
+            for offset in (first + member for first in (1, 51, 101) for member in range(7)):
                 stack.enter_context(socket.socket()).bind(("127.0.0.1", base + offset))
             return base
     sys.exit(f"bench: no free ports from {PORTS.start} on; stop what listens there")
@@ -90,24 +90,25 @@ def cpu_seconds(process: Process) -> float:
 
 @dataclass
 class Cluster:
-    """Four members of Fairpost in one directory."""
+    """The members of a Fairpost cluster in one directory."""
 
     binaries: pathlib.Path
     directory: pathlib.Path
     base: int
+    size: int
     servers: list[Process] = field(default_factory=list)
 
     @classmethod
-    def create(cls, binaries: pathlib.Path, directory: pathlib.Path, base: int = 0) -> "Cluster":
-        cluster = cls(binaries, directory, base or free_ports())
-        output(cluster.ctl("init", "--nodes", MEMBERS, "--base-port", cluster.base))
+    def create(cls, binaries: pathlib.Path, directory: pathlib.Path, base: int = 0, size: int = MEMBERS) -> "Cluster":
+        cluster = cls(binaries, directory, base or free_ports(), size)
+        output(cluster.ctl("init", "--nodes", size, "--base-port", cluster.base))
         return cluster
 
     def ctl(self, *words: object) -> Command:
         return [self.binaries / "fairpostctl", *map(str, words), "--dir", self.directory]
 
     def members(self) -> list[pathlib.Path]:
-        return [self.directory / f"n{number}" for number in range(1, MEMBERS + 1)]
+        return [self.directory / f"n{number}" for number in range(1, self.size + 1)]
 
     def fill(self, exchanges: int) -> None:
         """Pre-populates the cluster with this many exchanges, before its first start."""
@@ -132,9 +133,16 @@ class Cluster:
         say(f"  {report['exchanges_per_second']:.0f} exchanges/s, p99 {report['latency_seconds']['p99']:.2f} s")
         return report
 
+    def sustained(self, *options: object) -> Report:
+        """Like `load`, and fails unless every backlog becomes flat."""
+        report = self.load(*options, "--until-flat")
+        if not report["sustained"]:
+            sys.exit(f"bench: the rate is not sustained, or the run is too short to tell: {report['backlogs']}")
+        return report
+
     def metrics(self) -> list[dict[str, float]]:
         """Each member's samples, by name and labels."""
-        return [self._scrape(self.base + 101 + member) for member in range(MEMBERS)]
+        return [self._scrape(self.base + 101 + member) for member in range(self.size)]
 
     def _scrape(self, port: int) -> dict[str, float]:
         lines: list[str] = []

@@ -5,13 +5,51 @@ import pathlib
 import time
 from collections.abc import Iterator
 
-from .servers import TIMEOUT, Cluster, Etcd, Report, cpu_seconds, free_ports, say, until
+from . import distance
+from .servers import TIMEOUT, Cluster, Etcd, Report, cpu_seconds, free_ports, output, say, until
+
+ROUND_TRIP = 0.08
+# What docs/operating/sizing.md recommends for that round trip.
+RAFT_MILLIS = {"HEARTBEAT": 300, "ELECTION_MIN": 1500, "ELECTION_MAX": 2500}
 
 
 def fairpost(cluster: Cluster, clients: list[int], seconds: int) -> list[Report]:
     say(f"Fairpost with {clients} clients")
     with cluster.running():
-        return [cluster.load("--clients", count, "--seconds", seconds) for count in clients]
+        return [with_stage_times(cluster, count, seconds) for count in clients]
+
+
+def with_stage_times(cluster: Cluster, clients: int, seconds: int) -> Report:
+    """Adds the CPU seconds that each stage takes for a mail on the leader, which has most to do."""
+    leader = cluster.leader()
+    before = cluster.metrics()[leader]
+    report = cluster.sustained("--clients", clients, "--seconds", seconds)
+    after = cluster.metrics()[leader]
+    stages = (name for name in after if name.startswith("fairpost_stage_cpu_seconds_total"))
+    times = {" ".join(name.split('"')[1::2]): (after[name] - before[name]) / report["answered"] for name in stages}
+    return report | {"stage_seconds": times}
+
+
+def distant(cluster: Cluster, clients: list[int], seconds: int) -> list[Report]:
+    """Measures a cluster whose members and clients are all one `ROUND_TRIP` apart."""
+    say(f"distant sites with {clients} clients")
+    ports = {member: cluster.base + number for number, member in enumerate(cluster.members(), 1)}
+    raft = {f"FAIRPOSTD_RAFT__{key}_MILLIS": str(millis) for key, millis in RAFT_MILLIS.items()}
+    with (
+        distance.relays({port: port + 50 for port in ports.values()}, ROUND_TRIP),
+        cluster.running(lambda member: raft | {"FAIRPOSTD_LISTEN": f"127.0.0.1:{ports[member] + 50}"}),
+    ):
+        return [cluster.sustained("--clients", count, "--seconds", seconds) for count in clients]
+
+
+def endurance(binaries: pathlib.Path, servers: pathlib.Path, directory: pathlib.Path) -> Report:
+    """Loads a new cluster of `servers`, which may be of another version, for three minutes."""
+    version = output([servers / "fairpostd", "--version"]).split()[-1]
+    say(f"version {version} for three minutes")
+    with Cluster.create(servers, directory).running() as cluster:
+        cluster.binaries = binaries
+        load = cluster.sustained if servers == binaries else cluster.load
+        return load("--clients", 64, "--seconds", 180) | {"server_version": version}
 
 
 def etcd(members: Etcd, clients: list[int], seconds: int) -> list[Report]:
@@ -68,6 +106,6 @@ def growth(
                 result["rounds"].append({})
             for clients in (64, 1):
                 for cluster, result in turns:
-                    result["rounds"][-1][str(clients)] = cluster.load("--clients", clients, "--seconds", seconds)
+                    result["rounds"][-1][str(clients)] = cluster.sustained("--clients", clients, "--seconds", seconds)
             turns.reverse()
     return results

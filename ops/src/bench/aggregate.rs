@@ -17,6 +17,7 @@ pub(super) struct MeasurementWindowSamples {
     pub(super) before: Vec<ServerSample>,
     /// Each node's sample at the end.
     pub(super) after: Vec<ServerSample>,
+    pub(super) backlogs: Vec<report::Backlog>,
     /// Processor time that this process used meanwhile.
     pub(super) cpu: Duration,
     /// The average number of busy processors on this machine, counting all processes.
@@ -83,6 +84,9 @@ pub(super) fn report(
         batch: shape.batch,
         token_batch,
         exchanges_per_second: rate,
+        rates: rates(clock, counted),
+        sustained: super::backlog::are_flat(&clock.backlogs),
+        backlogs: clock.backlogs.clone(),
         bound_per_second,
         share_of_bound: rate / bound_per_second,
         latency_seconds,
@@ -102,6 +106,16 @@ pub(super) fn report(
         others_cpu: clock.busy.map(|busy| (busy - own).max(0.0)),
         checked: seen.checked,
     }
+}
+
+/// The rate in each whole ten seconds.
+fn rates(clock: &MeasurementWindowSamples, counted: &[CompletedTestMail]) -> Vec<f64> {
+    let interval = |at: Instant| ((at - clock.started).as_secs() / 10) as usize;
+    let mut counts = vec![0_u32; interval(clock.stopped)];
+    for done in counted {
+        counts.get_mut(interval(done.at)).into_iter().for_each(|count| *count += 1);
+    }
+    counts.into_iter().map(|count| f64::from(count) / 10.0).collect()
 }
 
 /// Exchanges in an entry: what the node that decided most has added to its log.
@@ -130,8 +144,9 @@ impl MeasurementWindowSamples {
     fn histograms(&self) -> percentiles::Histograms {
         let mut all = percentiles::Histograms::new();
         for (before, after) in self.before.iter().zip(&self.after) {
-            for (name, histogram) in &after.histograms {
-                let since = histogram.clone().since(before.histograms.get(name));
+            let before = before.histograms();
+            for (name, histogram) in &after.histograms() {
+                let since = histogram.clone().since(before.get(name));
                 all.entry(name.clone()).or_default().add(&since);
             }
         }

@@ -16,7 +16,9 @@
 //! | verify a vote | `n` (`q` − 1) / `b` | a quorum certificate has `q` votes, one of them the server's own |
 //! | signature share | `q` | the threshold for a token |
 //! | combine shares | 1 | by the contact; the mean over sets of members |
-//! | verify a token | 1 | by the contact, amortized over a batch of the run's size |
+//! | verify a token | 1 | by the contact, against its own share, amortized over a batch of the run's size |
+//! | decompress and verify a copy of it | `q` − 1 | by the other signers, against their shares, in full batches |
+//! | the same, and hash the message | `n` − `q` | by the members that have not signed |
 //!
 //! Each operation is measured before and after the load, on inputs of the run's sizes, and on all processors at once,
 //! because they may share cores, caches and a power budget. The median is used. The **bound** is the number of
@@ -38,7 +40,9 @@ use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::{Nro, Nrr};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::request::{self, Method};
-use fairpost_proto::threshold_signing::{self, KeyShare, Message, PublicKey, SignatureShare, Token};
+use fairpost_proto::threshold_signing::{
+    self, KeyShare, Message, PublicKey, SharePublicKey, SignatureShare, Token,
+};
 use fairpost_proto::vote::Vote;
 use rand::rngs::OsRng;
 
@@ -50,7 +54,7 @@ use super::users::TestUsers;
 /// How long each operation is measured, before the load and after it.
 const BUDGET: Duration = Duration::from_millis(150);
 /// How often it is measured at least.
-const LEAST: usize = 15;
+const LEAST: usize = 5;
 
 /// Maximum size of a token verification batch.
 pub(super) const MOST_TOKENS: usize = 128;
@@ -89,10 +93,12 @@ enum Operation {
     Share,
     Combine,
     Token,
+    CopyByShare,
+    CopyByHash,
 }
 
 impl Operation {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 11] = [
         Self::Nro,
         Self::Nrr,
         Self::Request,
@@ -102,6 +108,8 @@ impl Operation {
         Self::Share,
         Self::Combine,
         Self::Token,
+        Self::CopyByShare,
+        Self::CopyByHash,
     ];
 
     const fn name(self) -> &'static str {
@@ -115,6 +123,8 @@ impl Operation {
             Self::Share => "make a share",
             Self::Combine => "combine shares",
             Self::Token => "check a token",
+            Self::CopyByShare => "check a copy against a share",
+            Self::CopyByHash => "check a copy without a share",
         }
     }
 }
@@ -146,6 +156,8 @@ impl RunParameters {
             Operation::SignServer => (1.0 + n) / self.batch,
             Operation::CheckServer => (n - 1.0 + n * (q - 1.0)) / self.batch,
             Operation::Share => q,
+            Operation::CopyByShare => q - 1.0,
+            Operation::CopyByHash => n - q,
             Operation::Combine | Operation::Token => 1.0,
         }
     }
@@ -156,7 +168,7 @@ impl RunParameters {
             Operation::Nro | Operation::Nrr => 2.0,
             Operation::CheckServer => self.q as f64,
             Operation::SignServer => 2.0,
-            Operation::Certificate => 0.0,
+            Operation::Certificate | Operation::CopyByShare | Operation::CopyByHash => 0.0,
             Operation::Request | Operation::Share | Operation::Combine | Operation::Token => 1.0,
         }
     }
@@ -173,6 +185,8 @@ pub(super) struct CryptoBenchmark<'a> {
     batched: Vec<f64>,
 }
 
+type TokenAndShare = (Message, Token, Option<SignatureShare>);
+
 /// What is operated on: objects of the run, and a key of the same threshold.
 struct Objects<'a> {
     view: &'a View,
@@ -185,8 +199,9 @@ struct Objects<'a> {
     share: KeyShare,
     /// Shares of one token by each set of members that are asked together.
     sets: Vec<Vec<(u16, SignatureShare)>>,
-    /// Tokens of different exchanges.
-    tokens: Vec<(Message, Token)>,
+    /// Tokens of different exchanges, with what `share` has signed.
+    tokens: Vec<TokenAndShare>,
+    share_key: SharePublicKey,
     key: PublicKey,
 }
 
@@ -226,9 +241,10 @@ impl<'a> CryptoBenchmark<'a> {
         let tokens = (0..MOST_TOKENS).map(|_| -> Result<_, Error> {
             let message = Message::released(view.cluster(), ExchangeId::new(random()));
             let shares: Vec<_> = (0..).zip(&keys).map(|(index, key)| (index, key.sign(&message))).collect();
-            Ok((message, threshold_signing::combine(quorum.q(), &shares)?))
+            Ok((message, threshold_signing::combine(quorum.q(), &shares)?, shares.last().map(|last| last.1)))
         });
         let tokens = tokens.collect::<Result<_, _>>()?;
+        let share = keys.pop().ok_or(Error::Nothing)?;
         let objects = Objects {
             view,
             now,
@@ -237,7 +253,8 @@ impl<'a> CryptoBenchmark<'a> {
             request,
             server,
             vote,
-            share: keys.pop().ok_or(Error::Nothing)?,
+            share_key: share.public_share(),
+            share,
             sets,
             tokens,
             key: commitment.public_key(),
@@ -259,12 +276,11 @@ impl<'a> CryptoBenchmark<'a> {
 
     /// Measures the time per token when verifying batches of `together` tokens.
     pub(super) fn measure_tokens(&mut self, together: usize) -> Result<(), Error> {
-        let Objects { tokens, key, .. } = &self.objects;
-        let batch = tokens.get(..together.clamp(1, MOST_TOKENS)).ok_or(Error::Nothing)?;
-        if !key.verify_batch(batch, &mut OsRng) {
+        let batch = self.objects.tokens.get(..together.clamp(1, MOST_TOKENS)).ok_or(Error::Nothing)?;
+        if !self.objects.verify(batch) {
             return Err(Error::Tokens);
         }
-        let taken = time(self.together.threads, || key.verify_batch(batch, &mut OsRng));
+        let taken = time(self.together.threads, || self.objects.verify(batch));
         self.batched = shared(batch.len(), taken);
         Ok(())
     }
@@ -306,13 +322,13 @@ impl Objects<'_> {
         self.nrr.verify_by_chain()?;
         self.request.verify_by_chain()?;
         self.vote.verify(&self.server.verifying_key())?;
-        let (message, token) = self.tokens.first().ok_or(Error::Nothing)?;
+        let (message, token, _) = self.tokens.first().ok_or(Error::Nothing)?;
         Ok(self.key.verify(message, token)?)
     }
 
     /// Samples the duration of an operation on `threads` concurrent threads.
     fn time(&self, operation: Operation, threads: usize) -> Vec<f64> {
-        let Some((message, token)) = self.tokens.first() else { return Vec::new() };
+        let Some(first @ (message, ..)) = self.tokens.first() else { return Vec::new() };
         match operation {
             Operation::Nro => time(threads, || self.nro.verify_by_chain().is_ok()),
             Operation::Nrr => time(threads, || self.nrr.verify_by_chain().is_ok()),
@@ -328,8 +344,20 @@ impl Objects<'_> {
                 let combine = |set: &Vec<_>| threshold_signing::combine(set.len(), set).is_ok();
                 shared(self.sets.len(), time(threads, || self.sets.iter().all(combine)))
             }
-            Operation::Token => time(threads, || self.key.verify(message, token).is_ok()),
+            Operation::Token => time(threads, || self.verify(&[*first])),
+            Operation::CopyByShare | Operation::CopyByHash => {
+                let received = |&(message, token, share): &TokenAndShare| {
+                    let share = share.filter(|_| operation == Operation::CopyByShare);
+                    Some((message, Token::parse(&token.to_bytes()).ok()?, share))
+                };
+                let verify = || self.verify(&Vec::from_iter(self.tokens.iter().filter_map(received)));
+                shared(self.tokens.len(), time(threads, verify))
+            }
         }
+    }
+
+    fn verify(&self, tokens: &[TokenAndShare]) -> bool {
+        self.key.verify_batch_with_own_shares(&self.share_key, tokens, &mut OsRng)
     }
 
     fn certificate(&self) -> bool {
@@ -407,6 +435,7 @@ mod tests {
             (count(Operation::Share), count(Operation::Combine), count(Operation::Token)),
             (3.0, 1.0, 1.0)
         );
+        assert_eq!((count(Operation::CopyByShare), count(Operation::CopyByHash)), (2.0, 1.0));
         assert_eq!(RunParameters { proof: false, ..shape }.per_exchange(Operation::Request), 1.0);
     }
 

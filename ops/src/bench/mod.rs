@@ -7,7 +7,8 @@
 //! loop and round-robin over the servers. With a `rate`, receipts arrive in an open loop instead.
 //!
 //! 1. Prepare some exchanges, and measure the individual operations and the disk (`crypto_throughput_limit`).
-//! 2. Run the load. After the warm-up, count the exchanges that complete within the requested time.
+//! 2. Run the load. After the warm-up, count the exchanges that complete within the requested time, and watch
+//!    the servers' backlogs (`backlog`). With `until_flat`, a time in which one grew counts as warm-up.
 //! 3. If the prepared exchanges run out, estimate from their rate how many are needed, prepare those, and run again.
 //! 4. Measure the individual operations and the disk again.
 //! 5. Verify every token, and a sample of proofs with the mails that their tokens decrypt. If one is invalid, there is
@@ -20,6 +21,7 @@
 //! - For the CPU use of other processes: all servers are on this machine.
 
 mod aggregate;
+mod backlog;
 mod cpu_usage;
 mod crypto_throughput_limit;
 mod disk;
@@ -59,6 +61,10 @@ const OPEN: usize = 2000;
 const MARGIN: f64 = 1.6;
 /// Maximum number of runs to find enough prepared exchanges. A freshly started cluster gets faster from run to run.
 const RUNS: usize = 5;
+/// How often the measurement is made at most while a backlog grows.
+const WINDOWS: usize = 10;
+/// How often the backlogs are sampled in one measurement, but at most once a second.
+const SAMPLES: u32 = 20;
 /// How long to wait before a member that is not ready is asked again.
 const LOOK_AGAIN: Duration = Duration::from_millis(100);
 /// How many proofs are verified at most.
@@ -131,6 +137,8 @@ pub struct Options {
     pub until: StopCondition,
     /// How long the load runs before the measurement starts.
     pub warm_up: Duration,
+    /// Whether to measure again, without pausing the load, while a backlog grows.
+    pub until_flat: bool,
     /// The number of senders, which is also the number of recipients.
     pub people: usize,
     /// Connections to each node.
@@ -315,7 +323,7 @@ impl<'a> CryptoBenchmark<'a> {
             StopCondition::Elapsed(time) if run.clock.stopped - run.clock.started < time => {
                 let end = run.done.iter().map(|done| done.at).max().unwrap_or(run.clock.stopped);
                 let rate = run.done.len() as f64 / (end - run.began).as_secs_f64();
-                let seconds = (time + self.options.warm_up).as_secs_f64();
+                let seconds = (time + self.options.warm_up.max(run.clock.started - run.began)).as_secs_f64();
                 Some(next_supply(run.exchanges.len(), rate * seconds, self.at_once()))
             }
             StopCondition::Elapsed(_) => None,
@@ -355,7 +363,38 @@ impl<'a> CryptoBenchmark<'a> {
             }
             StopCondition::Answered(_) => None,
         };
+        let mut window = self.window(watch, work, length).await?;
+        for _ in 1..WINDOWS {
+            if !self.options.until_flat || backlog::are_flat(&window.backlogs) != Some(false) {
+                break;
+            }
+            window = self.window(watch, work, length).await?;
+        }
+        work.stop();
+        Ok(window)
+    }
+
+    /// Measures for this time, or until the exchanges run out.
+    async fn window(
+        &self,
+        watch: &MetricsSampler,
+        work: &WorkQueue<'_>,
+        length: Option<Duration>,
+    ) -> Result<MeasurementWindowSamples, Error> {
         let before = watch.look().await?;
+        let mut samples = vec![before.clone()];
+        let sample = async {
+            let mut every = (length.unwrap_or_default() / SAMPLES).max(Duration::from_secs(1));
+            loop {
+                tokio::time::sleep(every).await;
+                // A server that is too busy to answer once does not end the run.
+                samples.extend(watch.look().await);
+                if samples.len() > 2 * SAMPLES as usize {
+                    samples = samples.drain(..).step_by(2).collect();
+                    every *= 2;
+                }
+            }
+        };
         let (cpu, ticks) = (resource_usage::cpu(), cpu_usage::CpuTicks::now());
         let started = match length {
             Some(_) => Instant::now(),
@@ -373,14 +412,16 @@ impl<'a> CryptoBenchmark<'a> {
             () = work.stopped() => {}
             () = tokio::time::sleep(length.unwrap_or(Duration::MAX)) => {}
             () = tick => {}
+            () = sample => {}
         }
         let stopped = Instant::now();
         let cpu = resource_usage::cpu() - cpu;
         let cores = aggregate::cores();
         let busy = ticks.zip(cpu_usage::CpuTicks::now()).map(|(before, now)| now.busy_since(before, cores));
         let after = watch.look().await?;
-        work.stop();
+        samples.push(after.clone());
         Ok(MeasurementWindowSamples {
+            backlogs: backlog::all(&samples, self.at_once()),
             started,
             stopped,
             before,

@@ -33,6 +33,20 @@ fn write(text: &mut String, report: &Report) -> std::fmt::Result {
     writeln!(text, "\nrate   {rate:>9.1} exchanges/s")?;
     writeln!(text, "bound  {bound:>9.1} exchanges/s, by cryptography alone on {} cores", report.bound.cores)?;
     writeln!(text, "share  {:>9.1} %", report.share_of_bound * 100.0)?;
+    let those = |flat| {
+        Vec::from_iter(report.backlogs.iter().filter(|one| one.flat == flat).map(|one| one.name)).join(", ")
+    };
+    match report.sustained {
+        Some(true) => writeln!(text, "\nThe rate was sustained: no backlog grew on any server.")?,
+        Some(false) => {
+            writeln!(text, "\nThe rate was NOT sustained. Growing backlogs: {}", those(Some(false)))?
+        }
+        None => writeln!(
+            text,
+            "\nThe rate may not last: the run was too short, or a server is too old, to judge {}",
+            those(None)
+        )?,
+    }
 
     writeln!(
         text,

@@ -33,6 +33,11 @@ pub struct Report {
     pub token_batch: f64,
     /// Completed exchanges per second.
     pub exchanges_per_second: f64,
+    /// The same for each whole ten seconds of the measurement window.
+    pub rates: Vec<f64>,
+    /// Whether every backlog was flat; null if that is unknown.
+    pub sustained: Option<bool>,
+    pub backlogs: Vec<Backlog>,
     /// The throughput that the cryptography alone would allow on this machine.
     pub bound_per_second: f64,
     /// `exchanges_per_second` divided by `bound_per_second`.
@@ -55,6 +60,17 @@ pub struct Report {
     pub others_cpu: Option<f64>,
     /// What was successfully verified after the measurement.
     pub checked: VerifiedProofCounts,
+}
+
+/// Unfinished work on the member that has most. The values are null if a server does not report them, or if the run
+/// was too short.
+#[derive(Clone, Copy, Debug, Serialize)]
+pub struct Backlog {
+    pub name: &'static str,
+    pub peak: Option<f64>,
+    /// From the lowest value in the first half of the measurement window to that in the second.
+    pub growth: Option<f64>,
+    pub flat: Option<bool>,
 }
 
 /// The offered rate of an open loop, and the requests lost within the measurement window.

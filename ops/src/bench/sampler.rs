@@ -31,10 +31,22 @@ pub enum Error {
 pub(super) struct MetricsSampler(Vec<(String, AdminClient<Channel>)>);
 
 /// One server's state at one moment.
+#[derive(Clone)]
 pub(super) struct ServerSample {
     pub(super) at: Instant,
     pub(super) status: NodeStatus,
-    pub(super) histograms: Histograms,
+    /// In Prometheus' text format.
+    pub(super) metrics: String,
+}
+
+impl ServerSample {
+    pub(super) fn histograms(&self) -> Histograms {
+        percentiles::parse(&self.metrics)
+    }
+
+    pub(super) fn gauge(&self, name: &str) -> Option<f64> {
+        self.metrics.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(' ')?.parse().ok())
+    }
 }
 
 impl MetricsSampler {
@@ -57,7 +69,7 @@ impl MetricsSampler {
             let status = client.get_node_status(GetNodeStatusRequest {}).await.map_err(silent)?.into_inner();
             let at = Instant::now();
             let metrics = client.get_metrics(GetMetricsRequest {}).await.map_err(silent)?.into_inner();
-            Ok(ServerSample { at, status, histograms: percentiles::parse(&metrics.prometheus) })
+            Ok(ServerSample { at, status, metrics: metrics.prometheus })
         }))
         .await
     }

@@ -14,7 +14,7 @@ use crate::cli::{ClusterArgs, DEGRADED, ERROR, ExitError, OutputArgs, TEMPORARY_
 
 /// Benchmark a running cluster, and compare it with the limit that its cryptography sets.
 #[derive(Debug, Parser)]
-#[command(after_help = "Example:\n  fairpostctl bench --dir demo --clients 64 --seconds 30\n\n\
+#[command(after_help = "Example:\n  fairpostctl bench --dir demo --clients 64 --seconds 30 --until-flat\n\n\
     The benchmark fills the cluster with exchanges: use a dedicated test cluster.\n\n\
     Exit codes: 0 done, 1 error, 2 a member is not ready, 64 wrong usage, 75 a member does not answer.")]
 pub(crate) struct Bench {
@@ -36,6 +36,9 @@ pub(crate) struct Bench {
     /// Warm-up time before the measurement starts, in seconds.
     #[arg(long, value_name = "SECONDS", default_value_t = 2, value_parser = clap::value_parser!(u64).range(0..=3600))]
     warm_up: u64,
+    /// While a backlog grows on a server, keep up the load and measure again, up to ten times.
+    #[arg(long, conflicts_with = "exchanges")]
+    until_flat: bool,
     /// Number of senders, and of recipients, each with its own certificate.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     people: u32,
@@ -87,6 +90,7 @@ impl Bench {
             clients: self.clients as usize,
             rate: self.rate,
             until,
+            until_flat: self.until_flat,
             warm_up: Duration::from_secs(self.warm_up),
             people: self.people as usize,
             connections: self.connections as usize,

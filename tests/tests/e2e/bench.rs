@@ -96,6 +96,17 @@ async fn the_bench_counts_what_the_cluster_has_decided_and_refuses_half_a_cluste
 
     let shares = operations.iter().find(|cost| cost["operation"] == "make a share").unwrap();
     assert_eq!(shares["per_exchange"], 3.0, "three of four make a token");
+    let checks = operations.iter().filter(|cost| {
+        ["check a token", "check a copy"]
+            .iter()
+            .any(|name| cost["operation"].as_str().unwrap().starts_with(name))
+    });
+    assert_eq!(
+        checks.map(|cost| number(cost, "/per_exchange")).sum::<f64>(),
+        4.0,
+        "every member verifies it"
+    );
+    assert_eq!(report["sustained"], Value::Null, "two seconds show no trend");
     // Without the disk: it may have been slow only while it was measured.
     assert_eq!(report["unavoidable"]["parts"][0]["part"], "sync");
     let computing =
@@ -170,4 +181,20 @@ async fn an_open_loop_offers_the_given_rate() {
     assert!(number(&report, "/answered") <= 10.0 * began.elapsed().as_secs_f64(), "{report:#}");
     assert_eq!(report["checked"]["tokens"], report["answered"]);
     assert_eq!(bench(&cluster, "--rate 10 --clients 4").await.code, Some(64));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn copies_are_verified_while_the_load_lasts() {
+    let cluster = Cluster::start(Settings::default()).await.unwrap();
+    let report = report(&cluster, "--clients 16 --seconds 20 --until-flat --no-proof -o json").await;
+    assert_eq!(report["sustained"], true, "{:#}", report["backlogs"]);
+    assert_eq!(report["backlogs"][0]["name"], "token_copies_waiting");
+    number(&report, "/rates/0");
+    let metrics = cluster.metrics(0).await.unwrap();
+    let stages = metrics.lines().filter(|line| line.starts_with("fairpost_stage_cpu_seconds_total"));
+    assert_eq!(
+        stages.filter(|line| !line.ends_with(" 0")).count(),
+        9,
+        "six stages, of which three are spread"
+    );
 }

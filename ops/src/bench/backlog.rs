@@ -1,0 +1,86 @@
+//! Tells a sustained rate from one that the servers reach only by putting off work.
+
+use super::report::Backlog;
+use super::sampler::ServerSample;
+
+/// The gauges of unfinished work, and about how much an exchange adds to each.
+const GAUGES: [(&str, f64); 4] = [
+    ("fairpost_token_copies_waiting", 1.0),
+    ("fairpost_proofs_missing", 1.0),
+    ("fairpost_exchanges_undecided", 1.0),
+    ("fairpost_compaction_backlog_bytes", 1200.0),
+];
+/// A flat backlog grows by at most this part of the exchanges.
+const TOLERANCE: f64 = 0.02;
+/// At this many exchanges a server drops work, so its backlog stops growing.
+const FULL: f64 = 30_000.0;
+/// Fewer samples show no trend.
+const LEAST_SAMPLES: usize = 6;
+
+/// The backlogs of the member that has most. `samples` has all members for each moment.
+pub(super) fn all(samples: &[Vec<ServerSample>], in_flight: usize) -> Vec<Backlog> {
+    let decided = |all: &Vec<ServerSample>| all.iter().map(|one| one.status.evidence_log_size).max();
+    let [first, last] = [samples.first(), samples.last()].map(|all| all.and_then(decided).unwrap_or(0));
+    let allowed = last.saturating_sub(first) as f64 / 2.0 * TOLERANCE + in_flight as f64;
+    let gauges = GAUGES.iter().map(|&(name, weight)| {
+        let most =
+            |all: &Vec<ServerSample>| all.iter().try_fold(0.0, |most, one| Some(one.gauge(name)?.max(most)));
+        trend(name.trim_start_matches("fairpost_"), samples.iter().map(most).collect(), allowed, weight)
+    });
+    let lag = |all: &Vec<ServerSample>| {
+        Some((decided(all)? - all.iter().map(|one| one.status.evidence_log_size).min()?) as f64)
+    };
+    gauges.chain([trend("exchanges_not_applied", samples.iter().map(lag).collect(), allowed, 1.0)]).collect()
+}
+
+/// Work comes and goes in batches, so the lowest values of the two halves are compared.
+fn trend(name: &'static str, values: Option<Vec<f64>>, allowed: f64, weight: f64) -> Backlog {
+    let values = values.filter(|values| values.len() >= LEAST_SAMPLES).unwrap_or_default();
+    let lowest = |half: &[f64]| half.iter().copied().reduce(f64::min);
+    let (first, second) = values.split_at(values.len() / 2);
+    let growth = lowest(second).zip(lowest(first)).map(|(second, first)| second - first);
+    let peak = values.iter().copied().reduce(f64::max);
+    let has_room = lowest(second) < Some(FULL * weight);
+    Backlog { name, peak, growth, flat: growth.map(|growth| growth <= allowed * weight && has_room) }
+}
+
+/// Whether all are flat; `None` if none grows, but one is unknown.
+pub(super) fn are_flat(backlogs: &[Backlog]) -> Option<bool> {
+    let any = |flat| backlogs.iter().any(|backlog| backlog.flat == flat);
+    if any(Some(false)) { Some(false) } else { (!any(None)).then_some(true) }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Instant;
+
+    use fairpost_api::v1::NodeStatus;
+
+    use super::*;
+
+    /// Ten seconds at 400 exchanges a second, with these copies and this lag on one of two members.
+    fn judged(copies: impl Fn(u64) -> Option<u64>, lag: u64) -> Option<bool> {
+        let member = |evidence_log_size, copies: Option<u64>| {
+            let values = GAUGES.iter().zip([copies, Some(0), Some(0), Some(0)]);
+            let metrics =
+                values.filter_map(|((name, _), value)| Some(format!("{name} {}\n", value?))).collect();
+            ServerSample {
+                at: Instant::now(),
+                status: NodeStatus { evidence_log_size, ..NodeStatus::default() },
+                metrics,
+            }
+        };
+        let moment =
+            |second| vec![member(400 * second, Some(0)), member((400 - lag) * second, copies(second))];
+        are_flat(&all(&Vec::from_iter((0..=10).map(moment)), 64))
+    }
+
+    #[test]
+    fn only_flat_backlogs_make_a_rate_sustained() {
+        assert_eq!(judged(|second| Some(second % 3 * 200), 0), Some(true));
+        assert_eq!(judged(|second| Some(second * 40), 0), Some(false));
+        assert_eq!(judged(|_| Some(0), 40), Some(false));
+        assert_eq!(judged(|_| Some(32_768), 0), Some(false));
+        assert_eq!(judged(|_| None, 0), None, "an older server has no such gauge");
+    }
+}
