@@ -273,7 +273,7 @@ def acceptance(site: Site, rounds: int, people: int) -> Answers:
         return answers
 
 
-LINK = r"on this page:\n+http://([\d.:]+)(/m/[0-9a-f]{32})\n"
+LINK = r"view it on this page:\n+http://([\d.:]+)(/m/[0-9a-f]{32})\n"
 CODE = r"Your code: (\d{6})\n[^\0]*?http://[\d.:]+(/m/[0-9a-f]{32})\n"
 
 
@@ -390,7 +390,7 @@ The gateway embeds an accepted mail in its PDF delivery certificate, and uses at
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binaries", type=pathlib.Path, default=ROOT / "target/release", help="where the programs are")
-    parser.add_argument("--mails", type=int, default=2000, help="how many mails go out in each turn")
+    parser.add_argument("--mails", type=int, default=1000, help="how many mails go out in each turn")
     parser.add_argument("--rounds", type=int, default=5, help="how often each has its turn")
     parser.add_argument("--people", type=int, default=16, help="how many accept at once")
     arguments = parser.parse_args()
@@ -400,8 +400,8 @@ def main() -> None:
         os.chmod(folder, 0o755)
         site = Site(binaries, pathlib.Path(folder) / "site")
         with site.servers():
-            turns = throughput(site, arguments.rounds, arguments.mails)
             answers = acceptance(site, arguments.rounds, arguments.people)
+            turns = throughput(site, arguments.rounds, arguments.mails)
             peaks = {size: memory(site, size) for size in SIZES}
     print(section(turns, answers, peaks), end="")
 
