@@ -390,7 +390,7 @@ The gateway embeds an accepted mail in its PDF delivery certificate, and uses at
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binaries", type=pathlib.Path, default=ROOT / "target/release", help="where the programs are")
-    parser.add_argument("--mails", type=int, default=1000, help="how many mails go out in each turn")
+    parser.add_argument("--mails", type=int, default=2000, help="how many mails go out in each turn")
     parser.add_argument("--rounds", type=int, default=5, help="how often each has its turn")
     parser.add_argument("--people", type=int, default=16, help="how many accept at once")
     arguments = parser.parse_args()
