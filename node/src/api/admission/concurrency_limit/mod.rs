@@ -10,6 +10,8 @@
 //! # Guarantees
 //!
 //! - The latency of what is admitted does not grow with the load (`goodput_and_latency_are_flat_under_overload`).
+//! - While an overload lasts, clients that wait as told cost about two rejections for each verdict, as far as the
+//!   longest retry delay allows (same test).
 //! - A client that waits as told is served in its turn (`a_client_that_waits_is_not_starved`).
 
 mod adaptive_limit;

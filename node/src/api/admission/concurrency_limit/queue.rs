@@ -13,8 +13,13 @@ use super::adaptive_limit::{AdaptiveLimit, FLOOR};
 const QUEUE_TIME: Duration = Duration::from_millis(500);
 /// The shortest and the longest retry delay. The SDK gives a call 30 s.
 pub(super) const RETRY: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(15));
-/// How many shed requests are scheduled to retry for each one that is served, because a client tries all members.
-const RETURNS: u32 = 4;
+/// How many shed requests are scheduled to retry for each one that is served. A client tries all members, so after a
+/// burst fewer would leave the cluster idle.
+const RETURNS_IN_A_BURST: u32 = 4;
+/// The same once the overload has lasted for [`BURST`]. New requests then keep the server busy, and every further retry
+/// only costs a rejection.
+const RETURNS: u32 = 2;
+const BURST: Duration = Duration::from_secs(2);
 /// How many shed requests are remembered, and for how long after they were due.
 const REMEMBERED: (usize, Duration) = (1 << 15, Duration::from_secs(120));
 
@@ -58,6 +63,8 @@ pub(super) struct AdmissionQueue<S> {
     shed: LruCache<u64, Shed>,
     /// When the request that was shed last is to return.
     last_due: Instant,
+    /// Since when some shed request has always been waiting to return.
+    overloaded_since: Instant,
     next: u64,
 }
 
@@ -70,6 +77,7 @@ impl<S: Copy + Eq + Hash> AdmissionQueue<S> {
             loads: HashMap::new(),
             shed: LruCache::new(REMEMBERED.0),
             last_due: now,
+            overloaded_since: now,
             next: 0,
         }
     }
@@ -154,7 +162,11 @@ impl<S: Copy + Eq + Hash> AdmissionQueue<S> {
 
     fn remember_shed(&mut self, waiter: &Waiter<S>, jitter: f64, now: Instant) -> Duration {
         let Waiter { request, since, .. } = *waiter;
-        self.last_due = (self.last_due.max(now) + self.size.interval() / RETURNS).min(now + RETRY.1);
+        if self.last_due + RETRY.0 < now {
+            self.overloaded_since = now;
+        }
+        let returns = if now < self.overloaded_since + BURST { RETURNS_IN_A_BURST } else { RETURNS };
+        self.last_due = (self.last_due.max(now) + self.size.interval() / returns).min(now + RETRY.1);
         let retry = if request.is_urgent { RETRY.0 } else { self.retry(now) }.mul_f64(jitter);
         let known = self.shed.peek(&request.key).filter(|shed| now < shed.due + REMEMBERED.1);
         let since = known.map_or(since, |shed| shed.since);

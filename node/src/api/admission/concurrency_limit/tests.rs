@@ -76,7 +76,7 @@ fn goodput_and_latency_are_flat_under_overload() {
         let seen = simulate(clients);
         assert_eq!(SERVICE * seen.verdicts, RUN / 2, "{clients} clients left the server idle");
         assert!(seen.admitted_for <= Duration::from_secs(2), "{clients} clients: {seen:?}");
-        assert!(seen.shed <= 5 * seen.verdicts, "retries don't grow with {clients} clients: {seen:?}");
+        assert!(seen.shed <= seen.verdicts * 5 / 2, "retries don't grow with {clients} clients: {seen:?}");
         assert_eq!(seen.shed > 0, clients > 8, "{clients} clients: {seen:?}");
     }
 }
@@ -98,6 +98,19 @@ fn full(now: Instant) -> (AdmissionQueue<u8>, u64) {
         }
     }
     unreachable!()
+}
+
+#[test]
+fn every_burst_returns_four_times_as_fast() {
+    let start = Instant::now();
+    let (mut queue, first) = full(start);
+    let interval = queue.size.interval();
+    for now in [start, start + RUN] {
+        let shed = |key| queue.shed_if_last(AdmissionRequest { source: 0, key, is_urgent: false }, 1.0, now);
+        let keys = (first + 1..).skip((now - start).as_secs() as usize).take(400);
+        let longest = keys.filter_map(shed).max().unwrap();
+        assert!((interval * 99..=interval * 101).contains(&longest), "{longest:?} at {interval:?} each");
+    }
 }
 
 #[test]
