@@ -44,9 +44,9 @@ impl VerificationQueue {
         true
     }
 
-    /// Waits until a token is pending.
-    pub(super) async fn any(&self) {
-        let _ = self.1.subscribe().wait_for(|count| *count > 0).await;
+    /// Waits until this many tokens are pending.
+    pub(super) async fn at_least(&self, least: usize) {
+        let _ = self.1.subscribe().wait_for(|count| *count >= least).await;
     }
 
     /// Keeps the gauge up to date. It has to be set from the epoch's own task.

@@ -1,5 +1,7 @@
 //! Verifies replicated tokens in batches, as they arrive. Putting that off under load would only build a backlog.
 //!
+//! A batch has a fixed cost of several tokens. A slow or busy host therefore waits longer for a batch to fill.
+//!
 //! An invalid token makes its whole batch ten times as expensive. So the tokens of blamed members are verified apart,
 //! on a part of one core.
 
@@ -9,10 +11,10 @@ use std::time::{Duration, Instant};
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::{Message, Token};
 use tokio::task::spawn_blocking;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::warn;
 
-use super::pending::UnverifiedSignature;
+use super::pending::{UnverifiedSignature, VerificationQueue};
 use super::{Inner, ReplicatedThresholdSignature};
 use crate::host::cores;
 use crate::host::stages::Stage;
@@ -22,6 +24,8 @@ use crate::signing::own_shares::OwnShares;
 pub(super) const TOGETHER: usize = 128;
 /// How long to wait for a batch to accumulate.
 const GATHER: Duration = Duration::from_millis(250);
+/// The time from one batch to the next that is not full: as a multiple of the former's duration, and at most.
+const SPACING: (u32, Duration) = (50, Duration::from_secs(2));
 /// Delay before retrying a failed write.
 const RETRY: Duration = Duration::from_secs(10);
 /// The pause after a batch of blamed members, as a multiple of its duration.
@@ -49,9 +53,11 @@ pub(super) async fn run(inner: &Arc<Inner>, senders: Senders) {
             .filter(|member| inner.blame.is_blamed(*member) == are_blamed)
             .collect()
     };
+    let mut due = Instant::now();
     loop {
-        inner.pending.any().await;
+        inner.pending.at_least(1).await;
         sleep(GATHER).await;
+        fill(&inner.pending, due).await;
         if senders().is_empty() {
             continue;
         }
@@ -79,8 +85,19 @@ pub(super) async fn run(inner: &Arc<Inner>, senders: Senders) {
             } else if are_blamed {
                 sleep(began.elapsed() * REST).await;
             }
+            due = next_due(began, Instant::now());
         }
     }
+}
+
+/// When a batch that is not full may follow the one that took from `began` to `ended`.
+fn next_due(began: Instant, ended: Instant) -> Instant {
+    ended + ((ended - began) * SPACING.0).min(SPACING.1)
+}
+
+/// Waits for a full batch, at most until `due`.
+async fn fill(pending: &VerificationQueue, due: Instant) {
+    let _ = timeout(due.saturating_duration_since(Instant::now()), pending.at_least(TOGETHER)).await;
 }
 
 /// Separates valid tokens from invalid ones.
@@ -105,6 +122,26 @@ mod tests {
     use super::*;
     use crate::host::stages::WIDEST;
     use crate::testing::World;
+
+    #[test]
+    fn slow_batches_are_spaced_further_apart() {
+        let (began, millis) = (Instant::now(), Duration::from_millis);
+        let spacing = |took| next_due(began, began + millis(took)) - (began + millis(took));
+        assert_eq!([3, 20, 500].map(spacing), [150, 1000, 2000].map(millis));
+    }
+
+    #[tokio::test]
+    async fn only_a_full_batch_goes_early() {
+        let pending = VerificationQueue::default();
+        let mut filling = Box::pin(fill(&pending, Instant::now() + Duration::from_secs(3600)));
+        for number in 0..TOGETHER {
+            assert!(futures::poll!(filling.as_mut()).is_pending(), "with {number} copies");
+            let exchange = ExchangeId::new([number as u8; 32]);
+            let copy = ReplicatedThresholdSignature { exchange, verdict: Verdict::Released, token: [0; 96] };
+            assert!(pending.insert(1, copy));
+        }
+        assert!(futures::poll!(filling).is_ready());
+    }
 
     #[test]
     fn many_copies_are_verified_in_parallel() {
