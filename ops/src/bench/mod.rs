@@ -137,8 +137,6 @@ pub struct Options {
     pub until: StopCondition,
     /// How long the load runs before the measurement starts.
     pub warm_up: Duration,
-    /// Whether to measure again, without pausing the load, while a backlog grows.
-    pub until_flat: bool,
     /// The number of senders, which is also the number of recipients.
     pub people: usize,
     /// Connections to each node.
@@ -149,6 +147,16 @@ pub struct Options {
     pub ca: PathBuf,
     /// A directory on the nodes' disk, for measuring fsync latency.
     pub disk: Option<PathBuf>,
+}
+
+/// Further settings, for [`run_with`].
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct LongRunOptions {
+    /// Whether to measure again, without pausing the load, while a backlog grows.
+    pub until_flat: bool,
+    /// How many exchanges to prepare for the first run, at least.
+    pub prepare: usize,
 }
 
 /// When the measurement ends.
@@ -165,10 +173,20 @@ pub type Progress = Arc<dyn Fn(&str, usize, usize) + Send + Sync>;
 
 /// Runs the benchmark, blocking the calling thread.
 pub fn run(options: &Options, cluster: &Cluster, progress: Progress) -> Result<Report, Error> {
+    run_with(options, LongRunOptions::default(), cluster, progress)
+}
+
+/// Like [`run`], with further settings.
+pub fn run_with(
+    options: &Options,
+    long: LongRunOptions,
+    cluster: &Cluster,
+    progress: Progress,
+) -> Result<Report, Error> {
     // One thread: the clients cost least so.
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Error::Runtime(error.to_string()))?;
-    let report = runtime.block_on(CryptoBenchmark::start(options, cluster, progress)?.report());
+    let report = runtime.block_on(CryptoBenchmark::start(options, long, cluster, progress)?.report());
     // A name may still be looked up: nobody waits for that.
     runtime.shutdown_background();
     report
@@ -189,6 +207,7 @@ struct Run {
 /// A bench that is set up.
 struct CryptoBenchmark<'a> {
     options: &'a Options,
+    long: LongRunOptions,
     cluster: &'a Cluster,
     trust: Arc<Trust>,
     people: Arc<TestUsers>,
@@ -196,9 +215,14 @@ struct CryptoBenchmark<'a> {
 }
 
 impl<'a> CryptoBenchmark<'a> {
-    fn start(options: &'a Options, cluster: &'a Cluster, progress: Progress) -> Result<Self, Error> {
+    fn start(
+        options: &'a Options,
+        long: LongRunOptions,
+        cluster: &'a Cluster,
+        progress: Progress,
+    ) -> Result<Self, Error> {
         let people = Arc::new(TestUsers::new(&options.ca, options.people, operator::now())?);
-        Ok(Self { options, cluster, trust: Arc::new(cluster.trust.clone()), people, progress })
+        Ok(Self { options, long, cluster, trust: Arc::new(cluster.trust.clone()), people, progress })
     }
 
     async fn report(self) -> Result<Report, Error> {
@@ -208,7 +232,7 @@ impl<'a> CryptoBenchmark<'a> {
         let nodes = ServerConnections::new(view, self.options.connections)?;
 
         let (least, each) = FIRST;
-        let first = self.prepare(0, least.max(each * self.at_once())).await?;
+        let first = self.prepare(0, least.max(each * self.at_once()).max(self.long.prepare)).await?;
         let Some(example) = first.first() else { return Err(crypto_throughput_limit::Error::Nothing.into()) };
         let mut bound =
             crypto_throughput_limit::CryptoBenchmark::new(view, &self.people, example, operator::now())?;
@@ -224,8 +248,10 @@ impl<'a> CryptoBenchmark<'a> {
             runs.push(self.run(&nodes, &watch, exchanges).await?);
         }
 
+        // What follows blocks the runtime, so these connections would miss their keepalive pings.
+        drop((nodes, watch));
         syncs.extend(self.measure(&mut bound, record)?);
-        let checked = self.check(&nodes, &runs).await?;
+        let checked = self.check(&runs).await?;
         let answered = runs.iter().map(|run| run.done.len()).sum();
         let again = runs.iter().map(|run| run.again).sum();
         let Some(Run { exchanges, done, mut lost, clock, .. }) = runs.pop() else {
@@ -365,7 +391,7 @@ impl<'a> CryptoBenchmark<'a> {
         };
         let mut window = self.window(watch, work, length).await?;
         for _ in 1..WINDOWS {
-            if !self.options.until_flat || backlog::are_flat(&window.backlogs) != Some(false) {
+            if !self.long.until_flat || backlog::are_flat(&window.backlogs) != Some(false) {
                 break;
             }
             window = self.window(watch, work, length).await?;
@@ -440,11 +466,7 @@ impl<'a> CryptoBenchmark<'a> {
         }
     }
 
-    async fn check(
-        &self,
-        nodes: &ServerConnections,
-        runs: &[Run],
-    ) -> Result<report::VerifiedProofCounts, Error> {
+    async fn check(&self, runs: &[Run]) -> Result<report::VerifiedProofCounts, Error> {
         let mut checked = report::VerifiedProofCounts::default();
         for run in runs {
             (self.progress)("verifying tokens", 0, run.done.len());
@@ -455,7 +477,7 @@ impl<'a> CryptoBenchmark<'a> {
             let prepared = exchanges.get(done.place)?;
             Some((prepared, prepared.mail.as_deref()?))
         });
-        let work = WorkQueue::new(&[]);
+        let (nodes, work) = (ServerConnections::new(self.trust.view(), 1)?, WorkQueue::new(&[]));
         for (prepared, mail) in sample.take(PROOFS) {
             (self.progress)("verifying proofs", checked.proofs, 0);
             let Some((sender, _)) = self.people.pair(prepared.number) else { continue };

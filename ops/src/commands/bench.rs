@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Parser;
-use fairpost_ops::bench::{self, Error, Options, Progress, StopCondition};
+use fairpost_ops::bench::{self, Error, LongRunOptions, Options, Progress, StopCondition};
 
 use crate::RunCommand;
 use crate::cli::{ClusterArgs, DEGRADED, ERROR, ExitError, OutputArgs, TEMPORARY_FAILURE};
@@ -39,6 +39,10 @@ pub(crate) struct Bench {
     /// While a backlog grows on a server, keep up the load and measure again, up to ten times.
     #[arg(long, conflicts_with = "exchanges")]
     until_flat: bool,
+    /// Prepare at least this many test mails. If they run out, the load pauses while more are prepared, and the
+    /// measurement starts again.
+    #[arg(long, value_name = "NUMBER", conflicts_with = "exchanges", value_parser = clap::value_parser!(u32).range(1..=10_000_000))]
+    prepare: Option<u32>,
     /// Number of senders, and of recipients, each with its own certificate.
     #[arg(long, default_value_t = 100, value_parser = clap::value_parser!(u32).range(1..=100_000))]
     people: u32,
@@ -62,7 +66,9 @@ impl RunCommand for Bench {
     fn run(self) -> anyhow::Result<ExitCode> {
         let options = self.options()?;
         let cluster = self.cluster.open()?;
-        let report = bench::run(&options, &cluster, progress());
+        let mut long = LongRunOptions::default();
+        (long.until_flat, long.prepare) = (self.until_flat, self.prepare.unwrap_or(0) as usize);
+        let report = bench::run_with(&options, long, &cluster, progress());
         if io::stderr().is_terminal() {
             eprint!("\r\x1b[K");
         }
@@ -90,7 +96,6 @@ impl Bench {
             clients: self.clients as usize,
             rate: self.rate,
             until,
-            until_flat: self.until_flat,
             warm_up: Duration::from_secs(self.warm_up),
             people: self.people as usize,
             connections: self.connections as usize,

@@ -1,7 +1,9 @@
 //! Tests `fairpostctl bench` against a local cluster.
 
-use std::time::Instant;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
 
+use fairpost_ops::bench::{LongRunOptions, Options, Progress, StopCondition, run_with};
 use fairpost_tests::{Cluster, CommandOutput, Settings, run};
 use serde_json::Value;
 
@@ -197,4 +199,43 @@ async fn copies_are_verified_while_the_load_lasts() {
         9,
         "six stages, of which three are spread"
     );
+}
+
+/// Verification blocks the benchmark's runtime. If it takes long, the connections miss their keepalive pings.
+#[tokio::test(flavor = "multi_thread")]
+async fn connections_lost_during_verification_spoil_no_run() {
+    let mut cluster = Cluster::start(Settings::default()).await.unwrap();
+    let (trust, key) = (cluster.path().join("cluster.trust"), cluster.path().join("operator/operator.key"));
+    let operator = fairpost_ops::cluster::Cluster::open(&trust, &key, Duration::from_secs(30)).unwrap();
+    let options = Options {
+        clients: 4,
+        rate: None,
+        until: StopCondition::Answered(20),
+        warm_up: Duration::ZERO,
+        people: 5,
+        connections: 1,
+        proof: false,
+        ca: cluster.ca(),
+        disk: None,
+    };
+    let (pause, mut paused) = tokio::sync::mpsc::unbounded_channel();
+    let progress: Progress = Arc::new(move |step, _, _| {
+        let (resume, resumed) = std::sync::mpsc::channel::<()>();
+        if step == "verifying tokens" && pause.send(resume).is_ok() {
+            let _ = resumed.recv();
+        }
+    });
+    let mut long = LongRunOptions::default();
+    long.prepare = 150;
+    let running = tokio::task::spawn_blocking(move || run_with(&options, long, &operator, progress));
+
+    let resume = paused.recv().await;
+    for node in 0..4 {
+        cluster.stop(node).await.unwrap();
+        cluster.launch(node).unwrap();
+        cluster.ready(node).await.unwrap();
+    }
+    drop((paused, resume));
+    let report = running.await.unwrap().unwrap();
+    assert_eq!((report.answered, report.checked.proofs), (150 + 20, 1));
 }
