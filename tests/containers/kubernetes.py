@@ -239,7 +239,13 @@ def submit(cluster):
 
 def check_report(pod, command, about_the_test):
     """Asserts that the program's self-check passes, except for checks of this machine's disk or the test's values."""
-    checks = json.loads(pod.execute(f"{command} --output json", codes=[0, 2]))["checks"]
+
+    def between_elections():
+        # Servers that have just been ready may elect again, while restarted ones reconnect.
+        report = pod.execute(f"{command} --output json", codes=[0, 2])
+        return "no leader is known" not in report and report
+
+    checks = json.loads(eventually("a leader", between_elections))["checks"]
     wrong = [it for it in checks if it["level"] not in ("ok", "note") and it["check"] not in about_the_test]
     assert checks and not wrong, wrong
 
