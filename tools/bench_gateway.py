@@ -37,6 +37,8 @@ SENDER, RECIPIENT = "anna@example.org", "ben@example.net"
 SIZE = 50_000
 # The largest size is the submission port's limit, less some room for the header.
 SIZES = (10_000, 1_000_000, 17_900_000)
+# How many times as many mails as in a turn go out in the long run.
+LONG = 5
 
 
 def say(text: str) -> None:
@@ -63,6 +65,7 @@ class Site:
     def __init__(self, binaries: pathlib.Path, folder: pathlib.Path) -> None:
         self.binaries, self.folder = binaries, folder
         self.started: dict[int, str] = {}
+        self.metrics = ""
         command = [str(binaries / "fairpost-gateway"), "demo", "--dir", str(folder)]
         demo = subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
         if not any("Ctrl-C" in line for line in demo.stdout or []):
@@ -114,12 +117,19 @@ class Site:
             text = text[: text.index("[seal]")] + "[evidence]\nposting = false\n"
         configuration = self.folder / "gateway/bench.toml"
         configuration.write_text(text)
-        (metrics,) = re.findall(r'^metrics_listen = "(.*)"', configuration.read_text(), re.MULTILINE)
+        (self.metrics,) = re.findall(r'^metrics_listen = "(.*)"', configuration.read_text(), re.MULTILINE)
         with self.running(self.binaries / "fairpost-gateway", "run", "--config", configuration) as process:
-            until("the gateway", lambda: process.poll() is not None or is_up(metrics))
+            until("the gateway", lambda: process.poll() is not None or is_up(self.metrics))
             if process.returncode is not None:
                 sys.exit(f"bench: the gateway has exited:\n{(self.folder / 'bench.log').read_text()[-1000:]}")
             yield process
+
+    def polls(self) -> int:
+        """Returns how often the running gateway has polled the cluster for a verdict."""
+        with contextlib.closing(http.client.HTTPConnection(self.metrics, timeout=PATIENCE)) as connection:
+            connection.request("GET", "/metrics")
+            text = connection.getresponse().read().decode()
+        return sum(map(int, re.findall(r'task_seconds_count\{task="follow"} (\d+)', text)))
 
     def sink(self, *options: str, folder: pathlib.Path | None = None) -> AbstractContextManager[object]:
         """Runs `smtp-sink`, which accepts all outgoing mail."""
@@ -231,6 +241,26 @@ def throughput(site: Site, rounds: int, count: int) -> Turns:
     return turns
 
 
+@dataclass
+class Endurance:
+    """One long run with proofs of posting and seals, and the polls for its mails afterwards."""
+
+    mails: int
+    per_minute: float
+    # CPU time per poll in milliseconds, in the gateway and in the cluster. It includes their idle work.
+    poll: tuple[float, float]
+
+
+def endurance(site: Site, count: int) -> Endurance:
+    with site.sink(), site.gateway():
+        rate = turn(site, site.certified, count).told
+        first, before = site.polls(), site.used()
+        time.sleep(60)
+        polls, used = max(site.polls() - first, 1), site.used() - before
+    say(f"{rate:.0f} mails a minute in a run of {count}, then {polls} polls in a minute")
+    return Endurance(count, rate, (used["fairpost-gateway"] / polls, used["fairpostd"] / polls))
+
+
 def memory(site: Site, size: int) -> int:
     """Returns the peak memory in bytes of a freshly started gateway, for mails of this size."""
     with site.sink(), site.gateway() as process:
@@ -335,7 +365,7 @@ class Reader:
         return answer.headers.get("Set-Cookie", "")
 
 
-def section(turns: Turns, answers: Answers, peaks: dict[int, int]) -> str:
+def section(turns: Turns, long: Endurance, answers: Answers, peaks: dict[int, int]) -> str:
     """Renders the gateway's section of docs/reference/performance.md."""
     alone, plain, certified = turns.alone, turns.plain, turns.certified
     median = statistics.median
@@ -377,6 +407,8 @@ In the table above, each sender gets a proof of posting as a signed (sealed) PDF
 
 Proofs of posting and PDF signatures raise the CPU time per mail {cpu("fairpost-gateway")} in the gateway, and {cpu("fairpostd")} in the cluster.
 
+These runs have {long.mails // LONG:,} mails each. One run of {long.mails:,} mails with posting and sealing took {long.mails / long.per_minute:.1f} minutes and **sustained {long.per_minute:,.0f} mails a minute**. Until a mail is answered, the gateway also polls the cluster for its verdict, and most polls come after such a run has ended. A poll costs at most {long.poll[0]:.1f} ms of CPU time in the gateway and {long.poll[1]:.1f} ms in the cluster. A mail that stays unanswered for three days is polled fewer than 25 times if it waits on this gateway's pickup page, and otherwise fewer than 150 times.
+
 When {answers.people} recipients click "accept" at the same time, they can read their mails after {answers.part(50):.0f} ms (median) and {answers.part(95):.0f} ms (p95). The gateway and the cluster together use {answers.used:.0f} ms of CPU time for each accepted mail.
 
 | certified mails of | the gateway's peak memory |
@@ -390,7 +422,7 @@ The gateway embeds an accepted mail in its PDF delivery certificate, and uses at
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binaries", type=pathlib.Path, default=ROOT / "target/release", help="where the programs are")
-    parser.add_argument("--mails", type=int, default=2000, help="how many mails go out in each turn")
+    parser.add_argument("--mails", type=int, default=1000, help="how many mails go out in each turn")
     parser.add_argument("--rounds", type=int, default=5, help="how often each has its turn")
     parser.add_argument("--people", type=int, default=16, help="how many accept at once")
     arguments = parser.parse_args()
@@ -402,8 +434,9 @@ def main() -> None:
         with site.servers():
             answers = acceptance(site, arguments.rounds, arguments.people)
             turns = throughput(site, arguments.rounds, arguments.mails)
+            long = endurance(site, LONG * arguments.mails)
             peaks = {size: memory(site, size) for size in SIZES}
-    print(section(turns, answers, peaks), end="")
+    print(section(turns, long, answers, peaks), end="")
 
 
 if __name__ == "__main__":

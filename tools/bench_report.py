@@ -176,7 +176,7 @@ def page(results: Results) -> str:
     stored = (large["disk_bytes"] - small["disk_bytes"]) / (large["exchanges"] - small["exchanges"])
     return f"""# Performance
 
-`make bench` measures everything on this page in about 90 minutes and generates the page, so don't edit it. `tools/bench --help` lists the options that set the size of each benchmark. Version {results["version"]}, `release` profile, compared with etcd {results["etcd_version"]}, on one machine with {machine["cores"]} cores ({machine["processor"]}) and {machine["file_system"]}. Four servers, four members of etcd and the clients share the machine, so the ratios are more meaningful than the absolute numbers.
+`make bench` measures everything on this page in about two hours and generates the page, so don't edit it. `tools/bench --help` lists the options that set the size of each benchmark. Version {results["version"]}, `release` profile, compared with etcd {results["etcd_version"]}, on one machine with {machine["cores"]} cores ({machine["processor"]}) and {machine["file_system"]}. Four servers, four members of etcd and the clients share the machine, so the ratios are more meaningful than the absolute numbers.
 
 ![Rate and latency by the number of clients](performance.svg)
 

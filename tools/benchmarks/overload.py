@@ -1,4 +1,4 @@
-"""Measures goodput and latency beyond saturation on healthy and degraded hosts, against etcd and an earlier version."""
+"""Measures goodput and latency beyond saturation on healthy and degraded hosts, against etcd."""
 
 import contextlib
 import pathlib
@@ -10,9 +10,8 @@ from contextlib import AbstractContextManager
 from . import hosts
 from .servers import Cluster, Command, Etcd, Report, output, say, start, stopping, succeeds, until
 
-# Offered loads in multiples of the peak rate, and numbers of clients in multiples of those that saturate.
+# Offered loads in multiples of the peak rate.
 RATES = (0.5, 1, 3, 10, 30)
-CLIENTS = (1, 10, 30)
 # The duration of the measurement, and of the warm-up before it.
 SECONDS, WARM_UP = 8, 4
 # A verdict takes seconds on a starved host, so a short run would measure only the window's first adjustment.
@@ -38,7 +37,7 @@ def on_one_core(binaries: pathlib.Path, directory: pathlib.Path) -> Iterator[Clu
 
 
 def sweep(binaries: pathlib.Path, directory: pathlib.Path, name: str, starved_rounds: int) -> Report:
-    """Measures closed-loop and open-loop load on one kind of host."""
+    """Measures the capacity of one kind of host, and then open-loop load."""
     # A run on a starved host spans only some 40 log entries, so its rate is noisy.
     rounds = starved_rounds if name == "starved" else 1
     return medians([sweep_once(binaries, directory, name) for _ in range(rounds)]) | {"rounds": rounds}
@@ -74,7 +73,7 @@ def sweep_once(binaries: pathlib.Path, directory: pathlib.Path, name: str) -> Re
             disruptions["eras"] += cluster.highest("fairpost_era")
             return report
 
-    closed = [load("--clients", saturating * times) for times in CLIENTS]
+    closed = [load("--clients", saturating)]
     capacity = closed[0]["exchanges_per_second"]
     opened = [load("--rate", max(round(capacity * times), 1)) for times in RATES]
     return {"closed": closed, "open": opened, **disruptions}

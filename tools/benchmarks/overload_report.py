@@ -1,9 +1,11 @@
 """Renders the overload section of docs/reference/performance.md, and its plot."""
 
 from itertools import takewhile
+from statistics import mean
 
 from bench_report import ETCD, FAIRPOST, Series, document, panel, table
 
+from . import retrying
 from .overload import RATES, SECONDS, STARVED_FACTOR
 from .servers import Report
 
@@ -68,7 +70,7 @@ cluster and lasts {SECONDS} s. Under CPU starvation, each measurement lasts {SEC
 
 ![Goodput and p99 by offered load](overload.svg)
 
-The plot shows an open loop (`fairpostctl bench --rate`), in which requests are sent at a fixed rate and never retried. In the runs with a fixed number of clients (closed loop), a client retries a rejected request after the delay that the server asks for. No p99 latency is given for clients that retry, because many are still waiting when the measurement ends. Unlike Fairpost, etcd queues the requests that it can't serve.
+The plot shows an open loop (`fairpostctl bench --rate`), in which requests are sent at a fixed rate and never retried. Its rates are multiples of what the clients in each host's first row reach in a closed loop. Unlike Fairpost, etcd queues the requests that it can't serve.
 
 {table(["host", "load", "answered/s", "of the peak", "p99 (s)"], rows)}
 {unsustained}Across all these overload tests, Fairpost held {elections:.0f} leader elections and discarded its Raft log (began a new era) {eras:.0f} times.
@@ -76,3 +78,29 @@ The plot shows an open loop (`fairpostctl bench --rate`), in which requests are 
 For the next table, clients send requests for {recipes[0]["seconds"]} s to servers that are starved of CPU or repeatedly paused. To simulate a host that keeps freezing (*frozen*), each server process alternately runs for 0.1 s and is suspended for 0.25 to 0.75 s. The benchmark then stops the clients, keeps slowing the servers down, and times one delivery.
 
 {table(["host", "verdicts/s", "elections", "eras", "then a mail opens in (s)"], sudden)}"""
+
+
+def retries(compared: Report) -> str:
+    cases, versions = compared["cases"], compared["versions"]
+
+    def rates(case: Report, build: int) -> list[float]:
+        return [runs[build]["answered_per_second"] for runs in case["rounds"]]
+
+    def cells(case: Report, build: int) -> list[str]:
+        own, saturating = rates(case, build), next(other for other in cases if other["host"] == case["host"])
+        spread = f" ({min(own):.0f} to {max(own):.0f})" if len(own) > 1 else ""
+        return [f"{mean(own):.0f}{spread}", f"{mean(own) / mean(rates(saturating, build)):.2f}"]
+
+    rows = [
+        [case["host"], str(case["clients"]), *(cell for build in range(len(versions)) for cell in cells(case, build))]
+        for case in cases
+    ]
+    head = [title for version in versions for title in (f"{version}: answered/s", "of the host's first row")]
+    waiting = max(runs[0]["copies_waiting"] for case in cases for runs in case["rounds"])
+    rounds = len(cases[0]["rounds"])
+    repeated = f"The table shows the mean and the range of {rounds} runs. " if rounds > 1 else ""
+    return f"""## Overload by clients that retry
+
+In the same three scenarios, each client retries a rejected request after the delay that the server asks for (closed loop). The first row of a host has about as many clients as the servers admit at once, and the others have 10 and 30 times as many. A run uses a new cluster, and counts {retrying.SECONDS} s after a warm-up of {retrying.WARM_UP} s. {repeated}At the end of a run of version {versions[0]}, at most {waiting:.0f} copies of tokens waited for verification on any server.
+
+{table(["host", "clients", *head], rows)}"""
