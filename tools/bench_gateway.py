@@ -256,7 +256,9 @@ def endurance(site: Site, count: int) -> Endurance:
         rate = turn(site, site.certified, count).told
         first, before = site.polls(), site.used()
         time.sleep(60)
-        polls, used = max(site.polls() - first, 1), site.used() - before
+        polls, used = site.polls() - first, site.used() - before
+    if not polls:
+        sys.exit("bench: the gateway has reported no poll in a minute, so the cost of one is unknown")
     say(f"{rate:.0f} mails a minute in a run of {count}, then {polls} polls in a minute")
     return Endurance(count, rate, (used["fairpost-gateway"] / polls, used["fairpostd"] / polls))
 
@@ -422,7 +424,7 @@ The gateway embeds an accepted mail in its PDF delivery certificate, and uses at
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--binaries", type=pathlib.Path, default=ROOT / "target/release", help="where the programs are")
-    parser.add_argument("--mails", type=int, default=1000, help="how many mails go out in each turn")
+    parser.add_argument("--mails", type=int, default=1000, help=f"mails in a turn ({LONG} times that in the long run)")
     parser.add_argument("--rounds", type=int, default=5, help="how often each has its turn")
     parser.add_argument("--people", type=int, default=16, help="how many accept at once")
     arguments = parser.parse_args()
