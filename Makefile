@@ -1,5 +1,5 @@
 # Nothing outside this directory is changed, except for caches and the packages that tools/setup may install.
-# To link a prebuilt RocksDB instead of compiling it, set ROCKSDB_LIB_DIR: see tools/setup.
+# Debug builds use a prebuilt RocksDB if they can, unless ROCKSDB_COMPILE=1: see tools/prebuilt-rocksdb.
 
 CARGO ?= cargo
 TARGET = $(or $(CARGO_TARGET_DIR),target)
