@@ -12,8 +12,10 @@ use crate::{Cluster, CommandOutput, Settings, binary, eventually, run};
 pub const OLDEST: &str = "8b220a6";
 /// The commit of version 0.1.0-2, which runs one process per epoch.
 pub const RELEASED_WITH_EPOCHS: &str = "2a01ecd";
+/// The commit of version 0.2.0, which knows no confirmations.
+pub const BEFORE_CONFIRMATIONS: &str = "a84b2e0";
 /// The commit of the latest release.
-pub const LATEST: &str = "a84b2e0";
+pub const LATEST: &str = "704580e";
 
 /// The directory with one version's binaries.
 #[derive(Clone, Debug, PartialEq, Eq)]

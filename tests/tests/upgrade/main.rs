@@ -17,7 +17,7 @@ mod site;
 
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_tests::Cluster;
-use fairpost_tests::release::{LATEST, Release};
+use fairpost_tests::release::{BEFORE_CONFIRMATIONS, LATEST, Release};
 
 use site::ctl;
 
@@ -27,14 +27,29 @@ async fn servers_change_their_version_under_load() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn servers_skip_a_version_under_load() {
+    let old = Release::of(BEFORE_CONFIRMATIONS).unwrap();
+    Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn released_clients_outlive_their_servers() {
+    Box::pin(clients_outlive_their_servers(LATEST)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn older_clients_outlive_their_servers() {
+    Box::pin(clients_outlive_their_servers(BEFORE_CONFIRMATIONS)).await;
+}
+
+async fn clients_outlive_their_servers(commit: &str) {
     let finish = async |cluster: &Cluster| {
         let raised = ctl(cluster, &Release::today(), "upgrade finish").await;
         // It exits with 2 if this version has no higher level than the release.
         let is_newest = cluster.trust.view().parameters().feature_level == FeatureLevel::NEWEST.get();
         assert_eq!(raised.code, Some(if is_newest { 2 } else { 0 }), "{raised:?}");
     };
-    Box::pin(scenarios::clients_outlive_their_servers(Release::of(LATEST).unwrap(), finish)).await;
+    Box::pin(scenarios::clients_outlive_their_servers(Release::of(commit).unwrap(), finish)).await;
 }
 
 #[test]

@@ -64,7 +64,7 @@ async fn accepted_in_chromium(providers: &Providers) {
     ] {
         assert!(words.contains(part), "{part}: {words}");
     }
-    let released = Release::of(fairpost_tests::release::LATEST).unwrap().program("fairpost");
+    let released = Release::of(fairpost_tests::release::BEFORE_CONFIRMATIONS).unwrap().program("fairpost");
     let arguments = ["verify", "--cluster", &providers.path("first/cluster.trust")];
     let verified = fairpost_tests::run(released.to_str().unwrap(), arguments, &certificate).await.unwrap();
     assert_eq!(verified.code, Some(0), "{verified:?}");
