@@ -1,6 +1,8 @@
 //! The Fairpost server: one of `n` members of a Byzantine-fault-tolerant cluster that reaches one verdict for each
 //! exchange.
 //!
+//! This crate is internal to `fairpostd`, and not a stable API.
+//!
 //! A request follows one path: [`api`] receives it, [`coordinator`] coordinates it, [`consensus`] orders it, [`ledger`]
 //! decides it, [`store`] persists it, and [`signing`] signs it. [`server`] wires the parts together, as set in
 //! [`config`]. ARCHITECTURE.md has a table of all modules.

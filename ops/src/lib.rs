@@ -1,5 +1,7 @@
 //! The library behind `fairpostctl`: bootstrapping, monitoring, reconfiguring and auditing a cluster.
 //!
+//! This crate is internal to `fairpostctl`, and not a stable API.
+//!
 //! - [`alarm`]: lists and acknowledges alarms.
 //! - [`audit`](mod@audit): verifies and compares the evidence logs of all members.
 //! - [`backup`](mod@backup): saves, verifies and restores backups.

@@ -1,5 +1,7 @@
 //! The mail gateway: certified mail from any mail program, for people who have no Fairpost software.
 //!
+//! This crate is internal to `fairpost-gateway`, and not a stable API.
+//!
 //! # Specification
 //!
 //! ```text

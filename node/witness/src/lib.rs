@@ -1,5 +1,7 @@
 //! The witness decides what a member of a Fairpost cluster may sign, accept from others, or deny.
 //!
+//! This crate is internal to `fairpostd`, and not a stable API.
+//!
 //! It has no disk, network, clock or tasks: the server supplies those, and carries out the decisions.
 //! docs/internals/safety.md has the safety argument, and lists what the server is trusted to do.
 //!
