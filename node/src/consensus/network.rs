@@ -327,6 +327,14 @@ impl<T> Connection<T> {
         self.network.known.doubts.accept_term(self.to, vote, sends)
     }
 
+    /// Like [`Self::later`], for a response to this node as leader. A follower that names this very node in a later
+    /// term, which a rollback can make it forget, takes no entry until that term is passed. So the term counts, as the
+    /// follower's own.
+    fn later_than_leader(&self, leader: Vote, vote: &Vote) -> Result<Vote, RaftProtocolViolation> {
+        let names_leader = vote.leader_id.node_id == leader.leader_id.node_id;
+        self.later(&if names_leader { Vote::new(vote.leader_id.term, self.to) } else { *vote })
+    }
+
     /// The grants that prove this node's election with this vote.
     fn shown(&self, vote: &Vote) -> Result<Bytes, Failure> {
         let shown = self.network.known.grants.shown(vote.leader_id.node_id, vote.leader_id.term);
@@ -367,9 +375,9 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         // Another member's answer may have ended this term meanwhile.
         confirmed.check_term(vote).map_err(|violation| broken(&violation))?;
         match (&answer, request.prev_log_id) {
-            (AppendResponse::HigherVote(vote), _) => {
-                answer =
-                    AppendResponse::HigherVote(self.later(vote).map_err(|violation| broken(&violation))?);
+            (AppendResponse::HigherVote(higher), _) => {
+                let later = self.later_than_leader(vote, higher).map_err(|violation| broken(&violation))?;
+                answer = AppendResponse::HigherVote(later);
             }
             (AppendResponse::Success, before) => confirmed.add(self.to, vote, last.or(before)),
             (AppendResponse::PartialSuccess(last), _) => confirmed.add(self.to, vote, *last),
@@ -459,7 +467,9 @@ impl<T: Transport> RaftNetwork<TypeConfig> for Connection<T> {
         let (own, found) = (vote.leader_id.term, answer.vote.leader_id.term);
         message_filter::check_ahead(own, found).map_err(|violation| Unreachable::new(&violation))?;
         if answer.vote.leader_id > vote.leader_id {
-            let later = self.later(&answer.vote).map_err(|violation| Unreachable::new(&violation))?;
+            let later = self
+                .later_than_leader(vote, &answer.vote)
+                .map_err(|violation| Unreachable::new(&violation))?;
             return Ok(InstallResponse::new(later));
         }
         sending.arrived(self.to);

@@ -181,7 +181,11 @@ async fn who_takes_a_snapshot_names_no_term_out_of_reach_and_makes_nobody_leader
     };
     assert_eq!(hears(2, own).await, Some(own));
     assert_eq!(hears(2, Vote::new(4 + AHEAD, 3)).await, None);
-    assert_eq!(hears(2, Vote::new(9, 1)).await, None, "nobody tells this node that it leads");
+    assert_eq!(
+        hears(4, Vote::new(9, 1)).await,
+        Some(Vote::new(9, 4)),
+        "nobody tells this node that it leads"
+    );
     let elected = Vote::new_committed(3 + AHEAD, 3);
     assert_eq!(hears(2, elected).await, Some(Vote::new(3 + AHEAD, 3)), "it stands for election, at most");
     assert_eq!(hears(2, elected).await, None, "a member alone is believed once");

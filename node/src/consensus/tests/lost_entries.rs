@@ -1,4 +1,4 @@
-//! Tests of a follower that has lost entries which it had acknowledged.
+//! Tests of a member that has lost entries which it had acknowledged, or a term in which it was elected.
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -77,6 +77,21 @@ async fn a_member_that_lost_its_log_catches_up() {
     cluster.agree_on("before").await;
     let leader = cluster.leader(1, None).await.id;
     cluster.lose(leader % 7 + 1).await;
+    cluster.agree_on("after").await;
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_leader_passes_its_own_forgotten_term() {
+    let cluster = Cluster::start(4, 1..=4).await;
+    cluster.agree_on("before").await;
+    let (leader, term) = cluster.settle().await;
+    let vote = Vote::new_committed(term + 10, leader);
+    let heartbeat = AppendRequest { vote, prev_log_id: None, entries: vec![], leader_commit: None };
+    cluster.handle(leader % 4 + 1).raft().append_entries(heartbeat).await.unwrap();
+    let wait = cluster.handle(leader).raft().wait(Some(WAIT));
+    wait.metrics(|now| now.current_term >= term + 10, "the follower's term").await.unwrap();
+    cluster.free();
     cluster.agree_on("after").await;
     cluster.stop().await;
 }

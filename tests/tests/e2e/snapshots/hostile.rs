@@ -350,6 +350,9 @@ async fn exchanges_under_other_entries_and_a_wrong_last_head_are_refused_also_wh
         eventually("what the liar has, at all others", applied).await.unwrap();
     }
 
+    // So the liar's snapshot is older than the victim's log, and an idle cluster has to supply the rest.
+    order_nothing(&cluster).await;
+
     // Whoever led has lost its ledger, and the two that are left elect nobody who could send it another.
     let victim = cluster.leader().await.unwrap();
     // In a term that it has not come to by itself until it is dead.
