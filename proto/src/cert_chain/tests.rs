@@ -2,7 +2,7 @@ mod levels;
 
 use std::sync::LazyLock;
 
-use fairpost_hostile::spent;
+use fairpost_hostile::growth::assert_within;
 use proptest::prelude::*;
 
 use super::*;
@@ -154,25 +154,23 @@ fn attributes_in_reverse_are_read_as_fast_as_in_order() {
     let (nobody, in_order) = (der(0x30, &[]), name(&attributes));
     attributes.reverse();
     let in_reverse = name(&attributes);
-    let cost = |subject: &[u8], other: &[u8]| {
+    let parse = |subject: &[u8], other: &[u8]| {
         let certificate = certificate(subject, other);
-        let parse = || feature_level_1_rules::parse(std::slice::from_ref(&certificate)).map(drop).unwrap();
-        (0..10).map(|_| spent(parse)).min().unwrap()
+        move || feature_level_1_rules::parse(std::slice::from_ref(&certificate)).map(drop).unwrap()
     };
-    assert!(cost(&in_reverse, &nobody) < 4 * cost(&in_order, &nobody), "as the subject");
-    assert!(cost(&nobody, &in_reverse) < 4 * cost(&nobody, &in_order), "beside the address");
+    assert_within(4, parse(&in_reverse, &nobody), parse(&in_order, &nobody));
+    assert_within(4, parse(&nobody, &in_reverse), parse(&nobody, &in_order));
 }
 
 #[test]
 fn an_anchors_namesakes_cost_little() {
     let vector = vector("forged-with-namesakes");
     let (certificates, anchors) = (byte_strings(vector, "chain"), anchors(vector));
-    let cost = |count: usize| {
-        let chain = Chain::parse(certificates[..count].to_vec()).unwrap();
-        let verify = || drop(chain.verify(&anchors, ALICE, time(vector, "at")).unwrap_err());
-        (0..10).map(|_| spent(verify)).min().unwrap()
+    let verify = |count: usize| {
+        let (chain, anchors) = (Chain::parse(certificates[..count].to_vec()).unwrap(), &anchors);
+        move || drop(chain.verify(anchors, ALICE, time(vector, "at")).unwrap_err())
     };
-    assert!(cost(4) < 3 * cost(1));
+    assert_within(3, verify(4), verify(1));
 }
 
 /// How to change bytes.

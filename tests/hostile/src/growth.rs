@@ -1,7 +1,8 @@
 //! Checks that a decoder's time and memory grow at most linearly with the size of its input.
 //!
-//! It measures the thread's CPU time, so machine load has little effect. Ten times the input may take up to forty times
-//! as long before that counts as superlinear. A run of a few milliseconds passes whatever the ratio.
+//! Memory is always checked. CPU time varies with the machine's load, so only long runs compare it. Ten times the input
+//! may take up to forty times as long before that counts as superlinear. A run of a few milliseconds passes whatever
+//! the ratio.
 
 use std::time::Duration;
 
@@ -41,41 +42,58 @@ const PIECES: [&[u8]; 24] = [
     b"\n\n--b\nContent-Type: multipart/mixed; boundary=b\n",
 ];
 
-/// Checks a target against every generated input pattern, at two sizes.
-pub(crate) fn check(target: &Target, is_long_run: bool) -> Result<(), String> {
-    let longest = target.longest_input() / if target.is_slow && !is_long_run { 16 } else { 1 };
+/// Reads the time that this thread has worked.
+pub(crate) type Clock = fn() -> Duration;
+
+/// Checks a target against every generated input pattern, at two sizes. Without a clock, no times are compared.
+pub(crate) fn check(target: &Target, clock: Option<Clock>) -> Result<(), String> {
+    let longest = target.longest_input() / if target.is_slow && clock.is_none() { 16 } else { 1 };
+    let now = clock.unwrap_or(|| Duration::ZERO);
     for shape in shapes(target) {
         let (small, large) = (shape.make(longest / 10), shape.make(longest));
         let checked = |input: &[u8]| {
-            let mut result = Ok(true);
-            let time = crate::spent(|| result = target.check(input));
-            result.map(|_| time).map_err(|fault| {
+            let began = now();
+            target.check(input).map(|_| now() - began).map_err(|fault| {
                 format!("{}: {} bytes of {}: {fault}", target.name(), input.len(), shape.what)
             })
         };
         let (fast, slow) = (checked(&small)?, checked(&large)?);
+        if slow <= SHORT.max(fast * RATIO / 2) {
+            continue;
+        }
         // A suspicion is measured again: a processor that was shared makes a short run look long.
-        if slow > SHORT.max(fast * RATIO / 2) && best(target, &large) > best(target, &small) * RATIO {
+        let [fast, slow] = [&small, &large].map(|input| best(now, 3, || target.work(input)));
+        if slow > fast.max(Duration::from_micros(100)) * RATIO {
             return Err(format!(
-                "{}: {} bytes of {} take {:?}, {} bytes take {:?}: more than linear",
+                "{}: {} bytes of {} take {slow:?}, {} bytes take {fast:?}: more than linear",
                 target.name(),
                 large.len(),
                 shape.what,
-                best(target, &large),
                 small.len(),
-                best(target, &small),
             ));
         }
     }
     Ok(())
 }
 
-fn best(target: &Target, input: &[u8]) -> Duration {
-    (0..3).map(|_| time(target, input)).min().unwrap_or_default().max(Duration::from_micros(100))
+/// Runs both. In a long run, it also asserts that `work` takes less than `factor` times as long as `reference`.
+#[track_caller]
+pub fn assert_within(factor: u32, work: impl Fn(), reference: impl Fn()) {
+    work();
+    reference();
+    if let Some(now) = crate::Effort::from_environment().clock() {
+        let (work, reference) = (best(now, 10, work), best(now, 10, reference));
+        assert!(work < reference * factor, "{work:?} is not less than {factor} times {reference:?}");
+    }
 }
 
-fn time(target: &Target, input: &[u8]) -> Duration {
-    crate::spent(|| target.work(input))
+fn best(now: Clock, runs: usize, work: impl Fn()) -> Duration {
+    let run = |_| {
+        let began = now();
+        work();
+        now() - began
+    };
+    (0..runs).map(run).min().unwrap_or_default()
 }
 
 struct Shape {

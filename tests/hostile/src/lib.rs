@@ -28,7 +28,7 @@
 //! | variable | meaning |
 //! |---|---|
 //! | `FAIRPOST_FUZZ_CASES` | the number of mutations per target (default 300) |
-//! | `FAIRPOST_FUZZ_SECONDS` | keep fuzzing each target for this long |
+//! | `FAIRPOST_FUZZ_SECONDS` | keep fuzzing each target for this long, and compare times: a long run |
 //! | `FAIRPOST_FUZZ_SEED` | the random seed; `time` uses the clock |
 //! | `FAIRPOST_CORPUS=write` | save the seed inputs in the corpus, as `valid-0` and so on |
 //! | `FAIRPOST_FUZZ_ONLY` | run only the targets whose names contain this string |
@@ -68,7 +68,9 @@ pub fn run(targets: Vec<Target>) {
     let chosen = targets.into_iter().filter(|target| target.name().contains(&only));
     let mut faults = Vec::new();
     for target in chosen {
-        let time = spent(|| faults.extend(effort.spend(&target).err()));
+        let began = cpu_time();
+        faults.extend(effort.spend(&target).err());
+        let time = cpu_time() - began;
         let (name, executions) = (target.name(), target.executions.get());
         println!("{name}: {executions} inputs in {time:.1?} of CPU time, seed {}", effort.seed);
     }
@@ -132,7 +134,12 @@ impl Effort {
             }
             round = round.wrapping_add(1);
         }
-        growth::check(target, self.time.is_some())
+        growth::check(target, self.clock())
+    }
+
+    /// Only long runs compare times.
+    fn clock(self) -> Option<growth::Clock> {
+        self.time.is_some().then_some(cpu_time)
     }
 }
 
@@ -145,13 +152,7 @@ pub fn peak(work: impl FnOnce()) -> u64 {
     allocation_counter::measure(work).bytes_max
 }
 
-/// Returns the CPU time that `work` uses on this thread.
-pub fn spent(work: impl FnOnce()) -> Duration {
-    let now = || {
-        let time = clock_gettime(ClockId::ThreadCPUTime);
-        Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
-    };
-    let began = now();
-    work();
-    now().saturating_sub(began)
+fn cpu_time() -> Duration {
+    let time = clock_gettime(ClockId::ThreadCPUTime);
+    Duration::new(time.tv_sec as u64, time.tv_nsec as u32)
 }

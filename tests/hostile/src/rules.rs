@@ -1,17 +1,31 @@
 //! Tests that the fuzzer detects a violation of each of its rules.
 
+use std::cell::Cell;
+use std::time::Duration;
+
 use crate::cbor;
 use crate::growth;
 use crate::{Effort, Target};
 
 const EFFORT: Effort = Effort { cases: 3000, time: None, seed: 7 };
 
+thread_local! {
+    static STEPS: Cell<u64> = const { Cell::new(0) };
+}
+
+/// A clock that advances only by [`work`].
+const COUNTED: Option<growth::Clock> = Some(|| Duration::from_micros(STEPS.get()));
+
+fn work(steps: usize) {
+    STEPS.set(STEPS.get() + steps as u64);
+}
+
 /// Why it breaks a rule under mutation or growth. What is found is not kept.
 fn fault(target: Target) -> String {
     let seeds: Vec<&[u8]> = target.seeds().iter().map(Vec::as_slice).collect();
     let folder = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../corpus").join(target.name());
     let found = crate::plan::try_all(&target, &seeds, EFFORT.cases, EFFORT.seed);
-    let found = found.and_then(|()| growth::check(&target, false));
+    let found = found.and_then(|()| growth::check(&target, COUNTED));
     if folder.exists() {
         std::fs::remove_dir_all(folder).unwrap();
     }
@@ -58,12 +72,9 @@ fn memory_that_the_input_does_not_justify_is_found() {
 
 #[test]
 fn quadratic_work_is_found() {
-    let target = Target::new("rules-time", |bytes| {
-        let chunks = bytes.chunks(64);
-        let work = chunks.clone().map(|chunk| chunks.clone().filter(|other| *other == chunk).count()).sum();
-        if std::hint::black_box::<usize>(work) == 1 { Ok(()) } else { Err("at 0") }
-    });
-    let fault = fault(target.longest(400_000));
+    let target = |power| Target::lenient("rules-time", move |bytes| work(bytes.len().pow(power)));
+    assert_eq!(growth::check(&target(1), COUNTED), Ok(()));
+    let fault = growth::check(&target(2), COUNTED).unwrap_err();
     assert!(fault.contains("more than linear"), "{fault}");
 }
 
@@ -71,12 +82,11 @@ fn quadratic_work_is_found() {
 fn quadratic_work_on_long_lists_is_found() {
     let target = Target::new("rules-list", |bytes| {
         let Some(cbor::Node::List { items, .. }) = cbor::parse(bytes) else { return Err("at 0") };
-        let steps = items.len() / 8;
-        (0..steps * steps).for_each(|step| _ = std::hint::black_box(step));
+        work(items.len().pow(2));
         Ok(())
     });
     let fault =
-        growth::check(&target.seed([0x81, 0]).longest(200_000).memory(1000, 1 << 20), false).unwrap_err();
+        growth::check(&target.seed([0x81, 0]).longest(200_000).memory(1000, 1 << 20), COUNTED).unwrap_err();
     assert!(fault.contains("item 0 of seed 0") && fault.contains("more than linear"), "{fault}");
 }
 

@@ -75,14 +75,21 @@ async fn told_after(cluster: &Cluster, people: &Parties) -> Duration {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_watch_outlives_the_node_that_is_watched() {
-    let mut cluster = Cluster::start(Settings::default()).await.unwrap();
+async fn a_verdict_does_not_wait_for_a_keepalive() {
+    let cluster = Cluster::start(Settings::default()).await.unwrap();
     let people = Parties::new(&cluster).unwrap();
 
     // Nothing happens to it: the verdict comes at once, and not with the next sign of life. If it came with that, none
     // would ever come earlier; on a busy machine some don't.
     let early = async || (told_after(&cluster, &people).await < SIGN_OF_LIFE / 2).then_some(());
     Box::pin(eventually("a verdict before the next sign of life", early)).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_outlives_the_node_that_is_watched() {
+    let mut cluster = Cluster::start(Settings::default()).await.unwrap();
+    let people = Parties::new(&cluster).unwrap();
+    told_after(&cluster, &people).await;
 
     // Killed.
     let mail = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
