@@ -43,7 +43,7 @@ pub struct AdminService {
     pub opening: Arc<Mutex<()>>,
 }
 
-#[tonic::async_trait]
+#[fairpost_macros::grpc_service]
 impl Admin for AdminService {
     async fn get_node_status(&self, request: Request<GetNodeStatusRequest>) -> GrpcResult<NodeStatus> {
         self.gate.reader(&request, Reads::Status)?;

@@ -18,7 +18,7 @@ pub struct ClusterService {
     pub engines: super::epoch_routing::EpochRoutingTable,
 }
 
-#[tonic::async_trait]
+#[fairpost_macros::grpc_service]
 impl Cluster for ClusterService {
     async fn get_trust(&self, _: Request<GetTrustRequest>) -> GrpcResult<GetTrustResponse> {
         Ok(Response::new(GetTrustResponse { trust: self.trust.borrow().to_bytes() }))

@@ -13,7 +13,7 @@ pub struct ConditionsService {
     pub own: LocalStatus,
 }
 
-#[tonic::async_trait]
+#[fairpost_macros::grpc_service]
 impl Conditions for ConditionsService {
     async fn get_conditions(&self, request: Request<GetConditionsRequest>) -> GrpcResult<NodeConditions> {
         self.gate.reader(&request, Reads::Status)?;

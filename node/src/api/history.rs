@@ -55,7 +55,7 @@ impl HistoryService {
     }
 }
 
-#[tonic::async_trait]
+#[fairpost_macros::grpc_service]
 impl History for HistoryService {
     async fn get_holdings(&self, request: Request<GetHoldingsRequest>) -> GrpcResult<Holdings> {
         self.gate.reader(&request, Reads::Status)?;

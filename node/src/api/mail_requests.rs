@@ -324,7 +324,7 @@ impl MailRequestService {
     }
 }
 
-#[tonic::async_trait]
+#[fairpost_macros::grpc_service]
 impl Service for MailRequestService {
     async fn redeem(&self, request: Request<PartyRequest>) -> GrpcResult<Outcome> {
         self.submit(Method::Redeem, Verdict::Released, request).await

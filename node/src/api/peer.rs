@@ -125,7 +125,7 @@ impl PeerService {
     }
 }
 
-#[tonic::async_trait]
+#[fairpost_macros::grpc_service]
 impl Peer for PeerService {
     async fn forward(&self, request: Request<ForwardRequest>) -> GrpcResult<ForwardResponse> {
         let (member, _place) = self.caller(&request)?;

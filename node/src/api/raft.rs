@@ -85,7 +85,7 @@ impl RaftService {
     }
 }
 
-#[tonic::async_trait]
+#[fairpost_macros::grpc_service]
 impl Consensus for RaftService {
     type AppendStream = BoxStream<'static, Result<RaftMessage, Status>>;
 

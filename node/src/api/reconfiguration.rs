@@ -125,7 +125,7 @@ async fn in_background<T: Send + 'static>(
     background_work::spawn_for(0, work).await.map_err(error::internal)?
 }
 
-#[tonic::async_trait]
+#[fairpost_macros::grpc_service]
 impl Epochs for ReconfigurationService {
     async fn get_next_card(&self, request: Request<GetNextCardRequest>) -> GrpcResult<GetNextCardResponse> {
         let member = self.ending(&request)?;

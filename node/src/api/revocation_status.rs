@@ -13,7 +13,7 @@ pub struct RevocationsService {
     pub engines: EpochRoutingTable,
 }
 
-#[tonic::async_trait]
+#[fairpost_macros::grpc_service]
 impl Revocations for RevocationsService {
     async fn get_revoked(&self, request: Request<GetRevokedRequest>) -> GrpcResult<GetRevokedResponse> {
         let mut ledgers = self.engines.all().into_iter().map(|engine| engine.contact.ledger.clone());

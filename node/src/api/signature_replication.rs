@@ -59,7 +59,7 @@ impl SignatureReplicationService {
     }
 }
 
-#[tonic::async_trait]
+#[fairpost_macros::grpc_service]
 impl Tokens for SignatureReplicationService {
     async fn hand_in(&self, request: Request<HandInTokensRequest>) -> GrpcResult<HandInTokensResponse> {
         let is_known = request.extensions().get::<ConnectInfo>().is_some_and(|info| info.peer.is_some());

@@ -16,7 +16,7 @@ pub struct StorageService {
     pub scrubber: Scrubber,
 }
 
-#[tonic::async_trait]
+#[fairpost_macros::grpc_service]
 impl Storage for StorageService {
     async fn start_scrub(&self, request: Request<StartScrubRequest>) -> GrpcResult<StartScrubResponse> {
         // Another member could keep every scrub from ending.

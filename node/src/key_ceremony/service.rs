@@ -181,7 +181,7 @@ impl CeremonyService {
     }
 }
 
-#[tonic::async_trait]
+#[fairpost_macros::grpc_service]
 impl Service for CeremonyService {
     type GetTranscriptStream = BoxStream<'static, Result<TranscriptPart, Status>>;
 

@@ -92,7 +92,7 @@ impl AuditService {
     }
 }
 
-#[tonic::async_trait]
+#[fairpost_macros::grpc_service]
 impl Audit for AuditService {
     async fn get_exchange(&self, request: Request<GetExchangeRequest>) -> GrpcResult<ExchangeDetails> {
         let reads = if request.get_ref().addresses { Reads::PersonalData } else { Reads::Status };

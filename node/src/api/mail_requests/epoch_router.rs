@@ -221,7 +221,7 @@ impl RequestRouter {
     }
 }
 
-#[tonic::async_trait]
+#[fairpost_macros::grpc_service]
 impl Service for RequestRouter {
     async fn redeem(&self, request: Request<PartyRequest>) -> GrpcResult<Outcome> {
         routed!(self, request, redeem, Method::Redeem, outcome)

@@ -75,7 +75,7 @@ fn of_file(share: Option<KeyShareFile>, config: &Config, is_locked: bool) -> Old
     }
 }
 
-#[tonic::async_trait]
+#[fairpost_macros::grpc_service]
 impl Handover for ReconfigurationService {
     async fn list_revoked(&self, request: Request<ListRevokedRequest>) -> GrpcResult<ListRevokedResponse> {
         self.gate.reader(&request, Reads::Status)?;
