@@ -41,6 +41,8 @@ pub const DEADLINE: Duration = Duration::from_secs(150);
 const GONE: Duration = Duration::from_secs(20);
 /// How long to wait before a process that does not listen yet is tried again.
 const RETRY: Duration = Duration::from_millis(25);
+/// The longest pause between two polls.
+const LONGEST_RETRY: Duration = Duration::from_millis(500);
 
 /// Returns the path of the executable `name` in the test's build directory. An absolute path is returned unchanged.
 pub fn binary(name: &str) -> PathBuf {
@@ -60,12 +62,14 @@ pub async fn within<T>(what: &str, work: impl Future<Output = T>) -> anyhow::Res
 
 /// Polls `probe` until it returns a value or the test timeout expires. Use it when there is no event to wait for.
 pub async fn eventually<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> anyhow::Result<T> {
+    let began = Instant::now();
     let asking = async {
         loop {
             if let Some(found) = probe().await {
                 return found;
             }
-            tokio::time::sleep(RETRY).await;
+            // Many probes start a process or a TLS connection, and would take the CPU from the servers.
+            tokio::time::sleep((began.elapsed() / 10).clamp(RETRY, LONGEST_RETRY)).await;
         }
     };
     within(what, asking).await

@@ -88,9 +88,7 @@ impl TrafficLog {
 }
 
 fn contains(bytes: &[u8], sought: &[u8]) -> bool {
-    let Some(first) = sought.first() else { return false };
-    let starts = bytes.iter().enumerate().filter(|(_, byte)| *byte == first);
-    starts.map(|(place, _)| place).any(|place| bytes.get(place..place + sought.len()) == Some(sought))
+    !sought.is_empty() && memchr::memmem::find(bytes, sought).is_some()
 }
 
 #[cfg(test)]

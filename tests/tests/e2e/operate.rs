@@ -85,15 +85,11 @@ fn files(folder: &Path) -> Vec<PathBuf> {
     all
 }
 
-/// Which of these files hold one of these. Most of what the databases have reserved is empty: it is passed over byte by
-/// byte.
+/// Which of these files hold one of these.
 fn holding(files: &[PathBuf], needles: &[&[u8]]) -> Vec<PathBuf> {
     let holds = |path: &&PathBuf| {
         let bytes = fs::read(path).unwrap_or_default();
-        let at = |needle: &[u8], place: usize| bytes[place..].starts_with(needle);
-        needles.iter().any(|needle| {
-            bytes.iter().enumerate().any(|(place, byte)| *byte == needle[0] && at(needle, place))
-        })
+        needles.iter().any(|needle| memchr::memmem::find(&bytes, needle).is_some())
     };
     files.iter().filter(holds).cloned().collect()
 }
