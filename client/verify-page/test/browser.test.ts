@@ -94,6 +94,15 @@ function ofVector(name: string): given.Files {
 describe("in Chromium", () => {
   after(() => browser.close());
 
+  test("accepts the README's sample certificate", async () => {
+    await withPage({}, async (page) => {
+      const sample = "docs/evidence/sample";
+      await give(page, { trust: file(`${sample}/cluster.trust`), evidence: file(`${sample}/certificate.pdf`) });
+      assert.equal(await banner(page), "delivered: Delivered");
+      await picture(page, "sample");
+    });
+  });
+
   test("says every outcome in words and color", async () => {
     const misconduct = vector("misconduct", "two-verdicts").bytes("misconduct");
     const outcomes: Record<string, given.Files> = {
