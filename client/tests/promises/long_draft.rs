@@ -85,7 +85,7 @@ fn a_long_mail_loses_its_private_lines() {
             assert!(found[..count] == expected[..count], "before {}", clean.position);
         }
         assert_eq!(clean.position, clean.length());
-        let more = peak_memory() - before;
+        let more = peak_memory().saturating_sub(before);
         assert!(more < MEMORY, "{more} bytes more than before");
     });
 }

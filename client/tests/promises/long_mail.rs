@@ -81,7 +81,7 @@ fn a_long_mail_is_never_held_in_memory() {
         let mut same = Same { position: 0 };
         let found = mail::find(BufReader::new(out), &mut same).unwrap();
         assert_eq!((found.size, same.position), (size, size));
-        let more = peak_memory() - before;
+        let more = peak_memory().saturating_sub(before);
         assert!(more < MEMORY, "{more} bytes more than before");
     });
 }

@@ -22,9 +22,12 @@ pub(crate) fn in_own_process<Test: FnOnce()>(rest: Test) {
     assert!(output.status.success() && said.contains("1 passed"), "{name} in its own process:\n{said}");
 }
 
-/// Returns the peak resident memory of this process, in bytes (proc(5), VmHWM).
+/// Returns the peak resident memory of this process in bytes, without its code, which is paged in as it runs (proc(5)).
 pub(crate) fn peak_memory() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
-    let line = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
-    line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() * 1024
+    let bytes = |name| {
+        let line = status.lines().find_map(|line| line.strip_prefix(name)).unwrap();
+        line.trim().trim_end_matches(" kB").parse::<u64>().unwrap() * 1024
+    };
+    bytes("VmHWM:") - bytes("RssFile:")
 }

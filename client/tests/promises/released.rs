@@ -35,6 +35,9 @@ fn every_released_sdk_source_is_compiled() {
     let releases = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/released");
     let list = |path: &Path| std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path());
     let mut left: Vec<_> = list(&releases).map(|release| release.join("sdk/src")).collect();
+    // Not every release comes with a program.
+    left.retain(|path| path.exists());
+    assert!(!left.is_empty());
     while let Some(path) = left.pop() {
         if path.is_dir() {
             left.extend(list(&path));
