@@ -4,7 +4,7 @@ on:
   push:
     branches: [main]
   pull_request:
-  # New advisories appear without a change to the code.
+  # For new advisories, and for the system tests that .ci/run leaves out.
   schedule:
     - cron: "17 5 * * *"
   workflow_dispatch:
@@ -18,7 +18,6 @@ concurrency:
 
 jobs:
   ci:
-    if: github.event_name != 'schedule'
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     # The tests require Debian, and root with namespaces, loop devices and /dev/net/tun.
@@ -28,8 +27,6 @@ jobs:
       volumes:
         - /dev:/dev
     env:
-      # Enough for a run with an empty cache.
-      CI_SECONDS: "10200"
       XDG_CACHE_HOME: /var/cache/ci
     steps:
       - uses: actions/checkout@v5
@@ -53,6 +50,9 @@ jobs:
           rustup component add clippy rustfmt
           apt-get update -qq
       - run: .ci/run
+        if: github.event_name != 'schedule'
+      - run: make test-system
+        if: github.event_name == 'schedule'
 
   advisories:
     runs-on: ubuntu-24.04

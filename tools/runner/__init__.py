@@ -1,0 +1,1 @@
+"""The parts of tools/test. tools/tests/test_runner.py tests them."""

@@ -1,0 +1,108 @@
+"""The workspace's test executables: which of them may have a test, and how to compile only those."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from functools import cached_property
+from pathlib import Path
+
+CARGO = os.environ.get("CARGO", "cargo")
+MODULE = re.compile(r"\bmod (\w+)")
+TEST = re.compile(r"#\[(?:tokio::)?test\b.*?\bfn (\w+)", re.DOTALL)
+# These macros make tests of their arguments.
+GENERATED = re.compile(r"^(?:scenario|pages|promises)! ?[({\[].*?(?:async|^[)}\]]|\Z)", re.MULTILINE | re.DOTALL)
+
+
+@dataclass(frozen=True)
+class Program:
+    package: str
+    # lib, bin or test.
+    kind: str
+    target: str
+    root: Path
+    directory: Path
+    # Whether a plain `cargo test` runs it.
+    is_plain: bool
+
+    @property
+    def name(self) -> str:
+        return f"{self.package}:{self.target if self.kind == 'test' else self.kind}"
+
+    @property
+    def starts_servers(self) -> bool:
+        return self.package == "fairpost-tests" and self.kind == "test"
+
+    @cached_property
+    def source(self) -> str:
+        files = [self.root]
+        for module in MODULE.findall(self.root.read_text()):
+            files += [*self.root.parent.glob(f"{module}.rs"), *self.root.parent.glob(f"{module}/**/*.rs")]
+        files += [file.parent / path for file in files for path in re.findall(r'#\[path = "(.*)"', file.read_text())]
+        return "\n".join(file.read_text() for file in files if file.exists())
+
+    @cached_property
+    def names(self) -> str:
+        return " ".join(name for pattern in (MODULE, TEST, GENERATED) for name in pattern.findall(self.source))
+
+    def may_have(self, word: str) -> bool:
+        """False only if no test has the word in its own or the program's name. Every complete run checks that."""
+        return word in self.name or all(part in self.names for part in word.split(":"))
+
+    def commands(self) -> list[str]:
+        """The other packages' commands that its tests run."""
+        if not self.starts_servers:
+            return []
+        gateway = ["fairpost-gateway"] if "fairpost-gateway" in self.source else []
+        return ["fairpost", "fairpostd", "fairpostctl", *gateway]
+
+
+def workspace() -> Iterator[Program]:
+    metadata = json.loads(subprocess.check_output([CARGO, "metadata", "--no-deps", "--format-version=1"]))
+    for package in metadata["packages"]:
+        directory = Path(package["manifest_path"]).parent
+        for target in package["targets"]:
+            if (kind := target["kind"][0]) in ("lib", "bin", "test"):
+                root = Path(target["src_path"])
+                yield Program(package["name"], kind, target["name"], root, directory, target["test"])
+
+
+def builds(programs: list[Program]) -> Iterator[list[str]]:
+    """The arguments of the cargo commands that compile these programs and what they run, and nothing else."""
+    if commands := sorted({command for program in programs for command in program.commands()}):
+        yield ["build", "--workspace", *(f"--bin={command}" for command in commands)]
+    for kind in ("lib", "bin", "test"):
+        if chosen := [program for program in programs if program.kind == kind]:
+            # tools/features/Cargo.toml explains the first package.
+            packages = ["fairpost-features", *sorted({program.package for program in chosen})]
+            targets = sorted({"--lib" if kind == "lib" else f"--{kind}={program.target}" for program in chosen})
+            yield ["test", "--no-run", *(f"--package={package}" for package in packages), *targets]
+
+
+def cargo(arguments: list[str]) -> dict[Path, str]:
+    """Runs cargo, and returns the test executables by their root source file. It names only Fairpost's own crates."""
+    command = [CARGO, *arguments, "--locked", "--quiet", "--message-format=json-render-diagnostics"]
+    executables, libraries = {}, 0
+    with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as process:
+        for message in map(json.loads, process.stdout or []):
+            if message["reason"] != "compiler-artifact":
+                continue
+            root, is_test = Path(message["target"]["src_path"]), message["profile"]["test"]
+            if is_test and message["executable"]:
+                executables[root] = message["executable"]
+            if message["fresh"]:
+                continue
+            if message["package_id"].startswith("path+"):
+                print(f"compiled {'the tests of ' if is_test else ''}{os.path.relpath(root)}", file=sys.stderr)
+            elif (libraries := libraries + 1) % 50 == 0:
+                print(f"compiled {libraries} libraries", file=sys.stderr)
+    if process.returncode:
+        sys.exit(process.returncode)
+    return executables
+
+
+def listed(executable: str) -> list[str]:
+    return re.findall(r"^(.*): test$", subprocess.check_output([executable, "--list"], text=True), re.MULTILINE)

@@ -1,0 +1,64 @@
+"""Tests of tools/test's parts."""
+
+import contextlib
+import io
+import tempfile
+import unittest
+from pathlib import Path
+
+from runner import programs, scheduler
+from runner.tiers import Tiers
+
+ROOT = Path(__file__).resolve().parents[2]
+
+
+class TierRules(unittest.TestCase):
+    def test_marks_combine(self):
+        tiers = Tiers("system p b*\nci p [ab]\nrandom p [ar]\nlong p bl")
+        self.assertEqual(tiers.of("p", "a"), ["default", "long"])
+        self.assertEqual(tiers.of("p", "b"), ["system", "ci"])
+        self.assertEqual(tiers.of("p", "bl"), ["long"])
+        self.assertEqual(tiers.of("q", "c::system::d"), ["system"])
+        self.assertEqual(tiers.of("q", "b"), ["default"])
+        tiers.check_all_used()
+
+    def test_a_rule_without_tests_is_an_error(self):
+        with self.assertRaisesRegex(ValueError, "no test matches: system p renamed"):
+            Tiers("system p renamed").check_all_used()
+
+    def test_ci_checks_every_release(self):
+        tiers = Tiers((ROOT / "tests/tiers.txt").read_text())
+        for script in ["public-api", *(f"released-{path.name}" for path in (ROOT / "tests/released").iterdir())]:
+            self.assertIn("ci", tiers.of("script", script), script)
+
+
+class Selection(unittest.TestCase):
+    def builds(self, word):
+        return list(programs.builds([program for program in programs.workspace() if program.may_have(word)]))
+
+    def test_a_unit_test_compiles_one_library(self):
+        self.assertEqual(
+            self.builds("rules::quadratic_work_is_found"),
+            [["test", "--no-run", "--package=fairpost-features", "--package=fairpost-hostile", "--lib"]],
+        )
+
+    def test_a_cluster_test_also_compiles_its_commands(self):
+        commands, tests = self.builds("open_mails_outlive_the_old_servers")
+        self.assertEqual(commands[2:], ["--bin=fairpost", "--bin=fairpostctl", "--bin=fairpostd"])
+        self.assertEqual(tests[3:], ["--package=fairpost-tests", "--test=e2e"])
+
+
+class Results(unittest.TestCase):
+    def test_only_a_completed_test_passes(self):
+        lines = {
+            "passes": "echo quiet; echo test result: ok. 1 passed",
+            "is_ignored": "echo test result: ok. 0 passed",
+            "exits_early": "true",
+            "crashes": "echo loud; echo test result: ok. 1 passed; kill -KILL $$",
+        }
+        with tempfile.TemporaryDirectory() as logs, contextlib.redirect_stdout(io.StringIO()) as output:
+            tests = [scheduler.Test("p", name, ["sh", "-c", lines[name]], ROOT, Path(logs, name), []) for name in lines]
+            scheduler.run(tests)
+        self.assertEqual([test.name for test in tests if test.passed], ["passes"])
+        self.assertIn("loud", output.getvalue())
+        self.assertNotIn("quiet", output.getvalue())
