@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use fairpost::certificates::{self, CertificateBundle};
 use fairpost_api::v1::RevokeCertificateRequest;
 use fairpost_proto::armor;
+use fairpost_proto::cert_chain::Anchor;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::ClusterId;
 use fairpost_proto::revocation::{self, ApprovedRevocation};
@@ -31,6 +32,12 @@ pub enum Error {
     /// A file is neither a certificate nor a revocation.
     #[error("{path}: expected a certificate or an approved revocation: {problem}")]
     File { path: PathBuf, problem: String },
+    /// The certificate is one of the cluster's trust anchors.
+    #[error(
+        "{path}: the certificate is a trust anchor, which cannot be revoked: remove the CA with \
+         `fairpostctl authority remove`"
+    )]
+    TrustAnchor { path: PathBuf },
     /// The approvals are inconsistent, or too few.
     #[error(transparent)]
     Revocation(#[from] revocation::Error),
@@ -60,6 +67,23 @@ pub enum Error {
 ///
 /// If a file is none of these, or the files do not match.
 pub fn read_all(paths: &[PathBuf], cluster: ClusterId) -> Result<Option<ApprovedRevocation>, Error> {
+    combine(paths, cluster, &[])
+}
+
+/// Like [`read_all`], for the cluster of this view.
+///
+/// # Errors
+///
+/// Also if the certificate is one of the view's trust anchors.
+pub fn read_for(view: &View, paths: &[PathBuf]) -> Result<Option<ApprovedRevocation>, Error> {
+    combine(paths, view.cluster(), view.anchors())
+}
+
+fn combine(
+    paths: &[PathBuf],
+    cluster: ClusterId,
+    anchors: &[Anchor],
+) -> Result<Option<ApprovedRevocation>, Error> {
     let (mut approved, mut list): (Option<ApprovedRevocation>, _) = (None, None);
     for path in paths {
         let file = load(path)?;
@@ -67,7 +91,7 @@ pub fn read_all(paths: &[PathBuf], cluster: ClusterId) -> Result<Option<Approved
             list = Some(crl);
             continue;
         }
-        let next = parse(path, &file, cluster)?;
+        let next = parse(path, &file, cluster, anchors)?;
         match &mut approved {
             Some(approved) => approved.merge(next)?,
             None => approved = Some(next),
@@ -85,24 +109,41 @@ pub fn read_all(paths: &[PathBuf], cluster: ClusterId) -> Result<Option<Approved
 ///
 /// If the file is neither.
 pub fn read(path: &Path, cluster: ClusterId) -> Result<ApprovedRevocation, Error> {
-    parse(path, &load(path)?, cluster)
+    parse(path, &load(path)?, cluster, &[])
 }
 
 fn load(path: &Path) -> Result<Vec<u8>, Error> {
     std::fs::read(path).map_err(|source| Error::Io { path: path.to_owned(), source })
 }
 
-fn parse(path: &Path, file: &[u8], cluster: ClusterId) -> Result<ApprovedRevocation, Error> {
+fn parse(
+    path: &Path,
+    file: &[u8],
+    cluster: ClusterId,
+    anchors: &[Anchor],
+) -> Result<ApprovedRevocation, Error> {
     let wrong = |problem: String| Error::File { path: path.to_owned(), problem };
     if let Ok(approved) = armor::decode(LABEL, &armor::text(file)) {
-        return Ok(ApprovedRevocation::parse(&approved)?);
+        let approved = ApprovedRevocation::parse(&approved)?;
+        refuse_anchor(path, approved.certificate(), anchors)?;
+        return Ok(approved);
     }
     let certificates = CertificateBundle::read(file).map_err(|error| wrong(error.to_string()))?;
     let certificate = certificates
         .certificates()
         .first()
         .ok_or_else(|| wrong("the file contains no certificate".into()))?;
+    refuse_anchor(path, certificate, anchors)?;
     Ok(ApprovedRevocation::new(cluster, certificate.clone())?)
+}
+
+/// Checks that this file is not about a trust anchor. A chain need not contain its anchor, so the CA would stay
+/// trusted.
+fn refuse_anchor(path: &Path, certificate: &[u8], anchors: &[Anchor]) -> Result<(), Error> {
+    if anchors.iter().any(|anchor| anchor.is_same_ca(certificate)) {
+        return Err(Error::TrustAnchor { path: path.to_owned() });
+    }
+    Ok(())
 }
 
 /// Encodes the revocation and its approvals as the text of a file.

@@ -6,7 +6,7 @@ use fairpost_api::v1::command_result::Kind;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::log_entry::Command;
-use fairpost_proto::revocation::ApprovedRevocation;
+use fairpost_proto::revocation::{self, ApprovedRevocation};
 use tokio::time::timeout;
 use tonic::Status;
 use tracing::debug;
@@ -22,8 +22,15 @@ const RETRY: Duration = Duration::from_millis(200);
 /// certificate's SHA-256.
 pub(super) async fn revoke(contact: &RequestCoordinator, approved: Vec<u8>) -> Result<Digest, Status> {
     let (view, ledger) = (&contact.view, &contact.ledger);
-    let agreed = ApprovedRevocation::parse(&approved).and_then(|approved| approved.agreed(view));
-    let revoked = agreed.map_err(|fault| error::bad_field("revocation", "invalid", fault.to_string()))?;
+    let invalid = |fault: revocation::Error| error::bad_field("revocation", "invalid", fault.to_string());
+    let parsed = ApprovedRevocation::parse(&approved).map_err(invalid)?;
+    let revoked = parsed.agreed(view).map_err(invalid)?;
+    // The ledger would record it, but a chain need not contain its anchor.
+    if view.anchors().iter().any(|anchor| anchor.is_same_ca(parsed.certificate())) {
+        let message = "the certificate is a trust anchor, which cannot be revoked: remove the CA with \
+            `fairpostctl authority remove`";
+        return Err(error::precondition("not_taken", message.into(), &[]));
+    }
     if ledger.level(view) == FeatureLevel::FIRST {
         let message = "the cluster is at feature level 1, which does not support revocation: raise it with \
             `fairpostctl upgrade \

@@ -75,7 +75,8 @@ pub(crate) enum Cert {
             ben.revocation\n  fairpostctl cert revoke --cluster cluster.trust --operator ada.key anna.crt \
             authority.crl\n\n\
             A revocation needs as many operator approvals as a reconfiguration, or the approval of the issuing CA: a \
-            CRL that lists the certificate, or the output of `fairpostctl ca revoke`.\n\n\
+            CRL that lists the certificate, or the output of `fairpostctl ca revoke`. A trust anchor cannot be \
+            revoked: use `fairpostctl authority remove`.\n\n\
             Exit codes: 0 revoked, 1 error, 2 too few approvals, or the CRL does not list the certificate, 64 wrong \
             usage, 75 no server answers."
     )]
@@ -170,7 +171,7 @@ fn revoke(files: &ClusterFileArgs, only_approve: bool, parts: &[PathBuf]) -> any
         files.operator()?,
     );
     let (key, operator) = (operator::read_key(&key)?, OperatorCredentials::open(&key)?);
-    let read = revocation::read_all(parts, trust.cluster())?;
+    let read = revocation::read_for(trust.view(), parts)?;
     let mut approved = read.ok_or_else(|| ExitError::usage("specify a certificate"))?;
     if !approved.has_crl() {
         approved.approve(&key);

@@ -76,6 +76,16 @@ impl Anchor {
         signature::check(&certificate, &own).is_ok()
     }
 
+    /// Whether this DER certificate is the anchor's, or another for the same CA name and key.
+    pub fn is_same_ca(&self, certificate: &[u8]) -> bool {
+        let (Ok(other), Ok(own)) = (CertificateFields::read(certificate), CertificateFields::read(&self.der))
+        else {
+            return false;
+        };
+        other.spki == own.spki
+            && Certificate::parse(certificate, 0).is_ok_and(|other| other.subject == self.certificate.subject)
+    }
+
     /// Its key, if that is Ed25519.
     pub fn ed25519_key(&self) -> Option<Ed25519PublicKey> {
         Ed25519PublicKey::from_spki(CertificateFields::read(&self.der).ok()?.spki).ok()

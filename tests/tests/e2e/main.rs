@@ -33,6 +33,7 @@ mod overload;
 mod python;
 mod retention;
 mod revoked;
+mod revoked_anchor;
 mod rollback;
 mod rounds;
 mod running;

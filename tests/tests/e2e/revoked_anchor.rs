@@ -1,0 +1,25 @@
+//! Tests that neither `fairpostctl` nor a server pretends to revoke a trust anchor.
+
+use fairpost_ops::operator::{OperatorCredentials, read_key};
+use fairpost_ops::revocation;
+use fairpost_tests::{Cluster, Settings, run};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn revoking_an_anchor_names_the_right_command() {
+    let cluster = Cluster::start(Settings { nodes: 1, ..Settings::default() }).await.unwrap();
+    let (anchor, key) = (cluster.ca().join("ca.crt"), cluster.path().join("operator/operator.key"));
+    let (dir, file) = (cluster.path().display().to_string(), anchor.display().to_string());
+    for flags in [&[][..], &["--only-approve"]] {
+        let words = [&["cert", "revoke", "--dir", &dir, &file], flags].concat();
+        let ended = run("fairpostctl", words, b"").await.unwrap();
+        assert!(ended.code == Some(1) && ended.err.contains("fairpostctl authority remove"), "{ended:?}");
+    }
+
+    // As an older `fairpostctl` would.
+    let mut approved = revocation::read(&anchor, cluster.trust.cluster()).unwrap();
+    approved.approve(&read_key(&key).unwrap());
+    let operator = OperatorCredentials::open(&key).unwrap();
+    let error = revocation::revoke(cluster.trust.view(), &operator, &approved).await.unwrap_err();
+    assert!(matches!(error, revocation::Error::Refused { .. }), "{error}");
+    assert!(error.to_string().contains("fairpostctl authority remove"), "{error}");
+}
