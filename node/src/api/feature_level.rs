@@ -30,9 +30,6 @@ pub(super) async fn raise(contact: &RequestCoordinator, approved: Vec<u8>) -> Re
                 let mut here = ledger.watch();
                 let _ = timeout(RETRY, here.wait_for(|last| *last >= result.sequence)).await;
             }
-            Ok(result) if result.kind() == Kind::Invalid => {
-                return Err(error::precondition("not_raised", result.reason, &[]));
-            }
             other => {
                 debug!(?other, "failed to commit the cluster upgrade to the Raft log; retrying");
                 contact.consensus.leader_changed(RETRY).await;

@@ -171,14 +171,12 @@ impl Peer for PeerService {
             .hear_suspicions(&suspicions)
             .map_err(|fault| malformed("suspicions", fault.to_string()))?;
         if !command.is_empty() {
-            let Ok(Command::Party(demand)) = Command::parse(&command) else {
-                return Err(malformed(
-                    "command",
-                    "expected a command from a mail's sender or recipient".into(),
-                ));
-            };
-            let asked = self.contact.trials.asked(&self.contact, member, demand);
-            asked.map_err(|fault| error::evidence("command", &fault))?;
+            let command =
+                Command::parse(&command).map_err(|fault| malformed("command", fault.to_string()))?;
+            let contact = self.contact.clone();
+            let verify = move || contact.verify_command(&command).map(|effect| (command, effect));
+            let (command, effect) = self.admission.share(member, verify).await??;
+            self.contact.trials.asked(&self.contact, member, command, effect);
         }
         Ok(Response::new(SuspectResponse {}))
     }

@@ -2,192 +2,201 @@
 //!
 //! # Specification
 //!
-//! A leader may send heartbeats but commit nothing, censor some clients, or give false answers. So it is judged by its
-//! progress: within the [progress timeout](consensus::RaftHandle::progress_timeout), a valid command must get its
-//! quorum certificate, or be rejected for a reason that this server can confirm (`settles`).
+//! A leader may send heartbeats but commit nothing, censor some commands, or give false answers. So it is judged by its
+//! progress: it has one [progress timeout](consensus::RaftHandle::progress_timeout) for what it owes (`leader_duty`).
 //!
-//! - The timer runs only while this process does, and only for the oldest pending command
-//!   ([`super::leader_stall_timers`]).
-//! - After half of the timeout, the server that received the command starts a probe and asks the other members to do so
-//!   too: `f + 1` suspicions are needed, and each member suspects only on its own evidence.
-//! - During a probe a member validates the command and keeps resubmitting it. At the timeout it suspects the leader,
-//!   unless the leader has changed or is sending it a snapshot that it needs
-//!   ([`suspect`](consensus::RaftHandle::suspect)).
-//! - A probe ends with the certificate or the confirmed rejection, or after `LONGEST` timeouts. It continues if the
-//!   client disconnects.
-//! - A member runs at most `EACH` probes per requester, and per exchange and verdict one of its own and one requested
-//!   by others.
+//! - Every command that this member submits gets a timer, which outlives the caller. It runs only while this process
+//!   does, and only for the oldest pending command ([`super::leader_stall_timers`]).
+//! - After half of the timeout, the member starts a probe and asks the others to do so too: `f + 1` suspicions are
+//!   needed, and each member suspects only on its own evidence.
+//! - During a probe a member keeps resubmitting the command. At the timeout it suspects the leader, unless the leader
+//!   has changed or is sending it a snapshot that it needs ([`suspect`](consensus::RaftHandle::suspect)).
+//! - A probe ends when the leader owes nothing more, with a rejection that this member can confirm, or after `LONGEST`
+//!   timeouts.
+//! - A member runs at most `EACH` probes per requester, itself included.
 //!
 //! # Guarantees
 //!
-//! All members suspect a leader that does nothing, whichever of them received the request (e2e test
-//! `a_leader_that_does_nothing_is_replaced`). Requesting a probe achieves nothing else: invalid commands are not
-//! probed, and a commit or a justified rejection does not count against the leader (test
-//! `a_leaders_word_ends_a_trial_only_where_this_node_sees_the_same`).
+//! - A leader that ignores any kind of command is replaced (tests `a_leader_that_does_nothing_is_replaced`,
+//!   `a_leader_that_ignores_rounds_is_replaced`, `a_leader_that_ignores_revocations_is_replaced`).
+//! - One that works through a queue is not (test `a_leader_with_a_backlog_is_not_suspected`).
 
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
 use fairpost_api::v1::command_result::Kind;
 use fairpost_api::v1::{CommandResult, SuspectRequest};
-use fairpost_proto::cluster_config::View;
-use fairpost_proto::cose::Signed;
-use fairpost_proto::evidence::{self, Nro};
-use fairpost_proto::feature_level::FeatureLevel;
-use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
-use fairpost_proto::log_entry::{ClientCommand, Command};
+use fairpost_proto::log_entry::Command;
+use parking_lot::Mutex;
+use tokio::sync::{Notify, Semaphore};
+use tokio::time::sleep;
 use tracing::debug;
 
 use super::RequestCoordinator;
+use super::command_effect::Effect;
+use super::leader_duty::{Goal, LeaderDuty};
 use super::leader_stall_timers::Timer;
 use crate::consensus;
-use crate::host::{clock, pause_aware_timers};
-use crate::key_ceremony::leader_timeout::{self, LONGEST, RETRY};
+use crate::host::pause_aware_timers;
+use crate::key_ceremony::leader_timeout::{self, LONGEST, ProbeConcurrencyLimiter, RETRY};
 use crate::members::MemberClients;
 
 /// Maximum number of concurrent probes per requesting member.
 const EACH: usize = 4;
 
-pub type LeaderProbes = leader_timeout::ProbeConcurrencyLimiter<u16, Key, EACH>;
+/// This member's timed commands and probes. Clones share their state.
+#[derive(Clone)]
+pub struct LeaderProbes {
+    /// The own commands that are being timed, each with the signal that stops its timer.
+    timed: Arc<Mutex<HashMap<Effect, Arc<Notify>>>>,
+    /// First come, first served, so that a leader can't keep a command from its probe by delaying newer ones.
+    own: Arc<Semaphore>,
+    /// Keyed by requester too, so that no member can pre-empt another's probe.
+    requested: ProbeConcurrencyLimiter<u16, (u16, Effect), EACH>,
+}
 
-/// A probe's exchange and verdict, and whether the command is this node's own. A probe that another member requested
-/// does not replace the one for an own command, which involves the others: otherwise a leader could pre-empt it.
-type Key = (ExchangeId, Verdict, bool);
+impl Default for LeaderProbes {
+    fn default() -> Self {
+        let (timed, requested) = Default::default();
+        Self { timed, own: Arc::new(Semaphore::new(EACH)), requested }
+    }
+}
 
 impl LeaderProbes {
-    /// Starts a probe for one of this node's own commands, and asks the others to do so, once the command has been the
-    /// oldest for half the progress timeout. It was submitted that long ago, when `followed` was this node's leader.
-    pub(super) fn begin(
+    /// Times a command that this member submits, unless an earlier attempt has started its timer. Returns the signal
+    /// that stops the timer.
+    pub(super) fn time(
         &self,
         contact: &RequestCoordinator,
-        exchange: ExchangeId,
-        demand: &ClientCommand,
-        timer: Timer,
-        followed: Option<(u64, u64)>,
-    ) {
-        let Ok(own) = u16::try_from(contact.consensus.id()) else { return };
-        let (contact, demand) = (contact.clone(), demand.clone());
+        command: &Command,
+        goal: Goal,
+    ) -> Option<Arc<Notify>> {
+        let effect = Effect::of(&contact.view, command)?;
+        let stop = match self.timed.lock().entry(effect) {
+            Entry::Occupied(running) => return Some(Arc::clone(running.get())),
+            Entry::Vacant(free) => Arc::clone(free.insert(Arc::default())),
+        };
+        let (duty, timer) = (LeaderDuty::new(contact, command.clone(), effect, goal), contact.timers.start());
+        let stopped = Arc::clone(&stop);
         tokio::spawn(async move {
-            let half = contact.consensus.progress_timeout() / 2;
-            let is_oldest = timer.run(|was_restarted| pause_aware_timers::sleep(half * was_restarted.into()));
+            let (probes, mut leader) = (&duty.contact.trials, duty.contact.consensus.watch_leader());
             tokio::select! {
                 biased;
-                _ = contact.witness.certified(&exchange) => return,
-                () = is_oldest => {}
+                () = duty.fulfilled() => timer.complete(),
+                () = stopped.notified() => {}
+                // Raft has stopped, and this task must not keep the databases open.
+                _ = leader.wait_for(|_| false) => {}
+                () = probes.probe_if_slow(&duty, &timer) => {}
             }
-            let waited = if contact.consensus.followed() == followed { half } else { Duration::ZERO };
-            let asked =
-                SuspectRequest { suspicions: Vec::new(), command: Command::Party(demand.clone()).to_bytes() };
-            let peers = Arc::clone(&contact.peers);
-            let ask = async move { peers.suspect(asked).await };
-            contact.trials.start(&contact, own, (exchange, demand), (timer, waited), ask);
+            probes.timed.lock().remove(&effect);
         });
+        Some(stop)
     }
 
-    /// Starts a probe at the request of `member`, if the command is valid.
-    pub(crate) fn asked(
-        &self,
-        contact: &RequestCoordinator,
-        member: u16,
-        demand: ClientCommand,
-    ) -> Result<(), evidence::Error> {
-        let view = &contact.view;
-        let exchange = check(contact.ledger.level(view), view, &demand, clock::now())?;
-        // By now it may have come about.
-        if !contact.stands(&exchange).unwrap_or(true) {
-            self.start(
-                contact,
-                member,
-                (exchange, demand),
-                (contact.timers.start(), Duration::ZERO),
-                async {},
-            );
+    async fn probe_if_slow(&self, duty: &LeaderDuty, timer: &Timer) {
+        let consensus = &duty.contact.consensus;
+        let half = consensus.progress_timeout() / 2;
+        timer.run(|_| pause_aware_timers::sleep(half)).await;
+        let _place = tokio::select! {
+            place = self.own.acquire() => place,
+            // Parties' requests would pile up during an outage. A retry starts a new timer.
+            () = sleep(half * 2), if matches!(duty.command, Command::Party(_)) => return,
+        };
+        let (contact, command) = (duty.contact.clone(), duty.command.clone());
+        let verified = tokio::task::spawn_blocking(move || contact.verify_command(&command)).await;
+        if matches!(verified, Ok(Ok(_))) && duty.is_for_this_member() {
+            let waited = if duty.has_same_leader() { half } else { Duration::ZERO };
+            tokio::select! {
+                biased;
+                () = ask_others(duty, half) => {}
+                () = Box::pin(probe(duty, waited)) => {}
+            }
         }
-        Ok(())
     }
 
-    fn start(
-        &self,
-        contact: &RequestCoordinator,
-        member: u16,
-        (exchange, demand): (ExchangeId, ClientCommand),
-        (timer, waited): (Timer, Duration),
-        ask: impl Future<Output = ()> + Send + 'static,
-    ) {
-        let Some(place) = self.places.take(member) else { return };
-        let key = (exchange, demand.verdict, u64::from(member) == contact.consensus.id());
-        let Some(running) = self.running.take(key) else { return };
-        let contact = contact.clone();
-        tokio::spawn(async move {
-            let (_place, _running, _waits) = (place, running, contact.waiting.enter());
-            debug!(%exchange, member, "a client request is slow: probing whether the leader makes progress");
-            let consensus = &contact.consensus;
-            let timed = timer.run(|was_restarted| async move {
-                tokio::select! {
-                    () = leader_timeout::measure(consensus, if was_restarted { Duration::ZERO } else { waited }) => {}
-                    () = pause_aware_timers::sleep(consensus.progress_timeout() * LONGEST) => {}
-                }
+    /// Starts a probe at the request of `member`, for a command that [`RequestCoordinator::verify_command`] has passed.
+    pub(crate) fn asked(&self, contact: &RequestCoordinator, member: u16, command: Command, effect: Effect) {
+        let Some(place) = self.requested.places.take(member) else { return };
+        let Some(running) = self.requested.running.take((member, effect)) else { return };
+        let duty = LeaderDuty::requested(contact, command, effect);
+        if duty.is_owed() {
+            tokio::spawn(async move {
+                let _held = (place, running);
+                Box::pin(probe(&duty, Duration::ZERO)).await;
             });
-            let ended = async {
-                tokio::select! {
-                    _ = contact.witness.certified(&exchange) => {}
-                    () = submit_with_retry(&contact, &demand) => {}
-                    () = timed => {}
-                }
-            };
-            tokio::join!(Box::pin(ended), ask);
-        });
+        }
     }
 }
 
-/// Resubmits the command until it is justifiably rejected, or this epoch no longer accepts it.
-async fn submit_with_retry(contact: &RequestCoordinator, demand: &ClientCommand) {
-    let command = Command::Party(demand.clone());
-    while !contact.ledger.tenure().rejects(&demand.nro) {
-        match contact.submit_command(&command).await {
-            Ok(result) if contact.settles(&result, demand) => return,
-            // The certificate will show whether that is so; it takes a moment.
-            Ok(result) if result.kind() == Kind::Decided => {
-                tokio::time::sleep(contact.consensus.progress_timeout()).await;
+/// Asks the others to probe, and repeats that while the ledger lacks the command: they may have had no room.
+async fn ask_others(duty: &LeaderDuty, every: Duration) {
+    loop {
+        let request = SuspectRequest { suspicions: Vec::new(), command: duty.command.to_bytes() };
+        let peers = Arc::clone(&duty.contact.peers);
+        // The others may lack the command even if this member's probe ends at once.
+        tokio::spawn(async move { peers.suspect(request).await });
+        sleep(every).await;
+        if !duty.is_due() {
+            return pending().await;
+        }
+    }
+}
+
+/// Suspects each leader that neglects the duty for a progress timeout, towards which `waited` counts.
+async fn probe(duty: &LeaderDuty, waited: Duration) {
+    let (contact, consensus) = (&duty.contact, &duty.contact.consensus);
+    debug!(effect = ?duty.effect, "a command is slow: probing whether the leader makes progress");
+    let _waits = matches!(duty.command, Command::Party(_)).then(|| contact.waiting.enter());
+    // A new timer, because the resubmitted command queues behind all that are pending now.
+    let timer = contact.timers.start();
+    let timed = timer.run(|was_restarted| async move {
+        tokio::select! {
+            () = leader_timeout::measure(consensus, if was_restarted { Duration::ZERO } else { waited }) => {}
+            () = pause_aware_timers::sleep(consensus.progress_timeout() * LONGEST) => {}
+        }
+    });
+    // No single event covers the ledger, the votes and the hand-over.
+    let released = async {
+        while duty.is_owed() {
+            sleep(super::RETRY).await;
+        }
+    };
+    tokio::select! {
+        biased;
+        () = released => {}
+        () = resubmit(duty) => {}
+        () = timed => {}
+    }
+}
+
+/// Resubmits the command whenever the ledger lacks it. Returns once it is justifiably rejected.
+async fn resubmit(duty: &LeaderDuty) {
+    let (contact, consensus) = (&duty.contact, &duty.contact.consensus);
+    loop {
+        let mut pause = RETRY;
+        if duty.is_due()
+            && let Ok(result) = contact.send_to_leader(&duty.command).await
+        {
+            if is_rejected(contact, &duty.command, &result) {
+                return;
             }
-            _ => tokio::time::sleep(RETRY).await,
+            // The ledger will show whether that is so; it takes a moment.
+            if result.kind() == Kind::Decided {
+                pause = consensus.progress_timeout() / 2;
+            }
         }
+        consensus.leader_changed(pause).await;
     }
 }
 
-/// Whether this node can confirm the leader's rejection of a command: it is too late or too early by the local clock,
-/// allowing for the skew, or invalid at some time within the skew. Only the ledger can confirm that it was decided.
-pub(super) fn settles(
-    level: FeatureLevel,
-    view: &View,
-    result: &CommandResult,
-    demand: &ClientCommand,
-    now: Timestamp,
-) -> bool {
-    let Ok(nro) = Signed::<Nro>::parse(&demand.nro) else { return true };
-    let (skew, grace) = (view.parameters().skew, view.parameters().grace);
-    let expires = nro.payload().terms.expires;
-    match result.kind() {
-        Kind::TooLate => demand.verdict == Verdict::Released && now.plus(skew) >= expires,
-        Kind::TooEarly => demand.verdict == Verdict::Expired && now < expires.plus(grace).plus(skew),
-        Kind::Invalid => {
-            let earlier = now.millis().saturating_sub(skew.millis());
-            let earlier = Timestamp::from_millis(earlier).unwrap_or(now);
-            [earlier, now, now.plus(skew)].iter().any(|at| check(level, view, demand, *at).is_err())
-        }
-        Kind::Decided | Kind::Void | Kind::Unspecified => false,
-    }
-}
-
-/// Verifies the command's signatures, and returns its exchange.
-fn check(
-    level: FeatureLevel,
-    view: &View,
-    demand: &ClientCommand,
-    at: Timestamp,
-) -> Result<ExchangeId, evidence::Error> {
-    let (nro, evidence) = (&demand.nro, demand.evidence.as_deref());
-    Ok(evidence::check_at(level, view, demand.verdict, nro, evidence, at)?.exchange)
+/// Whether the leader has rejected the command for a reason that this member can confirm. Only a party's request can
+/// pass verification here and still be rejected there.
+pub(super) fn is_rejected(contact: &RequestCoordinator, command: &Command, result: &CommandResult) -> bool {
+    result.kind() != Kind::Decided
+        && matches!(command, Command::Party(demand) if contact.settles(result, demand))
 }
 
 /// Forwards suspicions to the other members as they arrive, and repeats them with exponential backoff in case some were
@@ -195,42 +204,4 @@ fn check(
 pub async fn pass_on(consensus: consensus::RaftHandle, peers: Arc<MemberClients>) {
     let tell = |suspicions| peers.suspect(SuspectRequest { suspicions, command: Vec::new() });
     leader_timeout::pass_on(consensus, tell).await;
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::testing::{LIFETIME, World, after};
-
-    #[test]
-    fn a_leaders_word_ends_a_trial_only_where_this_node_sees_the_same() {
-        let world = World::new();
-        let parameters = world.view.parameters();
-        let (skew, grace) = (parameters.skew.millis() / 1000, parameters.grace.millis() / 1000);
-        let says = |kind: Kind, demand: &ClientCommand, now| {
-            let result = CommandResult { kind: kind.into(), ..CommandResult::default() };
-            settles(FeatureLevel::NEWEST, &world.view, &result, demand, after(now))
-        };
-        let receipt = world.command(1, Verdict::Released);
-        let in_time = LIFETIME - skew - 1;
-        assert!(!says(Kind::TooLate, &receipt, in_time), "it is not");
-        assert!(
-            says(Kind::TooLate, &receipt, LIFETIME - skew),
-            "by a clock that is wrong by as much as may be"
-        );
-        assert!(!says(Kind::TooLate, &world.command(2, Verdict::Withdrawn), LIFETIME), "no withdrawal is");
-        let expiry = world.command(3, Verdict::Expired);
-        assert!(says(Kind::TooEarly, &expiry, LIFETIME + grace + skew - 1));
-        assert!(!says(Kind::TooEarly, &expiry, LIFETIME + grace + skew), "it is not");
-        assert!(!says(Kind::TooEarly, &receipt, in_time), "a receipt never is");
-        assert!(!says(Kind::Invalid, &receipt, in_time), "it holds");
-        let mut spoiled = receipt.clone();
-        let evidence = spoiled.evidence.as_mut().unwrap();
-        let last = evidence.len() - 1;
-        evidence[last] ^= 1;
-        assert!(says(Kind::Invalid, &spoiled, in_time));
-        for kind in [Kind::Decided, Kind::Void, Kind::Unspecified] {
-            assert!(!says(kind, &receipt, in_time), "the ledger will say");
-        }
-    }
 }

@@ -2,60 +2,78 @@
 //!
 //! A command that waits behind older ones says nothing about the leader. So its timer restarts whenever an older one
 //! completes. Newer ones don't restart it: a command that the leader censors becomes the oldest, and times out.
+//! Nor does one that took longer than a client waits, or a leader could hoard commands and release them one by one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+use crate::config::Limits;
+
 /// The timers of this node's pending commands. Clones share their state.
-#[derive(Clone, Default)]
-pub struct ProgressTimers(Arc<Mutex<BTreeMap<u64, Arc<Notify>>>>);
-
-/// One command's timer. Clones share their state.
 #[derive(Clone)]
-pub(super) struct Timer(Arc<Registered>);
+pub struct ProgressTimers {
+    pending: Arc<Mutex<BTreeMap<u64, Arc<Notify>>>>,
+    /// How long a command may take and still count as progress.
+    longest: Duration,
+}
 
-struct Registered {
+/// One command's timer.
+pub(super) struct Timer {
+    started: Instant,
     timers: ProgressTimers,
     /// Higher than that of all older timers that still exist.
     number: u64,
     restart: Arc<Notify>,
 }
 
+impl Default for ProgressTimers {
+    fn default() -> Self {
+        Self::new(&Limits::default())
+    }
+}
+
 impl ProgressTimers {
+    pub fn new(limits: &Limits) -> Self {
+        Self { pending: Arc::default(), longest: Duration::from_millis(limits.request_millis) }
+    }
+
     pub(super) fn start(&self) -> Timer {
-        let (mut timers, restart) = (self.0.lock(), Arc::<Notify>::default());
+        let (mut timers, restart) = (self.pending.lock(), Arc::<Notify>::default());
         let number = timers.last_key_value().map_or(0, |(newest, _)| newest + 1);
         timers.insert(number, Arc::clone(&restart));
-        Timer(Arc::new(Registered { timers: self.clone(), number, restart }))
+        Timer { started: Instant::now(), timers: self.clone(), number, restart }
     }
 }
 
 impl Timer {
-    /// Reports that the command has its verdict, which restarts all newer timers.
+    /// Reports that the command has succeeded, which restarts all newer timers.
     pub(super) fn complete(&self) {
-        self.0.timers.0.lock().range(self.0.number + 1..).for_each(|(_, newer)| newer.notify_one());
+        if self.started.elapsed() < self.timers.longest {
+            self.timers.pending.lock().range(self.number + 1..).for_each(|(_, newer)| newer.notify_one());
+        }
     }
 
     /// Runs `wait`, and restarts it whenever an older command completes. Its argument is whether it was restarted.
     pub(super) async fn run<F: Future<Output = ()>>(&self, wait: impl Fn(bool) -> F) {
         let mut was_restarted = false;
         loop {
-            was_restarted |= self.0.restart.notified().now_or_never().is_some();
+            was_restarted |= self.restart.notified().now_or_never().is_some();
             tokio::select! {
-                () = self.0.restart.notified() => was_restarted = true,
+                () = self.restart.notified() => was_restarted = true,
                 () = wait(was_restarted) => return,
             }
         }
     }
 }
 
-impl Drop for Registered {
+impl Drop for Timer {
     fn drop(&mut self) {
-        self.timers.0.lock().remove(&self.number);
+        self.timers.pending.lock().remove(&self.number);
     }
 }
 
@@ -64,6 +82,14 @@ mod tests {
     use std::cell::Cell;
 
     use super::*;
+
+    #[test]
+    fn a_hoarded_command_restarts_no_timer() {
+        let timers = ProgressTimers::new(&Limits { request_millis: 0, ..Limits::default() });
+        let [hoarded, censored] = [(); 2].map(|()| timers.start());
+        hoarded.complete();
+        assert!(censored.restart.notified().now_or_never().is_none());
+    }
 
     #[test]
     fn only_older_commands_restart_a_timer() {

@@ -9,6 +9,8 @@
 //! An exchange that already has a verdict goes straight to the last step. Every step is idempotent, so a client may
 //! retry after any failure, on any server.
 
+mod command_effect;
+mod leader_duty;
 pub mod leader_progress_probes;
 pub mod leader_stall_timers;
 pub(crate) mod metrics;
@@ -31,7 +33,9 @@ use tokio::sync::mpsc;
 use tonic::Status;
 use tracing::{Instrument as _, debug};
 
-use self::leader_progress_probes::{LeaderProbes, settles};
+use self::command_effect::{Effect, settles};
+use self::leader_duty::Goal;
+use self::leader_progress_probes::{LeaderProbes, is_rejected};
 use crate::consensus::{self, Leader, sequencer};
 use crate::host::clock;
 use crate::host::drain::DrainState;
@@ -187,24 +191,14 @@ impl RequestCoordinator {
             self.check_time(admitted, demand).await?;
             revocations.completed().await;
         }
-        let timer = self.timers.start();
-        let mut work = Box::pin(async {
-            let whole = Instant::now();
-            self.check_time(admitted, demand).await?;
-            let started = Instant::now();
-            self.order(Some(&admitted.exchange), demand).instrument(step!("order")).await?;
-            metrics::stage("order", started.elapsed());
-            let finished = self.finish_since(&admitted.exchange, started).await?;
-            timer.complete();
-            metrics::stage("whole", whole.elapsed());
-            Ok(finished)
-        });
-        let (followed, half) = (self.consensus.followed(), self.consensus.progress_timeout() / 2);
-        if let Ok(done) = tokio::time::timeout(half, &mut work).await {
-            return done;
-        }
-        self.trials.begin(self, admitted.exchange, demand, timer.clone(), followed);
-        work.await
+        let whole = Instant::now();
+        self.check_time(admitted, demand).await?;
+        let started = Instant::now();
+        Box::pin(self.order(Some(&admitted.exchange), demand).instrument(step!("order"))).await?;
+        metrics::stage("order", started.elapsed());
+        let finished = Box::pin(self.finish_since(&admitted.exchange, started)).await?;
+        metrics::stage("whole", whole.elapsed());
+        Ok(finished)
     }
 
     /// Whether this node's ledger has a verdict for the exchange.
@@ -260,6 +254,8 @@ impl RequestCoordinator {
         self.ledger.tenure().revocations().completed().await;
         self.check_inherited_revocations(demand)?;
         let (command, _waits) = (Command::Party(demand.clone()), self.waiting.enter());
+        // The votes on a resubmitted or inherited request may split under any leader.
+        let goal = if exchange.is_some() { Goal::Certified } else { Goal::Recorded };
         loop {
             // Only the leader's answer may have been lost.
             if exchange.map(|exchange| self.stands(exchange)).transpose()? == Some(true) {
@@ -270,7 +266,7 @@ impl RequestCoordinator {
                     "a reconfiguration is moving this mail to the cluster's new members: retry",
                 ));
             }
-            let result = match self.submit_command(&command).await {
+            let result = match self.submit_timed(&command, goal).await {
                 Ok(result) => result,
                 Err(problem) => {
                     debug!(problem, "failed to commit a command to the Raft log; retrying");
@@ -311,7 +307,27 @@ impl RequestCoordinator {
             || settles(self.ledger.level(&self.view), &self.view, result, demand, clock::now())
     }
 
+    /// Verifies a command before it is probed. This checks signatures, so it blocks.
+    pub(crate) fn verify_command(&self, command: &Command) -> Result<Effect, Status> {
+        command_effect::verify(self.ledger.level(&self.view), &self.view, command, clock::now())
+    }
+
+    /// Submits a command once, and returns the leader's answer. The leader is [timed](leader_progress_probes) from the
+    /// first attempt on, even if the caller stops waiting.
     pub(crate) async fn submit_command(&self, command: &Command) -> Result<CommandResult, String> {
+        self.submit_timed(command, Goal::Recorded).await
+    }
+
+    async fn submit_timed(&self, command: &Command, goal: Goal) -> Result<CommandResult, String> {
+        let stop_timer = self.trials.time(self, command, goal);
+        let result = self.send_to_leader(command).await?;
+        if let Some(stop_timer) = stop_timer.filter(|_| is_rejected(self, command, &result)) {
+            stop_timer.notify_one();
+        }
+        Ok(result)
+    }
+
+    async fn send_to_leader(&self, command: &Command) -> Result<CommandResult, String> {
         let results = match self.sequencer.order(vec![command.clone()]).await {
             Ok(results) => results,
             Err(sequencer::Error::NotLeader { leader: Some(leader) }) => {

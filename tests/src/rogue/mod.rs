@@ -3,6 +3,7 @@
 //!
 //! It uses the node's own codecs and the protocol's own signed types. The production code has no hooks for it.
 
+mod censorship;
 mod election;
 mod epochs_service;
 mod exchange_service;
@@ -46,6 +47,7 @@ use tokio::task::JoinHandle;
 use tonic::Status;
 use tonic::transport::{Channel, Server};
 
+pub use censorship::Censor;
 pub use election::{Leadership, append, call};
 use epochs_service::{ClosingHandler, RogueEpochs};
 pub use exchange_service::{ClientCall, ClientReply};

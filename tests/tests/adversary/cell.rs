@@ -13,7 +13,7 @@ use fairpost_proto::log_entry::Command;
 use fairpost_proto::request::Method;
 use fairpost_tests::rogue::scripted;
 use fairpost_tests::rogue_cluster::{RogueCluster, RogueRole};
-use fairpost_tests::{Settings, call, envelope, eventually, request};
+use fairpost_tests::{Cluster, Settings, call, envelope, eventually, request};
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
@@ -212,6 +212,13 @@ pub(crate) async fn hand_in(
 /// Polls a node until it reports the state of an exchange.
 pub(crate) async fn says(stage: &RogueCluster, node: usize, sealed: &SealedMail) -> anyhow::Result<State> {
     eventually("a node's word", async || stage.says(node, sealed).await).await
+}
+
+/// Returns how many suspicions of leaders a node has heard of.
+pub(crate) async fn suspicions(cluster: &Cluster, node: usize) -> anyhow::Result<u64> {
+    let metrics = cluster.metrics(node).await?;
+    let lines = metrics.lines().filter(|line| line.starts_with("fairpost_suspicions_total"));
+    Ok(lines.filter_map(|line| line.rsplit(' ').next()?.parse::<u64>().ok()).sum())
 }
 
 /// Returns the verdict of `outcome` if its token verifies.

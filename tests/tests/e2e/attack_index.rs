@@ -59,6 +59,11 @@
 //!   `a_leader_whom_no_majority_granted_it_is_not_followed`.
 //! - Followers replace a leader that stalls or that ignores some clients. `a_leader_that_does_nothing_is_replaced`,
 //!   `a_censoring_leader_is_replaced_under_overload`.
+//! - They also replace one that ignores a later voting round or a revocation.
+//!   `a_leader_that_ignores_rounds_is_replaced`, `hiding_a_round_from_one_member_fails`,
+//!   `a_leader_that_ignores_revocations_is_replaced`.
+//! - A member cannot make the others suspect a leader over a command for which nobody votes.
+//!   `probes_for_undecidable_commands_depose_nobody`.
 //! - Leader leases and exponential backoff limit how often a member can trigger elections.
 //!   `one_liar_who_suspects_and_calls_all_the_time_changes_nothing`,
 //!   `where_nobody_leads_a_member_gets_its_votes_by_turns`, `a_call_deposes_no_leader`.

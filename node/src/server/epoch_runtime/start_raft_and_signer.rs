@@ -318,7 +318,7 @@ fn start_contact(
         collector: collector.clone(),
         rounds: stuck,
         trials: LeaderProbes::default(),
-        timers: ProgressTimers::default(),
+        timers: ProgressTimers::new(&config.limits),
         drain: host.drain.clone(),
         space: disks.space.clone(),
         waiting: UncommittedRequestCounter::default(),

@@ -1,0 +1,267 @@
+//! What a command must change in the ledger, and when a leader may reject it. Pure.
+//!
+//! # Guarantees
+//!
+//! A command that passes [`verify`] and is [`Progress::Due`] takes effect when an honest leader orders it, or gets a
+//! rejection that [`settles`] confirms (test `an_honest_leader_satisfies_every_probe`).
+
+use fairpost_api::v1::CommandResult;
+use fairpost_api::v1::command_result::Kind;
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::cose::{self, Signed};
+use fairpost_proto::evidence::{self, Nro};
+use fairpost_proto::evidence_log_leaf::VotingRound;
+use fairpost_proto::feature_level::FeatureLevel;
+use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
+use fairpost_proto::log_entry::{ClientCommand, Command, NewRoundJustification};
+use fairpost_proto::revocation::ApprovedRevocation;
+use fairpost_proto::upgrade::ApprovedUpgrade;
+use fairpost_proto::voting_round::RoundChangeStatement;
+use tonic::Status;
+
+use crate::ledger::{MailOutcomeLookup, voting_round};
+use crate::members::error;
+
+/// The largest command that is probed: half of what fits into an entry.
+const MAX_BYTES: usize = 2 << 20;
+
+/// What a command asks of the ledger.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Effect {
+    /// A first round for this exchange. One with another verdict also answers the request.
+    Verdict(ExchangeId, Verdict),
+    Round(ExchangeId, VotingRound),
+    Level(FeatureLevel),
+    Revoked(Digest),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Progress {
+    /// The ledger lacks the round before this one, so no leader could open it.
+    Premature,
+    Due,
+    Recorded,
+}
+
+impl Effect {
+    /// `None` if the command can have no effect. Verifies nothing that parties or members have signed for a mail.
+    pub(super) fn of(view: &View, command: &Command) -> Option<Self> {
+        let exchange = |nro: &[u8]| Signed::<Nro>::parse(nro).ok().map(|nro| nro.payload().terms.exchange());
+        Some(match command {
+            Command::Party(demand) => Self::Verdict(exchange(&demand.nro)?, demand.verdict),
+            Command::Round(opening) => Self::Round(exchange(&opening.nro)?, round_of(opening)?),
+            Command::Upgrade(approved) => {
+                Self::Level(ApprovedUpgrade::parse(approved).ok()?.agreed(view).ok()?)
+            }
+            Command::Revoke(approved) => {
+                Self::Revoked(ApprovedRevocation::parse(approved).ok()?.agreed(view).ok()?.certificate)
+            }
+        })
+    }
+
+    pub(super) fn progress<L: MailOutcomeLookup>(
+        self,
+        level: FeatureLevel,
+        ledger: &L,
+    ) -> Result<Progress, L::Error> {
+        let is_recorded = match self {
+            Self::Verdict(exchange, _) => ledger.standing(&exchange)?.is_some(),
+            Self::Round(exchange, round) => match ledger.standing(&exchange)? {
+                Some(last) if last.round >= round => true,
+                Some(last) if last.round.next() == Some(round) => false,
+                _ => return Ok(Progress::Premature),
+            },
+            Self::Level(wanted) => level >= wanted,
+            Self::Revoked(certificate) => ledger.is_revoked(&certificate)?,
+        };
+        Ok(if is_recorded { Progress::Recorded } else { Progress::Due })
+    }
+}
+
+fn round_of(opening: &NewRoundJustification) -> Option<VotingRound> {
+    Some(Signed::<RoundChangeStatement>::parse(opening.statements.first()?).ok()?.payload().round)
+}
+
+/// Verifies everything about a command that does not depend on the ledger's contents.
+pub(super) fn verify(
+    level: FeatureLevel,
+    view: &View,
+    command: &Command,
+    now: Timestamp,
+) -> Result<Effect, Status> {
+    let is_valid = command.size() <= MAX_BYTES
+        && match command {
+            Command::Party(demand) => {
+                check(level, view, demand, now).map_err(|fault| error::evidence("command", &fault))?;
+                true
+            }
+            Command::Round(opening) => opens(level, view, opening, slowest_clock(view, now)),
+            Command::Upgrade(_) => true,
+            Command::Revoke(_) => level > FeatureLevel::FIRST,
+        };
+    let invalid =
+        || error::bad_field("command", "invalid", "an honest leader may reject this command".into());
+    is_valid.then(|| Effect::of(view, command)).flatten().ok_or_else(invalid)
+}
+
+/// Whether the command opens its round in any entry from time `at` on.
+fn opens(level: FeatureLevel, view: &View, opening: &NewRoundJustification, at: Timestamp) -> bool {
+    // The ledger ignores unused evidence, with which a member could fill this one's quota at the leader.
+    let mut evidence = Verdict::ALL.into_iter().filter_map(|verdict| opening.evidence(verdict));
+    let last = round_of(opening).and_then(|round| VotingRound::new(round.get() - 1));
+    let (Ok(nro), Some(last)) = (voting_round::nro(opening), last) else { return false };
+    evidence.all(|evidence| evidence.len() <= cose::MAX_BYTES)
+        && voting_round::open(level, view, &nro, last, opening, at).is_ok()
+}
+
+/// The earliest time that an honest leader's clock may show.
+fn slowest_clock(view: &View, now: Timestamp) -> Timestamp {
+    Timestamp::from_millis(now.millis().saturating_sub(view.parameters().skew.millis())).unwrap_or(now)
+}
+
+/// Whether this node can confirm the leader's rejection of a command: it is too late or too early by the local clock,
+/// allowing for the skew, or invalid at some time within the skew. Only the ledger can confirm that it was decided.
+pub(super) fn settles(
+    level: FeatureLevel,
+    view: &View,
+    result: &CommandResult,
+    demand: &ClientCommand,
+    now: Timestamp,
+) -> bool {
+    let Ok(nro) = Signed::<Nro>::parse(&demand.nro) else { return true };
+    let (skew, grace) = (view.parameters().skew, view.parameters().grace);
+    let expires = nro.payload().terms.expires;
+    match result.kind() {
+        Kind::TooLate => demand.verdict == Verdict::Released && now.plus(skew) >= expires,
+        Kind::TooEarly => demand.verdict == Verdict::Expired && now < expires.plus(grace).plus(skew),
+        Kind::Invalid => [slowest_clock(view, now), now, now.plus(skew)]
+            .iter()
+            .any(|at| check(level, view, demand, *at).is_err()),
+        Kind::Decided | Kind::Void | Kind::Unspecified => false,
+    }
+}
+
+/// Verifies the command's signatures, and returns its exchange.
+fn check(
+    level: FeatureLevel,
+    view: &View,
+    demand: &ClientCommand,
+    at: Timestamp,
+) -> Result<ExchangeId, evidence::Error> {
+    let (nro, evidence) = (&demand.nro, demand.evidence.as_deref());
+    Ok(evidence::check_at(level, view, demand.verdict, nro, evidence, at)?.exchange)
+}
+
+#[cfg(test)]
+mod tests {
+    use rand::seq::SliceRandom as _;
+    use rand::{Rng as _, SeedableRng as _};
+    use rand_chacha::ChaCha8Rng;
+
+    use super::*;
+    use crate::ledger::CommandOutcome;
+    use crate::testing::{LIFETIME, Memory, World, after};
+
+    #[test]
+    fn a_leaders_word_ends_a_trial_only_where_this_node_sees_the_same() {
+        let world = World::new();
+        let parameters = world.view.parameters();
+        let (skew, grace) = (parameters.skew.millis() / 1000, parameters.grace.millis() / 1000);
+        let says = |kind: Kind, demand: &ClientCommand, now| {
+            let result = CommandResult { kind: kind.into(), ..CommandResult::default() };
+            settles(FeatureLevel::NEWEST, &world.view, &result, demand, after(now))
+        };
+        let receipt = world.command(1, Verdict::Released);
+        let in_time = LIFETIME - skew - 1;
+        assert!(!says(Kind::TooLate, &receipt, in_time), "it is not");
+        assert!(
+            says(Kind::TooLate, &receipt, LIFETIME - skew),
+            "by a clock that is wrong by as much as may be"
+        );
+        assert!(!says(Kind::TooLate, &world.command(2, Verdict::Withdrawn), LIFETIME), "no withdrawal is");
+        let expiry = world.command(3, Verdict::Expired);
+        assert!(says(Kind::TooEarly, &expiry, LIFETIME + grace + skew - 1));
+        assert!(!says(Kind::TooEarly, &expiry, LIFETIME + grace + skew), "it is not");
+        assert!(!says(Kind::TooEarly, &receipt, in_time), "a receipt never is");
+        assert!(!says(Kind::Invalid, &receipt, in_time), "it holds");
+        let mut spoiled = receipt.clone();
+        let evidence = spoiled.evidence.as_mut().unwrap();
+        let last = evidence.len() - 1;
+        evidence[last] ^= 1;
+        assert!(says(Kind::Invalid, &spoiled, in_time));
+        for kind in [Kind::Decided, Kind::Void, Kind::Unspecified] {
+            assert!(!says(kind, &receipt, in_time), "the ledger will say");
+        }
+    }
+
+    fn opening(world: &World, round: u32, members: usize, evidence: &[Verdict]) -> NewRoundJustification {
+        let stated = (0..members).map(|member| world.statement(member, (1, round), after(20), |_| {}));
+        world.opening(1, &stated.collect::<Vec<_>>(), evidence)
+    }
+
+    #[test]
+    fn an_honest_leader_satisfies_every_probe() {
+        let (world, mut random) = (World::new(), ChaCha8Rng::seed_from_u64(1));
+        let (view, level) = (&world.view, FeatureLevel::NEWEST);
+        let (skew, grace) = (view.parameters().skew.millis() / 1000, view.parameters().grace.millis() / 1000);
+        let mut commands = Verdict::ALL.map(|verdict| Command::from(world.command(1, verdict))).to_vec();
+        for members in [2, 3] {
+            commands
+                .extend([world.revocation(&world.recipient, members), world.upgrade(level.get(), members)]);
+            for round in [2, 3] {
+                let evidence = [&[][..], &[Verdict::Withdrawn]];
+                commands.extend(
+                    evidence.map(|evidence| Command::Round(opening(&world, round, members, evidence))),
+                );
+            }
+        }
+        let mut recorded = std::collections::HashSet::new();
+        for _ in 0..40 {
+            let now = *[60, LIFETIME, LIFETIME + grace, LIFETIME + grace + skew].choose(&mut random).unwrap();
+            let (mut ledger, leader) = (Memory::new(), after(random.gen_range(now - skew..=now + skew)));
+            commands.shuffle(&mut random);
+            for command in &commands {
+                let Ok(effect) = verify(level, view, command, after(now)) else { continue };
+                let progress = |ledger: &Memory| effect.progress(ledger.state.level(view), ledger).unwrap();
+                if progress(&ledger) != Progress::Due {
+                    continue;
+                }
+                let kind = match ledger.order(&world, leader, std::slice::from_ref(command))[0] {
+                    CommandOutcome::TooLate { .. } => Kind::TooLate,
+                    CommandOutcome::TooEarly { .. } => Kind::TooEarly,
+                    // The coordinator confirms this from its own ledger.
+                    CommandOutcome::UnderRevoked(_) => continue,
+                    _ => {
+                        assert_eq!(progress(&ledger), Progress::Recorded, "{effect:?} at {now}");
+                        recorded.insert(std::mem::discriminant(&effect));
+                        continue;
+                    }
+                };
+                let result = CommandResult { kind: kind.into(), ..CommandResult::default() };
+                assert!(
+                    matches!(command, Command::Party(demand) if settles(level, view, &result, demand, after(now)))
+                );
+            }
+        }
+        assert_eq!(recorded.len(), 3 + usize::from(view.level() < level), "every kind was due");
+    }
+
+    #[test]
+    fn an_upgrade_is_due_below_its_level() {
+        let (world, levels) = (World::new(), [FeatureLevel::FIRST, FeatureLevel::SECOND]);
+        let effect = verify(levels[0], &world.view, &world.upgrade(2, 3), after(60)).unwrap();
+        let progress = levels.map(|level| effect.progress(level, &Memory::new()).unwrap());
+        assert_eq!(progress, [Progress::Due, Progress::Recorded]);
+    }
+
+    #[test]
+    fn padded_and_unsupported_commands_are_not_probed() {
+        let world = World::new();
+        let is_probed = |level, command| verify(level, &world.view, &command, after(60)).is_ok();
+        let mut opening = opening(&world, 2, 3, &[Verdict::Withdrawn]);
+        assert!(is_probed(FeatureLevel::NEWEST, Command::Round(opening.clone())));
+        opening.refusal = Some(vec![0; cose::MAX_BYTES + 1]);
+        assert!(!is_probed(FeatureLevel::NEWEST, Command::Round(opening)));
+        assert!(!is_probed(FeatureLevel::FIRST, world.revocation(&world.recipient, 3)));
+    }
+}

@@ -1,0 +1,65 @@
+//! Lets the rogue lead correctly, except for the commands that it censors.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use fairpost_api::v1::CommandResult;
+use fairpost_api::v1::command_result::Kind;
+use fairpost_proto::log_entry::Command;
+use futures::future::join_all;
+use rand::Rng;
+use rand::seq::SliceRandom as _;
+
+use super::{ForwardedBatch, Leadership, LogBranch, decided};
+use crate::rogue_cluster::RogueCluster;
+
+/// The rogue as a leader that chooses which commands it orders, and who gets them.
+pub struct Censor<'a> {
+    pub stage: &'a RogueCluster,
+    pub reign: &'a Leadership,
+    pub branch: LogBranch,
+    /// The nodes that get its entries. The others get only heartbeats.
+    pub served: &'a [usize],
+}
+
+impl Censor<'_> {
+    /// Commits an entry, and signs its log but none of its leaves. So checkpoints advance, and no log reset ends the
+    /// rogue's term. Returns the entry's sequence number.
+    pub async fn order(&mut self, commands: &[Command]) -> anyhow::Result<u64> {
+        let (rogue, cluster, reign) = (&self.stage.rogue, &self.stage.cluster, self.reign);
+        let page = self.branch.add(&rogue.identity, reign.leader(), fairpost::now(), commands)?;
+        let (vote, _) = rogue.vote_on(page.block.sequence, (page.block.log_size, page.block.log_root), &[]);
+        let votes = [(vote, vec![0; page.block.leaves.len().div_ceil(8)])];
+        // Nodes that have deposed the rogue refuse the entry.
+        join_all(self.served.iter().map(async |node| {
+            reign.show(*node, &page).await?;
+            rogue.cast(cluster, *node, &votes).await
+        }))
+        .await;
+        Ok(page.block.sequence)
+    }
+
+    /// Orders every forwarded batch without a censored command. It meets the others with silence or with a lie, chosen
+    /// at random, and sets `has_censored`.
+    pub async fn lead(
+        mut self,
+        mut is_censored: impl FnMut(&Command) -> bool,
+        has_censored: &AtomicBool,
+        random: &mut impl Rng,
+    ) -> anyhow::Result<()> {
+        let lies = [Kind::Decided, Kind::Invalid, Kind::Void, Kind::TooLate, Kind::TooEarly];
+        let lie = lies.choose(random).filter(|_| random.gen_ratio(5, 6));
+        let (mut orders, mut unanswered) = (self.stage.rogue.take_orders().await, Vec::new());
+        while let Some(ForwardedBatch { commands, answer, .. }) = orders.recv().await {
+            if !commands.iter().any(&mut is_censored) {
+                let _ = answer.send(decided(&commands, self.order(&commands).await?));
+                continue;
+            }
+            has_censored.store(true, Ordering::Relaxed);
+            match lie.map(|kind| CommandResult { kind: (*kind).into(), ..CommandResult::default() }) {
+                Some(lie) => drop(answer.send(vec![lie; commands.len()])),
+                None => unanswered.push(answer),
+            }
+        }
+        Ok(())
+    }
+}
