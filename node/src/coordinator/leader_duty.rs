@@ -57,6 +57,11 @@ impl LeaderDuty {
         duty
     }
 
+    /// Whether the leader may have to open yet another round to fulfil the duty.
+    pub(super) const fn may_take_another_round(&self) -> bool {
+        matches!((self.goal, self.effect), (Goal::Certified, Effect::Round(..)))
+    }
+
     pub(super) fn has_same_leader(&self) -> bool {
         self.contact.consensus.followed() == self.followed
     }
@@ -117,7 +122,8 @@ impl LeaderDuty {
             return Ok(false);
         };
         let Some(last) = ledger.standing(&exchange)? else { return Ok(false) };
-        if collector.has_token(&exchange)? || witness.is_certified(&exchange)? {
+        // A leader can spoil a round, and its successor is not to blame for that.
+        if !self.has_same_leader() || collector.has_token(&exchange)? || witness.is_certified(&exchange)? {
             return Ok(false);
         }
         let has_abstained = !witness.may_sign()
@@ -125,10 +131,7 @@ impl LeaderDuty {
         if matches!(self.effect, Effect::Round(..)) {
             return Ok(!has_abstained);
         }
-        // A leader can spoil a first round so that no successor can decide the mail before its deadline.
-        Ok(last.round == VotingRound::FIRST
-            && self.has_same_leader()
-            && (!has_abstained || self.came_late(&last)?))
+        Ok(last.round == VotingRound::FIRST && (!has_abstained || self.came_late(&last)?))
     }
 
     /// Whether the entry arrived too long after its timestamp to get a vote, for which the leader is to blame.

@@ -32,7 +32,7 @@ use fairpost_api::v1::{CommandResult, SuspectRequest};
 use fairpost_proto::log_entry::Command;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 use tracing::debug;
 
 use super::RequestCoordinator;
@@ -46,6 +46,8 @@ use crate::members::MemberClients;
 
 /// Maximum number of concurrent probes per requesting member.
 const EACH: usize = 4;
+/// The extra time for a leader that has to notice a failed round, and collect the statements for the next.
+const ANOTHER_ROUND: Duration = Duration::from_secs(10);
 
 /// This member's timed commands and probes. Clones share their state.
 #[derive(Clone)]
@@ -153,6 +155,9 @@ async fn probe(duty: &LeaderDuty, waited: Duration) {
     // A new timer, because the resubmitted command queues behind all that are pending now.
     let timer = contact.timers.start();
     let timed = timer.run(|was_restarted| async move {
+        if duty.may_take_another_round() {
+            let _ = timeout(ANOTHER_ROUND, consensus.watch_leader().changed()).await;
+        }
         tokio::select! {
             () = leader_timeout::measure(consensus, if was_restarted { Duration::ZERO } else { waited }) => {}
             () = pause_aware_timers::sleep(consensus.progress_timeout() * LONGEST) => {}

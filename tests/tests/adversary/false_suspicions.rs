@@ -22,7 +22,9 @@ use crate::cell::{Ally, ask, suspicions};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn probes_for_undecidable_commands_depose_nobody() {
-    let mut cluster = Cluster::start(Settings { patient: true, ..Settings::default() }).await.unwrap();
+    // The next epoch begins three skews after the change.
+    let mut cluster =
+        Cluster::start(Settings { patient: true, skew_millis: 5000, ..Settings::default() }).await.unwrap();
     let [people, robbed] = [(); 2].map(|()| Parties::new(&cluster).unwrap());
     let seal = |cluster: &Cluster, people: &Parties| {
         people.seal(cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap()
@@ -62,8 +64,8 @@ async fn probes_for_undecidable_commands_depose_nobody() {
         cluster.client(honest).unwrap().status(&people.sender, &valid).await.ok()?
     };
     Box::pin(eventually("the valid command's verdict", is_ordered)).await.unwrap();
-    // No event marks the absence of a suspicion. The progress timeout is three election timeouts.
-    sleep(Duration::from_millis(config.raft.election_max_millis * 4)).await;
+    // No event marks the absence of a suspicion, so this waits for two progress timeouts.
+    sleep(Duration::from_millis(config.raft.election_max_millis * 6)).await;
     assert_eq!(suspicions(&cluster, honest).await.unwrap(), before, "the honest leader is suspected");
     let metrics = cluster.metrics(honest).await.unwrap();
     let no_refusals = "fairpost_refusals_total{reason=\"other_epoch\"} 0";
