@@ -9,4 +9,5 @@ pub mod merge_mail_states;
 pub mod next_view;
 mod ownership;
 pub mod revocations;
+mod start;
 pub mod tenure;

@@ -2,7 +2,8 @@
 //!
 //! # Specification
 //!
-//! - The start time is later than everything that the signer has voted for.
+//! - The start time is later than everything that the signer has voted for, and than its own epoch's boundary. From
+//!   level 4 on it also lies shortly ahead of the signer's clock: asked for another, the member signs its own proposal.
 //! - Each member signs only one next view, and then asks the other members to sign it too. From level 4 on it must show
 //!   them the operator's own `epoch-start` for that view, because a Byzantine member could otherwise have each member
 //!   sign a different view.
@@ -22,18 +23,14 @@ use fairpost_proto::threshold_signing::Message;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::{config_change, epoch};
 
+use super::start::StartWindow;
+pub use super::start::{is_in_time, next_start};
 use crate::epoch::tenure::EpochEndTime;
 use crate::keys::Permit;
 use crate::signing::engine::{SignedMessageRebuilder, SigningEngine, Storage};
 
-/// How much later than all that this server can have voted for the next epoch begins, at least.
-const LEAD: Span = Span::from_seconds(5);
-
-/// How much later it may begin.
+/// A request for a start that is further ahead is refused.
 const LATEST: Span = Span::from_seconds(3600);
-
-/// How much later than necessary a start is proposed, so that the others can sign it in time.
-const MARGIN: Span = Span::from_seconds(20);
 
 /// Why this server does not sign the next view.
 #[derive(Debug, thiserror::Error)]
@@ -59,23 +56,6 @@ pub enum Error<D, W> {
     Files(D),
     #[error(transparent)]
     Witness(W),
-}
-
-/// Whether the start time `from` is safely later than the creation of every mail that a server can have voted for when
-/// its clock reads `now`.
-pub fn is_in_time(from: Timestamp, now: Timestamp, skew: Span) -> bool {
-    from >= earliest(now, skew)
-}
-
-/// The start to propose now.
-pub fn next_start(now: Timestamp, skew: Span) -> Timestamp {
-    let from = now.plus(skew).plus(skew).plus(MARGIN);
-    // What is created in a second belongs to one epoch.
-    Timestamp::from_seconds(from.seconds()).unwrap_or(from)
-}
-
-fn earliest(now: Timestamp, skew: Span) -> Timestamp {
-    now.plus(skew).plus(skew).plus(LEAD)
 }
 
 /// The next view as signed by this server, and its start time.
@@ -176,8 +156,8 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
     ///
     /// From then on this server votes for no mail that is created after the next epoch has begun. Everything that it
     /// has voted for so far was created earlier: no entry is more than the skew ahead of its clock, and no mail more
-    /// than the skew ahead of its entry. A server that was offline while the others signed checks whether it has voted
-    /// for anything later.
+    /// than the skew ahead of its entry. Below level 4 the others cannot move a start that has passed, so a late server
+    /// signs it unless it has voted for anything later.
     ///
     /// # Errors
     ///
@@ -214,8 +194,17 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         {
             return Err(Error::Unrequested);
         }
+        let (window, until) = (self.window(), (self.clock)().plus(LATEST));
+        let refusal = Error::Start { found: from, from: window.earliest, until };
+        if from > until {
+            return Err(refusal);
+        }
+        let is_replaced = view.level() >= FeatureLevel::FOURTH && !window.contains(from);
+        let from = if is_replaced { window.proposal } else { from };
+        if !self.is_after_boundary(from) || !self.stop_voting(from).map_err(Error::Witness)? {
+            return Err(refusal);
+        }
         let successor = SignedNextConfig { view: view.clone(), from };
-        self.stop_voting(from)?;
         if let Err(error) = self.files.put_successor(&successor) {
             // What fails can have left the file all the same: then this server has given its word, and keeps it.
             if let Ok(None) = self.files.successor() {
@@ -235,13 +224,13 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         signed: SignedNextConfig,
         from: Option<Timestamp>,
     ) -> Result<SignedNextConfig, Failure<D, F>> {
-        let (now, skew) = ((self.clock)(), self.trust.view().parameters().skew);
-        let from = from.filter(|from| {
-            // Nobody decides new exchanges between the earliest start that was signed and the one that counts.
-            let is_soon = *from <= next_start(now, skew).plus(skew).plus(MARGIN);
-            signed.view.level() >= FeatureLevel::FOURTH && is_in_time(*from, now, skew) && is_soon
-        });
-        let Some(from) = from else { return Ok(signed) };
+        let window = self.window();
+        // Versions before 0.4.0 may have stored a start that must not be signed again.
+        let replacement = (!self.is_after_boundary(signed.from)).then_some(window.proposal);
+        let from = from.filter(|from| window.contains(*from)).or(replacement);
+        let Some(from) = from.filter(|_| signed.view.level() >= FeatureLevel::FOURTH) else {
+            return Ok(signed);
+        };
         let moved = SignedNextConfig { view: signed.view, from };
         // "Nothing after this time" implies the same of a later one. An earlier one is a new promise.
         if from < signed.from {
@@ -249,6 +238,10 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
                 return Ok(SignedNextConfig { from: signed.from, ..moved });
             }
             self.past.facts.tenure().end(EpochEndTime { with: from, is_agreed: false });
+            if self.has_voted_since(from).map_err(Error::Witness)? {
+                self.past.facts.tenure().end(EpochEndTime { with: signed.from, is_agreed: false });
+                return Ok(SignedNextConfig { from: signed.from, ..moved });
+            }
             self.files.put_successor(&moved).map_err(Error::Files)?;
         }
         Ok(moved)
@@ -262,28 +255,37 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         })
     }
 
-    /// Stops this server from voting for mails created after `found`. Fails if it may already have done so, or if
-    /// `found` is too far in the future.
-    fn stop_voting(&self, found: Timestamp) -> Result<(), Failure<D, F>> {
-        let (tenure, skew, now) =
-            (self.past.facts.tenure(), self.trust.view().parameters().skew, (self.clock)());
-        let (from, until) = (earliest(now, skew), now.plus(LATEST));
-        // The clock is read each time: on an overloaded host this thread may wait for seconds while the server votes.
-        let is_late = || !is_in_time(found, (self.clock)(), skew);
-        let has_voted = || {
-            if is_late() { self.past.has_any_since(found, skew).map_err(Error::Witness) } else { Ok(false) }
-        };
-        let wrong = Error::Start { found, from, until };
-        if found > until || has_voted()? {
-            return Err(wrong);
+    fn window(&self) -> StartWindow {
+        StartWindow::new(
+            (self.clock)(),
+            self.trust.view().parameters().skew,
+            self.past.facts.tenure().boundary(),
+        )
+    }
+
+    fn is_after_boundary(&self, from: Timestamp) -> bool {
+        self.past.facts.tenure().boundary().is_none_or(|boundary| from > boundary)
+    }
+
+    /// Reads the clock each time: on an overloaded host this thread may wait for seconds while the server votes.
+    fn has_voted_since(&self, from: Timestamp) -> Result<bool, F::Error> {
+        let skew = self.trust.view().parameters().skew;
+        Ok(!is_in_time(from, (self.clock)(), skew) && self.past.has_any_since(from, skew)?)
+    }
+
+    /// Stops this server from voting for mails created after `from`. Returns `false` if it may already have done so.
+    fn stop_voting(&self, from: Timestamp) -> Result<bool, F::Error> {
+        let tenure = self.past.facts.tenure();
+        if self.has_voted_since(from)? {
+            return Ok(false);
         }
-        tenure.end(EpochEndTime { with: found, is_agreed: false });
+        tenure.end(EpochEndTime { with: from, is_agreed: false });
         // What was voted for just before is in the ledger by now.
-        if has_voted()? {
+        let has_voted = self.has_voted_since(from)?;
+        if has_voted {
             tenure.cancel_end();
-            return Err(wrong);
         }
-        Ok(())
+        Ok(!has_voted)
     }
 }
 

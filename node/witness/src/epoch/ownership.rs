@@ -61,7 +61,11 @@ impl<F: Storage> SignedMessageRebuilder<F> {
     /// Whether the ledger or a truncated fork may contain an exchange created after `time`. An exchange's creation time
     /// is at most `skew` later than its entry's time.
     pub fn has_any_since(&self, time: Timestamp, skew: Span) -> Result<bool, F::Error> {
-        let is_later = |nro: &[u8]| created(nro).is_some_and(|created| created > time);
+        // A ledger that has shrunk does not show all votes, and an erased NRO shows no creation time.
+        if self.facts.last() < self.facts.last_chosen()? {
+            return Ok(true);
+        }
+        let is_later = |nro: &[u8]| created(nro).is_none_or(|created| created > time);
         for exchange in self.facts.all_left()? {
             if self.facts.left(&exchange)?.iter().any(|demand| is_later(&demand.nro)) {
                 return Ok(true);

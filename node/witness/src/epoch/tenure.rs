@@ -98,6 +98,11 @@ impl<C: Claims> Tenure<C> {
         let _ = self.begins.set(Beginning { behind, quorum });
     }
 
+    /// Mails that were created up to this time may have been decided by an earlier epoch. `None` in the first epoch.
+    pub fn boundary(&self) -> Option<Timestamp> {
+        self.begins.get().map(|begins| begins.behind)
+    }
+
     /// Sets the epoch's end. An end that a quorum has agreed on is final; one of only this server can be replaced.
     pub fn end(&self, end: EpochEndTime) {
         let mut ends = self.ends.write();
