@@ -36,15 +36,23 @@ pub struct ConfigSignature {
 }
 
 impl ConfigSignature {
-    /// Parses the response of a member of the view `before`, and verifies its signature share.
+    /// Parses the response of a member of the view `before`, and verifies both of its signatures.
     ///
     /// # Errors
     ///
-    /// If the response is malformed, or the share does not verify.
+    /// If the response is malformed, or a signature does not verify.
     pub fn read(before: &View, member: u16, said: &EndEpochResponse) -> Result<Self, Error> {
         let view = View::parse_view(&said.view, before.cluster())?;
         let share = SignatureShare::parse(&said.share)?;
-        let start = Signed::parse(&said.start)?;
+        let start = Signed::<EpochStart>::parse(&said.start)?;
+        // One false start among a quorum's would spoil them all.
+        let (signer, found) = (*start.signer(), *start.payload());
+        let author = before.member_by_key(signer).filter(|(index, _)| *index == member);
+        start.verify(&author.ok_or(epoch::Error::NoMember { found: signer })?.1.identity)?;
+        let expected = EpochStart::new(&view, found.from);
+        if found != expected {
+            return Err(epoch::Error::Other { expected, found }.into());
+        }
         before.constitution().commitment.share_key(member).verify(&view.message(), &share)?;
         Ok(Self { member, view, share, start })
     }
@@ -68,4 +76,36 @@ pub fn agreed(trust: &Trust, words: &[ConfigSignature]) -> Result<Option<Cluster
     trust.extend(first.view.clone(), combine(needed, &shares)?)?;
     let starts: Vec<_> = words.iter().map(|word| word.start.clone()).collect();
     Ok(Some(ClusterSignedConfig::new(trust, write_starts(&starts))?))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::{World, after};
+
+    #[test]
+    fn a_false_start_spoils_no_quorum() {
+        let world = World::new();
+        let view = world.view.successor(world.view.constitution().clone(), 0, Digest::of(b"")).unwrap();
+        let start = EpochStart::new(&view, after(1));
+        let read = |member: u16, start: Signed<EpochStart>| {
+            let share = world.shares[usize::from(member)].sign(&view.message()).to_bytes().to_vec();
+            let said = EndEpochResponse {
+                view: view.bytes().to_vec(),
+                share,
+                start: start.bytes().to_vec(),
+                asked: None,
+            };
+            ConfigSignature::read(&world.view, member, &said).ok()
+        };
+        for lie in [
+            world.sign(3, EpochStart { epoch: 9, ..start }),
+            Signed::sign(start, world.key(3), &world.identities[0]),
+            Signed::sign(start, world.key(0), &world.identities[3]),
+        ] {
+            let honest = (0..3).filter_map(|member| read(member, world.sign(member.into(), start)));
+            let words: Vec<_> = honest.chain(read(3, lie)).collect();
+            assert_eq!(agreed(&world.trust(), &words).unwrap().unwrap().from, after(1));
+        }
+    }
 }

@@ -32,10 +32,10 @@ use tonic::{Code, Status};
 
 use super::key_resharing::reshare;
 use super::next_config_signing::{end, found, propose, signed};
-use super::remaining_replicas_check;
 use super::server_connections::{
     CONNECT_TIMEOUT, RETRY_INTERVAL, ServerConnection, connect, prepare, statuses, timed,
 };
+use super::{clock_check, remaining_replicas_check};
 use crate::cluster;
 use crate::operator::{self, OperatorCredentials};
 use crate::status::explain;
@@ -142,8 +142,12 @@ pub async fn apply(
     if let Some(applied) = Box::pin(applied_before(plan, &new)).await? {
         return Ok(applied);
     }
-    let known = Box::pin(signed(plan, &old)).await?;
-    let ClusterSignedConfig { trust, starts, from } = if let Some(request) = known {
+    let (objection, known) =
+        tokio::join!(Box::pin(clock_check::objection(plan.trust.view(), &old)), Box::pin(signed(plan, &old)));
+    if let Some(objection) = objection {
+        return Err(Error::Waiting(objection));
+    }
+    let ClusterSignedConfig { trust, starts, from } = if let Some(request) = known? {
         tell("the current servers have already started signing the new configuration");
         prepare(plan, &old, &new).await;
         Box::pin(end(plan, &old, request, key)).await?

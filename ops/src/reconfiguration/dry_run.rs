@@ -7,7 +7,7 @@ use fairpost_proto::feature_level::FeatureLevel;
 use super::apply::{ApplyOptions, Error};
 use super::forecast::{self, Participant};
 use super::server_connections::{CONNECT_TIMEOUT, connect, statuses};
-use super::{cost_estimate, remaining_replicas_check};
+use super::{clock_check, cost_estimate, remaining_replicas_check};
 use crate::cluster;
 use crate::operator::{self, OperatorCredentials};
 
@@ -44,7 +44,9 @@ pub async fn check(
     lines
         .push(format!("{there} current servers are available, and {needed} must sign the new configuration"));
     lines.extend(cost_estimate::describe(view, change, &answers));
-    if let Some(reason) = Box::pin(remaining_replicas_check::objection(plan, operator)).await {
+    let clock = Box::pin(clock_check::objection(view, &old)).await;
+    for reason in Box::pin(remaining_replicas_check::objection(plan, operator)).await.into_iter().chain(clock)
+    {
         lines.push(reason);
         ready = false;
     }

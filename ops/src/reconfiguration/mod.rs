@@ -1,6 +1,7 @@
 //! Reconfiguration: creating, approving and applying changes to the members, parameters or key shares.
 
 mod apply;
+mod clock_check;
 mod cost_estimate;
 mod dry_run;
 mod edit;
@@ -25,7 +26,7 @@ use fairpost_proto::trust::Trust;
 pub use self::apply::{ApplyOptions, Error as ApplyError, ReconfigurationResult, apply, cancel, make_shares};
 pub use self::dry_run::check;
 pub use self::edit::{ConfigEdit, FaultAndApprovalThresholds, edit};
-pub use self::next_config_signing::end_request;
+pub use self::next_config_signing::{adopt, end_request};
 pub use self::summary::ReconfigurationSummary;
 use crate::bootstrap_proposal::{self, read_anchors, read_public_key};
 use crate::node::read_card;

@@ -6,7 +6,6 @@ use fairpost_node::reconfiguration::epoch_files::ClusterSignedConfig;
 use fairpost_node::reconfiguration::next_config_signatures::{self, ConfigSignature};
 use fairpost_node::reconfiguration::sign_next_config;
 use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::{self, ApprovedChange};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch;
@@ -47,7 +46,15 @@ pub(super) async fn signed(
             }
         }
     }
-    let most = alike.into_iter().max_by_key(|(_, count)| *count).map(|(asked, _)| asked);
+    let view = plan.trust.view();
+    let start = sign_next_config::next_start(operator::now(), view.parameters().skew).millis();
+    let credible = alike.into_iter().filter_map(|(asked, count)| {
+        Some((
+            if count > view.quorum().f() { asked } else { adopt(plan.trust, plan.change, asked, start)? },
+            count,
+        ))
+    });
+    let most = credible.max_by_key(|(_, count)| *count).map(|(asked, _)| asked);
     match others.first() {
         // One alone may lie.
         Some(found) if most.is_none() && others.len() > plan.trust.view().quorum().f() => {
@@ -55,6 +62,28 @@ pub(super) async fn signed(
         }
         _ => Ok(most),
     }
+}
+
+/// What may be passed on of a request that a single server reports: only what an operator has signed. From level 4 on
+/// servers move their starts, so the result has `own_start`.
+pub fn adopt(
+    trust: &Trust,
+    change: &ApprovedChange,
+    asked: EndEpochRequest,
+    own_start: u64,
+) -> Option<EndEpochRequest> {
+    let (shares, root) = (NewShares::parse(&asked.new_shares).ok()?, Digest::from_slice(&asked.log_root)?);
+    shares.check(change.change(), trust).ok()?;
+    let view = change.change().view(trust, shares.commitment().clone(), asked.log_size, root).ok()?;
+    let start = Signed::<epoch::EpochStart>::parse(&asked.operator_start).ok()?;
+    let is_signed = trust.view().constitution().operators.iter().any(|key| start.verify(key).is_ok());
+    let from_millis =
+        if view.level() >= FeatureLevel::FOURTH { own_start } else { start.payload().from.millis() };
+    (is_signed && start.payload().view == view.digest()).then(|| EndEpochRequest {
+        change: change.to_bytes(),
+        from_millis,
+        ..asked
+    })
 }
 
 /// Asks the current servers to end their epoch. Returns the next configuration, as signed by a quorum.
@@ -66,14 +95,14 @@ pub(super) async fn end(
 ) -> Result<ClusterSignedConfig, Error> {
     let needed = plan.trust.view().quorum().q();
     let all: Vec<(u16, &ServerConnection)> = (0..).zip(servers).collect();
-    let mut said = ask(plan.trust.view(), &all, request.clone()).await;
+    let mut said = ask(plan, &all, request.clone()).await;
     if let Some(begun) = next_config_signatures::agreed(plan.trust, &said.words)? {
         return Ok(begun);
     }
     // Somebody has signed long ago, and the others have decided more since.
     if plan.change.change().next().draft().parameters.feature_level >= FeatureLevel::FOURTH.get() {
         let from = sign_next_config::next_start(operator::now(), plan.trust.view().parameters().skew);
-        said = ask(plan.trust.view(), &all, EndEpochRequest { from_millis: from.millis(), ..request }).await;
+        said = ask(plan, &all, EndEpochRequest { from_millis: from.millis(), ..request }).await;
         if let Some(begun) = next_config_signatures::agreed(plan.trust, &said.words)? {
             return Ok(begun);
         }
@@ -81,7 +110,7 @@ pub(super) async fn end(
         // Below level 4 it signs no other start, so they have to be enough without it.
         let shares = NewShares::parse(&request.new_shares)?;
         let proposed = propose(plan, servers, &shares, key).await?;
-        said = ask(plan.trust.view(), &said.refuse, proposed).await;
+        said = ask(plan, &said.refuse, proposed).await;
         if let Some(begun) = next_config_signatures::agreed(plan.trust, &said.words)? {
             return Ok(begun);
         }
@@ -99,10 +128,10 @@ struct SigningResponses<'s> {
     problems: Vec<String>,
 }
 
-/// Sends the request to end the epoch to these servers. The others are asked to sign whatever the first responder has
-/// signed, so that they converge even if two operators do this concurrently.
+/// Sends the request to end the epoch to these servers. The others are asked for what the first responder has
+/// [credibly](adopt) signed, so that they converge even if two operators do this concurrently.
 async fn ask<'s>(
-    view: &View,
+    plan: &ApplyOptions<'_>,
     servers: &[(u16, &'s ServerConnection)],
     mut request: EndEpochRequest,
 ) -> SigningResponses<'s> {
@@ -119,7 +148,7 @@ async fn ask<'s>(
                 return None;
             }
         };
-        match ConfigSignature::read(view, member, &answer) {
+        match ConfigSignature::read(plan.trust.view(), member, &answer) {
             Ok(word) => said.words.push(word),
             Err(error) => {
                 said.problems.push(format!("{} says {error}", server.name));
@@ -134,7 +163,8 @@ async fn ask<'s>(
     };
     for (member, server) in servers.by_ref() {
         let answer = call(server, request.clone()).await;
-        if let Some(signed) = take((*member, *server), answer) {
+        let signed = take((*member, *server), answer);
+        if let Some(signed) = signed.and_then(|it| adopt(plan.trust, plan.change, it, request.from_millis)) {
             request = signed;
             break;
         }
@@ -215,12 +245,14 @@ pub(super) async fn propose(
         problems.insert(0, format!("{needed} current servers must sign, but only {} can", there.len()));
         return Err(Error::Waiting(problems.join("; ")));
     }
-    let log = there.into_iter().max_by_key(|status| status.evidence_log_size).unwrap_or_default();
+    let logs = there
+        .iter()
+        .filter_map(|it| Some((it.evidence_log_size, Digest::from_slice(&it.evidence_log_root)?)));
+    let log = logs.max_by_key(|(size, _)| *size);
+    let log =
+        log.ok_or_else(|| Error::Waiting("no server reported the root hash of its evidence log".into()))?;
     let from = sign_next_config::next_start(operator::now(), plan.trust.view().parameters().skew);
-    let root = Digest::from_slice(&log.evidence_log_root);
-    let root = root
-        .ok_or_else(|| Error::Waiting("a server did not report the root hash of its evidence log".into()))?;
-    Ok(end_request((plan.trust, plan.change), shares, (log.evidence_log_size, root), from, key)?)
+    Ok(end_request((plan.trust, plan.change), shares, log, from, key)?)
 }
 
 /// Builds this operator's signed request for the next view, following a log of this size and root, and starting at
