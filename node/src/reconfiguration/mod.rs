@@ -21,6 +21,7 @@
 //! - It never votes on an exchange that belongs to another epoch ([`crate::ledger::mail_to_epoch_assignment`]).
 
 mod backoff;
+pub(crate) mod boundary;
 pub mod directory_layout;
 pub mod driver;
 pub mod epoch_files;

@@ -9,6 +9,7 @@ mod interrupted;
 mod retire;
 mod revocations;
 mod rogue;
+mod starts;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

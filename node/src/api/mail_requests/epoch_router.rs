@@ -126,6 +126,12 @@ impl RequestRouter {
                 }
                 EpochResponsibleForMail::Before => {}
             }
+            // An epoch that started out of order still serves what it has decided between its start and its boundary.
+            if oldest.member.hand_over.begins().is_some_and(|start| start < created)
+                && matches!(look_up(|| oldest.contact.witness.token(&exchange)).await, Ok(Some(_)))
+            {
+                return Ok(Route::Engine(oldest));
+            }
             if !is_consulted && Box::pin(self.consult(&oldest, method, request)).await {
                 is_consulted = true;
                 continue;

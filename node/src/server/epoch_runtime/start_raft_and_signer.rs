@@ -16,12 +16,13 @@ use crate::consensus::{self, VoterSet, purge, sequencer};
 use crate::coordinator::RequestCoordinator;
 use crate::coordinator::leader_progress_probes::{self, LeaderProbes};
 use crate::coordinator::leader_stall_timers::ProgressTimers;
-use crate::host::clock;
 use crate::host::stages::Stage;
+use crate::host::{clock, cores};
 use crate::key_ceremony::CeremonyFilePaths;
 use crate::keys::{KeyShareAvailability, KeyShareProvider};
 use crate::ledger::EpochHandoverStage;
 use crate::members::{MemberClients, PeerRpcClient};
+use crate::reconfiguration::boundary::Boundary;
 use crate::reconfiguration::driver;
 use crate::reconfiguration::epoch_files::{ClusterSignedConfig, EpochFilePaths};
 use crate::reconfiguration::revocations::{self, RevocationImporter};
@@ -188,7 +189,12 @@ fn restore_tenure(
     if let Some(own) = &own {
         revocations::load(&setting.config.data, tenure.revocations())?;
         let before = trust.view().epoch().checked_sub(1).and_then(|before| trust.view_of(before));
-        tenure.begin(own.from, before.unwrap_or(trust.view()).quorum().q());
+        let host = setting.host;
+        let boundary = cores::blocking(|| Boundary::find(own, &host.config().data, &host.history));
+        if trust.view().epoch() >= host.history.trust().view().epoch() {
+            boundary.report(own, &host.conditions);
+        }
+        tenure.begin(boundary.time, before.unwrap_or(trust.view()).quorum().q());
         let members = before.filter(|_| !own.is_after_loss()).map_or(0, |before| before.members().len());
         for member in (0..).take(members) {
             if let Some(claims) = files.claims_before(member)? {
@@ -207,7 +213,8 @@ fn open_inheritance(
 ) -> Result<Option<Arc<StateImporter>>, Error> {
     let Some(begun) = begun.filter(|begun| begun.has_closings()) else { return Ok(None) };
     let member = (cert_chain::key_id(&host.succession.identity.verifying_key()), &host.credentials);
-    let inheritance = StateImporter::open((trust, begun.from), member, witness, host.history.clone())?;
+    let boundary = disks.ledger.tenure().boundary().unwrap_or(begun.from);
+    let inheritance = StateImporter::open((trust, boundary), member, witness, host.history.clone())?;
     if let Some(inheritance) = &inheritance {
         disks.ledger.tenure().inherit_by(Arc::<StateImporter>::downgrade(inheritance));
     }

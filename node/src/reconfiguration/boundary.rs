@@ -1,0 +1,119 @@
+//! An epoch's boundary: the time up to which mails may have been decided by earlier epochs.
+//!
+//! Normally that is the epoch's start. But versions before 0.4.0 signed starts out of order, and in a disaster recovery
+//! the start is the operators' word. So the boundary is the latest of all starts on this server's disk. Retired epochs
+//! and backups have no starts, and count with the creation time of their latest decided mail.
+//!
+//! Tested by the e2e test `no_start_brings_a_second_verdict`.
+
+use std::path::Path;
+
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::ids::{Span, Timestamp};
+use fairpost_witness::epoch::tenure::created;
+use tracing::warn;
+
+use super::directory_layout;
+use super::epoch_files::{ClusterSignedConfig, EpochFilePaths};
+use crate::history_replication::HistoryReplicator;
+use crate::host::conditions::{ConditionKind, Conditions};
+use crate::store::{self, PastEpochStore};
+
+const SUBJECT: &str = "the order of starts";
+const PAGE_BYTES: usize = 1 << 20;
+
+pub(crate) struct Boundary {
+    pub(crate) time: Timestamp,
+    /// Whether signatures show that the start is too early. An erased mail only might have been created after it.
+    is_out_of_order: bool,
+}
+
+impl Boundary {
+    /// `data` is the member's first data directory. Damage to a past epoch must not keep the server from starting.
+    pub(crate) fn find(own: &ClusterSignedConfig, data: &Path, history: &HistoryReplicator) -> Self {
+        let (mut boundary, epoch) =
+            (Self { time: own.from, is_out_of_order: false }, own.trust.view().epoch());
+        let later = directory_layout::later_epochs(data).into_iter().filter(|(other, _)| *other < epoch);
+        for data in later.map(|(_, directory)| directory.join("data")).chain([data.to_owned()]) {
+            match EpochFilePaths::new(&data).own(&own.trust) {
+                Ok(begun) => boundary.raise(begun.map_or(Timestamp::EPOCH, |begun| begun.from), true),
+                Err(error) => warn!(%error, "cannot compare this epoch's start with an earlier one"),
+            }
+        }
+        let Some(store) = history.store() else { return boundary };
+        for view in (0..epoch).filter_map(|earlier| own.trust.view_of(earlier)) {
+            let has_log = store.state(view.epoch()).sequence > 0;
+            let covered =
+                if has_log { boundary.cover_log(&store, view) } else { boundary.cover_records(&store, view) };
+            if let Err(error) = covered {
+                history.note_failure(&error);
+                warn!(%error, "cannot compare this epoch's start with the mails of an earlier one");
+            }
+        }
+        boundary
+    }
+
+    /// Raises or clears the alarm, for the newest epoch.
+    pub(crate) fn report(&self, own: &ClusterSignedConfig, conditions: &Conditions) {
+        if !self.is_out_of_order {
+            return conditions.clear(ConditionKind::Epoch, SUBJECT);
+        }
+        let text = format!(
+            "epoch {} starts out of order, so mails sealed from {} to {} may have two verdicts: run `fairpostctl \
+             audit`, and then `fairpostctl key refresh`",
+            own.trust.view().epoch(),
+            own.from,
+            self.time
+        );
+        conditions.set(ConditionKind::Epoch, SUBJECT, text);
+    }
+
+    fn raise(&mut self, time: Timestamp, is_signed: bool) {
+        self.is_out_of_order |= is_signed && time > self.time;
+        self.time = self.time.max(time);
+    }
+
+    /// No mail is created more than the skew after it is `recorded`.
+    fn cover(&mut self, nro: Option<&[u8]>, recorded: Timestamp, skew: Span, is_certified: bool) {
+        match nro.and_then(created) {
+            Some(created) => self.raise(created, is_certified),
+            None => self.raise(recorded.plus(skew), false),
+        }
+    }
+
+    /// Reads only the end of the log, because the times of its entries ascend.
+    fn cover_log(&mut self, store: &PastEpochStore, view: &View) -> Result<(), store::Error> {
+        let (epoch, skew) = (view.epoch(), view.parameters().skew);
+        for sequence in (1..=store.state(epoch).sequence).rev() {
+            let Some(entry) = store.entry(epoch, sequence)?.filter(|it| it.time.plus(skew) > self.time)
+            else {
+                break;
+            };
+            for (place, leaf) in entry.leaves.iter().enumerate() {
+                let is_certified =
+                    entry.votes.iter().filter(|vote| vote.has(place)).count() >= view.quorum().q();
+                let kept = store.kept(epoch, &entry, place)?;
+                if let Some(kept) = kept.filter(|kept| is_certified || kept.token.is_some()) {
+                    self.cover(kept.nro.as_deref(), leaf.time, skew, is_certified);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// For an epoch that version 0.1.0-2 has archived without its log. Records are sorted by time.
+    fn cover_records(&mut self, store: &PastEpochStore, view: &View) -> Result<(), store::Error> {
+        let skew = view.parameters().skew;
+        let mut cursor = self.time.millis().saturating_sub(skew.millis()).to_be_bytes().to_vec();
+        while !cursor.is_empty() {
+            let (page, next) = store.records(view.epoch(), &cursor, PAGE_BYTES)?;
+            let records = page.iter().filter_map(|bytes| VerdictRecord::parse(bytes).ok());
+            for record in records.filter(|record| record.certificate.is_some()) {
+                self.cover(record.nro.as_deref(), record.leaf.time, skew, true);
+            }
+            cursor = next;
+        }
+        Ok(())
+    }
+}

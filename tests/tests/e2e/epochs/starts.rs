@@ -1,0 +1,135 @@
+//! Tests that mails keep their verdicts when an epoch is asked to start too early, or has done so.
+
+use std::fs;
+use std::path::Path;
+
+use fairpost::sealed_mail::SealedMail;
+use fairpost_api::v1::EndEpochRequest;
+use fairpost_api::v1::epochs_client::EpochsClient;
+use fairpost_node::reconfiguration::epoch_files::{ClusterSignedConfig, EpochFilePaths};
+use fairpost_ops::{operator, reconfiguration};
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::cose::Signed;
+use fairpost_proto::epoch::{EpochStart, write_starts};
+use fairpost_proto::ids::{Protocol, Timestamp, Verdict};
+use fairpost_tests::{Cluster, Parties, Settings, beginning, eventually, mail, open, prove};
+
+use super::{HOUR, approved_refresh, end_request, new_shares_logged};
+use crate::loss::ctl;
+
+fn text(path: &Path) -> String {
+    path.display().to_string()
+}
+
+/// Asks for the opposite verdicts, and then has a new mail decided. Returns whether `doctor` objects to the starts.
+async fn verdicts_stand(
+    cluster: &Cluster,
+    people: &Parties,
+    [read, withdrawn]: &mut [SealedMail; 2],
+) -> bool {
+    let client = cluster.client(0).unwrap();
+    assert_eq!(client.refuse(&people.recipient, read).await.unwrap().verdict, Verdict::Released);
+    assert_eq!(client.redeem(&people.recipient, withdrawn).await.unwrap().verdict, Verdict::Withdrawn);
+    assert_eq!(prove(&client, people, read).await.unwrap().epoch, 0);
+    let mut new = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
+    assert_eq!(open(&client, people, &mut new).await.unwrap(), mail());
+    String::from_utf8_lossy(&cluster.ctl("doctor").await.unwrap().out).contains("starts out of order")
+}
+
+/// Refreshes the shares as an operator with a slow clock would. Returns the start that the first server has signed.
+async fn refresh_from(cluster: &mut Cluster, past: Timestamp) -> u64 {
+    let change = approved_refresh(cluster).await;
+    let shares = new_shares_logged(cluster, &change, cluster.path().join("second.resharing")).await;
+    let request = end_request(cluster, &change, &shares, past);
+    let adopted = |asked| Some(reconfiguration::adopt(&cluster.trust, &change, asked, 7)?.from_millis);
+    assert_eq!(adopted(request.clone()), Some(7), "no server chooses the start for `change apply`");
+    assert_eq!(adopted(EndEpochRequest { log_size: 9, ..request.clone() }), None, "nor the view");
+
+    let signed = EpochsClient::new(cluster.operator_channel(0).unwrap()).end_epoch(request).await.unwrap();
+    cluster.epoch_begun(2).await.unwrap();
+    ctl(0, &["change", "fetch", "--dir", &text(&cluster.path())]).await;
+    cluster.trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
+    signed.into_inner().asked.unwrap().from_millis
+}
+
+/// Restarts all servers with a start that versions before 0.4.0 would have signed, once no earlier start is left.
+async fn backdate(cluster: &mut Cluster, past: Timestamp) {
+    let mut starts = Vec::new();
+    for (index, node) in cluster.nodes.iter().enumerate() {
+        cluster.retired(index).await.unwrap();
+        let key = operator::read_key(&node.config.with_file_name("identity.key")).unwrap();
+        starts.push(Signed::sign(
+            EpochStart::new(cluster.trust.view(), past),
+            key_id(&key.verifying_key()),
+            &key,
+        ));
+    }
+    let begun = ClusterSignedConfig::new(cluster.trust.clone(), write_starts(&starts)).unwrap();
+    for node in 0..4 {
+        cluster.kill(node).unwrap();
+        EpochFilePaths::new(&cluster.data(node).join("epochs/2/data")).put_own(&begun).unwrap();
+        cluster.launch(node).unwrap();
+    }
+    for node in 0..4 {
+        cluster.ready(node).await.unwrap();
+    }
+}
+
+/// Recovers from backups, with a time of loss that is before all mails.
+async fn recover_too_early(lost: &mut Cluster) -> Cluster {
+    let (dir, backup) = (text(&lost.path()), text(&lost.path().join("backup")));
+    ctl(0, &["backup", "save", "--dir", &dir, &backup]).await;
+    let copies = ["n1", "n2", "n3", "n4"].map(|name| (name, lost.path().join(name).with_extension("copy")));
+    for (node, (_, copy)) in copies.iter().enumerate() {
+        let (config, part) = (text(&lost.nodes[node].config), text(&copy.with_extension("part")));
+        fs::write(copy, ctl(0, &["share", "copy", "--for-operators", "--config", &config]).await).unwrap();
+        ctl(0, &["share", "key-part", "--dir", &dir, "--out", &part, &text(copy)]).await;
+        lost.kill(node).unwrap();
+    }
+    let stopped = fairpost::now();
+    let names = copies.each_ref().map(|(name, copy)| (*name, Some(copy.as_path())));
+    let mut next = lost.after_loss(&names, Path::new("no passphrase")).await.unwrap();
+    let cards: Vec<_> =
+        next.nodes.iter().map(|node| text(&node.config.with_file_name("node.card"))).collect();
+    let mut words = vec!["change", "new", "--loss", "900s"];
+    words.extend(cards.iter().flat_map(|card| ["--card", card]));
+    let change = reconfiguration::text(&super::approved(lost, &words).await);
+    fs::write(next.path().join("cluster.change"), &change).unwrap();
+    for node in 0..4 {
+        fs::write(next.nodes[node].config.with_file_name("cluster.change"), &change).unwrap();
+        ctl(0, &["backup", "restore", "--config", &text(&next.nodes[node].config), &backup]).await;
+        next.launch(node).unwrap();
+    }
+    let applied = lost.apply(&mut next).await.unwrap();
+    assert_eq!(applied.code, Some(0), "{applied:?}");
+    // Terms have whole seconds.
+    eventually("the next second", async || (fairpost::now().seconds() > stopped.seconds()).then_some(()))
+        .await
+        .unwrap();
+    next
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_start_brings_a_second_verdict() {
+    let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
+    let (people, client) = (Parties::new(&cluster).unwrap(), cluster.client(0).unwrap());
+    let past = Timestamp::from_seconds(fairpost::now().seconds() - 900).unwrap();
+    let mut mails = [(); 2].map(|()| people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap());
+    assert_eq!(open(&client, &people, &mut mails[0]).await.unwrap(), mail());
+    client.withdraw(&people.sender, &mails[1]).await.unwrap();
+
+    let first = beginning(&cluster.change(&["key", "refresh"]).await.unwrap());
+    for node in 0..4 {
+        let runs =
+            async || cluster.status(node).await.ok().filter(|status| status.epoch == 1 && status.ready);
+        eventually("epoch 1", runs).await.unwrap();
+    }
+    let second = Box::pin(refresh_from(&mut cluster, past)).await;
+    assert!(!Box::pin(verdicts_stand(&cluster, &people, &mut mails)).await && second > first.millis());
+
+    Box::pin(backdate(&mut cluster, past)).await;
+    assert!(Box::pin(verdicts_stand(&cluster, &people, &mut mails)).await);
+
+    let recovered = Box::pin(recover_too_early(&mut cluster)).await;
+    assert!(Box::pin(verdicts_stand(&recovered, &people, &mut mails)).await);
+}
