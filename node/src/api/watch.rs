@@ -221,7 +221,11 @@ impl Watching {
             () = sleep_until(watching.end) => None,
             _ = watching.signs.tick() => Some(match watching.contact.may_deny(&watching.exchange) {
                 Ok(()) => (Ok(outcome(None)), Some(watching)),
-                Err(unknown) => (Err(unknown), None),
+                // A certified verdict is usually a moment away from its token.
+                Err(unknown) => {
+                    let decided = timeout(FIRST, &mut watching.verdict).await.unwrap_or(Err(unknown));
+                    (decided.map(|decided| outcome(Some(decided))), None)
+                }
             }),
         }
     }

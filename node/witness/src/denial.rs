@@ -23,6 +23,8 @@ pub enum Doubt {
     Recovering(String),
     #[error("this server is catching up (at entry {applied} of {signed}); try another server")]
     Behind { applied: u64, signed: u64 },
+    #[error("a quorum has voted on this mail's outcome, which is not signed here yet: retry")]
+    Certified,
 }
 
 impl<F: Storage> SignedMessageRebuilder<F> {
@@ -42,6 +44,10 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         let facts = &self.facts;
         if self.has_inherited_certificate(exchange)? {
             return Ok(Some(Doubt::Inherited));
+        }
+        // Each share rests on one of these. The ledger may have lost the exchange since, or never have had it.
+        if facts.held(exchange)?.is_some() || facts.received_bundle(exchange)?.is_some() {
+            return Ok(Some(Doubt::Certified));
         }
         // A server that cannot sign never closes its epoch, although the next one has taken over.
         let is_over = !matches!(facts.tenure().stage(), HandoverStage::Deciding);

@@ -10,6 +10,7 @@ use super::{FEW, LIAR, MEMBERS, Run, Stage, Trouble};
 use crate::denial::Doubt;
 use crate::epoch::revocations::{DatedRevocation, RevocationList};
 use crate::epoch::tenure::EpochEndTime;
+use crate::messages::quorum_certificate::QuorumCertificateBundle;
 use crate::signing::engine::{SigningEngine, Storage as _};
 use crate::signing::persistent_state::{PreviousEpochMailState, SigningState};
 
@@ -227,4 +228,24 @@ fn a_certificate_is_repeated_despite_a_revocation() {
     run.open(1, 0, &[0, 1, 2], 0.0);
     let outcome = run.outcome();
     assert_eq!((outcome.verdict, outcome.certificates), (Some(Verdict::Withdrawn), 2));
+}
+
+#[test]
+fn who_gave_a_share_denies_nothing() {
+    let stage = Stage::new(FEW);
+    let (mut run, first) = (with_steady_clocks(&stage, None), &stage.exchanges[0]);
+    run.withdraw_the_first(&[]);
+    let held = run.members[0].place.exchange(first).unwrap().unwrap();
+    let certificate = run.members[0].past.proving_certificate(&held).unwrap().unwrap();
+    let bundle =
+        QuorumCertificateBundle::new(&stage.world.view, certificate, held.nro, held.evidence, vec![])
+            .unwrap();
+    run.members[3].place.disk(|disk| disk.keep_bundle(&bundle));
+    run.logs.append(1, run.time(), &[stage.commands[&(2, Verdict::Released)].clone().into()]);
+    for member in [0, 3] {
+        assert!(run.members[member].engine.release_any(first).is_ok());
+        run.change_log(member);
+        run.members[member].work(run.clock, usize::MAX, None, &mut run.post);
+        assert!(run.members[member].past.doubt(first, &SigningState::Open, None).unwrap().is_some());
+    }
 }
