@@ -185,7 +185,14 @@ impl Admin for AdminService {
         request: Request<RevokeCertificateRequest>,
     ) -> GrpcResult<RevokeCertificateResponse> {
         self.gate.operator(&request)?;
-        let certificate = revocation::revoke(&self.own.contact, request.into_inner().revocation).await?;
+        let approved = request.into_inner().revocation;
+        let certificate = revocation::revoke(&self.own.contact, approved.clone()).await?;
+        self.own
+            .contact
+            .witness
+            .keep_revocations(vec![(certificate, approved)])
+            .await
+            .map_err(error::internal)?;
         self.own.hand_over.acknowledge_revocation(certificate).await;
         Ok(Response::new(RevokeCertificateResponse {}))
     }

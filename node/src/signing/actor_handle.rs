@@ -9,7 +9,7 @@ use fairpost_proto::cose::Signed as Cose;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
-use fairpost_proto::ids::{ExchangeId, Span, Timestamp, Verdict};
+use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::misconduct::{Equivocation, VerdictVote};
 use fairpost_proto::threshold_signing::{Message, SignatureShare};
@@ -193,6 +193,11 @@ impl SigningHandle {
     /// The rules that need only the stored state.
     pub(crate) fn stored(&self) -> &SignedMessageRebuilder<DiskStorage> {
         &self.0.past
+    }
+
+    /// Makes these revocations of the ledger durable, which must precede their confirmation.
+    pub async fn keep_revocations(&self, all: Vec<(Digest, Vec<u8>)>) -> Result<(), Error> {
+        Ok(self.0.past.facts.store.keep_revocations(self.ledger(), all).await?)
     }
 
     /// Whether this server may have voted for an exchange that was created after this time.

@@ -35,6 +35,7 @@ pub(super) mod misbehavior;
 mod pending_mail_index;
 mod previous_epoch;
 mod quorum_certificates;
+mod revocations;
 
 use std::sync::Arc;
 
@@ -109,7 +110,7 @@ const HEARD: &[u8] = b"heard";
 const VAIN: &[u8] = b"left in vain";
 /// The first entry whose signed evidence may still be stored.
 const KEPT: &[u8] = b"kept from";
-/// Key prefix, followed by a digest, for operators' commands from truncated forks.
+/// Key prefix, followed by a digest, for operators' commands from truncated forks, and confirmed revocations.
 const COMMAND: &[u8] = b"left command ";
 /// That this server was rolled back.
 const ROLLED_BACK: &[u8] = b"rolled back";

@@ -104,7 +104,8 @@ impl Ledger {
         check_end(&current.database, &state)?;
         let taken = current.database.get(META, TAKEN)?.and_then(|bytes| bytes.try_into().ok());
         let taken = AtomicU64::new(taken.map_or(0, u64::from_be_bytes));
-        let revoked = RevokedCertificates::read(&current.database)?;
+        let tenure = EpochTimeRange::default();
+        let revoked = RevokedCertificates::read(&current.database, tenure.revocations())?;
         let (sequence, current) = (watch::Sender::new(state.sequence), ArcSwap::from_pointee(current));
         let (state, read, staging) = (RwLock::new(state), Arc::default(), Arc::default());
         let (edition, changing, room) = (AtomicU64::default(), Mutex::default(), RwLock::default());
@@ -119,7 +120,7 @@ impl Ledger {
             staging,
             changing,
             room,
-            tenure: EpochTimeRange::default(),
+            tenure,
             revoked,
             unused: parking_lot::Mutex::default(),
             advanced: AtomicU64::default(),
@@ -194,7 +195,7 @@ impl Ledger {
             let mut held = self.0.state.write();
             *held = state;
             self.0.taken.store(sequence, Ordering::SeqCst);
-            self.0.revoked.replace(&generation.database);
+            self.0.revoked.replace(&generation.database, self.tenure().revocations());
             let old = self.0.current.swap(Arc::new(generation));
             // Under the lock, so that nobody sees the new state with the old edition.
             self.0.edition.fetch_add(1, Ordering::SeqCst);
@@ -207,7 +208,7 @@ impl Ledger {
     /// Updates the in-memory state after entries were undone in the same database.
     pub(super) fn stands_at(&self, state: LedgerState) {
         let sequence = state.sequence;
-        self.0.revoked.replace(&self.generation().database);
+        self.0.revoked.replace(&self.generation().database, self.tenure().revocations());
         *self.0.state.write() = state;
         self.0.taken.fetch_min(sequence, Ordering::SeqCst);
         self.0.edition.fetch_add(1, Ordering::SeqCst);
@@ -394,7 +395,7 @@ impl Ledger {
         }
         self.write(ops, Durability::Buffered).await?;
         if let Some(applied) = applied {
-            self.0.revoked.add(&applied.block.revocations);
+            self.0.revoked.add(&applied.block, self.tenure().revocations());
             *self.0.state.write() = applied.state.clone();
             self.0.sequence.send_replace(applied.state.sequence);
         }
@@ -445,7 +446,9 @@ impl MailOutcomeLookup for Ledger {
     }
 
     fn is_revoked(&self, certificate: &Digest) -> Result<bool, Error> {
-        self.0.revoked.with(&self.generation().database, |all| all.contains(certificate))
+        self.0
+            .revoked
+            .with(&self.generation().database, self.tenure().revocations(), |all| all.contains(certificate))
     }
 }
 

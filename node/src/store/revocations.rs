@@ -4,11 +4,12 @@ use std::collections::{BTreeMap, HashSet};
 
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::revocation::ApprovedRevocation;
+use fairpost_witness::epoch::revocations::RevocationsInForce;
 use parking_lot::RwLock;
 
 use super::ledger::records::META;
 use super::{Database, Error, Ledger, ScanOrder, WriteOps};
-use crate::ledger::MailOutcomeLookup as _;
+use crate::ledger::{AppliedEntryRecord, MailOutcomeLookup as _};
 
 /// Key prefix, followed by a certificate's SHA-256, of its revocation.
 const REVOKED: &[u8] = b"revoked ";
@@ -20,18 +21,24 @@ const RECORDED: &[u8] = b"revocation time ";
 pub(super) struct RevokedCertificates(RwLock<Option<HashSet<Digest>>>);
 
 impl RevokedCertificates {
-    pub(super) fn read(database: &Database) -> Result<Self, Error> {
-        Ok(Self(RwLock::new(Some(certificates(database)?))))
+    /// Like the next two functions, also puts the revocations into force for the witness.
+    pub(super) fn read(database: &Database, in_force: &RevocationsInForce) -> Result<Self, Error> {
+        Ok(Self(RwLock::new(Some(load(database, in_force)?))))
     }
 
     /// Reloads the set after the ledger's database was replaced, or entries were undone.
-    pub(super) fn replace(&self, database: &Database) {
-        *self.0.write() = certificates(database).ok();
+    pub(super) fn replace(&self, database: &Database, in_force: &RevocationsInForce) {
+        in_force.forget_positions();
+        *self.0.write() = load(database, in_force).ok();
     }
 
-    pub(super) fn add(&self, revocations: &[Vec<u8>]) {
-        if let Some(all) = &mut *self.0.write() {
-            all.extend(revocations.iter().filter_map(|revocation| certificate(revocation)));
+    pub(super) fn add(&self, block: &AppliedEntryRecord, in_force: &RevocationsInForce) {
+        for (certificate, approved) in block.revocations.iter().filter_map(|it| Some((certificate(it)?, it)))
+        {
+            in_force.record(certificate, approved, block.sequence);
+            if let Some(all) = &mut *self.0.write() {
+                all.insert(certificate);
+            }
         }
     }
 
@@ -42,11 +49,12 @@ impl RevokedCertificates {
     pub(super) fn with<T>(
         &self,
         database: &Database,
+        in_force: &RevocationsInForce,
         read: impl FnOnce(&HashSet<Digest>) -> T,
     ) -> Result<T, Error> {
         match &*self.0.read() {
             Some(all) => Ok(read(all)),
-            None => certificates(database).map(|all| read(&all)),
+            None => load(database, in_force).map(|all| read(&all)),
         }
     }
 }
@@ -55,9 +63,10 @@ impl Ledger {
     /// The certificates that this ledger revokes, and since when; [`Timestamp::EPOCH`] if that is not known.
     pub fn revocation_dates(&self) -> Result<BTreeMap<Digest, Timestamp>, Error> {
         let current = self.generation();
-        let mut dates: BTreeMap<_, _> = self
-            .revoked()
-            .with(&current.database, |all| all.iter().map(|it| (*it, Timestamp::EPOCH)).collect())?;
+        let mut dates: BTreeMap<_, _> =
+            self.revoked().with(&current.database, self.tenure().revocations(), |all| {
+                all.iter().map(|it| (*it, Timestamp::EPOCH)).collect()
+            })?;
         for stored in current.database.prefix(META, RECORDED, ScanOrder::Ascending)? {
             let (key, millis) = stored?;
             let certificate = key.get(RECORDED.len()..).and_then(Digest::from_slice);
@@ -81,10 +90,16 @@ fn time(millis: &[u8]) -> Option<Timestamp> {
     Timestamp::from_millis(u64::from_be_bytes(millis.try_into().ok()?))
 }
 
-fn certificates(database: &Database) -> Result<HashSet<Digest>, Error> {
-    let all = database.prefix(META, REVOKED, ScanOrder::Ascending)?;
-    let of = |key: &[u8]| Digest::from_slice(key.get(REVOKED.len()..)?);
-    all.filter_map(|revocation| revocation.map(|(key, _)| of(&key)).transpose()).collect()
+fn load(database: &Database, in_force: &RevocationsInForce) -> Result<HashSet<Digest>, Error> {
+    let mut all = HashSet::new();
+    for stored in database.prefix(META, REVOKED, ScanOrder::Ascending)? {
+        let (key, approved) = stored?;
+        if let Some(certificate) = key.get(REVOKED.len()..).and_then(Digest::from_slice) {
+            in_force.record(certificate, &approved, 0);
+            all.insert(certificate);
+        }
+    }
+    Ok(all)
 }
 
 /// All revocations, in their original encoding.

@@ -34,6 +34,7 @@ mod python;
 mod retention;
 mod revoked;
 mod revoked_anchor;
+mod revoked_encodings;
 mod rollback;
 mod rounds;
 mod running;

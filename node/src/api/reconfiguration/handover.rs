@@ -105,6 +105,7 @@ impl Handover for ReconfigurationService {
         request: Request<GetRevocationsRequest>,
     ) -> GrpcResult<GetRevocationsResponse> {
         self.gate.reader(&request, Reads::PersonalData)?;
+        let is_member = self.gate.member(&request).is_ok();
         let GetRevocationsRequest { epoch, certificates } = request.into_inner();
         let certificates = certificates.iter().map(|it| Digest::from_slice(it)).collect::<Option<Vec<_>>>();
         let certificates = (certificates.filter(|all| all.len() <= collector::BATCH))
@@ -112,19 +113,25 @@ impl Handover for ReconfigurationService {
         let Some(engine) = self.engines.get(epoch) else {
             return Ok(Response::new(GetRevocationsResponse::default()));
         };
-        let revocations = off(move || {
+        let witness = engine.contact.witness.clone();
+        let found = off(move || {
             let (ledger, mut found, mut bytes) = (&engine.contact.ledger, Vec::new(), 0);
-            let inherited = ledger.tenure().revocations().list();
             for certificate in &certificates {
                 let recorded = ledger.revocation(certificate).map_err(error::internal)?;
-                let approved = recorded.or_else(|| Some(inherited.get(certificate)?.approved.to_vec()));
+                let approved =
+                    recorded.or_else(|| Some(ledger.tenure().revocations().durable(certificate)?.to_vec()));
                 let Some(approved) = approved.filter(|_| bytes <= REVOCATION_BYTES) else { break };
                 bytes += approved.len();
-                found.push(approved);
+                found.push((*certificate, approved));
             }
             Ok(found)
         });
-        let revocations = revocations.await?;
+        let found = found.await?;
+        // To another member, this answer is the confirmation.
+        if is_member && !self.has_ended(epoch) {
+            witness.keep_revocations(found.clone()).await.map_err(error::internal)?;
+        }
+        let revocations = found.into_iter().map(|(_, approved)| approved).collect();
         Ok(Response::new(GetRevocationsResponse { revocations, has_ended: self.has_ended(epoch) }))
     }
 

@@ -2,7 +2,8 @@
 //!
 //! # Specification
 //!
-//! 1. A revocation is **acknowledged** once `q` members have it and know of no later epoch (`acknowledge`).
+//! 1. A revocation is **acknowledged** once `q` members have synced it outside their ledgers, and know of no later
+//!    epoch (`acknowledge`).
 //! 2. A member votes on nothing in a new epoch until it has the lists of `q` old members that know of that epoch. One
 //!    of those is honest, and had each acknowledged revocation. The lists of `f + 1` members of its own epoch that have
 //!    done so serve as well ([`collector`], `inherit`).
@@ -20,11 +21,6 @@
 //! No verdict of a later epoch relies on a certificate whose revocation was acknowledged, unless it repeats an earlier
 //! quorum certificate (e2e tests in `epochs::revocations`; `inherited_revocations_get_no_vote`; the witness's
 //! simulation).
-//!
-//! # Limits
-//!
-//! While the log lacks a revocation, a Byzantine member can get a request under that certificate ordered. It gets no
-//! votes, and the mail cannot expire before the next epoch.
 
 mod acknowledge;
 pub mod collector;
@@ -35,6 +31,7 @@ pub mod list_file;
 #[cfg(test)]
 mod tests;
 
+use fairpost_proto::ids::Timestamp;
 pub use fairpost_witness::epoch::revocations::Dates;
 
 use crate::store::{self, Ledger};
@@ -48,6 +45,9 @@ pub(crate) fn dates(ledger: &Ledger, only_inherited: bool) -> Result<Dates, stor
     for (certificate, inherited) in ledger.tenure().revocations().list().iter() {
         let since = dates.entry(*certificate).or_insert(inherited.since);
         *since = inherited.since.min(*since);
+    }
+    for certificate in ledger.tenure().revocations().kept().into_iter().filter(|_| !only_inherited) {
+        dates.entry(certificate).or_insert(Timestamp::EPOCH);
     }
     Ok(dates)
 }

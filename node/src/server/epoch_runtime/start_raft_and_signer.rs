@@ -266,6 +266,7 @@ async fn recover(setting: &Setting<'_>, share: &mut dyn KeyShareProvider) -> Res
             entries, "truncated the forked log: the other members' entries will replace the removed ones"
         );
     }
+    witness.restore_revocations(ledger)?;
     Ok(Stores { log, witness, signing, era })
 }
 

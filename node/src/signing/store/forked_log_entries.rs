@@ -109,9 +109,9 @@ impl Store {
         for ForkedLogEntry { block, seen, exchanges, openings, commands } in branch {
             ops.put(LEFT_BLOCKS, certificate_key(block), block.to_bytes());
             put_openings(&mut ops, openings);
-            for bytes in commands.iter().map(Command::to_bytes) {
-                ops.put(META, [COMMAND, Digest::of(&bytes).as_bytes()].concat(), bytes);
-            }
+            put_commands(&mut ops, commands.iter().cloned());
+            // The entry with the commands may be purged.
+            put_commands(&mut ops, block.revocations.iter().cloned().map(Command::Revoke));
             for exchange in exchanges.iter().filter(|exchange| exchange.dropped.is_none()) {
                 let DecidedMailRecord { leaf, nro, evidence, .. } = exchange;
                 let record = write_demand(leaf.verdict, nro, evidence.as_deref());
@@ -197,7 +197,7 @@ impl Store {
         left.map(|entry| read_demand(&entry?.1)).collect()
     }
 
-    /// The operators' commands from truncated forks.
+    /// The operators' commands from truncated forks, and the revocations that this server has confirmed.
     pub fn left_commands(&self) -> Result<Vec<Command>, Error> {
         let all = self.database.prefix(META, COMMAND, ScanOrder::Ascending)?;
         all.map(|entry| Command::parse(&entry?.1).map_err(|_| damaged("an operator's command"))).collect()
@@ -237,6 +237,12 @@ impl Store {
             }
         }
         Ok(all)
+    }
+}
+
+pub(super) fn put_commands(ops: &mut WriteOps, commands: impl Iterator<Item = Command>) {
+    for bytes in commands.map(|command| command.to_bytes()) {
+        ops.put(META, [COMMAND, Digest::of(&bytes).as_bytes()].concat(), bytes);
     }
 }
 

@@ -27,7 +27,7 @@ async fn inherited_revocations_get_no_vote() {
         .set([(Digest::of(&world.recipient.chain.certificates()[0]), revocation)].into(), true);
     assert!(!votes(2, Verdict::Released).await);
     let stated = asked(&node.witness, &world.exchange(2), 2).await;
-    assert!(matches!(stated, Err(Error::Refused(RefusalToSign::OtherEpoch))), "nor does a later round");
+    assert!(matches!(stated, Err(Error::Refused(RefusalToSign::NothingYet))), "it waits for the expiry");
     assert!(votes(3, Verdict::Withdrawn).await, "the sender's certificate is not revoked");
     node.close().await;
 }

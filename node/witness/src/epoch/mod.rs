@@ -9,5 +9,6 @@ pub mod merge_mail_states;
 pub mod next_view;
 mod ownership;
 pub mod revocations;
+mod revoked_certificates;
 mod start;
 pub mod tenure;

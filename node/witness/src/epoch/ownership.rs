@@ -1,11 +1,9 @@
-//! Whether this member may vote on an exchange in its ledger, given the epoch's bounds and inherited revocations.
+//! Whether this member may vote on an exchange in its ledger, given the epoch's bounds.
 
-use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
 
 use super::tenure::created;
 use crate::epoch::tenure::InheritedMailStatus;
-use crate::ledger::{DecidedMailRecord, MailOutcomeLookup as _};
 use crate::signing::engine::{SignedMessageRebuilder, Storage};
 
 /// Maximum number of entries scanned for a recently created exchange. If there are more, one very likely exists.
@@ -22,35 +20,18 @@ impl<F: Storage> SignedMessageRebuilder<F> {
             return Ok(true);
         }
         let Some(held) = facts.exchange(exchange)? else { return Ok(false) };
-        Ok(tenure.votes_for(&held.nro, |id, created| facts.ownership(id, created))
-            && !self.is_under_revoked(&held)?)
+        Ok(tenure.votes_for(&held.nro, |id, created| facts.ownership(id, created)))
     }
 
-    /// Whether this exchange is known to belong permanently to an earlier epoch, or to rely on a certificate that one
-    /// has revoked.
+    /// Whether this exchange is known to belong permanently to an earlier epoch.
     pub fn is_of_earlier_epoch(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
         let (facts, tenure) = (&self.facts, self.facts.tenure());
-        if !tenure.has_closings() && !facts.revocations().has_revocations() {
+        if !tenure.has_closings() {
             return Ok(false);
         }
         let Some(held) = facts.exchange(exchange)? else { return Ok(false) };
-        Ok(match tenure.awaiting_closings(&held.nro).map(|(id, created)| facts.ownership(&id, created)) {
-            Some(InheritedMailStatus::Earlier) => true,
-            Some(InheritedMailStatus::Unknown) => false,
-            _ => self.is_under_revoked(&held)?,
-        })
-    }
-
-    /// Whether an earlier epoch has revoked a certificate on which this first round relies, and nothing else is known
-    /// of the exchange. No further round is spent on it then.
-    fn is_under_revoked(&self, held: &DecidedMailRecord) -> Result<bool, F::Error> {
-        let (facts, exchange) = (&self.facts, &held.leaf.exchange);
-        Ok(held.leaf.round == VotingRound::FIRST
-            && facts.revocations().forbid(held.leaf.verdict, &held.nro, held.evidence.as_deref()).is_some()
-            && facts.voted_round(exchange)?.is_none()
-            && facts.held(exchange)?.is_none()
-            && facts.received_bundle(exchange)?.is_none()
-            && !self.has_inherited_certificate(exchange)?)
+        let status = tenure.awaiting_closings(&held.nro).map(|(id, created)| facts.ownership(&id, created));
+        Ok(status == Some(InheritedMailStatus::Earlier))
     }
 
     /// Whether an earlier epoch has certified a verdict for this exchange, and passed it on without a token.

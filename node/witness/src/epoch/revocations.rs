@@ -1,4 +1,4 @@
-//! Which revocations an epoch inherits, and when it has them all.
+//! Which revocations bind a member, which an epoch inherits, and when it has them all.
 //!
 //! They are no part of the replicated state: they limit what a member submits and votes for, and never what its ledger
 //! records.
@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use fairpost_proto::cert_chain::Chain;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
@@ -17,8 +18,9 @@ use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::trust::Trust;
 use parking_lot::{Mutex, RwLock};
 
+use super::revoked_certificates::RevokedCertificates;
 use crate::epoch::next_view::ClusterSignedConfig;
-use crate::ledger::{MailOutcomeLookup, RecordedMailOutcome, revoked};
+use crate::ledger::{MailOutcomeLookup, RecordedMailOutcome, chains};
 use crate::signing::engine::{SigningEngine, Storage};
 
 /// In place of an epoch: the revocation is from this server's own disk.
@@ -42,21 +44,54 @@ pub type RevocationList = BTreeMap<Digest, DatedRevocation>;
 /// Revoked certificates, and since when.
 pub type Dates = BTreeMap<Digest, Timestamp>;
 
-/// Initially empty and complete, as in a cluster's first epoch.
+/// All that a member knows to be revoked. Unlike its ledger, this never shrinks. Initially it is empty and complete, as
+/// in a cluster's first epoch.
 #[derive(Debug, Default)]
 pub struct RevocationsInForce {
+    /// From earlier epochs.
     list: RwLock<Arc<RevocationList>>,
+    /// From this epoch, and synced outside the ledger.
+    kept: RwLock<BTreeMap<Digest, Bytes>>,
+    all: RwLock<RevokedCertificates>,
     is_awaited: AtomicBool,
 }
 
 impl RevocationsInForce {
     pub fn set(&self, list: RevocationList, is_complete: bool) {
+        for (certificate, inherited) in &list {
+            self.record(*certificate, &inherited.approved, 0);
+        }
         *self.list.write() = Arc::new(list);
         self.is_awaited.store(!is_complete, Ordering::SeqCst);
     }
 
     pub fn list(&self) -> Arc<RevocationList> {
         Arc::clone(&self.list.read())
+    }
+
+    /// Puts a revocation into force for the ledger's entries after `sequence`, which is 0 if its place is unknown.
+    pub fn record(&self, certificate: Digest, approved: &[u8], sequence: u64) {
+        self.all.write().add(certificate, approved, sequence);
+    }
+
+    /// The ledger's entries are being replaced, so none of them counts as earlier than a revocation any more.
+    pub fn forget_positions(&self) {
+        self.all.write().forget_positions();
+    }
+
+    /// Reports that a [recorded](Self::record) revocation is synced where no truncation, snapshot or crash removes it.
+    pub fn keep(&self, certificate: Digest, approved: Bytes) {
+        self.kept.write().insert(certificate, approved);
+    }
+
+    pub fn kept(&self) -> Vec<Digest> {
+        self.kept.read().keys().copied().collect()
+    }
+
+    /// The revocation, if this member cannot lose it, and so may confirm it.
+    pub fn durable(&self, certificate: &Digest) -> Option<Bytes> {
+        let kept = self.kept.read().get(certificate).cloned();
+        kept.or_else(|| Some(self.list().get(certificate)?.approved.clone()))
     }
 
     pub fn is_complete(&self) -> bool {
@@ -70,9 +105,21 @@ impl RevocationsInForce {
 
     /// The revoked certificate on which this verdict would rely, if any.
     pub fn forbid(&self, verdict: Verdict, nro: &[u8], evidence: Option<&[u8]>) -> Option<Digest> {
-        let nro = self.has_revocations().then(|| Signed::parse(nro).ok())??;
-        let Ok(certificate) = revoked(self, &[], verdict, &nro, evidence);
-        certificate
+        self.forbid_at(u64::MAX, verdict, nro, evidence)
+    }
+
+    /// Like `forbid`, without the revocations that this member has learned of since it applied the entry `sequence`.
+    pub(crate) fn forbid_at(
+        &self,
+        sequence: u64,
+        verdict: Verdict,
+        nro: &[u8],
+        evidence: Option<&[u8]>,
+    ) -> Option<Digest> {
+        let nro =
+            (verdict != Verdict::Expired && self.has_revocations()).then(|| Signed::parse(nro).ok())??;
+        let (chains, all) = (chains(verdict, &nro, evidence), self.all.read());
+        chains.iter().flat_map(Chain::certificates).find_map(|der| all.find(der, sequence))
     }
 }
 
@@ -84,11 +131,11 @@ impl MailOutcomeLookup for RevocationsInForce {
     }
 
     fn has_revocations(&self) -> bool {
-        !self.list.read().is_empty()
+        !self.all.read().is_empty()
     }
 
     fn is_revoked(&self, certificate: &Digest) -> Result<bool, Infallible> {
-        Ok(self.list.read().contains_key(certificate))
+        Ok(self.all.read().has(certificate))
     }
 }
 

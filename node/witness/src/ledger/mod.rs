@@ -43,6 +43,7 @@ pub use apply::{
 };
 pub use decide::{CommandDecision, decide};
 pub use record::{AppliedEntryRecord, DecidedMailRecord, Error, LedgerState, read_place, read_time};
+pub(crate) use revocation_check::chains;
 pub use revocation_check::revoked;
 pub use snapshot_rebuild::{
     LedgerPosition, LedgerRebuilder, MerkleRootAtEntry, RebuildProgress, UnverifiedSnapshotMetadata,

@@ -21,8 +21,7 @@ pub fn revoked<E: MailOutcomeLookup + ?Sized>(
     if verdict == Verdict::Expired || (also.is_empty() && !exchanges.has_revocations()) {
         return Ok(None);
     }
-    let answers = evidence.and_then(|evidence| signer(verdict, evidence));
-    for chain in [Some(nro.signer().clone()), answers].into_iter().flatten() {
+    for chain in chains(verdict, nro, evidence) {
         for certificate in chain.certificates() {
             let certificate = Digest::of(certificate);
             if also.contains(&certificate) || exchanges.is_revoked(&certificate)? {
@@ -31,6 +30,12 @@ pub fn revoked<E: MailOutcomeLookup + ?Sized>(
         }
     }
     Ok(None)
+}
+
+/// The chains of those who have signed a request.
+pub(crate) fn chains(verdict: Verdict, nro: &Signed<Nro>, evidence: Option<&[u8]>) -> Vec<Chain> {
+    let answers = evidence.and_then(|evidence| signer(verdict, evidence));
+    [nro.signer().clone()].into_iter().chain(answers).collect()
 }
 
 fn signer(verdict: Verdict, evidence: &[u8]) -> Option<Chain> {

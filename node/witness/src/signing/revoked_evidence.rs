@@ -1,4 +1,5 @@
-//! Keeps revoked keys from deciding a mail where the ledger does not: under inherited revocations, and in later rounds.
+//! Keeps revoked keys from deciding a mail where the ledger does not: in later rounds, in another encoding of the
+//! certificate, and under revocations that are inherited or that the ledger has lost.
 //!
 //! A member withholds its vote from such a leaf, and reports and proposes no such evidence, so the mail can expire.
 
@@ -8,24 +9,17 @@ use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, NewRoundJustification};
 
 use super::round_opening::assemble;
-use crate::ledger::{DecidedMailRecord, MailOutcomeLookup as _, voting_round};
+use crate::ledger::{MailOutcomeLookup as _, voting_round};
 use crate::signing::engine::{SignedMessageRebuilder, Storage};
 use crate::signing::round_opening::CollectedPaxosPromises;
 
 impl<F: Storage> SignedMessageRebuilder<F> {
-    /// Whether the command relies on a revoked certificate. What this epoch has recorded in round 1 outlasts its own
-    /// revocations, which must have come later.
-    pub(crate) fn is_void(
-        &self,
-        command: &ClientCommand,
-        rounds: &[DecidedMailRecord],
-    ) -> Result<bool, F::Error> {
+    /// Whether the command relies on a revoked certificate, whichever came first. After a fork honest members disagree
+    /// on that order, and a later round needs all their votes.
+    fn is_void(&self, command: &ClientCommand) -> Result<bool, F::Error> {
         let (verdict, evidence) = (command.verdict, command.evidence.as_deref());
         if self.facts.revocations().forbid(verdict, &command.nro, evidence).is_some() {
             return Ok(true);
-        }
-        if rounds.first().is_some_and(|first| first.command() == *command) {
-            return Ok(false);
         }
         Signed::parse(&command.nro)
             .map_or(Ok(false), |nro| self.facts.is_revoked_in_ledger(verdict, &nro, evidence))
@@ -35,10 +29,9 @@ impl<F: Storage> SignedMessageRebuilder<F> {
     pub(crate) fn without_void(
         &self,
         mut evidence: Vec<ClientCommand>,
-        rounds: &[DecidedMailRecord],
     ) -> Result<Vec<ClientCommand>, F::Error> {
         for command in &mut evidence {
-            if self.is_void(command, rounds)? {
+            if self.is_void(command)? {
                 (command.verdict, command.evidence) = (Verdict::Expired, None);
             }
         }
@@ -53,7 +46,11 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         }
         let (view, rounds) = (&self.member.view, self.facts.rounds(&leaf.exchange)?);
         let Some(held) = rounds.iter().find(|held| held.leaf == *leaf) else { return Ok(true) };
-        if !self.is_void(&held.command(), &rounds)? {
+        if leaf.round == VotingRound::FIRST {
+            let (revocations, evidence) = (self.facts.revocations(), held.evidence.as_deref());
+            return Ok(revocations.forbid_at(held.sequence, leaf.verdict, &held.nro, evidence).is_some());
+        }
+        if !self.is_void(&held.command())? {
             return Ok(false);
         }
         let opening = self.facts.entry(index).and_then(|entry| voting_round::opening(view, leaf, &entry));
@@ -69,7 +66,7 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         now: Timestamp,
     ) -> Result<Option<(NewRoundJustification, Leaf)>, F::Error> {
         let view = &self.member.view;
-        let evidence = self.without_void(collected.evidence.clone(), &self.facts.rounds(&exchange)?)?;
+        let evidence = self.without_void(collected.evidence.clone())?;
         let valid = (evidence != collected.evidence)
             .then(|| CollectedPaxosPromises { evidence, ..collected.clone() });
         Ok(valid

@@ -408,7 +408,7 @@ impl<F: Storage> SigningEngine<F> {
     fn look_at(&mut self, id: &ExchangeId) -> Result<(VotingRoundStatus, StoredPaxosPromise), F::Error> {
         let (clock, rounds) = (self.now.clock, self.past.facts.rounds(id)?);
         let UndecidedMailState { certificate, receipt, evidence } = self.undecided(id, &rounds)?;
-        let evidence = self.past.without_void(evidence, &rounds)?;
+        let evidence = self.past.without_void(evidence)?;
         let (mut waited, mut token) = (Duration::ZERO, false);
         if let Some(last) = rounds.last() {
             self.load_tally(last.sequence)?;
@@ -439,7 +439,7 @@ impl<F: Storage> SigningEngine<F> {
     ) -> Result<UndecidedMailState, F::Error> {
         let certificate = self.past.highest_certificate(id, rounds, self.may_sign())?;
         let evidence = self.past.evidence(id)?;
-        let receipt = self.first_receipt(id, rounds, &self.past.without_void(evidence.clone(), rounds)?)?;
+        let receipt = self.first_receipt(id, rounds, &self.past.without_void(evidence.clone())?)?;
         Ok(UndecidedMailState { certificate, receipt, evidence })
     }
 

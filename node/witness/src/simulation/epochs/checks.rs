@@ -58,13 +58,7 @@ impl Cluster<'_> {
 
     /// The faults stop, and the Byzantine member falls silent. The newest epoch alone must then prove all `mails`.
     pub(super) fn settle(&mut self, mails: &[Mail]) {
-        let mut open = self.finish(mails.iter().collect());
-        // A known limit: a request under a revoked certificate that got into the log blocks its mail for that epoch.
-        if !open.is_empty() && open.iter().all(|mail| self.is_blocked_by_revocation(mail)) {
-            self.blocked += open.len();
-            self.reconfigure(false, 0);
-            open = self.finish(mails.iter().collect());
-        }
+        let open = self.finish(mails.iter().collect());
         if let Some(mail) = open.first() {
             let violation =
                 if self.verdict(mail).is_some() { "a token has no proof" } else { "a mail never ends" };
@@ -74,19 +68,6 @@ impl Cluster<'_> {
         for member in HONEST {
             self.member((self.newest(), member)).place.disk(|disk| disk.unsynced_tokens.clear());
         }
-    }
-
-    fn is_blocked_by_revocation(&self, mail: &Mail) -> bool {
-        self.verdict(mail).is_none()
-            && HONEST.into_iter().any(|member| {
-                let member = self.member((self.newest(), member));
-                !self.history((self.newest(), member.past.member.index.into())).has(&mail.id)
-                    && member.past.is_of_earlier_epoch(&mail.id).unwrap()
-                    && mail
-                        .revocations
-                        .iter()
-                        .any(|it| self.revoked.contains_key(&it.revocation().certificate))
-            })
     }
 
     fn finish_handovers(&mut self) {

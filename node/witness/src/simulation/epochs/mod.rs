@@ -60,8 +60,6 @@ struct Cluster<'f> {
     authorized: BTreeSet<(ExchangeId, Verdict)>,
     /// How often a member has imported a pending mail.
     pending: usize,
-    /// How many mails needed another epoch because of a revocation.
-    blocked: usize,
 }
 
 impl<'f> Cluster<'f> {
@@ -83,7 +81,6 @@ impl<'f> Cluster<'f> {
             revoked: BTreeMap::new(),
             authorized: BTreeSet::new(),
             pending: 0,
-            blocked: 0,
         }
     }
 
@@ -171,13 +168,12 @@ fn play(fixture: &Fixture, mutant: Option<DisabledSafetyRule>, seed: u64) -> Res
 #[test]
 fn with_reconfigurations_fairness_holds() {
     let (fixture, began, mut failures) = (Fixture::new(), Instant::now(), Vec::new());
-    let (mut seeds, mut reconfigurations, mut pending, mut blocked) = (0, 0, 0, 0);
+    let (mut seeds, mut reconfigurations, mut pending) = (0, 0, 0);
     while (seeds < 200 || began.elapsed() < seconds()) && failures.len() < 20 {
         match play(&fixture, None, first_seed() + seeds) {
             Ok(run) => {
                 reconfigurations += run.newest();
                 pending += run.pending;
-                blocked += run.blocked;
             }
             Err(failure) => failures.push(failure),
         }
@@ -188,7 +184,7 @@ fn with_reconfigurations_fairness_holds() {
         first_seed(),
         began.elapsed()
     );
-    println!("{pending} imports of pending mails; {blocked} mails blocked for an epoch by a revoked key");
+    println!("{pending} imports of pending mails");
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     assert!(pending > 0, "no mail was pending during a hand-over");
 }

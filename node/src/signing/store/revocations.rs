@@ -1,0 +1,43 @@
+//! Keeps the revocations that this server confirms, because its ledger can lose them to a fork, a snapshot or a crash.
+
+use fairpost_proto::ids::Digest;
+use fairpost_proto::log_entry::Command;
+use fairpost_proto::revocation::ApprovedRevocation;
+
+use super::forked_log_entries::put_commands;
+use super::{Error, Store};
+use crate::store::{Durability, Ledger, WriteOps};
+
+impl Store {
+    /// Syncs those of the ledger's revocations that are not durable yet. They are stored like the commands of a
+    /// truncated fork, and so are resubmitted after a start if the ledger lacks them.
+    pub async fn keep_revocations(
+        &self,
+        ledger: &Ledger,
+        mut all: Vec<(Digest, Vec<u8>)>,
+    ) -> Result<(), Error> {
+        let (in_force, mut ops) = (ledger.tenure().revocations(), WriteOps::new());
+        all.retain(|(certificate, _)| in_force.durable(certificate).is_none());
+        put_commands(&mut ops, all.iter().map(|(_, approved)| Command::Revoke(approved.clone())));
+        if !ops.is_empty() {
+            self.writer.write(ops, Durability::Synced).await?;
+        }
+        for (certificate, approved) in all {
+            in_force.keep(certificate, approved.into());
+        }
+        Ok(())
+    }
+
+    /// Puts the stored revocations into force, at a start.
+    pub fn restore_revocations(&self, ledger: &Ledger) -> Result<(), Error> {
+        let in_force = ledger.tenure().revocations();
+        for command in self.left_commands()? {
+            let Command::Revoke(approved) = command else { continue };
+            let parsed =
+                ApprovedRevocation::parse(&approved).map_err(|error| Error::Damaged(error.to_string()))?;
+            in_force.record(parsed.revocation().certificate, &approved, 0);
+            in_force.keep(parsed.revocation().certificate, approved.into());
+        }
+        Ok(())
+    }
+}
