@@ -126,8 +126,7 @@ impl StateImporter {
         if self.history.has_certified(&exchange)? || self.known(&exchange)?.is_some() {
             return Ok(());
         }
-        let from_old = async { self.conclude(exchange, self.ask(exchange).await?).await };
-        let finding = select_ok([from_old.boxed(), self.ask_peers(exchange).boxed()]).await?.0;
+        let finding = select_ok([self.ask(exchange).boxed(), self.ask_peers(exchange).boxed()]).await?.0;
         let is_blank = finding.is_blank();
         let Finding::Undecided { inherited, evidence, receipt } = finding else { return Ok(()) };
         let PreviousEpochMailState { since, is_blocked, certificate, .. } = &inherited;
@@ -166,8 +165,9 @@ impl StateImporter {
         judged.await?
     }
 
-    /// The first `q` answers, and this member's own if there will be one: only that tells how it has voted.
-    async fn ask(&self, exchange: ExchangeId) -> Result<Answers, Error> {
+    /// Asks the old members until `q` or more answers are conclusive. Waits for this member's own if there will be one:
+    /// only that tells how it has voted.
+    async fn ask(self: &Arc<Self>, exchange: ExchangeId) -> Result<Finding, Error> {
         let request =
             GetClosingRequest { epoch: self.before.epoch(), exchange: exchange.as_bytes().to_vec() };
         let asked = self.members.iter().map(client).enumerate().map(|(place, mut member)| {
@@ -176,7 +176,8 @@ impl StateImporter {
         });
         let (mut asked, needed) = (asked.collect::<FuturesUnordered<_>>(), self.before.quorum().q());
         let (mut answers, mut is_own_due) = (Answers::default(), self.own.is_some());
-        while (answers.all.len() < needed || is_own_due)
+        let mut finding = Err(Error::TooFew { found: 0, needed });
+        while finding.is_err()
             && let Some((place, answer)) = asked.next().await
         {
             let is_own = self.own == Some(place);
@@ -192,9 +193,14 @@ impl StateImporter {
                         the state of a mail")
                 }
             }
+            let found = answers.all.len();
+            finding = if found < needed || is_own_due {
+                Err(Error::TooFew { found, needed })
+            } else {
+                self.conclude(exchange, answers.clone()).await
+            };
         }
-        let found = answers.all.len();
-        if found < needed { Err(Error::TooFew { found, needed }) } else { Ok(answers) }
+        finding
     }
 }
 

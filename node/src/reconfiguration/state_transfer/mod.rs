@@ -33,6 +33,8 @@
 //!
 //! - Closings are not signed. Each new member requests them itself over TLS, and passes on what it has imported when
 //!   its own epoch ends.
+//! - A certificate from before the previous epoch counts if `f + 1` closings have its leaf, and is dropped if `f + 1`
+//!   lack it. Until then more members are asked.
 //! - A receipt counts as seen in time if `f + 1` closings say so.
 //! - A member never votes in the same round of an exchange in two epochs, because verifiers would treat that as
 //!   equivocation.

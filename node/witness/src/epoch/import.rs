@@ -8,14 +8,14 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log::VerdictRecord;
-use fairpost_proto::evidence_log_leaf::VotingRound;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::trust::Trust;
 use fairpost_proto::vote::QuorumCertificate;
 
-use super::merge_mail_states::{combine, combine_imported};
+use super::merge_mail_states::{combine, combine_imported, corroborate};
 use crate::epoch::closing::Closing;
 use crate::epoch::merge_mail_states::{MergedMailState, ReportedMailState};
 use crate::messages::EVIDENCE;
@@ -85,7 +85,8 @@ impl ImportRules<'_> {
         let records = self.records_with_token(exchange, &all);
         if let Some(shown) = records.first() {
             // A Byzantine member may show the token without what makes it a proof.
-            let assembled = certificates.iter().flatten().find_map(|it| assemble(shown, it, &evidence));
+            let assembled: Vec<_> =
+                certificates.iter().flatten().filter_map(|it| assemble(shown, it, &evidence)).collect();
             let mut records: Vec<_> = records.into_iter().chain(assembled).collect();
             records.sort_by_key(|record| Reverse(evidence_rank(record)));
             let verifies = |record: &VerdictRecord| {
@@ -105,12 +106,17 @@ impl ImportRules<'_> {
             since: Timestamp::from_millis(answer.since_millis).unwrap_or(Timestamp::MAX),
         });
         let summaries: Vec<ReportedMailState> = summaries.collect();
-        let (faults, combined) = if *are_relayed {
-            (self.trust.view().quorum().f(), self.combine_relayed(exchange, summaries, &evidence)?)
+        let faults = if *are_relayed { self.trust.view() } else { self.before }.quorum().f();
+        let leaves: Vec<_> = certificates.iter().map(|it| it.as_ref().map(without_round)).collect();
+        let summaries = corroborate(&summaries, &leaves, self.before.epoch(), faults)
+            .ok_or(Inconclusive("the members disagree on a quorum certificate of an earlier epoch"))?;
+        let combined = if *are_relayed {
+            self.combine_relayed(exchange, summaries, &evidence)?
         } else {
-            (self.before.quorum().f(), combine(&summaries, self.before.quorum().f()))
+            combine(&summaries, faults)
         };
-        let certificate = combined.highest.and_then(|place| certificates.get(place)?.clone());
+        let highest = combined.highest.and_then(|place| certificates.get(place)?.as_ref());
+        let certificate = highest.map(|highest| self.provable(highest, &certificates, &evidence).clone());
         let own_receipt = own.as_ref().and_then(|own| Timestamp::from_millis(own.receipt_millis?));
         let seen = combined.receipt.into_iter().chain(own_receipt).min();
         let receipt = seen.and_then(|seen| Some((seen, self.timely_receipt(exchange, seen, &evidence)?)));
@@ -151,6 +157,25 @@ impl ImportRules<'_> {
         }
         combine_imported(&states, self.trust.view().quorum().f())
             .ok_or(Inconclusive("the other members disagree on the state of a mail"))
+    }
+
+    /// Former members may have signed a genuine leaf again, in an epoch whose CAs do not make it a proof.
+    fn provable<'c>(
+        &self,
+        highest: &'c QuorumCertificate,
+        all: &'c [Option<QuorumCertificate>],
+        evidence: &[ClientCommand],
+    ) -> &'c QuorumCertificate {
+        let is_old = highest.epoch() < Some(self.before.epoch());
+        let Some(named) = named_by(highest.leaf(), evidence).filter(|_| is_old) else { return highest };
+        let holds = |view: &View| {
+            evidence::check(view, named.verdict, &named.nro, named.evidence.as_deref(), highest.leaf().time)
+                .is_ok()
+        };
+        let mut alike = all.iter().flatten().filter(|it| without_round(it) == without_round(highest));
+        alike
+            .find(|it| it.epoch().and_then(|epoch| self.earlier_view(epoch)).is_some_and(holds))
+            .unwrap_or(highest)
     }
 
     fn earlier_view(&self, epoch: u32) -> Option<&View> {
@@ -199,4 +224,8 @@ impl ImportRules<'_> {
             },
         )
     }
+}
+
+fn without_round(certificate: &QuorumCertificate) -> Leaf {
+    Leaf { round: VotingRound::FIRST, ..*certificate.leaf() }
 }

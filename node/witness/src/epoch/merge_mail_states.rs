@@ -23,8 +23,37 @@ pub struct MergedMailState {
     pub since: Timestamp,
 }
 
-/// A quorum certificate is self-verifying, so one is enough. Everything else is unproven, and counts only if more than
-/// `faults` members report it.
+/// Removes the certificates that former members may have forged: those from before the `previous` epoch, unless more
+/// than `faults` reports have their leaf. `leaves` has each report's leaf, without its round.
+///
+/// If a token can exist, every honest member has inherited its leaf. So a certificate may be removed only if more than
+/// `faults` members that know the exchange's past lack that leaf. `None` means that more members must be asked.
+pub fn corroborate<L: PartialEq>(
+    reports: &[ReportedMailState],
+    leaves: &[Option<L>],
+    previous: u32,
+    faults: usize,
+) -> Option<Vec<ReportedMailState>> {
+    let merged = combine(reports, faults);
+    let knows = |report: &ReportedMailState| {
+        report.since <= merged.since && (merged.is_blocked || !report.is_blocked)
+    };
+    // That one outranks all older ones, and has the leaf of any token.
+    let has_recent =
+        reports.iter().any(|report| report.certified.is_some_and(|(epoch, _)| epoch >= previous));
+    let judge = |(report, leaf): (&ReportedMailState, &Option<L>)| {
+        let is_old = report.certified.is_some_and(|(epoch, _)| epoch < previous);
+        if !is_old || leaves.iter().filter(|other| *other == leaf).count() > faults {
+            return Some(*report);
+        }
+        let lacking = reports.iter().zip(leaves).filter(|(other, its)| *its != leaf && knows(other)).count();
+        (has_recent || lacking > faults).then_some(ReportedMailState { certified: None, ..*report })
+    };
+    reports.iter().zip(leaves).map(judge).collect()
+}
+
+/// One quorum certificate that [`corroborate`] has left is enough. Everything else is unproven, and counts only if more
+/// than `faults` members report it.
 pub fn combine(closings: &[ReportedMailState], faults: usize) -> MergedMailState {
     let certified = closings.iter().zip(0..).filter_map(|(closing, place)| Some((closing.certified?, place)));
     let mut receipts: Vec<Timestamp> = closings.iter().filter_map(|closing| closing.receipt).collect();
@@ -90,6 +119,25 @@ mod tests {
             for honest in [EMPTY, other] {
                 assert_eq!(combine_imported(&[EMPTY, other, honest], 1), Some(combine(&[honest; 3], 1)));
             }
+        }
+    }
+
+    #[test]
+    fn old_certificates_need_agreement_either_way() {
+        let old = ReportedMailState { certified: Some((0, VotingRound::FIRST)), ..EMPTY };
+        let counts = |reports: &[ReportedMailState], previous| {
+            let leaves: Vec<_> = reports.iter().map(|it| it.certified).collect();
+            corroborate(reports, &leaves, previous, 1).map(|left| combine(&left, 1).highest.is_some())
+        };
+        assert_eq!(counts(&[old, EMPTY, EMPTY], 0), Some(true));
+        assert_eq!(counts(&[old, EMPTY, EMPTY], 1), Some(false));
+        assert_eq!(counts(&[old, old, EMPTY], 1), Some(true));
+        assert_eq!(counts(&[old, EMPTY], 1), None);
+        for unaware in
+            [ReportedMailState { since: after(1), ..EMPTY }, ReportedMailState { is_blocked: true, ..EMPTY }]
+        {
+            assert_eq!(counts(&[old, unaware, EMPTY], 1), None);
+            assert_eq!(counts(&[old, unaware, unaware], 1), Some(false), "a forgery stalls no import");
         }
     }
 

@@ -95,9 +95,9 @@ pub fn may_answer(
     now: Timestamp,
 ) -> bool {
     match (&record.certificate, record.dropped) {
-        (Some(_), _) => true,
-        // No quorum has signed the record's time.
-        (None, Some(_)) => may_be_erased(trust, created, now),
+        (Some(_), None) => true,
+        // No quorum may have signed the record's time, or one of former members.
+        (_, Some(_)) => may_be_erased(trust, created, now),
         (None, None) => method != Method::Proof,
     }
 }

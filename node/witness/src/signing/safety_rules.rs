@@ -88,6 +88,10 @@ pub enum RefusalToSign {
          last reconfiguration, so the vote must restart in a new round"
     )]
     Inherited,
+    #[error(
+        "refusing to vote for the outcome {verdict} at {time}: the mail's deadline makes its proof invalid"
+    )]
+    Unprovable { verdict: Verdict, time: Timestamp },
 }
 
 impl RefusalToSign {
@@ -130,7 +134,8 @@ impl RefusalToSign {
             Self::Elsewhere { .. } => "elsewhere",
             Self::NothingYet => "nothing_yet",
             Self::OtherEpoch => "other_epoch",
-            Self::Inherited => "inherited",
+            // Only an inherited certificate leads to such a leaf.
+            Self::Inherited | Self::Unprovable { .. } => "inherited",
         }
     }
 }
@@ -249,6 +254,18 @@ pub fn may_vote_on_inherited(
     } else {
         Ok(())
     }
+}
+
+/// Whether the verifier accepts the time of this leaf, for terms that expire at `expires`. The ledger checks everything
+/// else that a proof needs, but repeats an inherited leaf with whatever time it has.
+pub fn may_prove(leaf: &Leaf, expires: Timestamp, grace: Span) -> Result<(), RefusalToSign> {
+    let Leaf { verdict, time, .. } = *leaf;
+    let is_valid = match verdict {
+        Verdict::Released => time < expires,
+        Verdict::Expired => time >= expires.plus(grace),
+        Verdict::Withdrawn | Verdict::Refused => true,
+    };
+    if is_valid { Ok(()) } else { Err(RefusalToSign::Unprovable { verdict, time }) }
 }
 
 /// Whether this server may acknowledge the certificate of `leaf`, which is in its store: in a later round, if it has

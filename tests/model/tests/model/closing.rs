@@ -9,6 +9,7 @@
 //! freeze at any time. The verdicts are Released and Expired.
 //!
 //! A new server inherits from the closings of a quorum, or from what other new servers say that they have inherited.
+//! The Byzantine servers have all identity keys from before the previous epoch.
 //!
 //! Three state-space reductions lose no execution:
 //!
@@ -18,15 +19,15 @@
 //! - A server gives its signature share as soon as it may.
 //!
 //! All voting rounds after the first are a single step here; [`super::machine`] checks what happens within them. The
-//! server's production code determines what a server inherits and what a round decides ([`combine`],
-//! [`combine_imported`], [`choose`], [`may_vote_on_inherited`]).
+//! server's production code determines what a server inherits and what a round decides ([`corroborate`],
+//! [`combine`], [`combine_imported`], [`choose`], [`may_vote_on_inherited`]).
 
 use std::cell::RefCell;
 use std::collections::HashMap;
 
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
-use fairpost_witness::epoch::merge_mail_states::{ReportedMailState, combine, combine_imported};
+use fairpost_witness::epoch::merge_mail_states::{ReportedMailState, combine, combine_imported, corroborate};
 use fairpost_witness::ledger::voting_round::{PaxosPromise, ValueToPropose, choose};
 use fairpost_witness::signing::safety_rules::may_vote_on_inherited;
 use stateright::{Checker as _, HasDiscoveries, Model, Property};
@@ -112,6 +113,10 @@ enum Without {
     RelayAgreement,
     /// Only old servers are asked.
     Relays,
+    /// One closing's certificate counts, however old its epoch.
+    OldKeys,
+    /// An old certificate that too few report is dropped, without asking further.
+    AskingOn,
 }
 
 const ONCE: &str = "no exchange has two tokens";
@@ -122,7 +127,7 @@ const CATCHES_UP: &str = "two new servers that have inherited the same are enoug
 struct Machine(Without);
 
 /// The arguments of [`Machine::inheritances`].
-type HandOver = (Without, [Knowledge; HONEST], Vec<Certificate>);
+type HandOver = (Without, u32, [Knowledge; HONEST], Vec<Certificate>);
 
 thread_local! {
     /// Many states end in the same hand-over.
@@ -174,21 +179,33 @@ fn false_words(certificates: impl Iterator<Item = Certificate>) -> Vec<Knowledge
 }
 
 impl Machine {
-    fn summaries(&self, closings: &[Knowledge]) -> Vec<ReportedMailState> {
+    /// The closings of `epoch`, as far as they count; `None` if more are needed.
+    fn summaries(&self, epoch: u32, closings: &[Knowledge]) -> Option<Vec<ReportedMailState>> {
         let summary = |closing: &Knowledge| ReportedMailState {
-            certified: closing.certificate.map(|it| {
-                (if self.0 == Without::EpochOrder { 0 } else { it.epoch }, round(it.is_later_round))
-            }),
+            certified: closing.certificate.map(|it| (it.epoch, round(it.is_later_round))),
             receipt: (closing.has_receipt && self.0 != Without::Receipts).then(time),
             is_blocked: closing.is_blocked,
             since: Timestamp::EPOCH,
         };
-        closings.iter().map(summary).collect()
+        let reports: Vec<_> = closings.iter().map(summary).collect();
+        let leaves: Vec<_> =
+            closings.iter().map(|closing| closing.certificate.map(|it| it.verdict)).collect();
+        let mut counted = match (self.0, corroborate(&reports, &leaves, epoch, FAULTS)) {
+            (Without::OldKeys, _) => reports,
+            (Without::AskingOn, None) => {
+                reports.iter().map(|it| ReportedMailState { certified: None, ..*it }).collect()
+            }
+            (_, counted) => counted?,
+        };
+        if self.0 == Without::EpochOrder {
+            counted.iter_mut().filter_map(|it| it.certified.as_mut()).for_each(|(epoch, _)| *epoch = 0);
+        }
+        Some(counted)
     }
 
     /// What a server inherits from these words of other new servers, if they are enough.
-    fn relay(&self, words: &[Knowledge]) -> Option<Knowledge> {
-        let summaries = self.summaries(words);
+    fn relay(&self, epoch: u32, words: &[Knowledge]) -> Option<Knowledge> {
+        let summaries = self.summaries(epoch, words)?;
         let combined = match self.0 {
             Without::Relays => None,
             Without::SecondRelay => combine_imported(&summaries, 0),
@@ -203,23 +220,25 @@ impl Machine {
         })
     }
 
-    fn inherit(&self, closings: &[Knowledge]) -> Knowledge {
-        let combined = combine(&self.summaries(closings), FAULTS);
-        Knowledge {
+    fn inherit(&self, epoch: u32, closings: &[Knowledge]) -> Option<Knowledge> {
+        let combined = combine(&self.summaries(epoch, closings)?, FAULTS);
+        Some(Knowledge {
             certificate: combined.highest.and_then(|place| closings[place].certificate),
             has_receipt: combined.receipt.is_some(),
             is_blocked: combined.is_blocked
                 || self.0 == Without::Corroboration && closings.iter().any(|closing| closing.is_blocked),
-        }
+        })
     }
 
     /// What a server may inherit, by the closings that reach it first.
-    fn inheritances(&self, honest: [Knowledge; HONEST], shown: &[Certificate]) -> Vec<Knowledge> {
-        let mut all = vec![self.inherit(&honest)];
+    fn inheritances(&self, epoch: u32, honest: [Knowledge; HONEST], shown: &[Certificate]) -> Vec<Knowledge> {
+        let mut all = Vec::from_iter(self.inherit(epoch, &honest));
         for word in false_words(shown.iter().copied()) {
-            all.extend(PAIRS.map(|[one, other]| match self.0 {
-                Without::Quorum => self.inherit(&[honest[one], word]),
-                _ => self.inherit(&[honest[one], honest[other], word]),
+            let heard_all = self.inherit(epoch, &[honest[0], honest[1], honest[2], word]);
+            all.push(heard_all.expect("the Byzantine server stalls an import"));
+            all.extend(PAIRS.into_iter().filter_map(|[one, other]| match self.0 {
+                Without::Quorum => self.inherit(epoch, &[honest[one], word]),
+                _ => self.inherit(epoch, &[honest[one], honest[other], word]),
             }));
         }
         all.extend((self.0 == Without::Scanning).then(Knowledge::default));
@@ -239,7 +258,7 @@ impl Machine {
                         all.extend(
                             [0..1, 0..2, 1..3, 0..3]
                                 .into_iter()
-                                .filter_map(|heard| self.relay(&words[heard])),
+                                .filter_map(|heard| self.relay(epoch, &words[heard])),
                         );
                     }
                 }
@@ -321,9 +340,14 @@ impl Machine {
     /// How the next epoch may begin.
     fn hand_overs(&self, state: &State) -> Vec<State> {
         let earlier: Vec<_> = state.earlier.iter().copied().chain(state.certificates()).collect();
+        let forged = (0..state.epoch)
+            .flat_map(|epoch| VERDICTS.map(|verdict| Certificate { epoch, is_later_round: true, verdict }));
+        let shown = earlier.iter().copied().chain(forged).collect();
         let inheritances = INHERITANCES.with_borrow_mut(|known| {
-            let entry = known.entry((self.0, self.closings(state), earlier.clone()));
-            entry.or_insert_with_key(|(_, closings, shown)| self.inheritances(*closings, shown)).clone()
+            let entry = known.entry((self.0, state.epoch, self.closings(state), shown));
+            entry
+                .or_insert_with_key(|(_, epoch, closings, shown)| self.inheritances(*epoch, *closings, shown))
+                .clone()
         });
         // Nobody is shown them after the last hand-over.
         let earlier = if state.epoch + 2 < EPOCHS { earlier } else { Vec::new() };
@@ -347,7 +371,8 @@ impl Machine {
         let decide = |epoch, known: [Knowledge; HONEST]| {
             known.iter().all(|knows| !knows.is_blocked).then(|| self.decide(epoch, &known))
         };
-        let inherited = (self.0 != Without::Impatience).then(|| self.inherit(&self.closings(state)));
+        let inherited =
+            self.inherit(state.epoch, &self.closings(state)).filter(|_| self.0 != Without::Impatience);
         [
             decide(state.epoch, state.servers.map(|server| server.knows)),
             inherited.and_then(|knows| decide(state.epoch + 1, [knows; HONEST])),
@@ -394,9 +419,9 @@ impl Model for Machine {
             Property::always(RECEIPT, |_, state: &State| {
                 !(state.is_receipt_seen && state.tokens[index(Verdict::Expired)])
             }),
-            Property::always(CATCHES_UP, |machine: &Self, state| {
-                let inherited = machine.inherit(&machine.closings(state));
-                machine.relay(&[inherited; FAULTS + 1]).is_some()
+            Property::always(CATCHES_UP, |machine: &Self, state: &State| {
+                let inherited = machine.inherit(state.epoch, &machine.closings(state));
+                inherited.and_then(|it| machine.relay(state.epoch, &[it; FAULTS + 1])).is_some()
             }),
             Property::always(ENDS, |machine: &Self, state| {
                 machine
@@ -433,6 +458,8 @@ fn each_rule_of_closings_is_needed() {
         (Without::SecondRelay, ONCE),
         (Without::RelayAgreement, RECEIPT),
         (Without::Relays, CATCHES_UP),
+        (Without::OldKeys, RECEIPT),
+        (Without::AskingOn, ONCE),
     ] {
         let until = HasDiscoveries::AnyOf([breaks].into());
         let checker = Machine(without).checker().finish_when(until).spawn_dfs().join();

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
 use fairpost_proto::vote::Vote;
@@ -164,7 +165,8 @@ impl<F: Storage> SigningEngine<F> {
                     leaf.round,
                 )
             });
-            match inherited.and_then(|()| safety_rules::may_vote(&signed, &seen, leaf, skew)) {
+            let provable = self.may_prove(leaf)?;
+            match inherited.and(provable).and_then(|()| safety_rules::may_vote(&signed, &seen, leaf, skew)) {
                 Ok(()) => leaves.insert(place),
                 Err(refusal) => {
                     self.refuse(SigningRequestKind::Vote, &leaf.exchange, leaf.round, &refusal);
@@ -179,6 +181,18 @@ impl<F: Storage> SigningEngine<F> {
             }
         }
         Ok(Some(leaves))
+    }
+
+    fn may_prove(&self, leaf: &Leaf) -> Result<Result<(), RefusalToSign>, F::Error> {
+        // The ledger has compared a first round with the deadline.
+        if leaf.round == VotingRound::FIRST {
+            return Ok(Ok(()));
+        }
+        let nro =
+            self.past.facts.exchange(&leaf.exchange)?.and_then(|held| Cose::<Nro>::parse(&held.nro).ok());
+        let grace = self.past.member.view.parameters().grace;
+        // Erased evidence makes no proof, whatever the time.
+        Ok(nro.map_or(Ok(()), |nro| safety_rules::may_prove(leaf, nro.payload().terms.expires, grace)))
     }
 
     /// Loads these entries' tallies and broadcasts this member's votes, once its choices are on disk.

@@ -8,6 +8,7 @@ use ed25519_dalek::SigningKey;
 use fairpost_proto::cbor::Writer;
 use fairpost_proto::cluster_config::{Parameters, View};
 use fairpost_proto::config_change::{ApprovedChange, Change};
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
 use fairpost_proto::key_ceremony::NewShares;
@@ -41,6 +42,14 @@ pub(super) struct Mail {
     /// Of the sender's certificate and the recipient's, which no other mail uses.
     pub(super) revocations: [ApprovedRevocation; 2],
     tokens: BTreeMap<Verdict, OnceCell<Token>>,
+}
+
+impl Mail {
+    pub(super) fn leaf(&self, verdict: Verdict, time: Timestamp) -> Leaf {
+        let ClientCommand { nro, evidence, .. } = &self.commands[&verdict];
+        let (nro, evidence) = (Digest::of(nro), evidence.as_deref().map(Digest::of));
+        Leaf { exchange: self.id, round: VotingRound::FIRST, verdict, time, nro, evidence }
+    }
 }
 
 pub(super) struct PlannedEpoch {

@@ -9,6 +9,7 @@ mod events;
 mod fixture;
 mod handover;
 mod history;
+mod imports;
 pub(super) mod storage;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -187,15 +188,6 @@ fn with_reconfigurations_fairness_holds() {
     println!("{pending} imports of pending mails");
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     assert!(pending > 0, "no mail was pending during a hand-over");
-}
-
-/// In these seeds, a late member gets a closing whose record has no certificate and claims that member's own epoch.
-#[test]
-fn a_misdated_token_stalls_no_hand_over() {
-    let fixture = Fixture::new();
-    for seed in [1257, 2423, 2516] {
-        assert_eq!(play(&fixture, None, seed).err(), None);
-    }
 }
 
 /// Runs without a rule until a seed fails with this `violation`, and passes with the rule.

@@ -1,0 +1,98 @@
+//! Scripted imports of false closings.
+
+use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
+use fairpost_proto::ids::{Timestamp, Verdict};
+use fairpost_proto::request::Method;
+
+use super::fixture::Fixture;
+use crate::epoch::closing::Closing;
+use crate::epoch::import::{Answers, Finding, ImportRules};
+use crate::records::may_answer;
+use crate::signing::engine::Storage as _;
+use crate::signing::persistent_state::PreviousEpochMailState;
+use crate::simulation::{LIAR, Run, Trouble};
+use crate::testing::{LIFETIME, after};
+
+/// What a member of epoch 2 makes of these closings of the first mail.
+fn judge(fixture: &Fixture, closings: [Closing; 3]) -> Finding {
+    let (plan, tokens) = (fixture.plan(0), &fixture.verifier);
+    let rules = ImportRules {
+        trust: &plan[2].trust,
+        before: plan[1].trust.view(),
+        was_member: false,
+        now: after(9),
+        tokens,
+    };
+    let answers = Answers { all: closings.into_iter().enumerate().collect(), ..Answers::default() };
+    rules.judge(fixture.mails[0].id, &answers).unwrap()
+}
+
+fn erased_record(fixture: &Fixture, epoch: u32) -> VerdictRecord {
+    let (mail, dropped) = (&fixture.mails[0], Some(after(0)));
+    let (leaf, token) =
+        (mail.leaf(Verdict::Released, Timestamp::EPOCH), fixture.token(mail, Verdict::Released));
+    VerdictRecord { epoch, leaf, nro: None, evidence: None, dropped, certificate: None, token }
+}
+
+#[test]
+fn a_misdated_token_stalls_no_hand_over() {
+    let fixture = Fixture::new();
+    let closing = Closing { record: erased_record(&fixture, 2).to_bytes(), ..Closing::default() };
+    assert!(matches!(
+        judge(&fixture, [closing, Closing::default(), Closing::default()]),
+        Finding::Decided(_)
+    ));
+}
+
+#[test]
+fn former_members_alone_certify_nothing() {
+    let fixture = Fixture::new();
+    let (mail, first) = (&fixture.mails[0], &fixture.plan(0)[0]);
+    let certify = |leaf| first.stage.world.certificate(leaf, &[0, 1, 2]).to_bytes();
+    let closing = |round| {
+        let leaf = Leaf {
+            round: VotingRound::new(round).unwrap(),
+            ..mail.leaf(Verdict::Expired, after(2 * LIFETIME))
+        };
+        Closing { certificate: certify(leaf), ..Closing::default() }
+    };
+    assert!(judge(&fixture, [closing(1), Closing::default(), Closing::default()]).is_blank());
+    assert!(!judge(&fixture, [closing(1), closing(2), Closing::default()]).is_blank());
+
+    let mut erased = erased_record(&fixture, 0);
+    erased.certificate = Some(certify(erased.leaf));
+    assert!(!may_answer(&erased, Method::Proof, &first.trust, mail.created, after(9)));
+}
+
+/// Versions before 0.4.0 may have inherited such a certificate.
+#[test]
+fn nobody_votes_for_what_the_verifier_rejects() {
+    let fixture = Fixture::new();
+    let (mail, plan) = (&fixture.mails[0], fixture.plan(0));
+    for (verdict, time, is_valid) in [
+        (Verdict::Released, LIFETIME - 1, true),
+        (Verdict::Released, LIFETIME, false),
+        (Verdict::Expired, LIFETIME + 29, false),
+        (Verdict::Expired, LIFETIME + 30, true),
+    ] {
+        let mut run = Run::new(&plan[2].stage, Trouble { liar: true, fork: false, mutant: None }, 1);
+        let certificate = Some(plan[0].stage.world.certificate(mail.leaf(verdict, after(time)), &[0, 1, 2]));
+        let inherited =
+            PreviousEpochMailState { certificate, ..PreviousEpochMailState::nothing(Timestamp::EPOCH) };
+        run.append(None, &[mail.commands[&Verdict::Released].clone().into()]);
+        for member in &mut run.members[..LIAR] {
+            member.place.disk(|disk| disk.epoch.inherited.insert(mail.id, inherited.clone()));
+            member.work(run.clock, usize::MAX, None, &mut run.post);
+        }
+        run.clock += 2_000;
+        run.open(1, 0, &[0, 1, 2], 0.0);
+        assert_eq!(run.logs.last(0, &mail.id), VotingRound::new(2));
+        run.members[0].work(run.clock, usize::MAX, None, &mut run.post);
+        assert_eq!(
+            run.members[0].place.voted_round(&mail.id).unwrap().is_some(),
+            is_valid,
+            "{verdict} at {time}"
+        );
+    }
+}
