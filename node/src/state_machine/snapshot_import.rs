@@ -38,6 +38,7 @@ use bytes::Bytes;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{ExchangeId, Span, Timestamp};
+use fairpost_witness::quorums::{TooFew, check_snapshot_history, check_snapshot_log};
 use metrics::{counter, describe_counter};
 use tokio::runtime;
 use tokio::time::Instant;
@@ -231,13 +232,12 @@ async fn begin(options: &Options<'_>, second: Option<&[u8]>) -> Result<PartialLe
 
 /// Waits until a quorum has signed this root. Returns all votes received, which include the quorum's.
 async fn checkpoint(options: &Options<'_>, root: MerkleRootAtEntry) -> Result<Vec<ReceivedVote>, Error> {
-    let (until, expected) = (Instant::now() + SIGNATURES_TIME, options.view.quorum().q());
+    let until = Instant::now() + SIGNATURES_TIME;
     loop {
         let votes = options.vouchers.votes(root.sequence).await;
-        let found = log_checkpoint::signers(options.view, &root, &votes).len();
-        if found >= expected {
+        let Err(TooFew { expected, found }) = check_snapshot_log(options.view, &root, &votes) else {
             return Ok(votes);
-        }
+        };
         if Instant::now() > until {
             return Err(Error::NotVouched { root, expected, found });
         }
@@ -256,12 +256,12 @@ async fn committed(
     if options.agreed == Some(&claim) {
         return Ok(());
     }
-    let (until, expected) = (Instant::now() + SIGNATURES_TIME, options.view.quorum().f() + 1);
+    let until = Instant::now() + SIGNATURES_TIME;
     loop {
-        let found = options.vouchers.committed(claim.clone()).await;
-        if found >= expected {
+        let confirmed = options.vouchers.committed(claim.clone()).await;
+        let Err(TooFew { expected, found }) = check_snapshot_history(options.view, confirmed) else {
             return Ok(());
-        }
+        };
         if Instant::now() > until {
             return Err(Error::NotCommitted { index: applied.index()?, expected, found });
         }

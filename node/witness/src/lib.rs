@@ -11,6 +11,7 @@
 //! | [`signing`] | votes, statements, acknowledgements and signature shares |
 //! | [`epoch`] | the next view, which epoch owns a mail, and what it inherits |
 //! | [`records`] | which records from peers and backups count, and when evidence may be erased |
+//! | [`quorums`] | when an import is complete, a revocation acknowledged, or a snapshot vouched for |
 //! | [`denial`] | when a server may answer that there is no verdict |
 //! | [`keys`] | that a member's keys sign nothing else |
 //! | [`compat`] | the hand-over of levels 2 and 3 |
@@ -21,6 +22,7 @@ pub mod epoch;
 pub mod keys;
 pub mod ledger;
 pub mod messages;
+pub mod quorums;
 pub mod records;
 pub mod signing;
 

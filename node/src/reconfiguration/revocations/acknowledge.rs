@@ -7,6 +7,8 @@ use fairpost_api::tls::Credentials;
 use fairpost_api::v1::GetRevocationsRequest;
 use fairpost_api::v1::handover_client::HandoverClient;
 use fairpost_proto::ids::{Digest, KeyId};
+use fairpost_witness::quorums::RevocationConfirmations;
+use futures::future::{FutureExt as _, ready};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::sleep;
 use tonic::Code;
@@ -20,7 +22,7 @@ const ANSWER: Duration = Duration::from_secs(30);
 /// How often to look for a newer epoch.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Waits until a quorum of the newest epoch has the revocation, which this member's ledger of `epoch` has recorded.
+/// Waits until a quorum of the newest epoch has the revocation, which this member has synced in `epoch`.
 pub(crate) async fn acknowledge(
     certificate: Digest,
     (epoch, key): (u32, KeyId),
@@ -29,13 +31,15 @@ pub(crate) async fn acknowledge(
 ) {
     loop {
         let (trust, peers, asked) = (history.trust(), history.peers(), FuturesUnordered::new());
-        let (newest, mut needed) = (trust.view().epoch(), trust.view().quorum().q());
-        for member in trust.view().members() {
+        let (newest, mut confirmations) = (trust.view().epoch(), RevocationConfirmations::new(trust.view()));
+        for (index, member) in trust.view().members().iter().enumerate() {
             let known = peers.iter().find(|peer| peer.member == *member).map(|peer| peer.channel.clone());
             if (newest, member.key_id()) == (epoch, key) {
-                needed -= 1;
+                if confirmations.add(index) {
+                    return;
+                }
             } else if let Some(channel) = known.or_else(|| connect(member, credentials).ok()) {
-                asked.push(until_held(channel, newest, certificate));
+                asked.push(until_held(channel, newest, certificate).map(move |()| index));
             }
         }
         let superseded = async {
@@ -44,7 +48,7 @@ pub(crate) async fn acknowledge(
             }
         };
         tokio::select! {
-            true = async { asked.take(needed).count().await == needed } => return,
+            true = asked.any(|index| ready(confirmations.add(index))) => return,
             () = superseded => {}
         }
     }
@@ -56,7 +60,9 @@ async fn until_held(channel: Channel, epoch: u32, certificate: Digest) {
     loop {
         let request = GetRevocationsRequest { epoch, certificates: certificates.clone() };
         match within(ANSWER, member.get_revocations(request)).await.map(tonic::Response::into_inner) {
-            Ok(said) if !said.revocations.is_empty() && !said.has_ended => return,
+            Ok(said) if RevocationConfirmations::counts(!said.revocations.is_empty(), said.has_ended) => {
+                return;
+            }
             // Servers before version 0.3.0 cannot tell.
             Err(status) if status.code() == Code::Unimplemented => return,
             _ => pauses.pause_briefly().await,

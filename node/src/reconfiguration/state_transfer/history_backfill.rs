@@ -13,6 +13,7 @@ use std::time::Duration;
 use fairpost_api::v1::cluster_client::ClusterClient;
 use fairpost_api::v1::{GetNodeRequest, ListExchangeIdsRequest, LogPrefix};
 use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_witness::quorums::{ImportedLists, Lister};
 use futures::stream::{self, FuturesUnordered, StreamExt as _, TryStreamExt as _};
 use tokio::time::sleep;
 use tonic::Code;
@@ -20,7 +21,7 @@ use tracing::{debug, info};
 
 use super::import::{answered, client, is_transient};
 use super::relay::peer_client;
-use super::{Error, StateImporter, merge_mail_states};
+use super::{Error, StateImporter};
 use crate::host::background_work;
 use crate::reconfiguration::backoff::{self, Backoff};
 use crate::store::{IdPage, PastEpochStore};
@@ -35,13 +36,6 @@ const BACKLOG: (usize, Duration) = (64, Duration::from_secs(5));
 const KEEP_ALIVE: Duration = Duration::from_secs(20);
 /// The old members' lists are shorter than those of this epoch's members, so they get this much time first.
 const HEAD_START: Duration = Duration::from_secs(5);
-
-/// Whose list is read, by its index in [`StateImporter::members`] or [`StateImporter::peers`].
-#[derive(Clone, Copy, Debug)]
-enum Lister {
-    Old(usize),
-    Peer(usize),
-}
 
 impl StateImporter {
     /// Runs the backfill, and returns once the old members are no longer needed.
@@ -90,14 +84,10 @@ impl StateImporter {
         }
         request.with_earlier_epochs =
             epoch > 0 && !(has_own_list && self.history.has_complete_closings(epoch));
-        let lists =
-            (0..self.members.len()).map(|place| self.follow_to_the_end(Lister::Old(place), request.clone()));
-        let quorum = self.before.quorum();
-        let times = lists.collect::<FuturesUnordered<_>>().take(quorum.q()).collect();
-        let since = tokio::select! {
-            times = times => merge_mail_states::since(times, quorum.f()),
-            Some(since) = self.follow_peers() => since,
-        };
+        let since = self
+            .follow_all(&request)
+            .await
+            .ok_or(Error::Invalid("too few members have listed their mails"))?;
         let verdicts = self
             .history
             .verdicts_before(self.epoch())
@@ -146,16 +136,24 @@ impl StateImporter {
         }
     }
 
-    /// Inherits what this epoch's other members list, until more than `f` lists have ended with the same `since`.
-    async fn follow_peers(self: &Arc<Self>) -> Option<Timestamp> {
-        sleep(HEAD_START).await;
-        let request = ListExchangeIdsRequest { epoch: self.before.epoch(), ..Default::default() };
-        let lists =
-            (0..self.peers.len()).map(|place| self.follow_to_the_end(Lister::Peer(place), request.clone()));
-        let (mut lists, mut times) = (lists.collect::<FuturesUnordered<_>>(), Vec::new());
+    /// Inherits what the old members and this epoch's list, until the lists that have ended are enough.
+    async fn follow_all(self: &Arc<Self>, request: &ListExchangeIdsRequest) -> Option<Timestamp> {
+        let old = (0..self.members.len()).map(Lister::Old);
+        let (mut lists, mut ended) =
+            (FuturesUnordered::new(), ImportedLists::new(&self.before, self.trust.view()));
+        for lister in old.chain((0..self.peers.len()).map(Lister::Peer)) {
+            let mut request = request.clone();
+            lists.push(async move {
+                if matches!(lister, Lister::Peer(_)) {
+                    sleep(HEAD_START).await;
+                    request = ListExchangeIdsRequest { epoch: request.epoch, ..Default::default() };
+                }
+                (lister, self.follow_to_the_end(lister, request).await)
+            });
+        }
         loop {
-            times.push(lists.next().await?);
-            if let Some(since) = merge_mail_states::agreed(&times, self.trust.view().quorum().f()) {
+            let (lister, since) = lists.next().await?;
+            if let Some(since) = ended.add(lister, since) {
                 return Some(since);
             }
         }
