@@ -9,6 +9,7 @@ use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::log_entry::Command;
 
 use crate::epoch::tenure::{HandoverStage, InheritedMailStatus};
+use crate::records::named_by;
 use crate::signing::engine::{SigningEngine, Storage};
 use crate::signing::persistent_state::{PreviousEpochMailState, SigningState, UndecidedMailState};
 
@@ -72,6 +73,12 @@ impl<F: Storage> SigningEngine<F> {
         let Some(inherited) = inherited else { return Ok(None) };
         let UndecidedMailState { certificate, receipt, evidence } =
             self.undecided(exchange, &self.past.facts.rounds(exchange)?)?;
+        // A crash can take the evidence out of the ledger until Raft applies it again. The next epoch asks only once.
+        let is_behind =
+            self.past.facts.held(exchange)?.is_some_and(|held| held.sequence > self.past.facts.last());
+        if is_behind && certificate.as_ref().is_some_and(|it| named_by(it.leaf(), &evidence).is_none()) {
+            return Ok(None);
+        }
         Ok(Some(Closing {
             record,
             certificate: certificate.map(|certificate| certificate.to_bytes()).unwrap_or_default(),

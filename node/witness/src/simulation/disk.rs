@@ -1,7 +1,7 @@
 //! A simulated member's inputs: its disk, and the log that it receives.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -70,6 +70,18 @@ pub(super) enum DisabledSafetyRule {
     Freeze,
     /// The choice of the next view is forgotten.
     NextView,
+    /// A start need not be later than that of the member's own epoch.
+    Boundary,
+    /// A start may be anywhere after that.
+    StartWindow,
+    /// The Byzantine member's word on an old certificate needs no second one.
+    Corroboration,
+    /// A revocation covers one encoding of its certificate.
+    Encodings,
+    /// Revocations are confirmed from the ledger alone.
+    KeptRevocations,
+    /// A member denies a verdict although it has a certificate.
+    CertifiedDenial,
 }
 
 /// How many entries of each log the liar lies about at a time.
@@ -138,6 +150,16 @@ impl ForkedLogs {
         self.0.borrow().logs[log].rounds.get(exchange)?.last().map(|last| last.leaf.round)
     }
 
+    /// The number of entries and of leaves in a branch.
+    pub(super) fn size(&self, log: usize) -> (u64, u64) {
+        let state = &self.0.borrow().logs[log].ledger.state;
+        (state.sequence, state.log.size())
+    }
+
+    pub(super) fn block(&self, log: usize, sequence: u64) -> Option<AppliedEntryRecord> {
+        self.0.borrow().logs[log].ledger.blocks.get(sequence.checked_sub(1)? as usize).cloned()
+    }
+
     pub(super) fn exchanges(&self, log: usize) -> Vec<ExchangeId> {
         let mut all: Vec<ExchangeId> = self.0.borrow().logs[log].rounds.keys().copied().collect();
         all.sort_unstable();
@@ -200,6 +222,8 @@ pub(super) struct Disk {
     pub(super) epoch: EpochFiles,
     /// When each entry of each log was first seen.
     seen: HashMap<(usize, u64), Timestamp>,
+    /// The entries that were saved when their branch was truncated.
+    left: HashSet<(usize, u64)>,
     rolled_back: Option<(u64, u64)>,
 }
 
@@ -340,6 +364,8 @@ struct Local {
     disk: Disk,
     log: usize,
     applied: u64,
+    /// The last entry that came in a snapshot.
+    taken: u64,
     edition: u64,
     mutant: Option<DisabledSafetyRule>,
 }
@@ -347,11 +373,16 @@ struct Local {
 impl MemberStorage {
     pub(super) fn new(logs: &ForkedLogs, log: usize, mutant: Option<DisabledSafetyRule>) -> Self {
         let (logs, disk) = (logs.clone(), Disk::default());
-        Self(Rc::new(RefCell::new(Local { logs, disk, log, applied: 0, edition: 0, mutant })), Rc::default())
+        Self(
+            Rc::new(RefCell::new(Local { logs, disk, log, applied: 0, taken: 0, edition: 0, mutant })),
+            Rc::default(),
+        )
     }
 
-    /// Loses all that is not synced.
-    pub(super) fn crash(&mut self) {
+    /// Loses all that is not synced, including the ledger's last `entries`.
+    pub(super) fn crash(&mut self, entries: u64) {
+        let applied = self.last().saturating_sub(entries).max(self.taken());
+        self.0.borrow_mut().applied = applied;
         let mutant = self.mutant();
         self.1 = self.disk(|disk| {
             for token in disk.unsynced_tokens.drain(..) {
@@ -359,6 +390,53 @@ impl MemberStorage {
             }
             Rc::new(EpochState::load(&disk.epoch, mutant))
         });
+        let kept = self.disk(|disk| disk.epoch.kept.clone());
+        for (certificate, revocation) in kept.iter().chain(&self.logged_revocations()) {
+            self.record(*certificate, revocation, 0);
+        }
+        kept.into_iter().for_each(|(certificate, it)| self.revocations().keep(certificate, it.approved));
+    }
+
+    fn record(&self, certificate: Digest, revocation: &DatedRevocation, sequence: u64) {
+        let approved = if self.is(DisabledSafetyRule::Encodings) { &[][..] } else { &revocation.approved };
+        self.revocations().record(certificate, approved, sequence);
+    }
+
+    /// Syncs a revocation of the ledger. Returns whether the member may confirm it.
+    pub(super) fn keep_revocation(&self, certificate: Digest) -> bool {
+        if let Some(logged) = self.logged_revocations().remove(&certificate) {
+            if self.is(DisabledSafetyRule::KeptRevocations) {
+                return true;
+            }
+            self.disk(|disk| disk.epoch.kept.insert(certificate, logged.clone()));
+            self.revocations().keep(certificate, logged.approved);
+        }
+        self.revocations().durable(&certificate).is_some()
+    }
+
+    /// The same disk, for a member that does not know when its epoch began.
+    pub(super) fn without_boundary(&self) -> Self {
+        Self(Rc::clone(&self.0), Rc::default())
+    }
+
+    /// Replaces the ledger by a snapshot of a branch up to this entry.
+    pub(super) fn install(&self, log: usize, sequence: u64) {
+        {
+            let local = &mut *self.0.borrow_mut();
+            (local.log, local.applied, local.taken, local.edition) =
+                (log, sequence, sequence, local.edition + 1);
+        }
+        self.revocations().forget_positions();
+        self.logged_revocations().iter().for_each(|(certificate, it)| self.record(*certificate, it, 0));
+    }
+
+    /// The command that opened this round in a branch that the member has left.
+    pub(super) fn left_opening(&self, exchange: &ExchangeId, round: VotingRound) -> Option<Vec<Command>> {
+        let local = self.0.borrow();
+        let (logs, other) = (&local.logs.0.borrow().logs, 1 - local.log);
+        let held = logs[other].rounds.get(exchange)?.iter().find(|held| held.leaf.round == round)?;
+        let is_left = local.disk.left.contains(&(other, held.sequence));
+        is_left.then(|| logs[other].entries[held.sequence as usize - 1].commands.clone())
     }
 
     pub(super) fn state(&self) -> &EpochState {
@@ -386,6 +464,13 @@ impl MemberStorage {
 
     /// Applies up to `most` further entries, and records `now` as the time at which they were first seen.
     pub(super) fn apply(&self, most: usize, now: Timestamp) {
+        self.read(|log, applied| {
+            let new = applied + 1..=applied.saturating_add(most as u64);
+            for (sequence, certificate, revocation) in log.revocations.iter().filter(|it| new.contains(&it.0))
+            {
+                self.record(*certificate, revocation, *sequence);
+            }
+        });
         let local = &mut *self.0.borrow_mut();
         let count = local.logs.0.borrow().logs[local.log].ledger.blocks.len() as u64;
         let next = local.applied.saturating_add(most as u64).min(count);
@@ -401,8 +486,16 @@ impl MemberStorage {
 
     /// Discards the ledger and switches to the other branch of the log.
     pub(super) fn change_log(&self) {
+        for certificate in self.logged_revocations().into_keys() {
+            self.keep_revocation(certificate);
+        }
         let local = &mut *self.0.borrow_mut();
-        (local.log, local.applied) = (1 - local.log, 0);
+        // What a crash has taken from the ledger is assumed to come back from the Raft log before a truncation.
+        local
+            .disk
+            .left
+            .extend(local.disk.seen.keys().copied().chain((1..=local.applied).map(|it| (local.log, it))));
+        (local.log, local.applied, local.taken) = (1 - local.log, 0, 0);
         if local.mutant != Some(DisabledSafetyRule::Edition) {
             local.edition += 1;
         }
@@ -579,10 +672,10 @@ impl Storage for MemberStorage {
     fn left(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, SigningError> {
         // What it had in the other log it has kept.
         let local = self.0.borrow();
-        let (logs, seen) = (local.logs.0.borrow(), &local.disk.seen);
+        let (logs, left) = (local.logs.0.borrow(), &local.disk.left);
         let rounds = logs.logs.iter().enumerate().flat_map(|(log, written)| {
             let rounds = written.rounds.get(exchange).into_iter().flatten();
-            rounds.filter(move |held| seen.contains_key(&(log, held.sequence)))
+            rounds.filter(move |held| left.contains(&(log, held.sequence)))
         });
 
         let inherited = local.disk.epoch.evidence.get(exchange).into_iter().flatten().cloned();
@@ -621,7 +714,7 @@ impl Storage for MemberStorage {
     }
 
     fn taken(&self) -> u64 {
-        0
+        self.0.borrow().taken
     }
 
     fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, SigningError> {

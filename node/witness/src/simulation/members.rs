@@ -111,6 +111,11 @@ impl SimulatedNetwork {
         self.statements.retain(|(author, said)| *author != member || said.payload().number <= known);
     }
 
+    pub(super) fn votes_on(&self, sequence: u64) -> impl Iterator<Item = (usize, &ReceivedVote)> {
+        let all = self.votes.iter().map(|(author, received, _)| (*author, received));
+        all.filter(move |(_, received)| received.vote.payload().sequence == sequence)
+    }
+
     /// Returns the votes on `exchange`, as pairs of voter and leaf.
     pub(super) fn votes_for(&self, exchange: &ExchangeId) -> impl Iterator<Item = (usize, Leaf)> {
         self.votes.iter().flat_map(|(author, _, leaves)| {
@@ -306,7 +311,8 @@ impl HonestMember {
         if set_back {
             self.place.disk(|disk| *disk = self.before.clone());
         }
-        self.place.crash();
+        // The clock is as random as the seed.
+        self.place.crash([0, 0, 1, 3][clock as usize % 4]);
         self.past.facts = self.place.clone();
         self.before = self.place.disk(|disk| disk.clone());
         let now = self.now(clock);

@@ -17,6 +17,7 @@
 //! | `FAIRPOST_SIMULATION_SECONDS` | duration of each kind of run; default 2 |
 //! | `FAIRPOST_SIMULATION_SEED` | the first seed; default 1. A failure prints the seed of its run |
 
+mod adversary;
 mod disk;
 mod epochs;
 mod members;
@@ -254,9 +255,9 @@ impl<'s> Run<'s> {
         let (mut collected, clock) = (CollectedPaxosPromises::default(), self.clock);
         for member in asked {
             let answer = if self.lies(*member) {
-                let receipt = self.random.gen_bool(0.5).then(|| after(1));
+                let (receipt, clock) = (self.random.gen_bool(0.5).then(|| self.any_time()), self.any_time());
                 let (certificate, evidence) = std::mem::take(&mut self.planted);
-                let lie = world.statement(*member, (number, next.get()), self.time(), |lie| {
+                let lie = world.statement(*member, (number, next.get()), clock, |lie| {
                     (lie.exchange, lie.receipt, lie.certificate) = (exchange, receipt, certificate);
                 });
                 NewVotingRoundReply { statement: lie, evidence }
@@ -286,7 +287,9 @@ impl<'s> Run<'s> {
                 self.time(),
             ),
         };
-        if let Some((opening, _)) = opened {
+        // A Byzantine leader may keep the promises, and drop the command.
+        let is_dropped = asked.first().is_some_and(|leader| self.lies(*leader)) && self.random.gen_bool(0.2);
+        if let Some((opening, _)) = opened.filter(|_| !is_dropped) {
             let only = self.trouble.fork.then_some(log);
             self.append(only, &[Command::Round(opening)]);
         }

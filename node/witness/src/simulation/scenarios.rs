@@ -1,7 +1,7 @@
 //! Scripted scenarios that random runs rarely reach, each with and without the rule that it exercises.
 
 use fairpost_proto::evidence_log_leaf::VotingRound;
-use fairpost_proto::ids::{Digest, Timestamp, Verdict};
+use fairpost_proto::ids::{Digest, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::Command;
 
 use super::disk::DisabledSafetyRule;
@@ -181,6 +181,21 @@ fn a_frozen_member_gets_no_permit() {
     assert!(closing(engine).is_none(), "a crash would lift the freeze");
     place.tenure().freeze_synced();
     assert!(!closing(engine).unwrap().certificate.is_empty(), "the earlier permit may still be used");
+}
+
+#[test]
+fn a_closing_waits_for_its_evidence() {
+    let stage = Stage::new(FEW);
+    let mut run = with_steady_clocks(&stage, None);
+    run.withdraw_the_first(&[]);
+    run.members[0].place.disk(|disk| disk.epoch.is_frozen = true);
+    run.members[0].place.crash(1);
+    run.restart(0);
+    let (member, nothing) = (&run.members[0], PreviousEpochMailState::nothing(Timestamp::EPOCH));
+    let closing = || member.engine.closing(&stage.exchanges[0], None, Some(nothing.clone())).unwrap();
+    assert!(closing().is_none() && member.past.has_any_since(Timestamp::MAX, Span::from_seconds(0)).unwrap());
+    member.place.apply(1, run.time());
+    assert_eq!(closing().unwrap().evidence.len(), 1);
 }
 
 #[test]

@@ -5,11 +5,16 @@ use std::collections::BTreeSet;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Span, Verdict};
 use fairpost_proto::log_entry::Command;
+use rand::Rng as _;
+use rand::seq::SliceRandom as _;
 
+use super::events::Event;
 use super::fixture::{Mail, RETENTION};
 use super::{Cluster, HONEST, Seat};
+use crate::denial::Doubt;
 use crate::signing::engine::Storage as _;
-use crate::simulation::Run;
+use crate::simulation::disk::DisabledSafetyRule;
+use crate::simulation::{LIAR, Run};
 use crate::testing::LIFETIME;
 
 impl Cluster<'_> {
@@ -18,7 +23,13 @@ impl Cluster<'_> {
         let verdicts: BTreeSet<Verdict> = self.runs.iter().flat_map(|run| run.tokens(&mail.id)).collect();
         assert!(verdicts.len() <= 1, "two verdicts{}", self.describe(mail));
         let verdict = *verdicts.first()?;
+        let is_early =
+            verdict == Verdict::Expired && self.now() < mail.created.plus(Span::from_seconds(LIFETIME));
+        assert!(!is_early, "a mail expires before its deadline{}", self.describe(mail));
         let is_authorized = verdict == Verdict::Expired || self.authorized.contains(&(mail.id, verdict));
+        let is_revoked =
+            mail.revocations.iter().any(|it| self.revoked.contains_key(&it.revocation().certificate));
+        assert!(is_authorized || is_revoked, "a verdict that no party has asked for{}", self.describe(mail));
         assert!(is_authorized, "a revoked key has decided{}", self.describe(mail));
         Some(verdict)
     }
@@ -43,20 +54,28 @@ impl Cluster<'_> {
             let (place, nro) = (&member.place, &mail.commands[&Verdict::Expired].nro);
             place.tenure().votes_for(nro, |id, created| place.ownership(id, created))
                 && place.standing(&mail.id).unwrap().is_none()
-                && place.received_bundle(&mail.id).unwrap().is_none()
-                && member.past.doubt(&mail.id, member.engine.state(), None).unwrap().is_none()
+                && match member.past.doubt(&mail.id, member.engine.state(), None).unwrap() {
+                    Some(Doubt::Certified) => self.mutant == Some(DisabledSafetyRule::CertifiedDenial),
+                    doubt => doubt.is_none(),
+                }
         };
-        // A mutant is not stopped before its worst effect.
-        if self.verdict(mail).is_some() && self.mutant.is_none() && !self.runs[epoch].trouble.fork {
+        // Other mutants are not stopped before their worst effect.
+        if self.mutant.is_none_or(|mutant| mutant == DisabledSafetyRule::CertifiedDenial) {
+            let denying: Vec<usize> = HONEST.into_iter().filter(denies).collect();
+            let shares =
+                Verdict::ALL.iter().filter_map(|verdict| self.runs[epoch].shares.get(&(mail.id, *verdict)));
+            let has_shared = shares.flatten().any(|member| denying.contains(member));
+            assert!(!has_shared, "a member denies what it gave a share for{}", self.describe(mail));
             assert!(
-                HONEST.into_iter().filter(denies).count() < 2,
+                denying.len() < 2 || self.verdict(mail).is_none(),
                 "a verdict is denied{}",
                 self.describe(mail)
             );
         }
     }
 
-    /// The faults stop, and the Byzantine member falls silent. The newest epoch alone must then prove all `mails`.
+    /// The faults stop, and an honest member leads. The newest epoch alone must then prove all `mails`, while the
+    /// Byzantine member goes on lying, and gives the others no share.
     pub(super) fn settle(&mut self, mails: &[Mail]) {
         let open = self.finish(mails.iter().collect());
         if let Some(mail) = open.first() {
@@ -71,7 +90,7 @@ impl Cluster<'_> {
     }
 
     fn finish_handovers(&mut self) {
-        self.clock += 70_000;
+        self.clock += 150_000;
         for old in self.oldest..self.newest() {
             self.catch_up(old);
             HONEST.into_iter().for_each(|member| self.end_epoch((old, member), false));
@@ -79,11 +98,13 @@ impl Cluster<'_> {
         for old in self.oldest..self.newest() {
             for member in HONEST {
                 self.inherit_revocations((old + 1, member), &HONEST, false);
-                self.backfill((old + 1, member), &HONEST);
+                let asked = self.some_members(0.9);
+                self.backfill((old + 1, member), &asked, false);
+                self.backfill((old + 1, member), &[LIAR, 0, 1, 2], false);
                 // Closings with a verdict of the late member's own epoch, or a later one, are of no use to it.
                 if self.completion((old + 1, member)).is_none() {
                     self.replicate_frozen_epochs((old + 1, member));
-                    self.backfill((old + 1, member), &HONEST);
+                    self.backfill((old + 1, member), &[LIAR, 0, 1, 2], false);
                 }
             }
             self.retire();
@@ -91,16 +112,58 @@ impl Cluster<'_> {
         }
     }
 
-    fn catch_up(&mut self, epoch: usize) {
+    pub(super) fn catch_up(&mut self, epoch: usize) {
         let run = self.run(epoch);
         for member in HONEST {
             run.tell(member);
             // After a fork, entries that decide nothing make the log as long as any that the member has signed.
             let place = &run.members[member].place;
-            for _ in place.last()..place.last_chosen().unwrap() {
+            for _ in run.logs.size(place.log()).0..place.last_chosen().unwrap() {
                 run.logs.append(place.log(), run.time(), &[Command::Upgrade(vec![0])]);
             }
             run.members[member].work(run.clock, usize::MAX, None, &mut run.post);
+        }
+    }
+
+    /// Does the server's fork recovery: all members end on one branch, which outgrows what they have signed, and
+    /// gets the revocations that they have kept.
+    fn heal(&mut self, epoch: usize) {
+        let (fillers, run) = (&self.fixture.fillers, self.run(epoch));
+        if !run.trouble.fork {
+            return;
+        }
+        for member in HONEST {
+            if run.members[member].place.log() != 0 {
+                run.change_log(member);
+            }
+            let kept = run.members[member].place.disk(|disk| disk.epoch.kept.clone());
+            let mut commands: Vec<_> =
+                kept.values().map(|it| Command::Revoke(it.approved.to_vec())).collect();
+            commands.push(Command::Upgrade(vec![0]));
+            run.append(Some(0), &commands);
+        }
+        let missing = run.logs.size(1).1.saturating_sub(run.logs.size(0).1);
+        for filler in &fillers[..missing as usize] {
+            run.append(Some(0), &[filler.clone().into()]);
+        }
+        run.trouble.fork = false;
+    }
+
+    /// The honest leader opens the mail's next round, after the Byzantine member has had its turn.
+    fn retry(&mut self, epoch: usize, mail: &Mail) {
+        let lies = [Event::Lie, Event::AskForPromise, Event::Forge, Event::SendBundle, Event::Submit];
+        let (lie, victim) = (*lies.choose(&mut self.random).unwrap(), self.random.gen_range(0..LIAR));
+        self.happen(lie, (epoch, victim), mail);
+        let last = self.runs[epoch].logs.last(0, &mail.id);
+        self.plant(epoch, 0, mail);
+        let asked = &[0, 1, 2, LIAR][..self.random.gen_range(3..=4)];
+        self.open_round(epoch, mail, 0, asked, 0.0);
+        let run = self.run(epoch);
+        if let Some(next) = last.filter(|_| run.logs.last(0, &mail.id) == last).and_then(VotingRound::next)
+            && let Some(opening) =
+                HONEST.iter().find_map(|it| run.members[*it].place.left_opening(&mail.id, next))
+        {
+            run.append(None, &opening);
         }
     }
 
@@ -112,18 +175,20 @@ impl Cluster<'_> {
         let records = HONEST.map(|member| self.history((epoch, member)).all()).concat();
         HONEST.into_iter().for_each(|member| self.offer((epoch, member), &records));
         self.clock += (LIFETIME + 200) * 1000;
+        self.heal(epoch);
         for _ in 0..24 {
             self.catch_up(epoch);
             self.run(epoch).deliver_all();
             open.retain(|mail| {
                 self.collect_token(mail);
+                self.check_denials(epoch, mail);
                 !HONEST.into_iter().any(|member| self.has_answer((epoch, member), mail))
             });
             if open.is_empty() {
                 break;
             }
             self.clock += 2_000;
-            open.iter().for_each(|mail| self.open_round(epoch, mail, 0, &HONEST, 0.0));
+            open.iter().for_each(|mail| self.retry(epoch, mail));
             let unlogged = open.iter().filter(|mail| self.runs[epoch].logs.last(0, &mail.id).is_none());
             let expiries: Vec<Command> =
                 unlogged.map(|mail| mail.commands[&Verdict::Expired].clone().into()).collect();

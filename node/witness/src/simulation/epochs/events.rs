@@ -10,6 +10,7 @@ use rand::seq::SliceRandom as _;
 use super::fixture::Mail;
 use super::{Cluster, HONEST, Seat};
 use crate::messages::quorum_certificate::QuorumCertificateBundle;
+use crate::quorums::RevocationConfirmations;
 use crate::signing::engine::Storage as _;
 use crate::simulation::LIAR;
 use crate::testing::LIFETIME;
@@ -17,6 +18,11 @@ use crate::testing::LIFETIME;
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Event {
     Submit,
+    /// Members commit themselves, lose part of their ledgers, and are asked again.
+    Relapse,
+    Misdate,
+    AskForPromise,
+    Snapshot,
     /// Two honest members and the Byzantine one hurry through a vote.
     Rush,
     /// The Byzantine leader spoils a round, and opens the next with evidence from a key that was revoked meanwhile.
@@ -49,8 +55,12 @@ pub(super) enum Event {
 }
 
 /// Each run scales these weights, and leaves some events out, which reaches states that an even mix does not.
-pub(super) const WEIGHTS: [(Event, u32); 27] = [
-    (Event::Straddle, 2),
+pub(super) const WEIGHTS: [(Event, u32); 31] = [
+    (Event::Relapse, 8),
+    (Event::Misdate, 8),
+    (Event::AskForPromise, 8),
+    (Event::Snapshot, 10),
+    (Event::Straddle, 6),
     (Event::UseStolenKey, 1),
     (Event::Rush, 8),
     (Event::Submit, 30),
@@ -91,7 +101,7 @@ impl Cluster<'_> {
         }
     }
 
-    fn happen(&mut self, event: Event, seat: Seat, mail: &Mail) {
+    pub(super) fn happen(&mut self, event: Event, seat: Seat, mail: &Mail) {
         let ((epoch, member), asked, coin) = (seat, self.some_members(0.8), self.random.gen_bool(0.3));
         let verdict = *Verdict::ALL.choose(&mut self.random).unwrap();
         let is_forked = self.runs[epoch].trouble.fork;
@@ -101,6 +111,13 @@ impl Cluster<'_> {
                 let command = self.sign(epoch, mail, verdict);
                 self.run(epoch).append((is_forked && !coin).then_some(log), &[command.into()]);
             }
+            Event::Relapse => self.relapse(seat),
+            Event::Misdate => {
+                let command = self.sign(epoch, mail, verdict);
+                self.run(epoch).misdate(log, &[command.into()]);
+            }
+            Event::AskForPromise => self.run(epoch).ask_for_promise(member, &mail.id),
+            Event::Snapshot => self.run(epoch).offer_snapshot(member),
             Event::Rush => self.rush(seat, mail, verdict, &asked),
             Event::Straddle if self.oldest < self.newest() => self.straddle(member),
             Event::UseStolenKey => self.use_stolen_key(member),
@@ -123,13 +140,7 @@ impl Cluster<'_> {
             Event::SendBundle => self.send_bundle(seat, mail, &asked),
             Event::OpenRound => {
                 if coin {
-                    let next = self.runs[epoch].logs.last(log, &mail.id);
-                    let fits = |it: &QuorumCertificate| {
-                        it.epoch() < Some(epoch as u32)
-                            || it.epoch() == Some(epoch as u32) && Some(it.leaf().round) <= next
-                    };
-                    self.runs[epoch].planted =
-                        (self.any_certificate(mail).filter(fits), vec![self.sign(epoch, mail, verdict)]);
+                    self.plant(epoch, log, mail);
                 }
                 self.open_round(epoch, mail, log, &asked, 0.05);
             }
@@ -147,7 +158,7 @@ impl Cluster<'_> {
             }
             Event::InheritRevocations => self.inherit_revocations(seat, &asked, coin),
             Event::Import => drop(self.import(seat, mail, &asked, coin)),
-            Event::Backfill => self.backfill(seat, &asked),
+            Event::Backfill => self.backfill(seat, &asked, coin),
             Event::Retire => self.retire(),
             Event::SaveBackup => {
                 self.archive(seat);
@@ -173,6 +184,21 @@ impl Cluster<'_> {
         }
     }
 
+    /// Chooses the certificate and the evidence for the Byzantine member's next statement.
+    pub(super) fn plant(&mut self, epoch: usize, log: usize, mail: &Mail) {
+        let (last, verdict) =
+            (self.runs[epoch].logs.last(log, &mail.id), *Verdict::ALL.choose(&mut self.random).unwrap());
+        // No other statement parses.
+        let fits = |it: &QuorumCertificate| {
+            it.epoch() < Some(epoch as u32)
+                || it.epoch() == Some(epoch as u32) && Some(it.leaf().round) <= last
+        };
+        let is_forged = self.random.gen_bool(0.5);
+        let certificate =
+            if is_forged { self.forged_certificate(mail, epoch) } else { self.any_certificate(mail) };
+        self.runs[epoch].planted = (certificate.filter(fits), vec![self.sign(epoch, mail, verdict)]);
+    }
+
     fn rush(&mut self, (epoch, member): Seat, mail: &Mail, verdict: Verdict, asked: &[usize]) {
         let (command, pair) = (self.sign(epoch, mail, verdict), [member, (member + 1) % LIAR]);
         for member in pair {
@@ -180,24 +206,63 @@ impl Cluster<'_> {
         }
         let run = self.run(epoch);
         if run.logs.last(run.members[member].place.log(), &mail.id).is_none() {
-            run.append(None, &[command.into()]);
+            let only = run.random.gen_bool(0.5).then(|| run.members[member].place.log());
+            run.append(only, &[command.into()]);
         }
         run.rush(pair, &mail.id);
         self.verdict(mail);
     }
 
+    fn relapse(&mut self, (epoch, member): Seat) {
+        let drawn = [(); 3].map(|()| self.any_mail());
+        let is_fresh = |mail: &&Mail| !self.authorized.iter().any(|(id, _)| *id == mail.id);
+        let mail = drawn.into_iter().find(is_fresh).unwrap_or(drawn[0]);
+        if self.random.gen_bool(0.5) {
+            let log = |member: usize| self.member((epoch, member % LIAR)).place.log();
+            let apart = (member..).find(|it| log(it + 1) == log(it + 2)).unwrap();
+            self.happen(Event::Revoke, (epoch, apart % LIAR), mail);
+        } else {
+            self.happen(Event::Rush, (epoch, member), mail);
+        }
+        self.disturb(epoch, mail);
+        self.catch_up(epoch);
+        self.check_denials(epoch, mail);
+        for other in self.some_members(0.6).into_iter().filter(|other| *other != LIAR) {
+            self.happen(Event::Rush, (epoch, other), mail);
+        }
+    }
+
+    fn disturb(&mut self, epoch: usize, mail: &Mail) {
+        for member in HONEST {
+            let fault =
+                *[Event::SwitchBranch, Event::Crash, Event::Snapshot].choose(&mut self.random).unwrap();
+            self.happen(fault, (epoch, member), mail);
+            self.run(epoch).tell(member);
+        }
+    }
+
     fn straddle(&mut self, member: usize) {
         let (new, mail, is_old_first) = (self.newest(), self.any_mail(), self.random.gen_bool(0.5));
-        let quorum = [member, (member + 2) % LIAR, LIAR];
+        let (old, quorum) = (self.random.gen_range(self.oldest..new), [member, (member + 2) % LIAR, LIAR]);
+        // A mail that both epochs take for their own is worth waiting for.
+        let (begins, ends) = (self.starts[new][0].from, self.starts[old + 1][0].from);
+        let shared = self.fixture.mails.iter().find(|it| begins < it.created && it.created <= ends);
+        self.clock += shared.map_or(0, |it| it.created.millis().saturating_sub(self.now().millis()));
+        let mail = shared.unwrap_or(mail);
         if is_old_first {
-            self.rush((new - 1, member), mail, Verdict::Released, &quorum);
+            self.rush((old, member), mail, Verdict::Released, &quorum);
+            self.disturb(old, mail);
         }
-        HONEST.into_iter().for_each(|member| self.end_epoch((new - 1, member), false));
-        HONEST.into_iter().for_each(|member| self.inherit_revocations((new, member), &quorum, false));
+        for epoch in old..new {
+            HONEST.into_iter().for_each(|member| self.end_epoch((epoch, member), false));
+            HONEST
+                .into_iter()
+                .for_each(|member| self.inherit_revocations((epoch + 1, member), &quorum, false));
+        }
         self.rush((new, member), mail, Verdict::Withdrawn, &quorum);
         if !is_old_first {
-            HONEST.into_iter().for_each(|member| self.run(new - 1).restart(member));
-            self.rush((new - 1, member), mail, Verdict::Released, &quorum);
+            HONEST.into_iter().for_each(|member| self.run(old).restart(member));
+            self.rush((old, member), mail, Verdict::Released, &quorum);
         }
     }
 
@@ -230,7 +295,8 @@ impl Cluster<'_> {
         if !signers.iter().any(is_revoked) {
             self.authorized.insert((mail.id, verdict));
         }
-        mail.commands[&verdict].clone()
+        let commands = if self.random.gen_bool(0.3) { &mail.twins } else { &mail.commands };
+        commands[&verdict].clone()
     }
 
     fn show_receipt(&mut self, seat: Seat, mail: &Mail) {
@@ -242,19 +308,25 @@ impl Cluster<'_> {
         }
     }
 
-    /// The revocation is acknowledged, although one honest member is `lagging`.
+    /// An operator submits a revocation while one honest member is `lagging`. The leader may order it in one branch.
     pub(super) fn revoke(&mut self, revocation: &ApprovedRevocation, lagging: usize) {
-        let (epoch, clock) = (self.newest(), self.clock);
+        let (epoch, certificate) = (self.newest(), revocation.revocation().certificate);
         let run = self.run(epoch);
-        // What a truncation loses, the server resubmits, which is not simulated.
-        if run.trouble.fork {
-            return;
+        let only = run.random.gen_bool(0.7).then(|| run.members[(lagging + 1) % LIAR].place.log());
+        run.append(only, &[Command::Revoke(revocation.to_bytes())]);
+        let mut confirmations = RevocationConfirmations::new(&run.stage.world.view);
+        let mut is_acknowledged = confirmations.add(LIAR);
+        for index in HONEST.into_iter().filter(|member| *member != lagging) {
+            let member = &mut run.members[index];
+            member.work(run.clock, usize::MAX, None, &mut run.post);
+            let has_ended = member.place.disk(|disk| disk.epoch.next.is_some());
+            is_acknowledged |=
+                RevocationConfirmations::counts(member.place.keep_revocation(certificate), has_ended)
+                    && confirmations.add(index);
         }
-        run.append(None, &[Command::Revoke(revocation.to_bytes())]);
-        for member in HONEST.into_iter().filter(|member| *member != lagging) {
-            run.members[member].work(clock, usize::MAX, None, &mut run.post);
+        if is_acknowledged {
+            self.revoked.entry(certificate).or_insert(epoch);
         }
-        self.revoked.entry(revocation.revocation().certificate).or_insert(epoch);
     }
 
     pub(super) fn keep_token(&self, seat: Seat, mail: &Mail, verdict: Verdict) {

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use ed25519_dalek::SigningKey;
 use fairpost_proto::cbor::Writer;
+use fairpost_proto::cert_chain::Chain;
 use fairpost_proto::cluster_config::{Parameters, View};
 use fairpost_proto::config_change::{ApprovedChange, Change};
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
@@ -20,25 +21,28 @@ use fairpost_proto::threshold_signing::{
 use fairpost_proto::trust::Trust;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
+use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 
 use crate::epoch::next_view::ProposedView;
 use crate::records::TokenVerifier;
 use crate::simulation::{LIAR, MEMBERS, Stage};
-use crate::testing::{LIFETIME, World, after, authority, person, signing_key};
+use crate::testing::{LIFETIME, Person, World, after, authority, person, signing_key};
 
 pub(super) const RETENTION: Span = Span::from_seconds(10_000);
 /// When a run's two acts begin, in seconds. The first one's evidence is erased during the second.
 pub(super) const ACTS: [u64; 2] = [0, 9_990];
 /// When an act's mails are created.
 pub(super) const CREATED: [u64; 6] = [0, 0, 0, 0, 50, 100];
-/// Each act has up to three.
-const RECONFIGURATIONS: u8 = 6;
+/// Each act has two.
+const RECONFIGURATIONS: u8 = 4;
 const OPERATOR: u8 = 80;
 
 pub(super) struct Mail {
     pub(super) id: ExchangeId,
     pub(super) created: Timestamp,
     pub(super) commands: BTreeMap<Verdict, ClientCommand>,
+    /// The same, with other signatures on the parties' certificates.
+    pub(super) twins: BTreeMap<Verdict, ClientCommand>,
     /// Of the sender's certificate and the recipient's, which no other mail uses.
     pub(super) revocations: [ApprovedRevocation; 2],
     tokens: BTreeMap<Verdict, OnceCell<Token>>,
@@ -62,6 +66,8 @@ pub(super) struct PlannedEpoch {
 pub(super) struct Fixture {
     world: World,
     pub(super) mails: Vec<Mail>,
+    /// Expiries of other mails, which make a log longer.
+    pub(super) fillers: Vec<ClientCommand>,
     plans: [OnceCell<Vec<PlannedEpoch>>; 8],
     pub(super) verifier: TokenVerifier,
 }
@@ -79,13 +85,38 @@ fn genesis() -> World {
     World { view: View::genesis("world", config).unwrap(), ..world }
 }
 
+/// An intermediate CA that signs the same content differently each time. No ID depends on its random key.
+struct EcdsaAuthority(Issuer<'static, KeyPair>, Vec<u8>);
+
+impl EcdsaAuthority {
+    fn new() -> Self {
+        let (mut params, key) = (CertificateParams::default(), KeyPair::generate().unwrap());
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        params.distinguished_name.push(DnType::CommonName, "P-256");
+        let certificate = params.signed_by(&key, &authority(|_| {}).1).unwrap();
+        Self(Issuer::new(params, key), certificate.der().to_vec())
+    }
+
+    fn certify(&self, address: &str, seed: u8) -> Person {
+        let person = person(&self.0, address, seed, |_| {});
+        Person {
+            chain: Chain::parse(vec![person.chain.certificates()[0].clone(), self.1.clone()]).unwrap(),
+            ..person
+        }
+    }
+}
+
 impl Fixture {
     pub(super) fn new() -> Self {
-        let (mut world, (_, issuer), mut mails) = (genesis(), authority(|_| {}), Vec::new());
+        let (mut world, issuer, mut mails) = (genesis(), EcdsaAuthority::new(), Vec::new());
+        let fillers = (50..=u8::MAX).map(|number| world.command(number, Verdict::Expired)).collect();
         for (number, created) in (1..).zip(ACTS.into_iter().flat_map(|act| CREATED.map(|it| act + it))) {
             world.created = created;
-            world.sender = person(&issuer, "sender@example.org", 100 + number, |_| {});
-            world.recipient = person(&issuer, "recipient@example.org", 150 + number, |_| {});
+            let [twins, commands] = [(); 2].map(|()| {
+                world.sender = issuer.certify("sender@example.org", 100 + number);
+                world.recipient = issuer.certify("recipient@example.org", 150 + number);
+                Verdict::ALL.map(|verdict| (verdict, world.command(number, verdict))).into()
+            });
             let revocations = [&world.sender, &world.recipient].map(|party| {
                 let certificate = party.chain.certificates()[0].clone();
                 let mut revocation = ApprovedRevocation::new(world.view.cluster(), certificate).unwrap();
@@ -95,12 +126,13 @@ impl Fixture {
             mails.push(Mail {
                 id: world.exchange(number),
                 created: after(created),
-                commands: Verdict::ALL.map(|verdict| (verdict, world.command(number, verdict))).into(),
+                commands,
+                twins,
                 revocations,
                 tokens: Verdict::ALL.map(|verdict| (verdict, OnceCell::new())).into(),
             });
         }
-        Self { world, mails, plans: Default::default(), verifier: TokenVerifier::default() }
+        Self { world, mails, fillers, plans: Default::default(), verifier: TokenVerifier::default() }
     }
 
     /// Tokens are unique, so a run counts the permits for shares instead of signing with each.

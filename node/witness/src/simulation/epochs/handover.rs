@@ -11,16 +11,16 @@ use fairpost_proto::trust::Trust;
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 
-use super::fixture::Mail;
+use super::fixture::{Mail, RETENTION};
 use super::{Cluster, HONEST, Seat};
 use crate::epoch::closing::Closing;
 use crate::epoch::import::{Answers, Finding, ImportRules};
-use crate::epoch::merge_mail_states;
 use crate::epoch::next_view::{
     ClusterSignedConfig, NextViewRules, NextViewStore as _, Requester, next_start,
 };
 use crate::epoch::revocations::{Listing, RevocationList, RevocationReports, Source};
-use crate::signing::engine::Storage as _;
+use crate::quorums::{ImportedLists, Lister};
+use crate::signing::engine::{SignedMessageRebuilder, Storage as _};
 use crate::signing::persistent_state::PreviousEpochMailState;
 use crate::simulation::disk::DisabledSafetyRule;
 use crate::simulation::{LIAR, Run, Trouble};
@@ -31,9 +31,10 @@ impl Cluster<'_> {
         let (old, plan) = (self.newest(), self.plan);
         let (world, next) = (&plan[old].stage.world, &plan[old + 1]);
         let (mut starts, mut agreed) = (BTreeMap::<_, BTreeMap<_, _>>::new(), Vec::new());
-        // The first start may be too early for some. The Byzantine member signs all, so several can get a quorum.
-        let mut from = self.now().plus(Span::from_seconds(self.random.gen_range(0..50)));
+        // The Byzantine member or an operator asks for any start. That member signs all, so several can get a quorum.
+        let (mut from, mut attempts) = (self.any_start(), 0..100);
         while agreed.is_empty() || self.random.gen_bool(0.2) {
+            assert!(attempts.next().is_some(), "no start is agreed");
             for member in self.some_members(0.8).into_iter().filter(|member| *member != LIAR) {
                 self.play(events);
                 if let Some(start) = self.sign_next_view((old, member), from) {
@@ -46,21 +47,37 @@ impl Cluster<'_> {
                 let all: Vec<_> = honest.values().cloned().chain([lie]).collect();
                 Rc::new(ClusterSignedConfig::new(Trust::clone(&next.trust), write_starts(&all)).unwrap())
             }));
-            from = next_start(self.now(), world.view.parameters().skew);
+            from = match self.random.gen_range(0..3) {
+                0 => self.any_start(),
+                // As the members do themselves.
+                1 => starts.keys().last().copied().unwrap_or(from),
+                _ => next_start(self.now(), world.view.parameters().skew),
+            };
         }
         self.start_epoch(fork, agreed);
+    }
+
+    /// Often one of the earliest or latest that all honest members sign.
+    fn any_start(&mut self) -> Timestamp {
+        match self.random.gen_range(0..3) {
+            0 => self.now().plus(Span::from_seconds(30)),
+            1 => self.now().plus(Span::from_seconds(65)),
+            _ => self.run(self.newest()).any_time(),
+        }
     }
 
     fn sign_next_view(&mut self, seat: Seat, from: Timestamp) -> Option<Signed<EpochStart>> {
         self.run(seat.0).tell(seat.1);
         let (member, next) = (self.member(seat), &self.plan[seat.0 + 1]);
-        let clock = &|| member.now(self.clock).clock;
-        let rules = NextViewRules {
-            trust: &self.plan[seat.0].trust,
-            files: &member.place,
-            past: &member.past,
-            clock,
+        let (now, boundary) = (member.now(self.clock).clock, member.place.tenure().boundary());
+        let (clock, facts) = match self.mutant {
+            Some(DisabledSafetyRule::StartWindow) => (now.max(from), member.place.clone()),
+            Some(DisabledSafetyRule::Boundary) => (now, member.place.without_boundary()),
+            _ => (now, member.place.clone()),
         };
+        let past = &SignedMessageRebuilder { facts, ..member.past.clone() };
+        let rules =
+            NextViewRules { trust: &self.plan[seat.0].trust, files: &member.place, past, clock: &|| clock };
         let unrequested = rules.choose(&next.proposals[1], from, Requester::Member { operator_start: &[] });
         let permit = rules.choose(&next.proposals[0], from, Requester::Operator).ok()?;
         let second = rules.choose(&next.proposals[1], from, Requester::Operator);
@@ -71,6 +88,12 @@ impl Cluster<'_> {
                 "two next views"
             );
         }
+        if self.mutant == Some(DisabledSafetyRule::Boundary) {
+            member.place.tenure().end_with(member.place.successor().unwrap().as_ref(), None);
+        }
+        // Another member may have stopped voting already, and the next epoch waits for its start.
+        let latest = now.max(boundary.unwrap_or(now)).plus(Span::from_seconds(70));
+        assert!(permit.subject().from <= latest, "new mails wait for a distant start");
         Some(member.past.member.identity.sign_permitted(permit.start()))
     }
 
@@ -109,12 +132,13 @@ impl Cluster<'_> {
         }
     }
 
-    /// What the member has revoked: by inheritance, and in its ledger.
+    /// What the member has revoked: by inheritance, in its ledger, and kept outside it.
     pub(super) fn revoked_at(&self, seat: Seat) -> RevocationList {
         let place = &self.member(seat).place;
         place
             .logged_revocations()
             .into_iter()
+            .chain(place.disk(|disk| disk.epoch.kept.clone()))
             .chain(RevocationList::clone(&place.revocations().list()))
             .collect()
     }
@@ -156,7 +180,7 @@ impl Cluster<'_> {
             return None;
         }
         if seat.1 == LIAR {
-            return Some(self.false_closing(mail));
+            return Some(self.false_closing(mail, seat.0 - usize::from(is_relayed)));
         }
         let (member, record) = (self.member(seat), self.find(seat, mail));
         let known = member
@@ -168,7 +192,12 @@ impl Cluster<'_> {
             let is_unreadable = record.is_none() && self.history(seat).has(&mail.id);
             return member.engine.imported_closing(&mail.id, record, known, is_unreadable).unwrap();
         }
-        member.engine.closing(&mail.id, record, known).unwrap()
+        let closing = member.engine.closing(&mail.id, record, known).unwrap()?;
+        let is_owed = member.place.held(&mail.id).unwrap().is_some()
+            && self.now().plus(Span::from_seconds(10)) < mail.created.plus(RETENTION);
+        let is_shown = !closing.record.is_empty() || !closing.evidence.is_empty();
+        assert!(is_shown || !is_owed, "a closing has a certificate without evidence");
+        Some(closing)
     }
 
     /// Returns whether the member has the mail's state afterwards.
@@ -192,6 +221,12 @@ impl Cluster<'_> {
         }
         if self.mutant == Some(DisabledSafetyRule::InheritedCertificates) {
             answers.all.values_mut().for_each(|closing| closing.certificate.clear());
+        }
+        if self.mutant == Some(DisabledSafetyRule::Corroboration)
+            && answers.all.len() >= if are_relayed { 2 } else { 3 }
+            && let Some(certificate) = answers.all.get(&LIAR).map(|lie| lie.certificate.clone())
+        {
+            answers.all.insert(LIAR + 1, Closing { certificate, ..Closing::default() });
         }
         let rules = ImportRules {
             trust: &self.plan[epoch].trust,
@@ -225,28 +260,48 @@ impl Cluster<'_> {
             .or((seat.0 == 0).then_some(Timestamp::EPOCH))
     }
 
-    /// Imports all that a quorum of the old members lists. The Byzantine member lists nothing.
-    pub(super) fn backfill(&mut self, seat: Seat, asked: &[usize]) {
-        if self.completion(seat).is_some() || asked.len() < 3 {
+    /// Imports all that these members of the previous epoch list, or of the own one. The Byzantine one lists nothing.
+    pub(super) fn backfill(&mut self, seat: Seat, asked: &[usize], is_relayed: bool) {
+        if self.completion(seat).is_some() {
             return;
         }
-        let mut times = Vec::from_iter(asked.contains(&LIAR).then_some(Timestamp::MAX));
-        for lister in asked.iter().filter(|other| **other != LIAR).map(|other| (seat.0 - 1, *other)) {
-            let place = self.member(lister).place.clone();
-            let Some(since) = self.completion(lister).filter(|_| place.tenure().is_freeze_synced()) else {
-                return;
+        let mut lists =
+            ImportedLists::new(self.plan[seat.0 - 1].trust.view(), self.plan[seat.0].trust.view());
+        for &other in asked {
+            let since = match other {
+                LIAR if self.random.gen_bool(0.5) => Some(Timestamp::EPOCH),
+                LIAR => Some(self.run(seat.0).any_time()),
+                _ => self.import_list(seat, other, asked, is_relayed),
             };
-            for mail in &self.fixture.mails {
-                let is_listed = self.history(lister).has(&mail.id)
-                    || place.inherited(&mail.id).unwrap().is_some()
-                    || !self.member(lister).evidence(&mail.id).is_empty();
-                if is_listed && !self.import(seat, mail, asked, false) {
-                    return;
-                }
+            let lister = if is_relayed { Lister::Peer(other) } else { Lister::Old(other) };
+            if let Some(since) = since.and_then(|since| lists.add(lister, since)) {
+                return self.member(seat).place.disk(|disk| disk.epoch.completion = Some(since));
             }
-            times.push(since);
         }
-        self.member(seat).place.disk(|disk| disk.epoch.completion = Some(merge_mail_states::since(times, 1)));
+    }
+
+    fn import_list(
+        &mut self,
+        seat: Seat,
+        other: usize,
+        asked: &[usize],
+        is_relayed: bool,
+    ) -> Option<Timestamp> {
+        let lister = (seat.0 - usize::from(!is_relayed), other);
+        let place = self.member(lister).place.clone();
+        let since = self.completion(lister).filter(|_| is_relayed || place.tenure().is_freeze_synced())?;
+        for mail in &self.fixture.mails {
+            let is_own = place.held(&mail.id).unwrap().is_some()
+                || place.voted_round(&mail.id).unwrap().is_some()
+                || !self.member(lister).evidence(&mail.id).is_empty();
+            let is_listed = self.history(lister).has(&mail.id)
+                || place.inherited(&mail.id).unwrap().is_some()
+                || is_own && !is_relayed;
+            if is_listed && !self.import(seat, mail, asked, is_relayed) {
+                return None;
+            }
+        }
+        Some(since)
     }
 
     /// Switches the oldest epoch off, if the next one has taken over.

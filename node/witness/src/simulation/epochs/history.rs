@@ -1,8 +1,8 @@
 //! How records reach a server's history and are served from it, and what the Byzantine member forges.
 
 use fairpost_proto::evidence_log::VerdictRecord;
-use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::ids::{Digest, Timestamp, Verdict};
+use fairpost_proto::evidence_log_leaf::Leaf;
+use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::Method;
 use fairpost_proto::vote::QuorumCertificate;
@@ -88,16 +88,9 @@ impl Cluster<'_> {
         // Rarely without, because its rejection takes a pairing.
         let verdict = made.or(self.random.gen_bool(0.02).then_some(Verdict::Withdrawn))?;
         let ClientCommand { nro, evidence, .. } = mail.commands[&verdict].clone();
-        let leaf = Leaf {
-            exchange: mail.id,
-            round: VotingRound::FIRST,
-            verdict,
-            time: mail.created,
-            nro: Digest::of(&nro),
-            evidence: evidence.as_deref().map(Digest::of),
-        };
+        let leaf = mail.leaf(verdict, mail.created);
         let mut record = VerdictRecord {
-            epoch: self.random.gen_range(0..self.newest().max(1)) as u32,
+            epoch: self.random.gen_range(0..=self.newest() + 1) as u32,
             leaf,
             nro: Some(nro),
             evidence,
@@ -119,18 +112,40 @@ impl Cluster<'_> {
         self.certificates.get(&mail.id)?.choose(&mut self.random).cloned()
     }
 
-    pub(super) fn false_closing(&mut self, mail: &Mail) -> Closing {
-        let mut closing = Closing::default();
-        match self.random.gen_range(0..8) {
-            0 => closing.record = self.false_record(mail).map(|it| it.to_bytes()).unwrap_or_default(),
-            1 => closing.certificate = self.any_certificate(mail).map(|it| it.to_bytes()).unwrap_or_default(),
-            2 => (closing.is_blocked, closing.since_millis, closing.voted_round) = (true, u64::MAX, 1000),
-            3 => {
-                closing.receipt_millis = Some(mail.created.millis());
-                closing.evidence = vec![Command::Party(mail.commands[&Verdict::Released].clone()).to_bytes()];
-            }
-            _ => {}
+    /// A certificate for any leaf, with all identity keys of an epoch before the `previous` one.
+    pub(super) fn forged_certificate(&mut self, mail: &Mail, previous: usize) -> Option<QuorumCertificate> {
+        let world = &self.plan[..previous].choose(&mut self.random)?.stage.world;
+        let (verdict, time) = (*Verdict::ALL.choose(&mut self.random)?, self.run(previous).any_time());
+        // Mostly the same leaf again, so that several members hear of it.
+        let known = self.forged.get(&mail.id).copied().filter(|_| self.random.gen_bool(0.9));
+        let genuine = self.any_certificate(mail).filter(|_| self.random.gen_bool(0.3)).map(|it| *it.leaf());
+        let leaf = known.or(genuine).unwrap_or_else(|| mail.leaf(verdict, time));
+        self.forged.insert(mail.id, leaf);
+        Some(world.certificate(Leaf { round: self.run(previous).any_round(), ..leaf }, &HONEST))
+    }
+
+    /// What the Byzantine member tells a member of the epoch after `previous`.
+    pub(super) fn false_closing(&mut self, mail: &Mail, previous: usize) -> Closing {
+        let (mut closing, chances) = (Closing::default(), self.lies);
+        let [record, genuine, forged, blocked, since, round, receipt] =
+            chances.map(|it| self.random.gen_bool(it));
+        if record {
+            closing.record = self.false_record(mail).map(|it| it.to_bytes()).unwrap_or_default();
         }
-        closing
+        let certificate = forged.then(|| self.forged_certificate(mail, previous)).flatten();
+        let certificate = certificate.or_else(|| self.any_certificate(mail).filter(|_| genuine));
+        if receipt || certificate.is_some() {
+            closing.evidence =
+                mail.commands.values().map(|it| Command::Party(it.clone()).to_bytes()).collect();
+        }
+        let run = self.run(previous);
+        Closing {
+            certificate: certificate.map(|it| it.to_bytes()).unwrap_or_default(),
+            is_blocked: blocked,
+            since_millis: if since { run.any_time().millis() } else { 0 },
+            voted_round: if round { run.any_round().get() } else { 0 },
+            receipt_millis: receipt.then(|| run.any_time().millis()),
+            ..closing
+        }
     }
 }

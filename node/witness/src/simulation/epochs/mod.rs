@@ -1,6 +1,6 @@
 //! The simulation across reconfigurations: one [`Run`] for each epoch, each with its own Byzantine member.
 //!
-//! A seed has two acts. In each, the cluster is reconfigured twice amid [`events`], and then left in peace. [`checks`]
+//! A seed has two acts. In each, the cluster is reconfigured twice amid [`events`], and then led honestly. [`checks`]
 //! asserts that no mail gets two verdicts, that every token leaves a proof, that a revoked key decides nothing, and
 //! that every mail ends.
 
@@ -18,6 +18,7 @@ use std::rc::Rc;
 use std::time::Instant;
 
 use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use fairpost_proto::vote::QuorumCertificate;
 use rand::seq::SliceRandom as _;
@@ -55,6 +56,10 @@ struct Cluster<'f> {
     histories: BTreeMap<KeyId, History>,
     backups: Vec<Vec<VerdictRecord>>,
     certificates: BTreeMap<ExchangeId, Vec<QuorumCertificate>>,
+    /// The leaf that was last certified with former members' keys.
+    forged: BTreeMap<ExchangeId, Leaf>,
+    /// How likely each part of a Byzantine closing is false.
+    lies: [f64; 7],
     /// The epoch that has acknowledged each revocation.
     revoked: BTreeMap<Digest, usize>,
     /// The commands that were signed before a revocation forbade them.
@@ -79,6 +84,8 @@ impl<'f> Cluster<'f> {
             histories: BTreeMap::new(),
             backups: Vec::new(),
             certificates: BTreeMap::new(),
+            forged: BTreeMap::new(),
+            lies: [0.0; 7],
             revoked: BTreeMap::new(),
             authorized: BTreeSet::new(),
             pending: 0,
@@ -91,14 +98,20 @@ impl<'f> Cluster<'f> {
         for (act, begins) in (1..).zip(ACTS) {
             self.clock = begins * 1000;
             self.focus = self.any_mail();
-            for may_fork in [true, false] {
-                self.phase(50);
-                let fork = may_fork && self.random.gen_bool(0.4);
+            self.lies = [(); 7].map(|()| [0.0, 0.0, 0.2, 0.9][self.random.gen_range(0..4)]);
+            // The second change may come before the first has taken effect.
+            let is_hasty = self.random.gen_bool(0.3);
+            for is_first in [true, false] {
+                self.phase(if is_hasty { 20 } else { 50 });
+                let fork = self.random.gen_bool(0.4);
                 let stolen = self.random.gen_bool(0.15).then(|| self.any_mail());
                 if let Some(mail) = stolen {
                     self.revoke(&mail.revocations[0], 0);
                 }
-                self.reconfigure(fork, 4);
+                self.reconfigure(fork, if is_hasty { 0 } else { 4 });
+                if is_hasty && is_first {
+                    continue;
+                }
                 let from = self.starts[self.newest()][0].from;
                 self.clock = self.clock.max((from.millis() - after(0).millis()).saturating_sub(2_000));
                 if let Some(mail) = stolen {
@@ -192,9 +205,14 @@ fn with_reconfigurations_fairness_holds() {
 
 /// Runs without a rule until a seed fails with this `violation`, and passes with the rule.
 fn is_found(mutant: DisabledSafetyRule, violation: &str) {
+    is_found_from(1, mutant, violation);
+}
+
+/// For a rare violation: `first` only shortens the search, which goes on if the events have changed.
+fn is_found_from(first: u64, mutant: DisabledSafetyRule, violation: &str) {
     let fixture = Fixture::new();
     let fails = |seed: &u64| play(&fixture, Some(mutant), *seed).is_err_and(|it| it.contains(violation));
-    let seed = (1..1_000).find(fails).expect("no seed shows the violation");
+    let seed = (first..first + 3_000).find(fails).expect("no seed shows the violation");
     assert_eq!(play(&fixture, None, seed).err(), None);
     println!("{mutant:?} is found by seed {seed}");
 }
@@ -221,10 +239,40 @@ fn ignored_inherited_certificates_are_found() {
 
 #[test]
 fn a_lifted_freeze_is_found() {
-    is_found(DisabledSafetyRule::Freeze, "two verdicts");
+    is_found_from(23, DisabledSafetyRule::Freeze, "two verdicts");
 }
 
 #[test]
 fn a_second_next_view_is_found() {
     is_found(DisabledSafetyRule::NextView, "two next views");
+}
+
+#[test]
+fn starts_out_of_order_are_found() {
+    is_found(DisabledSafetyRule::Boundary, "two verdicts");
+}
+
+#[test]
+fn a_distant_start_is_found() {
+    is_found(DisabledSafetyRule::StartWindow, "new mails wait");
+}
+
+#[test]
+fn certificates_of_former_members_are_found() {
+    is_found(DisabledSafetyRule::Corroboration, "no party has asked for");
+}
+
+#[test]
+fn another_encoding_is_found() {
+    is_found(DisabledSafetyRule::Encodings, "a revoked key has decided");
+}
+
+#[test]
+fn a_truncated_revocation_is_found() {
+    is_found_from(228, DisabledSafetyRule::KeptRevocations, "a revoked key has decided");
+}
+
+#[test]
+fn a_denial_after_a_share_is_found() {
+    is_found(DisabledSafetyRule::CertifiedDenial, "denies what it gave a share for");
 }

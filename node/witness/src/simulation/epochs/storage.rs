@@ -25,6 +25,8 @@ pub(crate) struct EpochFiles {
     pub(crate) next: Option<Rc<ClusterSignedConfig>>,
     pub(crate) is_frozen: bool,
     pub(crate) revocations: Option<RevocationList>,
+    /// The revocations that were confirmed, or saved from a truncated branch.
+    pub(crate) kept: RevocationList,
     pub(crate) inherited: HashMap<ExchangeId, PreviousEpochMailState>,
     pub(crate) evidence: HashMap<ExchangeId, Vec<ClientCommand>>,
     /// Set once all exchanges are imported.

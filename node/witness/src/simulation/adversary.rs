@@ -1,0 +1,69 @@
+//! What the Byzantine member chooses within an epoch. docs/internals/safety.md lists the values that are its to choose.
+
+use fairpost_proto::evidence_log_leaf::VotingRound;
+use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_proto::log_entry::Command;
+use rand::Rng as _;
+use rand::seq::SliceRandom as _;
+
+use super::{LIAR, Run};
+use crate::ledger::MerkleRootAtEntry;
+use crate::quorums::{check_snapshot_history, check_snapshot_log};
+use crate::signing::engine::Storage as _;
+use crate::signing::vote_tally::VoteBitmap;
+
+impl Run<'_> {
+    /// Any time at all. Most are as far from now as a skew, a hand-over or a deadline.
+    pub(super) fn any_time(&mut self) -> Timestamp {
+        let reach =
+            *[0, 15_000, 80_000, 80_000, 1_500_000, 4_000_000, i64::MAX].choose(&mut self.random).unwrap();
+        let millis = self.time().millis().saturating_add_signed(self.random.gen_range(-reach..=reach));
+        Timestamp::from_millis(millis).unwrap_or(Timestamp::MAX)
+    }
+
+    pub(super) fn any_round(&mut self) -> VotingRound {
+        let round = [1, 2, 2, 3, self.random.gen_range(1..8), self.random.gen_range(1..u32::MAX), u32::MAX];
+        VotingRound::new(*round.choose(&mut self.random).unwrap()).unwrap()
+    }
+
+    /// Orders commands at any time that the filter for Raft's messages lets through.
+    pub(super) fn misdate(&mut self, log: usize, commands: &[Command]) {
+        let slowest = self.members[..LIAR].iter().map(|member| member.now(self.clock).clock).min().unwrap();
+        let skew = self.stage.world.view.parameters().skew;
+        let time = self.any_time().min(slowest.plus(skew));
+        self.logs.append(log, time, commands);
+    }
+
+    /// Asks a member to promise a round that nobody is going to open.
+    pub(super) fn ask_for_promise(&mut self, member: usize, exchange: &ExchangeId) {
+        let round = self.any_round();
+        if let Some(statement) = self.members[member].state(self.clock, exchange, round, None, &mut self.post)
+        {
+            self.post.record_statement(member, &statement);
+        }
+    }
+
+    /// Offers a snapshot of either branch, which the Byzantine member signs and confirms.
+    pub(super) fn offer_snapshot(&mut self, member: usize) {
+        let (place, world) = (self.members[member].place.clone(), &self.stage.world);
+        let log = self.random.gen_range(0..=usize::from(self.trouble.fork));
+        let sequence = place.last() + self.random.gen_range(1..4);
+        let Some(block) = self.logs.block(log, sequence) else { return };
+        let root = |log, sequence| self.logs.block(log, sequence).as_ref().map(MerkleRootAtEntry::from);
+        let is_fork = (1..=place.last()).any(|own| root(log, own) != root(place.log(), own));
+        let lie = world.ballot(LIAR, &block, &VoteBitmap::none(block.leaves.len()), 1);
+        let votes: Vec<_> = self.post.votes_on(sequence).map(|(_, vote)| vote.clone()).chain([lie]).collect();
+        let history = |other: usize| self.members[other].place.block(sequence).unwrap().map(|it| it.history);
+        let confirmed = (0..LIAR).filter(|other| history(*other) == Some(block.history)).count();
+        if !is_fork
+            && check_snapshot_history(&world.view, confirmed + 1).is_ok()
+            && check_snapshot_log(&world.view, &(&block).into(), &votes).is_ok()
+        {
+            let signers =
+                self.post.votes_on(sequence).filter(|(_, it)| it.vote.payload().log_root == block.log_root);
+            let signers = signers.filter(|(author, _)| *author != LIAR).count();
+            assert!(confirmed > 0 && signers > 1, "a snapshot that too few honest members have");
+            place.install(log, sequence);
+        }
+    }
+}
