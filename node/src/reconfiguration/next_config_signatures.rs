@@ -29,7 +29,7 @@ pub enum Error {
 
 /// One old member's signatures on the next view and its start time.
 pub struct ConfigSignature {
-    member: u16,
+    pub member: u16,
     view: View,
     share: SignatureShare,
     start: Signed<EpochStart>,

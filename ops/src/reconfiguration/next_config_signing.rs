@@ -94,13 +94,15 @@ pub(super) async fn end(
     key: &SigningKey,
 ) -> Result<ClusterSignedConfig, Error> {
     let needed = plan.trust.view().quorum().q();
-    let all: Vec<(u16, &ServerConnection)> = (0..).zip(servers).collect();
+    let mut all: Vec<(u16, &ServerConnection)> = (0..).zip(servers).collect();
     let mut said = ask(plan, &all, request.clone()).await;
     if let Some(begun) = next_config_signatures::agreed(plan.trust, &said.words)? {
         return Ok(begun);
     }
     // Somebody has signed long ago, and the others have decided more since.
     if plan.change.change().next().draft().parameters.feature_level >= FeatureLevel::FOURTH.get() {
+        // The start would be stale again after waiting for a server that hangs.
+        all.sort_by_key(|(member, _)| !said.words.iter().any(|word| word.member == *member));
         let from = sign_next_config::next_start(operator::now(), plan.trust.view().parameters().skew);
         said = ask(plan, &all, EndEpochRequest { from_millis: from.millis(), ..request }).await;
         if let Some(begun) = next_config_signatures::agreed(plan.trust, &said.words)? {
