@@ -3,7 +3,7 @@
 //! # Specification
 //!
 //! The leader must get the command's effect into this member's ledger. It owes nothing for a mail that this epoch does
-//! not decide, or for a request under an inherited revocation.
+//! not decide, or for a request under a revoked certificate.
 //!
 //! A leader could also keep the entry from a member whose vote is needed. So in two cases it owes the quorum
 //! certificate as well, unless this member has itself declined to vote:

@@ -19,7 +19,8 @@
 //!
 //! - A leader that ignores any kind of command is replaced (tests `a_leader_that_does_nothing_is_replaced`,
 //!   `a_leader_that_ignores_rounds_is_replaced`, `a_leader_that_ignores_revocations_is_replaced`).
-//! - One that works through a queue is not (test `a_leader_with_a_backlog_is_not_suspected`).
+//! - One that works through its queue within `limits.request_millis` is not (test
+//!   `a_leader_with_a_backlog_is_not_suspected`).
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;

@@ -163,8 +163,8 @@ impl RequestCoordinator {
         Ok(demand)
     }
 
-    /// Rejects a command that relies on a certificate revoked in an earlier epoch, unless that epoch had already
-    /// certified a verdict, which this one must repeat.
+    /// Rejects a command that relies on a revoked certificate, unless an earlier epoch had already certified a
+    /// verdict, which this one must repeat.
     fn check_inherited_revocations(&self, demand: &ClientCommand) -> Result<(), Status> {
         let ClientCommand { verdict, nro, evidence } = demand;
         let forbidden = self.ledger.tenure().revocations().forbid(*verdict, nro, evidence.as_deref());
