@@ -1,4 +1,4 @@
-//! Tests the rolling upgrade from version 0.1.0, and the downgrade to it. CI has no time to compile that version, so
+//! Tests the rolling upgrade from version 0.1.0, and the downgrade to it. It has to compile one more version, so
 //! only `make test-long` runs this.
 
 #![allow(
