@@ -19,10 +19,14 @@ HEADER = """
 typedef void rocksdb_t, rocksdb_options_t;
 size_t rocksdb_open(void);
 #define rocksdb_get(db, options, key, size, length, error) *length = (rocksdb_open)()
-""" + "".join(
-    f"#define rocksdb_{name}(...) 0\n"
-    for name in "open options_create options_set_create_if_missing options_set_compression put flush close".split()
-)
+#define rocksdb_open(...) 0
+#define rocksdb_options_create(...) 0
+#define rocksdb_options_set_create_if_missing(...) 0
+#define rocksdb_options_set_compression(...) 0
+#define rocksdb_put(...) 0
+#define rocksdb_flush(...) 0
+#define rocksdb_close(...) 0
+"""
 
 
 class Prebuilt(unittest.TestCase):
