@@ -45,19 +45,18 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         if self.has_inherited_certificate(exchange)? {
             return Ok(Some(Doubt::Inherited));
         }
-        // Each share rests on one of these. The ledger may have lost the exchange since, or never have had it.
-        if facts.held(exchange)?.is_some() || facts.received_bundle(exchange)?.is_some() {
-            return Ok(Some(Doubt::Certified));
-        }
         // A server that cannot sign never closes its epoch, although the next one has taken over.
         let is_over = !matches!(facts.tenure().stage(), HandoverStage::Deciding);
         if self.has_forgotten(state) || is_over && *state != SigningState::Open {
             return Ok(Some(Doubt::Forgotten));
         }
         let (applied, signed) = (facts.last(), facts.last_chosen()?);
+        // Each share rests on one of these. The ledger may have lost the exchange since, or never have had it.
+        let is_certified = facts.held(exchange)?.is_some() || facts.received_bundle(exchange)?.is_some();
         Ok(recovering
             .map(Doubt::Recovering)
-            .or((applied < signed).then_some(Doubt::Behind { applied, signed })))
+            .or((applied < signed).then_some(Doubt::Behind { applied, signed }))
+            .or(is_certified.then_some(Doubt::Certified)))
     }
 }
 
