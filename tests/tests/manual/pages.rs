@@ -173,11 +173,11 @@ fn check_links(pages: &BTreeSet<String>) {
             let (file, wanted) = link.split_once('#').unwrap_or((link, ""));
             let here = root().join(name);
             let target = if file.is_empty() { here } else { here.parent().unwrap().join(file) };
-            let Ok(found) = (if target.is_dir() { Ok(String::new()) } else { fs::read_to_string(&target) })
-            else {
+            let Ok(found) = (if target.is_dir() { Ok(Vec::new()) } else { fs::read(&target) }) else {
                 wrong.push(format!("{name}: {link}: there is no such file"));
                 continue;
             };
+            let found = String::from_utf8_lossy(&found);
             let mut headings = found.lines().filter(|line| line.starts_with('#')).map(anchor);
             if !wanted.is_empty() && !headings.any(|heading| heading == wanted) {
                 wrong.push(format!("{name}: {link}: there is no such heading"));

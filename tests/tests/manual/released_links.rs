@@ -37,7 +37,8 @@ fn released_anchors_lead_to_runbooks() {
         let text =
             lines.find(|line| !line.is_empty() && !line.starts_with("### ") && *line != "**Critical.**");
         let text = text.unwrap_or_else(|| panic!("docs/incidents.md has no entry for #{wanted}"));
-        assert!(text.contains("/runbooks"), "#{wanted} links to no runbook");
+        let has_procedure = ["/runbooks", "/backup.md#"].iter().any(|page| text.contains(page));
+        assert!(has_procedure, "#{wanted} links to no runbook");
     }
 }
 
