@@ -80,8 +80,10 @@ impl Gateway {
         let customers = Customers::new(&config, store.clone(), vault.clone(), Arc::clone(&clusters))
             .context("customers")?;
         let cards = RecipientKeyLookup::new(&config.cards, &store).context("cards")?;
-        let (relay, inbound_relay) =
-            (Relay::open(&config.relay).context("[relay]")?, Relay::for_inbound(&config.relay));
+        let (relay, inbound_relay) = (
+            Relay::open(&config.relay).context("[relay]")?.greeting_as(&config.domain),
+            Relay::for_inbound(&config.relay),
+        );
         let webhooks = Webhooks::new(config.api.as_ref(), &store, &vault).context("api")?;
         let (is_stopping, _) = watch::channel(false);
         Ok(Arc::new(Self {

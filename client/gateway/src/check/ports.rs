@@ -20,7 +20,7 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
             checks.push(own(Check { name: "port", subject: part.key() }, address, patience).await);
         }
     }
-    match (Relay::open(&config.relay), &config.relay.host) {
+    match (Relay::open(&config.relay).map(|relay| relay.greeting_as(&config.domain)), &config.relay.host) {
         (Err(error), _) => checks.push(
             Check { name: "configuration", subject: "[relay]" }
                 .fails(format!("{error:#}"), "see docs/gateway/delivery.md"),

@@ -1,6 +1,6 @@
-//! Reads the report in which the provider's own Postfix says that the next server has accepted a mail.
+//! Reads the report in which the provider's own Postfix says what the next server did with a mail.
 //!
-//! Reports are unsigned, and both parties know the return path. So a report counts only if
+//! Reports are unsigned, and both parties know the return path. So an acceptance counts only if
 //!
 //! - it quotes the secret ENVID, which the sender never sees, and
 //! - Postfix did not receive it from anybody. A server that announces DSN may be told the ENVID, but its mail gets a
@@ -22,7 +22,8 @@ pub(crate) struct Acceptance {
     pub(crate) time: Option<u64>,
 }
 
-pub(crate) fn acceptance(mail: &[u8], envelope_id: &str) -> Option<Acceptance> {
+/// The status fields and the time of a report that Postfix wrote itself.
+fn own_report(mail: &[u8]) -> Option<(String, Option<u64>)> {
     let header = MessageParser::new().parse_headers(mail)?;
     let is_received = header.headers().iter().any(|field| {
         let value = mail.get(field.offset_start() as usize..field.offset_end() as usize).unwrap_or_default();
@@ -36,13 +37,28 @@ pub(crate) fn acceptance(mail: &[u8], envelope_id: &str) -> Option<Acceptance> {
     let text = String::from_utf8_lossy(mail).replace('\r', "");
     // The header, the text for people, and then the status fields (RFC 6522 §3).
     let fields = text.split(&delimiter).nth(2)?.replace("\n ", " ").replace("\n\t", " ");
-    let field = |wanted: &str| {
-        let (_, value) = fields
-            .lines()
-            .filter_map(|line| line.split_once(':'))
-            .find(|(name, _)| name.eq_ignore_ascii_case(wanted))?;
-        Some(value.split_once(';').map_or(value, |(_, value)| value).trim())
-    };
+    let date = header.date().filter(|date| date.is_valid());
+    Some((fields, date.and_then(|date| date.to_timestamp().try_into().ok())))
+}
+
+fn field<'f>(fields: &'f str, wanted: &str) -> Option<&'f str> {
+    let mut fields = fields.lines().filter_map(|line| line.split_once(':'));
+    let (_, value) = fields.find(|(name, _)| name.eq_ignore_ascii_case(wanted))?;
+    Some(value.split_once(';').map_or(value, |(_, value)| value).trim())
+}
+
+/// The server that refused a mail from Postfix, unless it refused the recipient or is Postfix's own mail store.
+pub(crate) fn refusing_next_hop(mail: &[u8]) -> Option<String> {
+    let (fields, _) = own_report(mail)?;
+    let host = field(&fields, "Remote-MTA").filter(|host| Some(*host) != field(&fields, "Reporting-MTA"))?;
+    // Only the text for people names the command, and Postfix wraps it anywhere.
+    let text: String = String::from_utf8_lossy(mail).split_whitespace().collect();
+    (!text.contains("(inreplytoRCPTTOcommand)")).then(|| one_line(host.trim_end_matches('.')))
+}
+
+pub(crate) fn acceptance(mail: &[u8], envelope_id: &str) -> Option<Acceptance> {
+    let (fields, time) = own_report(mail)?;
+    let field = |wanted| field(&fields, wanted);
     let (action, status) = (field("Action")?, field("Status")?);
     if field("Original-Envelope-Id")? != envelope_id || !status.starts_with("2.") {
         return None;
@@ -56,9 +72,6 @@ pub(crate) fn acceptance(mail: &[u8], envelope_id: &str) -> Option<Acceptance> {
         host: one_line(host.trim_end_matches('.')),
         reply: one_line(field("Diagnostic-Code").unwrap_or(status)),
         is_delivered: action == "delivered",
-        time: header
-            .date()
-            .filter(|date| date.is_valid())
-            .and_then(|date| date.to_timestamp().try_into().ok()),
+        time,
     })
 }

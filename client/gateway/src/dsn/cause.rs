@@ -18,7 +18,7 @@ const FULL: &[&str] = &["quota", "mailbox full", "is full", "out of storage", "p
 #[rustfmt::skip]
 const FILTER: &[&str] = &[
     "attach", "file type", "filetype", "file name", "extension", "content", "virus", "malware", "banned", "spam",
-    "policy", "encrypted", "anhang", "pièce jointe", "allegato", "adjunto",
+    "encrypted", "anhang", "pièce jointe", "allegato", "adjunto",
 ];
 #[rustfmt::skip]
 pub(super) const UNKNOWN_USER: &[&str] = &[
@@ -39,8 +39,24 @@ pub(crate) enum Cause {
 }
 
 impl Cause {
-    /// Reads a server's reply. A specific status code (RFC 3463, RFC 7372, Exchange Online) outranks the words.
+    /// Reads the reply of a server that may be the recipient's.
     pub(crate) fn of(reply: &str) -> Self {
+        Self::read(reply, false).unwrap_or(Self::Address)
+    }
+
+    /// Reads the reply of the provider's relay to a mail's end. It has not spoken to the recipient's server yet, so a
+    /// quota or a policy is that of the provider's account.
+    pub(crate) fn at_relay(reply: &str) -> Self {
+        Self::read(reply, true).filter(|cause| *cause != Self::MailboxFull).unwrap_or(Self::Provider)
+    }
+
+    /// A relay that refuses the size or the content of a bare link refuses all of the provider's mail.
+    pub(crate) const fn for_link_at_relay(self) -> Self {
+        if matches!(self, Self::Address) { self } else { Self::Provider }
+    }
+
+    /// A specific status code (RFC 3463, RFC 7372, Exchange Online) outranks the words.
+    fn read(reply: &str, is_relay: bool) -> Option<Self> {
         let reply = fold(reply);
         // Addresses and host names may contain any keyword.
         let is_name = |word: &&str| word.contains('@') || word.trim_end_matches('.').contains('.');
@@ -57,20 +73,17 @@ impl Cause {
             (7, 124 | 133..=136) => Some(Self::Filter),
             _ => None,
         });
+        let has_subject = |wanted| statuses.iter().any(|(subject, _)| *subject == wanted);
         let signs = [
             (has_code(&["530", "534", "535", "538"]) || any(&words, PROVIDER), Self::Provider),
-            (any(&words, UNKNOWN_USER), Self::Address),
+            (!is_relay && any(&words, UNKNOWN_USER), Self::Address),
             (any(&words, FULL), Self::MailboxFull),
             (any(&words, SIZE), Self::Size),
-            (
-                any(&words, FILTER) || statuses.iter().any(|(subject, _)| matches!(subject, 6 | 7)),
-                Self::Filter,
-            ),
-            (has_code(&["552"]), Self::Size),
+            (any(&words, FILTER) || has_subject(6), Self::Filter),
+            (!is_relay && (words.contains("policy") || has_subject(7)), Self::Filter),
+            (has_code(&["552"]) && (!is_relay || statuses.is_empty()), Self::Size),
         ];
-        specific
-            .or(signs.into_iter().find_map(|(is_it, cause)| is_it.then_some(cause)))
-            .unwrap_or(Self::Address)
+        specific.or(signs.into_iter().find_map(|(is_it, cause)| is_it.then_some(cause)))
     }
 }
 

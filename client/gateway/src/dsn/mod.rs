@@ -13,7 +13,7 @@
 //! | `failure_details` | finds the failed addresses and the reason in free text |
 //! | `address` | normalises and compares addresses |
 //! | `cause` | decides what a refusal is about |
-//! | `acceptance` | reads and authenticates Postfix's report of success |
+//! | `acceptance` | reads and authenticates Postfix's reports about the next server |
 
 mod acceptance;
 mod address;
@@ -29,7 +29,7 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use acceptance::{Acceptance, acceptance};
+pub(crate) use acceptance::{Acceptance, acceptance, refusing_next_hop};
 use bounce_parts::ReportParts;
 pub(crate) use cause::Cause;
 use free_text_classifier::BounceText;

@@ -187,6 +187,7 @@ mod tests {
             steps.contains("relay_domains = certified.bank.example") && !steps.contains("example.org"),
             "{steps}"
         );
+        assert!(steps.contains("_dmarc.certified.bank.example. TXT \"v=DMARC1;"), "{steps}");
         let mut config = Config::read(&setup.directory.join("gateway.toml")).unwrap();
         assert_eq!((config.evidence.keep_days, &config.data), (Some(3653), &setup.data));
         config.cards.ask_providers = false;

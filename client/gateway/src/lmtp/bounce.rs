@@ -68,7 +68,7 @@ pub(super) async fn take(gateway: &Gateway, to: &str, report: SpooledBuffer) -> 
 async fn note(gateway: &Gateway, id: &str, report: SpooledBuffer) -> anyhow::Result<bool> {
     let store = &gateway.store;
     let sent = store.sent_with(id).await?;
-    let Parsed { text, class, cause, acceptance } = parse(report, sent.as_ref()).await?;
+    let Parsed { text, class, mut cause, acceptance, next_hop } = parse(report, sent.as_ref()).await?;
     let is_code = cause.is_some() && store.mark_code_bounced(id).await?;
     if is_code {
         metrics::code_bounced();
@@ -76,6 +76,14 @@ async fn note(gateway: &Gateway, id: &str, report: SpooledBuffer) -> anyhow::Res
     let Some(SentMail { mail, purpose, .. }) = sent else { return Ok(is_code) };
     if let Some(acceptance) = acceptance {
         return accepted(gateway, &mail, id, acceptance).await;
+    }
+    // A server that is no MX of the recipient is Postfix's `relayhost`. Mistaking one for that costs only retries.
+    if let (Purpose::Invitation(attempt), Classification::Failed(reason), Some(host)) =
+        (purpose, &class, next_hop)
+        && !dns::is_exchanger(gateway.config.relay.resolver, &host, domain(&mail.recipient)).await
+    {
+        let at_relay = Cause::at_relay(reason);
+        cause = Some(if attempt.is_link_only { at_relay.for_link_at_relay() } else { at_relay });
     }
     match (purpose, &class, cause) {
         (Purpose::Invitation(attempt), Classification::Failed(reason), Some(cause)) => {
@@ -149,6 +157,7 @@ struct Parsed {
     /// What a failure is about.
     cause: Option<Cause>,
     acceptance: Option<Acceptance>,
+    next_hop: Option<String>,
 }
 
 async fn parse(mut report: SpooledBuffer, sent: Option<&SentMail>) -> anyhow::Result<Parsed> {
@@ -178,7 +187,8 @@ async fn parse(mut report: SpooledBuffer, sent: Option<&SentMail>) -> anyhow::Re
             }
             _ => None,
         };
-        Ok(Parsed { text, class, cause, acceptance })
+        let next_hop = cause.and_then(|_| dsn::refusing_next_hop(&text));
+        Ok(Parsed { text, class, cause, acceptance, next_hop })
     };
     spawn_blocking(work).await?
 }

@@ -2,7 +2,7 @@
 //!
 //! | the refusal is about | what follows |
 //! |---|---|
-//! | the provider | an alert, and retries with backoff until the deadline |
+//! | the provider, or a link alone at its relay | an alert, and retries with backoff until the deadline |
 //! | size or content | a link alone, if the mail can be opened here |
 //! | anything else, or the link alone | the mail is withdrawn as undeliverable |
 
@@ -63,7 +63,11 @@ pub(super) async fn deliver(
             Ok(TaskOutcome::Reached { stage: Stage::Sent, at: None })
         }
         Err(Error::Permanent(reason)) => {
-            refused(gateway, &mail, attempt, Cause::of(&reason), reason).await?;
+            let cause = match Cause::of(&reason) {
+                cause @ (Cause::Size | Cause::Filter) if attempt.is_link_only => cause.for_link_at_relay(),
+                cause => cause,
+            };
+            refused(gateway, &mail, attempt, cause, reason).await?;
             Ok(TaskOutcome::Done)
         }
         Err(Error::Temporary(reason)) => {
@@ -99,8 +103,10 @@ pub(crate) async fn refused(
 ) -> anyhow::Result<bool> {
     let store = &gateway.store;
     tracing::info!(mail = mail.id, ?cause, reason, "an invitation was refused");
+    // The advice to the sender is derived from this text, and a relay's words alone may read like a full mailbox.
+    let detail = if cause == Cause::Provider { format!("{NEVER_SENT}: {reason}") } else { reason.clone() };
     if !has_remedy(gateway, mail, attempt, cause).await? {
-        return Ok(store.mark_undeliverable(&mail.id, &reason).await?
+        return Ok(store.mark_undeliverable(&mail.id, &detail).await?
             || mail.detail.is_empty()
                 && store.add_report(&mail.id, &DeliveryReport::FailedLate(reason), None).await?);
     }
@@ -113,7 +119,7 @@ pub(crate) async fn refused(
         ));
         // A mail whose every invitation bounced must not end as if it had been ignored.
         if due >= mail.expires {
-            return Ok(store.mark_undeliverable(&mail.id, &reason).await?);
+            return Ok(store.mark_undeliverable(&mail.id, &detail).await?);
         }
         DeliveryReport::ProviderRefused(reason)
     } else {

@@ -229,6 +229,20 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
     }
 }
 
+impl SmtpFailure {
+    /// For outsiders' mail, which a filter may reject in any words.
+    pub(super) fn for_inbound(self) -> Error {
+        match self {
+            Self::Refused(TransactionStage::Content, answer)
+                if answer.code / 10 == 55 && Cause::of(&shown(&answer)) != Cause::Provider =>
+            {
+                Error::Permanent(shown(&answer))
+            }
+            other => other.into(),
+        }
+    }
+}
+
 impl From<SmtpFailure> for Error {
     fn from(failure: SmtpFailure) -> Self {
         match failure {
@@ -263,7 +277,7 @@ fn is_about_mail(step: TransactionStage, answer: &Response<String>) -> bool {
         && match step {
             TransactionStage::Sender | TransactionStage::Data => is_about_size,
             TransactionStage::Recipient => is_about_size || is_about_recipient(),
-            TransactionStage::Content => Cause::of(&shown(answer)) != Cause::Provider,
+            TransactionStage::Content => Cause::at_relay(&shown(answer)) != Cause::Provider,
         }
 }
 

@@ -50,6 +50,7 @@ pub enum Error {
 /// An SMTP client for Postfix, with a connection pool.
 pub struct Relay {
     server: Server,
+    is_inbound: bool,
     timeout: Duration,
     room: Semaphore,
     /// Connections for the next mails, and since when they have nothing to do.
@@ -73,12 +74,19 @@ impl Relay {
 
     /// The relay for re-injecting incoming mail.
     pub fn for_inbound(settings: &Settings) -> Self {
-        Self::to(Server::plain(settings.inbound_address), settings)
+        Self { is_inbound: true, ..Self::to(Server::plain(settings.inbound_address), settings) }
+    }
+
+    /// Greets with this domain instead of the local IP address, which hosted relays may refuse.
+    pub(crate) fn greeting_as(mut self, domain: &str) -> Self {
+        self.server.greeting = idna::domain_to_ascii_strict(domain).ok();
+        self
     }
 
     fn to(server: Server, settings: &Settings) -> Self {
         Self {
             server,
+            is_inbound: false,
             timeout: Duration::from_secs(settings.timeout_seconds),
             room: Semaphore::new(settings.connections.max(1)),
             idle: Mutex::default(),
@@ -140,7 +148,7 @@ impl Relay {
 
     /// A connection that is still good is kept. After a refusal it may be in the middle of a mail.
     fn conclude(&self, connection: Connection, ended: Result<(), SmtpFailure>) -> Result<(), Error> {
-        ended?;
+        ended.map_err(if self.is_inbound { SmtpFailure::for_inbound } else { Error::from })?;
         self.idle.lock().unwrap_or_else(PoisonError::into_inner).push((connection, Instant::now()));
         Ok(())
     }

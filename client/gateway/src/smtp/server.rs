@@ -32,6 +32,8 @@ pub(super) struct Server {
     address: String,
     tls: Option<Tls>,
     login: Option<(String, Zeroizing<String>)>,
+    /// The name in EHLO.
+    pub(super) greeting: Option<String>,
 }
 
 struct Tls {
@@ -42,7 +44,7 @@ struct Tls {
 
 impl Server {
     pub(super) fn plain(address: SocketAddr) -> Self {
-        Self { address: address.to_string(), tls: None, login: None }
+        Self { address: address.to_string(), tls: None, login: None, greeting: None }
     }
 
     pub(super) fn of(settings: &Settings) -> anyhow::Result<Self> {
@@ -75,7 +77,7 @@ impl Server {
                 is_implicit: mode.map_or(port == 465, |mode| mode == RelayTls::Implicit),
             }),
         };
-        Ok(Self { address, tls, login })
+        Ok(Self { address, tls, login, greeting: None })
     }
 
     pub(super) async fn connect(&self, patience: Duration) -> Result<Connection, Error> {
@@ -91,9 +93,10 @@ impl Server {
     async fn handshake(&self, patience: Duration) -> io::Result<Connection> {
         let stream = timeout(patience, TcpStream::connect(&self.address)).await??;
         stream.set_nodelay(true)?;
-        let own = match stream.local_addr()?.ip() {
-            IpAddr::V4(ip) => format!("[{ip}]"),
-            IpAddr::V6(ip) => format!("[IPv6:{ip}]"),
+        let own = match (&self.greeting, stream.local_addr()?.ip()) {
+            (Some(name), _) => name.clone(),
+            (None, IpAddr::V4(ip)) => format!("[{ip}]"),
+            (None, IpAddr::V6(ip)) => format!("[IPv6:{ip}]"),
         };
         let mut stream: Box<dyn Stream> = Box::new(stream);
         let Some(tls) = &self.tls else { return Connection::greet(stream, &own, patience).await };

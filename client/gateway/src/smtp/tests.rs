@@ -228,6 +228,9 @@ async fn a_sealed_mail_leads_to_its_page() {
     while let Ok(event) = heard.try_recv() {
         match event {
             Heard::Command(command) if command.starts_with("MAIL") => from = command,
+            Heard::Command(command) if command.starts_with("EHLO") => {
+                assert_eq!(command, "EHLO certified.example.org")
+            }
             Heard::Mail(mail) if mail.contains("message.fairpost") => text = mail,
             _ => {}
         }
@@ -249,12 +252,12 @@ async fn a_sealed_mail_leads_to_its_page() {
 #[tokio::test]
 async fn what_postfix_never_takes_is_called_off() {
     let (address, _heard) = serve(|command| match command {
-        "." => Some("552 5.3.4 Message size exceeds fixed limit\r\n"),
+        "." => Some("550 5.1.3 Bad address syntax\r\n"),
         other => willing(other),
     })
     .await;
     let (_, _, sent) = deliver(address, |mail| !mail.detail.is_empty()).await;
-    assert_eq!(sent.detail, "552 5.3.4 Message size exceeds fixed limit");
+    assert_eq!(sent.detail, "550 5.1.3 Bad address syntax");
 }
 
 #[tokio::test]
@@ -277,6 +280,15 @@ async fn refusals_of_the_gateway_are_temporary() {
         let error = relay.send(None, &ben(), mail("a\n")).await.unwrap_err();
         assert_eq!(matches!(error, Error::Permanent(_)), is_permanent, "{command}: {error}");
     }
+}
+
+#[tokio::test]
+async fn a_filters_rejection_of_incoming_mail_is_final() {
+    let (inbound_address, _heard) =
+        serve(|heard| if heard == "." { Some("550 5.7.1 Command rejected\r\n") } else { willing(heard) })
+            .await;
+    let relay = Relay::for_inbound(&Settings { inbound_address, ..Settings::default() });
+    assert!(matches!(relay.send(None, &ben(), mail("a\n")).await, Err(Error::Permanent(_))));
 }
 
 #[test]

@@ -183,7 +183,7 @@ async fn refusals_of_the_provider_alert_and_are_retried() {
     )
     .await
     .unwrap();
-    assert_eq!(office.shown(&mail).await["detail"], "530", "no retry fits before the deadline");
+    assert_eq!(office.shown(&mail).await["detail"], "the mail could not be sent before its deadline: 530");
 
     let mut office = Office::with_relay("", |command| match command {
         "." => Some("554 Message rejected: Email address is not verified\r\n"),

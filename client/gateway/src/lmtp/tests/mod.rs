@@ -4,6 +4,7 @@ mod delivery;
 pub(super) mod hosted;
 mod obstacles;
 mod office;
+mod relay_account;
 mod reports;
 
 use std::net::SocketAddr;

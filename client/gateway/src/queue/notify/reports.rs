@@ -131,7 +131,7 @@ pub(super) async fn explain_silence(
 
 /// The id of the advice for a mail that is undeliverable for this reason.
 pub(super) fn advice(reason: &str) -> &'static str {
-    match if reason == NEVER_SENT { Cause::Provider } else { Cause::of(reason) } {
+    match if reason.starts_with(NEVER_SENT) { Cause::Provider } else { Cause::of(reason) } {
         Cause::Provider => "notify-advice-provider",
         Cause::Size => "notify-advice-size",
         Cause::Filter => "notify-advice-filter",
