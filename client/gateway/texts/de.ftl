@@ -467,6 +467,12 @@ notify-not-sent = Ihr Einschreiben an { $recipient } wurde nicht versendet.
 notify-needs-number =
     Es fehlt die Mobilnummer des Empfängers. Senden Sie es erneut nur an diesen Empfänger, und ergänzen Sie im Betreff
     die Nummer mit Ländervorwahl, zum Beispiel: [SMS +44 7700 900123]
+notify-colleague =
+    Ihr E-Mail-Dienst signiert Nachrichten innerhalb Ihrer Organisation nicht. Daher können wir nicht prüfen, ob diese
+    von Ihnen stammt. Einschreiben an Kolleginnen und Kollegen sind auf diesem Weg nicht möglich.
+notify-other-domain =
+    Die Absenderadresse ist nicht für Einschreiben eingerichtet. Bitte senden Sie es von Ihrer üblichen Adresse, oder
+    leiten Sie diese Mitteilung an Ihre IT-Abteilung weiter.
 notify-needs-setting =
     Es ist eine Einstellung nötig, die Ihr E-Mail-Programm nicht anbietet. Bitte leiten Sie diese Mitteilung an Ihre
     IT-Abteilung weiter.
@@ -515,7 +521,7 @@ timeline-reminder-bounced = Erinnerung unzustellbar
 timeline-notification-bounced = Mitteilung an den Absender unzustellbar
 timeline-code-sent = Code per E-Mail versendet
 timeline-code-failed = Code konnte nicht zugestellt werden
-timeline-sms-sent = Code per SMS versendet
+timeline-sms-sent = Code an den SMS-Dienst übergeben
 timeline-sms-failed = Problem beim Versand der SMS
 timeline-login-failed = Anmeldung fehlgeschlagen
 timeline-confirmer-failed = Bestätigung durch den zweiten Anbieter fehlgeschlagen

@@ -422,6 +422,12 @@ notify-not-sent = Your certified mail to { $recipient } was not sent.
 notify-needs-number =
     It needs the recipient's mobile number. Send it again to this recipient alone, and add the number with its country
     code to the subject, like this: [SMS +44 7700 900123]
+notify-colleague =
+    Your mail service does not sign mail within your organisation, so we cannot verify that this one is yours. Certified
+    mail to a colleague cannot be sent this way.
+notify-other-domain =
+    Its sender address is not set up for certified mail. Please send it from your usual address, or forward this
+    message to your administrator.
 notify-needs-setting =
     It needs a setting that your mail program does not offer. Please forward this message to your administrator.
 notify-send-in-portal = You can also send the mail in the portal, which offers all options:
@@ -466,7 +472,7 @@ timeline-reminder-bounced = Reminder undeliverable
 timeline-notification-bounced = Notification to the sender undeliverable
 timeline-code-sent = Code sent by email
 timeline-code-failed = Code could not be delivered
-timeline-sms-sent = Code sent by SMS
+timeline-sms-sent = Code handed to the SMS service
 timeline-sms-failed = Problem sending the SMS
 timeline-login-failed = Sign-in failed
 timeline-confirmer-failed = Confirmation by the second provider failed

@@ -426,6 +426,12 @@ notify-not-sent = Su correo certificado a { $recipient } no se ha enviado.
 notify-needs-number =
     Falta el número de móvil del destinatario. Repita el envío solo a este destinatario y añada al asunto el número con
     el prefijo del país, por ejemplo: [SMS +44 7700 900123]
+notify-colleague =
+    Su servicio de correo no firma los mensajes internos de su organización, por lo que no podemos comprobar que este
+    sea suyo. No es posible enviar un correo certificado a un compañero por esta vía.
+notify-other-domain =
+    La dirección del remitente no está configurada para el correo certificado. Utilice su dirección habitual o reenvíe
+    este mensaje a su administrador.
 notify-needs-setting = Requiere un ajuste que su programa de correo no ofrece. Reenvíe este mensaje a su administrador.
 notify-send-in-portal = También puede realizar el envío desde el portal, que ofrece todas las opciones:
 notify-details = Detalles: { $reason }
@@ -472,7 +478,7 @@ timeline-reminder-bounced = Recordatorio no entregado
 timeline-notification-bounced = Notificación al remitente no entregada
 timeline-code-sent = Código enviado por correo electrónico
 timeline-code-failed = No se pudo entregar el código
-timeline-sms-sent = Código enviado por SMS
+timeline-sms-sent = Código entregado al servicio de SMS
 timeline-sms-failed = Problema al enviar el SMS
 timeline-login-failed = Error de inicio de sesión
 timeline-confirmer-failed = Error en la confirmación del segundo proveedor

@@ -444,6 +444,12 @@ notify-not-sent = Votre courrier recommandé à { $recipient } n’a pas été e
 notify-needs-number =
     Il manque le numéro de mobile du destinataire. Renvoyez-le à ce seul destinataire en ajoutant à l’objet le numéro
     avec l’indicatif du pays, par exemple : [SMS +44 7700 900123]
+notify-colleague =
+    Votre service de messagerie ne signe pas les messages internes à votre organisation. Nous ne pouvons donc pas
+    vérifier que celui-ci vient de vous. Un recommandé à un collègue ne peut pas être envoyé par cette voie.
+notify-other-domain =
+    L’adresse d’expédition n’est pas configurée pour les recommandés. Veuillez utiliser votre adresse habituelle, ou
+    transférer ce message à votre administrateur.
 notify-needs-setting =
     Il nécessite un réglage que votre messagerie ne propose pas. Veuillez transmettre ce message à votre administrateur.
 notify-send-in-portal = Vous pouvez aussi envoyer le courrier depuis le portail, qui propose toutes les options :
@@ -491,7 +497,7 @@ timeline-reminder-bounced = Rappel non distribuable
 timeline-notification-bounced = Notification à l’expéditeur non distribuable
 timeline-code-sent = Code envoyé par e-mail
 timeline-code-failed = Le code n’a pas pu être remis
-timeline-sms-sent = Code envoyé par SMS
+timeline-sms-sent = Code remis au service de SMS
 timeline-sms-failed = Problème lors de l’envoi du SMS
 timeline-login-failed = Échec de la connexion
 timeline-confirmer-failed = Échec de la confirmation par le second prestataire

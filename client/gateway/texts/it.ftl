@@ -429,6 +429,12 @@ notify-not-sent = La sua raccomandata a { $recipient } non è stata inviata.
 notify-needs-number =
     Manca il numero di cellulare del destinatario. Ripeta l’invio solo a questo destinatario e aggiunga all’oggetto il
     numero con il prefisso internazionale, ad esempio: [SMS +44 7700 900123]
+notify-colleague =
+    Il Suo servizio di posta non firma i messaggi interni alla Sua organizzazione, quindi non possiamo verificare che
+    questo sia Suo. Non è possibile inviare in questo modo una raccomandata a un collega.
+notify-other-domain =
+    L’indirizzo del mittente non è abilitato alle raccomandate. Usi il Suo indirizzo abituale, oppure inoltri questo
+    messaggio al Suo amministratore.
 notify-needs-setting =
     Serve un’impostazione che il suo programma di posta non offre. Inoltri questo messaggio al suo amministratore.
 notify-send-in-portal = Può anche inviare la raccomandata dal portale, che offre tutte le opzioni:
@@ -476,7 +482,7 @@ timeline-reminder-bounced = Promemoria non recapitabile
 timeline-notification-bounced = Notifica al mittente non recapitabile
 timeline-code-sent = Codice inviato via e-mail
 timeline-code-failed = Codice non recapitato
-timeline-sms-sent = Codice inviato via SMS
+timeline-sms-sent = Codice consegnato al servizio SMS
 timeline-sms-failed = Problema nell’invio dell’SMS
 timeline-login-failed = Accesso non riuscito
 timeline-confirmer-failed = Conferma del secondo fornitore non riuscita

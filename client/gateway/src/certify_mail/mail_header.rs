@@ -26,7 +26,7 @@ const TRACE: &[&str] = &[
 ];
 
 /// The field in which a hosted mail service sends its customer's secret. Like an option, it is not sealed.
-pub(crate) const CONNECTOR_SECRET: &str = "X-Fairpost-Connector";
+pub(crate) const CONNECTOR_SECRET: &str = "Fairpost-Connector";
 
 pub(crate) struct MailHeader {
     /// Each field with its name, as it stands there, with its line ends.
@@ -100,12 +100,17 @@ impl MailHeader {
     /// The fields `Fairpost-…` and `X-Fairpost-…`, by their name without `X-`, with their decoded values.
     pub(crate) fn options(&self) -> impl Iterator<Item = (&str, String)> {
         self.fields.iter().filter_map(|(name, field)| {
-            let option = option_name(name).filter(|_| {
-                ![crate::smtp::MARK, CONNECTOR_SECRET].iter().any(|own| name.eq_ignore_ascii_case(own))
-            })?;
+            let option = option_name(name)
+                .filter(|_| !name.eq_ignore_ascii_case(crate::smtp::MARK) && !is_secret(name))?;
             let value = field.splitn(2, |byte| *byte == b':').nth(1)?;
             Some((option, crate::mime::subject(&[b"Subject:", value].concat())))
         })
+    }
+
+    /// The connector's secrets, one for each rule that has matched.
+    pub(crate) fn secrets(&self) -> impl Iterator<Item = &[u8]> {
+        let fields = self.fields.iter().filter(|(name, _)| is_secret(name));
+        fields.filter_map(|(_, field)| Some(field.splitn(2, |byte| *byte == b':').nth(1)?.trim_ascii()))
     }
 
     /// A copy of the mail without its trace and option fields, positioned at its start.
@@ -164,8 +169,13 @@ pub(crate) fn one_line(text: &str) -> String {
     words.join(" ").chars().take(LONGEST).collect()
 }
 
+fn is_secret(name: &str) -> bool {
+    option_name(name).is_some_and(|option| option.eq_ignore_ascii_case(CONNECTOR_SECRET))
+}
+
+/// Google Workspace puts `X-` before whatever its administrator has typed.
 fn option_name(name: &str) -> Option<&str> {
-    Some(name.strip_prefix("x-").unwrap_or(name)).filter(|name| name.starts_with("fairpost-"))
+    Some(name.trim_start_matches("x-")).filter(|name| name.starts_with("fairpost-"))
 }
 
 fn is_trace(name: &str) -> bool {

@@ -49,6 +49,7 @@ pub(crate) use letter::{Letter, LetterFile, Mailbox, room_for_files};
 pub(crate) use preview::{Preview, preview};
 pub(crate) use quota::{check_quota, quota_left};
 pub use rejection::{SmtpStatus, SubmissionRejection};
+pub(crate) use sender_options::NEEDS_NUMBER;
 pub use sender_options::{MailOptionName, RequestedOptions};
 use validation::ValidatedMail;
 

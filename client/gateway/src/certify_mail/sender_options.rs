@@ -22,6 +22,8 @@ const MAX_CLAIMS: usize = 10;
 const MAX_METADATA_KEYS: usize = 50;
 const MAX_METADATA_KEY_CHARS: usize = 40;
 const MAX_METADATA_VALUE_CHARS: usize = 500;
+pub(crate) const NEEDS_NUMBER: &str =
+    "this mail needs the recipient's mobile number with its country code, such as +41 79 123 45 67";
 
 /// The options that a sender requests. Those that are not set come from the mail's header, or else from the
 /// configuration.
@@ -115,6 +117,28 @@ impl RequestedOptions {
             self.add(name, value.trim()).map_err(|problem| name.refuse(problem))?;
         }
         Ok(self)
+    }
+
+    /// Adds the number from the subject's tag, which replaces no other second factor. `default` is the domain's.
+    pub(super) fn add_number(
+        &mut self,
+        number: String,
+        default: Option<&str>,
+    ) -> Result<(), SubmissionRejection> {
+        let is_compatible = match &self.factor {
+            Some(SecondFactor::Sms { number: given }) => {
+                spelling::phone_number(given) == spelling::phone_number(&number)
+            }
+            Some(_) => false,
+            None => matches!(default, None | Some("none" | "sms")),
+        };
+        if !is_compatible {
+            return Err(
+                SMS.refuse("the subject asks for a code by SMS, but the mail has another second factor")
+            );
+        }
+        self.factor.get_or_insert(SecondFactor::Sms { number });
+        Ok(())
     }
 
     fn add(&mut self, name: MailOptionName, value: &str) -> Result<(), String> {
@@ -326,9 +350,7 @@ fn check_factor(
         SecondFactor::Sms { number } => {
             expect(config.sms.is_some(), "this provider sends no SMS, so choose another second factor")?;
             let number = spelling::phone_number(&number);
-            let problem = "this mail needs the recipient's mobile number with its country code, such as +41 79 123 \
-                           45 67";
-            Ok(SecondFactor::Sms { number: number.ok_or_else(|| name.refuse(problem))? })
+            Ok(SecondFactor::Sms { number: number.ok_or_else(|| name.refuse(NEEDS_NUMBER))? })
         }
         SecondFactor::Oidc { provider, mut claims } => {
             let known = config.oidc.keys().map(String::as_str).collect::<Vec<_>>().join(", ");

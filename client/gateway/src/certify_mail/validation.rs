@@ -14,7 +14,7 @@ use crate::config::Config;
 use crate::config::MAX_BYTES;
 use crate::files::SpooledBuffer;
 use crate::i18n::Catalog;
-use crate::model::{ContentWarning, SecondFactor, random_id};
+use crate::model::{ContentWarning, random_id};
 use crate::smtp::MARK;
 
 /// A mail without the header fields that its recipient must not see.
@@ -63,10 +63,10 @@ pub(super) fn examine(
     let sender = config.mailboxes_of(&sender).into_iter().find(is_author).unwrap_or(sender);
     check_from(&header, &parsed, &sender)?;
     let mut requested = requested.with_header(&header)?;
-    if requested.factor.is_none()
-        && config.setting(&sender, |profile| profile.factor.as_deref()) == Some("sms")
-    {
-        requested.factor = number_in_subject(&parsed, &recipient).map(|number| SecondFactor::Sms { number });
+    if let Some(number) = number_in_subject(&crate::mime::subject(&bytes)) {
+        // A number is one person's. Without it the mail is refused, with advice.
+        let number = if is_only_addressee(&parsed, &recipient) { number } else { String::new() };
+        requested.add_number(number, config.setting(&sender, |profile| profile.factor.as_deref()))?;
     }
     let has_subject = parsed.subject().is_some_and(|subject| !mail_header::is_empty(subject));
     if !has_subject && header.is_blank(&mut mail)? {
@@ -113,13 +113,21 @@ pub(super) fn examine(
     })
 }
 
-/// The number in a tag such as `[SMS +44 7700 900123]`, for senders who can add no header field. It is one person's.
-fn number_in_subject(parsed: &Message<'_>, recipient: &Address) -> Option<String> {
+/// The number in a tag such as `[SMS +44 7700 900123]`, for senders who can add no header field. A mistyped number is
+/// returned too, to be refused, whereas `[SMS campaign 2027]` is only text.
+fn number_in_subject(subject: &str) -> Option<String> {
+    subject.to_ascii_lowercase().split('[').skip(1).find_map(|tag| {
+        let number =
+            tag.split(']').next()?.trim_start().strip_prefix("sms")?.trim_start_matches([' ', ':', '=']);
+        let digits = number.chars().filter(|char| char.is_numeric()).count();
+        (number.starts_with('+') || digits >= 7).then(|| number.to_owned())
+    })
+}
+
+fn is_only_addressee(parsed: &Message<'_>, recipient: &Address) -> bool {
     let mut named = [parsed.to(), parsed.cc()].into_iter().flatten().flat_map(|list| list.iter());
-    let first = address::read(named.next()?.address()?).ok()?;
-    let is_alone = crate::model::is_same(&first, recipient) && named.next().is_none();
-    let subject = parsed.subject().filter(|_| is_alone)?.to_ascii_lowercase();
-    Some(subject.split_once("[sms")?.1.split_once(']')?.0.trim_start_matches([' ', ':', '=']).to_owned())
+    let first = named.next().and_then(|first| address::read(first.address()?).ok());
+    first.is_some_and(|first| crate::model::is_same(&first, recipient)) && named.next().is_none()
 }
 
 /// That the header names the one who has logged in, and nobody else.

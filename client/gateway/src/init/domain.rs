@@ -27,9 +27,24 @@ pub fn instructions(config: &Config, name: &str, with_connector: bool) -> anyhow
         let connector = config.connector.as_ref().context("the configuration has no table [connector]")?;
         let (host, port) = connector.host.split_once(':').unwrap_or((&connector.host, "25"));
         let secret = random_id();
+        let microsoft = if port == "25" {
+            format!(
+                include_str!("connector-microsoft.txt"),
+                domain = domain,
+                host = host,
+                field = CONNECTOR_SECRET,
+                secret = secret
+            )
+        } else {
+            format!(
+                "Microsoft 365 connects only to port 25, and so cannot use this connector on port {port}.\n"
+            )
+        };
         text += &format!(
             include_str!("connector.txt"),
             domain = domain,
+            pattern = domain.replace('.', "\\."),
+            microsoft = microsoft,
             own = own,
             host = host,
             port = port,
@@ -39,4 +54,27 @@ pub fn instructions(config: &Config, name: &str, with_connector: bool) -> anyhow
         );
     }
     Ok(text)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn printed_rules_suit_the_vendors_forms() {
+        let [usual, other] = ["in.example.org", "in.example.org:10588"].map(|host| {
+            let tables = format!(
+                "submission.listen = '127.0.0.1:0'\n[connector]\nlisten = '127.0.0.1:0'\nhost = '{host}'"
+            );
+            super::instructions(&crate::testing::Provider::new().config(&tables), "example.org", true)
+                .unwrap()
+        });
+        for words in [
+            "-SetHeaderName X-Fairpost-Connector",
+            "-RuleErrorAction Defer",
+            " Fairpost-Connector: ",
+            r"@example\.org$",
+        ] {
+            assert!(usual.contains(words), "{words}: {usual}");
+        }
+        assert!(other.contains("port 10588, and") && !other.contains("New-"), "{other}");
+    }
 }

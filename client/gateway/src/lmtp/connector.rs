@@ -7,7 +7,9 @@
 //! - a DKIM signature by exactly that domain over the whole body, since the secret alone may leak;
 //! - TLS to Postfix.
 //!
-//! A bounce would return the secret, so a mail that has it is never refused here: its sender is notified instead.
+//! A bounce would return the secret, so no mail with any customer's secret is refused here: its sender is notified.
+
+use std::collections::HashSet;
 
 use fairpost::{Address, address};
 use sha2::{Digest as _, Sha256};
@@ -15,7 +17,7 @@ use sha2::{Digest as _, Sha256};
 use super::reply::Reply;
 use super::{bounce, submission};
 use crate::Gateway;
-use crate::certify_mail::mail_header::{self, CONNECTOR_SECRET, MailHeader};
+use crate::certify_mail::mail_header::{self, MailHeader};
 use crate::certify_mail::{SubmissionRejection, SubmittedMail, certify};
 use crate::config::Config;
 use crate::files::SpooledBuffer;
@@ -37,9 +39,8 @@ async fn handle(
     mut mail: SpooledBuffer,
 ) -> Result<Reply, SubmissionRejection> {
     let header = MailHeader::read(&mut mail)?.ok_or(SubmissionRejection::Header)?;
-    let Some(sender) =
-        submission::author(&header).filter(|sender| has_secret(&gateway.config, &header, sender))
-    else {
+    let author = submission::author(&header);
+    let Some(owner) = owner_of_secret(&gateway.config, &header, author.as_ref()) else {
         let text = "this mail was not sent, because it lacks the connector's secret for its From address: please \
                     forward this report to your administrator";
         return Ok(Reply::new(550, "5.7.1", text));
@@ -48,15 +49,26 @@ async fn handle(
     if from.is_empty() || header.last("auto-submitted").to_ascii_lowercase().starts_with("auto-replied") {
         return Ok(Reply::new(250, "2.0.0", "dropped: an automatic reply is not certified"));
     }
+    let Some(sender) = author.clone().filter(|author| domain(author).eq_ignore_ascii_case(owner)) else {
+        let problem = "the mail's From address is not exactly in the domain whose rule has routed it here";
+        // A forwarded mail's author is a stranger, whereas Postfix has checked the return path's domain.
+        let in_subdomain = author.filter(|author| domain(author).ends_with(&format!(".{owner}")));
+        if let Some(sender) = in_subdomain.or_else(|| address::read(from).ok()) {
+            notify(gateway, &header, &sender, to, Some("notify-other-domain"), Some(problem)).await?;
+        }
+        return Ok(Reply::new(250, "2.0.0", format!("not certified: {problem}")));
+    };
+    let is_unsigned = header.count("dkim-signature") == 0;
     let (advice, details) = match (check_origin(&header, domain(&sender)), address::read(to)) {
+        (Err(_), Ok(recipient)) if is_unsigned && domain(&recipient) == domain(&sender) => {
+            (Some("notify-colleague"), None)
+        }
         (Err(problem), _) => (Some("notify-needs-setting"), Some(problem)),
         (Ok(()), Ok(recipient)) if !bounce::is_for_gateway(&gateway.config, to) => {
             match certify(gateway, SubmittedMail::new(sender.clone(), recipient, mail)).await {
                 Ok(mail) => return Ok(Reply::new(250, "2.0.0", format!("certified as {}", mail.id))),
                 Err(refusal) if refusal.is_temporary() => return Err(refusal),
-                Err(refusal) if submission::lacks_number(&gateway.config, &sender, &refusal) => {
-                    (Some("notify-needs-number"), None)
-                }
+                Err(refusal) if submission::lacks_number(&refusal) => (Some("notify-needs-number"), None),
                 Err(
                     refusal
                     @ (SubmissionRejection::Option { .. } | SubmissionRejection::UnknownOption { .. }),
@@ -71,13 +83,17 @@ async fn handle(
     Ok(Reply::new(250, "2.0.0", format!("not certified, and the sender was notified: {reason}")))
 }
 
-fn has_secret(config: &Config, header: &MailHeader, sender: &Address) -> bool {
-    let secrets = config.connector.iter().flat_map(|connector| &connector.secrets);
-    let mut known = secrets
-        .filter(|(name, _)| name.eq_ignore_ascii_case(domain(sender)))
-        .flat_map(|(_, digests)| digests);
-    let digest = hex::encode(Sha256::digest(header.last(CONNECTOR_SECRET)));
-    header.count(CONNECTOR_SECRET) > 0 && known.any(|known| known.eq_ignore_ascii_case(&digest))
+/// A customer domain whose secret the mail has: the author's, if that is among them.
+fn owner_of_secret<'c>(config: &'c Config, header: &MailHeader, author: Option<&Address>) -> Option<&'c str> {
+    let known = &config.connector.as_ref()?.secrets;
+    let given: HashSet<_> = header.secrets().map(|secret| hex::encode(Sha256::digest(secret))).collect();
+    let own =
+        author.and_then(|author| known.iter().find(|(name, _)| name.eq_ignore_ascii_case(domain(author))));
+    let is_given = |digest: &String| given.contains(&digest.to_ascii_lowercase());
+    own.into_iter()
+        .chain(known)
+        .find(|(_, digests)| digests.iter().any(is_given))
+        .map(|(name, _)| name.as_str())
 }
 
 /// Checks what Postfix and OpenDKIM have recorded at the top of the header.
@@ -111,7 +127,8 @@ pub(super) fn check_origin(header: &MailHeader, domain: &str) -> Result<(), Stri
         return Ok(());
     }
     Err(format!(
-        "the mail has no valid DKIM signature by {domain}: enable DKIM for this domain in the mail service"
+        "the mail has no valid DKIM signature by {domain}: enable DKIM for this domain in the mail service. \
+         Microsoft 365 signs no mail between the domains of one organisation"
     ))
 }
 

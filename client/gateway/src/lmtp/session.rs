@@ -138,6 +138,12 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
                 Ok(request) => self.command(request)?,
                 Err(Fault::UnknownCommand) if is_xforward(&line) => self.forwarded(&line),
                 Err(Fault::UnknownCommand) => self.fault(500, "5.5.1", "unknown command")?,
+                // A bounce would return the connector's secret.
+                Err(Fault::InvalidRecipientAddress) if self.door == ListenerKind::Connector => {
+                    let line = String::from_utf8_lossy(&line);
+                    let added = self.add(line.split_once(':').unwrap_or_default().1.trim());
+                    self.say(&added.err().unwrap_or_else(|| Reply::new(250, "2.1.5", "ok")));
+                }
                 Err(Fault::InvalidRecipientAddress) => {
                     let text =
                         "certified mail requires a recipient address in ASCII, such as ben@example.org";

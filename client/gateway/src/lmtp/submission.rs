@@ -5,7 +5,7 @@ use fairpost::{Address, address};
 use super::reply::Reply;
 use crate::Gateway;
 use crate::certify_mail::mail_header::{self, MailHeader};
-use crate::certify_mail::{SmtpStatus, SubmissionRejection, SubmittedMail, certify};
+use crate::certify_mail::{NEEDS_NUMBER, SmtpStatus, SubmissionRejection, SubmittedMail, certify};
 use crate::config::Config;
 use crate::files::SpooledBuffer;
 use crate::model::is_same;
@@ -33,7 +33,7 @@ pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mut mail: Spoo
         Err(refusal) => refusal,
     };
     let mut advice = String::new();
-    if lacks_number(config, &sender, &refusal) {
+    if lacks_number(&refusal) {
         advice +=
             ". Send the mail to this recipient alone, with the number in its subject: [SMS +44 7700 900123]";
     }
@@ -57,9 +57,8 @@ pub(super) fn author(header: &MailHeader) -> Option<Address> {
 }
 
 /// Whether a number in the subject would cure this refusal.
-pub(super) fn lacks_number(config: &Config, sender: &Address, refusal: &SubmissionRejection) -> bool {
-    matches!(refusal, SubmissionRejection::Option { name, .. } if name.field == "factor.sms")
-        && config.setting(sender, |profile| profile.factor.as_deref()) == Some("sms")
+pub(super) fn lacks_number(refusal: &SubmissionRejection) -> bool {
+    matches!(refusal, SubmissionRejection::Option { problem, .. } if problem == NEEDS_NUMBER)
 }
 
 /// The mailbox behind a BATV tag or a subaddress. Postfix lets only that mailbox's login use one.

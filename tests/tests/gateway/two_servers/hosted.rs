@@ -81,7 +81,7 @@ async fn only_the_tenant_sends(site: &Site, host: &MailServer, connector: u16) {
     let line = |start: &str| printed[printed.find(start).unwrap()..].lines().next().unwrap();
     site.edit("secrets = {}", &format!("secrets = {{ {} }}", line("\"example.org\" =")));
     restart(site).await;
-    let secret = line("X-Fairpost-Connector: ");
+    let secret = &format!("X-{}", line("Fairpost-Connector: "));
     let mail =
         format!("{secret}\r\nFrom: {ANNA}\r\nTo: {BEN}\r\nSubject: [certified] Notice\r\n\r\nText\r\n");
     let (signing, unsigned) = (host.ports.sealed, host.ports.incoming);

@@ -55,9 +55,10 @@ async fn the_connector_needs_secret_signature_and_tls() {
     let ((mut office, mut port), mail) =
         (connector("").await, format!("{ORIGIN}{}", input("rewritten-envelope-mail")));
     for (genuine, changed, reply) in [
-        ("first-secret", "second-secret", "550 "),
+        ("first-secret", "guess", "550 "),
+        ("first-secret", "second-secret", "not certified"),
         ("X-Fairpost-Connector", "X-Other", "550 "),
-        ("From: anna@example.org", "From: bea@example.com", "550 "),
+        ("From: anna@example.org", "From: bea@example.com", "not certified"),
         ("Subject:", "From: boss@example.org\r\nSubject:", "From address"),
         ("dkim=pass", "dkim=fail", "DKIM"),
         ("header.d=example.org", "header.d=example.org.example.net", "DKIM"),
@@ -101,6 +102,59 @@ async fn a_clerk_can_supply_a_missing_number() {
     assert!(port.send(ANNA, &["bcc@example.net"], &mail).await[0].contains("not certified"));
     let to_two = mail.replace("Subject:", "Cc: carl@example.net\r\nSubject:");
     assert!(port.send(ANNA, &BEN, &to_two).await[0].contains("not certified"));
+}
+
+#[tokio::test]
+async fn a_number_in_the_subject_is_never_ignored() {
+    let sms = format!("[sms]\nurl = '{}'", serve_http(axum::Router::new()).await);
+    let plain = format!("{ORIGIN}{}", input("no-number").replace("desk@bank.example", ANNA));
+    let tagged = |tag: &str| plain.replace("Notice", &format!("[certified] Notice {tag}"));
+    let ((office, mut port), mail) = (connector(&sms).await, tagged("[SMS +44 7700 900123]"));
+    assert!(port.certify(&office.gateway, BEN[0], &mail).await.options.factor.is_some());
+    assert!(
+        port.certify(&office.gateway, BEN[0], &tagged("[SMS campaign 2027]")).await.options.factor.is_none()
+    );
+    for refused in [
+        tagged("[ SMS 07700 900123"),
+        tagged("[SMS +44]"),
+        mail.replace("Subject:", "Cc: carl@example.net\r\nSubject:"),
+        mail.replace("Subject:", "X-Fairpost-Passphrase: generate\r\nSubject:"),
+        mail.replace("Subject:", "X-Fairpost-SMS: +44 7700 900999\r\nSubject:"),
+    ] {
+        assert!(port.send(ANNA, &BEN, &refused).await[0].contains("sender was notified"), "{refused}");
+    }
+    for tables in [String::new(), format!("{sms}\n[provider]\nfactor = 'passphrase'")] {
+        let (_office, mut port) = connector(&tables).await;
+        assert!(port.send(ANNA, &BEN, &mail).await[0].contains("sender was notified"), "{tables}");
+    }
+}
+
+#[tokio::test]
+async fn fields_count_as_google_writes_them() {
+    let (office, mut port) = connector("").await;
+    let more = "X-Fairpost-Connector: second-secret\r\nX-X-Fairpost-Passphrase: third-secret\r\n";
+    let mail = format!("{}{more}{}", ORIGIN.replace("X-F", "X-X-F"), input("rewritten-envelope-mail"));
+    let sent = port.certify(&office.gateway, BEN[0], &mail).await;
+    assert!(sent.options.factor.is_some());
+    assert!(!content(&office.provider, &office.gateway, &sent).await.contains("-secret"));
+}
+
+#[tokio::test]
+async fn no_bounce_returns_a_known_secret() {
+    let ((mut office, mut port), mail) =
+        (connector("").await, format!("{ORIGIN}{}", input("rewritten-envelope-mail")));
+    let from = |author: &str| mail.replace("From: anna@example.org", &format!("From: {author}"));
+    for (mail, to, told, words) in [
+        (from("anna@tax.example.org"), BEN[0], "anna@tax.example.org", "not set up"),
+        (from("stranger@example.net"), BEN[0], ANNA, "not set up"),
+        (mail.replace("DKIM-Signature", "X-Other"), "carla@example.org", ANNA, "does not sign"),
+        (mail.clone(), "a@b@example.net", ANNA, "Check the address"),
+    ] {
+        let reply = port.send(ANNA, &[to], &mail).await.remove(0);
+        assert!(reply.starts_with("250") && reply.contains("not certified"), "{reply}");
+        let letter = office.letter(words).await;
+        assert!(letter.envelope.contains(told) && !letter.raw.contains("first-secret"), "{letter:?}");
+    }
 }
 
 #[tokio::test]
