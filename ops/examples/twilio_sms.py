@@ -19,6 +19,19 @@ ACCOUNT, SENDER = os.environ["TWILIO_ACCOUNT_SID"], os.environ["TWILIO_FROM"]
 LOGIN = base64.b64encode(f"{ACCOUNT}:{os.environ['TWILIO_AUTH_TOKEN']}".encode()).decode()
 URL = f"{os.environ.get('TWILIO_URL', 'https://api.twilio.com')}/2010-04-01/Accounts/{ACCOUNT}/Messages.json"
 BEARER = f"Bearer {os.environ['SMS_TOKEN']}".encode()
+# Twilio's codes for a recipient's number: invalid, a short code, premium, opted out, not mobile, a landline.
+BAD_NUMBER = (21211, 21265, 21268, 21610, 21614, 21635)
+
+
+def failure(status: int, body: bytes) -> tuple[int, bytes]:
+    """Twilio answers 400 for problems of the account too, whereas the gateway takes it for a wrong number."""
+    try:
+        error = json.loads(body)
+        if status == 400 and error["code"] in BAD_NUMBER:
+            return 400, str(error["message"]).encode()
+    except (ValueError, KeyError, TypeError):
+        pass
+    return (status if status >= 500 else 503), body
 
 
 def send(number: str, text: str) -> tuple[int, bytes]:
@@ -28,7 +41,7 @@ def send(number: str, text: str) -> tuple[int, bytes]:
         with urlopen(Request(URL, form, {"Authorization": f"Basic {LOGIN}"}), timeout=8):
             return 200, b""
     except HTTPError as error:
-        return error.code, error.read(1000)
+        return failure(error.code, error.read(8000))
     except OSError as error:
         # The SMS may have been sent, so the gateway keeps its code valid.
         return 504, str(error).encode()

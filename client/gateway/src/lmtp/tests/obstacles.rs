@@ -85,8 +85,10 @@ async fn the_twilio_adapter_passes_refusals_on() {
         assert_eq!(headers["authorization"], "Basic QUMxOnB3");
         if form == "From=Post&To=%2B1&Body=a%26b" {
             (StatusCode::CREATED, "{}")
+        } else if form.contains("To=%2B2") {
+            (StatusCode::BAD_REQUEST, r#"{"code": 21614, "message": "no mobile"}"#)
         } else {
-            (StatusCode::BAD_REQUEST, "no mobile")
+            (StatusCode::BAD_REQUEST, r#"{"code": 21408, "message": "region not enabled"}"#)
         }
     };
     let url = serve_http(Router::new().route("/2010-04-01/Accounts/AC1/Messages.json", post(twilio))).await;
@@ -104,4 +106,6 @@ async fn the_twilio_adapter_passes_refusals_on() {
     service.send("+1", "a&b").await.unwrap();
     let failure = service.send("+2", "a&b").await.unwrap_err();
     assert!(failure.is_refusal && failure.reason.contains("no mobile"), "{failure:?}");
+    let failure = service.send("+3", "a&b").await.unwrap_err();
+    assert!(!failure.is_refusal && !failure.reason.contains("region"), "{failure:?}");
 }
