@@ -71,7 +71,13 @@ template:
       {{- include "fairpost.labels" . | nindent 6 }}
     annotations:
       checksum/config: {{ include (print .Template.BasePath "/configmap.yaml") . | sha256sum | quote }}
-      {{- with .Values.podAnnotations }}
+      {{- $annotations := deepCopy (.Values.podAnnotations | default dict) }}
+      {{- if eq .Chart.Name "fairpost-member" }}
+      {{- /* Velero's file system backup reads this, and not the claim's label. */}}
+      {{- $key := "backup.velero.io/backup-volumes-excludes" }}
+      {{- $_ := set $annotations $key (list "data" (get $annotations $key) | compact | uniq | join ",") }}
+      {{- end }}
+      {{- with $annotations }}
       {{- toYaml . | nindent 6 }}
       {{- end }}
   spec:

@@ -60,8 +60,12 @@ FULL = {
         "replicas": 2,
         "databaseSecretName": "database",
         "pickupSecretName": "pickup",
-        "listeners": {"inbound": True, "directory": True, "api": True},
-        "config": {"files": "s3://mails", "relay": {"inbound_address": "[fd74::1]:10028"}},
+        "listeners": {"inbound": True, "connector": True, "directory": True, "api": True},
+        "config": {
+            "files": "s3://mails",
+            "relay": {"inbound_address": "[fd74::1]:10028"},
+            "connector": {"host": "connector.example.org"},
+        },
         "extraVolumes": [{"name": "texts", "configMap": {"name": "texts"}}],
         "extraVolumeMounts": [{"name": "texts", "mountPath": "/texts"}],
     },
@@ -87,6 +91,7 @@ REFUSED = [
     ("gateway", {"config": {"database": "postgres://user:password@db"}}, "database"),
     ("gateway", {"config": {"api": {"max_bytes": 1}}}, "listeners.api"),
     ("gateway", {"listeners": {"inbound": True}}, "inbound_address"),
+    ("gateway", {"listeners": {"connector": True}}, "connector.host"),
     ("gateway", {"networkPolicy": {"postfixFrom": []}}, "postfixFrom"),
     ("gateway", {"networkPolicy": {"postfixFrom": [{}]}}, "postfixFrom"),
 ]
@@ -134,7 +139,9 @@ def check(runtime, directory):
 
     assert admitted(render("member", MINIMAL["member"])) == {"grpc": None}
     assert admitted(rendered["member"])["metrics"] == PEERS["prometheus"]
-    lmtp = dict.fromkeys(["submission", "inbound"], PEERS["postfix"])
+    annotations = rendered["member"]["StatefulSet"]["spec"]["template"]["metadata"]["annotations"]
+    assert annotations["backup.velero.io/backup-volumes-excludes"] == "data"
+    lmtp = dict.fromkeys(["submission", "inbound", "connector"], PEERS["postfix"])
     web = dict.fromkeys(["pickup", "directory", "api"], PEERS["ingress"])
     assert admitted(rendered["gateway"]) == lmtp | web | {"metrics": PEERS["prometheus"]}
     check_text_stays_text()

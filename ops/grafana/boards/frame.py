@@ -43,7 +43,8 @@ def panel(title, description, unit, targets, kind="timeseries", size=(8, 8), **m
         }
     else:
         options = {
-            "colorMode": "value",
+            # Grafana's default thresholds are green, and red from 80.
+            "colorMode": "value" if steps else "none",
             "graphMode": "none",
             "reduceOptions": {"calcs": ["lastNotNull"], "fields": "", "values": False},
             "textMode": "auto",
@@ -109,6 +110,7 @@ def dashboard(name, title, description, panels, jobs=CLUSTERS):
         grid.update(x=x, y=y)
         one["id"] = number
         x, row = x + grid["w"], max(row, grid["h"])
+    own = "fairpost-cluster" if jobs == CLUSTERS else "fairpost-gateway"
     return {
         "annotations": {"list": []},
         "description": description,
@@ -117,17 +119,19 @@ def dashboard(name, title, description, panels, jobs=CLUSTERS):
         "links": [
             {
                 "asDropdown": False,
-                "includeVars": True,
+                # Clusters and gateways have different jobs.
+                "includeVars": tag == own,
                 "keepTime": True,
-                "tags": ["fairpost"],
+                "tags": [tag],
                 "title": "Fairpost",
                 "type": "dashboards",
             }
+            for tag in ("fairpost-cluster", "fairpost-gateway")
         ],
         "panels": panels,
         "refresh": "30s",
         "schemaVersion": 39,
-        "tags": ["fairpost"],
+        "tags": ["fairpost", own],
         "templating": {
             "list": [
                 {

@@ -36,6 +36,7 @@ config:
 # The optional listeners. Submission (LMTP, 10025) and the recipients' pages (10080) always run.
 listeners:
   inbound: false # LMTP, 10027
+  connector: false # LMTP, 10029; needs config.connector.host
   directory: false # 10081
   api: false # 10082
   portal: false # 10083; needs config.portal

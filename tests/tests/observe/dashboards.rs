@@ -161,3 +161,23 @@ fn each_expression_selects_by_job_and_instance_and_leaves_the_interval_to_grafan
         }
     }
 }
+
+#[test]
+fn only_panels_with_thresholds_have_colours() {
+    for dashboard in NAMES.map(dashboard) {
+        for panel in dashboard["panels"].as_array().unwrap().iter().filter(|panel| panel["type"] == "stat") {
+            let has_thresholds = panel["fieldConfig"]["defaults"]["thresholds"].is_object();
+            assert_eq!(panel["options"]["colorMode"] != "none", has_thresholds, "{}", panel["title"]);
+        }
+    }
+}
+
+#[test]
+fn links_pass_variables_only_among_like_dashboards() {
+    for (from, to) in NAMES.into_iter().flat_map(|from| NAMES.map(|to| (from, to))) {
+        let (links, tags) = (dashboard(from)["links"].take(), dashboard(to)["tags"].take());
+        let leads_there = |link: &&Value| tags.as_array().unwrap().contains(&link["tags"][0]);
+        let link = links.as_array().unwrap().iter().find(leads_there).unwrap();
+        assert_eq!(link["includeVars"], (from == GATEWAY) == (to == GATEWAY), "{from} to {to}");
+    }
+}

@@ -26,6 +26,9 @@
     {{- fail (printf "config.%s requires listeners.%s=true" . .) }}
   {{- end }}
 {{- end }}
+{{- if and .Values.listeners.connector (not (dig "connector" "host" "" .Values.config)) }}
+  {{- fail "listeners.connector requires config.connector.host" }}
+{{- end }}
 {{- if and .Values.listeners.inbound (not .Values.config.relay.inbound_address) }}
   {{- fail "listeners.inbound requires config.relay.inbound_address" }}
 {{- end -}}

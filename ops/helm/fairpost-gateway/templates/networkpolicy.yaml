@@ -4,8 +4,8 @@
 {{- fail "name Postfix in networkPolicy.postfixFrom, and your ingress in networkPolicy.webFrom" }}
 {{- end }}
 {{- $ports := include "gateway.ports" $ | fromYaml }}
-{{- $lmtp := pick $ports "submission" "inbound" | keys | sortAlpha }}
-{{- $web := omit $ports "submission" "inbound" | keys | sortAlpha }}
+{{- $lmtp := pick $ports "submission" "inbound" "connector" | keys | sortAlpha }}
+{{- $web := omit $ports "submission" "inbound" "connector" | keys | sortAlpha }}
 {{- include "fairpost.networkPolicy" $ }}
     {{- include "fairpost.ingress" (list .postfixFrom $lmtp) | indent 4 }}
     {{- include "fairpost.ingress" (list .webFrom $web) | indent 4 }}
