@@ -71,7 +71,7 @@ impl Brands {
                 ..default.with(&config.provider)?
             })
         };
-        let provider = Arc::new(provider().context("[provider]")?);
+        let provider = Arc::new(provider().map_err(|error| config.error(&["provider"], error))?);
         let domains = config.domains.iter().map(|(domain, profile)| {
             let brand = || {
                 anyhow::Ok(Brand {
@@ -81,7 +81,7 @@ impl Brands {
             };
             Ok((
                 domain.to_ascii_lowercase(),
-                Arc::new(brand().with_context(|| format!("[domains.{domain:?}]"))?),
+                Arc::new(brand().map_err(|error| config.error(&["domains", domain], error))?),
             ))
         });
         let domains = domains.collect::<anyhow::Result<_>>()?;

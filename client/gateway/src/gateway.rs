@@ -1,9 +1,11 @@
 //! The context that all parts of the gateway share.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+mod reload;
 
-use anyhow::{Context as _, ensure};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use anyhow::Context as _;
 use fairpost::Address;
 use tokio::sync::watch;
 
@@ -23,34 +25,39 @@ use crate::store::Store;
 use crate::webhooks::Webhooks;
 
 /// A gateway's configuration, store and clients of other services, which all of its parts share.
+#[derive(Clone)]
 pub struct Gateway {
-    pub config: Config,
+    pub config: Arc<Config>,
     /// Mails, deliveries, tasks and files.
     pub store: Store,
     pub clusters: Arc<ClusterPool>,
     /// The identities of the provider's customers.
     pub customers: Customers,
     /// Looks up the cards of recipients who are not customers.
-    pub cards: RecipientKeyLookup,
+    pub cards: Arc<RecipientKeyLookup>,
     /// Submits the gateway's own mails to Postfix.
-    pub relay: Relay,
+    pub relay: Arc<Relay>,
     /// Re-injects outsiders' mail into Postfix, through a port that does not sign it.
-    pub inbound_relay: Relay,
+    pub inbound_relay: Arc<Relay>,
     /// Encrypts data at rest.
     pub vault: StorageCipher,
-    pub webhooks: Webhooks,
+    pub webhooks: Arc<Webhooks>,
     /// The texts of mails and pages.
     pub texts: Catalog,
     /// The provider's and the customers' names and logos.
-    pub brands: Brands,
+    pub brands: Arc<Brands>,
     /// Seals delivery certificates.
-    pub seal: Option<PdfSealer>,
+    pub seal: Option<Arc<PdfSealer>>,
     /// Sends codes by SMS.
-    pub sms: Option<SmsService>,
+    pub sms: Option<Arc<SmsService>>,
     /// OpenID providers, by name.
-    pub oidc: BTreeMap<String, OpenIdProvider>,
+    pub oidc: Arc<BTreeMap<String, OpenIdProvider>>,
     /// The providers that confirm recipients' answers, by name.
-    pub confirmers: BTreeMap<String, Confirmer>,
+    pub confirmers: Arc<BTreeMap<String, Confirmer>>,
+    /// The customers' OpenID providers for the portal, by domain.
+    pub(crate) portal_oidc: Arc<BTreeMap<String, OpenIdProvider>>,
+    /// What the last reload has made.
+    successor: Arc<Mutex<Option<Arc<Self>>>>,
     is_stopping: watch::Sender<bool>,
 }
 
@@ -87,21 +94,23 @@ impl Gateway {
         let webhooks = Webhooks::new(config.api.as_ref(), &store, &vault).context("api")?;
         let (is_stopping, _) = watch::channel(false);
         Ok(Arc::new(Self {
-            config,
+            portal_oidc: portal_providers(&config)?,
+            successor: Arc::default(),
+            config: Arc::new(config),
             store,
             clusters,
             customers,
-            cards,
-            relay,
-            inbound_relay,
+            cards: Arc::new(cards),
+            relay: Arc::new(relay),
+            inbound_relay: Arc::new(inbound_relay),
             vault,
-            webhooks,
+            webhooks: Arc::new(webhooks),
             texts,
-            brands,
-            seal,
-            sms,
-            oidc,
-            confirmers,
+            brands: Arc::new(brands),
+            seal: seal.map(Arc::new),
+            sms: sms.map(Arc::new),
+            oidc: Arc::new(oidc),
+            confirmers: Arc::new(confirmers),
             is_stopping,
         }))
     }
@@ -134,11 +143,27 @@ impl Gateway {
 /// Refuses a default deadline that a cluster would refuse for every mail.
 pub(crate) fn check_days(config: &Config, clusters: &ClusterPool) -> anyhow::Result<()> {
     let max = clusters.max_days();
-    for (table, days) in config.profiles().filter_map(|(table, profile)| Some((table, profile.days?))) {
-        ensure!(
-            (1..=max).contains(&days),
-            "{table}.days (the deadline for accepting a mail) is {days}, but the clusters allow 1 to {max} days"
+    let error = config.profile_error(|profile| {
+        let days = profile.days.filter(|days| !(1..=max).contains(days))?;
+        Some(format!(
+            "days (the deadline for accepting a mail) is {days}, but the clusters allow 1 to {max} days"
+        ))
+    });
+    error.map_or(Ok(()), |error| Err(error.into()))
+}
+
+fn portal_providers(config: &Config) -> anyhow::Result<Arc<BTreeMap<String, OpenIdProvider>>> {
+    let Some(portal) = config.portal.as_ref().filter(|portal| portal.listen.is_some()) else {
+        return Ok(Arc::default());
+    };
+    let (client, mut providers) = (OpenIdProvider::client()?, BTreeMap::new());
+    for (name, oidc) in portal.domains.iter().filter_map(|(name, domain)| Some((name, domain.oidc.as_ref()?)))
+    {
+        let provider = OpenIdProvider::open_for_portal(oidc, client.clone());
+        providers.insert(
+            name.clone(),
+            provider.map_err(|error| config.error(&["portal", "domains", name], error))?,
         );
     }
-    Ok(())
+    Ok(Arc::new(providers))
 }

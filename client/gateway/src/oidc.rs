@@ -121,9 +121,17 @@ impl OpenIdProvider {
     ///
     /// Names the key that is wrong.
     pub fn open(settings: &config::Oidc) -> anyhow::Result<Self> {
+        Self::with_client(settings, Self::client()?)
+    }
+
+    /// Loads the system's CAs, so many providers should share one.
+    pub(crate) fn client() -> reqwest::Result<Client> {
+        Client::builder().timeout(TIMEOUT).redirect(redirect::Policy::none()).build()
+    }
+
+    fn with_client(settings: &config::Oidc, client: Client) -> anyhow::Result<Self> {
         secure_url(&settings.issuer).context("issuer")?;
         let secret = secret_file::read(&settings.client_secret_file).context("client_secret_file")?;
-        let client = Client::builder().timeout(TIMEOUT).redirect(redirect::Policy::none()).build()?;
         Ok(Self { is_second_factor: true, settings: settings.clone(), secret, client })
     }
 
@@ -140,8 +148,8 @@ impl OpenIdProvider {
     }
 
     /// Anybody can start and fail a sign-in to the portal, so those stay out of the second factors' metric and alert.
-    pub(crate) fn open_for_portal(settings: &config::Oidc) -> anyhow::Result<Self> {
-        Ok(Self { is_second_factor: false, ..Self::open(settings)? })
+    pub(crate) fn open_for_portal(settings: &config::Oidc, client: Client) -> anyhow::Result<Self> {
+        Ok(Self { is_second_factor: false, ..Self::with_client(settings, client)? })
     }
 
     fn count_call(&self, is_success: bool) {

@@ -8,6 +8,8 @@
 //!   in the database.
 //! - A component that stops unexpectedly stops the gateway, with an error that names it.
 
+mod reload;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -21,6 +23,7 @@ use tokio::time::timeout;
 use tracing::{info, warn};
 
 use crate::{Config, Gateway, api, lmtp, monitor, pickup_pages, portal, queue, well_known};
+pub use reload::request_reload;
 
 /// How long components may take to finish their work at shutdown.
 const GRACE: Duration = Duration::from_secs(20);
@@ -141,9 +144,11 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
         let gateway = Arc::clone(&gateway);
         running.spawn(async move { (part.key(), part.serve(gateway, listener).await) });
     }
+    let reloading = reload::listen(Arc::clone(&gateway)).context("cannot install a signal handler")?;
     ready();
     let ended = tokio::select! {
         () = stop => None,
+        never = reloading => match never {},
         ended = running.join_next() => ended,
     };
     gateway.stop();
@@ -178,5 +183,7 @@ fn watchdog() -> impl FnMut() {
     }
 }
 
+#[cfg(test)]
+mod reload_tests;
 #[cfg(test)]
 mod tests;

@@ -39,7 +39,7 @@ pub async fn add(
         AddressOrDomain::Domain(name) => name,
     };
     ensure!(
-        config.customers.iter().any(|customer| customer.eq_ignore_ascii_case(own_domain)),
+        config.customers.has(own_domain),
         "{own_domain} is not a customer domain of this gateway: see `customers` in the configuration"
     );
     let name = name.trim().to_owned();

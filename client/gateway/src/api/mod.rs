@@ -81,12 +81,13 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Resu
 }
 
 /// What all answers are made with.
+#[derive(Clone)]
 struct Api {
     gateway: Arc<Gateway>,
     settings: Settings,
 
-    limits: RateLimiter,
-    composing: Semaphore,
+    limits: Arc<RateLimiter>,
+    composing: Arc<Semaphore>,
     support_token: Option<fairpost_proto::ids::Digest>,
 }
 
@@ -104,10 +105,14 @@ type Shared = Arc<Api>;
 fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
     let settings = gateway.config.api.clone().context("the configuration has no table [api]")?;
 
-    let limits = RateLimiter::new(settings.requests_per_minute);
+    let limits = Arc::new(RateLimiter::new(settings.requests_per_minute));
     let support_token = support::read_token(&settings).context("api.support_token_file")?;
-    let api =
-        Arc::new(Api { gateway, support_token, settings, limits, composing: Semaphore::new(COMPOSING) });
+    let composing = Arc::new(Semaphore::new(COMPOSING));
+    let api = Api { gateway: Arc::clone(&gateway), support_token, settings, limits, composing };
+    Ok(gateway.router(move |gateway| router_for(Arc::new(Api { gateway, ..api.clone() }))))
+}
+
+fn router_for(api: Shared) -> Router {
     let (mut open, mut closed) = (Router::new(), Router::new());
     for route in routes() {
         let router = if route.is_open { &mut open } else { &mut closed };
@@ -115,10 +120,10 @@ fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
     }
     let closed = closed.route_layer(middleware::from_fn_with_state(Arc::clone(&api), authenticate));
     let router = open.merge(closed).fallback(unknown_path).method_not_allowed_fallback(unknown_method);
-    Ok(router
+    router
         .layer(middleware::from_fn(finish))
         .layer(middleware::map_request(crate::http_transfer::drain_unread_body))
-        .with_state(api))
+        .with_state(api)
 }
 
 /// What is answered, by whom, and what can go wrong.

@@ -11,8 +11,11 @@ const COUNTED_FROM: u64 = 1_000_000;
 const DEFAULT_QUOTA: u64 = 100_000_000_000;
 
 fn configured(config: &Config, domain: &str) -> Option<u64> {
-    let own = config.domains.iter().find(|(name, _)| name.eq_ignore_ascii_case(domain));
-    own.and_then(|(_, profile)| profile.quota_bytes).or(config.provider.quota_bytes)
+    config
+        .domains
+        .get(&domain.to_ascii_lowercase())
+        .and_then(|profile| profile.quota_bytes)
+        .or(config.provider.quota_bytes)
 }
 
 /// The quota that a mail of this size has to fit into.

@@ -23,7 +23,7 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
         checks.push(page("portal.url", url, patience).await);
     }
     if config.directory.is_some() {
-        for domain in &config.customers {
+        for domain in config.customers.iter() {
             let url = format!("https://fairpost.{domain}/");
             checks.push(page("directory", &url, patience).await);
         }

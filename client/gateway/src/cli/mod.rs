@@ -13,6 +13,7 @@ mod init;
 mod key;
 mod mail;
 mod output;
+mod reload;
 mod run;
 mod status;
 mod translations;
@@ -51,6 +52,7 @@ enum Command {
     Domain(domain::Domain),
     Ca(ca::NewCa),
     Run(run::Run),
+    Reload(reload::Reload),
     Check(check::Check),
     Demo(demo::Demo),
     Status(status::Status),
@@ -120,6 +122,7 @@ pub(crate) fn main() -> ExitCode {
         Command::Domain(verb) => verb.run(),
         Command::Ca(verb) => verb.run(),
         Command::Run(verb) => verb.run(),
+        Command::Reload(verb) => verb.run(),
         Command::Check(verb) => verb.run(),
         Command::Demo(verb) => verb.run(),
         Command::Status(verb) => verb.run(),

@@ -3,15 +3,15 @@
 use std::io;
 
 use clap::{Args, ValueEnum};
-use fairpost::interrupt;
 use fairpost_gateway::run;
 use sd_notify::NotifyState;
+use tokio::signal::unix::{SignalKind, signal};
 use tracing::warn;
 use tracing_subscriber::EnvFilter;
 
 use super::{Configured, Exit, block_on, text};
 
-/// Run until SIGTERM or SIGINT.
+/// Run until SIGTERM or SIGINT. SIGHUP reloads the customers.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway run --config gateway.toml")]
 pub(super) struct Run {
@@ -76,9 +76,15 @@ impl Log {
 }
 
 async fn told_to_stop() {
-    if let Err(error) = interrupt::wait().await {
-        warn!(%error, "cannot install signal handlers");
+    let (Ok(mut interrupt), Ok(mut terminate)) =
+        (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
+    else {
+        warn!("cannot install signal handlers");
         return std::future::pending().await;
+    };
+    tokio::select! {
+        _ = interrupt.recv() => {}
+        _ = terminate.recv() => {}
     }
     tell(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
 }

@@ -1,19 +1,20 @@
-//! The gateway's configuration: one TOML file.
+//! The gateway's configuration: one TOML file, and optionally one more for each customer.
 //!
 //! Relative paths are relative to the file's own directory. An unknown key is an error, so that a typo can't silently
 //! select a default. Environment variables (`FAIRPOST_GATEWAY_…`, with a double underscore between table and key)
 //! override the file.
 
 mod branding_and_defaults;
+mod customers;
 mod portal;
 mod services;
+mod sources;
 mod toml_sections;
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
-use fairpost::armor;
 use fairpost_api::container_environment;
 use figment::Figment;
 use figment::providers::{Env, Format as _, Toml};
@@ -21,10 +22,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{MAX_REMINDERS, domain};
 pub use branding_and_defaults::BrandingAndMailDefaults;
+pub use customers::CustomerDomains;
 pub use portal::{PortalConfig, PortalDomain};
 pub use services::{
     ConfirmerConfig, DeliveryEvidenceConfig, Oidc, PdfSigningConfig, Pkcs11, SealLevel, ServedProvider, Sms,
 };
+use sources::Source;
+pub use sources::Sources;
 pub use toml_sections::{
     Api, Cluster, Connector, KeyDirectoryConfig, MAX_ATTACHED_BYTES, MAX_BYTES, NotificationMailLimits,
     PickupPagesConfig, RecipientKeySources, Relay, RelayTls, Submission,
@@ -34,8 +38,6 @@ pub use toml_sections::{
 pub const ENVIRONMENT: &str = "FAIRPOST_GATEWAY_";
 /// Variables with that prefix that stand for flags.
 const FLAGS: &[&str] = &["config", "log", "log_format"];
-/// The largest file that is read at all.
-const MAX_FILE_BYTES: u64 = 64 * 1024;
 
 /// Why a configuration was rejected.
 #[derive(Debug, thiserror::Error)]
@@ -43,10 +45,10 @@ pub enum Error {
     /// The file can't be read.
     #[error("the configuration {path} can't be read: {source}")]
     Io { path: PathBuf, source: std::io::Error },
-    /// A key or value is wrong.
+    /// The syntax is wrong, a key is missing, or a variable of the environment is wrong.
     #[error("the configuration {path}: {source}")]
     Invalid { path: PathBuf, source: Box<figment::Error> },
-    /// Settings conflict with each other.
+    /// A setting is wrong, or conflicts with another.
     #[error("the configuration {path}: {problem}")]
     Conflict {
         path: PathBuf,
@@ -62,7 +64,10 @@ pub struct Config {
     /// The gateway's own mail domain: notifications come from it, and bounces go to it.
     pub domain: String,
     /// The domains whose users send through this gateway. It creates identities for nobody else.
-    pub customers: Vec<String>,
+    #[serde(default)]
+    pub customers: CustomerDomains,
+    /// A directory with a file `DOMAIN.toml` for each further customer.
+    pub customer_directory: Option<PathBuf>,
     /// The default language of mails and pages.
     #[serde(default = "default_language")]
     pub language: String,
@@ -139,6 +144,8 @@ pub struct Config {
     /// Other providers for which this one confirms.
     #[serde(default)]
     pub confirm_for: BTreeMap<String, ServedProvider>,
+    #[serde(skip)]
+    pub sources: Sources,
 }
 
 fn default_language() -> String {
@@ -168,13 +175,7 @@ impl Config {
     ///
     /// Any [`Error`]; each names the file and what is wrong.
     pub fn read(path: &Path) -> Result<Self, Error> {
-        let io = |source| Error::Io { path: path.to_owned(), source };
-        let size = std::fs::metadata(path).map_err(io)?.len();
-        if size > MAX_FILE_BYTES {
-            let problem = format!("the file has {size} bytes, the limit is {MAX_FILE_BYTES}");
-            return Err(Error::Conflict { path: path.to_owned(), problem });
-        }
-        let text = armor::text(&std::fs::read(path).map_err(io)?);
+        let main = Source::read(path)?;
         let ignored = container_environment::service_links(ENVIRONMENT).join(", ");
         if !ignored.is_empty() {
             tracing::warn!(ignored, "ignoring variables that Kubernetes sets for a Service");
@@ -182,14 +183,20 @@ impl Config {
         let environment = Env::prefixed(ENVIRONMENT).ignore(FLAGS);
         let environment =
             environment.filter(|key| !container_environment::is_service_link(key.as_str())).split("__");
-        let config = Figment::new().merge(Toml::string(&text)).merge(environment).extract();
-        let mut config: Self =
-            config.map_err(|source| Error::Invalid { path: path.to_owned(), source: Box::new(source) })?;
+        let config = Figment::new().merge(Toml::string(&main.text)).merge(environment).extract();
+        let mut config: Self = config.map_err(|error: figment::Error| {
+            if error.path.is_empty()
+                || error.metadata.as_ref().is_some_and(|from| from.name.contains(ENVIRONMENT))
+            {
+                return Error::Invalid { path: path.to_owned(), source: Box::new(error) };
+            }
+            let keys: Vec<_> = error.path.iter().map(String::as_str).collect();
+            main.error(&keys, &format!("{}: {}", keys.join("."), error.kind))
+        })?;
+        config.sources.main = main;
         config.resolve(path.parent().unwrap_or(Path::new(".")));
-        match config.conflict() {
-            Some(problem) => Err(Error::Conflict { path: path.to_owned(), problem }),
-            None => Ok(config),
-        }
+        config.read_customers()?;
+        config.conflict().map_or(Ok(config), Err)
     }
 
     /// The database URL.
@@ -205,8 +212,7 @@ impl Config {
 
     /// Whether this address is in a customer domain.
     pub fn is_customer(&self, address: &fairpost::Address) -> bool {
-        let domain = domain(address);
-        self.customers.iter().any(|customer| customer.eq_ignore_ascii_case(domain))
+        self.customers.has(domain(address))
     }
 
     /// A setting for this sender's mails: that of the sender's domain, or else the provider's.
@@ -215,8 +221,7 @@ impl Config {
         sender: &fairpost::Address,
         get: impl Fn(&'c BrandingAndMailDefaults) -> Option<T>,
     ) -> Option<T> {
-        let own = self.domains.iter().find(|(name, _)| name.eq_ignore_ascii_case(domain(sender)));
-        own.and_then(|(_, profile)| get(profile)).or_else(|| get(&self.provider))
+        self.domains.get(domain(sender)).and_then(&get).or_else(|| get(&self.provider))
     }
 
     /// Whether this sender's domain has opted in to keeping openings.
@@ -236,6 +241,19 @@ impl Config {
     pub fn profiles(&self) -> impl Iterator<Item = (String, &BrandingAndMailDefaults)> {
         let domains = self.domains.iter().map(|(name, profile)| (format!("domains.{name:?}"), profile));
         std::iter::once(("provider".to_owned(), &self.provider)).chain(domains)
+    }
+
+    /// The first problem that `check` finds in the provider's or a domain's settings.
+    pub(crate) fn profile_error(
+        &self,
+        check: impl Fn(&BrandingAndMailDefaults) -> Option<String>,
+    ) -> Option<Error> {
+        let own = check(&self.provider).map(|problem| self.error(&["provider"], problem));
+        own.or_else(|| {
+            self.domains
+                .iter()
+                .find_map(|(name, profile)| Some(self.error(&["domains", name], check(profile)?)))
+        })
     }
 
     /// The public URL of the pickup pages, without a trailing slash.
@@ -280,6 +298,7 @@ impl Config {
         }
         let mut paths: Vec<&mut PathBuf> = self.texts.iter_mut().chain(&mut self.provider.logo).collect();
         paths.extend(self.domains.values_mut().flat_map(|profile| &mut profile.logo));
+        paths.extend(&mut self.customer_directory);
         paths.extend(self.relay.ca_file.iter_mut().chain(&mut self.relay.password_file));
         paths.extend(self.sms.iter_mut().flat_map(|sms| &mut sms.token_file));
         paths.extend(self.api.iter_mut().flat_map(|api| &mut api.support_token_file));
@@ -302,33 +321,38 @@ impl Config {
         }
     }
 
-    fn conflict(&self) -> Option<String> {
+    fn conflict(&self) -> Option<Error> {
+        if let Some(name) = self.domains.keys().find(|name| !self.customers.has(name)) {
+            return Some(self.error(
+                &["domains", name],
+                format!("[domains.{name:?}] is for a domain that is not in `customers`"),
+            ));
+        }
+        let mut secrets = self.connector.iter().flat_map(|connector| connector.secrets.keys());
+        if let Some(name) = secrets.find(|name| !self.customers.has(name)) {
+            let problem = format!("connector.secrets names {name:?}, which is not in `customers`");
+            return Some(self.error(&["connector", "secrets", name], problem));
+        }
+        let general = self.general_conflict().map(|problem| self.error(&[], problem));
+        general
+            .or_else(|| self.profile_error(|profile| self.profile_conflict(profile)))
+            .or_else(|| self.portal_conflict())
+    }
+
+    fn general_conflict(&self) -> Option<String> {
         if self.clusters.iter().all(|cluster| cluster.weight == 0) {
             return Some("no cluster has a weight above 0: add one to [[clusters]]".to_owned());
         }
-        if self.customers.is_empty() {
+        if self.customers.is_empty() && self.customer_directory.is_none() {
             return Some(
                 "`customers` in the configuration is empty: list the domains whose users may send".to_owned(),
             );
-        }
-        let is_customer =
-            |name: &str| self.customers.iter().any(|customer| customer.eq_ignore_ascii_case(name));
-        if let Some(name) = self.domains.keys().find(|name| !is_customer(name)) {
-            return Some(format!("[domains.{name:?}] is for a domain that is not in `customers`"));
         }
         if !self.confirm_for.is_empty() && self.pickup_url().is_none() {
             return Some("[confirm_for] needs the table [pickup], whose pages take the answers".to_owned());
         }
         if self.connector.is_some() && self.submission.is_none() {
             return Some("[connector] needs the table [submission], whose limits it shares".to_owned());
-        }
-        if let Some(name) = self
-            .connector
-            .iter()
-            .flat_map(|connector| connector.secrets.keys())
-            .find(|name| !is_customer(name))
-        {
-            return Some(format!("connector.secrets names {name:?}, which is not in `customers`"));
         }
         if self.provider.keep_content {
             return Some(
@@ -339,10 +363,6 @@ impl Config {
         }
         if self.evidence.keep_days.is_some_and(|days| days < self.keep_days) {
             return Some(format!("evidence.keep_days is less than keep_days ({})", self.keep_days));
-        }
-        let problem = |(table, profile)| Some(format!("{table}.{}", self.profile_conflict(profile)?));
-        if let Some(problem) = self.profiles().find_map(problem).or_else(|| self.portal_conflict()) {
-            return Some(problem);
         }
         let public =
             self.metrics_listen.filter(|address| !address.ip().is_loopback() && !self.metrics_remote);

@@ -7,7 +7,7 @@ use fairpost::{Address, address};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
-use super::{Config, MAX_BYTES, Oidc};
+use super::{Config, Error, MAX_BYTES, Oidc};
 use crate::model::{Mail, domain, is_same};
 
 const MAX_SESSION_HOURS: u32 = 720;
@@ -25,6 +25,7 @@ pub struct PortalConfig {
     #[serde(default = "default_session_hours")]
     pub session_hours: u32,
     /// The customer domains whose users may sign in.
+    #[serde(default)]
     pub domains: BTreeMap<String, PortalDomain>,
 }
 
@@ -88,27 +89,32 @@ impl Config {
         self.mailboxes_of(user).iter().any(|own| is_same(own, mailbox))
     }
 
-    pub(super) fn portal_conflict(&self) -> Option<String> {
+    pub(super) fn portal_conflict(&self) -> Option<Error> {
         let portal = self.portal.as_ref()?;
         let is_origin = |url: Url| {
             matches!(url.scheme(), "https" | "http")
                 && url.as_str() == url.origin().ascii_serialization() + "/"
         };
         if !Url::parse(&portal.url).is_ok_and(is_origin) {
-            return Some(
-                "portal.url must be a URL without a path, such as https://send.example.org".to_owned(),
-            );
+            return Some(self.error(
+                &["portal", "url"],
+                "portal.url must be a URL without a path, such as https://send.example.org",
+            ));
         }
         if !(1..=MAX_SESSION_HOURS).contains(&portal.session_hours) {
-            return Some(format!("portal.session_hours must be 1 to {MAX_SESSION_HOURS}"));
+            return Some(self.error(
+                &["portal", "session_hours"],
+                format!("portal.session_hours must be 1 to {MAX_SESSION_HOURS}"),
+            ));
         }
         portal.domains.iter().find_map(|(name, settings)| {
-            Some(format!("[portal.domains.{name:?}] {}", self.portal_domain_conflict(name, settings)?))
+            let problem = format!("the portal of {name} {}", self.portal_domain_conflict(name, settings)?);
+            Some(self.error(&["portal", "domains", name], problem))
         })
     }
 
     fn portal_domain_conflict(&self, name: &str, settings: &PortalDomain) -> Option<String> {
-        if !self.customers.iter().any(|customer| customer.eq_ignore_ascii_case(name)) {
+        if !self.customers.has(name) {
             return Some("is for a domain that is not in `customers`".to_owned());
         }
         if !settings.code && settings.oidc.is_none() {

@@ -7,7 +7,7 @@ use fairpost::certificates::CertificateBundle;
 use fairpost::{Address, Identity, Span, Timestamp, address, ca};
 use fairpost_proto::cert_chain::{Anchor, Chain};
 
-use crate::config::Config;
+use crate::config::{Config, CustomerDomains};
 use crate::encryption_at_rest::StorageCipher;
 use crate::user_certificate_ca;
 
@@ -30,16 +30,25 @@ impl IdentityIssuer {
         Self { authority: authority.to_owned(), vault, longest }
     }
 
-    /// Checks that the CA can certify each customer domain, with a throwaway key.
-    pub(super) fn check(&self, config: &Config, now: Timestamp) -> anyhow::Result<()> {
+    /// Checks that the CA can certify each customer domain that is not `known`, with a throwaway key.
+    pub(super) fn check(
+        &self,
+        config: &Config,
+        known: &CustomerDomains,
+        now: Timestamp,
+    ) -> anyhow::Result<()> {
         // The gateway starts while an HSM is down. Restarting with a wrong PIN would soon lock the token.
         if user_certificate_ca::hsm_key(&self.authority)?.is_some() {
             return Ok(());
         }
-        for domain in &config.customers {
-            let address = address::read(&format!("nobody@{domain}"));
-            let address = address.with_context(|| format!("{domain:?} is not a valid mail domain"))?;
-            self.certify(&mut Identity::generate(address), now)?;
+        for domain in config.customers.iter().filter(|domain| !known.has(domain)) {
+            let certify = || {
+                let address = address::read(&format!("nobody@{domain}"));
+                let address = address.with_context(|| format!("{domain:?} is not a valid mail domain"))?;
+                self.certify(&mut Identity::generate(address), now)
+                    .with_context(|| format!("cannot certify {domain:?}"))
+            };
+            certify().map_err(|error| config.error(&["customers", domain], error))?;
         }
         Ok(())
     }

@@ -24,7 +24,7 @@ use hashlink::LruCache;
 use tokio::task::spawn_blocking;
 
 use crate::clusters::ClusterPool;
-use crate::config::Config;
+use crate::config::{Config, CustomerDomains};
 use crate::encryption_at_rest::StorageCipher;
 use crate::store::Store;
 use crate::store::customers::Customer;
@@ -37,13 +37,14 @@ const REVOCATION_TTL: Duration = Duration::from_millis(200);
 /// How many customers are listed per page.
 const PAGE: u32 = 32;
 
+#[derive(Clone)]
 pub struct Customers {
-    config: Config,
+    domains: CustomerDomains,
     store: Store,
     clusters: Arc<ClusterPool>,
     registrar: Arc<IdentityIssuer>,
     /// By their encrypted form, so that a change by another process counts at once.
-    cache: Mutex<LruCache<Vec<u8>, Arc<Cached>>>,
+    cache: Arc<Mutex<LruCache<Vec<u8>, Arc<Cached>>>>,
 }
 
 struct Cached {
@@ -75,15 +76,19 @@ impl Customers {
             clusters.iter().map(|cluster| cluster.trust().view().parameters().longest_lifetime).max();
         let registrar =
             IdentityIssuer::new(&config.authority, vault, longest.context("no cluster is configured")?);
+        let (registrar, cache) = (Arc::new(registrar), Arc::new(Mutex::new(LruCache::new(CACHED))));
+        Self { domains: CustomerDomains::default(), store, clusters, registrar, cache }.reloaded(config)
+    }
+
+    /// The same identities, for the customer domains in `config`.
+    pub(crate) fn reloaded(&self, config: &Config) -> anyhow::Result<Self> {
         if config.submission.is_some()
             || config.api.is_some()
             || config.portal.as_ref().is_some_and(|portal| portal.listen.is_some())
         {
-            registrar.check(config, fairpost::now())?;
+            self.registrar.check(config, &self.domains, fairpost::now())?;
         }
-        let (config, registrar, cache) =
-            (config.clone(), Arc::new(registrar), Mutex::new(LruCache::new(CACHED)));
-        Ok(Self { config, store, clusters, registrar, cache })
+        Ok(Self { domains: config.customers.clone(), ..self.clone() })
     }
 
     /// This customer's identity for a new mail. It is created if there is none, so the address must be authenticated.
@@ -97,7 +102,7 @@ impl Customers {
 
     async fn identity_at(&self, address: &Address, now: Timestamp) -> anyhow::Result<Arc<Identity>> {
         ensure!(
-            self.config.is_customer(address),
+            self.domains.has(crate::model::domain(address)),
             "{address} is not in a customer domain: see `customers` in the configuration"
         );
         loop {

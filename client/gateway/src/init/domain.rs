@@ -17,7 +17,7 @@ pub fn instructions(config: &Config, name: &str, with_connector: bool) -> anyhow
     let postmaster = address::read(&format!("postmaster@{}", name.trim().trim_end_matches('.')));
     let postmaster = postmaster.with_context(|| format!("{name:?} is not a valid mail domain"))?;
     let (domain, own) = (domain(&postmaster), &config.domain);
-    ensure!(config.is_customer(&postmaster), "add {domain} to `customers` in the configuration first");
+    ensure!(config.is_customer(&postmaster), "add {domain} to `customers` or `customer_directory` first");
     let mut text = format!(
         "For the administrator of {domain}\n\n\
          Add this DNS record, unless the name exists already, so that invitations in your name pass DMARC:\n\n    \

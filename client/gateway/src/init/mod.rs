@@ -93,6 +93,7 @@ pub fn run(setup: &InitOptions) -> anyhow::Result<String> {
         .replace("\"DATA\"", &data.to_string());
     create(&directory.join("gateway.toml"), 0o644, config.as_bytes())?;
     fs::create_dir(directory.join("postfix"))?;
+    fs::create_dir_all(directory.join("customers"))?;
     for (name, template) in POSTFIX {
         create(&directory.join("postfix").join(name), 0o644, for_domain(template).as_bytes())?;
     }

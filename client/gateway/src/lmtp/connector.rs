@@ -87,8 +87,7 @@ async fn handle(
 fn owner_of_secret<'c>(config: &'c Config, header: &MailHeader, author: Option<&Address>) -> Option<&'c str> {
     let known = &config.connector.as_ref()?.secrets;
     let given: HashSet<_> = header.secrets().map(|secret| hex::encode(Sha256::digest(secret))).collect();
-    let own =
-        author.and_then(|author| known.iter().find(|(name, _)| name.eq_ignore_ascii_case(domain(author))));
+    let own = author.and_then(|author| known.get_key_value(domain(author)));
     let is_given = |digest: &String| given.contains(&digest.to_ascii_lowercase());
     own.into_iter()
         .chain(known)

@@ -132,6 +132,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
                 )?;
                 continue;
             };
+            self.gateway = self.gateway.current();
             match Request::parse(&mut line.iter()) {
                 Ok(Request::Quit) => return Ok(()),
                 Ok(Request::Data) => self.data().await?,

@@ -76,14 +76,15 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Resu
 }
 
 /// The state that all pages share.
+#[derive(Clone)]
 struct Pickup {
     gateway: Arc<Gateway>,
     settings: Settings,
     /// The path in the public address, without a slash at its end: where pages lie behind a proxy.
     base: String,
-    outside: Box<dyn ClusterAndSmtpClient>,
+    outside: Arc<dyn ClusterAndSmtpClient>,
     served_providers: BTreeMap<Digest, String>,
-    opened: opened_mails::OpenedMails,
+    opened: Arc<opened_mails::OpenedMails>,
     link_requests: Arc<Semaphore>,
 }
 
@@ -103,9 +104,9 @@ impl Pickup {
             gateway,
             settings,
             base,
-            outside,
+            outside: outside.into(),
             served_providers,
-            opened: opened_mails::OpenedMails::new(),
+            opened: Arc::new(opened_mails::OpenedMails::new()),
             link_requests: Arc::new(Semaphore::new(lost_link::AT_ONCE)),
         }))
     }
@@ -116,6 +117,11 @@ impl Pickup {
 }
 
 fn router(pickup: Arc<Pickup>) -> Router {
+    Arc::clone(&pickup.gateway)
+        .router(move |gateway| routes(Arc::new(Pickup { gateway, ..Pickup::clone(&pickup) })))
+}
+
+fn routes(pickup: Arc<Pickup>) -> Router {
     let start = get(lost_link::show).post(lost_link::request);
     let pages = Router::new()
         .route("/", start.clone())

@@ -31,7 +31,6 @@ mod tests;
 mod upload;
 mod visit;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Context as _;
@@ -41,7 +40,6 @@ use tokio::net::TcpListener;
 
 use crate::Gateway;
 use crate::config::PortalConfig;
-use crate::oidc::OpenIdProvider;
 use crate::pickup_pages::idle_timeout::IdleTimeoutListener;
 pub(crate) use session::open_for_demo;
 
@@ -49,7 +47,7 @@ pub(crate) use session::open_for_demo;
 ///
 /// # Errors
 ///
-/// When `[portal]` is missing, or the settings of an OpenID provider can't be used.
+/// When `[portal]` is missing.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     let server = axum::serve(IdleTimeoutListener(listener), router(Arc::clone(&gateway))?);
     Ok(server.with_graceful_shutdown(gateway.stopping()).await?)
@@ -58,22 +56,20 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Resu
 struct Portal {
     gateway: Arc<Gateway>,
     settings: PortalConfig,
-    /// By customer domain, in lower case.
-    providers: BTreeMap<String, OpenIdProvider>,
 }
 
 fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
     let settings = gateway.config.portal.clone().context("the configuration has no table [portal]")?;
-    let mut providers = BTreeMap::new();
-    for (name, domain) in &settings.domains {
-        let provider = domain.oidc.as_ref().map(OpenIdProvider::open_for_portal).transpose();
-        let provider = provider.with_context(|| format!("[portal.domains.{name:?}.oidc]"))?;
-        providers.extend(provider.map(|provider| (name.to_ascii_lowercase(), provider)));
-    }
-    let portal = Arc::new(Portal { gateway, settings, providers });
+    Ok(gateway.router(move |gateway| {
+        let settings = gateway.config.portal.as_ref().unwrap_or(&settings).clone();
+        routes(Arc::new(Portal { gateway, settings }))
+    }))
+}
+
+fn routes(portal: Arc<Portal>) -> Router {
     let router =
         private_routes().into_iter().fold(Router::new(), |router, (path, route)| router.route(path, route));
-    Ok(router
+    router
         .route_layer(middleware::from_fn(session::require))
         .route("/sign-in", get(sign_in::show).post(sign_in::begin))
         .route("/sign-in/code", get(sign_in::show).post(sign_in::check_code))
@@ -83,7 +79,7 @@ fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
         .fallback(async || visit::Failure::NotFound)
         .method_not_allowed_fallback(async || visit::Failure::NotFound)
         .layer(middleware::from_fn_with_state(portal, visit::guard))
-        .layer(middleware::map_request(crate::http_transfer::drain_unread_body)))
+        .layer(middleware::map_request(crate::http_transfer::drain_unread_body))
 }
 
 /// The routes that need a session.

@@ -43,7 +43,7 @@ fn redirect_uri(visit: &Visit, domain: &str) -> String {
 }
 
 pub(super) async fn begin(visit: &Visit, user: &Address, fields: &Fields) -> Answer {
-    let provider = visit.portal.providers.get(domain(user)).ok_or(Failure::NotFound)?;
+    let provider = visit.gateway().portal_oidc.get(domain(user)).ok_or(Failure::NotFound)?;
     let (domain, next) = (domain(user).to_owned(), local_path(fields.get("next")).to_owned());
     let login = Login { domain, state: random_id(), secrets: LoginSecrets::for_single_sign_on(), next };
     let uri = redirect_uri(visit, &login.domain);
@@ -67,7 +67,7 @@ fn failed(visit: &Visit, domain: &str, fields: &Fields, error: &LoginError) -> R
 }
 
 pub(super) async fn callback(Extension(visit): Extension<Arc<Visit>>, Path(domain): Path<String>) -> Answer {
-    let provider = visit.portal.providers.get(&domain).ok_or(Failure::NotFound)?;
+    let provider = visit.gateway().portal_oidc.get(&domain).ok_or(Failure::NotFound)?;
     let settings = visit.gateway().config.portal_domain(&domain).ok_or(Failure::NotFound)?;
     let login = visit.cookie(COOKIE).and_then(|cookie| BASE64_URL_SAFE_NO_PAD.decode(cookie).ok());
     let login = login.and_then(|json| serde_json::from_slice::<Login>(&json).ok());
@@ -119,7 +119,7 @@ pub(super) async fn back_channel_logout(
     Path(domain): Path<String>,
     request: Request,
 ) -> Answer {
-    let provider = visit.portal.providers.get(&domain).ok_or(Failure::NotFound)?;
+    let provider = visit.gateway().portal_oidc.get(&domain).ok_or(Failure::NotFound)?;
     let (fields, _) = form::read(request).await?;
     let claims =
         provider.verify_logout_token(fields.get("logout_token")).await.map_err(|_| Failure::BadForm)?;

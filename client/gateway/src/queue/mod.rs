@@ -97,7 +97,7 @@ pub async fn work(gateway: Arc<Gateway>, mut on_turn: impl FnMut()) {
         let taken = if room < LEAST { Vec::new() } else { take(&gateway, room).await };
         let may_be_more = taken.len() == room;
         for (taken, mail) in taken {
-            attempts.start(&taken.clone(), || running.spawn(attempt(Arc::clone(&gateway), taken, mail)));
+            attempts.start(&taken.clone(), || running.spawn(attempt(gateway.current(), taken, mail)));
         }
         let is_full = running.len() + LEAST > AT_ONCE;
         tokio::select! {

@@ -55,6 +55,8 @@ async fn answer(
     Path(hash): Path<String>,
     Query(question): Query<Question>,
 ) -> Response {
+    let directory =
+        Directory { gateway: directory.gateway.current(), mailboxes: directory.mailboxes.clone() };
     match directory.find(&hash, question.l.as_deref()).await {
         Ok(Some(card)) => {
             let header =

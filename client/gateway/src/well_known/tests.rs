@@ -35,7 +35,8 @@ async fn answered(provider: &Provider, routes: Router) -> Arc<Gateway> {
 #[tokio::test]
 async fn providers_find_each_others_cards() {
     let provider = Provider::new();
-    let config = Config { customers: vec!["example.net".to_owned()], ..provider.config("data = 'other'") };
+    let config =
+        Config { customers: vec!["example.net".to_owned()].into(), ..provider.config("data = 'other'") };
     let other = Gateway::open(config).await.unwrap();
     let ben = other.customers.identity(&address("ben@example.net")).await.unwrap();
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

@@ -56,7 +56,7 @@ pub(super) async fn look(postfix: &Postfix, config: &Config, limit: Duration) ->
         ));
     }
     for parameter in ["sender_dependent_relayhost_maps", TRANSPORTS] {
-        for domain in &config.customers {
+        for domain in config.customers.iter() {
             if let Some(route) = find(parameter, domain).await
                 && Some(&route) != find(parameter, &config.domain).await.as_ref()
             {

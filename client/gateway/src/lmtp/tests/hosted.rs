@@ -177,3 +177,23 @@ async fn senders_are_warned_of_content_elsewhere() {
         office.letter(words).await;
     }
 }
+
+#[tokio::test]
+async fn open_connections_and_tasks_follow_a_reload() {
+    let mut office = Office::new("").await;
+    let (path, clerk) = (office.provider.folder.path().join("gateway.toml"), "clerk@firm.example");
+    let (text, mail) =
+        (std::fs::read_to_string(&path).unwrap(), input("no-number").replace("desk@bank.example", clerk));
+    office.json("/mails").await;
+    let changed = text.replace("'example.com'", "'firm.example'")
+        + "[domains.'example.org']\nname = 'Renamed Ltd'\ndays = 9";
+    for (text, reply) in [(&text, "550"), (&changed, "250"), (&text, "550"), (&changed, "250")] {
+        std::fs::write(&path, text).unwrap();
+        office.gateway.reload().unwrap();
+        assert!(office.postfix.send(clerk, &BEN, &mail).await[0].starts_with(reply));
+    }
+    let sent = office.submit(json!({})).await;
+    assert_eq!(sent.expires.distance(sent.created).millis(), 9 * 86_400_000);
+    while !office.letter("/m/").await.raw.contains("Renamed Ltd") {}
+    assert!(office.press(&sent, "code", &[]).await.contains("Renamed Ltd"));
+}

@@ -60,7 +60,7 @@ async fn lost_links_go_only_to_their_recipient() {
 #[tokio::test]
 async fn domains_are_shown_as_owners_write_them() {
     let mut world = World::with_tables("").await;
-    let mut config = world.gateway.config.clone();
+    let mut config = world.gateway.config.as_ref().clone();
     config.customers.push("xn--mller-kva.example".to_owned());
     world.gateway = Gateway::open(config).await.unwrap();
     let mail = crate::testing::send(

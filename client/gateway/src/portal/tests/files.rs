@@ -68,7 +68,7 @@ async fn check_life_cycle(site: Site) {
     for secret in ["diagnosis", "confidential", "The lease ends.", "Termination"] {
         assert!(files_with(&site.directory.join("data"), secret).is_empty(), "{secret}");
     }
-    let (saved, mut config) = (site.directory.join("backup"), site.gateway.config.clone());
+    let (saved, mut config) = (site.directory.join("backup"), site.gateway.config.as_ref().clone());
     backup::save(&config, &saved).await.unwrap();
     (config.data, config.database) = (site.directory.join("restored"), None);
     backup::restore(&config, &saved).await.unwrap();

@@ -69,6 +69,7 @@ impl Site {
             sms.url = 'http://{api}/sms'
             {}
             [portal]
+            listen = '127.0.0.1:0'
             url = 'https://send.example.org'
             max_bytes = {MAX_BYTES}
             domains.'example.org'.code = true
@@ -92,7 +93,7 @@ impl Site {
 
     /// Another gateway on the same database.
     pub(super) async fn second(&self, change: impl FnOnce(&mut Config)) -> Arc<Gateway> {
-        let mut config = self.gateway.config.clone();
+        let mut config = self.gateway.config.as_ref().clone();
         change(&mut config);
         Box::pin(Gateway::open(config)).await.unwrap()
     }

@@ -215,7 +215,7 @@ async fn reminders_go_once_and_not_after_verdicts() {
     let mail = post.submit("[provider]\nreminders = ['1d', '2d']", "").await;
     post.run_due().await;
     assert_eq!(post.mails_for("ben@").len(), 1);
-    let (second, remind) = (Gateway::open(post.gateway.config.clone()).await.unwrap(), |number| {
+    let (second, remind) = (Gateway::open(post.gateway.config.as_ref().clone()).await.unwrap(), |number| {
         Task::Remind { mail: mail.id.clone(), number }
     });
     let due = mail.created.plus(Span::from_seconds(86_400));
@@ -297,7 +297,7 @@ async fn evidence_outlasts_content_and_is_exported() {
     assert!(
         backup::save(&gateway.config, &out.path().join("backup")).await.unwrap().missing_files.is_empty()
     );
-    let config = Config { data: out.path().join("restored"), ..gateway.config.clone() };
+    let config = Config { data: out.path().join("restored"), ..gateway.config.as_ref().clone() };
     assert!(backup::restore(&config, &out.path().join("backup")).await.unwrap().missing_files.is_empty());
     let restored = Gateway::open(config).await.unwrap();
     let (subject, files, inside) = export(&restored, "old").await;
@@ -335,7 +335,7 @@ async fn evidence_outlives_its_cluster() {
         post.run_due().await;
         post.run(Task::Withdraw { mail: mail.id.clone() }).await;
         let (mail, old, new) = (post.current(&mail).await, &post.world.trust, Provider::new());
-        let mut config = post.gateway.config.clone();
+        let mut config = post.gateway.config.as_ref().clone();
         (config.clusters[0].name, config.clusters[0].trust) = (name.to_owned(), new.trust_file());
         config.evidence.keep_days = Some(3653);
         let gateway = Gateway::open(config.clone()).await.unwrap();
@@ -370,7 +370,7 @@ async fn a_misplaced_proof_costs_no_certificate() {
     for mail in [&damaged, &intact] {
         post.run(Task::Withdraw { mail: mail.id.clone() }).await;
     }
-    let mut config = post.gateway.config.clone();
+    let mut config = post.gateway.config.as_ref().clone();
     config.evidence.keep_days = Some(3653);
     let gateway = Gateway::open(config).await.unwrap();
     let own = stored_file(&gateway, &damaged.proof_file()).await.unwrap();

@@ -1,0 +1,168 @@
+//! The customers: their list, their files in `customer_directory`, and what a reload takes over.
+
+use std::collections::{BTreeMap, BTreeSet, HashSet};
+use std::ops::Deref;
+use std::path::Path;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use serde_path_to_error::Segment;
+
+use super::sources::Source;
+use super::{BrandingAndMailDefaults, Config, Error, PortalDomain};
+
+/// The customers' domains in their configured order, with an index.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(from = "Vec<String>", into = "Vec<String>")]
+pub struct CustomerDomains {
+    list: Vec<String>,
+    index: HashSet<String>,
+}
+
+impl CustomerDomains {
+    /// Ignores letter case.
+    pub fn has(&self, domain: &str) -> bool {
+        self.index.contains(&domain.to_ascii_lowercase())
+    }
+
+    pub fn push(&mut self, domain: String) {
+        self.index.insert(domain.to_ascii_lowercase());
+        self.list.push(domain);
+    }
+}
+
+impl From<Vec<String>> for CustomerDomains {
+    fn from(list: Vec<String>) -> Self {
+        Self { index: list.iter().map(|domain| domain.to_ascii_lowercase()).collect(), list }
+    }
+}
+
+impl From<CustomerDomains> for Vec<String> {
+    fn from(domains: CustomerDomains) -> Self {
+        domains.list
+    }
+}
+
+impl Deref for CustomerDomains {
+    type Target = [String];
+
+    fn deref(&self) -> &[String] {
+        &self.list
+    }
+}
+
+/// Lets a table be looked up by an address's domain. Of two spellings, the first counts.
+fn lower_keys<T>(table: &mut BTreeMap<String, T>) {
+    *table = std::mem::take(table)
+        .into_iter()
+        .rev()
+        .map(|(name, value)| (name.to_ascii_lowercase(), value))
+        .collect();
+}
+
+impl Config {
+    /// Adds the files in `customer_directory` to the tables that they stand for.
+    pub(super) fn read_customers(&mut self) -> Result<(), Error> {
+        lower_keys(&mut self.domains);
+        self.portal.iter_mut().for_each(|portal| lower_keys(&mut portal.domains));
+        self.connector.iter_mut().for_each(|connector| lower_keys(&mut connector.secrets));
+        let Some(directory) = self.customer_directory.clone() else { return Ok(()) };
+        let paths =
+            std::fs::read_dir(&directory).and_then(|files| files.map(|file| Ok(file?.path())).collect());
+        let paths: BTreeSet<_> = paths.map_err(|source| Error::Io { path: directory.clone(), source })?;
+        for path in paths {
+            let name = path.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
+            // Editors and Kubernetes keep hidden files there.
+            if let Some(name) = name.strip_suffix(".toml").filter(|_| !name.starts_with('.')) {
+                self.add_customer(name, Source::read(&path)?, &directory)?;
+            }
+        }
+        Ok(())
+    }
+
+    fn add_customer(&mut self, name: &str, source: Source, directory: &Path) -> Result<(), Error> {
+        let wrong = |problem: String| Error::Conflict { path: source.path.clone(), problem };
+        let domain = idna::domain_to_ascii_strict(name).ok().filter(|domain| domain.contains('.'));
+        let domain = domain
+            .ok_or_else(|| wrong("name the file after its domain, as in example.org.toml".to_owned()))?;
+        if self.customers.has(&domain)
+            || self.domains.contains_key(&domain)
+            || self.portal.as_ref().is_some_and(|portal| portal.domains.contains_key(&domain))
+            || self.connector.as_ref().is_some_and(|connector| connector.secrets.contains_key(&domain))
+        {
+            let other = self.sources.customers.get(&domain).unwrap_or(&self.sources.main).path.display();
+            return Err(wrong(format!(
+                "{domain} is also configured in {other}: keep a customer in one file"
+            )));
+        }
+        let mut table: toml::Table =
+            toml::from_str(&source.text).map_err(|error| wrong(error.to_string()))?;
+        if let Some(value) = table.remove("portal") {
+            let mut settings: PortalDomain = parse(&source, Some("portal"), value)?;
+            if let Some(oidc) = &mut settings.oidc {
+                oidc.client_secret_file = directory.join(&oidc.client_secret_file);
+            }
+            let missing = || source.error(&["portal"], "[portal] needs that table in gateway.toml too");
+            self.portal.as_mut().ok_or_else(missing)?.domains.insert(domain.clone(), settings);
+        }
+        if let Some(value) = table.remove("connector_secrets") {
+            let digests = parse(&source, Some("connector_secrets"), value)?;
+            // The connector may run on another machine with the same directory.
+            if let Some(connector) = &mut self.connector {
+                connector.secrets.insert(domain.clone(), digests);
+            }
+        }
+        let mut profile: BrandingAndMailDefaults = parse(&source, None, table.into())?;
+        profile.logo = profile.logo.map(|logo| directory.join(logo));
+        self.domains.insert(domain.clone(), profile);
+        self.customers.push(domain.clone());
+        self.sources.customers.insert(domain, source);
+        Ok(())
+    }
+
+    /// This configuration with the customers of `new`, and the other keys that differ, which need a restart.
+    pub(crate) fn with_customers_of(&self, new: &Self) -> anyhow::Result<(Self, Vec<String>)> {
+        let Self { customers, customer_directory, domains, provider, sources, portal, connector, .. } =
+            new.clone();
+        let mut next = Self { customers, customer_directory, domains, provider, sources, ..self.clone() };
+        if let Some(running) = &mut next.portal {
+            running.domains = portal.map(|portal| portal.domains).unwrap_or_default();
+        }
+        if let Some(running) = &mut next.connector {
+            running.secrets = connector.map(|connector| connector.secrets).unwrap_or_default();
+        }
+        let pending = differences("", &serde_json::to_value(&next)?, &serde_json::to_value(new)?);
+        match next.conflict() {
+            Some(error) => anyhow::bail!("{error}; a change of {} needs a restart", pending.join(", ")),
+            None => Ok((next, pending)),
+        }
+    }
+}
+
+fn parse<T: DeserializeOwned>(source: &Source, key: Option<&str>, value: toml::Value) -> Result<T, Error> {
+    serde_path_to_error::deserialize(value).map_err(|error| {
+        let below = error.path().iter().map_while(|segment| match segment {
+            Segment::Map { key } => Some(key.as_str()),
+            _ => None,
+        });
+        let keys: Vec<_> = key.into_iter().chain(below).collect();
+        source.error(&keys, &format!("{}: {}", keys.join("."), error.inner().message()))
+    })
+}
+
+/// Only the keys, since a value such as `database` may contain a password.
+fn differences(prefix: &str, old: &Value, new: &Value) -> Vec<String> {
+    match (old, new) {
+        _ if old == new => Vec::new(),
+        (Value::Object(old), Value::Object(new)) => {
+            let keys: BTreeSet<_> = old.keys().chain(new.keys()).collect();
+            let below = |key: &String| {
+                let [old, new] = [old, new].map(|table| table.get(key).unwrap_or(&Value::Null));
+                differences(&format!("{prefix}{key}."), old, new)
+            };
+            keys.into_iter().flat_map(below).collect()
+        }
+        _ => vec![prefix.trim_end_matches('.').to_owned()],
+    }
+}

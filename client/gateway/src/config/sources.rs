@@ -1,0 +1,116 @@
+//! The files of a configuration, which are kept so that a wrong setting can be named with its line.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+use fairpost::armor;
+use toml_edit::{ImDocument, Item};
+
+use super::{Config, Error};
+
+const MAX_FILE_BYTES: u64 = 64 * 1024;
+
+#[derive(Clone, Debug, Default)]
+pub struct Sources {
+    pub(super) main: Source,
+    /// By domain.
+    pub(super) customers: BTreeMap<String, Source>,
+}
+
+#[derive(Clone, Default)]
+pub(super) struct Source {
+    pub(super) path: PathBuf,
+    pub(super) text: String,
+}
+
+impl fmt::Debug for Source {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.path.fmt(formatter)
+    }
+}
+
+impl Source {
+    pub(super) fn read(path: &Path) -> Result<Self, Error> {
+        let (mut bytes, path) = (Vec::new(), path.to_owned());
+        match std::fs::File::open(&path)
+            .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut bytes))
+        {
+            Err(source) => Err(Error::Io { path, source }),
+            Ok(size) if size as u64 > MAX_FILE_BYTES => {
+                let problem = format!(
+                    "the file is too large, the limit is {MAX_FILE_BYTES} bytes; with `customer_directory`, each \
+                     customer has a file of its own"
+                );
+                Err(Error::Conflict { path, problem })
+            }
+            Ok(_) => Ok(Self { path, text: armor::text(&bytes) }),
+        }
+    }
+
+    /// The error for a problem at or below these keys.
+    pub(super) fn error(&self, keys: &[&str], problem: &str) -> Error {
+        let line = self.line(keys, problem).map_or(String::new(), |line| format!("line {line}: "));
+        Error::Conflict { path: self.path.clone(), problem: format!("{line}{problem}") }
+    }
+
+    /// Below `keys`, it descends to whatever key or value the problem names first.
+    fn line(&self, keys: &[&str], problem: &str) -> Option<usize> {
+        let document = ImDocument::parse(self.text.as_str()).ok()?;
+        let (mut item, mut span) = (document.as_item(), None);
+        for key in keys {
+            let named = || item.as_table_like()?.iter().find(|(name, _)| name.eq_ignore_ascii_case(key));
+            item = named().map(|(_, item)| item).or_else(|| item.get(key.parse::<usize>().ok()?))?;
+            span = item.span().or(span);
+        }
+        let offset = first_named(item, problem).map(|(_, offset)| offset).or(span.map(|span| span.start))?;
+        Some(self.text.get(..offset)?.matches('\n').count() + 1)
+    }
+}
+
+/// Where the problem first names a value below `item`, by its key or in quotes, and where that value is in the file.
+fn first_named(item: &Item, problem: &str) -> Option<(usize, usize)> {
+    let is_letter = |char: char| char.is_alphanumeric() || char == '_';
+    let word = |name: &str| {
+        problem.match_indices(name).map(|(at, _)| at).find(|at| {
+            !problem.split_at(*at).0.ends_with(is_letter)
+                && !problem.split_at(at + name.len()).1.starts_with(is_letter)
+        })
+    };
+    if let Some(values) = item.as_array() {
+        let quoted =
+            |value: &toml_edit::Value| problem.find(&format!("{:?}", value.as_str()?)).zip(value.span());
+        return values.iter().filter_map(quoted).map(|(at, span)| (at, span.start)).min();
+    }
+    let children = item.as_table_like()?.iter().filter_map(|(name, child)| {
+        first_named(child, problem).or_else(|| Some((word(name)?, child.span()?.start)))
+    });
+    children.min()
+}
+
+impl Config {
+    /// The error for a problem in the table with these keys of `gateway.toml`, or in the customer's file that stands for
+    /// that table.
+    pub(crate) fn error(&self, keys: &[&str], problem: impl fmt::Display) -> Error {
+        let problem = format!("{problem:#}");
+        let (domain, own): (&str, &[&str]) = match keys {
+            ["domains" | "customers", domain] => (domain, &[]),
+            ["portal", "domains", domain] => (domain, &["portal"]),
+            _ => ("", &[]),
+        };
+        match (self.sources.customers.get(domain), keys) {
+            (Some(source), _) => source.error(own, &problem),
+            (None, ["customers", _]) => self.sources.main.error(&["customers"], &problem),
+            (None, ["provider"] | ["domains", _]) => {
+                self.sources.main.error(keys, &format!("{problem} (in [{}])", keys.join(".")))
+            }
+            (None, _) => self.sources.main.error(keys, &problem),
+        }
+    }
+
+    /// The file from which it was read.
+    pub(crate) fn path(&self) -> &Path {
+        &self.sources.main.path
+    }
+}

@@ -1,0 +1,52 @@
+//! Reloads the customers, their settings and their users.
+//!
+//! A [`Gateway`] never changes. A reload makes a successor that shares its store and connections, and each request, LMTP
+//! command and task begins with the [current](Gateway::current) one. So nothing sees half of a reload, and one that
+//! fails leaves no trace (`run::reload_tests`).
+
+use std::sync::{Arc, Mutex, PoisonError};
+
+use axum::Router;
+use axum::extract::Request;
+use tower::{ServiceExt as _, service_fn};
+
+use super::{Gateway, check_days, portal_providers};
+use crate::brand::Brands;
+use crate::config::Config;
+
+impl Gateway {
+    /// This gateway as of the last reload.
+    pub(crate) fn current(self: &Arc<Self>) -> Arc<Self> {
+        let successor = self.successor.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(successor.as_ref().unwrap_or(self))
+    }
+
+    /// Reads the configuration again, which blocks. Returns the changed keys that need a restart.
+    pub(crate) fn reload(self: &Arc<Self>) -> anyhow::Result<Vec<String>> {
+        let old = self.current();
+        let (config, pending) = old.config.with_customers_of(&Config::read(old.config.path())?)?;
+        check_days(&config, &old.clusters)?;
+        let next = Self {
+            brands: Arc::new(Brands::open(&config)?),
+            portal_oidc: portal_providers(&config)?,
+            customers: old.customers.reloaded(&config)?,
+            config: Arc::new(config),
+            ..Self::clone(&old)
+        };
+        *self.successor.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(next));
+        Ok(pending)
+    }
+
+    /// Serves each request with the routes that `build` makes for the current gateway, also on an open connection.
+    pub(crate) fn router(self: &Arc<Self>, build: impl Fn(Arc<Self>) -> Router + Send + 'static) -> Router {
+        let built = Arc::new(Mutex::new((Arc::clone(self), build(Arc::clone(self)).with_state(()), build)));
+        Router::new().fallback_service(service_fn(move |request: Request| {
+            let (gateway, router, build) = &mut *built.lock().unwrap_or_else(PoisonError::into_inner);
+            let current = gateway.current();
+            if !Arc::ptr_eq(gateway, &current) {
+                (*router, *gateway) = (build(Arc::clone(&current)).with_state(()), current);
+            }
+            Router::<()>::clone(router).oneshot(request)
+        }))
+    }
+}

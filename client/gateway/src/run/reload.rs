@@ -1,0 +1,88 @@
+//! Takes requests to reload: SIGHUP, or a connection from `fairpost-gateway reload`, which waits for the result.
+//!
+//! The socket is abstract and named after the process, so that it needs no setting, and a wrong file can't hide it.
+
+use std::convert::Infallible;
+use std::io;
+use std::sync::Arc;
+
+use anyhow::{Context as _, ensure};
+use sd_notify::NotifyState;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::task::spawn_blocking;
+
+use crate::Gateway;
+
+/// What the operator is told.
+type Outcome = Result<String, String>;
+
+fn socket(pid: u32) -> String {
+    format!("\0fairpost-gateway/{pid}")
+}
+
+/// Has the gateway with this process ID reload, and returns its report.
+///
+/// # Errors
+///
+/// When it does not answer, or has changed nothing because a file is wrong.
+pub async fn request_reload(pid: u32) -> anyhow::Result<String> {
+    let absent = || format!("process {pid} is no running gateway");
+    let (mut stream, mut answer) = (UnixStream::connect(socket(pid)).await.with_context(absent)?, Vec::new());
+    // Any local user can bind an abstract name.
+    ensure!(stream.peer_cred()?.pid() == i32::try_from(pid).ok(), absent());
+    stream.read_to_end(&mut answer).await?;
+    let outcome: Outcome =
+        serde_json::from_slice(&answer).context("the gateway stopped before it answered")?;
+    outcome.map_err(anyhow::Error::msg)
+}
+
+/// Listens at once, and then serves one request at a time.
+pub(super) fn listen(gateway: Arc<Gateway>) -> io::Result<impl Future<Output = Infallible>> {
+    let mut hangup = signal(SignalKind::hangup())?;
+    let listener = UnixListener::bind(socket(std::process::id()));
+    let listener =
+        listener.inspect_err(|error| tracing::warn!(%error, "only SIGHUP can reload this gateway")).ok();
+    Ok(async move {
+        loop {
+            tokio::select! {
+                _ = hangup.recv() => drop(reload(&gateway).await),
+                Some(accepted) = async { Some(listener.as_ref()?.accept().await) } => match accepted {
+                    Ok((stream, _)) => drop(answer(&gateway, stream).await),
+                    // Usually there are too many open files.
+                    Err(_) => tokio::time::sleep(std::time::Duration::from_millis(100)).await,
+                },
+            }
+        }
+    })
+}
+
+async fn answer(gateway: &Arc<Gateway>, mut stream: UnixStream) -> io::Result<()> {
+    let outcome = if [0, rustix::process::geteuid().as_raw()].contains(&stream.peer_cred()?.uid()) {
+        reload(gateway).await
+    } else {
+        Err("only root and the gateway's own user may reload it".to_owned())
+    };
+    stream.write_all(&serde_json::to_vec(&outcome)?).await
+}
+
+async fn reload(gateway: &Arc<Gateway>) -> Outcome {
+    let own = Arc::clone(gateway);
+    let pending = spawn_blocking(move || own.reload()).await.map_err(anyhow::Error::from).flatten();
+    let done = format!("reloaded, customer domains: {}", gateway.current().config.customers.len());
+    let outcome = match &pending {
+        Ok(keys) if keys.is_empty() => Ok(done),
+        Ok(keys) => Ok(format!("{done}; these changed settings need a restart: {}", keys.join(", "))),
+        Err(error) => Err(format!("nothing was reloaded: {error:#}")),
+    };
+    let (Ok(report) | Err(report)) = &outcome;
+    match pending {
+        Ok(keys) if keys.is_empty() => tracing::info!("{report}"),
+        Ok(_) => tracing::warn!("{report}"),
+        Err(_) => tracing::error!("{report}"),
+    }
+    // For `systemctl status`; the log has it too.
+    let _ = sd_notify::notify(&[NotifyState::Status(&report.replace(char::is_control, " "))]);
+    outcome
+}
