@@ -73,9 +73,13 @@ impl Gateway {
         eventually(line, probe).await.unwrap();
     }
 
+    pub(crate) fn pid(&self) -> u32 {
+        self.process.lock().unwrap().as_ref().unwrap().id()
+    }
+
     /// The process's peak resident memory, in kilobytes.
     pub(crate) fn memory(&self) -> u64 {
-        let id = self.process.lock().unwrap().as_ref().unwrap().id();
+        let id = self.pid();
         let status = std::fs::read_to_string(format!("/proc/{id}/status")).unwrap();
         let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
         peak.trim().trim_end_matches(" kB").parse().unwrap()

@@ -103,7 +103,7 @@ pages! {
     ],
     guide: ["docs/developing/rust.md"],
     evidence: ["docs/evidence/certificates.md"],
-    gateway: ["docs/gateway/setup.md"],
+    gateway: ["docs/gateway/setup.md", "docs/gateway/customers.md"],
     gateway_operation: ["docs/gateway/operation.md", "docs/gateway/support.md"],
 }
 
