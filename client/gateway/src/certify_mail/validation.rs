@@ -6,6 +6,7 @@ use fairpost::draft::{self, Draft as AnyDraft};
 use fairpost::{Address, address};
 use mail_parser::Message;
 use sha2::{Digest as _, Sha256};
+use unicode_normalization::UnicodeNormalization as _;
 
 use super::mail_header::{self, MailHeader, one_line};
 use super::sender_options::{RequestedOptions, display_name};
@@ -116,11 +117,14 @@ pub(super) fn examine(
 /// The number in a tag such as `[SMS +44 7700 900123]`, for senders who can add no header field. A mistyped number is
 /// returned too, to be refused, whereas `[SMS campaign 2027]` is only text.
 fn number_in_subject(subject: &str) -> Option<String> {
-    subject.to_ascii_lowercase().split('[').skip(1).find_map(|tag| {
+    let subject = subject.nfkc().collect::<String>().to_ascii_lowercase();
+    subject.split('[').skip(1).chain(subject.split('(').skip(1)).find_map(|tag| {
+        let rest = tag.trim_start_matches("certified").trim_start().strip_prefix("sms")?;
         let number =
-            tag.split(']').next()?.trim_start().strip_prefix("sms")?.trim_start_matches([' ', ':', '=']);
-        let digits = number.chars().filter(|char| char.is_numeric()).count();
-        (number.starts_with('+') || digits >= 7).then(|| number.to_owned())
+            rest.trim_start_matches([' ', ':', '=', ']']).trim_start_matches("tel:").split(']').next()?;
+        let is_number = number.starts_with(|char: char| char == '(' || char.is_numeric())
+            && number.chars().filter(|char| char.is_numeric()).count() >= 6;
+        (is_number || number.starts_with('+')).then(|| number.trim_end_matches([' ', ')']).to_owned())
     })
 }
 
@@ -176,4 +180,27 @@ fn fingerprint(names: [&str; 3], draft: &mut Draft) -> io::Result<String> {
     }
     draft.rewind()?;
     Ok(hex::encode(hash.finalize()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::number_in_subject;
+
+    #[test]
+    fn tags_are_found_as_people_type_them() {
+        for tag in [
+            "(SMS +44 77)",
+            "[SMS] +44 77",
+            "[certified SMS +44 77]",
+            "［SMS：+44 77］",
+            "[SMS news] [sms+44 77]",
+        ] {
+            assert_eq!(number_in_subject(&format!("Notice {tag}")).as_deref(), Some("+44 77"), "{tag}");
+        }
+        for text in
+            ["[SMS-2026-00417]", "[SMSF 2025/2026]", "[SMS campaign 2026-12-31]", "Your SMS +44 7700 900123"]
+        {
+            assert_eq!(number_in_subject(text), None);
+        }
+    }
 }

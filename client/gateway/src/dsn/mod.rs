@@ -90,9 +90,18 @@ pub(crate) fn classify(mail: &[u8], recipient: &str) -> Classification {
 
 /// What the failure that `mail` reports with this reason is about.
 pub(crate) fn cause(mail: &[u8], reason: &str) -> Cause {
+    Cause::of(&with_status(mail, reason))
+}
+
+/// The same, if the provider's relay gave that reason.
+pub(crate) fn cause_at_relay(mail: &[u8], reason: &str) -> Cause {
+    Cause::at_relay(&with_status(mail, reason))
+}
+
+fn with_status(mail: &[u8], reason: &str) -> String {
     let entries = status::entries(&ReportParts::split(mail).status);
     let failed = entries.iter().find(|entry| entry.outcome() == Some(Outcome::Failed));
-    Cause::of(&format!("{reason} {}", failed.map_or("", |entry| &entry.status)))
+    format!("{reason} {}", failed.map_or("", |entry| &entry.status))
 }
 
 /// The report according to the status fields, if they state an outcome.

@@ -77,12 +77,12 @@ async fn note(gateway: &Gateway, id: &str, report: SpooledBuffer) -> anyhow::Res
     if let Some(acceptance) = acceptance {
         return accepted(gateway, &mail, id, acceptance).await;
     }
-    // A server that is no MX of the recipient is Postfix's `relayhost`. Mistaking one for that costs only retries.
-    if let (Purpose::Invitation(attempt), Classification::Failed(reason), Some(host)) =
-        (purpose, &class, next_hop)
+    // A server that is not known as the recipient's MX is taken for Postfix's `relayhost`, since a withdrawal is final.
+    if let (Purpose::Invitation(attempt), Some((host, at_relay))) = (purpose, next_hop)
         && !dns::is_exchanger(gateway.config.relay.resolver, &host, domain(&mail.recipient)).await
+        && !(cause == Some(Cause::Filter)
+            && deliver::has_remedy(gateway, &mail, attempt, Cause::Filter).await?)
     {
-        let at_relay = Cause::at_relay(reason);
         cause = Some(if attempt.is_link_only { at_relay.for_link_at_relay() } else { at_relay });
     }
     match (purpose, &class, cause) {
@@ -157,7 +157,8 @@ struct Parsed {
     /// What a failure is about.
     cause: Option<Cause>,
     acceptance: Option<Acceptance>,
-    next_hop: Option<String>,
+    /// The server that refused the mail from Postfix, and the cause if that is its relay.
+    next_hop: Option<(String, Cause)>,
 }
 
 async fn parse(mut report: SpooledBuffer, sent: Option<&SentMail>) -> anyhow::Result<Parsed> {
@@ -187,7 +188,12 @@ async fn parse(mut report: SpooledBuffer, sent: Option<&SentMail>) -> anyhow::Re
             }
             _ => None,
         };
-        let next_hop = cause.and_then(|_| dsn::refusing_next_hop(&text));
+        let next_hop = match &class {
+            Classification::Failed(reason) => {
+                dsn::refusing_next_hop(&text).map(|host| (host, dsn::cause_at_relay(&text, reason)))
+            }
+            _ => None,
+        };
         Ok(Parsed { text, class, cause, acceptance, next_hop })
     };
     spawn_blocking(work).await?

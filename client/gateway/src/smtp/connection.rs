@@ -268,7 +268,10 @@ fn is_about_mail(step: TransactionStage, answer: &Response<String>) -> bool {
         [0, ..] | [5, 0, 0] => {
             let words = answer.message.to_ascii_lowercase();
             answer.code != 554
-                && !["relay", "denied", "authenticat", "sender"].iter().any(|word| words.contains(word))
+                && ["user", "mailbox", "recipient", "address"].iter().any(|word| words.contains(word))
+                && !["relay", "denied", "authenticat", "sender", "limit"]
+                    .iter()
+                    .any(|word| words.contains(word))
         }
         _ => false,
     };

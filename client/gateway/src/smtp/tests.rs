@@ -270,6 +270,8 @@ async fn refusals_of_the_gateway_are_temporary() {
         ("RCPT", "550 5.1.8 <bounce@example.org>: Sender address rejected: Domain not found\r\n", false),
         ("RCPT", "550 5.1.0 <bounce@example.org>: Sender address rejected: User unknown\r\n", false),
         ("RCPT", "550 relaying not permitted\r\n", false),
+        ("RCPT", "550 Account suspended\r\n", false),
+        ("RCPT", "550 Daily recipient limit exceeded\r\n", false),
         ("RCPT", "550 no such user\r\n", true),
         ("RCPT", "556 5.1.10 Recipient address rejected: Domain does not accept mail\r\n", true),
         ("DATA", "554 5.7.1 Data command rejected\r\n", false),
