@@ -31,6 +31,7 @@ use zeroize::Zeroizing;
 use crate::authentication::Authentication;
 use crate::certificates::fields;
 use crate::der;
+use crate::identification::OperatorId;
 use crate::{confirmation, pem, secret_file, x509};
 
 pub use hsm::Pkcs11Key;
@@ -203,6 +204,17 @@ pub struct Ca<'c> {
 impl Ca<'_> {
     /// Like [`init_for_domains`]. An HSM generates a P-256 key that can't be extracted.
     pub fn init(&self, name: &str, domains: &[String], now: Timestamp) -> Result<Vec<u8>, Error> {
+        self.init_for_operator(None, name, domains, now)
+    }
+
+    /// Like [`Ca::init`], and states in the certificate who runs the CA.
+    pub fn init_for_operator(
+        &self,
+        operator: Option<&OperatorId>,
+        name: &str,
+        domains: &[String],
+        now: Timestamp,
+    ) -> Result<Vec<u8>, Error> {
         let folder = self.folder;
         fs::create_dir_all(folder).map_err(|source| Error::Io { path: folder.to_owned(), source })?;
         let files = [CERTIFICATE, KEY].map(|name| folder.join(name));
@@ -215,6 +227,9 @@ impl Ca<'_> {
         let permitted_subtrees: Vec<_> = domains.iter().cloned().map(GeneralSubtree::Rfc822Name).collect();
         parameters.name_constraints = (!domains.is_empty())
             .then(|| NameConstraints { permitted_subtrees, excluded_subtrees: Vec::new() });
+        let extension =
+            |id: &OperatorId| CustomExtension::from_oid_content(OperatorId::EXTENSION, id.to_der());
+        parameters.custom_extensions.extend(operator.map(extension));
         let certificate = if let Some(hsm) = self.hsm {
             let signed =
                 hsm.generate().and_then(|public| hsm.sign_with(&public, |key| parameters.self_signed(key)));

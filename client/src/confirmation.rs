@@ -13,6 +13,7 @@
 //! # Guarantees
 //!
 //! - Nobody can make a confirmed proof with the keys of two CAs alone (test `two_cas_cannot_play_all_roles`).
+//! - Nor with any number of CAs that have one operator ID (test `one_providers_cas_never_confirm`).
 //! - A bad confirmation does not invalidate its proof. Otherwise a recipient's CA could spoil the sender's evidence.
 
 use fairpost_proto::cbor::{Map, Reader, Writer};
@@ -32,7 +33,7 @@ pub const EXTENSION: &[u64] = &oid(2);
 
 /// A random UUID below Microsoft's arc for self-assigned OIDs. Below 2.25 it would be one number of 128 bits, which
 /// many X.509 libraries reject.
-const fn oid(last: u64) -> [u64; 15] {
+pub(crate) const fn oid(last: u64) -> [u64; 15] {
     [1, 2, 840, 113_556, 1, 8000, 2554, 3_318, 42_183, 23_417, 18_167, 35_397, 13_352_162, 4_094_877, last]
 }
 
@@ -40,7 +41,7 @@ const fn oid(last: u64) -> [u64; 15] {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
-    /// It can't be parsed, or its signature is wrong.
+    /// It can't be parsed, its signature is wrong, or its CA has the operator ID of a party's CA.
     #[error("the confirmation is invalid: {0}")]
     Invalid(String),
     /// It names another cluster, mail or recipient.
@@ -184,13 +185,24 @@ pub fn verify(
 ///
 /// # Errors
 ///
-/// Unless there are three different CAs, the sender's has name constraints, and the confirmer's covers neither party
-/// and has no domain of the sender's CA.
+/// Unless there are three different CAs, the confirmer's has neither party's operator ID, and one of these holds:
+///
+/// - All three have an [operator ID](TrustedCa::operator).
+/// - The sender's has name constraints, and the confirmer's covers neither party and has no domain of the sender's CA.
 pub fn check_roles(
     (sender, sender_ca): (&Address, &TrustedCa),
     (recipient, recipient_ca): (&Address, &TrustedCa),
     confirmer: &TrustedCa,
 ) -> Result<(), Error> {
+    if confirmer.shares_operator(sender_ca) || confirmer.shares_operator(recipient_ca) {
+        return Err(Error::Invalid("its CA has the same operator ID as a party's CA".to_owned()));
+    }
+    if [sender_ca, recipient_ca, confirmer].iter().all(|ca| ca.operator().is_some())
+        && !confirmer.is_same(sender_ca)
+        && !confirmer.is_same(recipient_ca)
+    {
+        return if sender_ca.is_same(recipient_ca) { Err(Error::SameCa) } else { Ok(()) };
+    }
     // Two CAs for one domain may be one provider's, which has replaced the first to add a domain.
     let is_senders = |name| sender_ca.domains.iter().flatten().any(|own| own == name);
     let shares_domain = confirmer.domains.iter().flatten().any(is_senders);
@@ -204,6 +216,20 @@ pub fn check_roles(
     } else {
         Ok(())
     }
+}
+
+/// Like [`check_roles`], for whoever does not know the recipient's CA yet. It is taken to be a second CA of the
+/// sender's operator.
+///
+/// # Errors
+///
+/// Those of [`check_roles`].
+pub fn check_sender(
+    sender: (&Address, &TrustedCa),
+    recipient: &Address,
+    confirmer: &TrustedCa,
+) -> Result<(), Error> {
+    check_roles(sender, (recipient, &sender.1.sibling()), confirmer)
 }
 
 /// Parses a CA's SHA-256 fingerprint: 64 hexadecimal digits, with or without colons and spaces.

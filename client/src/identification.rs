@@ -6,7 +6,11 @@
 //! # Guarantees
 //!
 //! Everything here is taken from the trust anchors of the view that decided. Nothing is taken from an intermediate CA,
-//! whose name and constraints the anchor's holder can choose (tests in `tests/promises/reliance`).
+//! whose name, constraints and operator ID the anchor's holder can choose (tests in `tests/promises/reliance`).
+
+mod operator_id;
+
+use std::collections::BTreeSet;
 
 use fairpost_proto::cert_chain::{Anchor, Chain};
 use fairpost_proto::cluster_config::View;
@@ -20,6 +24,8 @@ use crate::escape_control_characters::printable;
 use crate::proof_head::ProofHead;
 use crate::{Address, PostingProof, Proof, Timestamp, Trust, Verdict};
 
+pub use operator_id::OperatorId;
+
 /// A CA that a cluster trusts.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TrustedCa {
@@ -31,15 +37,17 @@ pub struct TrustedCa {
     /// may certify any address.
     pub domains: Option<Vec<String>>,
     key: Vec<u8>,
+    /// What each anchor with this key states.
+    operators: BTreeSet<Option<OperatorId>>,
 }
 
 impl TrustedCa {
     /// Describes `anchor`. Its holder can also use every other one of `anchors` that has the same key, so their
-    /// domains count too.
+    /// domains and operator IDs count too.
     pub fn new(anchor: &Anchor, anchors: &[Anchor]) -> Self {
         let key = fields::public_key(anchor.der());
-        let aliases = anchors.iter().filter(|other| fields::public_key(other.der()) == key);
-        let lists: Option<Vec<_>> = aliases.chain([anchor]).map(permitted).collect();
+        let aliases = anchors.iter().filter(|other| fields::public_key(other.der()) == key).chain([anchor]);
+        let lists: Option<Vec<_>> = aliases.clone().map(permitted).collect();
         let domains = lists.map(|lists| {
             let mut domains = lists.concat();
             domains.sort();
@@ -51,6 +59,7 @@ impl TrustedCa {
             fingerprint: Digest::of(anchor.der()),
             domains,
             key: key.unwrap_or_default().to_vec(),
+            operators: aliases.map(|alias| OperatorId::of_certificate(alias.der())).collect(),
         }
     }
 
@@ -69,6 +78,26 @@ impl TrustedCa {
     /// Whether both have the same key, whatever their names.
     pub fn is_same(&self, other: &Self) -> bool {
         self.key == other.key
+    }
+
+    /// Its operator's ID; `None` unless all anchors with its key state the same one.
+    pub fn operator(&self) -> Option<&OperatorId> {
+        self.operators.first().filter(|_| self.operators.len() == 1)?.as_ref()
+    }
+
+    /// Whether any anchors of the two keys state the same operator ID. A further anchor can't undo that.
+    pub fn shares_operator(&self, other: &Self) -> bool {
+        self.operators.intersection(&other.operators).any(Option::is_some)
+    }
+
+    /// Its operator's ID in English: "operator ID post.example", or "no operator ID".
+    pub fn operator_label(&self) -> String {
+        self.operator().map_or_else(|| "no operator ID".to_owned(), |id| format!("operator ID {id}"))
+    }
+
+    /// A stand-in for another CA of the same operator.
+    pub(crate) fn sibling(&self) -> Self {
+        Self { key: Vec::new(), ..self.clone() }
     }
 
     /// Whether `address` is within its [domains](Self::domains).

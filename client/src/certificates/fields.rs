@@ -26,9 +26,14 @@ pub(crate) fn public_key(certificate: &[u8]) -> Option<&[u8]> {
 
 /// The decoded value of an extension.
 pub(crate) fn extension<'c>(certificate: &'c [u8], oid: &[u64]) -> Option<Element<'c>> {
+    elements(extension_bytes(certificate, oid)?).next()
+}
+
+/// The encoded value of an extension.
+pub(crate) fn extension_bytes<'c>(certificate: &'c [u8], oid: &[u64]) -> Option<&'c [u8]> {
     let mut all = field(certificate, 7)?.elements().next()?.elements();
     let found = all.find(|extension| extension.elements().next().is_some_and(|id| is_oid(&id, oid)))?;
-    elements(found.elements().last()?.content).next()
+    Some(found.elements().last()?.content)
 }
 
 /// Whether the extended key usage lists exactly this purpose.

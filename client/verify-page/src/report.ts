@@ -73,6 +73,10 @@ export interface TrustedCa {
   /** Absent if it may certify any address. */
   domains: string[] | undefined;
   key: string;
+  /** Absent unless all anchors with this key state the same operator ID. */
+  operator: string | undefined;
+  /** The operator IDs that any of them states. */
+  statedOperators: string[];
 }
 
 export interface Identification {

@@ -102,7 +102,12 @@ export async function agreed(name: string, files: Files): Promise<Finding | Prob
 
 function agreeOnDetails(finding: VerdictFinding | PostingFinding, sheet: Sheet, message: string): void {
   const { recipient, confirmation } = finding.kind === "verdict" ? finding : {};
-  const ca = ({ name, fingerprint, domains }: TrustedCa): object => ({ name, fingerprint, domains: domains ?? null });
+  const ca = ({ name, fingerprint, domains, operator }: TrustedCa): object => ({
+    name,
+    fingerprint,
+    domains: domains ?? null,
+    ...(operator && { operator_id: operator }),
+  });
   const party = (one: Identification): object => ({ ca: ca(one.ca), bypasses_domain_ca: one.bypassesDomainCa });
   const parties = { sender: party(finding.sender), recipient: recipient ? party(recipient) : null };
   assert.deepEqual({ ...parties, same_ca: finding.sender.ca.key === recipient?.ca.key }, sheet.identification, message);

@@ -41,7 +41,7 @@ function p7m(content: Buffer): Buffer {
 }
 
 test("agrees on CAs and confirmations", async () => {
-  for (const one of vectors("reliance", "client/tests")) {
+  for (const one of ["reliance", "operators"].flatMap((name) => vectors(name, "client/tests"))) {
     const outcome = await agreed(one.name, { trust: armored(one.bytes("trust")), evidence: one.bytes("proof") });
     assert.ok(outcome.kind === "verdict", one.name);
     assert.equal(!!outcome.confirmation && "ca" in outcome.confirmation, one.fields.confirmed, one.name);

@@ -4,6 +4,7 @@
 mod bundles;
 mod confirmation;
 mod identification;
+mod operators;
 mod system;
 mod vectors;
 
@@ -62,6 +63,13 @@ fn ca_parameters(name: &str) -> CertificateParams {
     parameters
 }
 
+fn write_ca(directory: &Path, certificate: &rcgen::Certificate, key: &KeyPair) {
+    fs::create_dir(directory).unwrap();
+    fs::write(directory.join(ca::CERTIFICATE), certificate.pem()).unwrap();
+    fs::write(directory.join(ca::KEY), key.serialize_pem()).unwrap();
+    fs::set_permissions(directory.join(ca::KEY), fs::Permissions::from_mode(0o600)).unwrap();
+}
+
 impl Scene {
     fn new() -> Self {
         let cas = tempfile::tempdir().unwrap();
@@ -73,12 +81,7 @@ impl Scene {
         let [root, below] = [(); 2].map(|()| KeyPair::generate_for(&PKCS_ED25519).unwrap());
         let issuer = Issuer::new(ca_parameters(PICKUP), &root);
         for (directory, name, key) in [(PICKUP, PICKUP, &root), (IMPOSTOR, EMPLOYER, &below)] {
-            let (directory, certificate) =
-                (cas.path().join(directory), ca_parameters(name).signed_by(key, &issuer));
-            fs::create_dir(&directory).unwrap();
-            fs::write(directory.join(ca::CERTIFICATE), certificate.unwrap().pem()).unwrap();
-            fs::write(directory.join(ca::KEY), key.serialize_pem()).unwrap();
-            fs::set_permissions(directory.join(ca::KEY), fs::Permissions::from_mode(0o600)).unwrap();
+            write_ca(&cas.path().join(directory), &ca_parameters(name).signed_by(key, &issuer).unwrap(), key);
         }
         let anchor = |name| Ca { folder: &cas.path().join(name), hsm: None }.anchor().unwrap();
         let world = World::trusting([FIRST, SECOND, EMPLOYER, PICKUP].map(anchor).into());

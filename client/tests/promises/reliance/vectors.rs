@@ -1,4 +1,4 @@
-//! `tests/vectors/reliance.json` and `attachments.json`, against which the verification page is tested too.
+//! `tests/vectors/reliance.json`, `operators.json` and `attachments.json`, which the verification page shares.
 //!
 //! With `FAIRPOST_NEW_RELIANCE_VECTORS` set, the tests first replace these files.
 
@@ -8,15 +8,12 @@ use serde_json::{Value, json};
 
 use super::*;
 
-fn generate() -> String {
-    let scene = Scene::new();
-    let confirmations =
-        confirmation::cases(&scene).into_iter().map(|(name, proof, error)| (name, proof, error.is_none()));
-    let impostor = ("intermediate-ca", scene.unconfirmed(ANNA, (BEN.0, IMPOSTOR)), false);
-    let trust = hex::encode(scene.world.trust.to_bytes());
-    let all = confirmations.chain([impostor]).map(|(name, proof, confirmed)| {
-        let ca = scene.parties(&proof).recipient.unwrap().ca.name;
-        let proof = hex::encode(proof.to_bytes());
+type Cases = Vec<(&'static str, Proof, bool)>;
+
+fn generate(cases: Cases) -> String {
+    let all = cases.into_iter().map(|(name, proof, confirmed)| {
+        let ca = Parties::of_proof(&proof).unwrap().recipient.unwrap().ca.name;
+        let (trust, proof) = (hex::encode(proof.trust.to_bytes()), hex::encode(proof.to_bytes()));
         json!({"name": name, "confirmed": confirmed, "recipient_ca": ca, "trust": trust, "proof": proof})
     });
     format!("{:#}\n", all.collect::<Value>())
@@ -24,9 +21,24 @@ fn generate() -> String {
 
 #[test]
 fn vectors_keep_their_meaning() {
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/vectors/reliance.json");
+    check("reliance", || {
+        let scene = Scene::new();
+        let all = confirmation::cases(&scene)
+            .into_iter()
+            .map(|(name, proof, error)| (name, proof, error.is_none()));
+        all.chain([("intermediate-ca", scene.unconfirmed(ANNA, (BEN.0, IMPOSTOR)), false)]).collect()
+    });
+}
+
+#[test]
+fn operator_ids_decide_which_confirmations_count() {
+    check("operators", operators::cases);
+}
+
+fn check(name: &str, cases: fn() -> Cases) {
+    let path = format!("{}/tests/vectors/{name}.json", env!("CARGO_MANIFEST_DIR"));
     if std::env::var_os("FAIRPOST_NEW_RELIANCE_VECTORS").is_some() {
-        fs::write(path, generate()).unwrap();
+        fs::write(&path, generate(cases())).unwrap();
     }
     for vector in serde_json::from_slice::<Vec<Value>>(&fs::read(path).unwrap()).unwrap() {
         let bytes = |key: &str| hex::decode(vector[key].as_str().unwrap()).unwrap();

@@ -179,6 +179,7 @@ export const ENGLISH: Texts = {
     heading: "The certificate authorities (CAs) that this proof relies on",
     couldSign: (address) => `Its operator could have signed in the name of ${address}.`,
     any: "It may certify any address.",
+    operator: (id) => `It names ${id} as its operator.`,
     only: (domains) => `It may certify only ${domains}.`,
     caution: "Caution",
     bypassed: (domain) => `The cluster has a CA specifically for ${domain}, which was not used.`,

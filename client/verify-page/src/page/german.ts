@@ -190,6 +190,7 @@ export const GERMAN: Texts = {
     heading: "Die Zertifizierungsstellen (CAs), auf denen dieser Beweis beruht",
     couldSign: (address) => `Ihr Betreiber hätte im Namen von ${address} signieren können.`,
     any: "Sie darf jede Adresse zertifizieren.",
+    operator: (id) => `Sie nennt ${id} als ihren Betreiber.`,
     only: (domains) => `Sie darf nur ${domains} zertifizieren.`,
     caution: "Achtung",
     bypassed: (domain) => `Der Cluster hat eine CA eigens für ${domain}, die nicht verwendet wurde.`,

@@ -187,6 +187,7 @@ export const ITALIAN: Texts = {
     heading: "Le autorità di certificazione (CA) su cui si basa questa prova",
     couldSign: (address) => `Il suo gestore avrebbe potuto firmare a nome di ${address}.`,
     any: "Può certificare qualsiasi indirizzo.",
+    operator: (id) => `Indica ${id} come proprio gestore.`,
     only: (domains) => `Può certificare solo ${domains}.`,
     caution: "Attenzione",
     bypassed: (domain) => `Il cluster ha una CA specifica per ${domain}, che non è stata usata.`,

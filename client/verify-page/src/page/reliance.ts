@@ -18,10 +18,11 @@ export function relianceNote(finding: MailFinding, { labels, reliance }: Texts):
 export function relianceSection(finding: MailFinding, texts: Texts): Child[] {
   const { labels, reliance: words } = texts;
   const { recipient, confirmation } = finding.kind === "verdict" ? finding : {};
-  const described = ({ name, domains, fingerprint }: TrustedCa, ...meaning: Child[]): Child[] => [
+  const described = ({ name, domains, fingerprint, operator }: TrustedCa, ...meaning: Child[]): Child[] => [
     element("strong", {}, foreign(name)),
     element("div", {}, ...meaning),
     element("div", {}, domains ? words.only(domains.map((one) => one.replace(/^\./, "*.")).join(", ")) : words.any),
+    operator && element("div", {}, words.operator(operator)),
     code(`SHA-256 ${fingerprint}`),
   ];
   const party = (label: string, address: string, { ca, bypassesDomainCa }: Identification): Row[] => [

@@ -79,7 +79,7 @@ export interface Texts {
     "heading" | "any" | "caution" | "same" | "confirmer" | "confirmed" | "revocation" | "unconfirmed" | "invalid",
     string
   > &
-    Record<"only" | "couldSign" | "bypassed", (value: string) => string>;
+    Record<"only" | "operator" | "couldSign" | "bypassed", (value: string) => string>;
   /** Heading, and what it means or what to do. */
   causes: Record<Cause, [string, string]>;
 }

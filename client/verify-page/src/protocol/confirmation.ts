@@ -7,6 +7,7 @@ import type { Confirmation } from "../report.ts";
 import { NAME } from "../x509/certificate.ts";
 import { verifyChain } from "../x509/chain.ts";
 import * as der from "../x509/der.ts";
+import { ARC } from "../x509/operator.ts";
 import { MAX_MILLIS, type Reader } from "./cbor.ts";
 import { parseByPerson } from "./cose.ts";
 import type { Answer, Nro } from "./evidence.ts";
@@ -14,7 +15,6 @@ import { covers, trustedCa } from "./identification.ts";
 import type { View } from "./view.ts";
 import { type Leaf, verdictCode } from "./votes.ts";
 
-const ARC = "2a864886f71401be40937a997682c94781b679818d7782944586aef96281f9f71d";
 const [PURPOSE, EXTENSION] = [`${ARC}01`, `${ARC}02`];
 const MAX_BYTES = 2048;
 
@@ -54,10 +54,15 @@ export async function confirmationOf(
     ensure(!!address && !!chain.signer.purposes?.includes(PURPOSE), "its certificate is not for confirmations");
     const ca = trustedCa(await verifyChain(chain, view.anchors, ascii(address.content), leaf.time), view.anchors);
     ensure(recipient.keyId !== undefined, "the terms do not name the recipient's key");
-    ensure(!covers(ca, sender.address) && !covers(ca, recipient.address), "its CA may also certify a party");
-    const sharesDomain = ca.domains?.some((name) => nro.identified.ca.domains?.includes(name));
-    ensure(!sharesDomain, "its CA and the sender's may certify the same domain");
-    ensure(nro.identified.ca.domains !== undefined, "the sender's CA may certify any address");
+    const parties = [nro.identified.ca, answer.identified.ca];
+    const isParty = parties.some((party) => party.statedOperators.some((id) => ca.statedOperators.includes(id)));
+    ensure(!isParty, "its CA has the same operator ID as a party's CA");
+    if ([ca, ...parties].some(({ operator }) => operator === undefined)) {
+      ensure(!covers(ca, sender.address) && !covers(ca, recipient.address), "its CA may also certify a party");
+      const sharesDomain = ca.domains?.some((name) => nro.identified.ca.domains?.includes(name));
+      ensure(!sharesDomain, "its CA and the sender's may certify the same domain");
+      ensure(nro.identified.ca.domains !== undefined, "the sender's CA may certify any address");
+    }
     ensure(nro.identified.ca.key !== answer.identified.ca.key, "the sender and the recipient have the same CA");
     return { ca, time: payload.time };
   } catch (error) {

@@ -5,6 +5,7 @@ import type { Identification, TrustedCa } from "../report.ts";
 import type { Certificate } from "../x509/certificate.ts";
 import { addressConstraints, isAddressWithin } from "../x509/constraints.ts";
 import { displayName, lowerAscii } from "../x509/names.ts";
+import { operatorOf } from "../x509/operator.ts";
 import { issuerKey } from "../x509/signature.ts";
 
 const keyOf = (anchor: Certificate): string => hex(issuerKey(anchor).key);
@@ -18,12 +19,20 @@ function permittedBy(anchor: Certificate): string[] | undefined {
   return permitted.length === 0 || permitted.includes("") ? undefined : permitted;
 }
 
-/** The anchor's holder can also use every other anchor with the same key, so their domains count too. */
+/** The anchor's holder can also use every other anchor with the same key, so their domains and IDs count too. */
 export function trustedCa(anchor: Certificate, anchors: Certificate[]): TrustedCa {
   const key = keyOf(anchor);
-  const lists = anchors.filter((other) => keyOf(other) === key).map(permittedBy);
+  const aliases = anchors.filter((other) => keyOf(other) === key);
+  const [lists, ids] = [aliases.map(permittedBy), [...new Set(aliases.map(operatorOf))]];
   const domains = lists.every((list) => list !== undefined) ? [...new Set(lists.flat())].sort() : undefined;
-  return { name: displayName(anchor.subject), fingerprint: hex(digest(anchor.der)), domains, key };
+  return {
+    name: displayName(anchor.subject),
+    fingerprint: hex(digest(anchor.der)),
+    domains,
+    key,
+    operator: ids.length === 1 ? ids[0] : undefined,
+    statedOperators: ids.filter((id) => id !== undefined),
+  };
 }
 
 export const covers = ({ domains }: TrustedCa, address: string): boolean => !domains || isWithin(address, domains);

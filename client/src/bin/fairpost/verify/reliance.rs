@@ -28,7 +28,12 @@ pub(super) fn confirmation(parties: &Parties) -> Option<Value> {
 }
 
 fn ca(ca: &TrustedCa) -> Value {
-    json!({"name": ca.name, "fingerprint": ca.fingerprint.to_string(), "domains": ca.domains})
+    let always = [
+        ("name", json!(ca.name)),
+        ("fingerprint", json!(ca.fingerprint.to_string())),
+        ("domains", json!(ca.domains)),
+    ];
+    always.into_iter().chain(ca.operator().map(|id| ("operator_id", json!(id.as_str())))).collect()
 }
 
 pub(super) fn rows(parties: &Parties) -> Rows {
@@ -80,5 +85,6 @@ fn party_rows(role: &'static str, party: &Identification) -> Rows {
 }
 
 fn described(ca: &TrustedCa) -> String {
-    format!("the CA {:?}, which {}", ca.name, ca.scope())
+    let operator = ca.operator().map(|id| format!(" (operator ID {id})")).unwrap_or_default();
+    format!("the CA {:?}{operator}, which {}", ca.name, ca.scope())
 }

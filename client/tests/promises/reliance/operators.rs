@@ -1,0 +1,112 @@
+//! Which confirmations count when CAs have operator IDs.
+
+use std::collections::BTreeMap;
+
+use fairpost::identification::OperatorId;
+use rcgen::{CustomExtension, GeneralSubtree, NameConstraints};
+
+use super::confirmation::confirmed;
+use super::*;
+
+/// A CA's name, its only domain, and the encoded value of its operator ID. The last two may be empty. The CA `X/alias`
+/// is a second anchor for the key of `X`, and [`IMPOSTOR`] is an intermediate CA below [`PICKUP`].
+type Described<'d> = (&'static str, &'static str, &'d [u8]);
+
+const A: &[u8] = b"\x16\x09a.example";
+const B: &[u8] = b"\x16\x09b.example";
+const C: &[u8] = b"\x16\x09c.example";
+const NONE: &[u8] = b"";
+
+fn scene(all: &[Described<'_>]) -> Scene {
+    let (cas, mut keys, mut anchors) = (tempfile::tempdir().unwrap(), BTreeMap::new(), Vec::new());
+    for &(name, domain, id) in all {
+        let (owner, mut parameters) = (name.trim_end_matches("/alias"), ca_parameters(name));
+        keys.entry(owner).or_insert_with(|| KeyPair::generate_for(&PKCS_ED25519).unwrap());
+        parameters.name_constraints = (!domain.is_empty()).then(|| NameConstraints {
+            permitted_subtrees: vec![GeneralSubtree::Rfc822Name(domain.to_owned())],
+            excluded_subtrees: Vec::new(),
+        });
+        let extension = CustomExtension::from_oid_content(OperatorId::EXTENSION, id.to_vec());
+        parameters.custom_extensions.extend((!id.is_empty()).then_some(extension));
+        let (folder, key) = (cas.path().join(name), &keys[owner]);
+        if name == IMPOSTOR {
+            let issuer = Issuer::new(ca_parameters(PICKUP), &keys[PICKUP]);
+            write_ca(&folder, &parameters.signed_by(key, &issuer).unwrap(), key);
+        } else {
+            write_ca(&folder, &parameters.self_signed(key).unwrap(), key);
+            anchors.push(Ca { folder: &folder, hsm: None }.anchor().unwrap());
+        }
+    }
+    Scene { world: World::trusting(anchors), cas }
+}
+
+/// Valid proofs, each with whether its confirmation counts.
+pub(super) fn cases() -> Vec<(&'static str, Proof, bool)> {
+    let providers = |[a, b, c]: [&'static [u8]; 3]| vec![(FIRST, "", a), (PICKUP, "", b), (SECOND, "", c)];
+    let companies = |[a, b, c]: [&'static [u8]; 3]| {
+        vec![(FIRST, "example.org", a), (PICKUP, "", b), (SECOND, "second.example", c)]
+    };
+    let and = |cas: Vec<Described<'static>>, more: Described<'static>| [cas, vec![more]].concat();
+    let long = |bytes: u8| {
+        let name = (1..=bytes).map(|place| if place % 64 == 0 { b'.' } else { b'b' });
+        &*[0x16, 0x81, bytes].into_iter().chain(name).collect::<Vec<u8>>().leak()
+    };
+    let (alias, usual) = ("Second Post/alias", || providers([A, A, B]));
+    let by_cas = [
+        ("two-providers", usual(), true),
+        ("three-operators", providers([A, C, B]), true),
+        ("senders-id", providers([A, C, A]), false),
+        ("recipients-id", providers([A, C, C]), false),
+        ("sender-without-id", providers([NONE, A, B]), false),
+        ("recipient-without-id", providers([A, NONE, B]), false),
+        ("confirmer-without-id", providers([A, A, NONE]), false),
+        ("constrained-without-id", companies([A, A, NONE]), true),
+        ("constrained-senders-id", companies([A, NONE, A]), false),
+        ("constrained-recipients-id", companies([NONE, A, A]), false),
+        ("agreeing-alias", and(usual(), (alias, "", B)), true),
+        ("conflicting-alias", and(usual(), (alias, "", C)), false),
+        ("alias-without-id", and(usual(), (alias, "", NONE)), false),
+        ("alias-hides-no-id", and(companies([A, A, A]), (alias, "second.example", B)), false),
+        ("capitals", providers([A, A, b"\x16\x09A.example"]), false),
+        ("final-dot", providers([A, A, b"\x16\x0aa.example."]), false),
+        ("utf8-string", providers([A, A, b"\x0c\x09b.example"]), false),
+        ("long-length", providers([A, A, b"\x16\x81\x09b.example"]), false),
+        ("trailing-bytes", providers([A, A, b"\x16\x09b.examples"]), false),
+        ("longest-id", providers([A, A, long(253)]), true),
+        ("too-long-id", providers([A, A, long(254)]), false),
+    ];
+    let by_roles = [
+        ("one-ca-for-both", usual(), [FIRST, SECOND], false),
+        ("intermediates-id", and(usual(), (IMPOSTOR, "", B)), [PICKUP, IMPOSTOR], false),
+    ];
+    let all = by_cas.into_iter().map(|(name, cas, counts)| (name, cas, [PICKUP, SECOND], counts));
+    all.chain(by_roles)
+        .map(|(name, cas, [recipient, confirmer], counts)| {
+            (name, confirmed(&scene(&cas), ANNA, (BEN.0, recipient), (CONFIRMER.0, confirmer)), counts)
+        })
+        .collect()
+}
+
+#[test]
+fn one_providers_cas_never_confirm() {
+    let own = [
+        ("Old", "example.org", NONE),
+        ("Old pickup", "", NONE),
+        ("Company", "example.org", A),
+        (FIRST, "", A),
+        (PICKUP, "", A),
+        (IMPOSTOR, "", B),
+    ];
+    let scene = scene(&[own.as_slice(), &[(SECOND, "", B)]].concat());
+    // Each role in a domain of its own, where the CA allows that.
+    let role = |free| own.map(|(ca, domain, _)| (if domain.is_empty() { free } else { ANNA.0 }, ca));
+    let counts = |a, b, c| Parties::of_proof(&confirmed(&scene, a, b, c)).unwrap().confirmed().is_some();
+    for sender in role("office@clinic.example") {
+        for recipient in role(BEN.0) {
+            for confirmer in role(CONFIRMER.0) {
+                assert!(!counts(sender, recipient, confirmer), "{sender:?} {recipient:?} {confirmer:?}");
+            }
+        }
+    }
+    assert!(counts(ANNA, BEN, CONFIRMER));
+}
