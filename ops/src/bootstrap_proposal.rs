@@ -184,7 +184,8 @@ pub fn describe(approved: &ApprovedProposal) -> String {
     );
     for anchor in &draft.anchors {
         let ca = TrustedCa::new(anchor, &draft.anchors);
-        line("anchor", format!("{}  SHA-256 {}  {}", anchor.subject(), ca.fingerprint, ca.scope()));
+        let (scope, operator) = (ca.scope(), ca.operator_label());
+        line("anchor", format!("{}  SHA-256 {}  {scope}; {operator}", anchor.subject(), ca.fingerprint));
     }
     for auditor in &draft.auditors {
         line("auditor", key_id(auditor).to_string());

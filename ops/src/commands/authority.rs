@@ -17,7 +17,7 @@ pub(crate) enum TrustedCaCommand {
     Add {
         #[command(flatten)]
         proposing: ReconfigurationArgs,
-        /// The CA's certificate.
+        /// The CA's certificate. To add several CAs in one change, put them into one PEM file.
         certificate: PathBuf,
     },
     /// Propose no longer trusting a CA for new mails. Existing proofs remain valid.

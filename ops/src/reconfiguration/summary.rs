@@ -1,16 +1,17 @@
 //! Summarizes a change for the operators who approve it.
 
+mod authorities;
 mod differences;
 
 use std::fmt::Write as _;
 
-use fairpost::identification::TrustedCa;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_config::{self, View};
 use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
+use self::authorities::{Authority, authorities};
 use self::differences::{ConfigDifference, differences};
 use super::{Error, verify_approvals};
 use crate::bootstrap_proposal::{approval_state, lost_key_warning};
@@ -64,17 +65,6 @@ struct Operator {
     is_new: bool,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-struct Authority {
-    subject: String,
-    fingerprint: String,
-    /// Null if it may certify any address.
-    domains: Option<Vec<String>>,
-    #[serde(skip)]
-    scope: String,
-    is_new: bool,
-}
-
 /// These members, and which of them are not among the others.
 fn members(all: &[cluster_config::Member], others: &[cluster_config::Member]) -> Vec<Member> {
     let is_new =
@@ -114,16 +104,6 @@ impl ReconfigurationSummary {
             |key| Approval { operator: key_id(key).to_string(), approved: approvers.contains(&key_id(key)) };
         let operator =
             |key| Operator { operator: key_id(key).to_string(), is_new: !asked.operators.contains(key) };
-        let authorities = next.draft().anchors.iter().map(|anchor| {
-            let ca = TrustedCa::new(anchor, &next.draft().anchors);
-            Authority {
-                subject: anchor.subject().to_string(),
-                fingerprint: ca.fingerprint.to_string(),
-                scope: ca.scope(),
-                domains: ca.domains,
-                is_new: !before.anchors().iter().any(|known| known.der() == anchor.der()),
-            }
-        });
         Ok(Self {
             version: 1,
             change: change.digest().to_string(),
@@ -139,7 +119,7 @@ impl ReconfigurationSummary {
             approvals: asked.operators.iter().map(approval).collect(),
             approvals_needed: asked.agreeing,
             operators: next.draft().operators.iter().map(operator).collect(),
-            authorities: authorities.collect(),
+            authorities: authorities(before.anchors(), &next.draft().anchors),
             differences: differences(before, change),
             warnings: lost_key_warning(next.draft()).into_iter().chain(weaker).collect(),
         })
@@ -181,8 +161,8 @@ impl ReconfigurationSummary {
         for Operator { operator, .. } in self.operators.iter().filter(|operator| operator.is_new) {
             line("operator", format!("{operator}  new"));
         }
-        for Authority { subject, scope, is_new, .. } in &self.authorities {
-            line("anchor", format!("{subject}, which {scope}{}", mark(*is_new)));
+        for (what, value) in self.authorities.iter().flat_map(|one| one.lines(&self.authorities)) {
+            line(what, value);
         }
         for difference in &self.differences {
             line("differs", difference.line());
