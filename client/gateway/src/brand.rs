@@ -202,7 +202,7 @@ fn logo(path: &Path) -> anyhow::Result<Logo> {
     Ok(Logo::new(bytes)?)
 }
 
-fn line(key: &str, text: &str) -> anyhow::Result<String> {
+pub(crate) fn line(key: &str, text: &str) -> anyhow::Result<String> {
     ensure!(
         !text.trim().is_empty() && display_line(text, MAX_TEXT_CHARS).split(' ').eq(text.split_whitespace()),
         "{key}: {text:?} must have 1 to {MAX_TEXT_CHARS} characters, none of them a control or direction mark"

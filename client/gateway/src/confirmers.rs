@@ -2,8 +2,10 @@
 //!
 //! # Specification
 //!
-//! `POST URL/confirmations?lang=CODE&resend=BOOL`, with a bearer token and the mail's NRO as the body. It can be
-//! repeated: the recipient gets a new mail only with `resend`, or if the last one's code has expired.
+//! `POST URL/confirmations?lang=CODE&resend=BOOL&cas=LIST`, with a bearer token and the mail's NRO as the body. It can
+//! be repeated: the recipient gets a new mail only with `resend`, or if the last one's code has expired. `cas` has the
+//! fingerprints of the CAs under which the confirmation would be accepted, with commas. Version 0.3.0 neither sends nor
+//! reads it.
 //!
 //! | status | meaning |
 //! |---|---|
@@ -11,6 +13,7 @@
 //! | 202 | the recipient has been mailed, and has not answered |
 //! | 204 | the body was empty, and the token is right |
 //! | 401, 422 | the token is wrong; the NRO is invalid, expired or for another cluster |
+//! | 409, 412 | a party is the confirming provider's customer; it has no CA that suits `cas` and the sender's CA |
 //! | 429, 502 | too many mails or wrong codes; the recipient can't be mailed |
 
 use std::collections::BTreeMap;
@@ -20,7 +23,7 @@ use std::time::Duration;
 use anyhow::{Context as _, bail, ensure};
 use fairpost::confirmation::{self, Confirmation, Confirmed};
 use fairpost::identification::TrustedCa;
-use fairpost::{Timestamp, secret_file};
+use fairpost::{Address, Timestamp, secret_file};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::{Payload as _, Signed};
 use fairpost_proto::evidence::Nro;
@@ -35,9 +38,23 @@ const TIMEOUT: Duration = Duration::from_secs(10);
 const MIN_TOKEN_BYTES: usize = 32;
 
 /// The confirming provider answered with this status instead of a confirmation.
-#[derive(Debug, thiserror::Error)]
-#[error("the confirming provider answered {0}")]
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the confirming provider {}", self.reason())]
 pub(crate) struct Refusal(pub(crate) StatusCode);
+
+impl Refusal {
+    pub(crate) const OWN_CUSTOMER: Self = Self(StatusCode::CONFLICT);
+    pub(crate) const NO_CA: Self = Self(StatusCode::PRECONDITION_FAILED);
+
+    /// The words that follow the provider's name.
+    pub(crate) fn reason(&self) -> String {
+        match *self {
+            Self::OWN_CUSTOMER => "does not confirm mail from or to its own customers".to_owned(),
+            Self::NO_CA => "does not use a CA that suits the sender's provider".to_owned(),
+            Self(status) => format!("answered {status}"),
+        }
+    }
+}
 
 /// The provider that a table `[confirmers.NAME]` names.
 pub struct Confirmer {
@@ -76,21 +93,58 @@ impl Confirmer {
         own.map(|anchor| TrustedCa::new(anchor, view.anchors())).collect()
     }
 
-    /// Whether it answers, and accepts the token.
-    pub(crate) async fn check(&self) -> anyhow::Result<()> {
-        let status = self.request().body("").send().await?.status();
-        ensure!(status == StatusCode::NO_CONTENT, "the confirming provider answered {status}");
+    /// The fingerprints of its CAs whose confirmation would count for these parties: at least one. The CA for
+    /// recipients is unknown if it is on another machine.
+    pub(crate) fn suitable(
+        &self,
+        view: &View,
+        sender: (&Address, &TrustedCa),
+        (recipient, recipient_ca): (&Address, Option<&TrustedCa>),
+    ) -> anyhow::Result<Vec<Digest>> {
+        let (mut suitable, mut problems) = (Vec::new(), Vec::new());
+        let named = |ca: &TrustedCa| format!("{:?} ({})", ca.name, ca.operator_label());
+        for ca in self.cas(view) {
+            let checked = match recipient_ca {
+                Some(recipient_ca) => confirmation::check_roles(sender, (recipient, recipient_ca), &ca),
+                None => confirmation::check_sender(sender, recipient, &ca),
+            };
+            match checked {
+                Ok(()) => suitable.push(ca.fingerprint),
+                Err(problem) => problems.push(format!("with its CA {}, {problem}", named(&ca))),
+            }
+        }
+        if suitable.is_empty() {
+            ensure!(!problems.is_empty(), "the cluster does not trust its CA");
+            let own: Vec<_> = std::iter::once(sender.1).chain(recipient_ca).map(named).collect();
+            bail!("{}; this gateway uses {}", problems.join("; "), own.join(" and "));
+        }
+        Ok(suitable)
+    }
+
+    /// Whether it answers, accepts the token, and uses one of these CAs.
+    pub(crate) async fn check(&self, cas: &[Digest]) -> anyhow::Result<()> {
+        let status = self.request(cas).body("").send().await?.status();
+        ensure!(status == StatusCode::NO_CONTENT, Refusal(status));
         Ok(())
     }
 
-    /// The unverified confirmation; `None` while the recipient has not answered.
+    /// The verified confirmation; `None` while the recipient has not answered.
     pub(crate) async fn ask(
         &self,
         nro: &Signed<Nro>,
+        recipient_ca: &TrustedCa,
+        view: &View,
         language: &str,
         resend: bool,
     ) -> anyhow::Result<Option<Vec<u8>>> {
-        let request = self.request().query(&[("lang", language), ("resend", &resend.to_string())]);
+        let (terms, sender_ca) = (&nro.payload().terms, TrustedCa::of_sender(nro, view.anchors()));
+        let sender_ca = sender_ca.context("the cluster does not trust the sender's CA")?;
+        let cas = self.suitable(
+            view,
+            (&terms.sender.address, &sender_ca),
+            (&terms.recipient.address, Some(recipient_ca)),
+        )?;
+        let request = self.request(&cas).query(&[("lang", language), ("resend", &resend.to_string())]);
         let mut response = request.body(nro.bytes().to_vec()).send().await?;
         match response.status() {
             StatusCode::OK => {}
@@ -102,11 +156,12 @@ impl Confirmer {
             body.extend(chunk);
             ensure!(body.len() <= Confirmation::MAX_BYTES, "the confirming provider's answer is too long");
         }
+        self.verify(&body, nro, recipient_ca, view)?;
         Ok(Some(body))
     }
 
     /// Checks that a confirmation is this provider's, and will count whenever the cluster records the answer.
-    pub(crate) fn verify(
+    fn verify(
         &self,
         bytes: &[u8],
         nro: &Signed<Nro>,
@@ -127,8 +182,9 @@ impl Confirmer {
         Ok(confirmed)
     }
 
-    fn request(&self) -> reqwest::RequestBuilder {
-        self.client.post(self.url.clone()).bearer_auth(self.token.as_str())
+    fn request(&self, cas: &[Digest]) -> reqwest::RequestBuilder {
+        let cas: Vec<_> = cas.iter().map(ToString::to_string).collect();
+        self.client.post(self.url.clone()).query(&[("cas", cas.join(","))]).bearer_auth(self.token.as_str())
     }
 }
 

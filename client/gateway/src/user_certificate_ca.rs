@@ -2,17 +2,19 @@
 
 mod directory;
 
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use fairpost::ca::{self, Ca, Role};
-use fairpost::identification::TrustedCa;
+use fairpost::identification::{OperatorId, TrustedCa};
 use fairpost::{Address, Identity, Span, Timestamp, Trust};
+use fairpost_proto::cert_chain::{Anchor, Chain};
 use fairpost_proto::cluster_config::View;
 
 use crate::Config;
-pub use directory::{HsmToken, create};
-pub(crate) use directory::{copy, hsm_key, issue};
+pub use directory::{HsmToken, create, create_for, read_operator_id};
+pub(crate) use directory::{certificates, copy, hsm_key, issue};
 
 /// Longer than any certificate is valid. A request for this many days fails with the CA's own expiry date.
 const TOO_MANY_DAYS: u32 = 400 * 365;
@@ -50,6 +52,17 @@ pub fn all(config: &Config) -> impl Iterator<Item = (CertifiedUserGroup, &Path)>
     std::iter::once((CertifiedUserGroup::Customers, config.authority.as_path())).chain(recipients)
 }
 
+/// The directories of the CAs that sign confirmations, in order of preference.
+pub(crate) fn confirming(config: &Config) -> impl Iterator<Item = &Path> {
+    std::iter::once(&config.authority).chain(&config.confirming_authorities).map(PathBuf::as_path)
+}
+
+/// The operator IDs of those configured CAs that are on this machine. There should be at most one.
+pub fn operator_ids(config: &Config) -> BTreeSet<OperatorId> {
+    let folders = all(config).map(|(_, folder)| folder).chain(confirming(config));
+    folders.filter_map(|folder| describe_alone(folder).ok()?.operator().cloned()).collect()
+}
+
 /// When the CA's certificate expires.
 ///
 /// # Errors
@@ -79,9 +92,30 @@ pub fn is_believed(domain: &str, folder: &Path, cluster: &Trust, now: Timestamp)
     }
 }
 
-/// The CA in this directory, as verifiers of the view's proofs see it if it is a trust anchor.
+/// What verifiers of the view's proofs see of the CA in this directory; `None` if the view has no anchor for it.
+pub(crate) fn trust_anchor(folder: &Path, view: &View) -> anyhow::Result<Option<TrustedCa>> {
+    let (bundle, anchors) = (certificates(folder)?, view.anchors());
+    let find = |fits: fn(&Anchor, &[u8]) -> bool| {
+        anchors.iter().find(|anchor| bundle.certificates().iter().any(|der| fits(anchor, der)))
+    };
+    let anchor = find(Anchor::is_same_ca).or_else(|| find(Anchor::has_issued));
+    Ok(anchor.map(|anchor| TrustedCa::new(anchor, anchors)))
+}
+
+/// The [`trust_anchor`], or else the CA itself.
 pub(crate) fn describe(folder: &Path, view: &View) -> anyhow::Result<TrustedCa> {
-    Ok(TrustedCa::new(&Ca { folder, hsm: None }.anchor()?, view.anchors()))
+    trust_anchor(folder, view)?.map_or_else(|| describe_alone(folder), Ok)
+}
+
+/// What the CA's own certificate says.
+pub(crate) fn describe_alone(folder: &Path) -> anyhow::Result<TrustedCa> {
+    Ok(TrustedCa::new(&Ca { folder, hsm: None }.anchor()?, &[]))
+}
+
+/// Whether the CA in this directory signed the chain's first certificate.
+pub(crate) fn has_issued(folder: &Path, chain: &Chain) -> anyhow::Result<bool> {
+    let own = Ca { folder, hsm: None }.anchor()?;
+    Ok(chain.certificates().first().is_some_and(|leaf| own.has_issued(leaf)))
 }
 
 /// Somebody at this domain who is nobody.

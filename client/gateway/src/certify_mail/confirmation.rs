@@ -1,7 +1,6 @@
 //! Rejects a mail whose confirmation could not count, so that its recipient is not blocked later.
 
 use anyhow::{Context as _, ensure};
-use fairpost::confirmation::check_roles;
 use fairpost::identification::TrustedCa;
 use fairpost::{Address, Identity};
 
@@ -41,9 +40,10 @@ fn check(
 ) -> anyhow::Result<()> {
     let trust = cluster.trust();
     let (view, address) = (trust.view(), sender.address());
-    let confirmer_cas =
-        gateway.confirmers.get(confirmer).map(|confirmer| confirmer.cas(view)).unwrap_or_default();
-    ensure!(!confirmer_cas.is_empty(), "the cluster does not trust its CA");
+    let confirmer = gateway.confirmers.get(confirmer).context("it is not configured")?;
+    // The confirmer would refuse later, when the mail can no longer bounce.
+    let serves_recipient = |ca: &TrustedCa| ca.domains.is_some() && ca.covers(recipient);
+    ensure!(!confirmer.cas(view).iter().any(serves_recipient), "the recipient is in one of its own domains");
     let sender_ca = TrustedCa::of_chain(sender.chain()?, view.anchors(), address.as_str(), fairpost::now());
     let sender_ca = sender_ca.context("the cluster does not trust the sender's CA")?;
     let pickup_ca = gateway
@@ -51,9 +51,5 @@ fn check(
         .pickup
         .as_ref()
         .and_then(|pickup| user_certificate_ca::describe(&pickup.authority, view).ok());
-    for ca in &confirmer_cas {
-        // The CA for recipients may be on another machine. Then it is assumed not to be the sender's.
-        check_roles((address, &sender_ca), (recipient, pickup_ca.as_ref().unwrap_or(ca)), ca)?;
-    }
-    Ok(())
+    confirmer.suitable(view, (address, &sender_ca), (recipient, pickup_ca.as_ref())).map(drop)
 }

@@ -93,7 +93,8 @@ fn believes(
                 "the cluster trusts the CA {key} for any address, so whoever has its key can send mail in anybody's \
                  name"
             ),
-            "use a CA that is name-constrained to the customers' domains: `fairpostctl ca init --domain`",
+            "a provider with many customers needs such a CA, and should keep its key in an HSM. A single company \
+             should restrict its CA: `fairpost-gateway ca --domain`",
         ),
         (CertifiedUserGroup::Recipients, None, false) => check.is(
             Severity::Warning,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use fairpost::Trust;
+use fairpost::{Address, Trust};
 use tokio::time::timeout;
 
 use super::{Check, Finding};
@@ -11,39 +11,63 @@ use crate::confirmers::{Confirmer, served_providers};
 use crate::{Config, user_certificate_ca};
 
 pub(super) async fn look(config: &Config, clusters: &[Trust], patience: Duration) -> Vec<Finding> {
-    let advice = "recipients of mails that need a confirmation can't answer until this is fixed";
+    let advice = "recipients of mails that need a confirmation can't answer until this is fixed: see \
+                  docs/gateway/confirmation.md";
     let mut findings = Vec::new();
     for (name, settings) in &config.confirmers {
         let ask = async {
             let confirmer = Confirmer::open(settings)?;
-            let cas: Vec<_> = clusters.iter().flat_map(|trust| confirmer.cas(trust.view())).collect();
-            ensure!(!cas.is_empty(), "no cluster has a CA with one of its `fingerprints`");
-            ensure!(cas.iter().all(|ca| ca.domains.is_some()), "its CA has no name constraints");
-            check_own_ca(config, clusters)?;
-            timeout(patience, confirmer.check()).await.context("it did not answer in time")?
+            timeout(patience, check_pair(config, clusters, &confirmer))
+                .await
+                .context("it did not answer in time")?
         };
         let check = Check { name: "confirmer", subject: name };
         findings.push(match ask.await {
-            Ok(()) => check.ok("the provider accepts the token, and its CA is trusted and name-constrained"),
+            Ok(()) => {
+                check.ok("the provider accepts the token, and has a trusted CA that suits this gateway's CAs")
+            }
             Err(error) => check.fails(format!("{error:#}"), advice),
         });
     }
     if !config.confirm_for.is_empty() {
         let check = Check { name: "confirm_for", subject: "" };
-        findings.push(match served_providers(config).and_then(|_| check_own_ca(config, clusters)) {
-            Ok(()) => check.ok("the tokens are readable, and the CA for customers is name-constrained"),
+        findings.push(match served_providers(config).and_then(|_| check_own_cas(config, clusters)) {
+            Ok(()) => check.ok("the tokens are readable, and the CAs can confirm"),
             Err(error) => check.fails(format!("{error:#}"), advice),
         });
     }
     findings
 }
 
-fn check_own_ca(config: &Config, clusters: &[Trust]) -> anyhow::Result<()> {
-    for trust in clusters {
-        let ca = user_certificate_ca::describe(&config.authority, trust.view())?;
+/// Whether the confirmer can confirm new mails, in each cluster that trusts it.
+async fn check_pair(config: &Config, clusters: &[Trust], confirmer: &Confirmer) -> anyhow::Result<()> {
+    let views: Vec<_> =
+        clusters.iter().map(Trust::view).filter(|view| !confirmer.cas(view).is_empty()).collect();
+    ensure!(!views.is_empty(), "no cluster has a CA with one of its `fingerprints`");
+    let anybody = Address::parse("nobody@elsewhere.invalid")?;
+    for view in views {
+        let sender_ca = user_certificate_ca::describe(&config.authority, view)?;
+        let pickup_ca =
+            config.pickup.as_ref().map(|pickup| user_certificate_ca::describe(&pickup.authority, view));
+        let pickup_ca = pickup_ca.transpose()?;
+        let suitable = confirmer.suitable(view, (&anybody, &sender_ca), (&anybody, pickup_ca.as_ref()))?;
+        confirmer.check(&suitable).await?;
+    }
+    Ok(())
+}
+
+fn check_own_cas(config: &Config, clusters: &[Trust]) -> anyhow::Result<()> {
+    for folder in user_certificate_ca::confirming(config) {
+        let (name, now) = (folder.display(), fairpost::now());
+        ensure!(user_certificate_ca::end(config, folder, now)? > now, "the CA in {name} has expired");
+        let mut cas = Vec::new();
+        for trust in clusters {
+            cas.extend(user_certificate_ca::trust_anchor(folder, trust.view())?);
+        }
+        ensure!(!cas.is_empty(), "no cluster trusts the CA in {name}");
         ensure!(
-            ca.domains.is_some(),
-            "the CA in `authority` needs name constraints: see `fairpost-gateway ca`"
+            cas.iter().all(|ca| ca.domains.is_some() || ca.operator().is_some()),
+            "the CA in {name} needs an operator ID or name constraints: see `fairpost-gateway ca`"
         );
     }
     Ok(())

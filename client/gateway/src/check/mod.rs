@@ -9,6 +9,7 @@
 //! | where | what is checked |
 //! |---|---|
 //! | `files` | the configuration, keys and their modes, CAs, database and files |
+//! | `operator_id` | whether all CAs have the same one, and shared settings name no customer |
 //! | `bucket` | who can read the S3 credentials, and whether they have the permissions to read |
 //! | `clusters` | whether they are reachable, and whether this machine's clock agrees |
 //! | `services` | texts and logos; whether a seal can be made; whether OpenID providers answer |
@@ -25,6 +26,7 @@ mod database;
 mod dkim;
 mod files;
 mod milters;
+mod operator_id;
 mod ports;
 mod postfix;
 mod public_urls;
@@ -91,6 +93,7 @@ pub async fn run(subject: &CheckOptions) -> Report {
     };
     let mut checks = vec![check.ok("the configuration is valid")];
     checks.extend(files::look(&config).await);
+    checks.extend(operator_id::look(&config));
     checks.extend(bucket::look(&config, subject.patience).await);
     checks.extend(cluster_connectivity::look(&config, subject.patience).await);
     checks.extend(Box::pin(services::look(&config, subject.patience)).await);

@@ -2,16 +2,18 @@
 
 use std::path::PathBuf;
 
+use anyhow::ensure;
 use clap::Args;
+use fairpost::identification::OperatorId;
 use fairpost_gateway::user_certificate_ca::{self, HsmToken};
 
-use super::Exit;
 use super::output::print;
+use super::{Configured, Exit};
 
 /// Create a CA for customers or recipients, optionally with its key in an HSM.
 #[derive(Debug, Args)]
 #[command(
-    after_help = "Example:\n  fairpost-gateway ca --dir customers-ca --name \"Example Post\" --domain example.org\n\n\
+    after_help = "Example:\n  fairpost-gateway ca --dir next-ca --name \"Example Post\" --operator post.example\n\n\
                         The cluster's operators have to add its ca.crt before the gateway can use it."
 )]
 pub(super) struct NewCa {
@@ -21,11 +23,17 @@ pub(super) struct NewCa {
     /// Its name, which delivery certificates show.
     #[arg(long)]
     name: String,
-    /// Restrict it to this mail domain. Repeat it for each customer domain; leave it out for the recipients' CA.
+    /// Your own domain, as the operator ID that all your CAs share [default: that of the CAs in --config].
+    #[arg(long, value_name = "DOMAIN", value_parser = user_certificate_ca::read_operator_id)]
+    operator: Option<OperatorId>,
+    /// Restrict it to this mail domain; repeat it for each domain of a company. Leave it out for a provider's CA,
+    /// which then names no customer, and for the recipients' CA.
     #[arg(long = "domain", value_name = "DOMAIN")]
     domains: Vec<String>,
     #[command(flatten)]
     hsm: HsmArgs,
+    #[command(flatten)]
+    configured: Configured,
 }
 
 #[derive(Debug, Args)]
@@ -53,12 +61,30 @@ impl HsmArgs {
 
 impl NewCa {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        print(&user_certificate_ca::create(
+        // A CA can be made before its gateway, or on another machine.
+        let known = self.configured.read().map(|config| user_certificate_ca::operator_ids(&config));
+        let (known, path) = (known.unwrap_or_default(), self.configured.config.display());
+        let operator = self.operator.as_ref().or(known.first());
+        if let Some((new, old)) = operator.zip(known.first()) {
+            ensure!(
+                known.contains(new),
+                "the CAs in {path} have the operator ID {old}, and with {new} as well you would look like two \
+                 providers: leave out --operator, or see \"Operator IDs\" in docs/gateway/authorities.md"
+            );
+        }
+        let hsm = self.hsm.token();
+        print(&user_certificate_ca::create_for(
+            operator,
             &self.dir,
             &self.name,
             &self.domains,
-            self.hsm.token().as_ref(),
+            hsm.as_ref(),
         )?)?;
+        if operator.is_none() {
+            print(
+                "For confirmations by or for a provider with many customers, create it with --operator instead.\n",
+            )?;
+        }
         Ok(Exit::Done)
     }
 }

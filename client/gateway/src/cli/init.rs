@@ -3,7 +3,9 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use fairpost::identification::OperatorId;
 use fairpost_gateway::init::{self, InitOptions};
+use fairpost_gateway::user_certificate_ca::read_operator_id;
 
 use super::Exit;
 use super::ca::HsmArgs;
@@ -15,13 +17,23 @@ use super::output::print;
                         It overwrites nothing, and leaves Postfix as it is: it writes a script, install.sh, that \
                         configures Postfix.")]
 pub(super) struct Init {
-    /// The customers' mail domain.
+    /// Your own mail domain, never a customer's: all mails and evidence show it.
     domain: String,
+    /// Serve other firms: the new CA for customers may certify any address, so that it names none of them, and a new
+    /// one needs no new CA.
+    #[arg(long, conflicts_with = "ca")]
+    provider: bool,
+    /// Your name, for mails, pages and the new CAs [default: the domain].
+    #[arg(long)]
+    name: Option<String>,
+    /// The operator ID of the new CAs, if you have one already [default: that of --recipient-ca, or the domain].
+    #[arg(long, value_name = "DOMAIN", value_parser = read_operator_id, conflicts_with = "ca")]
+    operator: Option<OperatorId>,
     /// The cluster's trust file.
     #[arg(long, value_name = "FILE")]
     trust: PathBuf,
-    /// The directory of the CA for customers, which the cluster trusts [default: a new CA that is restricted to the
-    /// domain, and that the cluster's operators have to add].
+    /// The directory of the CA for customers, which the cluster trusts [default: a new CA that the cluster's
+    /// operators have to add; without --provider, it is restricted to the domain].
     #[arg(long, value_name = "DIR")]
     ca: Option<PathBuf>,
     /// The directory of the CA for recipients [default: that of --ca, or else a second new CA].
@@ -42,9 +54,13 @@ pub(super) struct Init {
 
 impl Init {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        let Self { domain, trust, ca, recipient_ca, hsm, dir, data, recovery_out } = self;
+        let Self { domain, provider, name, operator, trust, ca, recipient_ca, hsm, dir, data, recovery_out } =
+            self;
         print(&init::run(&InitOptions {
             domain,
+            is_provider: provider,
+            name,
+            operator,
             trust,
             ca,
             recipient_ca,

@@ -87,6 +87,9 @@ pub struct Config {
     /// The directory with `ca.crt` and `ca.key` of the CA that certifies customers.
     #[serde(default = "default_authority")]
     pub authority: PathBuf,
+    /// The directories of further CAs that only sign confirmations, while `authority` is being replaced.
+    #[serde(default)]
+    pub confirming_authorities: Vec<PathBuf>,
     /// New mails are distributed among these by weight.
     pub clusters: Vec<Cluster>,
     /// The LMTP server that receives mails from Postfix.
@@ -290,6 +293,7 @@ impl Config {
         );
         paths.extend(self.confirmers.values_mut().map(|confirmer| &mut confirmer.token_file));
         paths.extend(self.confirm_for.values_mut().map(|provider| &mut provider.token_file));
+        paths.extend(&mut self.confirming_authorities);
         paths.extend(&mut self.evidence.fonts);
         if let Some(seal) = &mut self.seal {
             paths.extend(

@@ -114,7 +114,7 @@ pub struct ConfirmerConfig {
     pub url: String,
     /// Its name as shown to recipients.
     pub label: String,
-    /// The SHA-256 fingerprints of its CA for customers; two while that is being replaced.
+    /// The SHA-256 fingerprints of its CA for customers; several while that is being replaced.
     pub fingerprints: Vec<String>,
     /// A file with the secret that both providers share; mode 0600.
     pub token_file: PathBuf,

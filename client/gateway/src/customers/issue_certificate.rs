@@ -7,6 +7,7 @@ use fairpost::certificates::CertificateBundle;
 use fairpost::{Address, Identity, Span, Timestamp, address, ca};
 use fairpost_proto::cert_chain::{Anchor, Chain};
 
+use crate::clusters::ClusterPool;
 use crate::config::Config;
 use crate::encryption_at_rest::StorageCipher;
 use crate::user_certificate_ca;
@@ -50,6 +51,29 @@ impl IdentityIssuer {
         identity.chain().is_ok_and(|chain| chain.not_after() >= needed)
     }
 
+    /// Whether its certificate is from another CA than the configured one. This machine may have none.
+    pub(super) fn has_other_ca(&self, identity: &Identity) -> bool {
+        identity
+            .chain()
+            .is_ok_and(|chain| matches!(user_certificate_ca::has_issued(&self.authority, chain), Ok(false)))
+    }
+
+    /// Whether a certificate from the configured CA would work in some cluster, and wherever the current one does.
+    pub(super) fn can_take_over(&self, identity: &Identity, clusters: &ClusterPool, now: Timestamp) -> bool {
+        let (address, mut is_trusted) = (identity.address(), false);
+        for cluster in clusters.iter() {
+            let trust = cluster.trust();
+            let anchor = user_certificate_ca::trust_anchor(&self.authority, trust.view());
+            let works = |chain: &Chain| chain.verify(trust.view().anchors(), address.as_str(), now).is_ok();
+            if anchor.ok().flatten().is_some_and(|ca| ca.covers(address)) {
+                is_trusted = true;
+            } else if identity.chain().is_ok_and(works) {
+                return false;
+            }
+        }
+        is_trusted
+    }
+
     /// A new, certified identity.
     pub(super) fn generate(&self, address: Address, now: Timestamp) -> anyhow::Result<Identity> {
         let mut identity = Identity::generate(address);
@@ -82,8 +106,7 @@ impl IdentityIssuer {
     /// unchanged.
     fn certify(&self, identity: &mut Identity, now: Timestamp) -> anyhow::Result<bool> {
         let (path, address) = (self.authority.join(ca::CERTIFICATE), identity.address().clone());
-        let file = std::fs::read(&path).with_context(|| path.display().to_string())?;
-        let authority = CertificateBundle::read(&file).with_context(|| path.display().to_string())?;
+        let authority = user_certificate_ca::certificates(&self.authority)?;
         let own =
             authority.certificates().first().context("the CA's certificate file contains no certificate")?;
         let anchors = [Anchor::parse(own.clone()).with_context(|| path.display().to_string())?];

@@ -6,6 +6,8 @@
 //!   `many_who_ask_at_once_get_one_identity`, `other_capitals_are_the_same_customer`).
 //! - Its certificate outlasts the deadline of any mail that is sealed now, as long as the CA's own does. A renewal
 //!   keeps the keys (test `a_certificate_is_renewed_before_it_is_short`).
+//! - After a change of CA it is certified again at its next use, with the same keys, once the clusters trust that CA
+//!   and say that it is not revoked (tests `new_ca_waits_for_the_clusters`, `gateway/confirmed/migration.rs`).
 //! - An identity that a cluster has revoked gets new keys, and is never renewed. The old keys are kept for the mails
 //!   that were sealed with them (test `a_replaced_identity_serves_its_old_mails`).
 
@@ -48,6 +50,7 @@ pub struct Customers {
 
 struct Cached {
     identity: Arc<Identity>,
+    has_other_ca: bool,
     /// When the clusters last failed to call it revoked. Those who ask at the same time wait for one answer.
     checked: tokio::sync::Mutex<Option<Instant>>,
 }
@@ -135,7 +138,7 @@ impl Customers {
                 }
                 continue;
             }
-            if self.registrar.is_lasting(&cached.identity, now) {
+            if !self.needs_certificate(&cached, now).await {
                 return Ok(Some(Arc::clone(&cached.identity)));
             }
             let (registrar, encrypted) = (Arc::clone(&self.registrar), stored.identity.clone());
@@ -161,11 +164,12 @@ impl Customers {
     /// When the database can't be read, or no configured key decrypts an identity.
     pub async fn with_key(&self, address: &Address, key: KeyId) -> anyhow::Result<Option<Arc<Identity>>> {
         for stored in self.store.customers_at(address).await? {
-            let identity = Arc::clone(&self.open(&stored.identity)?.identity);
+            let cached = self.open(&stored.identity)?;
+            let identity = Arc::clone(&cached.identity);
             if identity.key_id() != key {
                 continue;
             }
-            if self.registrar.is_lasting(&identity, fairpost::now()) {
+            if !self.needs_certificate(&cached, fairpost::now()).await {
                 return Ok(Some(identity));
             }
             let renewed = self.existing(&stored.address).await?;
@@ -253,6 +257,15 @@ impl Customers {
         stored.map(|stored| Ok(Arc::clone(&self.open(&stored.identity)?.identity))).transpose()
     }
 
+    async fn needs_certificate(&self, cached: &Cached, now: Timestamp) -> bool {
+        let identity = &cached.identity;
+        // A new certificate would undo a revocation, so a silent cluster postpones a change of CA.
+        !self.registrar.is_lasting(identity, now)
+            || cached.has_other_ca
+                && self.registrar.can_take_over(identity, &self.clusters, now)
+                && self.clusters.is_revoked(identity).await == Some(false)
+    }
+
     async fn is_revoked(&self, cached: &Cached) -> bool {
         let mut checked = cached.checked.lock().await;
         if checked.is_some_and(|at| at.elapsed() < REVOCATION_TTL) {
@@ -279,7 +292,8 @@ impl Customers {
             return Ok(cached);
         }
         let identity = Arc::new(self.registrar.decrypt(encrypted)?);
-        let cached = Arc::new(Cached { identity, checked: tokio::sync::Mutex::default() });
+        let has_other_ca = self.registrar.has_other_ca(&identity);
+        let cached = Arc::new(Cached { identity, has_other_ca, checked: tokio::sync::Mutex::default() });
         cache().insert(encrypted.clone(), Arc::clone(&cached));
         Ok(cached)
     }

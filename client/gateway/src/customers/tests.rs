@@ -89,3 +89,26 @@ async fn a_replaced_identity_serves_its_old_mails() {
     let foreign = provider.certified("anna@example.org").key_id();
     assert!(running.customers.with_key(&anna(), foreign).await.unwrap().is_none());
 }
+
+#[tokio::test]
+async fn new_ca_waits_for_the_clusters() {
+    let (old, new, narrow) = (Provider::new(), Provider::new(), Provider::bound_to(&["example.com"]));
+    let before = old.gateway().await.customers.identity(&anna()).await.unwrap();
+    for (ca, clusters, is_trusted) in [
+        (&new, vec![&old], false),
+        (&new, vec![&new, &old], false),
+        (&narrow, vec![&narrow], false),
+        (&new, vec![&new], true),
+    ] {
+        let mut config = Config { authority: ca.config("").authority, ..old.config("") };
+        config.clusters = clusters.iter().flat_map(|provider| provider.config("").clusters).collect();
+        config.clusters[0].name = "first".to_owned();
+        let gateway = crate::Gateway::open(config).await.unwrap();
+        let issuer = &gateway.customers.registrar;
+        assert!(issuer.has_other_ca(&before));
+        assert_eq!(issuer.can_take_over(&before, &gateway.clusters, fairpost::now()), is_trusted);
+        // No server runs that could say whether the certificate was revoked.
+        let after = gateway.customers.identity(&anna()).await.unwrap();
+        assert_eq!(after.chain().unwrap().certificates(), before.chain().unwrap().certificates());
+    }
+}

@@ -12,11 +12,12 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
+use fairpost::identification::{OperatorId, TrustedCa};
 use fairpost::{address, trust};
 
 use crate::model::domain;
-use crate::{encryption_at_rest, user_certificate_ca};
+use crate::{brand, encryption_at_rest, user_certificate_ca};
 
 /// The package's templates, which are for `example.org`.
 const POSTFIX: [(&str, &str); 4] = [
@@ -30,11 +31,17 @@ const RECIPIENT_CA: &str = "recipient-ca";
 
 /// The inputs for setting up a new gateway.
 pub struct InitOptions {
-    /// The customers' mail domain.
+    /// The mail domain of whoever runs the gateway.
     pub domain: String,
+    /// Whether a new CA for customers may certify any address, instead of only that domain.
+    pub is_provider: bool,
+    /// What mails, pages and new CAs call whoever runs the gateway; by default the domain.
+    pub name: Option<String>,
+    /// The operator ID of new CAs; by default that of `recipient_ca`, or the domain.
+    pub operator: Option<OperatorId>,
     /// The cluster's trust file.
     pub trust: PathBuf,
-    /// The directory of a CA for customers that the cluster trusts; without it, a name-constrained one is created.
+    /// The directory of a CA for customers that the cluster trusts; without it, one is created.
     pub ca: Option<PathBuf>,
     /// The same for recipients; without it, `ca` serves both, or a second CA is created.
     pub recipient_ca: Option<PathBuf>,
@@ -65,6 +72,8 @@ pub fn run(setup: &InitOptions) -> anyhow::Result<String> {
         user_certificate_ca::is_believed(&domain, ca, &cluster, now)
             .with_context(|| format!("the CA in {} can't be used with this cluster", ca.display()))?;
     }
+    let name = setup.name.as_deref().map(|name| brand::line("--name", name)).transpose()?;
+    let operator = operator_id(setup, &domain)?;
     let own = ["gateway.toml", "gateway.key", "cluster.trust", "ca", RECIPIENT_CA, "postfix", "install.sh"]
         .map(|name| directory.join(name));
     for path in own.iter().chain([&setup.recovery_key]) {
@@ -80,7 +89,7 @@ pub fn run(setup: &InitOptions) -> anyhow::Result<String> {
         .create(directory)
         .with_context(|| directory.display().to_string())?;
 
-    let (recipient_ca, new_ca) = set_up_cas(setup, &domain)?;
+    let (recipient_ca, new_ca) = set_up_cas(setup, &domain, name.as_deref(), &operator)?;
     let (recovery_secret, recovery) = encryption_at_rest::generate_key();
     create(&setup.recovery_key, 0o600, recovery_secret.as_bytes())?;
     create(&directory.join("gateway.key"), 0o600, encryption_at_rest::generate_key().0.as_bytes())?;
@@ -90,7 +99,11 @@ pub fn run(setup: &InitOptions) -> anyhow::Result<String> {
     let config = for_domain(include_str!("gateway.toml"))
         .replace("RECOVERY", &recovery)
         .replace("RECIPIENT_CA", recipient_ca)
-        .replace("\"DATA\"", &data.to_string());
+        .replace(
+            "\nname = \"NAME\"",
+            &format!("\nname = {}", toml::Value::from(name.as_deref().unwrap_or(&domain))),
+        )
+        .replacen("\"DATA\"", &data.to_string(), 1);
     create(&directory.join("gateway.toml"), 0o644, config.as_bytes())?;
     fs::create_dir(directory.join("postfix"))?;
     for (name, template) in POSTFIX {
@@ -117,22 +130,45 @@ pub fn run(setup: &InitOptions) -> anyhow::Result<String> {
     ))
 }
 
+fn operator_id(setup: &InitOptions, domain: &str) -> anyhow::Result<OperatorId> {
+    let existing = setup.recipient_ca.as_deref().map(user_certificate_ca::describe_alone).transpose()?;
+    match (existing.as_ref().and_then(TrustedCa::operator), &setup.operator) {
+        (Some(old), Some(new)) if old != new => bail!("--recipient-ca has the operator ID {old}, not {new}"),
+        (Some(id), _) | (None, Some(id)) => Ok(id.clone()),
+        (None, None) => user_certificate_ca::read_operator_id(domain),
+    }
+}
+
 /// Creates or copies the CAs. Returns the directory of the one for recipients, and what the administrator must know.
-fn set_up_cas(setup: &InitOptions, domain: &str) -> anyhow::Result<(&'static str, String)> {
+fn set_up_cas(
+    setup: &InitOptions,
+    domain: &str,
+    name: Option<&str>,
+    operator: &OperatorId,
+) -> anyhow::Result<(&'static str, String)> {
     let set_up = |source: &Option<PathBuf>, folder: &str, name: String, domains: &[String]| {
         let folder = setup.directory.join(folder);
         match source {
             Some(source) => user_certificate_ca::copy(source, &folder).map(|()| String::new()),
-            None => user_certificate_ca::create(&folder, &name, domains, setup.hsm.as_ref()),
+            None => {
+                user_certificate_ca::create_for(Some(operator), &folder, &name, domains, setup.hsm.as_ref())
+            }
         }
     };
-    let mut created = set_up(&setup.ca, "ca", format!("Certified mail of {domain}"), &[domain.to_owned()])?;
+    let domains = if setup.is_provider { Vec::new() } else { vec![domain.to_owned()] };
+    let subject = name.map_or_else(|| format!("Certified mail of {domain}"), str::to_owned);
+    let mut created = set_up(&setup.ca, "ca", subject, &domains)?;
     if setup.ca.is_some() && setup.recipient_ca.is_none() {
         let note = "One CA will identify both senders and recipients, and delivery certificates will say so.\n\
                     For production, create two with `fairpost-gateway ca`.\n\n";
         return Ok(("ca", note.to_owned()));
     }
-    created += &set_up(&setup.recipient_ca, RECIPIENT_CA, format!("Pickup service of {domain}"), &[])?;
+    created += &set_up(
+        &setup.recipient_ca,
+        RECIPIENT_CA,
+        format!("Pickup service of {}", name.unwrap_or(domain)),
+        &[],
+    )?;
     if !created.is_empty() {
         created = format!(
             "Send the new CA certificates to the cluster's operators. No mail can be certified until they have added\n\
@@ -168,6 +204,9 @@ mod tests {
         let path = |name| provider.folder.path().join(name);
         InitOptions {
             domain: "Bank.Example.".to_owned(),
+            is_provider: false,
+            name: None,
+            operator: None,
             trust: provider.trust_file(),
             ca: Some(ca.folder.path().join("ca")),
             recipient_ca: None,
@@ -211,9 +250,35 @@ mod tests {
         let scopes = user_certificate_ca::all(&config).map(|(_, folder)| {
             let ca = user_certificate_ca::describe(folder, trust.view()).unwrap();
             assert!(steps.contains(&ca.fingerprint.to_string()), "{steps}");
+            assert_eq!(ca.operator_label(), "operator ID bank.example");
             ca.scope()
         });
         assert_eq!(scopes.collect::<Vec<_>>(), ["may certify only bank.example", "may certify any address"]);
+    }
+
+    #[test]
+    fn providers_cas_name_only_the_provider() {
+        let (provider, name) = (Provider::new(), "Pöst \"DATA\", example.org");
+        let setup = InitOptions {
+            ca: None,
+            is_provider: true,
+            name: Some(name.to_owned()),
+            ..setup(&provider, &provider)
+        };
+        run(&setup).unwrap();
+        let config = Config::read(&setup.directory.join("gateway.toml")).unwrap();
+        assert_eq!((config.provider.name.as_deref(), &config.data), (Some(name), &setup.data));
+        let names = user_certificate_ca::all(&config).map(|(_, folder)| {
+            let ca = user_certificate_ca::describe_alone(folder).unwrap();
+            assert_eq!((&ca.domains, ca.operator().unwrap().as_str()), (&None, "bank.example"));
+            ca.name
+        });
+        assert_eq!(names.collect::<Vec<_>>(), [name.to_owned(), format!("Pickup service of {name}")]);
+
+        let second = InitOptions { recipient_ca: Some(setup.directory.join(RECIPIENT_CA)), ..setup };
+        assert_eq!(operator_id(&second, "other.example").unwrap().as_str(), "bank.example");
+        let renamed = InitOptions { operator: OperatorId::parse("other.example"), ..second };
+        assert!(operator_id(&renamed, "other.example").is_err());
     }
 
     #[test]
@@ -223,6 +288,7 @@ mod tests {
             InitOptions { domain: "a b\nrelayhost = x".to_owned(), ..setup(&provider, &provider) };
         let other = Provider::new();
         for (setup, expected) in [
+            (InitOptions { name: Some(" ".to_owned()), ..setup(&provider, &provider) }, "--name"),
             (no_domain, "not a valid mail domain"),
             (setup(&provider, &other), "can't be used with this cluster"),
         ] {

@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::{Context as _, ensure};
 use fairpost::ca::{self, Ca, Pkcs11Key, Role};
-use fairpost::identification::TrustedCa;
+use fairpost::certificates::CertificateBundle;
+use fairpost::identification::{OperatorId, TrustedCa};
 use fairpost::{Identity, Timestamp, address, armor, secret_file};
 
 use crate::config::Pkcs11;
@@ -26,12 +27,38 @@ pub struct HsmToken {
     pub pin_file: PathBuf,
 }
 
+/// Reads an operator ID as people type a domain.
+///
+/// # Errors
+///
+/// When it is not a domain.
+pub fn read_operator_id(typed: &str) -> anyhow::Result<OperatorId> {
+    let postmaster = address::read(&format!("postmaster@{}", typed.trim().trim_end_matches('.'))).ok();
+    let id = postmaster.and_then(|postmaster| OperatorId::parse(domain(&postmaster)));
+    id.with_context(|| format!("{typed:?} is not a valid operator ID: give your own domain"))
+}
+
+/// Like [`create_for`], without an operator ID.
+///
+/// # Errors
+///
+/// Those of [`create_for`].
+pub fn create(
+    folder: &Path,
+    name: &str,
+    domains: &[String],
+    hsm: Option<&HsmToken>,
+) -> anyhow::Result<String> {
+    create_for(None, folder, name, domains, hsm)
+}
+
 /// Creates a CA for these domains, or for any address. Returns a description for the administrator.
 ///
 /// # Errors
 ///
 /// When a domain is invalid, the directory has a CA already, or the HSM fails.
-pub fn create(
+pub fn create_for(
+    operator: Option<&OperatorId>,
     folder: &Path,
     name: &str,
     domains: &[String],
@@ -55,15 +82,24 @@ pub fn create(
     let key = settings.as_ref().map(open).transpose()?;
     let ca = Ca { folder, hsm: key.as_ref() };
     // An empty directory would keep `init` from trying again.
-    ca.init(name, &domains, fairpost::now()).inspect_err(|_| drop(fs::remove_dir(folder)))?;
+    ca.init_for_operator(operator, name, &domains, fairpost::now())
+        .inspect_err(|_| drop(fs::remove_dir(folder)))?;
     settings.iter().try_for_each(|settings| write_settings(folder, settings))?;
     let created = TrustedCa::new(&ca.anchor()?, &[]);
     Ok(format!(
-        "{} {}\n    SHA-256 {}\n",
+        "{} {}\n    SHA-256 {}\n    {}\n",
         folder.join(ca::CERTIFICATE).display(),
         created.scope(),
-        created.fingerprint
+        created.fingerprint,
+        created.operator_label()
     ))
+}
+
+/// The CA's own certificate, followed by those of its issuers if it is an intermediate CA.
+pub(crate) fn certificates(folder: &Path) -> anyhow::Result<CertificateBundle> {
+    let path = folder.join(ca::CERTIFICATE);
+    let read = || anyhow::Ok(CertificateBundle::read(&fs::read(&path)?)?);
+    read().with_context(|| path.display().to_string())
 }
 
 /// Copies a CA into a new directory.

@@ -59,18 +59,24 @@ async fn invent(
 
 pub(super) async fn neither_gateway_suffices(providers: &Providers) {
     let cas = |name: &str, domain: &str| {
-        [(domain, "ca"), ("example.net", "recipient-ca")]
-            .map(|(domain, ca)| (format!("victim@{domain}"), providers.path(&format!("{name}/{ca}"))))
+        [
+            (domain, "ca"),
+            ("example.net", "recipient-ca"),
+            ("new.example", "next-ca"),
+            ("other.example", "next-recipient-ca"),
+        ]
+        .map(|(domain, ca)| (format!("victim@{domain}"), providers.path(&format!("{name}/{ca}"))))
     };
     let (first, second) = (cas("first", "example.org"), cas("second", "example.com"));
     for own in [&first, &second] {
-        for roles in (0..8_usize).map(|choice| [0, 1, 2].map(|role| &own[(choice >> role) & 1])) {
+        for roles in (0..64_usize).map(|choice| [0, 1, 2].map(|role| &own[(choice >> (2 * role)) & 3])) {
             assert!(!invent(providers, roles, true).await, "{roles:?}");
         }
     }
     // The second provider gets hold of a real mail that any certificate for its recipient can accept.
     assert!(!invent(providers, [&first[0], &second[1], &second[0]], false).await);
     assert!(invent(providers, [&first[0], &first[1], &second[0]], true).await, "both together can");
+    assert!(invent(providers, [&first[2], &first[3], &second[2]], true).await, "with their new CAs too");
 }
 
 /// The token lets the first provider have a limited number of mails sent, and gets it nothing else.
@@ -85,6 +91,11 @@ pub(super) async fn requests_are_guarded(providers: &Providers) {
         [("wrong", nro(), 401), (TOKEN, forged, 422), (TOKEN, vec![0; 30_000], 413), (TOKEN, vec![], 204)]
     {
         assert_eq!(providers.request(token, &body).0, status);
+    }
+    let customer = certify(generate("office@example.com"), &providers.path("first/next-ca"), Role::User);
+    for (from, to) in [(&customer, &victim), (&sender, &customer)] {
+        let mail = seal(providers, from, Addressee::Key(to.address(), to.key_id()));
+        assert_eq!(providers.request(TOKEN, mail.nro().bytes()).0, 409);
     }
     for count in 1..=21 {
         assert_eq!(providers.request(TOKEN, &nro()), (if count <= 20 { 202 } else { 429 }, vec![]));

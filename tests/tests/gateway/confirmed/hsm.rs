@@ -1,20 +1,26 @@
 //! CAs whose keys are in SoftHSM2: two that it generated, and one that was imported.
+//!
+//! The sending gateway's CAs have an operator ID, but it knows only the confirmer's old CA. So the confirmer signs
+//! with the imported key of its new one, and again with the old one when it is asked.
 
 use std::fs;
 
+use super::migration::sealed;
 use super::obstacles::restart;
-use super::providers::{CONTENT, Providers};
+use super::providers::{CONTENT, Providers, TOKEN};
 
 pub(super) const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
 
 pub(super) async fn keys_stay_in_the_token(providers: &Providers) {
     let path = |name| providers.path(name);
-    providers
-        .succeed("softhsm2-util", "--import second/ca/ca.key --token post --label moved --id 01 --pin 1234");
+    providers.succeed(
+        "softhsm2-util",
+        "--import second/next-ca/ca.key --token post --label moved --id 01 --pin 1234",
+    );
     let settings =
         format!("module = '{SOFTHSM}'\r\ntoken = 'post'\r\nkey = 'moved'\r\npin_file = '../../pin'\r\n");
-    fs::write(path("second/ca/pkcs11.toml"), settings).unwrap();
-    fs::remove_file(path("second/ca/ca.key")).unwrap();
+    fs::write(path("second/next-ca/pkcs11.toml"), settings).unwrap();
+    fs::remove_file(path("second/next-ca/ca.key")).unwrap();
     assert!(
         !fs::exists(path("hsm/ca/ca.key")).unwrap() && !fs::exists(path("hsm/recipient-ca/ca.key")).unwrap()
     );
@@ -28,6 +34,8 @@ pub(super) async fn keys_stay_in_the_token(providers: &Providers) {
     accept(200, "not confirmed yet");
     let (page, code) = providers.second_mail(recipient).await;
     providers.post(&page, &format!("code={code}&choice=accept"), 200, "that you accept");
+    let (_, stored) = providers.request(TOKEN, sealed(providers, recipient).await.nro().bytes());
+    assert!(String::from_utf8_lossy(&stored).contains("postmaster@second.example"));
 
     // All of the gateway's files, even the PIN, certify nobody without the token. Its return needs no restart.
     fs::rename(path("tokens"), path("away")).unwrap();

@@ -5,6 +5,7 @@
 mod chromium;
 mod forgery;
 mod hsm;
+mod migration;
 mod obstacles;
 mod providers;
 
@@ -16,12 +17,15 @@ use providers::{CONTENT, Providers};
 /// One cluster serves all of these, because adding the providers' CAs to it takes a reconfiguration.
 #[tokio::test(flavor = "multi_thread")]
 async fn second_provider_confirms_only_real_answers() {
-    let providers = Box::pin(Providers::start()).await;
+    let mut providers = Box::pin(Providers::start()).await;
     Box::pin(accepted_in_chromium(&providers)).await;
     Box::pin(obstacles::codes_and_scanners(&providers)).await;
     Box::pin(obstacles::crashes_and_lies(&providers)).await;
     Box::pin(obstacles::unconfirmable_mail_bounces(&providers)).await;
     Box::pin(obstacles::too_many_mails_are_no_failure(&providers)).await;
+    Box::pin(migration::pending_mails_survive(&mut providers)).await;
+    migration::successors_keep_the_operator_id(&providers);
+    Box::pin(migration::new_customers_stay_unnamed(&providers)).await;
     Box::pin(forgery::neither_gateway_suffices(&providers)).await;
     Box::pin(forgery::requests_are_guarded(&providers)).await;
     Box::pin(hsm::keys_stay_in_the_token(&providers)).await;

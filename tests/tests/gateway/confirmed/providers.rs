@@ -5,7 +5,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use fairpost::ca::Ca;
+use fairpost::ca::{self, Ca};
+use fairpost::identification::TrustedCa;
 use fairpost::{delivery_certificate, file_import};
 use fairpost_proto::ids::Digest;
 use fairpost_tests::postfix::MailServer;
@@ -71,6 +72,14 @@ impl Providers {
                 &format!("init --trust {} {places} {rest}", trust.display()),
             );
         }
+        // These two begin as version 0.3.0 set them up, without operator IDs.
+        for name in ["first/ca", "first/recipient-ca", "second/ca", "second/recipient-ca"] {
+            let folder = self.folder.path().join(name);
+            let new = TrustedCa::new(&Ca { folder: &folder, hsm: None }.anchor().unwrap(), &[]);
+            fs::remove_dir_all(&folder).unwrap();
+            ca::init_for_domains(&folder, &new.name, &new.domains.unwrap_or_default(), fairpost::now())
+                .unwrap();
+        }
     }
 
     async fn add_cas(&mut self) {
@@ -86,6 +95,7 @@ impl Providers {
         for scope in [
             "mail of example.org, which may certify only example.org",
             "of example.org, which may certify any",
+            "same operator ID as CN=Pickup service of example.org",
         ] {
             assert!(shown.contains(scope), "{shown}");
         }
@@ -117,6 +127,12 @@ impl Providers {
                 .replace("name = \"post\"", "name = 'post', operators = 'Four Notaries'");
             let local = format!("[relay]\naddress = '{}'\n[cards]\nask_providers = false\n", ports.sealed);
             fs::write(path, written + &local + more).unwrap();
+        }
+        self.save_trust();
+    }
+
+    pub(super) fn save_trust(&self) {
+        for name in ["first", "second", "hsm"] {
             fairpost::trust::save(self.path(&format!("{name}/cluster.trust")).as_ref(), &self.cluster.trust)
                 .unwrap();
         }
@@ -126,13 +142,16 @@ impl Providers {
         self.folder.path().join(name).display().to_string()
     }
 
-    /// The fingerprint of the second provider's CA.
+    /// The fingerprint of the second provider's first CA.
     pub(super) fn confirmer(&self) -> String {
-        Digest::of(Ca { folder: self.path("second/ca").as_ref(), hsm: None }.anchor().unwrap().der())
-            .to_string()
+        self.fingerprint("second/ca")
     }
 
-    fn command(&self, program: &Path, arguments: &[&str]) -> Output {
+    pub(super) fn fingerprint(&self, ca: &str) -> String {
+        Digest::of(Ca { folder: self.path(ca).as_ref(), hsm: None }.anchor().unwrap().der()).to_string()
+    }
+
+    pub(super) fn command(&self, program: &Path, arguments: &[&str]) -> Output {
         let mut command = Command::new(program);
         command.args(arguments).current_dir(&self.folder).env("SOFTHSM2_CONF", self.path("softhsm2.conf"));
         tokio::task::block_in_place(|| command.output()).unwrap()
@@ -174,12 +193,19 @@ impl Providers {
     /// Sends a mail, and returns the link in its invitation.
     pub(super) async fn send(&self, recipient: &str, fields: &str) -> String {
         self.submit(recipient, fields).await;
+        self.link(recipient).await
+    }
+
+    pub(super) async fn link(&self, recipient: &str) -> String {
         word(&self.mail(recipient, &["/m/"]).await, |word| word.contains("/m/"))
     }
 
     /// Sends a mail, and returns its link and the form with the first provider's code.
     pub(super) async fn log_in(&self, recipient: &str, fields: &str) -> (String, String) {
-        let link = self.send(recipient, fields).await;
+        self.log_in_at(self.send(recipient, fields).await, recipient).await
+    }
+
+    pub(super) async fn log_in_at(&self, link: String, recipient: &str) -> (String, String) {
         self.post(&format!("{link}/code"), "", 200, "");
         (link, format!("code={}", self.first_code(recipient).await))
     }
@@ -196,13 +222,17 @@ impl Providers {
 
     /// The second provider's link and code.
     pub(super) async fn second_mail(&self, recipient: &str) -> (String, String) {
-        let mail = self.mail(recipient, &["/c/", SENDER]).await;
+        let mail = self.mail(recipient, &["/c/"]).await;
         (word(&mail, |word| word.contains("/c/")), word(&mail, is_code))
     }
 
     /// The sender's delivery certificate.
     pub(super) async fn certificate(&self, recipient: &str) -> Vec<u8> {
-        let mail = self.mail(SENDER, &["certificate.pdf", recipient]).await;
+        self.certificate_for(SENDER, recipient).await
+    }
+
+    pub(super) async fn certificate_for(&self, sender: &str, recipient: &str) -> Vec<u8> {
+        let mail = self.mail(sender, &["certificate.pdf", recipient]).await;
         let (_, pdf) = delivery_certificate::read_with_pdf(mail.as_bytes()).unwrap().unwrap();
         if let Some(directory) = std::env::var_os("FAIRPOST_KEEP_PDFS") {
             fs::write(Path::new(&directory).join(format!("{recipient}.pdf")), &pdf).unwrap();

@@ -4,7 +4,8 @@
 //! |---|---|---|
 //! | `obtain` | the sender's provider | gets the confirmation before anything is signed |
 //! | `request` | the confirming provider | answers the sender's provider, and mails the recipient a link and a code |
-//! | `page` | the confirming provider | takes the recipient's code and answer, and signs the confirmation |
+//! | `page` | the confirming provider | takes the recipient's code and answer |
+//! | `signer` | the confirming provider | refuses its own customers, chooses a CA, and signs the confirmation |
 //!
 //! # Guarantees
 //!
@@ -18,6 +19,7 @@
 pub(super) mod obtain;
 pub(super) mod page;
 pub(super) mod request;
+mod signer;
 
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;

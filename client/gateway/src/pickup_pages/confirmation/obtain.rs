@@ -56,7 +56,7 @@ pub(in crate::pickup_pages) async fn check(
             tracing::warn!(mail = mail.id, confirmer = name, "cannot get a confirmation: {error:#}");
             let label = visit.pickup.gateway.config.confirmer_label(name);
             let reason = match refusal {
-                Some(status) => format!("{label} answered {status}"),
+                Some(status) => format!("{label} {}", Refusal(status).reason()),
                 None => format!("{label} did not answer, or its confirmation was invalid"),
             };
             visit.pickup.gateway.store.add_obstacle(&mail.exchange, Obstacle::Confirmer, &reason).await?;
@@ -99,11 +99,7 @@ async fn fetch(visit: &MailPageContext, name: &str, resend: bool) -> anyhow::Res
     let part =
         gateway.store.files().read(&delivery.sealed_file()).await?.context("the sealed mail is missing")?;
     let mail = spawn_blocking(|| SealedMail::read_header(part)).await??;
-    let Some(bytes) = confirmer.ask(mail.nro(), visit.reader.texts.code(), resend).await? else {
-        return Ok(None);
-    };
     let trust = gateway.clusters.get(&delivery.cluster)?.trust();
     let recipient_ca = user_certificate_ca::describe(&visit.pickup.settings.authority, trust.view())?;
-    confirmer.verify(&bytes, mail.nro(), &recipient_ca, trust.view())?;
-    Ok(Some(bytes))
+    confirmer.ask(mail.nro(), &recipient_ca, trust.view(), visit.reader.texts.code(), resend).await
 }

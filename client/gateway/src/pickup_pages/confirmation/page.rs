@@ -2,29 +2,23 @@
 
 use std::sync::Arc;
 
-use anyhow::Context as _;
 use axum::Form;
 use axum::extract::rejection::FormRejection;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
 use axum::response::{IntoResponse as _, Redirect, Response};
-use fairpost::ca::{self, Role};
-use fairpost::certificates::CertificateBundle;
+use fairpost::Verdict;
 use fairpost::confirmation::Confirmation;
-use fairpost::{Identity, Verdict, address};
 use fairpost_proto::cose::{Signed, unverified_payload};
 use fairpost_proto::evidence::Nro;
 use maud::{Markup, html};
 use serde::Deserialize;
-use tokio::task::spawn_blocking;
 
+use super::signer::Signer;
+use crate::metrics;
 use crate::pickup_pages::one_time_codes::{CodeCheck, OneTimeCodes};
 use crate::pickup_pages::request_context::{LanguageAndBranding, no_mail};
 use crate::pickup_pages::{Pickup, landing, layout};
-use crate::{Config, metrics, user_certificate_ca};
-
-/// How many days the signer's certificate outlasts the mail's deadline: more than any grace.
-const MARGIN_DAYS: u32 = 30;
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -82,26 +76,11 @@ async fn respond(
         (None, "decline") => return Ok(page.ask_again(&answer.code)),
         (problem, _) => return Ok(page.form(problem)),
     };
-    let (shared, nro) = (Arc::clone(gateway), page.nro.clone());
-    let confirmation = spawn_blocking(move || sign(&shared.config, &nro, choice)).await??;
+    let signer = Signer::choose(gateway, &page.nro, &[])?;
+    let confirmation = Box::pin(signer.sign(Confirmation::new(&page.nro, choice, now))).await?;
     gateway.store.keep_confirmation(link, &confirmation).await?;
     tracing::info!(exchange = %page.nro.payload().terms.exchange(), %choice, "confirmed a recipient's answer");
     Ok(Redirect::to(&page.url()).into_response())
-}
-
-/// Signs with a key that is then discarded, so that the CA's key is the only one to protect.
-fn sign(config: &Config, nro: &Signed<Nro>, choice: Verdict) -> anyhow::Result<Vec<u8>> {
-    let (domain, now) = (config.customers.first().context("there is no customer domain")?, fairpost::now());
-    let mut signer = Identity::generate(address::read(&format!("postmaster@{domain}"))?);
-    let days = u32::try_from(now.distance(nro.payload().terms.expires).millis() / 86_400_000)? + MARGIN_DAYS;
-    let certificate = user_certificate_ca::issue(&config.authority, &signer, Role::Confirmer, days, now)?;
-    let mut chain = CertificateBundle::read(certificate.as_bytes())?;
-    chain.extend(CertificateBundle::read(&std::fs::read(config.authority.join(ca::CERTIFICATE))?)?);
-    signer.certify(&chain, None, now)?;
-    let signed = signer.sign(Confirmation::new(nro, choice, now))?;
-    unverified_payload::<Confirmation>(signed.bytes())
-        .context("the CA's chain is too long for a confirmation")?;
-    Ok(signed.bytes().to_vec())
 }
 
 struct Page<'p> {

@@ -3,19 +3,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, ensure};
+use anyhow::ensure;
 use axum::extract::{Query, Request, State};
 use axum::http::StatusCode;
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
 use axum::response::{IntoResponse as _, Response};
 use fairpost::Address;
-use fairpost::confirmation::Confirmation;
+use fairpost::confirmation::{Confirmation, parse_fingerprint};
 use fairpost::spool::Spool;
 use fairpost_proto::cose::{Payload as _, Signed, unverified_payload};
 use fairpost_proto::evidence::{Nro, check_nro};
 use fairpost_proto::ids::Digest;
 use serde::Deserialize;
 
+use super::signer::{self, Signer};
+use crate::clusters::Cluster;
+use crate::confirmers::Refusal;
 use crate::message::{Message, TextBlock};
 use crate::model::{address_hash, random_id};
 use crate::pickup_pages::Pickup;
@@ -34,6 +37,13 @@ const TRUST_TIMEOUT: Duration = Duration::from_secs(3);
 pub(in crate::pickup_pages) struct Parameters {
     lang: String,
     resend: bool,
+    cas: String,
+}
+
+impl Parameters {
+    fn wanted_cas(&self) -> Vec<Digest> {
+        self.cas.split(',').filter_map(|text| parse_fingerprint(text).ok()).collect()
+    }
 }
 
 /// `POST /confirmations`
@@ -48,14 +58,17 @@ pub(in crate::pickup_pages) async fn answer(
         return StatusCode::UNAUTHORIZED.into_response();
     };
     let nro = match axum::body::to_bytes(request.into_body(), Nro::MAX_BYTES).await {
-        Ok(body) if body.is_empty() => return StatusCode::NO_CONTENT.into_response(),
+        Ok(body) if body.is_empty() => return probe(&pickup.gateway, &parameters).into_response(),
         Ok(body) => Box::pin(verified(&pickup.gateway, &body)).await,
         Err(_) => return StatusCode::PAYLOAD_TOO_LARGE.into_response(),
     };
     let (status, error) = match nro {
         Ok(nro) => match Box::pin(advance(&pickup, provider, &nro, &parameters)).await {
             Ok(response) => return response,
-            Err(error) => (StatusCode::INTERNAL_SERVER_ERROR, error),
+            Err(error) => (
+                error.downcast_ref::<Refusal>().map_or(StatusCode::INTERNAL_SERVER_ERROR, |one| one.0),
+                error,
+            ),
         },
         Err(error) => (StatusCode::UNPROCESSABLE_ENTITY, error),
     };
@@ -63,11 +76,17 @@ pub(in crate::pickup_pages) async fn answer(
     status.into_response()
 }
 
+/// The answer to another gateway's `check`.
+fn probe(gateway: &Gateway, parameters: &Parameters) -> StatusCode {
+    let (wanted, mut trusts) = (parameters.wanted_cas(), gateway.clusters.iter().map(Cluster::trust));
+    let has_ca = trusts.any(|trust| !signer::own_cas(&gateway.config, trust.view(), &wanted).is_empty());
+    if has_ca { StatusCode::NO_CONTENT } else { Refusal::NO_CA.0 }
+}
+
 async fn verified(gateway: &Gateway, bytes: &[u8]) -> anyhow::Result<Signed<Nro>> {
-    let (terms, now) = (unverified_payload::<Nro>(bytes)?.terms, fairpost::now());
-    ensure!(now < terms.expires, "the mail's deadline has passed");
-    let cluster = gateway.clusters.iter().find(|cluster| cluster.trust().cluster() == terms.cluster);
-    let cluster = cluster.context("this gateway does not use the mail's cluster")?;
+    let (nro, now) = (unverified_payload::<Nro>(bytes)?, fairpost::now());
+    ensure!(now < nro.terms.expires, "the mail's deadline has passed");
+    let cluster = signer::cluster_of(gateway, &nro)?;
     let check = || check_nro(cluster.trust().view(), bytes, now);
     if check().is_err() {
         // The sender's CA may be new.
@@ -83,8 +102,10 @@ async fn advance(
     parameters: &Parameters,
 ) -> anyhow::Result<Response> {
     let (gateway, terms, now) = (&pickup.gateway, &nro.payload().terms, fairpost::now());
+    let signer = Signer::choose(gateway, nro, &parameters.wanted_cas())?;
     let request = gateway.store.request_confirmation(nro.bytes(), terms.expires).await?;
     if let Some(confirmation) = request.confirmation {
+        let confirmation = Box::pin(signer.adapt(confirmation)).await?;
         return Ok(([(CONTENT_TYPE, Confirmation::TYP)], confirmation).into_response());
     }
     let (codes, key, recipient) = (OneTimeCodes::of(gateway), super::code_key(nro), &terms.recipient.address);
