@@ -44,6 +44,21 @@ impl Client {
         self.revocation_of(identity.chain()?).await
     }
 
+    /// How many servers of the [known view](Self::known_trust) respond, for monitoring. It does not show that they
+    /// can reach each other.
+    pub async fn reachable_servers(&self) -> usize {
+        let ask = |channel| async move {
+            // The only call that needs neither an identity nor a mail.
+            let (mut server, nobody) = (RevocationsClient::new(channel), GetRevokedRequest::default());
+            match timeout(self.options.attempt, server.get_revoked(nobody)).await {
+                Ok(Err(status)) => status.code() == tonic::Code::Unimplemented,
+                answer => answer.is_ok(),
+            }
+        };
+        let channels: Vec<_> = self.current().roster.nodes.iter().map(|node| node.channel.clone()).collect();
+        futures::future::join_all(channels.into_iter().map(ask)).await.into_iter().map(usize::from).sum()
+    }
+
     /// Explains a rejection by the revocation of either party's certificate, if there is one.
     pub(super) async fn name_revocation(
         &self,

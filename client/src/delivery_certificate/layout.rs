@@ -1,4 +1,4 @@
-//! Page layout. Content that slightly exceeds one page is set smaller; more flows onto further pages.
+//! Page layout. A part that slightly exceeds its page is set smaller; more flows onto further pages.
 
 use std::ops::Range;
 
@@ -77,6 +77,8 @@ pub(super) struct Layout {
     /// Page, top and bottom of each tinted area.
     pub(super) tints: Vec<(usize, f32, f32)>,
     pub(super) last_page: usize,
+    /// Whether everything before the page break is on page 1.
+    pub(super) fits_first_page: bool,
 }
 
 /// `note` follows the first block below the verdict that has code points in place of characters.
@@ -95,17 +97,29 @@ pub(super) fn lay_out(mut blocks: Vec<LayoutBlock>, fonts: &Fonts<'_>, note: Str
 }
 
 fn fit(blocks: &[LayoutBlock], fonts: &Fonts<'_>) -> Layout {
+    let mut parts = blocks.split(|block| matches!(block, LayoutBlock::PageBreak));
+    let mut pen = shrink(parts.next().unwrap_or_default(), fonts);
+    pen.layout.fits_first_page = pen.layout.last_page == 0;
+    for part in parts {
+        pen.set(&LayoutBlock::PageBreak);
+        pen.scale = shrink(part, fonts).scale;
+        part.iter().for_each(|block| pen.set(block));
+    }
+    pen.layout
+}
+
+/// Sets the blocks in the largest size that fits one page, or else in the usual size.
+fn shrink<'f>(blocks: &[LayoutBlock], fonts: &'f Fonts<'f>) -> Pen<'f> {
     let set = |scale| {
         let mut pen = Pen::new(fonts, scale);
         blocks.iter().for_each(|block| pen.set(block));
-        (pen.layout, pen.y)
+        pen
     };
-    let (usual, bottom) = set(1.0);
-    if usual.last_page != 1 || bottom > PAGE.1 / 3.0 {
+    let usual = set(1.0);
+    if usual.layout.last_page != 1 || usual.y > PAGE.1 / 3.0 {
         return usual;
     }
-    let mut smaller = SCALES.into_iter().skip(1).map(|scale| set(scale).0);
-    smaller.find(|layout| layout.last_page == 0).unwrap_or(usual)
+    SCALES.into_iter().skip(1).map(set).find(|pen| pen.layout.last_page == 0).unwrap_or(usual)
 }
 
 /// How a text is set.
@@ -171,6 +185,7 @@ impl<'f> Pen<'f> {
             LayoutBlock::Points(points) => AccessibilityTag::List(
                 points.iter().map(|text| self.pair(("–", BODY), (text, MARGIN + 12.0))).collect(),
             ),
+            LayoutBlock::PageBreak => return self.make_room(PAGE.1),
             LayoutBlock::Tinted(blocks) => return self.tinted(blocks),
             LayoutBlock::Together(url, blocks) => return self.together(url.as_deref(), blocks),
         };

@@ -2,7 +2,7 @@
 //!
 //! # Specification
 //!
-//! PDF/A-3a (ISO 19005-3): one or more pages in a reader's language, and embedded files, which `pdfdetach` and most
+//! PDF/A-3a (ISO 19005-3): two or more pages in a reader's language, and embedded files, which `pdfdetach` and most
 //! viewers extract unchanged:
 //!
 //! | file | relationship | what it is |
@@ -20,6 +20,8 @@
 //! - The page says what the verifier found in the proofs, and sets the provider's statements apart. It shows nothing of
 //!   the content without [`Certificate::describe_mail`] or [`Certificate::subject`] (test
 //!   `the_page_says_what_was_proved`).
+//! - Page 1 has the parties, the letter, the times and every kind of obstacle, and no hash (test
+//!   `page_one_keeps_obstacles_in_a_flood`).
 //! - A recipient's copy has nothing of a mail that was not released (test `recipient_copy_hides_unreleased_content`).
 //! - Only the embedded evidence is trusted when a certificate is read ([`read()`] returns nothing else).
 //! - No text breaks the page or its PDF/A conformance, whatever its length and characters (test
@@ -28,6 +30,7 @@
 
 mod brand;
 mod fonts;
+mod history;
 mod layout;
 mod page;
 pub(crate) mod pdf_loader;
@@ -257,7 +260,7 @@ impl<'c> Certificate<'c> {
         Self { is_for_recipient: true, ..self }
     }
 
-    /// Prints the provider's timeline, sorted by time. If there are more than 60 events, the middle ones are omitted.
+    /// Prints the provider's timeline, sorted by time. Beyond 60 events, repeated ones are omitted.
     #[must_use]
     pub const fn events(self, events: &'c [Event]) -> Self {
         Self { events, ..self }

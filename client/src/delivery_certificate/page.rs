@@ -1,17 +1,16 @@
 //! Builds the certificate's content as a sequence of layout blocks.
 
-use std::collections::HashSet;
-
 use fairpost_proto::ids::{Digest, Timestamp, Verdict};
 
+use super::history::MAX_EVENTS;
 use super::proved_content::{EmbeddedMailKind, VerifiedFacts};
 use super::summary::Summary;
-use super::{Brand, Certificate, EventKind, Logo, Texts, TimeZone};
+use super::{Brand, Certificate, Logo, Statement, Texts, TimeZone};
 
 /// How a certificate is checked. It is the same in every language.
 const COMMAND: &str = "fairpost verify certificate.pdf --cluster cluster.trust";
-/// The most events of a time line that are listed.
-const MAX_EVENTS: usize = 60;
+/// The most attachments that page 1 names.
+const FIRST_PAGE_ATTACHMENTS: usize = 4;
 /// The most attachments that are listed.
 const MAX_ATTACHMENTS: usize = 100;
 
@@ -42,6 +41,8 @@ pub(super) enum LayoutBlock {
     Tinted(Vec<LayoutBlock>),
     /// Blocks that stay on one page, with the QR code of a URL beside them.
     Together(Option<String>, Vec<LayoutBlock>),
+    /// The end of page 1.
+    PageBreak,
 }
 
 /// A name and its value.
@@ -59,18 +60,23 @@ pub(super) struct PageContentBuilder<'p> {
 }
 
 impl PageContentBuilder<'_> {
-    pub(super) fn blocks(&self) -> Vec<LayoutBlock> {
+    /// Page 1 lists at most `events` events.
+    pub(super) fn blocks(&self, events: usize) -> Vec<LayoutBlock> {
+        let mut blocks = self.story(events);
+        blocks.push(LayoutBlock::PageBreak);
+        blocks.extend(self.details(self.options.events.len() > events));
+        blocks
+    }
+
+    fn story(&self, events: usize) -> Vec<LayoutBlock> {
         let (facts, texts) = (self.facts, self.texts);
         let mut blocks = self.letterhead();
         blocks.extend([
             LayoutBlock::Verdict(self.heading()),
             LayoutBlock::Lead(texts.with(self.outcome(), &[("from", &facts.from), ("to", &facts.to)])),
         ]);
-        let is_unanswered = matches!(facts.verdict, Some((Verdict::Expired | Verdict::Withdrawn, _)));
-        if is_unanswered && self.options.events.iter().any(|event| event.kind.is_obstacle()) {
-            blocks.push(LayoutBlock::Tinted(vec![LayoutBlock::Text(texts.get("obstacle"))]));
-        }
-        blocks.extend(self.reliance_note());
+        blocks.extend(self.obstacles());
+        blocks.push(self.reliance_note());
         blocks.extend([
             LayoutBlock::Heading(texts.get("proved")),
             LayoutBlock::Rows(self.proved()),
@@ -80,22 +86,39 @@ impl PageContentBuilder<'_> {
             }),
         ]);
         if let Some(summary) = &facts.summary {
-            blocks.extend([
-                LayoutBlock::Heading(texts.get("content")),
-                LayoutBlock::Rows(self.content(summary)),
-            ]);
+            let mut rows: Vec<_> =
+                summary.subject.iter().map(|subject| self.row("subject", subject.clone())).collect();
+            let names: Vec<_> = summary.attachments.iter().map(|file| file.name.as_deref()).collect();
+            rows.push(self.attachment_names(&names, 0));
+            blocks.extend([LayoutBlock::Heading(texts.get("content")), LayoutBlock::Rows(rows)]);
         }
-        blocks.push(self.reliance());
-        blocks.extend(self.stated());
-        blocks.extend([
-            LayoutBlock::Together(
-                None,
-                vec![LayoutBlock::Heading(texts.get("not-proved")), LayoutBlock::Points(self.not_proved())],
-            ),
+        blocks.extend(self.stated(events));
+        blocks
+    }
+
+    /// The limits, how to check the proof, and all IDs and hashes.
+    fn details(&self, has_timeline: bool) -> Vec<LayoutBlock> {
+        let texts = self.texts;
+        let mut blocks = vec![
+            LayoutBlock::Heading(texts.get("not-proved")),
+            LayoutBlock::Points(self.not_proved()),
             LayoutBlock::Heading(texts.get("inside")),
             LayoutBlock::Text(self.inside()),
             self.verification(),
-        ]);
+            LayoutBlock::Heading(texts.get("proof-details")),
+            LayoutBlock::Rows(self.proof_details()),
+        ];
+        let content = self.facts.summary.as_ref().map(|summary| self.content(summary));
+        if let Some(rows) = content.filter(|rows| !rows.is_empty()) {
+            blocks.extend([LayoutBlock::Heading(texts.get("content")), LayoutBlock::Rows(rows)]);
+        }
+        blocks.push(self.reliance());
+        let technical = self.statements().filter(|statement| !matches!(statement, Statement::Reference(_)));
+        let rows: Vec<_> = technical.flat_map(|statement| statement.rows(texts)).collect();
+        let mut stated = vec![LayoutBlock::Heading(texts.get("stated"))];
+        stated.extend((!rows.is_empty()).then_some(LayoutBlock::Rows(rows)));
+        stated.extend(has_timeline.then(|| self.time_line(MAX_EVENTS)));
+        blocks.extend((stated.len() > 1).then_some(LayoutBlock::Tinted(stated)));
         blocks.extend(
             [self.options.customer, self.options.provider]
                 .into_iter()
@@ -110,7 +133,7 @@ impl PageContentBuilder<'_> {
     }
 
     /// The id of the outcome's texts.
-    const fn outcome(&self) -> &'static str {
+    pub(super) const fn outcome(&self) -> &'static str {
         match self.facts.verdict {
             None => "posted",
             Some((Verdict::Released, _)) => "released",
@@ -156,8 +179,12 @@ impl PageContentBuilder<'_> {
         rows.extend(
             facts.verdict.map(|(_, time)| self.row(&format!("{}-time", self.outcome()), self.moment(time))),
         );
-        rows.push(self.row("deadline", self.moment(facts.expires)));
-        rows.push(self.row("created", texts.with("created-value", &[("time", &self.moment(facts.created))])));
+        rows.push(self.row("deadline", texts.deadline(facts.expires, &self.zone)));
+        rows
+    }
+
+    fn proof_details(&self) -> Vec<Row> {
+        let (facts, texts) = (self.facts, self.texts);
         let servers = texts.with(
             "servers",
             &[
@@ -167,18 +194,31 @@ impl PageContentBuilder<'_> {
                 ("cluster", &facts.cluster_name),
             ],
         );
-        rows.extend([
+        vec![
+            self.row("created", texts.with("created-value", &[("time", &self.moment(facts.created))])),
             self.row(if facts.verdict.is_some() { "decided-by" } else { "confirmed-by" }, servers),
             self.row("exchange", facts.exchange.clone()),
             self.row("cluster", facts.cluster.clone()),
-        ]);
-        rows
+        ]
+    }
+
+    /// `unlisted` attachments exist besides those in `names`.
+    fn attachment_names(&self, names: &[Option<&str>], unlisted: usize) -> Row {
+        let name =
+            |name: &Option<&str>| name.map_or_else(|| self.texts.get("unnamed"), |name| elided(name, 24));
+        let mut listed: Vec<_> = names.iter().take(FIRST_PAGE_ATTACHMENTS).map(name).collect();
+        let more = unlisted.saturating_add(names.len() - listed.len());
+        listed
+            .extend((more > 0).then(|| self.texts.with("more-attachments", &[("count", &more.to_string())])));
+        self.row(
+            "attachments",
+            if listed.is_empty() { self.texts.get("no-attachments") } else { listed.join(", ") },
+        )
     }
 
     fn content(&self, summary: &Summary) -> Vec<Row> {
         let texts = self.texts;
         let mut rows = Vec::new();
-        rows.extend(summary.subject.clone().map(|subject| self.row("subject", subject)));
         rows.extend(summary.message_id.clone().map(|id| self.row("message-id", id)));
         for attachment in summary.attachments.iter().take(MAX_ATTACHMENTS) {
             rows.extend(attachment_rows(
@@ -189,9 +229,7 @@ impl PageContentBuilder<'_> {
             ));
         }
         let omitted = summary.attachments.len().saturating_sub(MAX_ATTACHMENTS);
-        if summary.attachments.is_empty() {
-            rows.push(self.row("attachments", texts.get("no-attachments")));
-        } else if omitted > 0 {
+        if omitted > 0 {
             rows.push(
                 self.row("attachments", texts.with("more-attachments", &[("count", &omitted.to_string())])),
             );
@@ -199,19 +237,32 @@ impl PageContentBuilder<'_> {
         rows
     }
 
-    /// What only the provider says; none if it says nothing.
-    fn stated(&self) -> Option<LayoutBlock> {
+    fn statements(&self) -> impl Iterator<Item = &Statement> {
+        let (is_for_recipient, is_released) = (self.options.is_for_recipient, self.outcome() == "released");
+        self.options
+            .statements
+            .iter()
+            .filter(move |one| !(is_for_recipient && one.is_for_sender(is_released)))
+    }
+
+    /// What only the provider says of the letter and its way; none if it says nothing.
+    fn stated(&self, events: usize) -> Option<LayoutBlock> {
         let (facts, texts) = (self.facts, self.texts);
         let mut rows = Vec::new();
         // The note comes first: a subject may be longer than its room.
         let subject =
             facts.subject.as_ref().map(|subject| texts.with("stated-subject", &[("subject", subject)]));
         rows.extend(subject.map(|subject| self.row("subject", subject)));
-        let statements = self.options.statements.iter();
-        let statements = statements.filter(|one| {
-            !(self.options.is_for_recipient && one.is_for_sender(self.outcome() == "released"))
-        });
-        rows.extend(statements.flat_map(|statement| statement.rows(texts)));
+        let (mut names, mut unlisted) = (Vec::new(), 0);
+        for statement in self.statements() {
+            match statement {
+                Statement::Reference(_) => rows.extend(statement.rows(texts)),
+                Statement::Attachment { name, .. } => names.push(name.as_deref()),
+                Statement::MoreAttachments(count) => unlisted = *count,
+                _ => {}
+            }
+        }
+        rows.extend((!names.is_empty()).then(|| self.attachment_names(&names, unlisted)));
         if let Some(authentication) = &facts.authentication {
             rows.push(
                 self.row("authenticated", texts.get(&format!("method-{}", authentication.method.code()))),
@@ -219,54 +270,17 @@ impl PageContentBuilder<'_> {
             rows.extend(authentication.name.clone().map(|name| self.row("verified-name", name)));
         }
         // A subject alone is the sender's statement, and says so itself.
-        let has_provider = facts.authentication.is_some()
-            || !self.options.events.is_empty()
-            || !self.options.statements.is_empty();
+        let has_provider =
+            rows.len() > usize::from(facts.subject.is_some()) || !self.options.events.is_empty();
         let mut blocks: Vec<_> =
             has_provider.then(|| LayoutBlock::Heading(texts.get("stated"))).into_iter().collect();
         if !rows.is_empty() {
             blocks.push(LayoutBlock::Rows(rows));
         }
         if !self.options.events.is_empty() {
-            blocks.push(LayoutBlock::TimeLine(self.time_line()));
+            blocks.push(self.time_line(events));
         }
         (!blocks.is_empty()).then_some(LayoutBlock::Tinted(blocks))
-    }
-
-    fn time_line(&self) -> Vec<Row> {
-        let (facts, texts) = (self.facts, self.texts);
-        let mut events: Vec<_> = self.options.events.iter().collect();
-        events.sort_by_key(|event| event.time);
-        // The first and the last events matter most, but no flood of others may hide a kind of event.
-        let (middle, mut seen) =
-            (MAX_EVENTS / 2..events.len().saturating_sub(MAX_EVENTS / 2), HashSet::new());
-        let (events, omitted): (Vec<_>, Vec<_>) = events
-            .into_iter()
-            .enumerate()
-            .partition(|(place, event)| seen.insert(event.kind) || !middle.contains(place));
-        let (gap, omitted) = (omitted.first().map(|(_, event)| event), omitted.len());
-        let mut lines: Vec<_> = events
-            .iter()
-            .map(|(_, event)| {
-                // The reply of a server that has accepted the invitation has its ID for the mail somewhere.
-                let is_whole = matches!(event.kind, EventKind::ServerAccepted | EventKind::InvitationRelayed);
-                let detail = event
-                    .detail
-                    .as_ref()
-                    .map(|detail| format!(": {}", if is_whole { detail.clone() } else { shortened(detail) }));
-                (event.time, texts.get(event.kind.text_id()) + &detail.unwrap_or_default())
-            })
-            .collect();
-        lines.extend(
-            gap.map(|event| (event.time, texts.with("more-events", &[("count", &omitted.to_string())]))),
-        );
-        let proved = |id: &str| texts.with("event-proved", &[("event", &texts.get(id))]);
-        // A proof of posting can be taken after a quick verdict, which then is the earlier evidence of the mail.
-        let posted = facts.posted.map(|time| facts.verdict.map_or(time, |(_, recorded)| time.min(recorded)));
-        lines.extend(posted.map(|time| (time, proved("posted-heading"))));
-        lines.extend(facts.verdict.map(|(_, time)| (time, proved(&format!("{}-time", self.outcome())))));
-        lines.sort_by_key(|(time, _)| *time);
-        lines.into_iter().map(|(time, value)| Row { name: self.moment(time), value }).collect()
     }
 
     fn not_proved(&self) -> Vec<String> {
@@ -274,6 +288,7 @@ impl PageContentBuilder<'_> {
             "released" => vec!["not-read", "not-who"],
             "refused" => vec!["not-known", "not-who"],
             "undeliverable" => vec!["not-sent", "not-why"],
+            "expired" => vec!["not-sent", "not-silence"],
             _ => vec!["not-sent"],
         };
         if self.facts.mail == EmbeddedMailKind::Committed {
@@ -343,11 +358,14 @@ pub(super) fn attachment_rows(texts: &Texts, name: Option<&str>, bytes: u64, sha
 }
 
 /// `text` with its middle left out if it is long: a file name's extension is at the end.
-fn shortened(text: &str) -> String {
-    const KEPT: usize = 80;
+pub(super) fn shortened(text: &str) -> String {
+    elided(text, 80)
+}
+
+fn elided(text: &str, kept: usize) -> String {
     let count = text.chars().count();
-    if count <= 2 * KEPT {
+    if count <= 2 * kept {
         return text.to_owned();
     }
-    text.chars().take(KEPT).chain(['…']).chain(text.chars().skip(count - KEPT)).collect()
+    text.chars().take(kept).chain(['…']).chain(text.chars().skip(count - kept)).collect()
 }

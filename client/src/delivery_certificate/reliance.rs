@@ -4,14 +4,20 @@ use super::page::{LayoutBlock, PageContentBuilder, Row};
 use crate::identification::{Identification, TrustedCa};
 
 impl PageContentBuilder<'_> {
-    /// The sentence below the verdict, if that rests on the recipient's signature.
-    pub(super) fn reliance_note(&self) -> Option<LayoutBlock> {
-        let parties = &self.facts.parties;
-        let (id, ca) = match parties.confirmed() {
-            Some(confirmed) => ("lead-confirmed", &confirmed.ca),
-            None => ("lead-relies", &parties.recipient.as_ref()?.ca),
+    /// The sentence below the verdict, with any reason for caution.
+    pub(super) fn reliance_note(&self) -> LayoutBlock {
+        let (parties, texts) = (&self.facts.parties, self.texts);
+        let (id, ca) = match (parties.confirmed(), &parties.recipient) {
+            (Some(confirmed), _) => ("lead-confirmed", &confirmed.ca),
+            (None, Some(recipient)) => ("lead-relies", &recipient.ca),
+            (None, None) => ("lead-sender", &parties.sender.ca),
         };
-        Some(LayoutBlock::Note(self.texts.with(id, &[("authority", &ca.name)])))
+        let mut sentences =
+            vec![texts.with(id, &[("authority", &ca.name), ("cluster", &self.facts.cluster_name)])];
+        sentences.extend(parties.have_same_ca().then(|| texts.get("ca-same")));
+        let bypassed = parties.recipient.iter().filter(|party| party.bypasses_domain_ca);
+        sentences.extend(bypassed.map(|party| texts.with("ca-bypassed", &[("domain", party.domain())])));
+        LayoutBlock::Note(sentences.join(" "))
     }
 
     pub(super) fn reliance(&self) -> LayoutBlock {
@@ -29,7 +35,7 @@ impl PageContentBuilder<'_> {
             let facts = [("authority", confirmed.ca.name.as_str()), ("time", &self.moment(confirmed.time))];
             rows.extend([
                 self.row("confirmer", texts.with("confirmer-value", &facts)),
-                self.row("ca-powers", self.scope(&confirmed.ca)),
+                self.row("ca-powers", self.scope(&confirmed.ca, None)),
                 self.row("ca-fingerprint", confirmed.ca.fingerprint.to_string()),
             ]);
         }
@@ -43,8 +49,10 @@ impl PageContentBuilder<'_> {
                 id,
                 texts.with("certified", &[("authority", &ca.name), ("address", party.address.as_str())]),
             ),
-            // The domains come last, because a long list is cut.
-            self.row("ca-powers", format!("{} {}", texts.get(&format!("ca-as-{id}")), self.scope(ca))),
+            self.row(
+                "ca-powers",
+                format!("{} {}", texts.get(&format!("ca-as-{id}")), self.scope(ca, Some(party))),
+            ),
             self.row("ca-fingerprint", ca.fingerprint.to_string()),
         ];
         if party.bypasses_domain_ca {
@@ -53,10 +61,20 @@ impl PageContentBuilder<'_> {
         rows
     }
 
-    fn scope(&self, ca: &TrustedCa) -> String {
-        match ca.domain_list() {
-            Some(domains) => self.texts.with("ca-only", &[("domains", &domains)]),
-            None => self.texts.get("ca-any"),
+    /// Names only the party's own domain, because the others may be a provider's customers.
+    fn scope(&self, ca: &TrustedCa, party: Option<&Identification>) -> String {
+        let Some(domains) = &ca.domains else { return self.texts.get("ca-any") };
+        let mut narrowed = ca.clone();
+        let own = domains.iter().find_map(|domain| {
+            narrowed.domains = Some(vec![domain.clone()]);
+            narrowed.covers(&party?.address).then(|| narrowed.domain_list())?
+        });
+        match (own, domains.len()) {
+            (Some(own), 1) => self.texts.with("ca-only", &[("domains", &own)]),
+            (Some(own), all) => {
+                self.texts.with("ca-only-more", &[("domain", &own), ("count", &(all - 1).to_string())])
+            }
+            (None, all) => self.texts.with("ca-only-some", &[("count", &all.to_string())]),
         }
     }
 }

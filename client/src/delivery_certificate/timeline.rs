@@ -52,6 +52,26 @@ pub enum EventKind {
     ConfirmerFailed,
     /// The recipient answered, but the answer could not be recorded.
     AnswerFailed,
+    /// Its service was unavailable, from the event's time [until](Event::until) another.
+    Outage,
+    /// The invitation left so late that the recipient lost much of the time to answer.
+    InvitationLate,
+    /// A request for the recipient's page failed.
+    PageFailed,
+    /// It could not read its copy of the sealed mail.
+    MailUnavailable,
+    /// The recipient chose to accept. Only the verdict says whether that was completed.
+    ChoseToAccept,
+    /// The recipient chose to decline.
+    ChoseToDecline,
+    /// The recipient's answer needed a second provider's confirmation.
+    ConfirmationAwaited,
+    /// An attempt to show the accepted mail failed.
+    DisplayFailed,
+    /// It showed the accepted mail, after such a failure.
+    Displayed,
+    /// The mail that tells the recipient of the acceptance was refused.
+    NoticeFailed,
 }
 
 impl EventKind {
@@ -80,18 +100,47 @@ impl EventKind {
             Self::LoginFailed => "event-login-failed",
             Self::ConfirmerFailed => "event-confirmer-failed",
             Self::AnswerFailed => "event-answer-failed",
+            Self::Outage => "event-outage",
+            Self::InvitationLate => "event-invitation-late",
+            Self::PageFailed => "event-page-failed",
+            Self::MailUnavailable => "event-mail-unavailable",
+            Self::ChoseToAccept => "event-chose-to-accept",
+            Self::ChoseToDecline => "event-chose-to-decline",
+            Self::ConfirmationAwaited => "event-confirmation-awaited",
+            Self::DisplayFailed => "event-display-failed",
+            Self::Displayed => "event-displayed",
+            Self::NoticeFailed => "event-notice-failed",
         }
     }
 
-    /// Whether it stopped an attempt to answer.
-    pub(super) const fn is_obstacle(self) -> bool {
+    /// The id of the sentence below the verdict of an unanswered mail, if this may be why it has no answer.
+    pub(super) const fn obstacle(self) -> Option<&'static str> {
+        match self {
+            Self::CodeFailed
+            | Self::SmsFailed
+            | Self::LoginFailed
+            | Self::ConfirmerFailed
+            | Self::AnswerFailed
+            | Self::PageFailed => Some("obstacle"),
+            Self::InvitationLate => Some("obstacle-late"),
+            Self::MailUnavailable => Some("obstacle-mail"),
+            _ => None,
+        }
+    }
+
+    /// Whether it is part of every smooth delivery, and so the first to make room.
+    pub(super) const fn is_routine(self) -> bool {
         matches!(
             self,
-            Self::CodeFailed
-                | Self::SmsFailed
-                | Self::LoginFailed
-                | Self::ConfirmerFailed
-                | Self::AnswerFailed
+            Self::Submitted
+                | Self::InvitationSent
+                | Self::LinkSent
+                | Self::ServerAccepted
+                | Self::InvitationRelayed
+                | Self::ReminderSent
+                | Self::CodeSent
+                | Self::SmsCodeSent
+                | Self::Authenticated
         )
     }
 }
@@ -102,12 +151,19 @@ pub struct Event {
     pub(super) time: Timestamp,
     pub(super) kind: EventKind,
     pub(super) detail: Option<String>,
+    pub(super) end: Option<Timestamp>,
 }
 
 impl Event {
     /// An event without a detail.
     pub const fn new(time: Timestamp, kind: EventKind) -> Self {
-        Self { time, kind, detail: None }
+        Self { time, kind, detail: None, end: None }
+    }
+
+    /// Makes the event a period, which ends at this time.
+    #[must_use]
+    pub fn until(self, end: Timestamp) -> Self {
+        Self { end: Some(end), ..self }
     }
 
     /// Adds a detail, such as the reply of the mail server.

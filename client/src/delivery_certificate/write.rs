@@ -61,7 +61,13 @@ fn render(options: &Certificate<'_>, facts: &VerifiedFacts, files: &[Data]) -> R
             .creation_date(date),
     );
     let fonts = Fonts::load(options.fonts)?;
-    let layout = layout::lay_out(words.blocks(), &fonts, texts.get("code-points"));
+    let mut layout = Layout::default();
+    for events in super::history::FIRST_PAGE_EVENTS {
+        layout = layout::lay_out(words.blocks(events), &fonts, texts.get("code-points"));
+        if layout.fits_first_page {
+            break;
+        }
+    }
     let band = [options.customer, options.provider].into_iter().flatten().find_map(|brand| brand.color);
     let mut identifiers = Vec::new();
     for number in 0..=layout.last_page {
@@ -76,14 +82,9 @@ fn render(options: &Certificate<'_>, facts: &VerifiedFacts, files: &[Data]) -> R
         canvas.background(&layout, number, band);
         identifiers
             .extend(layout.marks.iter().filter(|mark| mark.page == number).map(|mark| canvas.draw(mark)));
-        if layout.last_page > 0 {
-            let (page, pages) = ((number + 1).to_string(), (layout.last_page + 1).to_string());
-            canvas.footer(&format!(
-                "{} · {}",
-                texts.with("page", &[("page", &page), ("pages", &pages)]),
-                facts.exchange
-            ));
-        }
+        let (place, pages) = ((number + 1).to_string(), (layout.last_page + 1).to_string());
+        let rest = if number == 0 { texts.get("continued") } else { facts.exchange.clone() };
+        canvas.footer(&format!("{} · {rest}", texts.with("page", &[("page", &place), ("pages", &pages)])));
         drop(canvas);
         page.finish();
     }

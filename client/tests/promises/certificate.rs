@@ -125,7 +125,7 @@ fn the_page_says_what_was_proved() {
             let page = words(&pdf);
             let signed = matches!(verdict, Verdict::Released | Verdict::Refused);
             // Of who certified the recipient, only what the recipient signed can tell.
-            assert_eq!(page.matches("Test CA").count(), if signed { 3 } else { 1 }, "{page}");
+            assert_eq!(page.matches("Test CA").count(), if signed { 3 } else { 2 }, "{page}");
             for expected in
                 [heading, "sender@example.org", "recipient@example.org", "n1, n2, n3", "fairpost verify"]
             {

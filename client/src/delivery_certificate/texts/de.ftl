@@ -5,6 +5,7 @@ certificate-issued-for = Ausgestellt von { $provider } für { $customer }
 certificate-recipient-copy = Ausfertigung für den Empfänger
 certificate-code-points =
     Zeichen, die in den Schriften fehlen, sind als Unicode-Codepunkte in der Form [U+…] gedruckt.
+certificate-continued = Was nicht bewiesen ist und wie Sie prüfen: siehe nächste Seite
 certificate-page = Seite { $page } von { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
@@ -38,6 +39,8 @@ certificate-undeliverable-heading = Als unzustellbar zurückgezogen
 certificate-undeliverable =
     Diese E-Mail von { $from } an { $to } wurde zurückgezogen. Laut dem Anbieter des Absenders war sie nicht zustellbar.
 certificate-undeliverable-time = Zurückgezogen
+certificate-lead-sender =
+    Das beruht auf den Servern von „{ $cluster }“ und auf der Identifizierung des Absenders durch „{ $authority }“.
 certificate-lead-relies =
     Das beruht auf der Identifizierung des Empfängers durch „{ $authority }“. Kein zweiter Anbieter hat es bestätigt.
 certificate-lead-confirmed = Bestätigt von „{ $authority }“ als zweitem Anbieter.
@@ -45,6 +48,7 @@ certificate-lead-confirmed = Bestätigt von „{ $authority }“ als zweitem Anb
 ## What the cluster proves
 
 certificate-proved = Vom Cluster bewiesen
+certificate-proof-details = Einzelheiten des Beweises
 certificate-from = Von
 certificate-to = An
 certificate-deadline = Frist
@@ -67,6 +71,8 @@ certificate-ca-as-sender = Ihr Betreiber hätte im Namen des Absenders signieren
 certificate-ca-as-recipient = Ihr Betreiber hätte im Namen des Empfängers signieren können.
 certificate-ca-any = Sie darf jede Adresse zertifizieren.
 certificate-ca-only = Sie darf nur { $domains } zertifizieren.
+certificate-ca-only-more = Sie darf nur bestimmte Domains zertifizieren: { $domain } und { $count } weitere.
+certificate-ca-only-some = Sie darf nur bestimmte Domains zertifizieren (insgesamt { $count }).
 certificate-ca-fingerprint = Ihr Fingerabdruck
 certificate-caution = Achtung
 certificate-ca-bypassed = Der Cluster hat eine CA eigens für { $domain }, die nicht verwendet wurde.
@@ -111,6 +117,31 @@ certificate-event-sms-failed = Problem beim Versand des Codes per SMS
 certificate-event-login-failed = Erforderliche Anmeldung fehlgeschlagen
 certificate-event-confirmer-failed = Bestätigung durch den zweiten Anbieter fehlgeschlagen
 certificate-event-answer-failed = Die Antwort des Empfängers konnte nicht erfasst werden
+certificate-event-outage = Ausfall des Dienstes
+certificate-event-invitation-late = Einladung verspätet versandt, dadurch weniger Zeit für die Antwort
+certificate-event-page-failed = Die Seite des Empfängers zeigte einen technischen Fehler
+certificate-event-mail-unavailable = Die Kopie der E-Mail beim Anbieter fehlte oder war beschädigt
+certificate-event-chose-to-accept = Empfänger wählte die Annahme
+certificate-event-chose-to-decline = Empfänger wählte die Ablehnung
+certificate-event-confirmation-awaited = Antwort bedurfte der Bestätigung eines zweiten Anbieters
+certificate-event-display-failed = Die angenommene E-Mail konnte nicht angezeigt werden
+certificate-event-displayed = Die angenommene E-Mail wurde bei einem späteren Versuch angezeigt
+certificate-event-notice-failed = Mitteilung über die Annahme war dem Empfänger nicht zustellbar
+certificate-event-until = { $event } bis { $until }
+certificate-timeline = Verlauf
+certificate-see-details = Siehe den Verlauf am Ende
+certificate-obstacle-outage = Laut Anbieter war sein Dienst von { $from } bis { $until } ausgefallen.
+certificate-obstacle-outages = Es war nicht der einzige Ausfall.
+certificate-obstacle-late =
+    Laut Anbieter wurde die Einladung verspätet versandt, sodass weniger Zeit für die Antwort blieb.
+certificate-obstacle-mail =
+    Laut Anbieter fehlte seine Kopie der E-Mail oder war beschädigt, was eine Antwort verhindert haben kann.
+certificate-obstacle-accept =
+    Laut Anbieter wählte der Empfänger die Annahme, doch diese Antwort wurde nicht abgeschlossen.
+certificate-obstacle-decline =
+    Laut Anbieter wählte der Empfänger die Ablehnung, doch diese Antwort wurde nicht abgeschlossen.
+certificate-obstacle-display =
+    Laut Anbieter verhinderte eine Störung die Anzeige der angenommenen E-Mail. Siehe seine Angaben unten.
 certificate-obstacle =
     Laut Anbieter stieß ein Versuch, zu antworten, auf ein technisches Hindernis. Siehe seine Angaben unten.
 certificate-event-invitation-bounced = Einladung kam als unzustellbar zurück
@@ -146,6 +177,8 @@ certificate-not-who =
     welche Person geantwortet hat oder wer den Signaturschlüssel besaß: Eine CA zertifiziert nur eine Adresse
 certificate-not-confirmer = dass das Zertifikat des bestätigenden Anbieters nicht widerrufen war
 certificate-not-owners = dass die Server und CAs verschiedene Eigentümer haben
+certificate-not-silence =
+    warum keine Antwort verzeichnet wurde, oder dass der Dienst für den Empfänger stets erreichbar war
 certificate-not-sent = dass die E-Mail abgeschickt wurde oder ankam
 certificate-not-arrived = dass die E-Mail im Postfach des Empfängers ankam
 certificate-not-why = wer die E-Mail zurückgezogen hat und warum: Das ist die Angabe des Anbieters

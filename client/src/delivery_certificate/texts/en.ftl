@@ -5,6 +5,7 @@ certificate-issued-for = Issued by { $provider } for { $customer }
 certificate-recipient-copy = Recipient's copy
 certificate-code-points =
     Characters that the fonts lack are printed as their Unicode code points, in the form [U+…].
+certificate-continued = What this does not prove, and how to check it: see the next page
 certificate-page = Page { $page } of { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
@@ -36,6 +37,8 @@ certificate-undeliverable-heading = Withdrawn as undeliverable
 certificate-undeliverable =
     This mail from { $from } to { $to } was withdrawn. The sender's provider states that it could not be delivered.
 certificate-undeliverable-time = Withdrawn
+certificate-lead-sender =
+    This relies on the servers of “{ $cluster }”, and on “{ $authority }”, which identified the sender.
 certificate-lead-relies =
     This relies on “{ $authority }”, which identified the recipient. No second provider has confirmed it.
 certificate-lead-confirmed = Confirmed by “{ $authority }”, as second provider.
@@ -43,6 +46,7 @@ certificate-lead-confirmed = Confirmed by “{ $authority }”, as second provid
 ## What the cluster proves
 
 certificate-proved = Proved by the cluster
+certificate-proof-details = Details of the proof
 certificate-from = From
 certificate-to = To
 certificate-deadline = Deadline
@@ -65,6 +69,8 @@ certificate-ca-as-sender = Its operator could have signed in the sender's name.
 certificate-ca-as-recipient = Its operator could have signed in the recipient's name.
 certificate-ca-any = It may certify any address.
 certificate-ca-only = It may certify only { $domains }.
+certificate-ca-only-more = It may certify only certain domains: { $domain } and { $count } more.
+certificate-ca-only-some = It may certify only certain domains ({ $count } in all).
 certificate-ca-fingerprint = Its fingerprint
 certificate-caution = Caution
 certificate-ca-bypassed = The cluster has a CA specifically for { $domain }, which was not used.
@@ -107,6 +113,30 @@ certificate-event-sms-failed = Problem sending the code by SMS
 certificate-event-login-failed = Required sign-in failed
 certificate-event-confirmer-failed = Confirmation by the second provider failed
 certificate-event-answer-failed = The recipient's answer could not be recorded
+certificate-event-outage = Service outage
+certificate-event-invitation-late = Invitation sent late, which shortened the time to answer
+certificate-event-page-failed = The recipient's page showed a technical error
+certificate-event-mail-unavailable = The provider's copy of the mail was missing or damaged
+certificate-event-chose-to-accept = Recipient chose to accept
+certificate-event-chose-to-decline = Recipient chose to decline
+certificate-event-confirmation-awaited = Answer awaited confirmation by a second provider
+certificate-event-display-failed = The accepted mail could not be shown
+certificate-event-displayed = The accepted mail was shown at a later attempt
+certificate-event-notice-failed = Notice of the acceptance could not be delivered to the recipient
+certificate-event-until = { $event } until { $until }
+certificate-timeline = Timeline
+certificate-see-details = See the timeline at the end
+certificate-obstacle-outage = The provider states that its service had an outage from { $from } until { $until }.
+certificate-obstacle-outages = It was not the only one.
+certificate-obstacle-late = The provider states that it sent the invitation late, which shortened the time to answer.
+certificate-obstacle-mail =
+    The provider states that its copy of the mail was missing or damaged, which may have prevented an answer.
+certificate-obstacle-accept =
+    The provider states that the recipient chose to accept this mail, but that this answer was not completed.
+certificate-obstacle-decline =
+    The provider states that the recipient chose to decline this mail, but that this answer was not completed.
+certificate-obstacle-display =
+    The provider states that a technical fault kept it from showing the accepted mail. See its statements below.
 certificate-obstacle =
     The provider states that an attempt to answer this mail met a technical obstacle. See its statements below.
 certificate-event-invitation-bounced = Invitation bounced
@@ -141,6 +171,7 @@ certificate-not-known = that the recipient knew what the mail says
 certificate-not-who = which person answered, or who held the signing key: a CA certifies only an address
 certificate-not-confirmer = that the confirming provider's certificate had not been revoked
 certificate-not-owners = that the servers and CAs have different owners
+certificate-not-silence = why no answer was recorded, or that the recipient could reach the service at all times
 certificate-not-sent = that the mail was sent, or that it arrived
 # Unused, but providers' overrides may name it.
 certificate-not-arrived = that the mail arrived in the recipient's mailbox

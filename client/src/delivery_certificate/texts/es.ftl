@@ -5,6 +5,7 @@ certificate-issued-for = Emitido por { $provider } para { $customer }
 certificate-recipient-copy = Copia para el destinatario
 certificate-code-points =
     Los caracteres que faltan en las fuentes se imprimen como puntos de código Unicode, con la forma [U+…].
+certificate-continued = Qué no se prueba y cómo verificarlo: véase la página siguiente
 certificate-page = Página { $page } de { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
@@ -36,6 +37,8 @@ certificate-undeliverable-heading = Retirado por entrega imposible
 certificate-undeliverable =
     Este correo de { $from } a { $to } se retiró. El proveedor del remitente declara que no se pudo entregar.
 certificate-undeliverable-time = Retirado
+certificate-lead-sender =
+    Esto se basa en los servidores de «{ $cluster }» y en «{ $authority }», que identificó al remitente.
 certificate-lead-relies =
     Esto se basa en «{ $authority }», que identificó al destinatario. Ningún segundo proveedor lo ha confirmado.
 certificate-lead-confirmed = Confirmado por «{ $authority }», como segundo proveedor.
@@ -43,6 +46,7 @@ certificate-lead-confirmed = Confirmado por «{ $authority }», como segundo pro
 ## What the cluster proves
 
 certificate-proved = Probado por el clúster
+certificate-proof-details = Detalles de la prueba
 certificate-from = De
 certificate-to = Para
 certificate-deadline = Plazo
@@ -65,6 +69,8 @@ certificate-ca-as-sender = Su operador podría haber firmado en nombre del remit
 certificate-ca-as-recipient = Su operador podría haber firmado en nombre del destinatario.
 certificate-ca-any = Puede certificar cualquier dirección.
 certificate-ca-only = Solo puede certificar { $domains }.
+certificate-ca-only-more = Solo puede certificar ciertos dominios: { $domain } y { $count } más.
+certificate-ca-only-some = Solo puede certificar ciertos dominios ({ $count } en total).
 certificate-ca-fingerprint = Su huella digital
 certificate-caution = Atención
 certificate-ca-bypassed = El clúster tiene una AC específica para { $domain }, que no se utilizó.
@@ -108,6 +114,29 @@ certificate-event-sms-failed = Problema al enviar el código por SMS
 certificate-event-login-failed = Error en el inicio de sesión requerido
 certificate-event-confirmer-failed = Error en la confirmación del segundo proveedor
 certificate-event-answer-failed = No se pudo registrar la respuesta del destinatario
+certificate-event-outage = Interrupción del servicio
+certificate-event-invitation-late = Invitación enviada con retraso, lo que redujo el plazo de respuesta
+certificate-event-page-failed = La página del destinatario mostró un error técnico
+certificate-event-mail-unavailable = La copia del correo del proveedor faltaba o estaba dañada
+certificate-event-chose-to-accept = El destinatario eligió aceptar
+certificate-event-chose-to-decline = El destinatario eligió rechazar
+certificate-event-confirmation-awaited = Respuesta pendiente de confirmación por un segundo proveedor
+certificate-event-display-failed = No se pudo mostrar el correo aceptado
+certificate-event-displayed = El correo aceptado se mostró en un intento posterior
+certificate-event-notice-failed = No se pudo entregar al destinatario el aviso de aceptación
+certificate-event-until = { $event } hasta el { $until }
+certificate-timeline = Cronología
+certificate-see-details = Véase la cronología al final
+certificate-obstacle-outage =
+    Según el proveedor, su servicio estuvo interrumpido desde el { $from } hasta el { $until }.
+certificate-obstacle-outages = No fue la única interrupción.
+certificate-obstacle-late = Según el proveedor, la invitación se envió con retraso, lo que redujo el plazo de respuesta.
+certificate-obstacle-mail =
+    Según el proveedor, su copia del correo faltaba o estaba dañada, lo que pudo impedir una respuesta.
+certificate-obstacle-accept = Según el proveedor, el destinatario eligió aceptar, pero esa respuesta no se completó.
+certificate-obstacle-decline = Según el proveedor, el destinatario eligió rechazar, pero esa respuesta no se completó.
+certificate-obstacle-display =
+    Según el proveedor, un fallo técnico impidió mostrar el correo aceptado. Véanse sus declaraciones.
 certificate-obstacle =
     Según el proveedor, un intento de responder encontró un obstáculo técnico. Véanse sus declaraciones.
 certificate-event-invitation-bounced = Invitación devuelta
@@ -142,6 +171,8 @@ certificate-not-known = que el destinatario conociera el contenido
 certificate-not-who = qué persona respondió ni quién tenía la clave de firma: una AC solo certifica una dirección
 certificate-not-confirmer = que el certificado del proveedor que confirma no estuviera revocado
 certificate-not-owners = que los servidores y las AC tengan propietarios distintos
+certificate-not-silence =
+    por qué no se registró una respuesta, ni que el destinatario pudiera acceder siempre al servicio
 certificate-not-sent = que el correo se enviara o llegara
 certificate-not-arrived = que el correo llegara al buzón del destinatario
 certificate-not-why = quién retiró el correo y por qué: es una declaración del proveedor

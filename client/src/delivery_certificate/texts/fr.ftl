@@ -5,6 +5,7 @@ certificate-issued-for = Émise par { $provider } pour { $customer }
 certificate-recipient-copy = Exemplaire du destinataire
 certificate-code-points =
     Les caractères absents des polices sont imprimés comme points de code Unicode, sous la forme [U+…].
+certificate-continued = Ce qui n'est pas prouvé, et comment vérifier : voir la page suivante
 certificate-page = Page { $page } sur { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
@@ -37,6 +38,8 @@ certificate-undeliverable =
     Cet e-mail de { $from } à { $to } a été retiré. Le prestataire de l'expéditeur déclare qu'il n'a pas pu être
     distribué.
 certificate-undeliverable-time = Retiré
+certificate-lead-sender =
+    Cela repose sur les serveurs de « { $cluster } » et sur « { $authority } », qui a identifié l'expéditeur.
 certificate-lead-relies =
     Cela repose sur « { $authority } », qui a identifié le destinataire. Aucun second prestataire ne l'a confirmé.
 certificate-lead-confirmed = Confirmé par « { $authority } », en tant que second prestataire.
@@ -44,6 +47,7 @@ certificate-lead-confirmed = Confirmé par « { $authority } », en tant que sec
 ## What the cluster proves
 
 certificate-proved = Prouvé par le cluster
+certificate-proof-details = Détails de la preuve
 certificate-from = De
 certificate-to = À
 certificate-deadline = Échéance
@@ -66,6 +70,8 @@ certificate-ca-as-sender = Son exploitant aurait pu signer au nom de l'expédite
 certificate-ca-as-recipient = Son exploitant aurait pu signer au nom du destinataire.
 certificate-ca-any = Elle peut certifier toute adresse.
 certificate-ca-only = Elle ne peut certifier que { $domains }.
+certificate-ca-only-more = Elle ne peut certifier que certains domaines : { $domain } et { $count } de plus.
+certificate-ca-only-some = Elle ne peut certifier que certains domaines ({ $count } au total).
 certificate-ca-fingerprint = Son empreinte
 certificate-caution = Attention
 certificate-ca-bypassed = Le cluster a une AC propre à { $domain }, qui n'a pas été utilisée.
@@ -108,6 +114,31 @@ certificate-event-sms-failed = Problème lors de l’envoi du code par SMS
 certificate-event-login-failed = Échec de la connexion requise
 certificate-event-confirmer-failed = Échec de la confirmation par le second prestataire
 certificate-event-answer-failed = La réponse du destinataire n’a pas pu être enregistrée
+certificate-event-outage = Interruption du service
+certificate-event-invitation-late = Invitation envoyée en retard, ce qui a réduit le délai de réponse
+certificate-event-page-failed = La page du destinataire a affiché une erreur technique
+certificate-event-mail-unavailable = La copie du courrier chez le prestataire était absente ou endommagée
+certificate-event-chose-to-accept = Le destinataire a choisi d'accepter
+certificate-event-chose-to-decline = Le destinataire a choisi de refuser
+certificate-event-confirmation-awaited = Réponse en attente de confirmation par un second prestataire
+certificate-event-display-failed = Le courrier accepté n'a pas pu être affiché
+certificate-event-displayed = Le courrier accepté a été affiché lors d'une tentative ultérieure
+certificate-event-notice-failed = L'avis d'acceptation n'a pas pu être remis au destinataire
+certificate-event-until = { $event } jusqu'au { $until }
+certificate-timeline = Chronologie
+certificate-see-details = Voir la chronologie à la fin
+certificate-obstacle-outage = Selon le prestataire, son service a été interrompu du { $from } au { $until }.
+certificate-obstacle-outages = Ce ne fut pas la seule interruption.
+certificate-obstacle-late =
+    Selon le prestataire, l'invitation a été envoyée en retard, ce qui a réduit le délai de réponse.
+certificate-obstacle-mail =
+    Selon le prestataire, sa copie du courrier était absente ou endommagée, ce qui a pu empêcher une réponse.
+certificate-obstacle-accept =
+    Selon le prestataire, le destinataire a choisi d'accepter, mais cette réponse n'a pas été menée à terme.
+certificate-obstacle-decline =
+    Selon le prestataire, le destinataire a choisi de refuser, mais cette réponse n'a pas été menée à terme.
+certificate-obstacle-display =
+    Selon le prestataire, un incident technique a empêché l'affichage du courrier accepté. Voir ses déclarations.
 certificate-obstacle =
     Selon le prestataire, une tentative de réponse a rencontré un obstacle technique. Voir ses déclarations.
 certificate-event-invitation-bounced = Invitation rejetée
@@ -142,6 +173,8 @@ certificate-not-known = que le destinataire en connaissait le contenu
 certificate-not-who = quelle personne a répondu, ni qui détenait la clé de signature : une AC ne certifie qu'une adresse
 certificate-not-confirmer = que le certificat du prestataire qui confirme n'était pas révoqué
 certificate-not-owners = que les serveurs et les AC ont des propriétaires distincts
+certificate-not-silence =
+    pourquoi aucune réponse n'a été enregistrée, ni que le destinataire a toujours pu joindre le service
 certificate-not-sent = que l'e-mail a été envoyé ou qu'il est arrivé
 certificate-not-arrived = que l'e-mail est arrivé dans la boîte du destinataire
 certificate-not-why = qui a retiré l'e-mail et pourquoi : c'est une déclaration du prestataire

@@ -5,6 +5,7 @@ certificate-issued-for = Emesso da { $provider } per { $customer }
 certificate-recipient-copy = Copia per il destinatario
 certificate-code-points =
     I caratteri che mancano nei font sono stampati come punti di codice Unicode, nella forma [U+…].
+certificate-continued = Che cosa non è provato e come verificare: vedere la pagina seguente
 certificate-page = Pagina { $page } di { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
@@ -38,6 +39,8 @@ certificate-undeliverable =
     Questa e-mail da { $from } a { $to } è stata ritirata. Il fornitore del mittente dichiara che non è stato possibile
     consegnarla.
 certificate-undeliverable-time = Ritirata
+certificate-lead-sender =
+    Ciò si basa sui server di «{ $cluster }» e su «{ $authority }», che ha identificato il mittente.
 certificate-lead-relies =
     Ciò si basa su «{ $authority }», che ha identificato il destinatario. Nessun secondo fornitore lo ha confermato.
 certificate-lead-confirmed = Confermato da «{ $authority }», come secondo fornitore.
@@ -45,6 +48,7 @@ certificate-lead-confirmed = Confermato da «{ $authority }», come secondo forn
 ## What the cluster proves
 
 certificate-proved = Provato dal cluster
+certificate-proof-details = Dettagli della prova
 certificate-from = Da
 certificate-to = A
 certificate-deadline = Scadenza
@@ -67,6 +71,8 @@ certificate-ca-as-sender = Il suo gestore avrebbe potuto firmare a nome del mitt
 certificate-ca-as-recipient = Il suo gestore avrebbe potuto firmare a nome del destinatario.
 certificate-ca-any = Può certificare qualsiasi indirizzo.
 certificate-ca-only = Può certificare solo { $domains }.
+certificate-ca-only-more = Può certificare solo determinati domini: { $domain } e { $count } in più.
+certificate-ca-only-some = Può certificare solo determinati domini ({ $count } in tutto).
 certificate-ca-fingerprint = La sua impronta
 certificate-caution = Attenzione
 certificate-ca-bypassed = Il cluster ha una CA specifica per { $domain }, che non è stata usata.
@@ -110,6 +116,31 @@ certificate-event-sms-failed = Problema nell’invio del codice via SMS
 certificate-event-login-failed = Accesso richiesto non riuscito
 certificate-event-confirmer-failed = Conferma del secondo fornitore non riuscita
 certificate-event-answer-failed = Impossibile registrare la risposta del destinatario
+certificate-event-outage = Interruzione del servizio
+certificate-event-invitation-late = Invito spedito in ritardo, con meno tempo per rispondere
+certificate-event-page-failed = La pagina del destinatario ha mostrato un errore tecnico
+certificate-event-mail-unavailable = La copia del messaggio presso il fornitore era assente o danneggiata
+certificate-event-chose-to-accept = Il destinatario ha scelto di accettare
+certificate-event-chose-to-decline = Il destinatario ha scelto di rifiutare
+certificate-event-confirmation-awaited = Risposta in attesa di conferma da un secondo fornitore
+certificate-event-display-failed = Impossibile mostrare il messaggio accettato
+certificate-event-displayed = Il messaggio accettato è stato mostrato a un tentativo successivo
+certificate-event-notice-failed = Impossibile recapitare al destinatario l'avviso di accettazione
+certificate-event-until = { $event } fino a { $until }
+certificate-timeline = Cronologia
+certificate-see-details = Vedere la cronologia alla fine
+certificate-obstacle-outage = Secondo il fornitore, il servizio è stato interrotto da { $from } a { $until }.
+certificate-obstacle-outages = Non è stata l'unica interruzione.
+certificate-obstacle-late =
+    Secondo il fornitore, l'invito è stato spedito in ritardo, riducendo il tempo per rispondere.
+certificate-obstacle-mail =
+    Secondo il fornitore, la sua copia del messaggio era assente o danneggiata, il che può aver impedito una risposta.
+certificate-obstacle-accept =
+    Secondo il fornitore, il destinatario ha scelto di accettare, ma la risposta non è stata completata.
+certificate-obstacle-decline =
+    Secondo il fornitore, il destinatario ha scelto di rifiutare, ma la risposta non è stata completata.
+certificate-obstacle-display =
+    Secondo il fornitore, un guasto ha impedito di mostrare il messaggio accettato. Vedere le sue dichiarazioni.
 certificate-obstacle =
     Secondo il fornitore, un tentativo di risposta ha incontrato un ostacolo tecnico. Vedere le sue dichiarazioni.
 certificate-event-invitation-bounced = Invito respinto
@@ -144,6 +175,7 @@ certificate-not-known = che il destinatario conoscesse il contenuto
 certificate-not-who = quale persona abbia risposto o chi avesse la chiave di firma: una CA certifica solo un indirizzo
 certificate-not-confirmer = che il certificato del fornitore che conferma non fosse revocato
 certificate-not-owners = che i server e le CA abbiano proprietari diversi
+certificate-not-silence = perché non sia stata registrata una risposta, né che il servizio fosse sempre raggiungibile
 certificate-not-sent = che l'e-mail sia stata spedita o sia arrivata
 certificate-not-arrived = che l'e-mail sia arrivata nella casella del destinatario
 certificate-not-why = chi abbia ritirato l'e-mail e perché: è una dichiarazione del fornitore

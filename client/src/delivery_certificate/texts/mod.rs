@@ -144,6 +144,17 @@ impl Texts {
 
     /// Formats `time` for display: "Thursday, 24 December 2026, 07:33:04 CET (UTC+01:00)".
     pub fn moment(&self, time: Timestamp, zone: &TimeZone) -> String {
+        self.moment_as(time, zone, "%H:%M:%S")
+    }
+
+    /// Like `moment`, but midnight is 24:00, so that a deadline names its last day.
+    pub(super) fn deadline(&self, time: Timestamp, zone: &TimeZone) -> String {
+        let before = Timestamp::from_millis(time.millis().saturating_sub(1)).unwrap_or(time);
+        let day = |time| zone.local(time).map(|(date, _)| date.day());
+        if day(before) == day(time) { self.moment(time, zone) } else { self.moment_as(before, zone, "24:00") }
+    }
+
+    fn moment_as(&self, time: Timestamp, zone: &TimeZone, clock: &str) -> String {
         let Some((date, zone)) = zone.local(time) else { return time.to_string() };
         let nth = |id, place: i8| {
             let place = usize::try_from(place).unwrap_or_default();
@@ -156,7 +167,7 @@ impl Texts {
                 ("day", &date.day().to_string()),
                 ("month", &nth("months", date.month() - 1)),
                 ("year", &date.year().to_string()),
-                ("time", &date.strftime("%H:%M:%S").to_string()),
+                ("time", &date.strftime(clock).to_string()),
                 ("zone", &zone),
             ],
         )
@@ -215,6 +226,15 @@ mod tests {
         assert_eq!(local("Europe/Rome"), "Thursday, 24 December 2026, 07:33:04 CET (UTC+01:00)");
         assert_eq!(local("America/Sao_Paulo"), "Thursday, 24 December 2026, 03:33:04 UTC-03:00");
         assert_eq!(local("pacific/honolulu"), "Wednesday, 23 December 2026, 20:33:04 HST (UTC-10:00)");
+    }
+
+    #[test]
+    fn a_deadline_at_midnight_names_its_day() {
+        let (time, texts) =
+            (Timestamp::from_seconds(1_799_017_200).unwrap(), Texts::builtin(Language::English));
+        let deadline = |zone| texts.deadline(time, &TimeZone::new(zone).unwrap());
+        assert_eq!(deadline("Europe/Berlin"), "Sunday, 3 January 2027, 24:00 CET (UTC+01:00)");
+        assert_eq!(deadline("UTC"), "Sunday, 3 January 2027, 23:00:00 UTC");
     }
 
     #[test]

@@ -61,10 +61,14 @@ async fn certificate_tells_the_story() {
                 "Europe/Rome",
             ],
         );
-        assert_has(proved, &["Kündigung <script>alert(1)</script> { $to }", "<notice-17@example.org>"]);
-        assert_has(proved, &[&format!("notice.pdf (3 bytes) SHA-256 {}", Digest::of(b"abc"))]);
+        assert_has(proved, &["Kündigung <script>alert(1)</script> { $to }", "notice.pdf", "This relies on"]);
+        let (_, signed) = stated.split_once("The mail that the sender signed").unwrap();
         assert_has(
-            proved,
+            signed,
+            &["<notice-17@example.org>", &format!("notice.pdf (3 bytes) SHA-256 {}", Digest::of(b"abc"))],
+        );
+        assert_has(
+            signed,
             &[&format!("<b>\u{FFFD}fdp.exe (5 bytes) SHA-256 {}", Digest::of(b"gr\xFC\xDFe"))],
         );
         let order = [
@@ -109,6 +113,42 @@ async fn certificate_tells_the_story() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn page_one_keeps_obstacles_in_a_flood() {
+    let (case, now) = (Case::new().await, fairpost::now());
+    let at = |minutes: u64| now.plus(Span::from_seconds(60 * minutes));
+    let mut events: Vec<_> = (0..100).map(|minute| Event::new(at(minute), EventKind::CodeSent)).collect();
+    events.push(Event::new(at(50), EventKind::Outage).until(at(500)).with_detail("DNS"));
+    let kinds = [EventKind::InvitationLate, EventKind::ChoseToAccept, EventKind::DisplayFailed];
+    events.extend(kinds.map(|kind| Event::new(at(51), kind)));
+    for verdict in VERDICTS {
+        let proof = case.proof(verdict);
+        let pdf = case.certificate(&proof).events(&events).undeliverable().write().unwrap();
+        keep(&format!("flood-{verdict}.pdf"), &pdf);
+        let words = case.words(&pdf);
+        let (page, rest) = words.split_once("Page 1 of").unwrap();
+        let (top, below) = page.split_once("Proved by the cluster").unwrap();
+        let end = Language::English.moment(at(500));
+        assert_has(
+            below,
+            &["sender@", "Kündigung", &end, "DNS", "sent late", "chose to accept", "more events"],
+        );
+        assert!(
+            page.split(|letter: char| !letter.is_ascii_hexdigit()).all(|digits| digits.len() < 16),
+            "{page}"
+        );
+        for part in [&end, "invitation late", "was not completed"] {
+            assert_eq!(
+                top.contains(part),
+                matches!(verdict, Verdict::Expired | Verdict::Withdrawn),
+                "{part}: {top}"
+            );
+        }
+        assert_eq!(top.contains("kept it from showing"), verdict == Verdict::Released);
+        assert_eq!(rest.contains("why no answer was recorded"), verdict == Verdict::Expired);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn qr_code_leads_to_the_verification_page() {
     let case = Case::new().await;
     let proof = case.proof(Verdict::Expired);
@@ -116,7 +156,7 @@ async fn qr_code_leads_to_the_verification_page() {
         "qr.pdf",
         Certificate::new(&proof, &case.world.trust).verification_page(PAGE).write().unwrap(),
     );
-    run(&case.folder, "pdftoppm", "-r 150 -gray -singlefile qr.pdf qr").expect(0);
+    run(&case.folder, "pdftoppm", "-f 2 -r 150 -gray -singlefile qr.pdf qr").expect(0);
     assert_eq!(run(&case.folder, "zbarimg", "--nodbus --quiet --raw qr.pgm").stdout.trim(), PAGE);
 }
 
@@ -227,7 +267,7 @@ async fn long_stories_are_cut_visibly() {
         .unwrap();
     keep("long.pdf", &pdf);
     let words = case.words(&pdf);
-    assert_has(&words, &["50 more, which are not listed", "39 more events", "Page 2 of", "fairpost verify"]);
+    assert_has(&words, &["50 more, which are not listed", "40 more events", "Page 3 of", "fairpost verify"]);
     assert!(!words.contains("Subject"), "an ambiguous subject is not shown");
     assert_eq!(words.replace(' ', "").matches(".png(1bytes)").count(), 100);
 }

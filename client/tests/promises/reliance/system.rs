@@ -1,14 +1,13 @@
-//! What the certificate's first page says, as poppler reads it.
+//! What the certificate says, as poppler reads it.
 
 use fairpost::delivery_certificate::{Certificate, Language, Statement};
 
 use super::*;
 
-fn first_page(certificate: Certificate<'_>) -> String {
+fn words(certificate: Certificate<'_>) -> String {
     let file = tempfile::NamedTempFile::new().unwrap();
     fs::write(&file, certificate.write().unwrap()).unwrap();
-    let text =
-        Command::new("pdftotext").args(["-raw", "-l", "1"]).arg(file.path()).arg("-").output().unwrap();
+    let text = Command::new("pdftotext").arg("-raw").arg(file.path()).arg("-").output().unwrap();
     String::from_utf8(text.stdout).unwrap().split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
@@ -17,7 +16,7 @@ fn certificate_names_anchors_in_every_language() {
     let scene = Scene::new();
     let proof = confirmation::confirmed(&scene, ANNA, (BEN.0, IMPOSTOR), CONFIRMER);
     for language in Language::ALL {
-        let page = first_page(Certificate::new(&proof, &scene.world.trust).language(*language));
+        let page = words(Certificate::new(&proof, &scene.world.trust).language(*language));
         for ca in [FIRST, PICKUP, SECOND] {
             assert!(
                 page.contains(ca) && page.replace(' ', "").contains(&scene.fingerprint(ca)),
@@ -27,7 +26,7 @@ fn certificate_names_anchors_in_every_language() {
         assert!(!page.contains(EMPLOYER) && !page.contains('…') && !page.contains("certificate-"), "{page}");
     }
     let alone = confirmation::confirmed(&scene, (ANNA.0, PICKUP), BEN, CONFIRMER);
-    let page = first_page(Certificate::new(&alone, &scene.world.trust));
+    let page = words(Certificate::new(&alone, &scene.world.trust));
     for part in
         ["No second provider", "One CA identified both", "any address", "specifically for example.net"]
     {
@@ -44,7 +43,7 @@ fn only_the_senders_copy_identifies_the_letter() {
         [Statement::Reference("claim-1027".into()), Statement::Operators(Some("Four Notaries".into()))];
     let certificate = Certificate::new(&proof, &world.trust).statements(&statements);
     for (copy, is_senders) in [(certificate, true), (certificate.for_recipient(), false)] {
-        let page = first_page(copy);
+        let page = words(copy);
         let (_, stated) = page.split_once("Stated by the provider").unwrap();
         assert_eq!(
             (stated.contains("claim-1027"), stated.contains("Four Notaries")),
@@ -52,4 +51,30 @@ fn only_the_senders_copy_identifies_the_letter() {
             "{page}"
         );
     }
+}
+
+#[test]
+fn certificate_names_no_other_customer() {
+    let (cas, now) = (tempfile::tempdir().unwrap(), fairpost::now());
+    let (folder, domains) =
+        (cas.path().join("ca"), ["clinic.example", "debts.example", "example.org"].map(String::from));
+    ca::init_for_domains(&folder, FIRST, &domains, now).unwrap();
+    let world = World::trusting(vec![Ca { folder: &folder, hsm: None }.anchor().unwrap()]);
+    let (mut sender, mut sealed) =
+        (Identity::generate(Address::parse("a@debts.example").unwrap()), Vec::new());
+    let certificate =
+        ca::issue_for_key(&folder, sender.address(), &sender.verifying_key(), 300, now).unwrap();
+    sender.install(&certificate, now).unwrap();
+    seal::seal(
+        &sender,
+        &world.card(),
+        &world.trust,
+        seal::Options::default(),
+        Cursor::new(MAIL),
+        &mut sealed,
+    )
+    .unwrap();
+    let proof = world.proof(&SealedMail::read(sealed.as_slice()).unwrap(), Verdict::Expired, Claim::Verdict);
+    let page = words(Certificate::new(&proof, &world.trust));
+    assert!(page.contains("debts.example and 2 more") && !page.contains("clinic"), "{page}");
 }
