@@ -30,9 +30,38 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: "The database of {{ $labels.instance }} of {{ $labels.job }} does not answer"
-          description: "{{ $labels.instance }} can't accept or open mails until its database is available again."
+          summary: "{{ $labels.instance }} of {{ $labels.job }} can't use its database, files or keys"
+          description: "{{ $labels.instance }} can't accept or open mails until that is fixed."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayunhealthy"
+
+      - alert: FairpostGatewayServiceDown
+        expr: max by (job, service) (fairpost_gateway_service_up) == 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} can't reach its {{ $labels.service }}"
+          description: "Recipients can't answer their mails. The outage will stand on the certificates."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayservicedown"
+
+      - alert: FairpostGatewayServerErrors
+        expr: sum by (job, frontend) (increase(fairpost_gateway_server_errors_total[15m])) > 2
+        labels:
+          severity: warning
+        annotations:
+          summary: "Requests to {{ $labels.job }} fail: {{ $labels.frontend }}"
+          description: "Several responses within 15 minutes had a status of 5xx."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayservererrors"
+
+      - alert: FairpostGatewayTasksStuck
+        expr: max by (job) (fairpost_gateway_tasks_stuck) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A task of {{ $labels.job }} has been failing for a day"
+          description: "A mail may lack its outcome, its certificate or a notification."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaytasksstuck"
 
       - alert: FairpostGatewayTasksOverdue
         expr: max by (job) (fairpost_gateway_tasks_overdue) > 0

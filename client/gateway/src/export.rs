@@ -150,7 +150,7 @@ async fn files(
             false => evidence::certificate_without_content(gateway, mail).await,
         };
         files.push(("certificate.pdf", required(certificate)));
-        files.push((PROOF, required(store.files().read(&mail.proof_file()).await)));
+        files.push((PROOF, required(evidence::proof(gateway, mail).await)));
     } else {
         let certificate = evidence::posting_certificate(gateway, mail, has_content).await;
         files.push(("posting.pdf", certificate.map(|certificate| Some(certificate?.pdf.into()))));

@@ -122,6 +122,18 @@ impl Files {
         read.with_context(|| format!("the file {name} can't be read"))
     }
 
+    /// The names in one directory, without that directory's.
+    async fn list(&self, directory: &'static str) -> anyhow::Result<Vec<String>> {
+        let listed = match &*self.0 {
+            Place::Folder(folder) => {
+                let folder = folder.clone();
+                spawn_blocking(move || folder.list(directory)).await?
+            }
+            Place::Bucket(bucket) => bucket.list(directory).await,
+        };
+        listed.with_context(|| format!("the files in {directory}/ can't be listed"))
+    }
+
     /// Whether the files are remote, so that reading the start of one can cost as much as reading all of it.
     pub fn are_far(&self) -> bool {
         matches!(*self.0, Place::Bucket(_))

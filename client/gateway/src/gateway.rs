@@ -1,5 +1,7 @@
 //! The context that all parts of the gateway share.
 
+mod condition;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -51,6 +53,7 @@ pub struct Gateway {
     pub oidc: BTreeMap<String, OpenIdProvider>,
     /// The providers that confirm recipients' answers, by name.
     pub confirmers: BTreeMap<String, Confirmer>,
+    pub(crate) condition: Arc<condition::Condition>,
     is_stopping: watch::Sender<bool>,
 }
 
@@ -100,6 +103,7 @@ impl Gateway {
             sms,
             oidc,
             confirmers,
+            condition: Arc::default(),
             is_stopping,
         }))
     }

@@ -22,6 +22,7 @@
 //! | [`queue`] | runs tasks: deliver, post, remind, poll, withdraw, notify, clean up |
 //! | [`certify_mail`], [`evidence`] | seals and stores a mail; writes its delivery certificates |
 //! | [`support`] | finds a recipient's mails, and has an invitation sent again |
+//! | `health` | probes database, files, keys, relay and clusters |
 //! | [`gateway`] | the shared context |
 //! | [`smtp`], [`webhooks`], [`recipient_keys`], [`customers`], [`clusters`] | outgoing adapters |
 //! | [`user_certificate_ca`], [`pdf_seal`], [`sms`], [`oidc`], [`confirmers`] | more outgoing adapters |
@@ -34,8 +35,8 @@
 //! - A mail that got a 250 reply is stored, synced, and reaches a final stage: a mail's stage and its next tasks change
 //!   in one transaction ([`store::Store::complete`]).
 //! - A mail's subject, content and evidence are stored encrypted for the gateway's keys; its addresses, times,
-//!   Message-ID and delivery events are not. Its original is kept for `evidence.opening_days`, unless the sender's
-//!   domain has opted for longer or a notification has bounced.
+//!   Message-ID and delivery events are not. Its original is kept for `evidence.opening_days`, from the outcome
+//!   if it was not mailed, unless the sender's domain has opted for longer or a notification has bounced.
 
 pub mod api;
 pub mod backup;
@@ -54,6 +55,7 @@ pub mod evidence;
 pub mod export;
 pub mod files;
 pub mod gateway;
+mod health;
 mod http_transfer;
 pub mod i18n;
 mod idn;

@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use ::metrics::{Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use anyhow::{Context as _, anyhow};
+use axum::extract::State;
+use axum::response::Response;
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 
 /// Upper ends of the buckets of every `_seconds` metric.
@@ -98,6 +100,22 @@ pub fn factor_service_called(service: &'static str, is_answered: bool) {
     factor_calls(service, is_answered).increment(1);
 }
 
+pub(crate) fn service_probed(service: String, is_up: bool) {
+    gauge!("fairpost_gateway_service_up", "service" => service).set(u8::from(is_up));
+}
+
+/// Middleware that counts a front end's responses with 5xx. A page that reloads itself until it is ready is none.
+pub(crate) async fn count_server_error(State(frontend): State<&'static str>, response: Response) -> Response {
+    if response.status().is_server_error() && !response.headers().contains_key("refresh") {
+        server_errors(frontend).increment(1);
+    }
+    response
+}
+
+fn server_errors(frontend: &'static str) -> ::metrics::Counter {
+    counter!("fairpost_gateway_server_errors_total", "frontend" => frontend)
+}
+
 fn seals(is_sealed: bool) -> ::metrics::Counter {
     counter!("fairpost_gateway_seals_total", "result" => if is_sealed { "sealed" } else { "failed" })
 }
@@ -158,7 +176,14 @@ fn describe() {
         Unit::Seconds,
         "start time of the process, in Unix seconds"
     );
-    describe_gauge!("fairpost_gateway_healthy", "1 if the database answers");
+    describe_gauge!("fairpost_gateway_healthy", "1 if the gateway can use its database, files and keys");
+    describe_gauge!(
+        "fairpost_gateway_service_up",
+        "1 if the relay, or a quorum of a cluster's servers, responds"
+    );
+    describe_gauge!("fairpost_gateway_tasks_stuck", "tasks that have been failing for a day, up to 1,000");
+    describe_counter!("fairpost_gateway_server_errors_total", "HTTP responses with a status of 5xx");
+    ["pickup", "portal", "api"].into_iter().for_each(|frontend| server_errors(frontend).increment(0));
     describe_gauge!("fairpost_gateway_mails", "mails by stage");
     describe_gauge!("fairpost_gateway_tasks", "tasks in the queue");
     describe_gauge!("fairpost_gateway_tasks_overdue", "tasks that were due more than five minutes ago");

@@ -4,6 +4,7 @@
 //!
 //! - All ports are bound before the gateway reports that it is ready. A port that is in use is reported by its
 //!   configuration key.
+//! - A gateway whose database is down waits for it, and serves only its metrics and health meanwhile.
 //! - Shutdown stops all components: each finishes its current work, for `GRACE` at most. Unfinished work remains a task
 //!   in the database.
 //! - A component that stops unexpectedly stops the gateway, with an error that names it.
@@ -20,7 +21,8 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use crate::{Config, Gateway, api, lmtp, monitor, pickup_pages, portal, queue, well_known};
+use crate::store::Database;
+use crate::{Config, Gateway, api, health, lmtp, monitor, pickup_pages, portal, queue, well_known};
 
 /// How long components may take to finish their work at shutdown.
 const GRACE: Duration = Duration::from_secs(20);
@@ -113,16 +115,24 @@ impl ListeningService {
 ///
 /// When something can't be opened, a port can't be bound, or a component stops unexpectedly.
 pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output = ()>) -> anyhow::Result<()> {
-    let mut listening = Vec::new();
-    for part in ListeningService::ALL {
-        if let Some(address) = part.address(&config) {
-            listening.push((part, part.listen(address).await?));
+    let mut stop = std::pin::pin!(stop);
+    let (gateway, listening) = loop {
+        match Box::pin(open(config.clone())).await {
+            Err(error) if Database::is_outage(&error) => warn!("waiting for the database: {error:#}"),
+            opened => break opened?,
         }
+        tokio::select! {
+            () = &mut stop => return Ok(()),
+            waited = Box::pin(wait_for_database(&config)) => waited?,
+        }
+    };
+    if config.metrics_listen.is_some() {
+        // Before the first probes report to it.
+        crate::metrics::recorder()?;
     }
-    // Who writes to whom is nobody else's business.
-    let data = fs::DirBuilder::new().recursive(true).mode(0o700).create(&config.data);
-    data.with_context(|| format!("cannot create the data directory, data = {}", config.data.display()))?;
-    let gateway = Gateway::open(config).await?;
+    if timeout(health::PATIENCE, Box::pin(health::probe(&gateway))).await.is_err() {
+        gateway.condition.is_unhealthy.store(true, std::sync::atomic::Ordering::Relaxed);
+    }
     let mut running = JoinSet::new();
     let (working, maintained) = (Arc::clone(&gateway), Arc::clone(&gateway));
     running.spawn(async move {
@@ -134,6 +144,13 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
             never = Box::pin(queue::cleanup::work(&maintained)) => match never {},
             never = Box::pin(maintained.clusters.follow(&maintained.config.data)) => match never {},
             () = maintained.stopping() => ("maintenance", Ok(())),
+        }
+    });
+    let probed = Arc::clone(&gateway);
+    running.spawn(async move {
+        tokio::select! {
+            never = Box::pin(health::watch(&probed)) => match never {},
+            () = probed.stopping() => ("health", Ok(())),
         }
     });
     for (part, listener) in listening {
@@ -163,6 +180,39 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
         Some((name, Ok(()))) => Err(anyhow!("{name} stopped unexpectedly")),
         Some((name, Err(error))) => Err(error.context(name)),
     }
+}
+
+async fn open(config: Config) -> anyhow::Result<(Arc<Gateway>, Vec<(ListeningService, TcpListener)>)> {
+    let mut listening = Vec::new();
+    for part in ListeningService::ALL {
+        if let Some(address) = part.address(&config) {
+            listening.push((part, part.listen(address).await?));
+        }
+    }
+    // Who writes to whom is nobody else's business.
+    let data = fs::DirBuilder::new().recursive(true).mode(0o700).create(&config.data);
+    data.with_context(|| format!("cannot create the data directory, data = {}", config.data.display()))?;
+    Ok((Gateway::open(config).await?, listening))
+}
+
+/// The other ports stay closed, so that Postfix and reverse proxies turn to another gateway.
+async fn wait_for_database(config: &Config) -> anyhow::Result<()> {
+    use sd_notify::NotifyState::{ExtendTimeoutUsec, Status};
+    let serving = async {
+        let Some(address) = config.metrics_listen else { return std::future::pending().await };
+        monitor::serve_unhealthy(ListeningService::Metrics.listen(address).await?).await
+    };
+    let waiting = async {
+        loop {
+            drop(sd_notify::notify(&[Status("waiting for the database"), ExtendTimeoutUsec(300_000_000)]));
+            tokio::time::sleep(Duration::from_secs(2)).await;
+            match Database::open(&config.database()).await {
+                Err(error) if Database::is_outage(&error) => warn!("waiting for the database: {error:#}"),
+                opened => return opened.map(drop),
+            }
+        }
+    };
+    tokio::select! { served = serving => served, waited = waiting => waited }
 }
 
 /// Feeds systemd's watchdog, if there is one. The task loop calls it, so a loop that hangs gets the gateway restarted.

@@ -66,6 +66,17 @@ reminder-subject = Erinnerung: Einschreiben von { $sender }
 reminder-title = Ein Einschreiben liegt für Sie bereit
 reminder-what = Sie haben das Einschreiben von { $sender } noch nicht angenommen oder abgelehnt.
 reminder-earlier = Öffnen Sie unsere frühere E-Mail „{ $subject }“, um zu antworten.
+answer-accepted-subject = Sie haben das Einschreiben von { $sender } angenommen
+answer-accepted =
+    Ihre Annahme des Einschreibens von { $sender } wurde verzeichnet, und der Absender erhält einen Nachweis darüber.
+    Sie gilt ab dem unten genannten Zeitpunkt, auch wenn die Seite einen Fehler angezeigt hat. Falls Sie die E-Mail noch
+    nicht gelesen haben, tun Sie das bitte jetzt.
+answer-readable-until = Abrufbar bis
+answer-unfinished-subject = Bitte schließen Sie Ihre Antwort auf das Einschreiben von { $sender } ab
+answer-unfinished =
+    Sie haben begonnen, das Einschreiben von { $sender } zu beantworten, doch uns liegt keine abgeschlossene Antwort
+    vor. Bitte öffnen Sie die Seite erneut und schließen Sie die Antwort vor Fristablauf ab, auch wenn ein zweiter
+    Anbieter sie bereits bestätigt hat.
 code-mail-subject = Ihr Code für die E-Mail von { $sender }
 code-mail-code = Ihr Code:
 code-mail-where = Geben Sie den Code auf dieser Seite ein:
@@ -307,6 +318,10 @@ fault-foreign-key-title = Dieses Einschreiben lässt sich hier nicht öffnen
 fault-foreign-key =
     Es ist für einen Ihrer Schlüssel versiegelt, den dieser Dienst nicht hat. Öffnen Sie den Anhang der Einladung mit
     dem Programm fairpost, oder bitten Sie { $sender }, es erneut zu senden.
+fault-storage-title = Wir können diese E-Mail derzeit nicht öffnen
+fault-storage =
+    Ursache ist eine Störung unseres Dienstes. Ihr Link ist richtig. Bitte versuchen Sie es später erneut, oder bitten
+    Sie { $sender }, die E-Mail noch einmal zu senden.
 fault-ours-title = Ein technischer Fehler ist aufgetreten
 fault-ours =
     Bitte versuchen Sie es in einigen Minuten erneut. Besteht das Problem weiterhin, wenden Sie sich an die unten
@@ -449,6 +464,8 @@ notify-advice-full =
 notify-advice-provider =
     Die Ursache liegt bei unserem Dienst, nicht bei der Adresse. Bitte wenden Sie sich an uns, bevor Sie die Nachricht
     erneut senden.
+notify-opening-kept-outcome =
+    Wir bewahren eine Kopie für Sie auf, solange das Einschreiben offen ist, und für begrenzte Zeit danach.
 notify-opening-kept = Wir bewahren bis { $date } eine Kopie für Sie auf.
 notify-opening-fetch =
     Die Datei message.opening, die den Inhalt Ihrer Nachricht nachweist, konnte nicht angehängt werden. Bitte laden Sie
@@ -496,6 +513,25 @@ report-login-failed =
 report-answer-failed =
     { $recipient } wollte Ihr Einschreiben beantworten, aber wegen einer technischen Störung konnten wir die Antwort
     nicht bestätigen.
+report-outage =
+    Unser Dienst war ausgefallen, während Ihr Einschreiben offen war. Das kann { $recipient } an der Antwort gehindert
+    haben: { $period }.
+report-invitation-late =
+    Wir haben die Einladung an { $recipient } verspätet versandt, sodass weniger Zeit für die Antwort blieb.
+report-page-failed =
+    Die Seite, auf der { $recipient } Ihr Einschreiben beantwortet, wurde aufgerufen, zeigte aber einen technischen
+    Fehler.
+report-mail-unavailable =
+    Wegen einer Störung unseres Dienstes konnten wir unsere Kopie Ihres Einschreibens nicht lesen. Ohne sie kann
+    { $recipient } es auf unseren Seiten nicht annehmen. Bitte senden Sie es sicherheitshalber erneut.
+report-chose-to-accept = { $recipient } hat die Annahme gewählt, doch diese Antwort wurde nicht abgeschlossen.
+report-chose-to-decline = { $recipient } hat die Ablehnung gewählt, doch diese Antwort wurde nicht abgeschlossen.
+report-confirmation-awaited =
+    Die Antwort erforderte eine Bestätigung durch { $provider } und danach einen letzten Schritt auf unserer Seite.
+report-display-failed =
+    { $recipient } hat Ihr Einschreiben angenommen, doch eine Störung unseres Dienstes verhinderte die Anzeige.
+    Möglicherweise wurde es noch nicht gelesen.
+report-notice-failed = Unsere E-Mail, die { $recipient } die Annahme bestätigt, konnte nicht zugestellt werden.
 report-new-certificate =
     Die angehängte Datei certificate.pdf enthält diese Meldung. Bitte bewahren Sie sie mit dem früheren Nachweis auf.
 timeline-invited = Einladung versendet
@@ -519,5 +555,15 @@ timeline-sms-sent = Code per SMS versendet
 timeline-sms-failed = Problem beim Versand der SMS
 timeline-login-failed = Anmeldung fehlgeschlagen
 timeline-confirmer-failed = Bestätigung durch den zweiten Anbieter fehlgeschlagen
+timeline-outage = Ausfall des Dienstes
+timeline-invitation-late = Einladung verspätet versandt, dadurch weniger Zeit für die Antwort
+timeline-page-failed = Die Seite des Empfängers zeigte einen technischen Fehler
+timeline-mail-unavailable = Die Kopie der E-Mail beim Anbieter fehlte oder war beschädigt
+timeline-chose-to-accept = Empfänger wählte die Annahme
+timeline-chose-to-decline = Empfänger wählte die Ablehnung
+timeline-confirmation-awaited = Antwort bedurfte der Bestätigung eines zweiten Anbieters
+timeline-display-failed = Die angenommene E-Mail konnte nicht angezeigt werden
+timeline-displayed = Die angenommene E-Mail wurde bei einem späteren Versuch angezeigt
+timeline-notice-failed = Mitteilung über die Annahme war dem Empfänger nicht zustellbar
 timeline-answer-failed = Antwort konnte nicht erfasst werden
 timeline-authenticated = Empfänger authentifiziert

@@ -63,6 +63,16 @@ reminder-subject = Reminder: certified mail from { $sender }
 reminder-title = A certified mail is awaiting your response
 reminder-what = You have not yet accepted or declined the certified mail from { $sender }.
 reminder-earlier = To respond, please open our earlier e-mail "{ $subject }".
+answer-accepted-subject = You have accepted the certified mail from { $sender }
+answer-accepted =
+    Your acceptance of the certified mail from { $sender } has been recorded, and the sender receives proof of it. It
+    counts from the time below, even if the page showed an error. If you have not read the mail yet, please do so now.
+answer-readable-until = Can be read until
+answer-unfinished-subject = Please complete your answer to the certified mail from { $sender }
+answer-unfinished =
+    You began to answer the certified mail from { $sender }, but we have no record that your answer was completed.
+    Please open the page again and finish there before the deadline, even if a second provider has already confirmed
+    your answer.
 code-mail-subject = Your code for the mail from { $sender }
 code-mail-code = Your code:
 code-mail-where = Enter the code on this page:
@@ -282,6 +292,10 @@ fault-foreign-key-title = This mail cannot be opened here
 fault-foreign-key =
     It is encrypted for a personal key that this service does not hold. Please open the invitation's attachment with the
     fairpost program, or ask { $sender } to send the mail again.
+fault-storage-title = We cannot open this mail at the moment
+fault-storage =
+    The cause is a fault in our service. Your link is correct. Please try again later, or ask { $sender } to send the
+    mail again.
 fault-ours-title = A technical error has occurred
 fault-ours = Please try again in a few minutes. If the problem persists, contact us at the help address below.
 fault-fraud-title = The content of this mail does not match its signature
@@ -405,6 +419,7 @@ notify-advice-filter =
 notify-advice-full = The recipient's mailbox is full. Please contact the recipient, or send the mail again later.
 notify-advice-provider =
     The cause lies with our service, not with the address. Please contact us before you send the mail again.
+notify-opening-kept-outcome = We keep a copy for you while the mail is open, and for a limited time afterwards.
 notify-opening-kept = We keep a copy for you until { $date }.
 notify-opening-fetch =
     The file message.opening, which proves what you wrote, could not be attached. Please download it or request it from
@@ -448,6 +463,20 @@ report-sms-failed =
 report-login-failed = { $recipient } tried to answer your certified mail, but the required sign-in failed.
 report-answer-failed =
     { $recipient } tried to answer your certified mail, but a technical fault prevented us from confirming the answer.
+report-outage =
+    Our service had an outage while your mail was open, which may have kept { $recipient } from answering: { $period }.
+report-invitation-late = We sent the invitation to { $recipient } late, which shortened the time to answer.
+report-page-failed = The page on which { $recipient } answers your mail was opened, but showed a technical error.
+report-mail-unavailable =
+    Because of a fault in our service, we could not read our copy of your certified mail. Without it, { $recipient }
+    cannot accept the mail on our pages. To be safe, please send it again.
+report-chose-to-accept = { $recipient } chose to accept your mail, but that answer was not completed.
+report-chose-to-decline = { $recipient } chose to decline your mail, but that answer was not completed.
+report-confirmation-awaited = The answer needed a confirmation by { $provider }, and then a last step on our page.
+report-display-failed =
+    { $recipient } has accepted your certified mail, but a fault in our service kept us from showing it. The recipient
+    may not have read it yet.
+report-notice-failed = Our e-mail that confirms the acceptance to { $recipient } could not be delivered.
 report-new-certificate = The attached certificate.pdf includes this report. Please keep it with the earlier certificate.
 timeline-invited = Invitation sent
 timeline-link-sent = Invitation sent as a link only
@@ -470,5 +499,15 @@ timeline-sms-sent = Code sent by SMS
 timeline-sms-failed = Problem sending the SMS
 timeline-login-failed = Sign-in failed
 timeline-confirmer-failed = Confirmation by the second provider failed
+timeline-outage = Service outage
+timeline-invitation-late = Invitation sent late, which shortened the time to answer
+timeline-page-failed = The recipient's page showed a technical error
+timeline-mail-unavailable = The provider's copy of the mail was missing or damaged
+timeline-chose-to-accept = Recipient chose to accept
+timeline-chose-to-decline = Recipient chose to decline
+timeline-confirmation-awaited = Answer awaited confirmation by a second provider
+timeline-display-failed = The accepted mail could not be shown
+timeline-displayed = The accepted mail was shown at a later attempt
+timeline-notice-failed = Notice of the acceptance could not be delivered to the recipient
 timeline-answer-failed = Answer could not be recorded
 timeline-authenticated = Recipient authenticated

@@ -64,6 +64,15 @@ reminder-subject = Recordatorio: correo certificado de { $sender }
 reminder-title = Tiene un correo certificado pendiente
 reminder-what = Todavía no ha aceptado ni rechazado el correo certificado de { $sender }.
 reminder-earlier = Para responder, abra nuestro mensaje anterior «{ $subject }».
+answer-accepted-subject = Ha aceptado el correo certificado de { $sender }
+answer-accepted =
+    Su aceptación del correo certificado de { $sender } ha quedado registrada y el remitente recibe la prueba. Cuenta
+    desde el momento indicado abajo, aunque la página mostrara un error. Si aún no ha leído el correo, hágalo ahora.
+answer-readable-until = Disponible hasta el
+answer-unfinished-subject = Complete su respuesta al correo certificado de { $sender }
+answer-unfinished =
+    Empezó a responder al correo certificado de { $sender }, pero no nos consta que su respuesta se completara. Abra de
+    nuevo la página y termine allí antes del plazo, aunque un segundo proveedor ya haya confirmado su respuesta.
 code-mail-subject = Su código para el correo de { $sender }
 code-mail-code = Su código:
 code-mail-where = Introduzca el código en esta página:
@@ -282,6 +291,10 @@ fault-foreign-key-title = Este correo no se puede abrir aquí
 fault-foreign-key =
     Está cifrado para una clave suya que este servicio no tiene. Abra el adjunto de la invitación con el programa
     fairpost o pida a { $sender } que envíe el correo de nuevo.
+fault-storage-title = En este momento no podemos abrir este correo
+fault-storage =
+    La causa es un fallo de nuestro servicio. Su enlace es correcto. Inténtelo más tarde o pida a { $sender } que envíe
+    de nuevo el correo.
 fault-ours-title = Se ha producido un error técnico
 fault-ours = Inténtelo de nuevo en unos minutos. Si el problema persiste, diríjase al contacto de ayuda indicado abajo.
 fault-fraud-title = El contenido de este correo no coincide con su firma
@@ -408,6 +421,7 @@ notify-advice-full = El buzón del destinatario está lleno. Póngase en contact
 notify-advice-provider =
     El problema está en nuestro servicio, no en la dirección. Póngase en contacto con nosotros antes de repetir el
     envío.
+notify-opening-kept-outcome = Conservamos una copia mientras el correo esté pendiente y, después, por tiempo limitado.
 notify-opening-kept = Conservamos una copia para usted hasta el { $date }.
 notify-opening-fetch =
     No se ha podido adjuntar el archivo message.opening, que acredita el contenido del mensaje. Descárguelo o
@@ -453,6 +467,22 @@ report-login-failed =
 report-answer-failed =
     { $recipient } ha intentado responder a su correo certificado, pero un fallo técnico nos ha impedido confirmar la
     respuesta.
+report-outage =
+    Nuestro servicio se interrumpió mientras su correo estaba pendiente, lo que pudo impedir que { $recipient }
+    respondiera: { $period }.
+report-invitation-late = Enviamos con retraso la invitación a { $recipient }, lo que redujo el plazo de respuesta.
+report-page-failed = Se abrió la página en la que { $recipient } responde a su correo, pero mostró un error técnico.
+report-mail-unavailable =
+    Por un fallo de nuestro servicio no pudimos leer nuestra copia de su correo certificado. Sin ella, { $recipient } no
+    puede aceptarlo en nuestras páginas. Por precaución, envíelo de nuevo.
+report-chose-to-accept = { $recipient } eligió aceptar su correo, pero esa respuesta no se completó.
+report-chose-to-decline = { $recipient } eligió rechazar su correo, pero esa respuesta no se completó.
+report-confirmation-awaited =
+    La respuesta requería una confirmación de { $provider } y, después, un último paso en nuestra página.
+report-display-failed =
+    { $recipient } ha aceptado su correo certificado, pero un fallo de nuestro servicio impidió mostrarlo. Puede que aún
+    no lo haya leído.
+report-notice-failed = No se pudo entregar a { $recipient } nuestro mensaje de confirmación de la aceptación.
 report-new-certificate =
     El archivo adjunto certificate.pdf recoge este aviso. Consérvelo junto con el certificado anterior.
 timeline-invited = Invitación enviada
@@ -476,5 +506,15 @@ timeline-sms-sent = Código enviado por SMS
 timeline-sms-failed = Problema al enviar el SMS
 timeline-login-failed = Error de inicio de sesión
 timeline-confirmer-failed = Error en la confirmación del segundo proveedor
+timeline-outage = Interrupción del servicio
+timeline-invitation-late = Invitación enviada con retraso, lo que redujo el plazo de respuesta
+timeline-page-failed = La página del destinatario mostró un error técnico
+timeline-mail-unavailable = La copia del correo del proveedor faltaba o estaba dañada
+timeline-chose-to-accept = El destinatario eligió aceptar
+timeline-chose-to-decline = El destinatario eligió rechazar
+timeline-confirmation-awaited = Respuesta pendiente de confirmación por un segundo proveedor
+timeline-display-failed = No se pudo mostrar el correo aceptado
+timeline-displayed = El correo aceptado se mostró en un intento posterior
+timeline-notice-failed = No se pudo entregar al destinatario el aviso de aceptación
 timeline-answer-failed = No se pudo registrar la respuesta
 timeline-authenticated = Destinatario autenticado

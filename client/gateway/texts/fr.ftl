@@ -66,6 +66,17 @@ reminder-subject = Rappel : courrier recommandé de { $sender }
 reminder-title = Un recommandé vous attend
 reminder-what = Vous n'avez pas encore accepté ni refusé le recommandé de { $sender }.
 reminder-earlier = Pour y répondre, ouvrez notre message précédent « { $subject } ».
+answer-accepted-subject = Vous avez accepté le recommandé de { $sender }
+answer-accepted =
+    Votre acceptation du recommandé de { $sender } a été enregistrée, et l'expéditeur en reçoit la preuve. Elle vaut à
+    partir de la date ci-dessous, même si la page a affiché une erreur. Si vous n'avez pas encore lu le courrier,
+    veuillez le faire maintenant.
+answer-readable-until = Consultable jusqu'au
+answer-unfinished-subject = Veuillez terminer votre réponse au recommandé de { $sender }
+answer-unfinished =
+    Vous avez commencé à répondre au recommandé de { $sender }, mais nous n'avons pas trace d'une réponse complète.
+    Veuillez rouvrir la page et y terminer avant l'échéance, même si un second prestataire a déjà confirmé votre
+    réponse.
 code-mail-subject = Votre code pour le courrier de { $sender }
 code-mail-code = Votre code :
 code-mail-where = Saisissez le code sur cette page :
@@ -292,6 +303,10 @@ fault-foreign-key-title = Ce courrier ne peut pas être ouvert ici
 fault-foreign-key =
     Il est chiffré pour l'une de vos clés que ce service ne possède pas. Ouvrez la pièce jointe de l'invitation avec le
     programme fairpost, ou demandez à { $sender } de renvoyer le courrier.
+fault-storage-title = Nous ne pouvons pas ouvrir ce courrier pour le moment
+fault-storage =
+    La cause est un incident de notre service. Votre lien est correct. Veuillez réessayer plus tard, ou demander à
+    { $sender } de renvoyer le courrier.
 fault-ours-title = Une erreur technique s'est produite
 fault-ours =
     Veuillez réessayer dans quelques minutes. Si le problème persiste, contactez l'assistance indiquée ci-dessous.
@@ -426,6 +441,8 @@ notify-advice-filter =
 notify-advice-full = La boîte du destinataire est pleine. Veuillez le contacter, ou renvoyer le courrier plus tard.
 notify-advice-provider =
     Le problème vient de notre service, et non de l’adresse. Veuillez nous contacter avant de renvoyer le courrier.
+notify-opening-kept-outcome =
+    Nous en conservons une copie tant que le courrier est en attente, puis pour une durée limitée.
 notify-opening-kept = Nous en conservons une copie pour vous jusqu’au { $date }.
 notify-opening-fetch =
     Le fichier message.opening, qui prouve le contenu de votre courrier, n’a pas pu être joint. Veuillez le télécharger
@@ -472,6 +489,25 @@ report-login-failed =
 report-answer-failed =
     { $recipient } a tenté de répondre à votre courrier recommandé, mais un incident technique nous a empêchés de
     confirmer la réponse.
+report-outage =
+    Notre service a été interrompu pendant que votre courrier était en attente, ce qui a pu empêcher { $recipient } de
+    répondre : { $period }.
+report-invitation-late = Nous avons envoyé l'invitation à { $recipient } en retard, ce qui a réduit le délai de réponse.
+report-page-failed =
+    La page sur laquelle { $recipient } répond à votre courrier a été ouverte, mais a affiché une erreur technique.
+report-mail-unavailable =
+    En raison d'un incident de notre service, nous n'avons pas pu lire notre copie de votre recommandé. Sans elle,
+    { $recipient } ne peut pas l'accepter sur nos pages. Par précaution, veuillez le renvoyer.
+report-chose-to-accept =
+    { $recipient } a choisi d'accepter votre courrier, mais cette réponse n'a pas été menée à terme.
+report-chose-to-decline =
+    { $recipient } a choisi de refuser votre courrier, mais cette réponse n'a pas été menée à terme.
+report-confirmation-awaited =
+    La réponse exigeait une confirmation par { $provider }, puis une dernière étape sur notre page.
+report-display-failed =
+    { $recipient } a accepté votre recommandé, mais un incident de notre service en a empêché l'affichage. Il n'a
+    peut-être pas encore été lu.
+report-notice-failed = Notre e-mail confirmant l'acceptation à { $recipient } n'a pas pu être remis.
 report-new-certificate =
     Le fichier certificate.pdf ci-joint mentionne ce rapport. Veuillez le conserver avec le certificat précédent.
 timeline-invited = Invitation envoyée
@@ -495,5 +531,15 @@ timeline-sms-sent = Code envoyé par SMS
 timeline-sms-failed = Problème lors de l’envoi du SMS
 timeline-login-failed = Échec de la connexion
 timeline-confirmer-failed = Échec de la confirmation par le second prestataire
+timeline-outage = Interruption du service
+timeline-invitation-late = Invitation envoyée en retard, ce qui a réduit le délai de réponse
+timeline-page-failed = La page du destinataire a affiché une erreur technique
+timeline-mail-unavailable = La copie du courrier chez le prestataire était absente ou endommagée
+timeline-chose-to-accept = Le destinataire a choisi d'accepter
+timeline-chose-to-decline = Le destinataire a choisi de refuser
+timeline-confirmation-awaited = Réponse en attente de confirmation par un second prestataire
+timeline-display-failed = Le courrier accepté n'a pas pu être affiché
+timeline-displayed = Le courrier accepté a été affiché lors d'une tentative ultérieure
+timeline-notice-failed = L'avis d'acceptation n'a pas pu être remis au destinataire
 timeline-answer-failed = La réponse n’a pas pu être enregistrée
 timeline-authenticated = Destinataire authentifié

@@ -65,6 +65,16 @@ reminder-subject = Promemoria: raccomandata elettronica da { $sender }
 reminder-title = Una raccomandata La attende
 reminder-what = Non ha ancora accettato né rifiutato la raccomandata di { $sender }.
 reminder-earlier = Per rispondere, apra la nostra e-mail precedente «{ $subject }».
+answer-accepted-subject = Ha accettato la raccomandata di { $sender }
+answer-accepted =
+    La Sua accettazione della raccomandata di { $sender } è stata registrata e il mittente ne riceve la prova. Vale dal
+    momento indicato sotto, anche se la pagina ha mostrato un errore. Se non ha ancora letto il messaggio, La preghiamo
+    di farlo ora.
+answer-readable-until = Consultabile fino al
+answer-unfinished-subject = Completi la Sua risposta alla raccomandata di { $sender }
+answer-unfinished =
+    Ha iniziato a rispondere alla raccomandata di { $sender }, ma la risposta non ci risulta completata. Riapra la
+    pagina e la completi prima della scadenza, anche se un secondo fornitore l'ha già confermata.
 code-mail-subject = Il Suo codice per il messaggio di { $sender }
 code-mail-code = Il Suo codice:
 code-mail-where = Inserisca il codice in questa pagina:
@@ -288,6 +298,10 @@ fault-foreign-key-title = Questa raccomandata non si può aprire qui
 fault-foreign-key =
     È sigillata per una Sua chiave che questo servizio non possiede. Apra l'allegato dell'invito con il programma
     fairpost, oppure chieda a { $sender } di inviarla di nuovo.
+fault-storage-title = Al momento non possiamo aprire questo messaggio
+fault-storage =
+    La causa è un guasto del nostro servizio. Il Suo link è corretto. Riprovi più tardi oppure chieda a { $sender } di
+    inviare di nuovo il messaggio.
 fault-ours-title = Si è verificato un errore tecnico
 fault-ours = Riprovi tra qualche minuto. Se il problema persiste, contatti l'assistenza indicata qui sotto.
 fault-fraud-title = Il contenuto del messaggio non corrisponde alla firma
@@ -411,6 +425,7 @@ notify-advice-filter =
 notify-advice-full = La casella del destinatario è piena. Contatti il destinatario o ripeta l’invio più tardi.
 notify-advice-provider =
     Il problema riguarda il nostro servizio, non l’indirizzo. Ci contatti prima di ripetere l’invio.
+notify-opening-kept-outcome = Ne conserviamo una copia finché il messaggio è in attesa, e poi per un periodo limitato.
 notify-opening-kept = Ne conserviamo una copia per lei fino al { $date }.
 notify-opening-fetch =
     Non è stato possibile allegare il file message.opening, che prova il contenuto del messaggio. Lo scarichi o ce lo
@@ -457,6 +472,23 @@ report-login-failed =
 report-answer-failed =
     { $recipient } ha tentato di rispondere alla sua raccomandata, ma un problema tecnico ci ha impedito di confermare
     la risposta.
+report-outage =
+    Il nostro servizio è stato interrotto mentre il Suo messaggio era in attesa, il che può aver impedito a
+    { $recipient } di rispondere: { $period }.
+report-invitation-late = Abbiamo spedito in ritardo l'invito a { $recipient }, riducendo il tempo per rispondere.
+report-page-failed =
+    La pagina su cui { $recipient } risponde al Suo messaggio è stata aperta, ma ha mostrato un errore tecnico.
+report-mail-unavailable =
+    A causa di un guasto del nostro servizio non abbiamo potuto leggere la nostra copia della Sua raccomandata. Senza di
+    essa { $recipient } non può accettarla sulle nostre pagine. Per sicurezza, la invii di nuovo.
+report-chose-to-accept = { $recipient } ha scelto di accettare il Suo messaggio, ma la risposta non è stata completata.
+report-chose-to-decline = { $recipient } ha scelto di rifiutare il Suo messaggio, ma la risposta non è stata completata.
+report-confirmation-awaited =
+    La risposta richiedeva una conferma di { $provider } e poi un ultimo passaggio sulla nostra pagina.
+report-display-failed =
+    { $recipient } ha accettato la Sua raccomandata, ma un guasto del nostro servizio ci ha impedito di mostrarla.
+    Potrebbe non essere stata ancora letta.
+report-notice-failed = Non è stato possibile recapitare a { $recipient } la nostra e-mail di conferma dell'accettazione.
 report-new-certificate =
     Il file certificate.pdf allegato riporta questa segnalazione. Lo conservi insieme al certificato precedente.
 timeline-invited = Invito inviato
@@ -480,5 +512,15 @@ timeline-sms-sent = Codice inviato via SMS
 timeline-sms-failed = Problema nell’invio dell’SMS
 timeline-login-failed = Accesso non riuscito
 timeline-confirmer-failed = Conferma del secondo fornitore non riuscita
+timeline-outage = Interruzione del servizio
+timeline-invitation-late = Invito spedito in ritardo, con meno tempo per rispondere
+timeline-page-failed = La pagina del destinatario ha mostrato un errore tecnico
+timeline-mail-unavailable = La copia del messaggio presso il fornitore era assente o danneggiata
+timeline-chose-to-accept = Il destinatario ha scelto di accettare
+timeline-chose-to-decline = Il destinatario ha scelto di rifiutare
+timeline-confirmation-awaited = Risposta in attesa di conferma da un secondo fornitore
+timeline-display-failed = Impossibile mostrare il messaggio accettato
+timeline-displayed = Il messaggio accettato è stato mostrato a un tentativo successivo
+timeline-notice-failed = Impossibile recapitare al destinatario l'avviso di accettazione
 timeline-answer-failed = Impossibile registrare la risposta
 timeline-authenticated = Destinatario autenticato

@@ -53,8 +53,8 @@ tests:
         exp_alerts:
           - exp_labels: {job: mail-gateway, instance: g1, severity: critical}
             exp_annotations:
-              summary: "The database of g1 of mail-gateway does not answer"
-              description: "g1 can't accept or open mails until its database is available again."
+              summary: "g1 of mail-gateway can't use its database, files or keys"
+              description: "g1 can't accept or open mails until that is fixed."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewayunhealthy"
   - interval: 15s
     input_series:

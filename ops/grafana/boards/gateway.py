@@ -17,7 +17,7 @@ PANELS = [
     stat("Gateways", "Gateways that Prometheus currently scrapes successfully.", "none", [(f"sum(up{{{ALL}}})", "up")]),
     stat(
         "Healthy",
-        "Gateways whose database answers.",
+        "Gateways that can use their database, files and keys.",
         "none",
         [(f"sum({series('fairpost_gateway_healthy')})", "healthy")],
     ),

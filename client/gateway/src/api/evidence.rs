@@ -49,7 +49,10 @@ pub(super) async fn proof(
     download(
         &headers,
         &mail,
-        stored(&api, &mail.proof_file()).await?.ok_or_else(|| not_ready(&mail))?,
+        evidence::proof(&api.gateway, &mail)
+            .await
+            .map_err(Problem::internal)?
+            .ok_or_else(|| not_ready(&mail))?,
         CBOR,
         "proof",
     )
@@ -120,7 +123,8 @@ pub(super) async fn posting_certificate(
 /// Fetch the opening
 ///
 /// The mail with the salt of its commitment. With any proof of this mail it shows what was written. It is kept for
-/// seven days, unless your provider has set another period.
+/// seven days, unless your provider has set another period: from submission if it was mailed to the sender, and
+/// otherwise from the outcome.
 #[utoipa::path(get, path = "/v1/mails/{id}/opening", operation_id = "get_opening", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
     responses((status = 200, description = "The opening.", body = [u8], content_type = "application/octet-stream")))]

@@ -76,7 +76,8 @@ const COMPOSING: usize = 4;
 ///
 /// When the port can't be served any more, or the database can't be written.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
-    let router = router(Arc::clone(&gateway))?;
+    let router = router(Arc::clone(&gateway))?
+        .layer(axum::middleware::map_response_with_state("api", crate::metrics::count_server_error));
     Ok(axum::serve(listener, router).with_graceful_shutdown(gateway.stopping()).await?)
 }
 

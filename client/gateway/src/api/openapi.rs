@@ -94,14 +94,22 @@ pub(super) fn document() -> Value {
     describe_large_files(&mut document);
     let stages = Stage::ALL.map(Stage::name);
     set(&mut document, "/components/schemas/Mail/properties/stage", "enum", json!(stages));
-    set(&mut document, "/components/schemas/Event/properties/type", "enum", json!(Event::kinds()));
-    for owner in ["NewWebhook", "Webhook"] {
-        let items = format!("/components/schemas/{owner}/properties/events/items");
-        set(&mut document, &items, "enum", json!(Event::kinds()));
-    }
-    for owner in ["Problem", "Kind"] {
-        let codes = Code::ALL.map(Code::name);
-        set(&mut document, &format!("/components/schemas/{owner}/properties/code"), "enum", json!(codes));
+    set(
+        &mut document,
+        "/components/schemas/NewWebhook/properties/events/items",
+        "enum",
+        json!(Event::kinds()),
+    );
+    // Generated clients enforce a plain `enum`, and these lists may grow.
+    let (kinds, codes) = (json!(Event::kinds()), json!(Code::ALL.map(Code::name)));
+    for (field, known) in [
+        ("Event/properties/type", &kinds),
+        ("Webhook/properties/events/items", &kinds),
+        ("Problem/properties/code", &codes),
+        ("Kind/properties/code", &codes),
+    ] {
+        let open = json!([{"type": "string", "enum": known}, {"type": "string"}]);
+        set(&mut document, &format!("/components/schemas/{field}"), "anyOf", open);
     }
     let events: BTreeMap<String, Value> =
         Event::kinds().into_iter().map(|kind| (kind.clone(), event(&kind))).collect();

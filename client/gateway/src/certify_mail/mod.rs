@@ -18,6 +18,7 @@ mod content_warnings;
 mod deadline;
 #[cfg(test)]
 mod fuzzing;
+mod header_tap;
 mod letter;
 pub(crate) mod mail_header;
 mod preview;
@@ -45,6 +46,7 @@ use crate::model::{
     Mail, MailForPickup, MailOptions, Stage, Task, domain, opening_file, random_id, sealed_file,
 };
 use deadline::Deadline;
+use header_tap::HeaderTap;
 pub(crate) use letter::{Letter, LetterFile, Mailbox, room_for_files};
 pub(crate) use preview::{Preview, preview};
 pub(crate) use quota::{check_quota, quota_left};
@@ -102,15 +104,22 @@ pub async fn certify(
     {
         return Ok(known);
     }
+    if gateway.condition.has_wrong_files.load(std::sync::atomic::Ordering::Relaxed) {
+        store.identify_files().await?;
+    }
     check_quota(gateway, domain(&examined.sender), examined.size, 1).await?;
     let plan = Box::pin(plan(gateway, &mut examined)).await?;
-    let (mail, identity) = Box::pin(seal(gateway, examined, plan)).await?;
+    let (mail, header, identity) = Box::pin(seal(gateway, examined, plan)).await?;
     let mut tasks = vec![Task::Deliver { mail: mail.id.clone() }];
     tasks.extend(gateway.config.evidence.posting.then(|| Task::Post { mail: mail.id.clone() }));
     // Under CMP2 the recipient's own provider has his keys, or he himself.
     let opens_here = mail.protocol == Protocol::Cmp1 || gateway.config.is_customer(&mail.recipient);
     let delivery = opens_here.then(|| delivery(&mail, identity));
-    if store.add_mail_for(&mail, delivery.as_ref(), &tasks).await.context("cannot store the mail")? {
+    if store
+        .add_sealed_mail(&mail, Some(&header), delivery.as_ref(), &tasks)
+        .await
+        .context("cannot store the mail")?
+    {
         return Ok(mail);
     }
     // The same mail came by another connection meanwhile.
@@ -266,12 +275,13 @@ async fn signer(
     Ok(card.map_or((Signer::Address, None), |card| (Signer::Card(Box::new(card)), identity)))
 }
 
-/// Seals the mail, and stores its files. Also returns the recipient's identity, if it is for this mail alone.
+/// Seals the mail, and stores its files. Also returns its header, and the recipient's identity if that is for this
+/// mail alone.
 async fn seal(
     gateway: &Gateway,
     examined: ValidatedMail,
     plan: Plan,
-) -> Result<(Mail, Option<Vec<u8>>), SubmissionRejection> {
+) -> Result<(Mail, Vec<u8>, Option<Vec<u8>>), SubmissionRejection> {
     let ValidatedMail {
         sender, recipient, mut draft, size, language, subject, message_id, fingerprint, ..
     } = examined;
@@ -286,12 +296,13 @@ async fn seal(
         signer(gateway, &recipient, &plan, &trust).await.context("cannot get the recipient's keys")?;
     let lock = Lock { identity, signer, recipient, trust, deadline: plan.deadline };
     let files = gateway.store.files();
-    let (mut part, mut opening) = (files.writer(size)?, files.writer(size)?);
+    let (mut part, mut opening) = (HeaderTap::new(files.writer(size)?), files.writer(size)?);
     let sealing = spawn_blocking(move || {
         let sealed = lock.seal(&mut draft, &mut part, &mut opening)?;
-        anyhow::Ok((sealed, FileList::read(&mut draft)?, part, opening))
+        anyhow::Ok((sealed, FileList::read(&mut draft)?, part.finish()?, opening))
     });
-    let (sealed, attachments, part, opening) = sealing.await.context("sealing")?.context("sealing")?;
+    let (sealed, attachments, (part, header), opening) =
+        sealing.await.context("sealing")?.context("sealing")?;
 
     let exchange = sealed.exchange.to_string();
     let needs_opening = gateway.config.evidence.opening_days > 0
@@ -310,6 +321,8 @@ async fn seal(
         gateway.store.discard_submission(&exchange).await?;
         return Err(refusal);
     }
+    let days = (!gateway.config.keeps_content(&sender)).then_some(gateway.config.evidence.opening_days);
+    let opening = crate::model::OpeningRetention { days, is_unmailed: true };
     let mail = Mail {
         id: random_id(),
         fingerprint,
@@ -329,9 +342,9 @@ async fn seal(
         detail: String::new(),
         posted: None,
         is_archived: false,
-        options: MailOptions { attachments, ..plan.options },
+        options: MailOptions { attachments, opening, ..plan.options },
     };
-    Ok((mail, own_identity))
+    Ok((mail, header, own_identity))
 }
 
 /// The mail as its recipient sees it.
@@ -366,7 +379,7 @@ impl Lock {
     fn seal(
         self,
         draft: &mut validation::Draft,
-        part: &mut EncryptingWriter,
+        part: &mut HeaderTap<EncryptingWriter>,
         opening: &mut EncryptingWriter,
     ) -> anyhow::Result<Sealed> {
         let Self { identity, signer, recipient, trust, deadline } = self;

@@ -1,14 +1,18 @@
 //! The database, read without changing it: its schema, its backlog, and whether the gateway's key decrypts it.
 
+mod stored_files;
+
+use std::io::Write as _;
 use std::time::Duration;
 
+use anyhow::Context as _;
 use tokio::time::timeout;
 
 use super::{Check, Finding, Severity};
 use crate::Config;
 use crate::encryption_at_rest::StorageCipher;
 use crate::files::Files;
-use crate::store::{Database, schema};
+use crate::store::{Database, Store, schema};
 
 /// How long database and files may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -19,24 +23,33 @@ pub(super) async fn look(config: &Config) -> Vec<Finding> {
     let advice = "check that the database is running and that `database` and `files` are right; the gateway accepts no \
          mail without them";
     match timeout(TIMEOUT, Box::pin(inspect(config, check))).await {
-        Ok(Ok(findings)) => findings,
+        Ok(Ok((mut findings, store))) => {
+            if let Some(store) = store {
+                findings.extend(Box::pin(stored_files::look(&store)).await);
+            }
+            findings
+        }
         Ok(Err(error)) => vec![check.fails(format!("{error:#}"), advice)],
         Err(_) => vec![check.fails("the database does not answer", advice)],
     }
 }
 
-async fn inspect(config: &Config, check: Check<'_>) -> anyhow::Result<Vec<Finding>> {
-    let database = Database::inspect(&config.database()).await?;
-    if database.is_some() || config.files().starts_with("s3:") {
-        Files::open(&config.files()).await?;
-    }
-    let Some(database) = database else {
-        return Ok(vec![check.is(
-            Severity::Note,
-            "the database does not exist yet",
-            "the gateway creates the database at its first start",
-        )]);
+/// Also returns the store, if its files can be searched.
+async fn inspect(config: &Config, check: Check<'_>) -> anyhow::Result<(Vec<Finding>, Option<Store>)> {
+    let Some(database) = Database::inspect(&config.database()).await? else {
+        if config.files().starts_with("s3:") {
+            Files::open(&config.files()).await?;
+        }
+        let advice = "the gateway creates the database at its first start";
+        return Ok((vec![check.is(Severity::Note, "the database does not exist yet", advice)], None));
     };
+    let files = Files::open(&config.files()).await?;
+    database.expect_primary().await.context("the database can't be written")?;
+    for directory in [config.data.clone(), config.files().into()].into_iter().filter(|path| path.is_dir()) {
+        let written =
+            tempfile::tempfile_in(&directory).and_then(|mut file| file.write_all(&vec![0; 1 << 16]));
+        written.with_context(|| format!("{} can't be written", directory.display()))?;
+    }
     let backlog = database.backlog(fairpost::now()).await?;
     let mut findings = vec![match backlog.overdue {
         0 => check.ok(format!("the database answers; {} tasks are queued, none is overdue", backlog.all)),
@@ -66,7 +79,16 @@ async fn inspect(config: &Config, check: Check<'_>) -> anyhow::Result<Vec<Findin
         ));
     }
     findings.extend(key_fits(config, &database.sample_secrets().await?));
-    Ok(findings)
+    let vault = StorageCipher::open(&config.keys, &config.recovery).ok();
+    let store = vault.map(|vault| Store::new(database, files, vault));
+    if let Some(store) = store.as_ref().filter(|_| version == schema::CURRENT)
+        && let Err(error) = store.identify_files().await
+    {
+        let advice = "the gateway is unhealthy until this is fixed: see docs/gateway/outages.md";
+        findings.push(Check { name: "files", subject: "" }.fails(format!("{error:#}"), advice));
+        return Ok((findings, None));
+    }
+    Ok((findings, store))
 }
 
 /// None if there is nothing to try, or no key: another check reports that.

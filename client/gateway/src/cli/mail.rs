@@ -75,7 +75,7 @@ impl Subcommands {
     }
 }
 
-async fn open(config: &Configured) -> anyhow::Result<Store> {
+pub(super) async fn open(config: &Configured) -> anyhow::Result<Store> {
     let config = config.read()?;
     Store::open(&config.database(), &config.files(), StorageCipher::open(&config.keys, &config.recovery)?)
         .await

@@ -9,9 +9,11 @@ mod customer;
 mod demo;
 mod domain;
 mod export;
+mod files;
 mod init;
 mod key;
 mod mail;
+mod outage;
 mod output;
 mod run;
 mod status;
@@ -54,6 +56,9 @@ enum Command {
     Check(check::Check),
     Demo(demo::Demo),
     Status(status::Status),
+    Files(files::AuditFiles),
+    #[command(subcommand)]
+    Outage(outage::Subcommands),
     Backup(backup::Backup),
     Restore(backup::Restore),
     Export(export::Export),
@@ -123,6 +128,8 @@ pub(crate) fn main() -> ExitCode {
         Command::Check(verb) => verb.run(),
         Command::Demo(verb) => verb.run(),
         Command::Status(verb) => verb.run(),
+        Command::Files(verb) => verb.run(),
+        Command::Outage(verb) => verb.run(),
         Command::Backup(verb) => verb.run(),
         Command::Restore(verb) => verb.run(),
         Command::Export(verb) => verb.run(),

@@ -39,6 +39,7 @@ struct Report {
     tasks: u64,
     tasks_overdue: u64,
     tasks_failing: u64,
+    stuck: Vec<Stuck>,
     unencrypted_mails: u64,
     clusters: Vec<Cluster>,
     mails: Vec<Shown>,
@@ -48,6 +49,14 @@ struct Report {
 struct Stage {
     stage: &'static str,
     mails: u64,
+}
+
+/// A task that has been failing for a day.
+#[derive(Debug, Serialize)]
+struct Stuck {
+    task: &'static str,
+    mail: String,
+    since: String,
 }
 
 /// A cluster that is yet to decide about mails.
@@ -84,12 +93,22 @@ impl Status {
             let backlog = database.backlog(fairpost::now()).await?;
             let clusters = database.open_mails_by_cluster().await?.into_iter();
             let mails = database.newest_mails(sender.as_ref(), self.mails).await?;
+            let stuck = match database.schema_version().await? {
+                ..11 => Vec::new(),
+                _ => database.stuck_tasks(fairpost::now()).await?,
+            };
+            let stuck = stuck.iter().map(|(task, since)| Stuck {
+                task: task.kind(),
+                mail: task.mail().to_owned(),
+                since: since.to_string(),
+            });
             Ok(Report {
                 version: VERSION,
                 stages: stages.map(|(stage, mails)| Stage { stage: stage.name(), mails }).collect(),
                 tasks: backlog.all,
                 tasks_overdue: backlog.overdue,
                 tasks_failing: backlog.failing,
+                stuck: stuck.collect(),
                 unencrypted_mails: database.unencrypted_mails().await?,
                 clusters: clusters.map(|(cluster, open_mails)| Cluster { cluster, open_mails }).collect(),
                 mails: mails.into_iter().map(Shown::from).collect(),
@@ -129,6 +148,9 @@ fn text(report: &Report, config: &Config) -> String {
             "{} tasks have failed and are being retried: the log says why\n",
             report.tasks_failing
         ));
+    }
+    for Stuck { task, mail, since } in &report.stuck {
+        text.push_str(&format!("the task `{task}` of mail {mail} has been failing since {since}\n"));
     }
     if report.unencrypted_mails > 0 {
         text.push_str(&format!(

@@ -224,12 +224,18 @@ impl Config {
         self.setting(sender, |profile| profile.keep_content.then_some(())).is_some()
     }
 
-    /// Until when this mail's opening is kept at least; `None` if as long as the mail.
+    /// Until when this mail's opening is kept at least; `None` if as long as the mail, or until after an outcome that
+    /// it does not have yet. `Store::remove_old_openings` applies the same rule.
     pub fn opening_kept_until(&self, mail: &crate::model::Mail) -> Option<fairpost::Timestamp> {
         let days = |days: u32| fairpost::Span::from_seconds(u64::from(days) * 86_400);
-        let until =
-            mail.created.plus(days(self.evidence.opening_days)).min(mail.expires.plus(days(self.keep_days)));
-        (!self.keeps_content(&mail.sender)).then_some(until)
+        let (opening, current) = (mail.options.opening, self.evidence.opening_days);
+        let period = opening.days.filter(|_| !self.keeps_content(&mail.sender))?.max(current);
+        let until = match opening.is_unmailed {
+            true if period > 0 => mail.decided?.plus(days(period)),
+            false if current > 0 => mail.created.plus(days(period)),
+            _ => mail.created,
+        };
+        Some(until.min(mail.expires.plus(days(self.keep_days))))
     }
 
     /// The provider's and all domains' settings, each with the name of its table.

@@ -14,7 +14,7 @@ pub struct DeliveryEvidenceConfig {
     pub keep_days: Option<u32>,
     /// Fonts for the characters that the certificates' own font lacks.
     pub fonts: Vec<PathBuf>,
-    /// How many days after submission a mail's opening is kept for its sender.
+    /// How many days a mail's opening is kept: after submission if it was mailed, and else after the outcome.
     pub opening_days: u32,
 }
 

@@ -50,6 +50,7 @@ pub(super) struct CertifiedMailDetails<'c> {
     /// The sender and the time of submission; `None` for a mail from another provider.
     submission: Option<(&'c Address, Timestamp)>,
     is_undeliverable: bool,
+    decided: Option<Timestamp>,
 }
 
 /// The contents of a delivery certificate. Without `proof` it is a certificate of posting.
@@ -70,12 +71,13 @@ impl<'c> CertifiedMailDetails<'c> {
             language: &mail.language,
             submission: Some((&mail.sender, mail.created)),
             is_undeliverable: mail.stage == Stage::Undeliverable,
+            decided: mail.decided,
         }
     }
 
     pub(super) fn of_inbound(delivery: &'c MailForPickup) -> Self {
         let MailForPickup { exchange, language, .. } = delivery;
-        Self { exchange, language, submission: None, is_undeliverable: false }
+        Self { exchange, language, submission: None, is_undeliverable: false, decided: None }
     }
 }
 
@@ -108,7 +110,11 @@ pub(super) async fn write(
     let size = |file: &Option<SpooledBuffer>| file.as_ref().map_or(Ok(0), SpooledBuffer::size);
     // Each file, its encoding, and the PDF with it.
     let reserved = reserve(3 * (size(&sealed)? + size(&opening)?)).await?;
-    let timeline = gateway.store.timeline(case.exchange).await?;
+    let mut timeline = gateway.store.timeline(case.exchange).await?;
+    // The first certificate is written before the database has the verdict's time.
+    timeline.retain(|entry| {
+        entry.step != TimelineEventKind::Outage || case.decided.is_none_or(|end| entry.at < end)
+    });
     let submitted = case.submission.map(|(_, created)| Event::new(created, EventKind::Submitted));
     let events: Vec<Event> =
         submitted.into_iter().chain(timeline.iter().filter_map(super::timeline::event)).collect();

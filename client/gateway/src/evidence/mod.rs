@@ -13,6 +13,7 @@
 //! - A recipient gets the full certificate only if the verdict is *Released*.
 
 mod certificate_pdf;
+mod cluster_query;
 mod origin;
 mod statements;
 mod timeline;
@@ -31,6 +32,7 @@ use crate::mime::FileList;
 use crate::model::{Mail, MailForPickup, Stage};
 use certificate_pdf::{CertifiedMailDetails, DeliveryCertificateInputs};
 pub(crate) use certificate_pdf::{SealUnavailable, method, promptly};
+pub(crate) use cluster_query::{MailOutcomeQuery, proof};
 pub(crate) use origin::Origin;
 
 /// A larger opening is not put into a certificate, which is made in memory. It is a file of its own.
@@ -88,7 +90,7 @@ pub(crate) async fn certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Resul
         return certificate_without_content(gateway, mail).await;
     }
     let (files, name) = (gateway.store.files(), mail.certificate_file());
-    if let Some(stored) = files.read(&name).await? {
+    if let Some(stored) = files.read_intact(&name).await? {
         return Ok(Some(stored));
     }
     write_full(gateway, mail).await
@@ -100,9 +102,25 @@ async fn write_full(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Spo
     if mail.stage != Stage::Accepted && gateway.config.keeps_content(&mail.sender) {
         parts.opening = small_opening(gateway, mail).await?;
     }
-    parts.sealed = files.read(&mail.sealed_file()).await?.filter(can_embed);
+    let mut sealed = files.read_intact(&mail.sealed_file()).await?;
+    let mut is_complete = sealed.is_some();
+    // The certificate that this one replaces may have the last copy of either file.
+    if let Some(earlier) = files.read_intact(&name).await?
+        && let Ok(Some(inside)) =
+            tokio::task::spawn_blocking(|| fairpost::delivery_certificate::read(earlier)).await?
+    {
+        is_complete = true;
+        sealed = sealed.or(inside.sealed.map(Into::into));
+        parts.opening = parts.opening.or(inside.opening.map(Into::into));
+    }
+    let case = CertifiedMailDetails::of_mail(mail);
+    parts.sealed = sealed.filter(can_embed);
     statements::describe_letter(mail, &mut parts);
-    write_and_store(gateway, &CertifiedMailDetails::of_mail(mail), parts, &name).await
+    if is_complete {
+        return write_and_store(gateway, &case, parts, &name).await;
+    }
+    // Not stored, since the sealed mail may come back.
+    Ok(certificate_pdf::write(gateway, &case, parts).await?.map(Into::into))
 }
 
 /// Whether a sealed mail is small enough to be put into a certificate.
@@ -128,7 +146,7 @@ pub(crate) async fn certificate_without_content(
     mail: &Mail,
 ) -> anyhow::Result<Option<SpooledBuffer>> {
     let name = mail.evidence_file();
-    if let Some(stored) = gateway.store.files().read(&name).await? {
+    if let Some(stored) = gateway.store.files().read_intact(&name).await? {
         return Ok(Some(stored));
     }
     let Some(parts) = proofs(gateway, mail).await? else { return Ok(None) };
@@ -205,7 +223,7 @@ async fn write_and_store(
 /// None if the mail has no verdict.
 async fn proofs(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<DeliveryCertificateInputs>> {
     // The proof is stored before the stage changes, and only the stage says whether the mail was undeliverable.
-    let file = if mail.stage.is_end() { gateway.store.files().read(&mail.proof_file()).await? } else { None };
+    let file = if mail.stage.is_end() { proof(gateway, mail).await? } else { None };
     let Some(mut file) = file else { return Ok(None) };
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
@@ -226,6 +244,6 @@ async fn posting(gateway: &Gateway, case: &CertifiedMailDetails<'_>) -> anyhow::
 }
 
 async fn small_opening(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SpooledBuffer>> {
-    let opening = gateway.store.files().read(&mail.opening_file()).await?;
+    let opening = gateway.store.files().read_intact(&mail.opening_file()).await?;
     Ok(opening.filter(|opening| opening.size().is_ok_and(|size| size <= MAX_EMBEDDED_OPENING)))
 }

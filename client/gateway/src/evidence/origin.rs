@@ -18,6 +18,7 @@ use crate::clusters::ClusterPool;
 pub(crate) struct Origin<'p> {
     pub(crate) cluster: ClusterId,
     embedded_trust: &'p [u8],
+    pub(super) nro: &'p [u8],
 }
 
 impl<'p> Origin<'p> {
@@ -30,9 +31,10 @@ impl<'p> Origin<'p> {
         map.key(&mut reader, 1)?;
         let embedded_trust = reader.bytes()?;
         map.key(&mut reader, 2)?;
-        let terms = unverified_payload::<Nro>(reader.bytes()?)?.terms;
+        let nro = reader.bytes()?;
+        let terms = unverified_payload::<Nro>(nro)?.terms;
         ensure!(terms.exchange().to_string() == exchange, "the stored proof belongs to another mail");
-        Ok(Self { cluster: terms.cluster, embedded_trust })
+        Ok(Self { cluster: terms.cluster, embedded_trust, nro })
     }
 
     /// The gateway's own trust file of the cluster, which may be newer, or else the one in the proof.

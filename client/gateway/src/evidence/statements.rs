@@ -9,7 +9,7 @@ use fairpost_proto::ids::Digest;
 use super::certificate_pdf::DeliveryCertificateInputs;
 use crate::Gateway;
 use crate::mime::FileList;
-use crate::model::{Mail, Stage};
+use crate::model::{Mail, Stage, TimelineEventKind};
 
 /// Identifies the letter and its files, unless the certificate shows them from the mail itself.
 pub(super) fn describe_letter(mail: &Mail, parts: &mut DeliveryCertificateInputs) {
@@ -59,6 +59,11 @@ pub(super) async fn holds_recipient_key(gateway: &Gateway, proof: &Proof) -> any
     };
     let (key, terms) = (chain.leaf_key().key_id(), unverified_payload::<Nro>(&proof.nro)?.terms);
     let delivery = gateway.store.delivery_by_exchange(&terms.exchange().to_string()).await?;
+    // Archiving has deleted the key, and a certificate that is issued again must still say so.
+    if delivery.is_none() && fairpost::authentication::Authentication::of_proof(proof).is_some() {
+        let timeline = gateway.store.timeline(&terms.exchange().to_string()).await?;
+        return Ok(timeline.iter().any(|entry| entry.step == TimelineEventKind::Authenticated));
+    }
     Ok(match delivery.and_then(|delivery| delivery.identity) {
         Some(encrypted) => gateway.vault.decrypt_identity(&encrypted)?.key_id() == key,
         None => gateway.customers.with_key(&terms.recipient.address, key).await?.is_some(),

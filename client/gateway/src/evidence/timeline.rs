@@ -2,7 +2,7 @@
 
 use fairpost::delivery_certificate::{Event, EventKind};
 
-use crate::model::{TimelineEntry, TimelineEventKind};
+use crate::model::{Outage, TimelineEntry, TimelineEventKind};
 
 /// `None` for an entry that does not concern the delivery.
 pub(super) fn event(entry: &TimelineEntry) -> Option<Event> {
@@ -28,8 +28,23 @@ pub(super) fn event(entry: &TimelineEntry) -> Option<Event> {
         TimelineEventKind::CodeFailed => EventKind::CodeFailed,
         TimelineEventKind::SmsFailed => EventKind::SmsFailed,
         TimelineEventKind::LoginFailed => EventKind::LoginFailed,
+        TimelineEventKind::Outage => return Outage::of_entry(entry).map(outage),
+        TimelineEventKind::InvitationLate => EventKind::InvitationLate,
+        TimelineEventKind::PageFailed => EventKind::PageFailed,
+        TimelineEventKind::MailUnavailable => EventKind::MailUnavailable,
+        TimelineEventKind::ChoseToAccept => EventKind::ChoseToAccept,
+        TimelineEventKind::ChoseToDecline => EventKind::ChoseToDecline,
+        TimelineEventKind::ConfirmationAwaited => EventKind::ConfirmationAwaited,
+        TimelineEventKind::DisplayFailed => EventKind::DisplayFailed,
+        TimelineEventKind::Displayed => EventKind::Displayed,
+        TimelineEventKind::NoticeFailed => EventKind::NoticeFailed,
         TimelineEventKind::ConfirmerFailed => EventKind::ConfirmerFailed,
         TimelineEventKind::AnswerFailed => EventKind::AnswerFailed,
     };
     Some(entry.public_detail().into_iter().fold(Event::new(entry.at, kind), Event::with_detail))
+}
+
+fn outage(Outage { began, ended, reason }: Outage) -> Event {
+    let event = Event::new(began, EventKind::Outage).until(ended);
+    if reason.is_empty() { event } else { event.with_detail(reason) }
 }

@@ -49,6 +49,13 @@ impl LocalDirectory {
         }
     }
 
+    pub(super) fn list(&self, directory: &str) -> anyhow::Result<Vec<String>> {
+        match fs::read_dir(self.0.join(directory)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            entries => entries?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
+        }
+    }
+
     pub(super) fn remove(&self, name: &str) -> anyhow::Result<()> {
         match fs::remove_file(self.0.join(name)) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error.into()),

@@ -9,6 +9,9 @@ use tokio::task::spawn_blocking;
 use super::{Files, SpooledBuffer};
 use crate::encryption_at_rest::{self, StorageCipher};
 
+/// No certificate is larger. Of a larger file only both ends are checked for damage.
+const MAX_SCANNED: u64 = 96 << 20;
+
 /// A file that is encrypted while it is written. If it is dropped, nothing remains of it.
 pub(crate) type EncryptingWriter = age::stream::StreamWriter<SpooledBuffer>;
 
@@ -56,7 +59,55 @@ impl EncryptedFiles {
     ///
     /// When it can't be read, or no key decrypts it.
     pub async fn read(&self, name: &str) -> anyhow::Result<Option<SpooledBuffer>> {
-        let Some(mut stored) = self.files.read(name).await? else { return Ok(None) };
+        let Some(stored) = self.files.read(name).await? else { return Ok(None) };
+        self.decrypt(name, stored).await
+    }
+
+    /// Like `read`, but a file that is cut off or can't be decrypted counts as missing. An unreachable bucket is still
+    /// an error.
+    pub(crate) async fn read_usable(&self, name: &str) -> anyhow::Result<Option<SpooledBuffer>> {
+        let read = match self.files.read(name).await {
+            Ok(Some(mut stored)) => match has_known_start(&mut stored) {
+                true => self.decrypt(name, stored).await,
+                false => Err(anyhow::anyhow!("the file {name} is damaged")),
+            },
+            Err(error) if self.are_far() => return Err(error),
+            other => other,
+        };
+        Ok(read.inspect_err(|error| tracing::error!("{error:#}")).unwrap_or_default())
+    }
+
+    /// Like `read_usable`, and also finds damage in the middle of a file.
+    pub(crate) async fn read_intact(&self, name: &str) -> anyhow::Result<Option<SpooledBuffer>> {
+        let Some(mut file) = self.read_usable(name).await? else { return Ok(None) };
+        let scan = move || {
+            if file.size()? <= MAX_SCANNED {
+                io::copy(&mut file, &mut io::sink())?;
+            }
+            file.rewind().map(|()| file)
+        };
+        match spawn_blocking(scan).await? {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => {
+                tracing::error!("the file {name} is damaged: {error}");
+                Ok(None)
+            }
+            scanned => Ok(Some(scanned.with_context(|| format!("the file {name} can't be read"))?)),
+        }
+    }
+
+    /// Whether there is such a file, readable or not.
+    pub(crate) async fn exists(&self, name: &str) -> anyhow::Result<bool> {
+        match self.files.read(name).await {
+            Err(_) if !self.are_far() => Ok(true),
+            read => Ok(read?.is_some()),
+        }
+    }
+
+    pub(crate) async fn list(&self, directory: &'static str) -> anyhow::Result<Vec<String>> {
+        self.files.list(directory).await
+    }
+
+    async fn decrypt(&self, name: &str, mut stored: SpooledBuffer) -> anyhow::Result<Option<SpooledBuffer>> {
         let vault = self.vault.clone();
         let decrypt = move || {
             if !is_encrypted(&mut stored)? {
@@ -107,4 +158,14 @@ fn is_encrypted(stored: &mut SpooledBuffer) -> io::Result<bool> {
     stored.take(encryption_at_rest::MAGIC.len() as u64).read_to_end(&mut start)?;
     stored.rewind()?;
     Ok(encryption_at_rest::is_encrypted(&start))
+}
+
+/// Whether a file is encrypted, or begins like one that 0.1.0-2 wrote: a sealed mail, a PDF, or a proof's CBOR map.
+fn has_known_start(stored: &mut SpooledBuffer) -> bool {
+    let mut start = [0; encryption_at_rest::MAGIC.len()];
+    stored.read_exact(&mut start).and_then(|()| stored.rewind()).is_ok()
+        && (matches!(start, [0xa0..=0xb7, 0, ..])
+            || [encryption_at_rest::MAGIC, fairpost::mail::MAGIC, b"%PDF-"]
+                .iter()
+                .any(|magic| start.starts_with(magic)))
 }

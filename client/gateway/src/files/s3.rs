@@ -134,6 +134,30 @@ impl Bucket {
         check(answer).await.map(|_| ())
     }
 
+    /// `ListObjectsV2` is a `GET` of the bucket itself. The gateway's names have no character that XML escapes.
+    pub(super) async fn list(&self, directory: &str) -> anyhow::Result<Vec<String>> {
+        let (prefix, mut names) = (self.key(&format!("{directory}/")), Vec::<String>::new());
+        loop {
+            let last = names.last().cloned();
+            let answer = self.send(|credentials| {
+                let mut action = GetObject::new(&self.bucket, Some(credentials), "");
+                action.query_mut().insert("list-type", "2");
+                action.query_mut().insert("prefix", prefix.clone());
+                if let Some(last) = &last {
+                    action.query_mut().insert("start-after", format!("{prefix}{last}"));
+                }
+                self.client.get(action.sign(VALIDITY))
+            });
+            let page = check(answer.await?).await?.text().await.map_err(reqwest::Error::without_url)?;
+            let keys = page.split("<Key>").skip(1).filter_map(|rest| rest.split_once("</Key>"));
+            names.extend(keys.filter_map(|(key, _)| Some(key.strip_prefix(&prefix)?.to_owned())));
+            if page.contains("<IsTruncated>false<") {
+                return Ok(names);
+            }
+            anyhow::ensure!(names.last() != last.as_ref(), "the S3 server's listing is incomplete");
+        }
+    }
+
     fn key(&self, name: &str) -> String {
         format!("{}{name}", self.prefix)
     }

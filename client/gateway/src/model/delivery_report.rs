@@ -5,7 +5,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::TimelineEventKind;
 
-/// What kept a recipient from answering.
+/// What kept a recipient from answering, or from reading.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Obstacle {
@@ -17,6 +17,18 @@ pub enum Obstacle {
     Confirmer,
     /// This gateway or its cluster.
     Service,
+    /// An outage, with its times as the reason.
+    Outage,
+    /// The invitation left late.
+    LateInvitation,
+    /// The recipient's page.
+    Page,
+    /// The stored copy of the sealed mail.
+    File,
+    /// Showing the accepted mail.
+    Display,
+    /// The notice of acceptance.
+    Notice,
 }
 
 /// An event during a mail's delivery.
@@ -105,6 +117,12 @@ impl DeliveryReport {
             Self::Blocked(Obstacle::Login, reason) => (Kind::LoginFailed, reason),
             Self::Blocked(Obstacle::Confirmer, reason) => (Kind::ConfirmerFailed, reason),
             Self::Blocked(Obstacle::Service, reason) => (Kind::AnswerFailed, reason),
+            Self::Blocked(Obstacle::Outage, reason) => (Kind::Outage, reason),
+            Self::Blocked(Obstacle::LateInvitation, reason) => (Kind::InvitationLate, reason),
+            Self::Blocked(Obstacle::Page, reason) => (Kind::PageFailed, reason),
+            Self::Blocked(Obstacle::File, reason) => (Kind::MailUnavailable, reason),
+            Self::Blocked(Obstacle::Display, reason) => (Kind::DisplayFailed, reason),
+            Self::Blocked(Obstacle::Notice, reason) => (Kind::NoticeFailed, reason),
         };
         (kind, detail.to_owned())
     }

@@ -226,7 +226,7 @@ pub(crate) struct Event {
     /// The event's id, also in the header `webhook-id`. A retry has the same id.
     #[schema(example = "evt_5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f_accepted")]
     id: String,
-    /// The event type.
+    /// The event type. Later versions may add types, which only callers get who ask for them by name.
     #[serde(rename = "type")]
     #[schema(example = "mail.accepted")]
     kind: String,

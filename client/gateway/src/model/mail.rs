@@ -110,8 +110,7 @@ impl Mail {
         format!("certificates/{}.pdf", self.exchange)
     }
 
-    /// The name of the file with its sealed header, which is stored separately while the mail is open if files are in a
-    /// bucket.
+    /// The name of the file with its sealed header, which earlier versions stored in a bucket while the mail was open.
     pub fn header_file(&self) -> String {
         format!("headers/{}", self.exchange)
     }

@@ -37,6 +37,9 @@ pub struct MailOptions {
     pub confirmer: Option<String>,
     /// Whether the sender gets no notifications by mail.
     pub is_silent: bool,
+    /// In columns of its own, which the cleanup searches.
+    #[serde(skip)]
+    pub opening: OpeningRetention,
     /// Who gets a copy of the outcome.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub copy_to: Vec<String>,
@@ -56,6 +59,15 @@ impl MailOptions {
     pub(crate) const fn needs_one_time_key(&self) -> bool {
         self.factor.is_some() || self.confirmer.is_some()
     }
+}
+
+/// What decides how long a mail's opening is kept.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct OpeningRetention {
+    /// The period that was promised at submission; `None` for as long as the mail's content.
+    pub days: Option<u32>,
+    /// Whether the sender has got no copy by mail. Then the period begins with the outcome.
+    pub is_unmailed: bool,
 }
 
 /// Which protection to give up, since a recipient's own key and a second factor exclude each other.

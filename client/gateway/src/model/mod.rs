@@ -6,6 +6,7 @@ mod delivery_report;
 mod json;
 mod mail;
 mod mail_options;
+mod outage;
 mod outgoing;
 mod sanitize;
 pub(crate) mod spelling;
@@ -24,8 +25,11 @@ pub(crate) use mail::sender_label;
 pub use mail::{Mail, MailForPickup, Stage, opening_file, sealed_file};
 pub(crate) use mail_options::is_same_passphrase;
 pub use mail_options::{
-    ContentWarning, DelayAfterSubmission, MAX_REMINDERS, MailOptions, SecondFactor, WaivedAuthFactor,
+    ContentWarning, DelayAfterSubmission, MAX_REMINDERS, MailOptions, OpeningRetention, SecondFactor,
+    WaivedAuthFactor,
 };
+pub use outage::Outage;
+pub(crate) use outage::RESTART;
 pub use outgoing::Attempt;
 pub(crate) use outgoing::Purpose;
 pub(crate) use sanitize::{display_line, spreadsheet_cell, without_secrets};

@@ -45,6 +45,12 @@ pub enum Task {
         /// The mail's id.
         mail: String,
     },
+    /// Tell a recipient that his acceptance counts. The mail may be another provider's.
+    NotifyAcceptance { exchange: String },
+    /// Send the link to a recipient who has not completed his answer.
+    NotifyUnfinished { exchange: String },
+    /// Issue a mail's certificates again. The occasion keeps it apart from such a task that is already running.
+    Reissue { mail: String, occasion: u64 },
     /// Remind the recipient.
     Remind {
         /// The mail's id.
@@ -84,6 +90,10 @@ pub enum Task {
 }
 
 impl Task {
+    pub(crate) fn reissue(mail: &str) -> Self {
+        Self::Reissue { mail: mail.to_owned(), occasion: fairpost::now().millis() }
+    }
+
     /// Its name in the database.
     pub fn name(&self) -> String {
         match self {
@@ -97,6 +107,9 @@ impl Task {
             Self::NotifyCopy { mail, number } => format!("copy:{mail}:{number}"),
             Self::NotifyWithdrawal { mail } => format!("notify:{mail}:recipient"),
             Self::Remind { mail, number } => format!("remind:{mail}:{number}"),
+            Self::NotifyAcceptance { exchange } => format!("accepted:{exchange}"),
+            Self::NotifyUnfinished { exchange } => format!("unfinished:{exchange}"),
+            Self::Reissue { mail, occasion } => format!("reissue:{mail}:{occasion}"),
             Self::Follow { mail } => format!("follow:{mail}"),
             Self::Withdraw { mail } => format!("withdraw:{mail}"),
             Self::Notify { mail, stage } => format!("notify:{mail}:{}", stage.name()),
@@ -122,6 +135,9 @@ impl Task {
             ("copy", None) => Self::NotifyCopy { mail, number: last?.parse().ok()? },
             ("notify", None) if last == Some("recipient") => Self::NotifyWithdrawal { mail },
             ("remind", None) => Self::Remind { mail, number: last?.parse().ok()? },
+            ("accepted", None) => Self::NotifyAcceptance { exchange: mail },
+            ("unfinished", None) => Self::NotifyUnfinished { exchange: mail },
+            ("reissue", None) => Self::Reissue { mail, occasion: last?.parse().ok()? },
             ("follow", None) => Self::Follow { mail },
             ("withdraw", None) => Self::Withdraw { mail },
             ("notify", Some(stage)) => Self::Notify { mail, stage },
@@ -143,12 +159,15 @@ impl Task {
             | Self::NotifyCertificate { .. }
             | Self::NotifyCopy { .. }
             | Self::NotifyWithdrawal { .. }
+            | Self::NotifyAcceptance { .. }
+            | Self::NotifyUnfinished { .. }
+            | Self::Reissue { .. }
             | Self::Report { .. } => "notify",
             Self::Call { .. } | Self::CallReport { .. } => "call",
         }
     }
 
-    /// The id of its mail.
+    /// The id of its mail, or the exchange.
     pub fn mail(&self) -> &str {
         match self {
             Self::Deliver { mail }
@@ -161,6 +180,9 @@ impl Task {
             | Self::NotifyCopy { mail, .. }
             | Self::NotifyWithdrawal { mail }
             | Self::Remind { mail, .. }
+            | Self::NotifyAcceptance { exchange: mail }
+            | Self::NotifyUnfinished { exchange: mail }
+            | Self::Reissue { mail, .. }
             | Self::Follow { mail }
             | Self::Withdraw { mail }
             | Self::Notify { mail, .. }

@@ -64,6 +64,26 @@ pub enum TimelineEventKind {
     SmsFailed,
     /// The required login failed.
     LoginFailed,
+    /// The service was unavailable. The detail has both times.
+    Outage,
+    /// The invitation left late.
+    InvitationLate,
+    /// A request for the recipient's page failed.
+    PageFailed,
+    /// The sealed mail was missing or damaged.
+    MailUnavailable,
+    /// The recipient pressed the button that accepts.
+    ChoseToAccept,
+    /// The recipient pressed the button that declines.
+    ChoseToDecline,
+    /// The answer needed the confirmation of this second provider.
+    ConfirmationAwaited,
+    /// The accepted mail could not be shown.
+    DisplayFailed,
+    /// The accepted mail was shown, after such a failure.
+    Displayed,
+    /// The notice of acceptance to the recipient was refused.
+    NoticeFailed,
     /// The second provider supplied no confirmation.
     ConfirmerFailed,
     /// The recipient's answer could not be recorded.
@@ -71,7 +91,7 @@ pub enum TimelineEventKind {
 }
 
 impl TimelineEventKind {
-    pub const ALL: [Self; 23] = [
+    pub const ALL: [Self; 33] = [
         Self::Invited,
         Self::Delayed,
         Self::Bounced,
@@ -93,6 +113,16 @@ impl TimelineEventKind {
         Self::CodeFailed,
         Self::SmsFailed,
         Self::LoginFailed,
+        Self::Outage,
+        Self::InvitationLate,
+        Self::PageFailed,
+        Self::MailUnavailable,
+        Self::ChoseToAccept,
+        Self::ChoseToDecline,
+        Self::ConfirmationAwaited,
+        Self::DisplayFailed,
+        Self::Displayed,
+        Self::NoticeFailed,
         Self::ConfirmerFailed,
         Self::AnswerFailed,
     ];
@@ -121,9 +151,24 @@ impl TimelineEventKind {
             Self::CodeFailed => "code_failed",
             Self::SmsFailed => "sms_failed",
             Self::LoginFailed => "login_failed",
+            Self::Outage => "outage",
+            Self::InvitationLate => "invitation_late",
+            Self::PageFailed => "page_failed",
+            Self::MailUnavailable => "mail_unavailable",
+            Self::ChoseToAccept => "chose_to_accept",
+            Self::ChoseToDecline => "chose_to_decline",
+            Self::ConfirmationAwaited => "confirmation_awaited",
+            Self::DisplayFailed => "display_failed",
+            Self::Displayed => "displayed",
+            Self::NoticeFailed => "notice_failed",
             Self::ConfirmerFailed => "confirmer_failed",
             Self::AnswerFailed => "answer_failed",
         }
+    }
+
+    /// Whether it is the recipient's answer.
+    pub(crate) const fn is_choice(self) -> bool {
+        matches!(self, Self::ChoseToAccept | Self::ChoseToDecline)
     }
 
     /// The id of its label.
@@ -140,6 +185,10 @@ impl TimelineEventKind {
                 | Self::ServerAccepted
                 | Self::Relayed
                 | Self::Filtered
+                | Self::ChoseToAccept
+                | Self::ChoseToDecline
+                | Self::ConfirmationAwaited
+                | Self::Displayed
                 | Self::Reminded
                 | Self::CodeSent
                 | Self::SmsSent

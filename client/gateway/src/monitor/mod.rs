@@ -15,8 +15,8 @@ use std::time::{Duration, Instant};
 use ::metrics::gauge;
 use axum::extract::State;
 use axum::http::StatusCode;
-use axum::http::header::CONTENT_TYPE;
-use axum::routing::get;
+use axum::http::header::{CONNECTION, CONTENT_TYPE};
+use axum::routing::{MethodRouter, get};
 use axum::{Router, middleware};
 use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::net::TcpListener;
@@ -31,6 +31,8 @@ const PAUSE: Duration = Duration::from_secs(5);
 const COUNT_PAUSE_FACTOR: u32 = 20;
 /// How long the database may take to count as healthy.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
+const UNHEALTHY: (StatusCode, &str) =
+    (StatusCode::SERVICE_UNAVAILABLE, "the database, files or keys can't be used; the log says why\n");
 
 /// Serves `/metrics` and `/healthz` on this listener until the gateway shuts down.
 ///
@@ -39,16 +41,7 @@ const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 /// When the port can't be served any more.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     let recorder = recorder()?;
-    let mut router = Router::new()
-        .route(
-            "/metrics",
-            get(move || async { ([(CONTENT_TYPE, "text/plain; version=0.0.4")], recorder.render()) }),
-        )
-        .route("/healthz", get(health))
-        .with_state(Arc::clone(&gateway));
-    if listener.local_addr()?.ip().is_loopback() {
-        router = router.layer(middleware::from_fn(loopback_and_user::serve_only));
-    }
+    let router = router(&listener, get(health).with_state(Arc::clone(&gateway)))?;
     let serving = axum::serve(listener, router).with_graceful_shutdown(gateway.stopping());
     tokio::select! {
         served = serving => Ok(served?),
@@ -57,26 +50,41 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Resu
     }
 }
 
-/// Whether the gateway can accept mails: for whoever restarts it, or routes mails to another one.
-async fn health(State(gateway): State<Arc<Gateway>>) -> (StatusCode, &'static str) {
-    match ping(&gateway).await {
-        Ok(()) => (StatusCode::OK, "ok\n"),
-        Err(_) => (StatusCode::SERVICE_UNAVAILABLE, "the database does not answer; the log says why\n"),
-    }
+/// Serves for a gateway that waits for its database, so that no liveness probe restarts it.
+pub(crate) async fn serve_unhealthy(listener: TcpListener) -> anyhow::Result<()> {
+    let router = router(&listener, get(async || UNHEALTHY))?;
+    gauge!("fairpost_gateway_healthy").set(0);
+    // A connection that stayed open would get this answer for ever.
+    let close = middleware::map_response(async |response: axum::response::Response| {
+        ([(CONNECTION, "close")], response)
+    });
+    Ok(axum::serve(listener, router.layer(close)).await?)
 }
 
-async fn ping(gateway: &Gateway) -> anyhow::Result<()> {
-    Ok(timeout(HEALTH_TIMEOUT, gateway.store.database().ping()).await??)
+fn router(listener: &TcpListener, health: MethodRouter) -> anyhow::Result<Router> {
+    let recorder = recorder()?;
+    let metrics = get(move || async { ([(CONTENT_TYPE, "text/plain; version=0.0.4")], recorder.render()) });
+    let router = Router::new().route("/metrics", metrics).route("/healthz", health);
+    let is_local = listener.local_addr()?.ip().is_loopback();
+    Ok(if is_local { router.layer(middleware::from_fn(loopback_and_user::serve_only)) } else { router })
+}
+
+/// Whether the gateway can accept and open mails: for whoever routes requests to another one.
+async fn health(State(gateway): State<Arc<Gateway>>) -> (StatusCode, &'static str) {
+    if is_healthy(&gateway).await { (StatusCode::OK, "ok\n") } else { UNHEALTHY }
+}
+
+/// The last probe's result, unless the database has gone since.
+async fn is_healthy(gateway: &Gateway) -> bool {
+    !gateway.condition.is_unhealthy.load(std::sync::atomic::Ordering::Relaxed)
+        && matches!(timeout(HEALTH_TIMEOUT, gateway.store.database().ping()).await, Ok(Ok(())))
 }
 
 /// Apart from the counts, which may take minutes.
 async fn watch_health(gateway: &Gateway, recorder: &PrometheusHandle) -> Infallible {
     loop {
-        let answered = ping(gateway).await;
-        gauge!("fairpost_gateway_healthy").set(u8::from(answered.is_ok()));
-        if let Err(error) = answered {
-            tracing::warn!(%error, "the database does not answer");
-        }
+        let is_healthy = is_healthy(gateway).await;
+        gauge!("fairpost_gateway_healthy").set(u8::from(is_healthy));
         recorder.run_upkeep();
         sleep(PAUSE).await;
     }
@@ -103,6 +111,8 @@ async fn count(gateway: &Gateway) -> store::Result<()> {
     let backlog = database.backlog(fairpost::now()).await?;
     gauge!("fairpost_gateway_tasks").set(backlog.all as f64);
     gauge!("fairpost_gateway_tasks_overdue").set(backlog.overdue as f64);
+    let stuck = database.stuck_tasks(fairpost::now()).await?.len();
+    gauge!("fairpost_gateway_tasks_stuck").set(stuck as f64);
     if let Some(seal) = &gateway.seal {
         gauge!("fairpost_gateway_seal_not_after_timestamp_seconds").set(seconds(seal.expires()));
     }

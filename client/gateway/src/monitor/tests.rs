@@ -12,6 +12,7 @@ fn count_everything() {
     TASKS.into_iter().for_each(|task| task_done(task, took, true));
     cluster_answered(took);
     RecipientPageEvent::ALL.into_iter().for_each(picked_up);
+    service_probed("relay".to_owned(), true);
     code_sent();
     code_wrong();
     webhook_called(true);

@@ -13,8 +13,8 @@ use super::cluster_and_smtp_calls::{RecipientRequest, ReinjectionRoute};
 use super::confirmation::obtain::{self, Obtained};
 use super::landing::{self, FormError};
 use super::one_time_codes::{CodeCheck, IssueResult, OneTimeCodes};
-use super::read_mail::note;
-use super::request_context::{MailPageContext, MailState, no_mail};
+use super::read_mail::{note, storage_fault};
+use super::request_context::{MailPageContext, MailState};
 use super::second_factor::{self, SecondFactorResult};
 use super::sign_receipt_or_refusal::{self, AcceptOrDeclineResult, Credentials};
 use super::{layout, one_time_code_mail, sessions};
@@ -138,23 +138,32 @@ async fn decide(
     let mut credentials =
         Credentials { authentication, confirmation: None, needs_confirmation: visit.confirmer().is_some() };
     if standing == MailState::Open {
-        record_login(visit).await?;
+        record_answer(visit, request).await?;
         match Box::pin(obtain::check(visit, typed, request)).await? {
             Obtained::Ready(confirmation) => credentials.confirmation = confirmation,
             Obtained::Pending(page) => return Ok(page),
         }
     }
+    // The verdict is known, and only its token is missing, as after a restore.
+    let asked = if standing == MailState::Accepted { RecipientRequest::Ask } else { request };
     let answered =
-        sign_receipt_or_refusal::answer(visit.pickup.clone(), visit.delivery.clone(), request, credentials)
+        sign_receipt_or_refusal::answer(visit.pickup.clone(), visit.delivery.clone(), asked, credentials)
             .await;
-    if let Some(reason) = obstacle(&answered).filter(|_| standing == MailState::Open) {
-        visit.pickup.gateway.store.add_obstacle(&visit.delivery.exchange, Obstacle::Service, reason).await?;
+    let store = &visit.pickup.gateway.store;
+    match (obstacle(&answered), standing) {
+        (Some((obstacle, reason)), MailState::Open) => {
+            store.add_obstacle(&visit.delivery.exchange, obstacle, reason).await?
+        }
+        (Some(_), MailState::Accepted) => {
+            store.add_failed_visit(&visit.delivery.link, visit.now, true).await?
+        }
+        _ => {}
     }
     let dead_end = |id| Ok(note(visit, StatusCode::CONFLICT, id, &html! {}));
     let (status, id) = match answered? {
         AcceptOrDeclineResult::Verdict(Verdict::Released) => return begin_reading(visit).await,
         AcceptOrDeclineResult::Verdict(_) => return Ok(landing::go(visit, "")),
-        AcceptOrDeclineResult::Gone => return Ok(no_mail(&visit.reader)),
+        AcceptOrDeclineResult::Gone => return Ok(storage_fault(visit)),
         AcceptOrDeclineResult::CertificateRejected => return dead_end("fault-certificate-rejected"),
         AcceptOrDeclineResult::ForeignKey => return dead_end("fault-foreign-key"),
         AcceptOrDeclineResult::Undecided => (StatusCode::ACCEPTED, "fault-undecided"),
@@ -172,23 +181,37 @@ async fn decide(
 }
 
 /// Why an authenticated recipient's answer did not count, unless that has been reported already.
-const fn obstacle(answered: &anyhow::Result<AcceptOrDeclineResult>) -> Option<&'static str> {
+const fn obstacle(answered: &anyhow::Result<AcceptOrDeclineResult>) -> Option<(Obstacle, &'static str)> {
     match answered {
-        Ok(AcceptOrDeclineResult::Unreachable) => Some("the cluster could not be reached"),
-        Ok(AcceptOrDeclineResult::ForeignKey) => {
-            Some("the mail is sealed for a key that the gateway does not have")
+        Ok(AcceptOrDeclineResult::Unreachable) => {
+            Some((Obstacle::Service, "the cluster could not be reached"))
         }
-        Ok(AcceptOrDeclineResult::Gone) | Err(_) => Some("an internal error occurred in the gateway"),
+        Ok(AcceptOrDeclineResult::ForeignKey) => {
+            Some((Obstacle::Service, "the mail is sealed for a key that the gateway does not have"))
+        }
+        Ok(AcceptOrDeclineResult::Gone) => Some((Obstacle::File, "")),
+        Err(_) => Some((Obstacle::Service, "an internal error occurred in the gateway")),
         Ok(_) => None,
     }
 }
 
-async fn record_login(visit: &MailPageContext) -> anyhow::Result<()> {
+async fn record_answer(visit: &MailPageContext, request: RecipientRequest) -> anyhow::Result<()> {
     let (store, exchange, step) =
         (&visit.pickup.gateway.store, &visit.delivery.exchange, TimelineEventKind::Authenticated);
     // While the recipient waits for a confirmation, every press of the button comes here.
-    if visit.confirmer().is_none() || store.timeline(exchange).await?.iter().all(|entry| entry.step != step) {
+    let earlier = if visit.confirmer().is_some() { store.timeline(exchange).await? } else { Vec::new() };
+    let is_new = |step| earlier.iter().all(|entry| entry.step != step);
+    if is_new(step) {
         store.record(exchange, step, visit.factor().map_or("", SecondFactor::name)).await?;
+    }
+    let choice = match request {
+        RecipientRequest::Decline => TimelineEventKind::ChoseToDecline,
+        _ => TimelineEventKind::ChoseToAccept,
+    };
+    store.begin_answer(&visit.delivery, choice, visit.mail.is_none()).await?;
+    if let Some(name) = visit.confirmer().filter(|_| is_new(TimelineEventKind::ConfirmationAwaited)) {
+        let label = visit.pickup.gateway.config.confirmer_label(name);
+        store.record(exchange, TimelineEventKind::ConfirmationAwaited, label).await?;
     }
     Ok(())
 }

@@ -1,4 +1,5 @@
-//! Middleware for all pickup pages: security headers, a timeout, and protection against cross-site requests.
+//! Middleware for all pickup pages: security headers, a timeout, protection against cross-site requests, and the
+//! record of failures.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,6 +36,7 @@ pub(super) fn around(router: Router<Arc<Pickup>>, pickup: Arc<Pickup>) -> Router
     router
         .layer(DefaultBodyLimit::max(LARGEST))
         .layer(middleware::from_fn_with_state(pickup, guard))
+        .layer(middleware::map_response_with_state("pickup", crate::metrics::count_server_error))
         .layer(middleware::map_request(crate::http_transfer::drain_unread_body))
 }
 
@@ -44,8 +46,9 @@ async fn guard(State(pickup): State<Arc<Pickup>>, request: Request, next: Next) 
     let mut response = if is_foreign(&pickup.settings.url, request.method(), request.headers()) {
         layout::fault(&reader, StatusCode::FORBIDDEN, "fault-elsewhere")
     } else {
-        let answer = tokio::time::timeout(LONGEST, next.run(request)).await;
-        answer.unwrap_or_else(|_| layout::fault(&reader, StatusCode::SERVICE_UNAVAILABLE, "fault-ours"))
+        // A task of its own, so that a failure is recorded although the browser has given up.
+        let answer = tokio::spawn(answer(Arc::clone(&pickup), request, next)).await.ok().flatten();
+        answer.unwrap_or_else(|| layout::fault(&reader, StatusCode::SERVICE_UNAVAILABLE, "fault-ours"))
     };
     let headers = response.headers_mut();
     for (name, value) in HEADERS {
@@ -57,6 +60,29 @@ async fn guard(State(pickup): State<Arc<Pickup>>, request: Request, next: Next) 
         headers.entry(header::STRICT_TRANSPORT_SECURITY).or_insert(always);
     }
     response
+}
+
+/// `None` if it takes too long.
+async fn answer(pickup: Arc<Pickup>, request: Request, next: Next) -> Option<Response> {
+    let (visit, began) = (visit(request.uri().path()), fairpost::now());
+    let response = tokio::time::timeout(LONGEST, next.run(request)).await.ok();
+    let has_failed =
+        response.as_ref().is_none_or(|response| response.status() == StatusCode::INTERNAL_SERVER_ERROR);
+    if let Some(visit) = visit.filter(|_| has_failed) {
+        let gateway = Arc::clone(&pickup.gateway);
+        let recording =
+            tokio::spawn(async move { gateway.condition.visit_failed(&gateway.store, visit, began).await });
+        // The error page does not wait for a database that is down.
+        drop(tokio::time::timeout(Duration::from_secs(1), recording).await);
+    }
+    response
+}
+
+/// The link in a path, and whether the page is to show the mail.
+fn visit(path: &str) -> Option<(String, bool)> {
+    let (link, page) = path.rsplit_once("/m/")?.1.split_at_checked(32)?;
+    let is_link = link.bytes().all(|byte| byte.is_ascii_hexdigit());
+    is_link.then(|| (link.to_owned(), page == "/accept" || page.starts_with("/mail")))
 }
 
 /// Whether another website had the browser send this. Browsers say so in `Sec-Fetch-Site`, older ones in `Origin`; what

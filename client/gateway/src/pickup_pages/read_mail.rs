@@ -19,6 +19,7 @@ use super::sign_receipt_or_refusal::{self, DecryptMailError};
 use super::{delivery_certificate, fraud_evidence, layout, sessions};
 use crate::http_transfer::{Download, download};
 use crate::mime;
+use crate::model::{Task, TimelineEventKind};
 
 /// How long a request waits for a large mail to be decrypted.
 const PATIENCE: Duration = Duration::from_secs(30);
@@ -98,7 +99,7 @@ pub(super) fn answer(visit: &MailPageContext, result: Result<Response, ReadError
             let page = note(visit, StatusCode::SERVICE_UNAVAILABLE, "read-preparing", &html! {});
             ([(REFRESH, "2"), (RETRY_AFTER, "2")], page).into_response()
         }
-        Err(ReadError::Mail(DecryptMailError::Gone)) => no_mail(&visit.reader),
+        Err(ReadError::Mail(DecryptMailError::Gone)) => storage_fault(visit),
         Err(ReadError::Mail(DecryptMailError::Fraud)) => {
             tracing::warn!(
                 exchange = visit.delivery.exchange,
@@ -108,6 +109,22 @@ pub(super) fn answer(visit: &MailPageContext, result: Result<Response, ReadError
         }
         Err(ReadError::Mail(DecryptMailError::Other(error))) => layout::failure(&visit.reader, &error),
     }
+}
+
+pub(super) fn storage_fault(visit: &MailPageContext) -> Response {
+    note(visit, StatusCode::INTERNAL_SERVER_ERROR, "fault-storage", &html! {})
+}
+
+/// A failure must not stand alone on the sender's certificate once the recipient has got the mail.
+async fn record_recovery(visit: &MailPageContext) -> crate::store::Result<()> {
+    let (store, exchange) = (&visit.pickup.gateway.store, &visit.delivery.exchange);
+    if store.has_display_failed(exchange).await? {
+        store.record(exchange, TimelineEventKind::Displayed, "").await?;
+        if let Some(mail) = &visit.mail {
+            store.hurry(&Task::reissue(&mail.id)).await?;
+        }
+    }
+    Ok(())
 }
 
 /// A page with a single message.
@@ -138,6 +155,9 @@ async fn whole_page(visit: &MailPageContext) -> Result<Response, ReadError> {
         (&visit.reader.texts, visit.reader.texts.clone(), visit.say("read-no-subject"));
     let mail = open(visit).await?;
     let rendered = with_outline(mail.clone(), move |outline| outline.page(&moved)).await?;
+    if let Err(error) = record_recovery(visit).await {
+        tracing::warn!(%error, "cannot record that an accepted mail was shown after all");
+    }
     let (Some(rendered), Some(outline)) = (rendered, &mail.structure) else {
         let content =
             html! { h1 { (&no_subject) } p.note { (visit.say("read-unreadable")) } (keep(visit, &mail)) };

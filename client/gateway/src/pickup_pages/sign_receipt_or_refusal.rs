@@ -58,7 +58,7 @@ pub(super) enum AcceptOrDeclineResult {
     Undecided,
     /// The cluster can't be reached. The request can be retried.
     Unreachable,
-    /// The sealed mail is not kept any more.
+    /// The sealed mail is missing or damaged.
     Gone,
     /// The cluster does not accept the sender's certificate, or the recipient's.
     CertificateRejected,
@@ -72,8 +72,8 @@ pub(super) enum DecryptMailError {
     /// The sender has locked something other than what it signed.
     #[error("the decrypted content differs from what the sender signed")]
     Fraud,
-    /// The sealed mail is not kept any more.
-    #[error("the encrypted mail is no longer stored")]
+    /// The sealed mail is missing or damaged.
+    #[error("the encrypted mail is missing or damaged")]
     Gone,
     #[error(transparent)]
     Other(#[from] anyhow::Error),
@@ -98,7 +98,7 @@ async fn decide(
     credentials: Credentials,
 ) -> anyhow::Result<AcceptOrDeclineResult> {
     let now = fairpost::now();
-    let Some(part) = pickup.gateway.store.files().read(&delivery.sealed_file()).await? else {
+    let Some(part) = pickup.gateway.store.files().read_usable(&delivery.sealed_file()).await? else {
         return Ok(AcceptOrDeclineResult::Gone);
     };
     let mail =
@@ -223,7 +223,7 @@ pub(super) async fn sealed_file(
     pickup: &Pickup,
     delivery: &MailForPickup,
 ) -> Result<SpooledBuffer, DecryptMailError> {
-    pickup.gateway.store.files().read(&delivery.sealed_file()).await?.ok_or(DecryptMailError::Gone)
+    pickup.gateway.store.files().read_usable(&delivery.sealed_file()).await?.ok_or(DecryptMailError::Gone)
 }
 
 /// The sealed mail, and the identity with which it was accepted.

@@ -228,7 +228,7 @@ pub(super) async fn download(
             (certificate.map(|certificate| certificate.pdf.into()), PDF, "pdf")
         }
         "posting" => (user.store().posting(&mail.exchange).await?.map(Into::into), BINARY, "posting"),
-        "proof" => (files.read(&mail.proof_file()).await?, BINARY, "proof"),
+        "proof" => (evidence::proof(gateway, &mail).await?, BINARY, "proof"),
         "opening" => (files.read(&mail.opening_file()).await?, BINARY, "opening"),
         "sealed" => (files.read(&mail.sealed_file()).await?, BINARY, "fairpost"),
         _ => return Err(Failure::NotFound),

@@ -51,7 +51,8 @@ pub(crate) use session::open_for_demo;
 ///
 /// When `[portal]` is missing, or the settings of an OpenID provider can't be used.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
-    let server = axum::serve(IdleTimeoutListener(listener), router(Arc::clone(&gateway))?);
+    let counter = axum::middleware::map_response_with_state("portal", crate::metrics::count_server_error);
+    let server = axum::serve(IdleTimeoutListener(listener), router(Arc::clone(&gateway))?.layer(counter));
     Ok(server.with_graceful_shutdown(gateway.stopping()).await?)
 }
 

@@ -15,7 +15,12 @@ const PAUSE: Duration = Duration::from_secs(3600);
 /// Removes what is past retention and encrypts what an earlier version stored in the clear: now, and then each hour.
 pub async fn work(gateway: &Gateway) -> Infallible {
     loop {
-        match remove_old(gateway, fairpost::now()).await {
+        let removing = async {
+            // With the wrong files, rows would go and their files stay.
+            gateway.store.identify_files().await?;
+            remove_old(gateway, fairpost::now()).await
+        };
+        match Box::pin(removing).await {
             Ok(0) => {}
             Ok(number) => tracing::info!("archived or removed {number} mails that are past retention"),
             Err(error) => tracing::warn!("old mails can't be removed now: {error:#}"),
@@ -45,9 +50,7 @@ pub(crate) async fn remove_old(gateway: &Gateway, now: Timestamp) -> anyhow::Res
     store.discard_abandoned_submissions(now).await?;
     store.remove_old_confirmations(now).await?;
     store
-        .remove_old_openings(days_ago(config.evidence.opening_days), |mail| {
-            config.keeps_content(&mail.sender)
-        })
+        .remove_old_openings(now, config.evidence.opening_days, |mail| config.keeps_content(&mail.sender))
         .await?;
     let mut count = store.remove_old(days_ago(config.evidence.keep_days.unwrap_or(config.keep_days))).await?;
     count += store.remove_old_inbound(days_ago(config.keep_days)).await?;

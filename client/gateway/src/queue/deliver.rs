@@ -6,7 +6,6 @@
 //! | size or content | a link alone, if the mail can be opened here |
 //! | anything else, or the link alone | the mail is withdrawn as undeliverable |
 
-use anyhow::Context as _;
 use fairpost::Span;
 use tokio::task::spawn_blocking;
 
@@ -15,7 +14,8 @@ use crate::dsn::Cause;
 use crate::i18n::LocalizedTexts;
 use crate::message::{Message, RecipientInvitationMail};
 use crate::model::{
-    Attempt, DeliveryReport, Mail, Purpose, Stage, Task, TaskOutcome, TimelineEventKind, random_id,
+    Attempt, DeliveryReport, Mail, Obstacle, Purpose, RESTART, Stage, Task, TaskOutcome, TimelineEventKind,
+    random_id,
 };
 use crate::smtp::{Error, OutgoingMail, ReturnPath, message_id, page};
 use crate::store::delivery_reports::NewReport;
@@ -27,6 +27,11 @@ pub(super) const NEVER_SENT: &str = "the mail could not be sent before its deadl
 const FIRST_PAUSE_MILLIS: u64 = 60_000;
 /// No pause exceeds this fraction of the mail's lifetime, so the store's limit on reports lasts until the deadline.
 const PAUSES_PER_LIFETIME: u64 = 10;
+
+/// The sender is told of an invitation that is still unsent after this long.
+pub(super) const DELAYED: Span = Span::from_seconds(3600);
+/// An invitation is late if it has cost the recipient more than this fraction of the mail's lifetime.
+const LATE_FRACTION: u64 = 10;
 
 /// Submits the invitation to Postfix.
 ///
@@ -43,7 +48,10 @@ pub(super) async fn deliver(
         return Ok(TaskOutcome::Done);
     }
     if mail.expires <= fairpost::now() {
-        if is_unsent {
+        if store.reports(&mail.id).await?.contains(&DeliveryReport::Blocked(Obstacle::File, String::new())) {
+            // A missing file withdraws nothing.
+            store.hurry_exchange(&mail.exchange).await?;
+        } else if is_unsent {
             store.mark_undeliverable(&mail.id, NEVER_SENT).await?;
         }
         return Ok(TaskOutcome::Done);
@@ -56,6 +64,12 @@ pub(super) async fn deliver(
     }
     match submit(gateway, &mail, message, Purpose::Invitation(attempt)).await? {
         Ok(()) => {
+            let allowed =
+                (mail.expires.distance(mail.created).millis() / LATE_FRACTION).max(RESTART.millis());
+            if mail.created.plus(Span::from_millis(allowed)) < fairpost::now() {
+                let report = DeliveryReport::Blocked(Obstacle::LateInvitation, String::new());
+                store.add_report(&mail.id, &report, None).await?;
+            }
             // The change of stage records the first invitation.
             if attempt.is_link_only || !is_unsent {
                 record_invitation(gateway, &mail, attempt.is_link_only).await?;
@@ -69,6 +83,19 @@ pub(super) async fn deliver(
         Err(Error::Temporary(reason)) => {
             if reason.starts_with('5') {
                 store.add_report(&mail.id, &DeliveryReport::ProviderRefused(reason.clone()), None).await?;
+            } else if mail.created.plus(DELAYED) <= fairpost::now() {
+                // Any other reason names the provider's own hosts.
+                let reply = if reason.starts_with('4') {
+                    &reason
+                } else {
+                    "no connection to the provider's mail server"
+                };
+                store
+                    .file_report(
+                        &mail.id,
+                        NewReport::new(DeliveryReport::Delayed(reply.to_owned()), b"unsent"),
+                    )
+                    .await?;
             }
             Err(Error::Temporary(reason).into())
         }
@@ -157,8 +184,13 @@ async fn compose(gateway: &Gateway, mail: &Mail, prefers_link: bool) -> anyhow::
     if prefers_link && invitation.page.is_some() {
         return Ok(invitation.link_only());
     }
-    let sealed = gateway.store.files().read(&mail.sealed_file()).await?;
-    let sealed = sealed.context("the encrypted mail is missing from the gateway's storage")?;
+    let Some(sealed) = gateway.store.files().read_intact(&mail.sealed_file()).await? else {
+        gateway
+            .store
+            .add_report(&mail.id, &DeliveryReport::Blocked(Obstacle::File, String::new()), None)
+            .await?;
+        anyhow::bail!("the file {} is missing or damaged", mail.sealed_file());
+    };
     let is_link_only = invitation.page.is_some() && sealed.size()? > MAX_ATTACHED_BYTES;
     Ok(if is_link_only { invitation.link_only() } else { invitation.message(sealed) })
 }

@@ -8,6 +8,7 @@
 //! | `poll_mail_outcome` | polls with backoff; stores proof and certificate before the mail becomes final |
 //! | `withdraw` | withdraws a mail, for its sender or because it is undeliverable |
 //! | `notify` | notifies the sender of a stage or a report, in the thread of the original mail |
+//! | `answer_notices` | tells the recipient that his acceptance counts, or that his answer is incomplete |
 //! | `cleanup` | each hour: encrypts what an earlier version stored, and archives or removes what is past retention |
 //!
 //! Events for programs go to [`webhooks`](crate::webhooks).
@@ -20,6 +21,7 @@
 //! - A task that fails is retried with exponential backoff of up to an hour, and delays no other.
 //! - A mail's final stage rests on the cluster's proof, never on what one server says ([`fairpost::Client::proof`]).
 
+mod answer_notices;
 pub mod cleanup;
 pub(crate) mod deliver;
 mod inform;
@@ -94,7 +96,8 @@ pub async fn work(gateway: Arc<Gateway>, mut on_turn: impl FnMut()) {
         added.mark_unchanged();
         attempts.forget_finished();
         let room = AT_ONCE.saturating_sub(running.len()).min(BATCH);
-        let taken = if room < LEAST { Vec::new() } else { take(&gateway, room).await };
+        let yields = gateway.condition.yields_tasks.load(std::sync::atomic::Ordering::Relaxed);
+        let taken = if room < LEAST || yields { Vec::new() } else { take(&gateway, room).await };
         let may_be_more = taken.len() == room;
         for (taken, mail) in taken {
             attempts.start(&taken.clone(), || running.spawn(attempt(Arc::clone(&gateway), taken, mail)));
@@ -138,6 +141,11 @@ async fn take(gateway: &Gateway, limit: usize) -> Vec<(LeasedTask, Option<Mail>)
 /// Does a task once, and writes down what came of it.
 async fn attempt(gateway: Arc<Gateway>, taken: LeasedTask, mail: Option<Mail>) {
     let (began, task) = (Instant::now(), &taken.task);
+    // No backoff skips the time at which an unsent invitation is reported, or given up.
+    let edges = mail
+        .as_ref()
+        .filter(|_| task.kind() == "deliver")
+        .map(|mail| [mail.created.plus(deliver::DELAYED), mail.expires]);
     let done = tokio::select! {
         done = timeout(LIMIT, Box::pin(perform(&gateway, task, mail))) => {
             done.context("the task timed out").and_then(|done| done)
@@ -149,7 +157,12 @@ async fn attempt(gateway: Arc<Gateway>, taken: LeasedTask, mail: Option<Mail>) {
         Ok(TaskOutcome::Again(at)) => gateway.store.put_back(&taken, *at, false).await,
         Ok(progress) => gateway.store.complete(task, progress).await,
         Err(error) => {
-            let again = after(fairpost::now(), taken.tries);
+            let now = fairpost::now();
+            let again = edges
+                .into_iter()
+                .flatten()
+                .filter(|edge| now < *edge)
+                .fold(after(now, taken.tries), Ord::min);
             tracing::warn!(mail = task.mail(), task = task.kind(), tries = taken.tries, %again,
                 "a queued task failed: {error:#}");
             gateway.store.put_back(&taken, again, true).await
@@ -172,8 +185,19 @@ async fn keep(gateway: &Gateway, taken: &LeasedTask) -> Infallible {
 }
 
 async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::Result<TaskOutcome> {
-    let Some(mail) = mail else { return Ok(TaskOutcome::Done) };
+    let mail = match (task, mail) {
+        (Task::NotifyAcceptance { exchange }, _) => {
+            return Box::pin(answer_notices::acceptance(gateway, exchange)).await;
+        }
+        (Task::NotifyUnfinished { exchange }, _) => {
+            return Box::pin(answer_notices::unfinished(gateway, exchange)).await;
+        }
+        (_, None) => return Ok(TaskOutcome::Done),
+        (_, Some(mail)) => mail,
+    };
     match task {
+        Task::NotifyAcceptance { .. } | Task::NotifyUnfinished { .. } => Ok(TaskOutcome::Done),
+        Task::Reissue { .. } => Box::pin(notify::reissue(gateway, mail)).await,
         Task::Deliver { .. } => deliver::deliver(gateway, mail, Attempt::default()).await,
         Task::Retry { attempt, .. } => deliver::deliver(gateway, mail, *attempt).await,
         Task::Resend { .. } => deliver::resend(gateway, mail).await,

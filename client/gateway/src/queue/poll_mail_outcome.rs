@@ -1,16 +1,15 @@
 //! Polls a cluster for a mail's verdict, and stores its proof.
 
-use std::io::BufReader;
-use std::sync::Arc;
 use std::time::Instant;
 
-use anyhow::Context as _;
-use fairpost::client::ContentDisclosure;
-use fairpost::{Identity, Protocol, SealedMail, Verdict};
+use fairpost::{Protocol, Timestamp, Verdict};
 
 use super::schedule::{self, PollSchedule};
-use crate::clusters::Cluster;
-use crate::model::{Mail, MailForPickup, Stage, Task, TaskOutcome};
+pub(super) use crate::evidence::MailOutcomeQuery;
+use crate::model::{
+    DeliveryReport, Mail, MailForPickup, Obstacle, Stage, Task, TaskOutcome, TimelineEventKind,
+};
+use crate::store::delivery_reports::NewReport;
 use crate::{Gateway, evidence, metrics};
 
 /// Polls the mail's cluster. If there is a verdict, returns the mail's final stage.
@@ -35,42 +34,37 @@ pub(super) async fn poll(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOu
     match outcome {
         Some(_) => question.settle(gateway, &mail).await,
         None => {
+            // In a bucket, each look would download the mail.
+            let files = gateway.store.files();
+            if delivery.is_some()
+                && !files.are_far()
+                && files.read_usable(&mail.sealed_file()).await?.is_none()
+            {
+                let report = DeliveryReport::Blocked(Obstacle::File, String::new());
+                gateway.store.add_report(&mail.id, &report, None).await?;
+            }
+            let since = last_answer(gateway, &mail.exchange).await?.unwrap_or(mail.created);
             let grace = cluster.trust().view().parameters().grace;
             let is_untouched =
                 |delivery: MailForPickup| delivery.protocol == Protocol::Cmp1 && delivery.identity.is_none();
             let pace =
                 if delivery.is_some_and(is_untouched) { PollSchedule::HERE } else { PollSchedule::ELSEWHERE };
-            Ok(TaskOutcome::Again(schedule::next(pace, fairpost::now(), mail.created, mail.expires, grace)))
+            Ok(TaskOutcome::Again(schedule::next(pace, fairpost::now(), since, mail.expires, grace)))
         }
     }
 }
 
-/// What a request to the cluster about one mail needs: the cluster, the sender's identity and the mail's header.
-pub(super) struct MailOutcomeQuery<'g> {
-    pub(super) cluster: &'g Cluster,
-    pub(super) identity: Arc<Identity>,
-    /// The sealed mail, without its content.
-    pub(super) header: SealedMail,
+/// When the recipient last answered on his page. A verdict is most likely soon afterwards.
+pub(super) async fn last_answer(gateway: &Gateway, exchange: &str) -> anyhow::Result<Option<Timestamp>> {
+    let timeline = gateway.store.timeline(exchange).await?;
+    Ok(timeline.iter().rfind(|entry| entry.step == TimelineEventKind::Authenticated).map(|entry| entry.at))
 }
 
-impl<'g> MailOutcomeQuery<'g> {
-    pub(super) async fn open(gateway: &'g Gateway, mail: &Mail) -> anyhow::Result<Self> {
-        let cluster = gateway.clusters.get(&mail.cluster)?;
-        let header = header(gateway, mail).await?;
-        let identity = gateway.customers.with_key(&mail.sender, header.terms().sender.key).await?;
-        Ok(Self {
-            cluster,
-            identity: identity
-                .context("the sender's key that signed the mail is missing from the database")?,
-            header,
-        })
-    }
-
+impl MailOutcomeQuery<'_> {
     /// Stores the proof and the delivery certificate, and returns the final stage that they prove.
     pub(super) async fn settle(&self, gateway: &Gateway, mail: &Mail) -> anyhow::Result<TaskOutcome> {
         let Self { cluster, identity, header } = self;
-        let (proof, report) =
-            Box::pin(cluster.client.proof(identity, header, ContentDisclosure::Content)).await?;
+        let (proof, report) = self.prove().await?;
         let files = gateway.store.files();
         files.put(&mail.proof_file(), proof.to_bytes()).await?;
         // It may have bounced, or got its proof of posting, since this began.
@@ -85,7 +79,15 @@ impl<'g> MailOutcomeQuery<'g> {
                  it: {error:#}"
             );
         }
-        let ended = Mail { stage: stage(report.verdict, &current.detail), ..current };
+        let ended =
+            Mail { stage: stage(report.verdict, &current.detail), decided: Some(report.time), ..current };
+        if matches!(ended.stage, Stage::Accepted | Stage::Expired)
+            && gateway.store.delivery_by_exchange(&mail.exchange).await?.is_some()
+            && files.read_usable(&mail.sealed_file()).await?.is_none()
+        {
+            let report = NewReport::new(DeliveryReport::Blocked(Obstacle::File, String::new()), &[]);
+            gateway.store.file_report(&mail.id, NewReport { is_quiet: true, ..report }).await?;
+        }
         // The verdict is not held back for a seal. The notification tries again.
         if let Err(error) =
             evidence::promptly(gateway, Box::pin(evidence::store_certificates(gateway, &ended))).await
@@ -94,9 +96,6 @@ impl<'g> MailOutcomeQuery<'g> {
                 mail = mail.id,
                 "cannot create the delivery certificate (PDF) yet, will retry: {error:#}"
             );
-        }
-        if files.are_far() {
-            files.remove(&mail.header_file()).await?;
         }
         Ok(TaskOutcome::Reached { stage: ended.stage, at: Some(report.time) })
     }
@@ -111,24 +110,6 @@ const fn stage(verdict: Verdict, detail: &str) -> Stage {
         Verdict::Withdrawn if detail.is_empty() => Stage::Withdrawn,
         Verdict::Withdrawn => Stage::Undeliverable,
     }
-}
-
-/// The sealed mail's header. With remote files it is cached in a file of its own while the mail is polled, since the
-/// mail may be large.
-async fn header(gateway: &Gateway, mail: &Mail) -> anyhow::Result<SealedMail> {
-    let (files, name) = (gateway.store.files(), mail.header_file());
-    if files.are_far()
-        && let Some(header) = files.read(&name).await?
-    {
-        return SealedMail::read_header(header).context(name);
-    }
-    let sealed = files.read(&mail.sealed_file()).await?;
-    let sealed = sealed.with_context(|| format!("the file {} is missing", mail.sealed_file()))?;
-    let header = SealedMail::read_header(BufReader::new(sealed)).with_context(|| mail.sealed_file())?;
-    if files.are_far() {
-        files.put(&name, header.header()).await?;
-    }
-    Ok(header)
 }
 
 #[cfg(test)]

@@ -52,3 +52,27 @@ async fn health_and_metrics_are_served_until_the_end() {
     assert!(TcpStream::connect(address).await.is_err(), "it still listens");
     assert_eq!(std::fs::metadata(&log).unwrap().len(), 0, "gateway.db alone lacks data");
 }
+
+#[tokio::test]
+async fn a_gateway_waits_for_postgresql() {
+    let (provider, server) = (Provider::new(), crate::testing::postgres::Server::start());
+    let address = TcpListener::bind("127.0.0.1:0").await.unwrap().local_addr().unwrap();
+    let (socket, url) = (provider.folder.path().join("socket"), server.address("postgres"));
+    let host = url.split(['@', '/']).nth(3).unwrap();
+    let later = url.replace(host, &socket.display().to_string().replace('/', "%2F"));
+    let config = provider.config(&format!("metrics_listen = '{address}'\ndatabase = '{later}'"));
+    let (ready, is_ready) = oneshot::channel();
+    let running = tokio::spawn(run(config, || ready.send(()).unwrap(), std::future::pending()));
+    let client = reqwest::Client::builder().no_proxy().build().unwrap();
+    while !client
+        .get(format!("http://{address}/healthz"))
+        .send()
+        .await
+        .is_ok_and(|answer| answer.status() == 503)
+    {
+        assert!(!running.is_finished());
+    }
+    std::os::unix::fs::symlink(host.replace("%2F", "/"), socket).unwrap();
+    is_ready.await.unwrap();
+    assert!(get(address, "/healthz", "localhost").await.starts_with("HTTP/1.1 200"));
+}

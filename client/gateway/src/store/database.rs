@@ -110,6 +110,29 @@ impl Database {
         self.fetch_optional(sqlx::query("SELECT 1 FROM tasks LIMIT 1")).await.map(drop)
     }
 
+    /// Fails if PostgreSQL is a standby, or the user may not write. It changes nothing.
+    pub(crate) async fn expect_primary(&self) -> Result<()> {
+        if !self.is_sqlite() {
+            self.execute(sqlx::query("UPDATE tasks SET due = due WHERE 1 = 0")).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether opening failed because the database is down, full or read-only, and not because of a wrong setting.
+    pub(crate) fn is_outage(error: &anyhow::Error) -> bool {
+        match error.downcast_ref() {
+            // A rejected TLS certificate is invalid data.
+            Some(Error::Io(error)) => error.kind() != std::io::ErrorKind::InvalidData,
+            Some(Error::PoolTimedOut) => true,
+            Some(Error::Database(error)) => error.code().is_some_and(|code| match code.len() {
+                5 => code == READ_ONLY_TRANSACTION || code.starts_with("53") || code.starts_with("57"),
+                // SQLITE_BUSY, SQLITE_IOERR and SQLITE_FULL, with their extended codes.
+                _ => code.parse::<u32>().is_ok_and(|code| matches!(code & 0xff, 5 | 10 | 13)),
+            }),
+            _ => false,
+        }
+    }
+
     /// Moves SQLite's write-ahead log into the database file and empties it. Returns whether that was complete: a
     /// reader in another process can prevent it.
     ///

@@ -32,11 +32,13 @@ pub(crate) struct NewReport<'r> {
     pub(crate) at: Timestamp,
     /// A task that follows from it, with its due time.
     pub(crate) remedy: Option<(Task, Timestamp)>,
+    /// Whether the sender is mailed no notification of its own.
+    pub(crate) is_quiet: bool,
 }
 
 impl<'r> NewReport<'r> {
     pub(crate) fn new(report: DeliveryReport, occasion: &'r [u8]) -> Self {
-        Self { report, occasion, original: None, at: fairpost::now(), remedy: None }
+        Self { report, occasion, original: None, at: fairpost::now(), remedy: None, is_quiet: false }
     }
 }
 
@@ -76,7 +78,9 @@ impl Store {
     /// Like `add_report`. One transaction adds the report to the timeline and the API's events, and queues the
     /// webhooks, the notification and the remedy.
     pub(crate) async fn file_report(&self, mail: &str, new: NewReport<'_>) -> Result<bool> {
-        let NewReport { report, occasion, original, at, remedy } = new;
+        let NewReport { report, occasion, original, at, remedy, is_quiet } = new;
+        // The timeline has outages already, and no outsider can cause a flood of them.
+        let is_outage = matches!(report, DeliveryReport::Blocked(Obstacle::Outage, _));
         let (mail, id, (step, detail)) =
             (mail.to_owned(), report.id(Some(occasion)), report.timeline_entry());
         let content =
@@ -90,17 +94,19 @@ impl Store {
                 let earlier = number(&count.bind(report.kind()).fetch_all(&mut *connection).await?)?;
                 let insert =
                     query(INSERT_REPORT).bind(id.clone()).bind(report.kind()).bind(content).bind(original);
-                if earlier >= MAX_PER_KIND
+                if earlier >= MAX_PER_KIND && !is_outage
                     || insert.bind(millis(at)).execute(&mut *connection).await?.rows_affected() == 0
                 {
                     return Ok(false);
                 }
-                query(INSERT_ENTRY)
-                    .bind(step.name())
-                    .bind(millis(at))
-                    .bind(detail)
-                    .execute(&mut *connection)
-                    .await?;
+                if !is_outage {
+                    query(INSERT_ENTRY)
+                        .bind(step.name())
+                        .bind(millis(at))
+                        .bind(detail)
+                        .execute(&mut *connection)
+                        .await?;
+                }
                 let topic = EventTopic::Report(id.clone()).name();
                 query(INSERT_EVENT).bind(topic).bind(millis(now)).execute(&mut *connection).await?;
                 if step.is_problem() {
@@ -109,7 +115,8 @@ impl Store {
                     query(flag).execute(&mut *connection).await?;
                 }
                 let mut next = vec![Task::CallReport { mail: mail.clone(), report: id.clone() }];
-                next.extend((earlier == 0 || !report.recurs()).then_some(Task::Report { mail, report: id }));
+                let is_mailed = !is_quiet && (earlier == 0 || is_outage || !report.recurs());
+                next.extend(is_mailed.then_some(Task::Report { mail, report: id }));
                 tasks::insert(connection, &next, now).await?;
                 if let Some((task, due)) = remedy {
                     tasks::insert(connection, &[task], due).await?;

@@ -1,4 +1,4 @@
-//! Proofs of posting and timelines.
+//! Proofs of posting, sealed headers and timelines.
 
 use fairpost::Timestamp;
 use sqlx::{AnyConnection, Row as _};
@@ -38,6 +38,26 @@ impl Store {
         row.map(|row| self.decrypt(&row.try_get::<Vec<u8>, _>("proof")?)).transpose()
     }
 
+    pub(crate) async fn sealed_header(&self, exchange: &str) -> Result<Option<Vec<u8>>> {
+        let query = sqlx::query("SELECT header FROM sealed_headers WHERE exchange = $1").bind(exchange);
+        let row = self.database.fetch_optional(query).await?;
+        row.map(|row| self.decrypt(&row.try_get::<Vec<u8>, _>("header")?)).transpose()
+    }
+
+    pub(crate) async fn keep_sealed_header(&self, exchange: &str, header: &[u8]) -> Result<()> {
+        self.database.execute(self.insert_sealed_header(exchange, header)?).await.map(drop)
+    }
+
+    pub(super) fn insert_sealed_header(
+        &self,
+        exchange: &str,
+        header: &[u8],
+    ) -> Result<super::database::Query<'static>> {
+        let insert = "INSERT INTO sealed_headers (exchange, header) SELECT exchange, $2 FROM mails \
+                      WHERE exchange = $1 ON CONFLICT DO NOTHING";
+        Ok(sqlx::query(insert).bind(exchange.to_owned()).bind(self.encrypt(header)?))
+    }
+
     /// Adds an entry with the current time to an exchange's timeline.
     pub(crate) async fn record(&self, exchange: &str, step: TimelineEventKind, detail: &str) -> Result<()> {
         let (exchange, detail) = (exchange.to_owned(), detail.to_owned());
@@ -53,7 +73,7 @@ impl Store {
         change.await
     }
 
-    /// An exchange's timeline, the oldest entry first.
+    /// An exchange's timeline with the outages, the oldest entry first.
     ///
     /// # Errors
     ///
@@ -72,6 +92,8 @@ impl Store {
                 });
             }
         }
+        entries.extend(self.outages_of(exchange).await?.iter().map(crate::model::Outage::entry));
+        entries.sort_by_key(|entry| entry.at);
         Ok(entries)
     }
 }

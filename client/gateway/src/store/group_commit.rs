@@ -53,7 +53,17 @@ async fn work(pool: AnyPool, mut waiting: mpsc::UnboundedReceiver<Box<dyn Change
 }
 
 async fn commit(pool: &AnyPool, changes: &mut [Box<dyn Change>]) -> sqlx::Result<()> {
-    let mut transaction = pool.begin_with(Cow::Borrowed(IMMEDIATELY)).await?;
+    let mut connection = pool.acquire().await?;
+    let committed = commit_on(&mut connection, changes).await;
+    if committed.is_err() {
+        // On a full disk or an I/O error SQLite rolls back by itself, and sqlx would count the transaction as open.
+        drop(connection.close().await);
+    }
+    committed
+}
+
+async fn commit_on(connection: &mut AnyConnection, changes: &mut [Box<dyn Change>]) -> sqlx::Result<()> {
+    let mut transaction = sqlx::Connection::begin_with(connection, Cow::Borrowed(IMMEDIATELY)).await?;
     for change in changes {
         // A transaction within another is a savepoint.
         let mut own = transaction.begin().await?;
@@ -158,6 +168,18 @@ mod tests {
         let (slow, (one, two, committed, ())) = tokio::join!(slow, others);
         slow.and(one).and(two).unwrap();
         assert_eq!(committed.unwrap(), 0, "each of them had a commit of its own");
+        assert_eq!(count(&store.pool()).await.unwrap(), 2);
+    }
+
+    #[tokio::test]
+    async fn the_write_after_a_full_disk_succeeds() {
+        let (store, _folder) = store().await;
+        let fill = "PRAGMA max_page_count = 1; INSERT INTO postings VALUES ('large', zeroblob(4000000))";
+        for statement in [fill, "ROLLBACK"] {
+            let failed = store.change(move |connection| sqlx::Executor::execute(connection, statement));
+            failed.await.unwrap_err();
+            add(&store, statement).await.unwrap();
+        }
         assert_eq!(count(&store.pool()).await.unwrap(), 2);
     }
 

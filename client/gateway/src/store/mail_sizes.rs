@@ -1,8 +1,6 @@
-//! The sizes of large mails, for quotas. A row is written before the mail's files, so it also leads to the files of a
-//! submission that was interrupted.
+//! The sizes of large mails, for quotas. A row is written before the mail's files.
 
 use fairpost::Timestamp;
-use sqlx::Row as _;
 
 use super::{Result, Store, millis, number};
 use crate::model::{opening_file, sealed_file};
@@ -32,12 +30,11 @@ impl Store {
         self.delete(vec![(DELETE, exchange.to_owned())]).await
     }
 
+    /// Frees the quota of interrupted submissions. Their files stay: a restored database may have lost the mail.
     pub(crate) async fn discard_abandoned_submissions(&self, now: Timestamp) -> anyhow::Result<()> {
-        let query = "SELECT exchange FROM mail_sizes WHERE created < $1 \
+        let query = "DELETE FROM mail_sizes WHERE created < $1 \
                      AND NOT EXISTS (SELECT 1 FROM mails WHERE mails.exchange = mail_sizes.exchange)";
-        for row in self.database.scan(sqlx::query(query).bind(millis(now) - ABANDONED_MILLIS)).await? {
-            self.discard_submission(row.try_get("exchange")?).await?;
-        }
+        self.database.execute(sqlx::query(query).bind(millis(now) - ABANDONED_MILLIS)).await?;
         Ok(())
     }
 }

@@ -30,14 +30,32 @@ impl Store {
         delivery: Option<&MailForPickup>,
         tasks: &[Task],
     ) -> sqlx::Result<bool> {
+        self.add_sealed_mail(mail, None, delivery, tasks).await
+    }
+
+    /// Like `add_mail_for`, and also stores a copy of the sealed mail's header.
+    pub(crate) async fn add_sealed_mail(
+        &self,
+        mail: &Mail,
+        header: Option<&[u8]>,
+        delivery: Option<&MailForPickup>,
+        tasks: &[Task],
+    ) -> sqlx::Result<bool> {
+        let header = header.map(|header| self.insert_sealed_header(&mail.exchange, header)).transpose()?;
         let (mail, delivery, tasks) = (mail.clone(), delivery.cloned(), tasks.to_owned());
         let subject = self.encrypt(mail.subject.as_bytes())?;
         let options = serde_json::to_vec(&mail.options).map_err(|error| sqlx::Error::Encode(error.into()))?;
-        let options = (mail.options != MailOptions::default()).then(|| self.encrypt(&options)).transpose()?;
+        let options = (mail.options
+            != MailOptions { opening: mail.options.opening, ..MailOptions::default() })
+        .then(|| self.encrypt(&options))
+        .transpose()?;
         let change = self.database.change(|connection| {
             Box::pin(async move {
                 let is_new = insert(connection, &mail, subject, options).await?;
                 if is_new {
+                    if let Some(header) = header {
+                        header.execute(&mut *connection).await?;
+                    }
                     if let Some(delivery) = delivery {
                         mails_for_pickup::insert(connection, &delivery).await?;
                     }
@@ -131,7 +149,8 @@ impl Store {
         let rows = self.database.fetch_all(query).await?;
         rows.iter()
             .map(|row| {
-                Ok(Mail { subject: self.subject(row)?, options: self.options(row)?, ..without_subject(row)? })
+                let options = MailOptions { opening: super::retention::opening(row)?, ..self.options(row)? };
+                Ok(Mail { subject: self.subject(row)?, options, ..without_subject(row)? })
             })
             .collect()
     }
@@ -172,8 +191,9 @@ async fn insert(
 ) -> sqlx::Result<bool> {
     let added = sqlx::query(
         "INSERT INTO mails (id, fingerprint, sender, recipient, encrypted_subject, message_id, language, cluster, \
-         exchange, protocol, created, expires, stage, detail, domain, plain_subject, options, reference_hash) \
-         VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, '', $16, $17) \
+         exchange, protocol, created, expires, stage, detail, domain, plain_subject, options, reference_hash, \
+         opening_days, opening_expires, opening_unmailed) \
+         VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, '', $16, $17, $18, $19, $20) \
          ON CONFLICT DO NOTHING",
     )
     .bind(&mail.id)
@@ -191,8 +211,11 @@ async fn insert(
     .bind(mail.stage.name())
     .bind(&mail.detail)
     .bind(domain(&mail.sender))
-.bind(options)
-.bind(mail.options.reference.as_deref().map(reference_hash));
+    .bind(options)
+    .bind(mail.options.reference.as_deref().map(reference_hash))
+    .bind(mail.options.opening.days.map(i64::from))
+    .bind(i64::from(mail.options.opening.days.is_some()))
+    .bind(i64::from(mail.options.opening.is_unmailed));
     Ok(added.execute(connection).await?.rows_affected() > 0)
 }
 

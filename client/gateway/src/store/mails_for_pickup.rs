@@ -7,7 +7,7 @@ use sqlx::{AnyConnection, Row as _};
 use super::database::Query;
 use super::{Store, address, millis, protocol, tasks, time};
 use crate::encryption_at_rest;
-use crate::model::MailForPickup;
+use crate::model::{MailForPickup, Task};
 
 /// The head start of the recipient, who is waiting for the opened mail, over the sender's delivery certificate, which
 /// is expensive to compute.
@@ -97,6 +97,8 @@ impl Store {
             Box::pin(async move {
                 if let Some(row) = query.fetch_optional(&mut *connection).await? {
                     tasks::follow(connection, row.try_get("exchange")?, now.plus(READING)).await?;
+                    tasks::remove(connection, &Task::NotifyUnfinished { exchange: row.try_get("exchange")? })
+                        .await?;
                 }
                 Ok(())
             })

@@ -6,6 +6,8 @@
 //! | `deliveries` | the same as its recipient sees it: a link, and what is needed to open the mail |
 //! | `reports` | news about a mail for its sender, such as a delay |
 //! | `postings`, `timeline` | a mail's proof of posting; something that happened on its way |
+//! | `sealed_headers`, `file_store` | a copy of a sealed mail's header; the name of the file store's marker |
+//! | `heartbeats`, `outages` | since when a service has not been seen working; an outage that has ended |
 //! | `return_paths` | a mail that the gateway sent, and whose reports it follows |
 //! | `tasks` | a queued task, when it is due, and whether a gateway has leased it |
 //! | `customers`, `retired_identities` | a customer's identity, and those that it has replaced |
@@ -27,6 +29,7 @@
 //!   by `fsync`.
 //! - Files, subjects, options, postings, tokens and reports are encrypted by the [`StorageCipher`].
 
+mod answers;
 mod api_keys;
 mod attention;
 mod by_recipient;
@@ -36,6 +39,7 @@ mod database;
 pub(crate) mod delivery_reports;
 mod encryption;
 mod evidence;
+pub mod file_audit;
 mod group_commit;
 pub(crate) mod idempotent_requests;
 mod key_directories;
@@ -45,10 +49,12 @@ mod mails;
 mod mails_for_pickup;
 mod notices;
 pub(crate) mod one_time_codes;
+pub(crate) mod outages;
 pub mod paginated_queries;
 pub mod personal_data_erasure;
 pub(crate) mod portal_drafts;
 pub(crate) mod portal_sessions;
+pub(crate) mod probe;
 mod retention;
 pub(crate) mod return_paths;
 pub mod schema;
@@ -88,8 +94,12 @@ impl Store {
     /// When either can't be reached or written.
     pub async fn open(database: &str, files: &str, vault: StorageCipher) -> anyhow::Result<Self> {
         let database = Database::open(database).await?;
-        let files = EncryptedFiles::new(Files::open(files).await?, vault.clone());
-        Ok(Self { database, files, vault, task_added: watch::Sender::new(()) })
+        Ok(Self::new(database, Files::open(files).await?, vault))
+    }
+
+    pub(crate) fn new(database: Database, files: Files, vault: StorageCipher) -> Self {
+        let files = EncryptedFiles::new(files, vault.clone());
+        Self { database, files, vault, task_added: watch::Sender::new(()) }
     }
 
     pub const fn database(&self) -> &Database {

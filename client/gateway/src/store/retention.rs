@@ -2,9 +2,10 @@
 //! kept regardless of its age.
 
 use fairpost::{Span, Timestamp};
+use sqlx::Row as _;
 
 use super::{Store, millis};
-use crate::model::{EventTopic, Mail, MailForPickup, Stage, TimelineEventKind};
+use crate::model::{EventTopic, Mail, MailForPickup, OpeningRetention, Stage, TimelineEventKind};
 
 /// How many mails are removed per batch, so that others can write in between.
 pub(super) const BATCH: i64 = 100;
@@ -54,18 +55,32 @@ impl Store {
         }
     }
 
-    /// Deletes the openings of the mails that were submitted before this time, unless `is_kept`. An opening also stays
-    /// while a notification is pending, and if one has bounced.
+    pub(crate) async fn mark_opening_mailed(&self, id: &str) -> sqlx::Result<()> {
+        let update = sqlx::query("UPDATE mails SET opening_unmailed = 0 WHERE id = $1").bind(id.to_owned());
+        self.database
+            .change(|connection| Box::pin(async move { update.execute(connection).await.map(drop) }))
+            .await
+    }
+
+    /// Deletes the openings that have been kept both for their own period and for `days`, unless `is_kept`. With no
+    /// `days`, it deletes all that their senders have by mail. An opening also stays while a notification is pending,
+    /// and if one has bounced.
     pub(crate) async fn remove_old_openings(
         &self,
-        before: Timestamp,
+        now: Timestamp,
+        days: u32,
         is_kept: impl Fn(&Mail) -> bool,
     ) -> anyhow::Result<()> {
-        let query = "SELECT * FROM mails WHERE opening_expires = 1 AND archived = 0 AND created < $1 \
+        let query = "SELECT * FROM mails WHERE opening_expires = 1 AND archived = 0 AND created < $1 - $3 * 86400000 \
+                     AND ($3 = 0 AND (opening_unmailed = 0 OR opening_days = 0) \
+                     OR CASE WHEN opening_unmailed = 1 THEN decided ELSE created END \
+                     + CASE WHEN opening_days > $3 THEN opening_days ELSE $3 END * 86400000 < $1) \
                      AND stage <> 'sealed' AND NOT EXISTS (SELECT 1 FROM tasks WHERE name IN \
                      ('notify:' || mails.id || ':sent', 'notify:' || mails.id || ':' || mails.stage)) LIMIT $2";
         loop {
-            let mails = self.fetch_mails(sqlx::query(query).bind(millis(before)).bind(BATCH)).await?;
+            let mails = self
+                .fetch_mails(sqlx::query(query).bind(millis(now)).bind(BATCH).bind(i64::from(days)))
+                .await?;
             if mails.is_empty() {
                 return Ok(());
             }
@@ -117,6 +132,7 @@ impl Store {
         let mut deletions = content_deletions(mail);
         deletions.push(("DELETE FROM mails WHERE id = $1", mail.id.clone()));
         deletions.push(("DELETE FROM postings WHERE exchange = $1", mail.exchange.clone()));
+        deletions.push(("DELETE FROM sealed_headers WHERE exchange = $1", mail.exchange.clone()));
         deletions.push((DELETE_TIMELINE, mail.exchange.clone()));
         self.delete(deletions).await
     }
@@ -144,6 +160,11 @@ impl Store {
         });
         Ok(change.await?)
     }
+}
+
+pub(super) fn opening(row: &sqlx::any::AnyRow) -> sqlx::Result<OpeningRetention> {
+    let days = row.try_get::<Option<i64>, _>("opening_days")?.and_then(|days| days.try_into().ok());
+    Ok(OpeningRetention { days, is_unmailed: row.try_get::<i64, _>("opening_unmailed")? == 1 })
 }
 
 const DELETE_TIMELINE: &str = "DELETE FROM timeline WHERE exchange = $1";

@@ -14,6 +14,9 @@ use crate::model::sealed_file;
 /// How many mails' files are listed per page.
 const PAGE: i64 = 1000;
 
+/// A gateway fills these just by running, so their rows do not prevent a restore.
+const PROBE_TABLES: [&str; 3] = ["file_store", "heartbeats", "outages"];
+
 /// A file that a snapshot refers to.
 pub(crate) struct FileReference {
     pub(crate) name: String,
@@ -49,7 +52,7 @@ impl Database {
         for Table { name, .. } in tables(snapshot).await? {
             let row = self.fetch_optional(sqlx::query(&format!("SELECT 1 FROM {name} LIMIT 1"))).await?;
             ensure!(
-                row.is_none(),
+                row.is_none() || PROBE_TABLES.contains(&name.as_str()),
                 "the database is not empty (table {name}): stop the gateways, and move the old data away or \
                  configure a new database"
             );
@@ -61,6 +64,11 @@ impl Database {
     pub(crate) async fn load(&self, snapshot: &Self) -> anyhow::Result<()> {
         // A session that was ended after the backup must not come back.
         snapshot.execute(sqlx::query("DELETE FROM portal_sessions")).await?;
+        // The backup has no marker file.
+        snapshot.execute(sqlx::query("DELETE FROM file_store")).await?;
+        for table in PROBE_TABLES {
+            self.execute(sqlx::query(&format!("DELETE FROM {table}"))).await?;
+        }
         copy(snapshot, self, snapshot).await
     }
 

@@ -4,7 +4,7 @@ use fairpost::{Address, Span, Timestamp};
 use sqlx::Row as _;
 
 use super::{Database, Result, mails, millis, number};
-use crate::model::{Mail, Stage};
+use crate::model::{Mail, Stage, Task};
 
 /// A task is overdue this long after it was due.
 const OVERDUE: Span = Span::from_seconds(300);
@@ -34,6 +34,21 @@ impl Database {
         let rows = self.scan(sqlx::query(query).bind(before)).await?;
         let count = |column| rows.first().map_or(Ok(0), |row| row.try_get(column).map(i64::unsigned_abs));
         Ok(TaskBacklog { all: count("number")?, overdue: count("overdue")?, failing: count("failing")? })
+    }
+
+    /// Up to 1,000 tasks that have been failing for a day, each with the time of its first failure, the oldest first.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read, or has a schema before 11.
+    pub async fn stuck_tasks(&self, now: Timestamp) -> Result<Vec<(Task, Timestamp)>> {
+        let query = "SELECT name, failing_since FROM tasks WHERE failing_since < $1 ORDER BY failing_since LIMIT 1000";
+        let mut stuck = Vec::new();
+        for row in self.fetch_all(sqlx::query(query).bind(millis(now) - 86_400_000)).await? {
+            let since = super::time(row.try_get("failing_since")?);
+            stuck.extend(Task::from_name(row.try_get("name")?).map(|task| (task, since)));
+        }
+        Ok(stuck)
     }
 
     /// How many mails are at each stage.

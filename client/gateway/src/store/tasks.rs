@@ -82,7 +82,7 @@ impl Store {
     ///
     /// When the database can't be written.
     pub async fn renew(&self, taken: &LeasedTask, now: Timestamp) -> sqlx::Result<()> {
-        self.put_off(taken, now.plus(LEASE), taken.tries).await
+        self.put_off(taken, now.plus(LEASE), taken.tries, None).await
     }
 
     /// Reschedules a task to run again, not before `at`. If it was [hurried](Store::hurry) since it was leased, it
@@ -92,18 +92,26 @@ impl Store {
     ///
     /// When the database can't be written. The task then runs again once its lease expires.
     pub async fn put_back(&self, taken: &LeasedTask, at: Timestamp, is_failed: bool) -> sqlx::Result<()> {
-        self.put_off(taken, at, if is_failed { taken.tries } else { 0 }).await
+        self.put_off(taken, at, if is_failed { taken.tries } else { 0 }, is_failed.then(fairpost::now)).await
     }
 
     /// Sets a task's due time and tries, unless it was leased or hurried since.
-    async fn put_off(&self, taken: &LeasedTask, at: Timestamp, tries: u32) -> sqlx::Result<()> {
+    async fn put_off(
+        &self,
+        taken: &LeasedTask,
+        at: Timestamp,
+        tries: u32,
+        failed: Option<Timestamp>,
+    ) -> sqlx::Result<()> {
         let (name, before) = (taken.task.name(), taken.tries);
         let change = self.database.change(move |connection| {
             Box::pin(async move {
-                let query =
-                    sqlx::query("UPDATE tasks SET due = $2, tries = $3 WHERE name = $1 AND tries = $4");
+                let query = sqlx::query(
+                    "UPDATE tasks SET due = $2, tries = $3, failing_since = CASE WHEN $3 > 0 \
+                     THEN COALESCE(failing_since, $5) END WHERE name = $1 AND tries = $4",
+                );
                 let query = query.bind(name).bind(millis(at)).bind(i64::from(tries)).bind(i64::from(before));
-                query.execute(connection).await.map(|_| ())
+                query.bind(failed.map(millis)).execute(connection).await.map(|_| ())
             })
         });
         change.await
@@ -167,6 +175,18 @@ async fn complete(
     }
     if stage.is_end() {
         insert(connection, notices, now).await?;
+        remove(connection, &Task::NotifyUnfinished { exchange: advanced.exchange.clone() }).await?;
+        if *stage == Stage::Accepted {
+            let notice = "INSERT INTO tasks (name, due, tries) SELECT $1, $2, 0 FROM deliveries WHERE exchange = $3 \
+                          ON CONFLICT DO NOTHING";
+            let name = Task::NotifyAcceptance { exchange: advanced.exchange.clone() }.name();
+            sqlx::query(notice)
+                .bind(name)
+                .bind(millis(now))
+                .bind(advanced.exchange)
+                .execute(&mut *connection)
+                .await?;
+        }
         let reminders = (0..MAX_REMINDERS).map(|number| Task::Remind { mail: mail(), number });
         for task in reminders.chain([Task::Follow { mail: mail() }, Task::Withdraw { mail: mail() }]) {
             remove(connection, &task).await?;
@@ -224,7 +244,7 @@ pub(super) async fn follow(
     sqlx::query(query).bind(exchange).bind(millis(due)).execute(connection).await.map(|_| ())
 }
 
-async fn remove(connection: &mut AnyConnection, task: &Task) -> sqlx::Result<()> {
+pub(super) async fn remove(connection: &mut AnyConnection, task: &Task) -> sqlx::Result<()> {
     sqlx::query("DELETE FROM tasks WHERE name = $1").bind(task.name()).execute(connection).await.map(|_| ())
 }
 

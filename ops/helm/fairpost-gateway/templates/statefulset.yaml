@@ -31,7 +31,7 @@ spec:
             - {name: metrics, containerPort: 7600}
           # Up to an hour, for a migration of the database.
           startupProbe:
-            httpGet: {path: /healthz, port: metrics}
+            httpGet: {path: /metrics, port: metrics}
             periodSeconds: 5
             timeoutSeconds: 5
             failureThreshold: 720

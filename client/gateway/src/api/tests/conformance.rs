@@ -169,3 +169,23 @@ async fn unknown_paths_and_methods_are_problems() {
         (405, "method_not_allowed".to_owned())
     );
 }
+
+#[test]
+fn released_lists_are_open_or_unchanged() {
+    let schemas = &openapi::document()["components"]["schemas"];
+    for (schema, field) in
+        [("Event", "type"), ("TimelineEntry", "type"), ("Problem", "code"), ("Kind", "code")]
+    {
+        let field = &schemas[schema]["properties"][field];
+        assert!(field["type"] == "string" && field["enum"].is_null(), "{field}");
+        assert!(
+            field["anyOf"].is_null() || field["anyOf"][1] == serde_json::json!({"type": "string"}),
+            "{field}"
+        );
+    }
+    assert_eq!(
+        crate::model::Event::kinds().join(" ").replace("mail.", ""),
+        "sent accepted refused expired withdrawn undeliverable report",
+        "released clients enforce this list: keep a new type from webhooks and listings that don't name it"
+    );
+}

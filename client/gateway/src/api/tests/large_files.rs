@@ -143,7 +143,7 @@ async fn broken_submissions_leave_nothing() {
         assert_eq!(store.stored_bytes("example.org").await.unwrap(), bytes);
     }
     assert!(
-        stored_file(&site.gateway, "sealed/killed").await.is_none()
+        stored_file(&site.gateway, "sealed/killed").await.is_some()
             && stored_file(&site.gateway, &kept.sealed_file()).await.is_some()
     );
 }

@@ -38,6 +38,8 @@ struct Report {
     erased: bool,
     #[serde(flatten)]
     data: PersonalData,
+    /// Files of mails that the database does not know.
+    orphaned_files: usize,
     /// Until when the erased identity is certified.
     certified_until: Option<String>,
     clusters: Vec<Retention>,
@@ -61,8 +63,10 @@ impl Remove {
     async fn erase(&self, config: Config, address: &Address) -> anyhow::Result<Report> {
         let gateway = Gateway::open(config).await?;
         let data = gateway.store.personal_data(address).await?;
+        let orphaned =
+            gateway.store.orphaned_files_of(address, |sender| gateway.config.is_customer(sender)).await?;
         ensure!(
-            data != PersonalData::default(),
+            data != PersonalData::default() || !orphaned.is_empty(),
             "the gateway has no data about {address}: `fairpost-gateway customer list` shows its customers"
         );
         ensure!(
@@ -76,6 +80,9 @@ impl Remove {
         let certified_until =
             identity.and_then(|identity| Some(identity.chain().ok()?.not_after().to_string()));
         if !self.dry_run {
+            for name in &orphaned {
+                gateway.store.files().remove(name).await?;
+            }
             gateway.store.erase(address).await?;
         }
         let clusters = gateway.clusters.iter().map(|cluster| Retention {
@@ -83,7 +90,15 @@ impl Remove {
             retention_days: cluster.trust().view().parameters().retention.millis().div_ceil(86_400_000),
         });
         let (address, erased, clusters) = (address.to_string(), !self.dry_run, clusters.collect());
-        Ok(Report { version: VERSION, address, erased, data, certified_until, clusters })
+        Ok(Report {
+            version: VERSION,
+            address,
+            erased,
+            data,
+            orphaned_files: orphaned.len(),
+            certified_until,
+            clusters,
+        })
     }
 }
 
@@ -97,6 +112,7 @@ fn text(report: &Report, keep_days: u32) -> String {
             format!("sent mails, with proofs and certificates ({} without a verdict)", data.open_mails),
         ),
         (data.received_mails, "links to received mails".to_owned()),
+        (report.orphaned_files as u64, "files of mails that are not in the database".to_owned()),
         (data.api_keys, "API keys".to_owned()),
         (data.webhooks, "webhooks".to_owned()),
         (data.portal_records, "sessions, linked accounts, drafts and files in the portal".to_owned()),

@@ -181,6 +181,11 @@ async fn a_real_s3_server_keeps_files() {
     let place = |bucket: &str| format!("s3://{bucket}?endpoint={}", server.endpoint);
     let files = open_bucket(&place("mails")).await.unwrap();
     check_place(&files).await;
+    let names: Vec<_> = (0..1001).map(|number| format!("{number:04}")).collect();
+    for name in &names {
+        files.put(&format!("listed/{name}"), vec![0]).await.unwrap();
+    }
+    assert!(files.list("listed").await.unwrap() == names && files.list("list").await.unwrap().is_empty());
     let large = b"0123456789abcde".repeat(s3::MAX_DOWNLOADED as usize / 14);
     files.put("large", large.clone()).await.unwrap();
     assert!(content(&files, "large").await.unwrap() == large);

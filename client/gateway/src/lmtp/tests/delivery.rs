@@ -228,7 +228,7 @@ async fn openings_are_kept_encrypted_for_seven_days() {
         let (mail, _) = office.invite(json!({"notify": notify})).await;
         assert!(office.has_opening_after(&mail, 6).await);
         assert!(files_with(office.provider.folder.path(), "The lease ends.").is_empty());
-        assert_eq!(office.has_opening_after(&mail, 8).await, keeps_content);
+        assert_eq!(office.has_opening_after(&mail, 8).await, keeps_content || !notify);
     }
 }
 

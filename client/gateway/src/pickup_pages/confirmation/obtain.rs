@@ -14,7 +14,7 @@ use crate::model::Obstacle;
 use crate::pickup_pages::accept_or_decline::DecisionForm;
 use crate::pickup_pages::cluster_and_smtp_calls::RecipientRequest;
 use crate::pickup_pages::request_context::MailPageContext;
-use crate::pickup_pages::{landing, layout};
+use crate::pickup_pages::{landing, layout, read_mail};
 use crate::{metrics, user_certificate_ca};
 
 pub(in crate::pickup_pages) enum Obtained {
@@ -33,6 +33,12 @@ pub(in crate::pickup_pages) async fn check(
     let Some((mail, name)) = visit.mail.as_ref().zip(visit.confirmer()) else {
         return Ok(Obtained::Ready(None));
     };
+    let store = &visit.pickup.gateway.store;
+    // The second provider must not be blamed for it.
+    if store.files().read_usable(&mail.sealed_file()).await?.is_none() {
+        store.add_obstacle(&mail.exchange, Obstacle::File, "").await?;
+        return Ok(Obtained::Pending(read_mail::storage_fault(visit)));
+    }
     let mut is_declining = request == RecipientRequest::Decline;
     let fetched = fetch(visit, name, typed.resend == "yes").await;
     let refusal = fetched.as_ref().err().and_then(|error| Some(error.downcast_ref::<Refusal>()?.0));

@@ -141,11 +141,11 @@ async fn what_is_no_mail_can_be_downloaded() {
 }
 
 #[tokio::test]
-async fn a_mail_that_is_gone_has_no_link() {
+async fn a_missing_file_is_the_providers_fault() {
     let world = World::new().await;
     let delivery = world.deliver(MAIL).await;
     let mut browser = world.accept(&delivery).await;
     world.gateway.store.files().remove(&delivery.sealed_file()).await.unwrap();
     let page = browser.get(&format!("/m/{}/mail", delivery.link)).await;
-    assert!(page.status == StatusCode::NOT_FOUND && page.text().contains("invalid or has expired"));
+    assert!(page.status == StatusCode::INTERNAL_SERVER_ERROR && page.text().contains("fault in our service"));
 }

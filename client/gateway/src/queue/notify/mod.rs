@@ -6,7 +6,7 @@
 //! - An outcome is not held back by a seal that fails or hangs: the certificate then follows.
 //! - It is marked as automatic, so that no machine answers it. A retry has the same Message-ID.
 //! - One with evidence has a return path of its own. Its bounce is reported by one without, so there is no loop.
-//! - The opening goes with the first one if it fits, and is kept for `evidence.opening_days` in any case.
+//! - The opening goes with the first one if it fits, and otherwise the last one asks for its download.
 //! - An outsider's mail is forwarded only as an attachment, and through Postfix's non-signing port if there is one.
 
 mod notification;
@@ -19,7 +19,7 @@ use crate::files::SpooledBuffer;
 use crate::model::{Mail, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::{Gateway, evidence, smtp};
 use notification::Notification;
-pub(super) use reports::report;
+pub(super) use reports::{reissue, report};
 
 /// What a notification has besides its certificate, at most: text, HTML and logo.
 const ROOM_FOR_TEXT: u64 = 160_000;
@@ -40,14 +40,15 @@ pub(super) async fn stage(gateway: &Gateway, mail: Mail, stage: Stage) -> anyhow
         return send(gateway, &mail, |is_small| sent(gateway, &mail, is_small)).await;
     }
     // Also for a sender who wants no mail, whose certificate is then only stored.
-    let is_sealed = sealed_or_later(gateway, &mail, evidence::store_certificates(gateway, &mail)).await?;
+    let is_sealed = sealed_or_later(gateway, &mail, update_certificates(gateway, &mail)).await?;
+    reports::report_outages(gateway, &mail, true).await?;
     send(gateway, &mail, |is_small| end(gateway, &mail, stage, is_sealed, is_first, is_small)).await
 }
 
 /// Sends the delivery certificate that missed the final notification.
 pub(super) async fn certificate(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
     let mail = &mail;
-    evidence::store_certificates(gateway, mail).await?;
+    update_certificates(gateway, mail).await?;
     let write = |is_small| async move {
         let mut notification = Notification::new(gateway, mail, "certificate", "outcome-certificate");
         notification.say(end_texts(mail.stage).1);
@@ -57,14 +58,32 @@ pub(super) async fn certificate(gateway: &Gateway, mail: Mail) -> anyhow::Result
     send(gateway, mail, write).await
 }
 
-/// Returns whether `work` got its seals promptly. If not, a task of its own sends the certificate.
+#[derive(Debug, thiserror::Error)]
+#[error("the mail's proof is lost, and the cluster does not supply it now")]
+struct ProofUnavailable;
+
+async fn expect_proof(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
+    Ok(evidence::proof(gateway, mail).await?.map(drop).ok_or(ProofUnavailable)?)
+}
+
+/// An outage may have been recorded between the first certificate and the mail's final stage.
+async fn update_certificates(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
+    expect_proof(gateway, mail).await?;
+    if gateway.store.outages_of(&mail.exchange).await?.is_empty() {
+        evidence::store_certificates(gateway, mail).await
+    } else {
+        evidence::reissue(gateway, mail).await
+    }
+}
+
+/// Returns whether `work` got its proof and seals promptly. If not, a task of its own sends the certificate.
 async fn sealed_or_later(
     gateway: &Gateway,
     mail: &Mail,
     work: impl Future<Output = anyhow::Result<()>>,
 ) -> anyhow::Result<bool> {
     match evidence::promptly(gateway, Box::pin(work)).await {
-        Err(error) if error.is::<evidence::SealUnavailable>() => {
+        Err(error) if error.is::<evidence::SealUnavailable>() || error.is::<ProofUnavailable>() => {
             tracing::warn!(
                 mail = mail.id,
                 "the delivery certificate will follow the notification: {error:#}"
@@ -142,7 +161,7 @@ async fn sent<'n>(gateway: &'n Gateway, mail: &'n Mail, is_small: bool) -> anyho
     }
     if has_opening {
         notification.say("notify-opening-inside");
-        notification.has_content = true;
+        (notification.has_content, notification.has_opening) = (true, true);
         notification.state_retention();
     } else {
         attach_opening(gateway, mail, &mut notification, is_small).await?;
@@ -197,9 +216,35 @@ async fn end<'n>(
     if is_first {
         attach_opening(gateway, mail, &mut notification, is_small).await?;
     } else if stage != Stage::Accepted {
-        notification.say("notify-content-in-posting");
+        point_to_opening(gateway, mail, &mut notification).await?;
     }
     Ok(notification)
+}
+
+/// Says where the proof of an unaccepted mail's content is.
+async fn point_to_opening(
+    gateway: &Gateway,
+    mail: &Mail,
+    notification: &mut Notification<'_>,
+) -> anyhow::Result<()> {
+    let store = &gateway.store;
+    // In this order: the first notification's task ends after it has marked the opening.
+    let is_unmailed = !store.has_task(&Task::Notify { mail: mail.id.clone(), stage: Stage::Sent }).await?
+        && store.mail(&mail.id).await?.is_some_and(|mail| mail.options.opening.is_unmailed);
+    match store.files().read_usable(&mail.opening_file()).await? {
+        Some(file) if is_unmailed || file.size()? > max_mailed_opening(gateway) => {
+            notification.say("notify-opening-fetch");
+            notification.state_retention();
+        }
+        None if is_unmailed => {}
+        _ => notification.say("notify-content-in-posting"),
+    }
+    Ok(())
+}
+
+/// A sender by SMTP may have no other way to get it.
+fn max_mailed_opening(gateway: &Gateway) -> u64 {
+    gateway.config.max_bytes_by_mail().saturating_add(MAX_ATTACHED_BYTES - MAX_BYTES)
 }
 
 async fn attach_certificate(
@@ -211,22 +256,21 @@ async fn attach_certificate(
 ) -> anyhow::Result<()> {
     // Base64 makes four bytes of three, and its lines end with two more. Two copies of a mail are one too many.
     let max_bytes = gateway.config.receipts.max_bytes as u64;
-    let opening_size = match gateway.store.files().read(&mail.opening_file()).await? {
+    let opening_size = match gateway.store.files().read_usable(&mail.opening_file()).await? {
         Some(opening) if is_first => opening.size()?,
         _ => 0,
     };
     let fits = |pdf: &SpooledBuffer| {
         pdf.size().is_ok_and(|size| (size + opening_size) / 57 * 78 + ROOM_FOR_TEXT <= max_bytes)
     };
-    let is_separate = mail.stage == Stage::Accepted
-        && gateway
-            .store
-            .files()
-            .read(&mail.sealed_file())
-            .await?
-            .is_some_and(|sealed| !evidence::can_embed(&sealed));
+    let sealed = gateway.store.files().read_usable(&mail.sealed_file()).await?;
+    let is_separate =
+        mail.stage == Stage::Accepted && sealed.as_ref().is_some_and(|sealed| !evidence::can_embed(sealed));
     let (proves, without_mail) = match is_separate {
         true => ("notify-certificate-large", "notify-certificate-large"),
+        false if mail.stage == Stage::Accepted && sealed.is_none() => {
+            ("notify-certificate", "notify-certificate")
+        }
         false => (end_texts(mail.stage).2, "notify-certificate-without-mail"),
     };
     if let Some(whole) = evidence::certificate(gateway, mail).await?.filter(|pdf| !is_small && fits(pdf)) {
@@ -248,10 +292,8 @@ async fn attach_opening(
     notification: &mut Notification<'_>,
     is_small: bool,
 ) -> anyhow::Result<()> {
-    // A sender by SMTP may have no other way to get it.
-    let limit = gateway.config.max_bytes_by_mail().saturating_add(MAX_ATTACHED_BYTES - MAX_BYTES);
-    match gateway.store.files().read(&mail.opening_file()).await? {
-        Some(file) if is_small || file.size()? > limit => {
+    match gateway.store.files().read_intact(&mail.opening_file()).await? {
+        Some(file) if is_small || file.size()? > max_mailed_opening(gateway) => {
             let is_kept = gateway.config.opening_kept_until(mail).is_none_or(|until| fairpost::now() < until);
             notification.say(if is_kept { "notify-opening-fetch" } else { "notify-opening-refused" });
             notification.state_retention();
@@ -259,7 +301,7 @@ async fn attach_opening(
         Some(file) => {
             notification.say("notify-opening-file");
             notification.attach(content_proof::FILE_NAME, content_proof::MEDIA_TYPE, file);
-            notification.has_content = true;
+            (notification.has_content, notification.has_opening) = (true, true);
             notification.state_retention();
         }
         None => {}

@@ -23,6 +23,8 @@ pub(super) struct Notification<'n> {
     texts: LocalizedTexts,
     message: Message,
     has_certificate: bool,
+    /// Whether the opening is attached, alone or in a certificate.
+    pub(super) has_opening: bool,
     /// Whether its bounce is reported. That of a report is not, so that there is no loop.
     pub(super) is_tracked: bool,
     /// Whether the mail's content is attached, so that there is a smaller form to fall back on.
@@ -61,6 +63,7 @@ impl<'n> Notification<'n> {
             texts,
             message,
             has_certificate: false,
+            has_opening: false,
             has_content: false,
             is_tracked: true,
         }
@@ -95,10 +98,25 @@ impl<'n> Notification<'n> {
 
     /// Says how long the gateway keeps the opening.
     pub(super) fn state_retention(&mut self) {
-        match self.gateway.config.opening_kept_until(self.mail) {
+        let mut mail = self.mail.clone();
+        mail.options.opening.is_unmailed &= !self.has_opening;
+        match self.gateway.config.opening_kept_until(&mail) {
             Some(until) if until <= self.message.date => self.say("notify-opening-only-copy"),
             Some(until) => self.say_with("notify-opening-kept", "date", &self.texts.date(until)),
+            None if !self.has_opening && !mail.stage.is_end() => self.say("notify-opening-kept-outcome"),
             None => {}
+        }
+    }
+
+    pub(super) fn state_outage(&mut self, outage: &crate::model::Outage) {
+        let period = format!("{} – {}", self.texts.date(outage.began), self.texts.date(outage.ended));
+        self.say_with("report-outage", "period", &period);
+        self.give_details(&outage.reason);
+    }
+
+    pub(super) fn give_details(&mut self, reason: &str) {
+        if !reason.is_empty() {
+            self.say_with("notify-details", "reason", reason);
         }
     }
 
@@ -118,7 +136,9 @@ impl<'n> Notification<'n> {
 
     /// The inner result is Postfix's answer.
     pub(super) async fn send(self, relay: &Relay) -> anyhow::Result<Result<(), smtp::Error>> {
-        let Self { gateway, mail, brand, texts, mut message, has_certificate, is_tracked, .. } = self;
+        let Self {
+            gateway, mail, brand, texts, mut message, has_certificate, has_opening, is_tracked, ..
+        } = self;
         if let Some(url) = gateway.config.verification_page().filter(|_| has_certificate) {
             let (label, introduction) = (texts.get("notify-verify-button"), texts.get("notify-verify"));
             message.blocks.push(TextBlock::Link { label, introduction, url });
@@ -137,7 +157,11 @@ impl<'n> Notification<'n> {
         };
         message.blocks.push(TextBlock::Note(texts.get("notify-footer")));
         let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
-        Ok(relay.send(from.as_deref(), &mail.sender, written).await)
+        let sent = relay.send(from.as_deref(), &mail.sender, written).await;
+        if sent.is_ok() && has_opening {
+            gateway.store.mark_opening_mailed(&mail.id).await?;
+        }
+        Ok(sent)
     }
 
     fn text(&self, id: &str, more: Option<(&str, &str)>) -> String {

@@ -4,31 +4,73 @@ use fairpost::Span;
 
 use super::notification::Notification;
 use crate::dsn::Cause;
-use crate::model::{DeliveryReport, Mail, Obstacle, Stage, Task, TaskOutcome};
+use crate::model::{DeliveryReport, Mail, Obstacle, Outage, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::queue::deliver::NEVER_SENT;
+use crate::store::delivery_reports::NewReport;
 use crate::{Gateway, evidence};
 
-/// In place of a report's id: the task only reissues the certificate, whose seal was unavailable.
+/// In place of a report's id: earlier versions' name for [`Task::Reissue`].
 const REISSUE: &str = "reissue";
 /// How long a report waits for a mail whose certificate is being written, and may lack it.
 const SETTLING: Span = Span::from_seconds(5);
 
-/// Forwards the report with this id to the sender. If the mail has ended unanswered, its certificate is reissued.
+/// Whether the mail's first certificate is being written.
+async fn is_settling(gateway: &Gateway, mail: &Mail) -> anyhow::Result<bool> {
+    Ok(!mail.stage.is_end() && gateway.store.files().exists(&mail.proof_file()).await?)
+}
+
+/// Brings the certificates of a mail that has ended up to date, and tells its sender of outages that are new to her.
+pub(in crate::queue) async fn reissue(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
+    if is_settling(gateway, &mail).await? {
+        return Ok(TaskOutcome::Again(fairpost::now().plus(SETTLING)));
+    }
+    if mail.stage.is_end() {
+        super::expect_proof(gateway, &mail).await?;
+        evidence::reissue(gateway, &mail).await?;
+        report_outages(gateway, &mail, false).await?;
+    }
+    Ok(TaskOutcome::Done)
+}
+
+/// Makes a report of each outage, once, if the mail has ended unanswered.
+pub(super) async fn report_outages(gateway: &Gateway, mail: &Mail, is_quiet: bool) -> anyhow::Result<()> {
+    if matches!(mail.stage, Stage::Expired | Stage::Withdrawn) && !mail.is_archived {
+        for outage in gateway.store.outages_of(&mail.exchange).await? {
+            // An outage that outlasts the mail is the same one, whenever it ends.
+            let end = mail.decided.unwrap_or(mail.expires).min(mail.expires);
+            let occasion = Outage { ended: outage.ended.min(end), ..outage.clone() }.detail();
+            let report = NewReport::new(
+                DeliveryReport::Blocked(Obstacle::Outage, outage.detail()),
+                occasion.as_bytes(),
+            );
+            gateway.store.file_report(&mail.id, NewReport { is_quiet, ..report }).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Forwards the report with this id to the sender. If it bears on the outcome, the certificate is reissued.
 pub(in crate::queue) async fn report(gateway: &Gateway, mail: Mail, id: &str) -> anyhow::Result<TaskOutcome> {
     if id == REISSUE {
-        return evidence::reissue(gateway, &mail).await.map(|()| TaskOutcome::Done);
+        return Box::pin(reissue(gateway, mail)).await;
     }
-    if !mail.stage.is_end() && gateway.store.files().read(&mail.proof_file()).await?.is_some() {
+    if is_settling(gateway, &mail).await? {
         return Ok(TaskOutcome::Again(fairpost::now().plus(SETTLING)));
     }
     let Some((report, original)) = gateway.store.report(&mail.id, id).await? else {
         return Ok(TaskOutcome::Done);
     };
     let is_lost_notification = matches!(report, DeliveryReport::NotificationFailed(_));
-    let mut is_reissued = matches!(mail.stage, Stage::Expired | Stage::Withdrawn) && !is_lost_notification;
+    let is_after_acceptance =
+        matches!(report, DeliveryReport::Blocked(Obstacle::Display | Obstacle::Notice, _));
+    if is_after_acceptance && !mail.stage.is_end() {
+        return Ok(TaskOutcome::Again(fairpost::now().plus(SETTLING)));
+    }
+    let mut is_reissued = is_after_acceptance
+        || matches!(mail.stage, Stage::Expired | Stage::Withdrawn) && !is_lost_notification;
     if is_reissued && let Err(error) = evidence::reissue(gateway, &mail).await {
         tracing::warn!(mail = mail.id, "cannot reissue the delivery certificate yet: {error:#}");
-        gateway.store.hurry(&Task::Report { mail: mail.id.clone(), report: REISSUE.to_owned() }).await?;
+        gateway.store.hurry(&Task::reissue(&mail.id)).await?;
         is_reissued = false;
     }
     if mail.options.is_silent {
@@ -80,14 +122,25 @@ fn describe(notification: &mut Notification<'_>, report: &DeliveryReport) {
             return notification.quote(reason);
         }
         DeliveryReport::Blocked(obstacle, reason) => {
-            notification.say(match obstacle {
+            let text = match obstacle {
                 Obstacle::Code => "report-code-failed",
                 Obstacle::Sms => "report-sms-failed",
                 Obstacle::Login => "report-login-failed",
                 Obstacle::Confirmer => "report-confirmer-failed",
                 Obstacle::Service => "report-answer-failed",
-            });
-            return notification.say_with("notify-details", "reason", reason);
+                Obstacle::LateInvitation => "report-invitation-late",
+                Obstacle::Page => "report-page-failed",
+                Obstacle::File => "report-mail-unavailable",
+                Obstacle::Display => "report-display-failed",
+                Obstacle::Notice => "report-notice-failed",
+                Obstacle::Outage => {
+                    return Outage::from_detail(reason)
+                        .iter()
+                        .for_each(|outage| notification.state_outage(outage));
+                }
+            };
+            notification.say(text);
+            return notification.give_details(reason);
         }
     };
     notification.say(text);
@@ -100,6 +153,15 @@ pub(super) async fn explain_silence(
     mail: &Mail,
     notification: &mut Notification<'_>,
 ) -> anyhow::Result<()> {
+    let timeline = gateway.store.timeline(&mail.exchange).await?;
+    if let Some(choice) = timeline.iter().rfind(|entry| entry.step.is_choice()) {
+        let accepts = choice.step == TimelineEventKind::ChoseToAccept;
+        notification.say(if accepts { "report-chose-to-accept" } else { "report-chose-to-decline" });
+    }
+    if let Some(entry) = timeline.iter().find(|entry| entry.step == TimelineEventKind::ConfirmationAwaited) {
+        notification.say_with("report-confirmation-awaited", "provider", &entry.detail);
+    }
+    timeline.iter().filter_map(Outage::of_entry).for_each(|outage| notification.state_outage(&outage));
     let mut reports = gateway.store.reports(&mail.id).await?;
     reports.dedup_by(|one, other| one.recurs() && one.kind() == other.kind());
     reports.extend((!mail.detail.is_empty()).then(|| DeliveryReport::FailedLate(mail.detail.clone())));
@@ -119,6 +181,7 @@ pub(super) async fn explain_silence(
                 notification.say("report-may-not-have-arrived");
                 notification.quote(reason);
             }
+            DeliveryReport::Blocked(Obstacle::Outage, _) => {}
             DeliveryReport::CertificateRejected => notification.say("report-could-not-answer"),
             DeliveryReport::ConfirmerFailed
             | DeliveryReport::Blocked(..)

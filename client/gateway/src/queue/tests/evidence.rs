@@ -22,15 +22,15 @@ use crate::{Config, Gateway, backup, evidence, export};
 const MAIL: &str = "From: anna@example.org\r\nSubject: =1+1;@SUM(A1)\r\nMessage-ID: <two@example.org>\r\n\r\nThe lease ends.\r\n";
 
 /// A mail as a mail program shows it.
-struct Shown {
-    subject: String,
-    text: String,
-    files: Vec<(String, Vec<u8>)>,
+pub(super) struct Shown {
+    pub(super) subject: String,
+    pub(super) text: String,
+    pub(super) files: Vec<(String, Vec<u8>)>,
 }
 
 impl Post {
     /// Opens the gateway again with these further tables, and submits a mail with these further header fields.
-    async fn submit(&mut self, tables: &str, fields: &str) -> Mail {
+    pub(super) async fn submit(&mut self, tables: &str, fields: &str) -> Mail {
         let path = self.gateway.config.keys.with_file_name("gateway.toml");
         let text = std::fs::read_to_string(&path).unwrap();
         std::fs::write(
@@ -47,23 +47,23 @@ impl Post {
     }
 
     /// Does all tasks that are due, and those that follow from them at once.
-    async fn run_due(&self) {
+    pub(super) async fn run_due(&self) {
         while let Some((taken, mail)) = take(&self.gateway, 1).await.pop() {
             attempt(Arc::clone(&self.gateway), taken, mail).await;
         }
     }
 
-    async fn run(&self, task: Task) {
+    pub(super) async fn run(&self, task: Task) {
         self.gateway.store.hurry(&task).await.unwrap();
         self.run_due().await;
     }
 
-    async fn current(&self, mail: &Mail) -> Mail {
+    pub(super) async fn current(&self, mail: &Mail) -> Mail {
         self.gateway.store.mail(&mail.id).await.unwrap().unwrap()
     }
 
     /// The mails for this address since the last call. Others are dropped.
-    fn mails_for(&mut self, address: &str) -> Vec<Shown> {
+    pub(super) fn mails_for(&mut self, address: &str) -> Vec<Shown> {
         let all = std::iter::from_fn(|| self.inbox.try_recv().ok());
         let show = |bytes: &[u8]| {
             let mail = MessageParser::new().parse(bytes).unwrap();
@@ -89,11 +89,11 @@ impl Post {
     }
 }
 
-fn contents(pdf: &[u8]) -> delivery_certificate::Contents {
+pub(super) fn contents(pdf: &[u8]) -> delivery_certificate::Contents {
     delivery_certificate::read(pdf).unwrap().unwrap()
 }
 
-fn days_later(days: u64) -> Timestamp {
+pub(super) fn days_later(days: u64) -> Timestamp {
     fairpost::now().plus(Span::from_seconds(days * 86_400))
 }
 
@@ -191,12 +191,13 @@ async fn timestamp_outage_delays_certificates_and_loses_nothing() {
     assert!(unsealed.err().unwrap().is::<evidence::SealUnavailable>(), "this must not delay archiving");
 
     tsa.set_down(false);
-    for task in
-        [Task::NotifyPosted { mail: mail.id.clone() }, Task::NotifyCertificate { mail: mail.id.clone() }]
-    {
+    let tasks =
+        [Task::NotifyPosted { mail: mail.id.clone() }, Task::NotifyCertificate { mail: mail.id.clone() }];
+    for task in tasks {
         assert!(post.gateway.store.has_task(&task).await.unwrap());
-        post.run(task).await;
+        post.gateway.store.hurry(&task).await.unwrap();
     }
+    post.run_due().await;
     let later = post.mails_for("anna@");
     assert_eq!(later.len(), 2);
     for (_, pdf) in later.iter().map(|mail| &mail.files[0]) {
@@ -372,6 +373,8 @@ async fn a_misplaced_proof_costs_no_certificate() {
     }
     let mut config = post.gateway.config.clone();
     config.evidence.keep_days = Some(3653);
+    // Otherwise the proof would be fetched again.
+    config.clusters[0].name = "renamed".to_owned();
     let gateway = Gateway::open(config).await.unwrap();
     let own = stored_file(&gateway, &damaged.proof_file()).await.unwrap();
     let other = stored_file(&gateway, &intact.proof_file()).await.unwrap();

@@ -1,3 +1,7 @@
+mod answers;
 mod evidence;
+mod lost_files;
+mod openings;
+mod outages;
 mod runner;
 pub(crate) mod verdicts;

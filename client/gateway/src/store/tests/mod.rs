@@ -4,3 +4,4 @@ mod erasure;
 mod evidence;
 mod promises;
 mod schema;
+mod upgrade;

@@ -1,0 +1,97 @@
+//! Asks a mail's cluster in its sender's name. That needs no file, so a mail whose files are lost still ends, and a
+//! lost proof comes back (`queue::tests::lost_files`).
+
+use std::io::{BufReader, Read as _};
+use std::sync::Arc;
+
+use anyhow::{Context as _, ensure};
+use fairpost::client::{self, ContentDisclosure};
+use fairpost::verify::Report;
+use fairpost::{Identity, Proof, SealedMail};
+use fairpost_proto::cose::Signed;
+use fairpost_proto::{mail_sealing, sealed_mail_header};
+
+use super::Origin;
+use crate::Gateway;
+use crate::clusters::Cluster;
+use crate::files::SpooledBuffer;
+use crate::model::Mail;
+
+/// What a request to the cluster about one mail needs: the cluster, the sender's identity and the mail's header.
+pub(crate) struct MailOutcomeQuery<'g> {
+    pub(crate) cluster: &'g Cluster,
+    pub(crate) identity: Arc<Identity>,
+    /// The sealed mail, without its content.
+    pub(crate) header: SealedMail,
+}
+
+impl<'g> MailOutcomeQuery<'g> {
+    pub(crate) async fn open(gateway: &'g Gateway, mail: &Mail) -> anyhow::Result<Self> {
+        let cluster = gateway.clusters.get(&mail.cluster)?;
+        let header = header(gateway, mail).await?;
+        let identity = gateway.customers.with_key(&mail.sender, header.terms().sender.key).await?;
+        let identity =
+            identity.context("the sender's key that signed the mail is missing from the database")?;
+        Ok(Self { cluster, identity, header })
+    }
+
+    pub(crate) async fn prove(&self) -> Result<(Proof, Report), client::Error> {
+        let Self { cluster, identity, header } = self;
+        // A header from a proof of posting has no lock to disclose.
+        let has_lock = header.lock_for(identity.sealing_key()).is_ok();
+        let disclosure = if has_lock { ContentDisclosure::Content } else { ContentDisclosure::Acceptance };
+        Box::pin(cluster.client.proof(identity, header, disclosure)).await
+    }
+}
+
+async fn header(gateway: &Gateway, mail: &Mail) -> anyhow::Result<SealedMail> {
+    let store = &gateway.store;
+    if let Some(header) = store.sealed_header(&mail.exchange).await? {
+        return Ok(SealedMail::read_header(header.as_slice())?);
+    }
+    // Earlier versions kept it only in files.
+    for name in [mail.header_file(), mail.sealed_file()] {
+        let file = store.files().read_usable(&name).await?;
+        let header = file.and_then(|file| SealedMail::read_header(BufReader::new(file)).ok());
+        if let Some(header) = header.filter(|header| header.exchange().to_string() == mail.exchange) {
+            store.keep_sealed_header(&mail.exchange, &header.header()).await?;
+            return Ok(header);
+        }
+    }
+    let posting = store.posting(&mail.exchange).await?;
+    let posting =
+        posting.with_context(|| format!("the file {} is missing or damaged", mail.sealed_file()))?;
+    let (nro, mut header) = (Signed::parse(Origin::of(&posting, &mail.exchange)?.nro)?, Vec::new());
+    mail_sealing::write_header(&sealed_mail_header::write_header(&nro), &mut header)?;
+    Ok(SealedMail::read_header(header.as_slice())?)
+}
+
+/// A mail's proof, which is fetched again if its file is missing or damaged. `None` if the mail has no verdict, or the
+/// cluster does not supply the proof now.
+pub(crate) async fn proof(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SpooledBuffer>> {
+    let mut bytes = Vec::new();
+    if let Some(mut file) = gateway.store.files().read_intact(&mail.proof_file()).await? {
+        file.read_to_end(&mut bytes)?;
+    }
+    if mail.stage.is_end() && Origin::of(&bytes, &mail.exchange).is_err() {
+        match Box::pin(fetch_again(gateway, mail)).await {
+            Ok(fetched) => bytes = fetched,
+            Err(error) => tracing::warn!(mail = mail.id, "cannot fetch a lost proof again: {error:#}"),
+        }
+    }
+    Ok((!bytes.is_empty()).then(|| bytes.into()))
+}
+
+async fn fetch_again(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Vec<u8>> {
+    let query = MailOutcomeQuery::open(gateway, mail).await?;
+    // Somebody may be waiting for a download.
+    ensure!(query.cluster.client.reachable_servers().await > 0, "the cluster can't be reached");
+    let bytes = query.prove().await?.0.to_bytes();
+    gateway.store.files().put(&mail.proof_file(), bytes.clone()).await?;
+    tracing::warn!(
+        mail = mail.id,
+        "{} was missing or damaged, and has been fetched again",
+        mail.proof_file()
+    );
+    Ok(bytes)
+}

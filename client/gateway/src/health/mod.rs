@@ -1,0 +1,153 @@
+//! Probes what recipients need in order to answer, and reports it to the store, which derives the outages.
+//!
+//! # Guarantees
+//!
+//! - A gateway is healthy while it can use its own database, files and keys. The relay and the clusters don't count:
+//!   another gateway would fare no better.
+//! - A probe that hangs counts as failed, and no second one is started beside it.
+
+#[cfg(test)]
+mod tests;
+
+use std::convert::Infallible;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use anyhow::{Context as _, ensure};
+use fairpost::Span;
+use fairpost::spool::Spool;
+use futures::future::join_all;
+use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+
+use crate::clusters::Cluster;
+use crate::store::outages::Service;
+use crate::store::probe::WrongFiles;
+use crate::user_certificate_ca::{self, CertifiedUserGroup};
+use crate::{Gateway, metrics};
+
+const PAUSE: Duration = Duration::from_secs(5);
+/// The pause for what is paid by the request or logs each one: a bucket, the relay, a cluster.
+const REMOTE_PAUSE: Duration = Duration::from_secs(30);
+pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+/// A heartbeat of this age may come from a gateway that is still healthy.
+const FRESH: Span = Span::from_seconds(45);
+
+/// Probes for ever. The caller has made the first probe of the gateway itself.
+pub(crate) async fn watch(gateway: &Gateway) -> Infallible {
+    let condition = &gateway.condition;
+    let own = async {
+        loop {
+            let is_calm = gateway.store.files().are_far() && !condition.is_unhealthy.load(Relaxed);
+            sleep(if is_calm { REMOTE_PAUSE } else { PAUSE }).await;
+            let mut probing = Box::pin(probe(gateway));
+            if timeout(PATIENCE, &mut probing).await.is_err() {
+                tracing::error!("the gateway is unhealthy: its database, files or keys do not answer");
+                condition.is_unhealthy.store(true, Relaxed);
+                probing.await;
+            }
+        }
+    };
+    let visits = async {
+        loop {
+            sleep(PAUSE).await;
+            if let Err(error) = Box::pin(condition.record_failed_visits(&gateway.store)).await {
+                tracing::warn!(%error, "cannot record recipients' failed requests yet");
+            }
+        }
+    };
+    let others = async {
+        loop {
+            Box::pin(probe_others(gateway)).await;
+            sleep(REMOTE_PAUSE).await;
+        }
+    };
+    tokio::select! { never = own => never, never = visits => never, never = others => never }
+}
+
+pub(crate) async fn probe(gateway: &Gateway) {
+    let (store, condition) = (&gateway.store, &gateway.condition);
+    let stored = store.probe().await;
+    condition.has_wrong_files.store(stored.as_ref().is_err_and(|error| error.is::<WrongFiles>()), Relaxed);
+    let is_failed = stored.is_err();
+    let probed = if is_failed { stored } else { probe_signing(gateway).await };
+    match (condition.is_unhealthy.swap(probed.is_err(), Relaxed), probed) {
+        (_, Err(error)) => tracing::error!("the gateway is unhealthy: {error:#}"),
+        (true, Ok(())) => tracing::info!("the gateway is healthy again"),
+        (false, Ok(())) => {}
+    }
+    // With the wrong files or keys it would report mails as lost. Without another gateway, they must still end.
+    let heartbeat = if is_failed { store.last_heartbeat().await.ok().flatten() } else { None };
+    condition.yields_tasks.store(heartbeat.is_some_and(|at| fairpost::now() < at.plus(FRESH)), Relaxed);
+}
+
+/// Renews the heartbeat if recipients can answer here.
+async fn probe_signing(gateway: &Gateway) -> anyhow::Result<()> {
+    let config = &gateway.config;
+    spawn_blocking(|| Spool::of(&[0_u8; 4096][..])).await?.context("TMPDIR can't be written")?;
+    probe_ca(gateway, CertifiedUserGroup::Recipients).await?;
+    if config.pickup.is_some() || config.pickup_url().is_none() {
+        gateway.store.service_works(Service::Gateway, fairpost::now()).await?;
+    }
+    if config.submission.is_some()
+        || config.connector.is_some()
+        || config.api.is_some()
+        || config.portal.is_some()
+    {
+        probe_ca(gateway, CertifiedUserGroup::Customers).await?;
+    }
+    Ok(())
+}
+
+async fn probe_ca(gateway: &Gateway, group: CertifiedUserGroup) -> anyhow::Result<()> {
+    let (config, now) = (gateway.config.clone(), fairpost::now());
+    let probe = move || {
+        let found = user_certificate_ca::all(&config).find(|(other, _)| *other == group);
+        if let Some((_, directory)) = found.filter(|_| !config.customers.is_empty()) {
+            ensure!(now < user_certificate_ca::end(&config, directory, now)?, "it has expired");
+        }
+        anyhow::Ok(())
+    };
+    spawn_blocking(probe).await?.with_context(|| format!("the CA in `{}` can't be used", group.key()))
+}
+
+pub(crate) async fn probe_others(gateway: &Gateway) {
+    let relay = async {
+        let checked = gateway.relay.check(PATIENCE).await;
+        report(gateway, Service::Relay, checked.map_err(Into::into)).await;
+    };
+    let clusters: Vec<_> = gateway.clusters.iter().map(|cluster| probe_cluster(gateway, cluster)).collect();
+    tokio::join!(relay, join_all(clusters));
+}
+
+async fn probe_cluster(gateway: &Gateway, cluster: &Cluster) {
+    if has_quorum(cluster).await.is_ok() {
+        return report(gateway, Service::Cluster(&cluster.name), Ok(())).await;
+    }
+    // Its members may have changed.
+    drop(timeout(PAUSE, Box::pin(cluster.client.latest_trust())).await);
+    report(gateway, Service::Cluster(&cluster.name), has_quorum(cluster).await).await;
+}
+
+async fn has_quorum(cluster: &Cluster) -> anyhow::Result<()> {
+    let (found, needed) = (cluster.client.reachable_servers().await, cluster.trust().view().quorum().q());
+    ensure!(found >= needed, "{found} of its servers respond, and {needed} are needed");
+    Ok(())
+}
+
+async fn report(gateway: &Gateway, service: Service<'_>, probed: anyhow::Result<()>) {
+    let name =
+        if let Service::Cluster(name) = service { format!("cluster {name}") } else { "relay".to_owned() };
+    let is_up = probed.is_ok();
+    let written = match probed {
+        Ok(()) => gateway.store.service_works(service, fairpost::now()).await,
+        Err(error) => {
+            tracing::warn!("the {name} is unavailable: {error:#}");
+            gateway.store.service_fails(service, fairpost::now()).await
+        }
+    };
+    if let Err(error) = written {
+        tracing::warn!(%error, "cannot record whether the {name} is available");
+    }
+    metrics::service_probed(name, is_up);
+}

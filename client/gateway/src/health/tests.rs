@@ -1,0 +1,98 @@
+use std::fs;
+use std::sync::Arc;
+
+use super::*;
+use crate::Config;
+use crate::testing::{Provider, postgres, send, submit};
+
+async fn is_healthy(gateway: &Gateway) -> bool {
+    Box::pin(probe(gateway)).await;
+    !gateway.condition.is_unhealthy.load(Relaxed)
+}
+
+async fn with_mail(provider: &Provider, more: &str) -> (Arc<Gateway>, crate::model::Mail) {
+    let gateway = Gateway::open(provider.config(more)).await.unwrap();
+    let mail = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await;
+    assert!(is_healthy(&gateway).await);
+    (gateway, mail)
+}
+
+#[tokio::test]
+async fn an_unmounted_share_is_unhealthy_until_mounted() {
+    let provider = Provider::new();
+    let (gateway, mail) = with_mail(&provider, "").await;
+    let (files, away) = (gateway.config.files(), provider.folder.path().join("away"));
+    let beat = gateway.store.last_heartbeat().await.unwrap().unwrap();
+    fs::rename(&files, &away).unwrap();
+    assert!(!is_healthy(&gateway).await && gateway.condition.yields_tasks.load(Relaxed));
+    assert_eq!(gateway.store.last_heartbeat().await.unwrap(), Some(beat));
+    let text = "From: anna@example.org\r\n\r\nIt would be lost.\r\n";
+    assert!(submit(&gateway, "anna@example.org", "ben@example.net", text).await.unwrap_err().is_temporary());
+
+    fs::rename(&away, &files).unwrap();
+    assert!(is_healthy(&gateway).await && !gateway.condition.yields_tasks.load(Relaxed));
+    fs::write(format!("{files}/{}", mail.sealed_file()), crate::encryption_at_rest::MAGIC).unwrap();
+    assert!(is_healthy(&*provider.gateway().await).await, "one damaged file");
+    gateway.store.files().remove(&mail.sealed_file()).await.unwrap();
+    assert!(is_healthy(&gateway).await, "one missing file");
+}
+
+#[tokio::test]
+async fn the_marker_accepts_files_as_lost() {
+    let provider = Provider::new();
+    let (gateway, _) = with_mail(&provider, "").await;
+    fs::remove_dir_all(gateway.config.files()).unwrap();
+    let advice = gateway.store.identify_files().await.unwrap_err().to_string();
+    let marker = advice.split(' ').find(|word| word.starts_with("sealed/")).unwrap();
+    gateway.store.files().put(marker, Vec::new()).await.unwrap();
+    assert!(is_healthy(&gateway).await);
+}
+
+#[tokio::test]
+async fn a_missing_key_is_unhealthy() {
+    let (provider, other) = (Provider::new(), Provider::new());
+    let pickup = "pickup = { listen = '127.0.0.1:0', url = 'http://localhost', authority = 'ca' }";
+    let (gateway, _) = with_mail(&provider, pickup).await;
+    let (key, away) = (provider.folder.path().join("ca/ca.key"), provider.folder.path().join("away"));
+    fs::rename(&key, &away).unwrap();
+    assert!(!is_healthy(&gateway).await);
+    fs::rename(&away, &key).unwrap();
+    assert!(is_healthy(&gateway).await);
+
+    let keys = other.config("").keys;
+    let both = [&keys, &gateway.config.keys].map(|path| fs::read_to_string(path).unwrap()).join("\n");
+    fs::write(&keys, both).unwrap();
+    let rotated = Gateway::open(Config { keys, ..provider.config(pickup) }).await.unwrap();
+    send(&rotated, "anna@example.org", "ben@example.net", "New").await;
+    assert!(is_healthy(&rotated).await && !is_healthy(&gateway).await);
+}
+
+#[tokio::test]
+async fn relay_and_cluster_fail_without_harming_health() {
+    let provider = Provider::new();
+    let (relay, _heard) = crate::smtp::tests::serve(|_| None).await;
+    let (gateway, mail) = with_mail(&provider, &format!("relay.address = '{relay}'")).await;
+    Box::pin(probe_others(&gateway)).await;
+    assert!(is_healthy(&gateway).await);
+    for service in [Service::Relay, Service::Cluster("one")] {
+        gateway.store.service_works(service, fairpost::now().plus(Span::from_seconds(600))).await.unwrap();
+    }
+    assert_eq!(gateway.store.outages_of(&mail.exchange).await.unwrap().len(), 2);
+}
+
+#[tokio::test]
+async fn a_postgresql_standby_is_unhealthy() {
+    let (provider, server) = (Provider::new(), postgres::Server::start());
+    let address = server.database("standby").await;
+    let (gateway, mail) = with_mail(&provider, &format!("database = '{address}'")).await;
+    let read_only = format!("database = '{address}?options=-c%20default_transaction_read_only%3Don'");
+    let standby = Gateway::open(provider.config(&read_only)).await.unwrap();
+    assert!(!is_healthy(&standby).await && standby.store.database().expect_primary().await.is_err());
+
+    let link = gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
+    standby.condition.visit_failed(&standby.store, (link, false), fairpost::now()).await;
+    standby.condition.record_failed_visits(&gateway.store).await.unwrap();
+    gateway.store.service_works(Service::Gateway, mail.expires).await.unwrap();
+    let timeline = gateway.store.timeline(&mail.exchange).await.unwrap();
+    assert_eq!(timeline.iter().map(|entry| entry.step.name()).collect::<Vec<_>>(), ["outage", "page_failed"]);
+}

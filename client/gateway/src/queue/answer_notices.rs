@@ -1,0 +1,160 @@
+//! Tells a recipient what became of the answer that he gave on his page, whatever the page showed him.
+//!
+//! A notice has the link, which needs a new code, and no subject, proof or attachment. Nothing here signs a receipt
+//! (`tests::answers`).
+
+use std::io::{BufReader, Read as _};
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use fairpost::authentication::Authentication;
+use fairpost::client::ContentDisclosure;
+use fairpost::identification::Parties;
+use fairpost::{Proof, SealedMail, Span, Timestamp, Verdict};
+use sha2::{Digest as _, Sha256};
+
+use super::schedule::{self, PollSchedule};
+use crate::message::{Message, TextBlock};
+use crate::model::{DeliveryReport, Mail, MailForPickup, Obstacle, TaskOutcome, TimelineEventKind};
+use crate::smtp::{self, ReturnPath};
+use crate::{Gateway, evidence, user_certificate_ca};
+
+/// Says that the acceptance counts, and since when.
+pub(super) async fn acceptance(gateway: &Gateway, exchange: &str) -> anyhow::Result<TaskOutcome> {
+    let store = &gateway.store;
+    let Some(delivery) = store.delivery_by_exchange(exchange).await? else { return Ok(TaskOutcome::Done) };
+    let Some(mail) = store.mail_by_exchange(exchange).await? else {
+        return Box::pin(follow_inbound(gateway, &delivery)).await;
+    };
+    if let Some(decided) = mail.decided
+        && was_answered_here(gateway, &mail).await?
+        && let Some(reason) = send_acceptance(gateway, &delivery, Some(&mail), decided).await?
+    {
+        let reason = crate::model::without_secrets(&reason);
+        store.add_report(&mail.id, &DeliveryReport::Blocked(Obstacle::Notice, reason), None).await?;
+    }
+    Ok(TaskOutcome::Done)
+}
+
+async fn was_answered_here(gateway: &Gateway, mail: &Mail) -> anyhow::Result<bool> {
+    let timeline = gateway.store.timeline(&mail.exchange).await?;
+    // A restored database may have forgotten the visit. Then the key or its certificate tells.
+    if timeline.iter().any(|entry| entry.step == TimelineEventKind::Authenticated)
+        || gateway.config.is_customer(&mail.recipient)
+    {
+        return Ok(true);
+    }
+    let (Some(pickup), Some(mut file)) = (&gateway.config.pickup, evidence::proof(gateway, mail).await?)
+    else {
+        return Ok(false);
+    };
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes)?;
+    let proof = Proof::parse(&bytes)?;
+    let own = user_certificate_ca::describe(&pickup.authority, proof.trust.view())?;
+    let recipient = Authentication::of_proof(&proof).and_then(|_| Parties::of_proof(&proof)?.recipient);
+    Ok(recipient.is_some_and(|recipient| recipient.ca.is_same(&own)))
+}
+
+/// No other task asks for the verdict on another provider's mail.
+async fn follow_inbound(gateway: &Gateway, delivery: &MailForPickup) -> anyhow::Result<TaskOutcome> {
+    if delivery.verdict.is_some_and(|verdict| verdict != Verdict::Released.code()) {
+        return Ok(TaskOutcome::Done);
+    }
+    let (store, cluster, name) =
+        (&gateway.store, gateway.clusters.get(&delivery.cluster)?, delivery.sealed_file());
+    let sealed = store.files().read(&name).await?.with_context(|| format!("the file {name} is missing"))?;
+    let header = SealedMail::read_header(BufReader::new(sealed))?;
+    let identity = match (&delivery.identity, header.terms().recipient.key) {
+        (Some(kept), _) => Some(Arc::new(gateway.vault.decrypt_identity(kept)?)),
+        (None, Some(key)) => gateway.customers.with_key(&delivery.recipient, key).await?,
+        (None, None) => None,
+    };
+    let (now, grace) = (fairpost::now(), cluster.trust().view().parameters().grace);
+    let since =
+        super::poll_mail_outcome::last_answer(gateway, &delivery.exchange).await?.unwrap_or(delivery.created);
+    let later =
+        TaskOutcome::Again(schedule::next(PollSchedule::ELSEWHERE, now, since, delivery.expires, grace));
+    let Some(identity) = identity else {
+        return Ok(if now < delivery.expires.plus(grace) { later } else { TaskOutcome::Done });
+    };
+    let Some(outcome) = Box::pin(cluster.client.status(&identity, &header)).await? else { return Ok(later) };
+    store.keep_verdict(&delivery.link, outcome.verdict.code(), &outcome.token.to_bytes()).await?;
+    if outcome.verdict == Verdict::Released {
+        let (_, report) =
+            Box::pin(cluster.client.proof(&identity, &header, ContentDisclosure::Acceptance)).await?;
+        send_acceptance(gateway, delivery, None, report.time).await?;
+    }
+    Ok(TaskOutcome::Done)
+}
+
+/// Sends the link to a recipient whose answer has led to no verdict.
+pub(super) async fn unfinished(gateway: &Gateway, exchange: &str) -> anyhow::Result<TaskOutcome> {
+    let mail = gateway.store.mail_by_exchange(exchange).await?;
+    if let Some(delivery) = gateway.store.delivery_by_exchange(exchange).await?
+        && delivery.verdict.is_none()
+        && fairpost::now() < delivery.expires
+        && mail.as_ref().is_none_or(|mail| !mail.stage.is_end())
+    {
+        send(gateway, &delivery, mail.as_ref(), "answer-unfinished", &[("label-until", delivery.expires)])
+            .await?;
+    }
+    Ok(TaskOutcome::Done)
+}
+
+async fn send_acceptance(
+    gateway: &Gateway,
+    delivery: &MailForPickup,
+    mail: Option<&Mail>,
+    decided: Timestamp,
+) -> anyhow::Result<Option<String>> {
+    let until = delivery.expires.plus(Span::from_seconds(u64::from(gateway.config.keep_days) * 86_400));
+    let times = [("outcome-accepted", decided), ("answer-readable-until", until)];
+    send(gateway, delivery, mail, "answer-accepted", &times).await
+}
+
+/// Returns the relay's reason if it refuses the notice for good. A retry has the same Message-ID.
+async fn send(
+    gateway: &Gateway,
+    delivery: &MailForPickup,
+    mail: Option<&Mail>,
+    id: &str,
+    times: &[(&str, Timestamp)],
+) -> anyhow::Result<Option<String>> {
+    let (brand, texts) = gateway.presentation(mail.map(|mail| &mail.sender), &delivery.language);
+    let (domain, sender) = (&gateway.config.domain, [("sender", delivery.sender.as_str())]);
+    let subject = texts.format(&format!("{id}-subject"), &sender);
+    let facts = times.iter().map(|(label, time)| (texts.get(label), texts.date(*time))).collect();
+    let mut blocks = vec![TextBlock::Paragraph(texts.format(id, &sender)), TextBlock::Facts(facts)];
+    blocks.extend(smtp::page(&gateway.config, &delivery.link).map(|url| TextBlock::Link {
+        label: texts.get("invitation-button"),
+        introduction: texts.get("invitation-page"),
+        url,
+    }));
+    let message = Message {
+        trace: Vec::new(),
+        from: (
+            format!("{} - {}", texts.get("service-name"), brand.provider.name),
+            format!("receipts@{domain}"),
+        ),
+        to: delivery.recipient.clone(),
+        title: subject.clone(),
+        subject,
+        date: fairpost::now(),
+        id: format!("{:.32}@{domain}", hex::encode(Sha256::digest(format!("{id} {}", delivery.link)))),
+        fields: vec![("Auto-Submitted", "auto-generated".to_owned())],
+        blocks,
+        attachments: Vec::new(),
+    };
+    let written = tokio::task::spawn_blocking(move || message.write(&brand, &texts)).await??;
+    let from = ReturnPath::Ignored.address(&gateway.config);
+    match gateway.relay.send(Some(&from), &delivery.recipient, written).await {
+        Err(smtp::Error::Permanent(reason))
+            if crate::dsn::Cause::of(&reason) != crate::dsn::Cause::Provider =>
+        {
+            tracing::warn!(exchange = delivery.exchange, reason, "the relay refused a notice to a recipient");
+            Ok(Some(reason))
+        }
+        sent => Ok(sent.map(|()| None)?),
+    }
+}

@@ -1,0 +1,53 @@
+//! Tests of how long openings are kept.
+
+use super::evidence::days_later;
+use super::verdicts::Post;
+use crate::model::Task;
+use crate::queue::cleanup;
+use crate::testing::stored_file;
+use crate::{Config, Gateway};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn later_settings_delete_no_only_copy() {
+    let (silent, keep) = ("Fairpost-Notify: no\r\n", "[domains.'example.org']\nkeep_content = true");
+    for (tables, fields, later_days, day, is_kept) in [
+        (keep, "", 0, 30, true),
+        ("", "", 1, 6, true),
+        ("", "", 1, 8, false),
+        ("", "", 9, 8, true),
+        ("", "", 0, 1, false),
+        ("", silent, 0, 30, true),
+        ("[evidence]\nopening_days = 0", "", 0, 1, false),
+    ] {
+        let (post, mail) = Post::invited(tables, fields).await;
+        let mut config = Config::clone(&post.gateway.config);
+        config.domains.clear();
+        config.evidence.opening_days = later_days;
+        let gateway = Gateway::open(config).await.unwrap();
+        cleanup::remove_old(&gateway, days_later(day)).await.unwrap();
+        let promised = gateway.config.opening_kept_until(&post.current(&mail).await);
+        let found = stored_file(&gateway, &mail.opening_file()).await.is_some();
+        assert_eq!(
+            [found, promised.is_none_or(|until| days_later(day) < until)],
+            [is_kept; 2],
+            "{later_days} {day}"
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unmailed_opening_outlasts_the_outcome() {
+    let (mut post, _) = Post::invited("", "").await;
+    let mail = crate::testing::send(&post.gateway, "anna@example.org", "ben@example.net", "Large").await;
+    post.gateway.store.files().put(&mail.opening_file(), vec![0; 18_200_000]).await.unwrap();
+    post.run_due().await;
+    post.sql("UPDATE mails SET created = created - 30 * 86400000").await;
+    cleanup::remove_old(&post.gateway, fairpost::now()).await.unwrap();
+    post.run(Task::Withdraw { mail: mail.id.clone() }).await;
+    let last = post.mails_for("anna@").pop().unwrap().text;
+    assert!(last.contains("Please download it") && last.contains("a copy for you until"), "{last}");
+    for (day, is_kept) in [(6, true), (8, false)] {
+        cleanup::remove_old(&post.gateway, days_later(day)).await.unwrap();
+        assert_eq!(post.gateway.store.files().exists(&mail.opening_file()).await.unwrap(), is_kept);
+    }
+}

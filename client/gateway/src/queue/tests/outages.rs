@@ -1,0 +1,109 @@
+//! Tests that outages and late invitations reach the timeline, the sender and the certificate.
+
+use fairpost::{Span, Timestamp};
+
+use super::verdicts::Post;
+use crate::Gateway;
+use crate::model::{Mail, Outage, Task};
+use crate::queue::perform;
+use crate::smtp::tests::{serve as serve_relay, willing};
+use crate::store::outages::Service;
+use crate::testing::{Provider, send, stored_file};
+
+fn minutes_ago(minutes: u64) -> Timestamp {
+    Timestamp::from_seconds(fairpost::now().seconds() - minutes * 60).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_outage_is_stated_once_the_mail_ends() {
+    for is_recorded_first in [true, false] {
+        let (mut post, mail) = Post::invited("", "").await;
+        let store = post.gateway.store.clone();
+        store.service_works(Service::Gateway, minutes_ago(60)).await.unwrap();
+        if is_recorded_first {
+            let tasks = store.database().backlog(fairpost::now()).await.unwrap().all;
+            store.service_works(Service::Gateway, fairpost::now()).await.unwrap();
+            assert_eq!(store.database().backlog(fairpost::now()).await.unwrap().all, tasks);
+        }
+        assert_eq!(post.steps(&mail).await, ["outage", "invited"]);
+        post.run(Task::Withdraw { mail: mail.id.clone() }).await;
+        store.service_works(Service::Gateway, fairpost::now()).await.unwrap();
+        post.run_due().await;
+        let [told] = &post.mails_for("")[..] else { panic!("one notification") };
+        assert!(
+            told.subject.starts_with("Withdrawn") && told.text.contains("had an outage"),
+            "{}",
+            told.text
+        );
+    }
+}
+
+#[tokio::test]
+async fn restarts_and_unrelated_outages_are_not_stated() {
+    let provider = Provider::new();
+    let gateway = provider.gateway().await;
+    let (mail, store) =
+        (send(&gateway, "anna@example.org", "ben@example.net", "Lease").await, &gateway.store);
+    for (service, began, seconds) in [
+        (Service::Gateway, mail.created, 120),
+        (Service::Relay, minutes_ago(60), 600),
+        (Service::Relay, mail.expires, 600),
+        (Service::Cluster("other"), mail.created, 600),
+    ] {
+        store.service_fails(service, began).await.unwrap();
+        store.service_works(service, began.plus(Span::from_seconds(seconds))).await.unwrap();
+    }
+    assert_eq!(
+        (store.outages().await.unwrap().len(), store.timeline(&mail.exchange).await.unwrap()),
+        (3, vec![])
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_declared_outage_reissues_certificates() {
+    for is_accepted in [false, true] {
+        let (mut post, mail) = Post::invited("", "").await;
+        if is_accepted {
+            post.accept(&mail).await;
+        }
+        post.run(Task::Withdraw { mail: mail.id.clone() }).await;
+        post.mails_for("");
+        let before = stored_file(&post.gateway, &mail.certificate_file()).await;
+        let outage = Outage { began: minutes_ago(60), ended: fairpost::now(), reason: "DNS".to_owned() };
+        for ended in [minutes_ago(61), mail.expires] {
+            post.gateway.store.declare_outage(&Outage { ended, ..outage.clone() }).await.unwrap_err();
+        }
+        for reissued in [1, 0] {
+            assert_eq!(post.gateway.store.declare_outage(&outage).await.unwrap(), reissued);
+        }
+        post.run_due().await;
+        assert!(stored_file(&post.gateway, &mail.certificate_file()).await != before);
+        let told = post.mails_for("");
+        assert_eq!(told.len(), usize::from(!is_accepted));
+        assert!(told.iter().all(|told| told.text.contains("DNS") && told.files[0].0 == "certificate.pdf"));
+    }
+}
+
+#[tokio::test]
+async fn a_late_invitation_is_reported() {
+    for (is_deferred, minutes, expected) in [
+        (true, 5, None),
+        (true, 61, Some("delayed")),
+        (false, 61, None),
+        (false, 2879, Some("invitation_late")),
+    ] {
+        let script = move |command: &str| {
+            if is_deferred && command == "." { Some("451 later\r\n") } else { willing(command) }
+        };
+        let (provider, (relay, _heard)) = (Provider::new(), serve_relay(script).await);
+        let gateway = Gateway::open(provider.config(&format!("relay.address = '{relay}'"))).await.unwrap();
+        let mail = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await;
+        let (task, old) =
+            (Task::Deliver { mail: mail.id.clone() }, Mail { created: minutes_ago(minutes), ..mail.clone() });
+        assert_eq!(perform(&gateway, &task, Some(old)).await.is_err(), is_deferred);
+        assert_eq!(
+            gateway.store.reports(&mail.id).await.unwrap().first().map(|report| report.kind()),
+            expected
+        );
+    }
+}

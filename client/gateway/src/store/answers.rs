@@ -1,0 +1,81 @@
+//! What a recipient chose on his page, and the failures that he met there.
+
+use fairpost::{Span, Timestamp, Verdict};
+
+use super::delivery_reports::NewReport;
+use super::{Result, Store, evidence, tasks};
+use crate::model::{DeliveryReport, MailForPickup, Obstacle, Stage, Task, TimelineEventKind as Kind};
+
+/// How long the page has to get the verdict itself, before the queue asks for it.
+const HEAD_START: Span = Span::from_seconds(10);
+/// How long a recipient has to finish his answer before he is mailed his link; less if the deadline is near.
+const UNFINISHED_MILLIS: u64 = 300_000;
+
+impl Store {
+    /// Records the recipient's choice, and queues what follows it up. Call it before anything is signed, so that an
+    /// answer that counts is noticed whatever happens to the page.
+    pub(crate) async fn begin_answer(
+        &self,
+        delivery: &MailForPickup,
+        choice: Kind,
+        is_inbound: bool,
+    ) -> Result<()> {
+        let (exchange, now) = (delivery.exchange.clone(), fairpost::now());
+        let last = self.timeline(&exchange).await?.into_iter().rfind(|entry| entry.step.is_choice());
+        let is_new = last.is_none_or(|entry| entry.step != choice);
+        let pause = Span::from_millis(UNFINISHED_MILLIS.min(delivery.expires.distance(now).millis() / 3));
+        let change = self.database.change(move |connection| {
+            Box::pin(async move {
+                if is_new {
+                    evidence::record(connection, &exchange, choice, "").await?;
+                }
+                let unfinished = Task::NotifyUnfinished { exchange: exchange.clone() };
+                tasks::insert(connection, &[unfinished], now.plus(pause)).await?;
+                if is_inbound {
+                    tasks::insert(connection, &[Task::NotifyAcceptance { exchange }], now.plus(HEAD_START))
+                        .await
+                } else {
+                    tasks::follow(connection, &exchange, now.plus(HEAD_START)).await
+                }
+            })
+        });
+        change.await
+    }
+
+    /// Records that a request behind this link failed at this time. `was_reading` if it was to show the mail.
+    pub(crate) async fn add_failed_visit(&self, link: &str, at: Timestamp, was_reading: bool) -> Result<()> {
+        // With its token encrypted: a missing key may be why the request failed.
+        let query = sqlx::query("SELECT * FROM deliveries WHERE link = $1").bind(link);
+        let Some(delivery) = self.fetch_deliveries(query).await?.pop() else { return Ok(()) };
+        let mail = self.mail_by_exchange(&delivery.exchange).await?;
+        let decided = mail.as_ref().and_then(|mail| mail.decided).filter(|decided| *decided <= at);
+        let is_accepted = delivery.verdict == Some(Verdict::Released.code())
+            || mail.as_ref().is_some_and(|mail| mail.stage == Stage::Accepted);
+        let (obstacle, occasion) = match is_accepted {
+            true if was_reading && !self.has_display_failed(&delivery.exchange).await? => {
+                (Obstacle::Display, at.millis())
+            }
+            false if decided.is_none() && at < delivery.expires => {
+                (Obstacle::Page, at.distance(delivery.created).millis() / 3_600_000)
+            }
+            _ => return Ok(()),
+        };
+        let (report, occasion) = (DeliveryReport::Blocked(obstacle, String::new()), occasion.to_be_bytes());
+        let Some(mail) = mail else {
+            return self.record(&delivery.exchange, report.timeline_entry().0, "").await;
+        };
+        // Link scanners meet outages too, so the sender of an open mail is not alarmed.
+        let is_quiet = !is_accepted && !mail.stage.is_end();
+        let remedy = Some((Task::reissue(&mail.id), at));
+        self.file_report(&mail.id, NewReport { at, is_quiet, remedy, ..NewReport::new(report, &occasion) })
+            .await
+            .map(drop)
+    }
+
+    /// Whether the last that the timeline knows of showing this mail is a failure.
+    pub(crate) async fn has_display_failed(&self, exchange: &str) -> Result<bool> {
+        let mut steps = self.timeline(exchange).await?.into_iter().map(|entry| entry.step);
+        Ok(steps.rfind(|step| matches!(step, Kind::DisplayFailed | Kind::Displayed))
+            == Some(Kind::DisplayFailed))
+    }
+}

@@ -1,0 +1,156 @@
+//! Compares the files with the database, since either can be lost or go back in time. It changes nothing, and works
+//! with every schema version (`queue::tests::lost_files`).
+
+use std::collections::{BTreeMap, HashSet};
+use std::io::Read as _;
+
+use fairpost::{Address, Proof, SealedMail, content_proof, delivery_certificate};
+use fairpost_proto::cose::unverified_payload;
+use fairpost_proto::evidence::Nro;
+use serde::Serialize;
+use sqlx::Row as _;
+
+use super::Store;
+use crate::files::SpooledBuffer;
+
+/// Those whose files say most about their mail come first.
+const DIRECTORIES: [&str; 6] = ["sealed", "headers", "proofs", "evidence", "certificates", "openings"];
+const BATCH: usize = 500;
+
+/// The files of an exchange that the database does not know.
+#[derive(Clone, Debug, Serialize)]
+pub struct Orphan {
+    pub exchange: String,
+    /// `None` if no file tells.
+    pub from: Option<String>,
+    pub to: Option<String>,
+    pub files: Vec<String>,
+}
+
+impl std::fmt::Display for Orphan {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let [from, to] = [&self.from, &self.to].map(|party| party.as_deref().unwrap_or("unknown"));
+        f.write_str(&format!("{from} -> {to}").replace(char::is_control, " "))
+    }
+}
+
+impl Store {
+    /// Adds the names of missing and damaged files to `found`, which keeps them if the search is cancelled.
+    ///
+    /// # Errors
+    ///
+    /// When the database or the bucket can't be read.
+    pub async fn find_unreadable_files(&self, found: &mut Vec<String>) -> anyhow::Result<()> {
+        let mut after = String::new();
+        loop {
+            let files = self.database.files_after(&after).await?;
+            let Some(last) = files.last() else { return Ok(()) };
+            after = last.exchange.clone();
+            for file in files {
+                if self.files.read_intact(&file.name).await?.is_none()
+                    && (self.files.exists(&file.name).await?
+                        || file.is_required && self.database.still_needs(&file).await?)
+                {
+                    found.push(file.name);
+                }
+            }
+        }
+    }
+
+    /// The files without a row.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read, or the files can't be listed.
+    pub async fn orphans(&self) -> anyhow::Result<Vec<Orphan>> {
+        let mut unknown = BTreeMap::<String, Vec<String>>::new();
+        for directory in DIRECTORIES {
+            let mut names = self.files.list(directory).await?;
+            names.retain(|name| {
+                exchange(name).len() == 64 && exchange(name).bytes().all(|byte| byte.is_ascii_hexdigit())
+            });
+            for batch in names.chunks(BATCH) {
+                let known = self.known_exchanges(batch).await?;
+                for name in batch.iter().filter(|name| !known.contains(exchange(name))) {
+                    unknown.entry(exchange(name).to_owned()).or_default().push(format!("{directory}/{name}"));
+                }
+            }
+        }
+        let mut orphans = Vec::new();
+        for (exchange, files) in unknown {
+            let mut found = None;
+            for name in files.clone() {
+                if found.is_none()
+                    && let Some(file) = self.files.read_usable(&name).await?
+                {
+                    found = tokio::task::spawn_blocking(move || parties(&name, file)).await?;
+                }
+            }
+            // A submission stores its files before its row.
+            if self.known_exchanges(std::slice::from_ref(&exchange)).await?.is_empty() {
+                let (from, to) = found.unzip();
+                orphans.push(Orphan { exchange, from, to: to.flatten(), files });
+            }
+        }
+        Ok(orphans)
+    }
+
+    /// The files without a row that erasing this address removes. Another customer's mail to it is that customer's.
+    ///
+    /// # Errors
+    ///
+    /// Those of [`Store::orphans`].
+    pub async fn orphaned_files_of(
+        &self,
+        address: &Address,
+        is_customer: impl Fn(&Address) -> bool,
+    ) -> anyhow::Result<Vec<String>> {
+        let is_it = |party: &Option<String>| {
+            party.as_ref().is_some_and(|party| party.eq_ignore_ascii_case(address.as_str()))
+        };
+        let is_own = |orphan: &Orphan| {
+            let sender = orphan.from.as_deref().and_then(|from| Address::parse(from).ok());
+            is_it(&orphan.from) || is_it(&orphan.to) && !sender.is_some_and(|sender| is_customer(&sender))
+        };
+        // The file that names the parties goes last, so that an interrupted erasure can be repeated.
+        Ok(self
+            .orphans()
+            .await?
+            .into_iter()
+            .filter(is_own)
+            .flat_map(|orphan| orphan.files.into_iter().rev())
+            .collect())
+    }
+
+    async fn known_exchanges(&self, names: &[String]) -> sqlx::Result<HashSet<String>> {
+        let places = (1..=names.len()).map(|place| format!("${place}")).collect::<Vec<_>>().join(", ");
+        let query = format!(
+            "SELECT exchange FROM mails WHERE exchange IN ({places}) \
+             UNION SELECT exchange FROM deliveries WHERE exchange IN ({places})"
+        );
+        let query = names.iter().fold(sqlx::query(&query), |query, name| query.bind(exchange(name)));
+        self.database.fetch_all(query).await?.iter().map(|row| row.try_get("exchange")).collect()
+    }
+}
+
+fn exchange(name: &str) -> &str {
+    name.strip_suffix(".pdf").unwrap_or(name)
+}
+
+/// The sender and the recipient. An opening tells only the sender, by the mail's own header.
+fn parties(name: &str, mut file: SpooledBuffer) -> Option<(String, Option<String>)> {
+    let of_proof = |bytes: &[u8]| Some(unverified_payload::<Nro>(&Proof::parse(bytes).ok()?.nro).ok()?.terms);
+    let mut bytes = Vec::new();
+    let terms = match name.split_once('/')?.0 {
+        "sealed" | "headers" => SealedMail::read_header(file).ok()?.terms().clone(),
+        "proofs" => file.read_to_end(&mut bytes).ok().and_then(|_| of_proof(&bytes))?,
+        "openings" => {
+            file.take(1 << 20).read_to_end(&mut bytes).ok()?;
+            let mail =
+                mail_parser::MessageParser::new().parse_headers(bytes.get(content_proof::HEADER_BYTES..)?)?;
+            return Some((mail.from()?.first()?.address()?.to_owned(), None));
+        }
+        _ => of_proof(&delivery_certificate::read(file).ok()??.proof)?,
+    };
+    Some((terms.sender.address.to_string(), Some(terms.recipient.address.to_string())))
+}

@@ -1,0 +1,78 @@
+//! Whether this gateway has the files and the keys that belong to its database.
+//!
+//! An unmounted share looks like an empty one, and a single lost file must not take a gateway out of service. So the
+//! right file store is recognized by a marker file, whose name is in the database. A store without it is adopted if it
+//! has the newest mails (`health::tests`).
+
+use anyhow::{Context as _, bail, ensure};
+use sqlx::Row as _;
+
+use super::{Store, millis};
+use crate::model::{random_id, sealed_file};
+
+/// How many of the newest mails are tried.
+const SAMPLE: i64 = 8;
+/// With this file an administrator vouches for a store that no gateway has marked yet.
+const FIRST_MARKER: &str = "sealed/store";
+const WRITE_PROBE: &str = "sealed/store-probe";
+
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "`files` lacks the marker {0} and recent mails: mount the share, or correct `files`. If they are lost for good, \
+     create the marker as an empty file"
+)]
+pub(crate) struct WrongFiles(String);
+
+impl Store {
+    /// Checks the keys, and writes to the files and the database.
+    pub(crate) async fn probe(&self) -> anyhow::Result<()> {
+        let (marker, is_new) = self.identify_files().await?;
+        // Not the marker each time: the share may be unmounted at this moment.
+        self.files.put(if is_new { &marker } else { WRITE_PROBE }, Vec::new()).await?;
+        let write = "INSERT INTO file_store (id, marker, probed) VALUES (1, $1, $2) \
+                     ON CONFLICT (id) DO UPDATE SET marker = $1, probed = $2";
+        let write = sqlx::query(write).bind(marker).bind(millis(fairpost::now()));
+        self.database.execute(write).await.map(drop).context("the database can't be written")
+    }
+
+    /// The marker of this gateway's files, and whether it is new. Fails if files or keys are not the database's.
+    pub(crate) async fn identify_files(&self) -> anyhow::Result<(String, bool)> {
+        let newest =
+            "SELECT exchange, encrypted_subject FROM mails WHERE archived = 0 ORDER BY created DESC LIMIT $1";
+        let newest = self.database.fetch_all(sqlx::query(newest).bind(SAMPLE)).await;
+        let mut names = Vec::new();
+        for row in newest.context("the database can't be read")? {
+            let name = sealed_file(row.try_get("exchange")?);
+            let subject: Option<Vec<u8>> = row.try_get("encrypted_subject")?;
+            // Damage would not strike both the row and the file.
+            if subject.is_some_and(|subject| self.decrypt(&subject).is_err())
+                && self.files.read(&name).await.is_err()
+            {
+                bail!(
+                    "no key in `keys` decrypts {name}: give all gateways the same keys, and restart this one"
+                );
+            }
+            names.push(name);
+        }
+        let known = self.database.fetch_optional(sqlx::query("SELECT marker FROM file_store")).await?;
+        let known: Option<String> = known.map(|row| row.try_get("marker")).transpose()?;
+        let marker = known.as_deref().unwrap_or(FIRST_MARKER);
+        // Any store will do while there are no mails, so `FIRST_MARKER` proves little.
+        let is_marked = self.files.exists(marker).await?;
+        if names.is_empty() {
+            return Ok((FIRST_MARKER.to_owned(), true));
+        }
+        if is_marked && marker != FIRST_MARKER {
+            return Ok((marker.to_owned(), false));
+        }
+        let mut found = 0;
+        for name in &names {
+            found += usize::from(self.files.exists(name).await?);
+        }
+        if found == names.len() || found > 0 && marker == FIRST_MARKER {
+            return Ok((format!("{FIRST_MARKER}-{}", random_id()), true));
+        }
+        ensure!(is_marked, WrongFiles(marker.to_owned()));
+        Ok((marker.to_owned(), false))
+    }
+}
