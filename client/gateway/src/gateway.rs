@@ -1,5 +1,6 @@
 //! The context that all parts of the gateway share.
 
+mod condition;
 mod reload;
 
 use std::collections::BTreeMap;
@@ -56,6 +57,7 @@ pub struct Gateway {
     pub confirmers: Arc<BTreeMap<String, Confirmer>>,
     /// The customers' OpenID providers for the portal, by domain.
     pub(crate) portal_oidc: Arc<BTreeMap<String, OpenIdProvider>>,
+    pub(crate) condition: Arc<condition::Condition>,
     /// What the last reload has made.
     successor: Arc<Mutex<Option<Arc<Self>>>>,
     is_stopping: watch::Sender<bool>,
@@ -111,6 +113,7 @@ impl Gateway {
             sms: sms.map(Arc::new),
             oidc: Arc::new(oidc),
             confirmers: Arc::new(confirmers),
+            condition: Arc::default(),
             is_stopping,
         }))
     }
