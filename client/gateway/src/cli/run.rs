@@ -76,6 +76,8 @@ impl Log {
 }
 
 async fn told_to_stop() {
+    // Until the gateway is ready to reload, SIGHUP would end the process.
+    let _hangup = signal(SignalKind::hangup());
     let (Ok(mut interrupt), Ok(mut terminate)) =
         (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
     else {

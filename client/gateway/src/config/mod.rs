@@ -353,7 +353,7 @@ impl Config {
         if self.clusters.iter().all(|cluster| cluster.weight == 0) {
             return Some("no cluster has a weight above 0: add one to [[clusters]]".to_owned());
         }
-        if self.customers.is_empty() && self.customer_directory.is_none() {
+        if self.customers.is_empty() {
             return Some(
                 "`customers` in the configuration is empty: list the domains whose users may send".to_owned(),
             );

@@ -1,6 +1,7 @@
 //! Hourly maintenance of the store: retention, and encryption of old data.
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::ensure;
@@ -13,8 +14,9 @@ use crate::{Gateway, evidence};
 const PAUSE: Duration = Duration::from_secs(3600);
 
 /// Removes what is past retention and encrypts what an earlier version stored in the clear: now, and then each hour.
-pub async fn work(gateway: &Gateway) -> Infallible {
+pub async fn work(gateway: &Arc<Gateway>) -> Infallible {
     loop {
+        let gateway = &gateway.current();
         let removing = async {
             // With the wrong files, rows would go and their files stay.
             gateway.store.identify_files().await?;
