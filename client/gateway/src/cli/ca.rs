@@ -62,8 +62,22 @@ impl HsmArgs {
 impl NewCa {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         // A CA can be made before its gateway, or on another machine.
-        let known = self.configured.read().map(|config| user_certificate_ca::operator_ids(&config));
-        let (known, path) = (known.unwrap_or_default(), self.configured.config.display());
+        let (file, path) = (&self.configured.config, self.configured.config.display());
+        let known = match self.configured.read() {
+            Ok(config) => user_certificate_ca::operator_ids(&config),
+            Err(error) => {
+                if file.is_file() || file.try_exists().is_err() {
+                    print(&format!(
+                        "The configured CAs' operator ID is unknown, and so not checked: {error}\n"
+                    ))?;
+                }
+                Default::default()
+            }
+        };
+        ensure!(
+            self.operator.is_some() || known.len() < 2,
+            "the CAs in {path} have several operator IDs: give --operator"
+        );
         let operator = self.operator.as_ref().or(known.first());
         if let Some((new, old)) = operator.zip(known.first()) {
             ensure!(

@@ -264,11 +264,20 @@ impl Customers {
 
     async fn needs_certificate(&self, cached: &Cached, now: Timestamp) -> bool {
         let identity = &cached.identity;
+        if !self.registrar.is_lasting(identity, now) {
+            return true;
+        }
         // A new certificate would undo a revocation, so a silent cluster postpones a change of CA.
-        !self.registrar.is_lasting(identity, now)
-            || cached.has_other_ca
-                && self.registrar.can_take_over(identity, &self.clusters, now)
-                && self.clusters.is_revoked(identity).await == Some(false)
+        let is_due = cached.has_other_ca
+            && self.registrar.can_take_over(identity, &self.clusters, now)
+            && self.clusters.is_revoked(identity).await == Some(false);
+        if cached.has_other_ca && !is_due {
+            tracing::warn!(
+                "{} still uses an old CA: a cluster is silent, or rejects the change",
+                identity.address()
+            );
+        }
+        is_due
     }
 
     async fn is_revoked(&self, cached: &Cached) -> bool {
