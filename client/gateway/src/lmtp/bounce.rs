@@ -120,6 +120,9 @@ fn to_report(purpose: Purpose, class: Classification) -> Option<DeliveryReport> 
         (Purpose::Code, Failed(reason) | Held(reason) | Delayed(reason) | BranchFailed { reason, .. }) => {
             DeliveryReport::Blocked(Obstacle::Code, without_secrets(&reason))
         }
+        (Purpose::Notice, Failed(reason) | Held(reason)) => {
+            DeliveryReport::Blocked(Obstacle::Notice, without_secrets(&reason))
+        }
         (Purpose::Reminder, Failed(reason) | Held(reason) | BranchFailed { reason, .. }) => {
             DeliveryReport::ReminderFailed(reason)
         }

@@ -31,6 +31,8 @@ pub(crate) enum Purpose {
     Code,
     /// A notification with evidence.
     Notification,
+    /// The notice that tells the recipient of his acceptance.
+    Notice,
 }
 
 impl Purpose {
@@ -39,14 +41,16 @@ impl Purpose {
         match self {
             Self::Invitation(attempt) => attempt.to_string(),
             Self::Reminder => "reminder".to_owned(),
+            Self::Notice => "notice".to_owned(),
             Self::Code => "code".to_owned(),
             Self::Notification => "notification".to_owned(),
         }
     }
 
     pub(crate) fn from_name(name: &str) -> Option<Self> {
-        let plain =
-            [Self::Reminder, Self::Code, Self::Notification].into_iter().find(|one| one.name() == name);
+        let plain = [Self::Reminder, Self::Code, Self::Notification, Self::Notice]
+            .into_iter()
+            .find(|one| one.name() == name);
         plain.or_else(|| Attempt::from_name(name).map(Self::Invitation))
     }
 }

@@ -82,7 +82,7 @@ pub enum TimelineEventKind {
     DisplayFailed,
     /// The accepted mail was shown, after such a failure.
     Displayed,
-    /// The notice of acceptance to the recipient was refused.
+    /// The notice of acceptance to the recipient was refused, or bounced.
     NoticeFailed,
     /// The second provider supplied no confirmation.
     ConfirmerFailed,

@@ -15,7 +15,10 @@ use sha2::{Digest as _, Sha256};
 
 use super::schedule::{self, PollSchedule};
 use crate::message::{Message, TextBlock};
-use crate::model::{DeliveryReport, Mail, MailForPickup, Obstacle, TaskOutcome, TimelineEventKind};
+use crate::model::{
+    DeliveryReport, Mail, MailForPickup, Obstacle, Purpose, TaskOutcome, TimelineEventKind, random_id,
+    without_secrets,
+};
 use crate::smtp::{self, ReturnPath};
 use crate::{Gateway, evidence, user_certificate_ca};
 
@@ -30,7 +33,7 @@ pub(super) async fn acceptance(gateway: &Gateway, exchange: &str) -> anyhow::Res
         && was_answered_here(gateway, &mail).await?
         && let Some(reason) = send_acceptance(gateway, &delivery, Some(&mail), decided).await?
     {
-        let reason = crate::model::without_secrets(&reason);
+        let reason = without_secrets(&reason);
         store.add_report(&mail.id, &DeliveryReport::Blocked(Obstacle::Notice, reason), None).await?;
     }
     Ok(TaskOutcome::Done)
@@ -147,7 +150,12 @@ async fn send(
         attachments: Vec::new(),
     };
     let written = tokio::task::spawn_blocking(move || message.write(&brand, &texts)).await??;
-    let from = ReturnPath::Ignored.address(&gateway.config);
+    let mut from = ReturnPath::Ignored.address(&gateway.config);
+    if mail.is_some_and(|mail| mail.stage.is_end()) {
+        let path = random_id();
+        gateway.store.add_return_path(&path, &delivery.exchange, Purpose::Notice).await?;
+        from = ReturnPath::Invitation(path).address(&gateway.config);
+    }
     match gateway.relay.send(Some(&from), &delivery.recipient, written).await {
         Err(smtp::Error::Permanent(reason))
             if crate::dsn::Cause::of(&reason) != crate::dsn::Cause::Provider =>

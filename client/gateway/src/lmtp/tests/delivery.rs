@@ -205,6 +205,19 @@ async fn a_repeated_invitations_bounce_ends_nothing() {
     office.event("reminder_bounced").await;
 }
 
+#[tokio::test]
+async fn a_bounced_notice_of_acceptance_is_reported() {
+    let mut office = Office::new("").await;
+    let (mail, _) = office.invite(json!({})).await;
+    let step = crate::model::TimelineEventKind::Authenticated;
+    office.gateway.store.record(&mail.exchange, step, "").await.unwrap();
+    office.end(&mail, Stage::Accepted).await;
+    let notice = office.letter("Your acceptance").await;
+    assert!(office.report(&notice, &input("invitation-too-large-bounce")).await);
+    office.event("notice_failed").await;
+    office.letter("confirms the acceptance").await;
+}
+
 impl Office {
     async fn has_opening_after(&self, mail: &Mail, days: u64) -> bool {
         self.finished(Task::Notify { mail: mail.id.clone(), stage: Stage::Sent }).await;
