@@ -68,7 +68,8 @@ impl Gateway {
         self.says("fairpost_gateway_tasks 0").await;
     }
 
-    async fn says(&self, line: &str) {
+    /// Waits until its metrics have this line.
+    pub(crate) async fn says(&self, line: &str) {
         let probe = async || self.metrics().await?.lines().any(|found| found == line).then_some(());
         eventually(line, probe).await.unwrap();
     }

@@ -1,6 +1,9 @@
 //! Tests that each mail ends with exactly one outcome while the gateway, Postfix and the cluster's servers are killed
 //! at random times.
 
+mod fairness;
+mod faults;
+
 use std::collections::HashSet;
 use std::time::Duration;
 

@@ -22,6 +22,7 @@ mod large;
 mod letters;
 #[path = "../../../client/gateway/src/testing/postgres.rs"]
 mod postgres;
+mod restored;
 #[path = "../../../client/gateway/src/files/tests/seaweed.rs"]
 mod seaweed;
 mod second;

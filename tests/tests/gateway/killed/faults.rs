@@ -1,0 +1,233 @@
+//! A provider whose database, files, disk, relay and cluster can fail, and whose time can be advanced.
+
+use std::fs;
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+
+use fairpost::{Span, Timestamp};
+use fairpost_tests::fault_injection::{Clock, command};
+use fairpost_tests::{Cluster, Settings, eventually};
+use tempfile::TempDir;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+
+use crate::postgres;
+use crate::site::Site;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    Killed,
+    /// PostgreSQL is read-only, or SQLite is locked.
+    Database,
+    Unmounted,
+    DiskFull,
+    Relay,
+    /// Two of four servers are paused.
+    Cluster,
+    /// The gateway is killed while the cluster keeps it waiting.
+    ClusterAndKilled,
+}
+
+impl Fault {
+    pub(super) const ALL: [Self; 7] = [
+        Self::Killed,
+        Self::Database,
+        Self::Unmounted,
+        Self::DiskFull,
+        Self::Relay,
+        Self::Cluster,
+        Self::ClusterAndKilled,
+    ];
+}
+
+/// An empty file system, until it is dropped.
+pub(super) struct Mount(String);
+
+impl Mount {
+    fn new(path: PathBuf) -> Self {
+        fs::create_dir_all(&path).unwrap();
+        let path = path.display().to_string();
+        command("mount", ["-t", "tmpfs", "-o", "size=64m,mode=700", "none", &path]).unwrap();
+        Self(path)
+    }
+}
+
+impl Drop for Mount {
+    fn drop(&mut self) {
+        drop(command("umount", ["--lazy", &self.0]));
+    }
+}
+
+/// What keeps a fault up.
+pub(super) type Cause = (Option<Mount>, Option<Child>);
+
+pub(super) struct Provider {
+    pub(super) site: Site,
+    postgres: Option<postgres::Server>,
+    is_relay_up: watch::Sender<bool>,
+    clock: Clock,
+    ahead: Span,
+    _disk: Mount,
+    folder: TempDir,
+}
+
+impl Provider {
+    pub(super) async fn start(has_postgres: bool) -> Self {
+        let folder = tempfile::tempdir().unwrap();
+        let (clock, disk) =
+            (Clock::make(&folder.path().join("clock")).unwrap(), Mount::new(folder.path().join("data")));
+        let mut cluster = Cluster::make(Settings { patient: true, ..Settings::default() }).unwrap();
+        for node in 0..4 {
+            cluster.nodes[node].run_under([""; 0], clock.environment());
+            cluster.launch(node).unwrap();
+        }
+        for node in 0..4 {
+            cluster.ready(node).await.unwrap();
+        }
+        let postgres = has_postgres.then(postgres::Server::start);
+        let database = postgres.iter().map(|server| format!("database = '{}'", server.address("postgres")));
+        let keys = format!("data = '{}'\n{}", disk.0, database.collect::<String>());
+        let site = Site::with(cluster, &keys, clock.environment()).await;
+        let (listener, is_relay_up) =
+            (TcpListener::bind("127.0.0.1:0").await.unwrap(), watch::Sender::new(true));
+        site.gateway.kill();
+        site.edit(
+            &format!("'{}'", site.mails.ports.sealed),
+            &format!("'{}'", listener.local_addr().unwrap()),
+        );
+        tokio::spawn(forward(listener, site.mails.ports.sealed, is_relay_up.subscribe()));
+        site.gateway.launch();
+        let provider =
+            Self { site, postgres, is_relay_up, clock, ahead: Span::from_seconds(0), _disk: disk, folder };
+        provider.recovered().await;
+        provider
+    }
+
+    pub(super) fn data(&self, name: &str) -> PathBuf {
+        self.folder.path().join("data").join(name)
+    }
+
+    /// The time of the gateway and the cluster.
+    pub(super) fn now(&self) -> Timestamp {
+        fairpost::now().plus(self.ahead)
+    }
+
+    pub(super) fn advance(&mut self, seconds: u64) {
+        self.ahead = Span::from_millis(self.ahead.millis() + seconds * 1000);
+        self.clock.set(self.ahead.millis().try_into().unwrap()).unwrap();
+    }
+
+    pub(super) fn begin(&self, fault: Fault) -> Cause {
+        match fault {
+            Fault::Killed => self.site.gateway.kill(),
+            Fault::Database if self.postgres.is_some() => self.set_read_only("on"),
+            Fault::Database => {
+                let script = "import sqlite3, sys; database = sqlite3.connect(sys.argv[1], 120); \
+                              database.execute('BEGIN IMMEDIATE'); print(flush=True); sys.stdin.read()";
+                let mut python = Command::new("python3");
+                python
+                    .args(["-c", script])
+                    .arg(self.data("gateway.db"))
+                    .stdin(Stdio::piped())
+                    .stdout(Stdio::piped());
+                let mut lock = python.spawn().unwrap();
+                BufReader::new(lock.stdout.as_mut().unwrap()).lines().next().unwrap().unwrap();
+                return (None, Some(lock));
+            }
+            Fault::Unmounted => return (Some(Mount::new(self.data("files"))), None),
+            Fault::DiskFull => self.fill_disk(),
+            Fault::Relay => _ = self.is_relay_up.send_replace(false),
+            Fault::Cluster | Fault::ClusterAndKilled => self.signal_two_servers("-STOP"),
+        }
+        (None, None)
+    }
+
+    /// Waits until the gateway reports the fault, as unhealthy only if the fault is its own.
+    pub(super) async fn noticed(&self, fault: Fault) {
+        let gateway = &self.site.gateway;
+        match fault {
+            Fault::Killed | Fault::ClusterAndKilled => return,
+            Fault::Relay => gateway.says("fairpost_gateway_service_up{service=\"relay\"} 0").await,
+            Fault::Cluster => gateway.says("fairpost_gateway_service_up{service=\"cluster one\"} 0").await,
+            // A write that was under way may have given space back.
+            Fault::DiskFull => self.fill_disk(),
+            Fault::Database | Fault::Unmounted => {}
+        }
+        self.has_health(if matches!(fault, Fault::Relay | Fault::Cluster) { 200 } else { 503 }).await;
+    }
+
+    pub(super) async fn end(&self, fault: Fault, (mount, lock): Cause) {
+        drop(mount);
+        if let Some(mut lock) = lock {
+            // This closes its input.
+            lock.wait().unwrap();
+        }
+        match fault {
+            Fault::Database if self.postgres.is_some() => self.set_read_only("off"),
+            Fault::DiskFull => fs::remove_file(self.data("ballast")).unwrap(),
+            Fault::Relay => _ = self.is_relay_up.send_replace(true),
+            Fault::Cluster | Fault::ClusterAndKilled => self.signal_two_servers("-CONT"),
+            _ => {}
+        }
+        if matches!(fault, Fault::Killed | Fault::ClusterAndKilled) {
+            self.site.gateway.launch();
+        }
+        self.recovered().await;
+    }
+
+    async fn recovered(&self) {
+        self.has_health(200).await;
+        for service in ["relay", "cluster one"] {
+            self.site.gateway.says(&format!("fairpost_gateway_service_up{{service=\"{service}\"}} 1")).await;
+        }
+    }
+
+    async fn has_health(&self, status: u16) {
+        let url = format!("http://{}/healthz", self.site.mails.ports.others[0]);
+        eventually(&format!("/healthz {status}"), async || (curl(&[&url]).await.0 == status).then_some(()))
+            .await
+            .unwrap();
+    }
+
+    fn fill_disk(&self) {
+        let mut ballast = fs::File::options().create(true).append(true).open(self.data("ballast")).unwrap();
+        std::io::copy(&mut std::io::repeat(1).take(65 << 20), &mut ballast).unwrap_err();
+    }
+
+    fn set_read_only(&self, value: &str) {
+        let address = self.postgres.as_ref().unwrap().address("postgres");
+        let set = format!("ALTER SYSTEM SET default_transaction_read_only = {value}");
+        command("psql", [address.as_str(), "-c", &set, "-c", "SELECT pg_reload_conf()"]).unwrap();
+    }
+
+    fn signal_two_servers(&self, signal: &str) {
+        let ids = [1, 2].map(|node| self.site.cluster.process_id(node).unwrap().to_string());
+        assert!(fairpost_tests::kill().arg(signal).args(ids).status().unwrap().success());
+    }
+}
+
+async fn forward(listener: TcpListener, to: SocketAddr, is_up: watch::Receiver<bool>) {
+    while let Ok((mut client, _)) = listener.accept().await {
+        let mut is_up = is_up.clone();
+        tokio::spawn(async move {
+            let copy = async {
+                tokio::io::copy_bidirectional(&mut client, &mut TcpStream::connect(to).await?).await
+            };
+            tokio::select! {
+                biased;
+                _ = is_up.wait_for(|is_up| !is_up) => {}
+                _ = copy => {}
+            }
+        });
+    }
+}
+
+/// The last status and body; 0 without a response. It follows redirects, with their cookies.
+pub(super) async fn curl(arguments: &[&str]) -> (u16, Vec<u8>) {
+    let mut curl = tokio::process::Command::new("curl");
+    curl.args(["-sL", "-b", "", "--max-time", "120", "-w", "%{stderr}%{http_code}"]).args(arguments);
+    let output = curl.kill_on_drop(true).output().await.unwrap();
+    (String::from_utf8(output.stderr).unwrap().parse().unwrap(), output.stdout)
+}
