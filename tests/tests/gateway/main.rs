@@ -23,6 +23,7 @@ mod letters;
 #[path = "../../../client/gateway/src/testing/postgres.rs"]
 mod postgres;
 mod reloaded;
+mod restored;
 #[path = "../../../client/gateway/src/files/tests/seaweed.rs"]
 mod seaweed;
 mod second;
