@@ -2,7 +2,7 @@
 
 use fairpost::{Address, address};
 
-use super::{display_line, is_same};
+use super::{display_line, domain, is_same};
 
 const MAX_QUOTED_CHARS: usize = 80;
 
@@ -14,19 +14,12 @@ pub(crate) enum AddressListError {
     TooMany(usize),
 }
 
-/// The addresses in `text`, each once. An entry without one is an error, since it stands for somebody who would get
-/// nothing. Words before an address on the same line, up to a semicolon, are its display name.
+/// The addresses in `text`, each once. Other words count as a name only if brackets or a tab set the address apart.
+/// Elsewhere they are an error: they may be a part of the address, or stand for somebody who would get nothing.
 pub(crate) fn read_address_list(text: &str, limit: usize) -> Result<Vec<Address>, AddressListError> {
     let mut list: Vec<Address> = Vec::new();
-    for entry in entries(text) {
-        let entry = display_line(entry, usize::MAX);
-        if entry.trim_matches([' ', ',']).is_empty() {
-            continue;
-        }
-        let found = addresses(&entry);
-        for address in
-            found.ok_or_else(|| AddressListError::Invalid(display_line(&entry, MAX_QUOTED_CHARS)))?
-        {
+    for line in text.split(['\n', '\r']) {
+        for address in row(line).map_or_else(|| read_line(line), Ok)? {
             if !list.iter().any(|known| is_same(known, &address)) {
                 list.push(address);
             }
@@ -36,6 +29,39 @@ pub(crate) fn read_address_list(text: &str, limit: usize) -> Result<Vec<Address>
         }
     }
     Ok(list)
+}
+
+/// The addresses in a row of a spreadsheet, whose other cells may hold anything.
+fn row(line: &str) -> Option<Vec<Address>> {
+    let mut found = Vec::new();
+    for cell in line.contains('\t').then_some(line)?.split('\t') {
+        if cell.contains('@') {
+            found.extend(read_line(cell).ok()?);
+        } else if cell.trim_end().ends_with([',', ';']) {
+            // A list in a folded header field.
+            return None;
+        }
+    }
+    Some(found).filter(|found| !found.is_empty())
+}
+
+fn read_line(line: &str) -> Result<Vec<Address>, AddressListError> {
+    let (mut found, mut commas_separate) = (Vec::new(), false);
+    for typed in entries(&display_line(line, usize::MAX)) {
+        let entry = typed.trim_matches([';', ',', ' ']);
+        if entry.is_empty() {
+            continue;
+        }
+        let plain: Option<Vec<_>> = entry.split(' ').map(bare).collect();
+        // After `a@example.net,` the entry `Carl Roth, Ben <b@example.net>` is two people.
+        let is_two = commas_separate && !entry.starts_with('"') && entry.contains(',');
+        commas_separate = plain.is_some() && typed.ends_with(',');
+        let addresses = plain.or_else(|| Some(vec![named(entry).filter(|_| !is_two)?]));
+        found.extend(
+            addresses.ok_or_else(|| AddressListError::Invalid(display_line(entry, MAX_QUOTED_CHARS)))?,
+        );
+    }
+    Ok(found)
 }
 
 /// Outlook writes `Muster, Anna <anna@example.org>` without quotes, so a comma ends an entry only after an address.
@@ -50,7 +76,6 @@ fn entries(text: &str) -> impl Iterator<Item = &str> {
             _ => {}
         }
         let is_end = match character {
-            '\n' | '\r' => true,
             ';' => !is_quoted,
             ',' | '>' => !is_quoted && has_address && depth == 0,
             _ => false,
@@ -60,32 +85,43 @@ fn entries(text: &str) -> impl Iterator<Item = &str> {
         }
         is_end
     })
-    .map(|entry| entry.trim_matches([';', ',', ' ']))
 }
 
-fn addresses(entry: &str) -> Option<Vec<Address>> {
+/// An address with nothing around it but quotes.
+fn bare(word: &str) -> Option<Address> {
+    let unquote = |quote: char| word.strip_prefix(quote)?.strip_suffix(quote);
+    let word = unquote('"').or_else(|| unquote('\'')).unwrap_or(word);
+    let address = address::read(word.strip_prefix("mailto:").unwrap_or(word)).ok()?;
+    (!word.contains('<') && !word.starts_with('\'') && domain(&address).contains('.')).then_some(address)
+}
+
+/// An address and a name, one of which is in brackets.
+fn named(entry: &str) -> Option<Address> {
     // A quoted display name may look like an address.
-    let unquoted = match entry.strip_prefix('"').and_then(|rest| rest.rsplit_once('"')) {
+    let entry = match entry.strip_prefix('"').and_then(|rest| rest.rsplit_once('"')) {
         Some((_, rest)) if rest.trim_start().starts_with('<') => rest,
         _ => entry,
     };
-    let words = unquoted.split([' ', ',', '<', '>', '(', ')', '[', ']']).filter(|word| !word.is_empty());
-    // A display name may have dots, but `a.example.net,` is none.
-    let is_name = unquoted.contains(['<', '(', '['])
-        && !unquoted.split(' ').any(|word| {
-            word.strip_suffix(',').is_some_and(|word| word.contains('.') && !word.ends_with('.'))
-        });
-    let mut found = Vec::new();
-    for word in words.map(|word| word.trim_matches(['\'', '"'])) {
-        if word.contains('@') {
-            found.push(address::read(word.strip_prefix("mailto:").unwrap_or(word)).ok()?);
-        } else if word.trim_end_matches('.').contains('.') && !is_name {
-            // Probably an address that has lost its at sign.
-            return None;
-        }
+    // Outlook adds a link: `Anna <a@example.net<mailto:a@example.net>>`.
+    let entry = entry.strip_suffix('>').filter(|rest| rest.ends_with('>')).unwrap_or(entry);
+    let (before, inside) = [('<', '>'), ('(', ')'), ('[', ']')]
+        .into_iter()
+        .find_map(|(open, close)| entry.strip_suffix(close)?.rsplit_once(open))?;
+    if !inside.contains('@') {
+        return bare(before.strip_suffix(' ')?);
     }
-    let first = found.first()?;
-    (!unquoted.contains('<') || found.iter().all(|other| is_same(first, other))).then_some(found)
+    let address = bare(inside.trim())?;
+    let is_name = |word: &str| match word.contains('@') {
+        true => bare(word).is_some_and(|other| is_same(&other, &address)),
+        // A name may have dots, but `a.example.net,` is an address that has lost its at sign.
+        false => !word.strip_suffix(',').is_some_and(|word| word.contains('.') && !word.ends_with('.')),
+    };
+    // A bracket that is still open may have the address's beginning.
+    let is_whole = inside.starts_with("mailto:")
+        || before.matches(['<', '(', '[']).count() <= before.matches([')', ']']).count();
+    // A stray quotation mark hides the end of another entry.
+    (is_whole && !before.contains(';') && before.split([' ', '<', '(', ')', '[', ']']).all(is_name))
+        .then_some(address)
 }
 
 #[cfg(test)]
@@ -102,12 +138,49 @@ mod tests {
             "\u{feff}Anna\ta@example.net\r\nBen\tb@example.net\r\n\r\nA@example.net",
             "Anna <a@example.net<mailto:a@example.net>> Ben [mailto:b@example.net]",
             "a@example.net\u{a0}b@example.net\u{200b}",
+            "Example S.A.\ta@example.net\tMain St. 1, Bern\nMeier, Ben; Shop.example\t\tb@example.net\t31.12.2026",
+            "Muster, Anna <a@example.net>, Meier, Ben <b@example.net>",
+            "a@example.net (Anna),\tBen\t<b@example.net>",
         ] {
             let list = read_address_list(text, 2).unwrap();
             assert_eq!(
                 list.iter().map(Address::as_str).collect::<Vec<_>>(),
                 ["a@example.net", "b@example.net"]
             );
+        }
+    }
+
+    #[test]
+    fn slips_are_refused_and_quoted() {
+        for entry in [
+            "paul,weber@example.net",
+            "ben. meier@example.net",
+            "ben meier@example.net",
+            "meier- huber@example.net",
+            "Carl Roth, ben@example.net",
+            "Carl Roth, Ben <ben@example.net>",
+            "ben@example. net",
+            "ben@example",
+        ] {
+            let refusal = Err(AddressListError::Invalid(entry.to_owned()));
+            assert_eq!(read_address_list(&format!("a@example.net, {entry}"), 9), refusal);
+        }
+    }
+
+    #[test]
+    fn no_stray_key_shortens_an_address() {
+        let address = "paul.weber@mail.example.net";
+        for form in ["_", "Paul <_>", "Paul (_)", "Paul\t_\tBern", "a@example.net, _; B <b@example.net>"] {
+            for place in 1..address.len() - 1 {
+                for key in " ,;:<>()[]\"\\\n".chars() {
+                    // Added, and in place of another key.
+                    for rest in [place, place + 1] {
+                        let text =
+                            form.replace('_', &format!("{}{key}{}", &address[..place], &address[rest..]));
+                        assert!(read_address_list(&text, 9).is_err(), "{text:?}");
+                    }
+                }
+            }
         }
     }
 
