@@ -12,6 +12,7 @@ const ANNA = "anna@example.org";
 const LEASE = { name: "Lease – Hafenstraße 12.pdf", mimeType: "application/pdf", buffer: randomBytes(640_000) };
 const TEXT = "Dear Sir or Madam,\n\nWe hereby terminate the lease with effect from 30 June.\n\nYours faithfully";
 const anna = await newPage();
+const dora = await newPage();
 
 const press = (page, name) => page.getByRole("button", { name }).click();
 const follow = (page, name) => page.getByRole("link", { name }).first().click();
@@ -53,7 +54,7 @@ await test("a clerk signs in at her provider", async () => {
 });
 
 await test("a provider speaks only for its own users", async () => {
-  const page = await newPage();
+  const page = dora;
   const refusals = { outsider: "not have access", unverified: "not have access", namesake: "has changed" };
   for (const [account, refusal] of Object.entries(refusals)) {
     await page.context().clearCookies();
@@ -69,9 +70,49 @@ await test("a provider speaks only for its own users", async () => {
   await press(page, "Continue");
   await inspect(page, "code", "Check your inbox");
   await page.fill("#code", await mailTo("dora@example.com", /\d{3} \d{3} \d{3}/));
-  await page.keyboard.press("Enter");
+  await page.getByRole("button", { name: "Sign in" }).dblclick();
   await shows(page, "No certified mail yet");
-  await page.context().close();
+});
+
+await test("doubts and an unmailed proof are announced", async () => {
+  await compose(dora, { to: "carl@example.net", subject: "Plans", text: "https://firm.sharepoint.com/:w:/plans" });
+  await press(dora, "Review and send");
+  await inspect(dora, "preview-warning", "Only the link is certified");
+  await press(dora, "Send certified mail");
+  await inspect(dora, "mail-unmailed", "has not been delivered by e-mail");
+});
+
+await test("an old tab or Back overwrites nothing", async () => {
+  for (const javaScriptEnabled of [true, false]) {
+    const page = await newPage({ javaScriptEnabled, storageState: await dora.context().storageState() });
+    const review = async (tab, text) => {
+      await tab.fill("#text", text);
+      await press(tab, "Review and send");
+      await tab.waitForURL(/preview/);
+    };
+    await compose(page, { to: "carl@example.net", subject: "Invoice" });
+    await review(page, "Pay 100.");
+    await follow(page, "Edit");
+    await review(page, "Pay 1,000.");
+    for (let step = 0; step < 3; step++) await page.goBack();
+    assert.equal(await page.inputValue("#text"), "Pay 1,000.");
+
+    await dora.goto(page.url());
+    await review(dora, "Pay 10,000.");
+    await page.fill("#reference", "2026/9");
+    if (javaScriptEnabled) await shows(page, "have not been saved");
+    await page.press("#reference", "Enter");
+    await shows(page, "Replace it");
+    if (javaScriptEnabled) await inspect(page, "compose-conflict", "Replace it");
+    await dora.reload();
+    await shows(dora, "Pay 10,000.");
+    await press(page, "Replace it");
+    await page.waitForURL(/saved/);
+    await dora.reload();
+    await shows(dora, "2026/9");
+    await page.context().close();
+  }
+  await dora.context().close();
 });
 
 await test("uploads show progress, and errors lose nothing", async () => {
@@ -131,6 +172,7 @@ await test("an accepted mail has a certificate that verifies", async () => {
   const ben = await enterCode("ben@example.net");
   await press(ben, /^Accept/);
   assert.ok(readFileSync(await download(ben, LEASE.name)).equals(LEASE.buffer));
+  await inspect(ben, "recipient", "available here until");
   await ben.context().close();
   await mailTo(ANNA, /Accepted:/);
   await anna.reload();
@@ -172,6 +214,28 @@ await test("a declined mail comes first in the list", async () => {
   await inspect(anna, "list-error", "gültiges Datum");
   await anna.goto("/mails/00?lang=en");
   await inspect(anna, "not-found", "does not exist");
+});
+
+await test("a manager files and resends a clerk's mail", async () => {
+  const page = await newPage();
+  await page.goto("/");
+  await signIn(page, "manager");
+  await inspect(page, "list-manager", "Whole organisation");
+  await page.goto("/?lang=de&reference=2026/114");
+  await inspect(page, "list-manager-filtered", "Ganze Organisation");
+  const listing = run("python3", "-m", "zipfile", "--list", await download(page, "ZIP"));
+  assert.match(listing, /^2026-114_certificate-\S+\.pdf .*\nindex\.csv /m);
+  await page.goto("/?lang=en");
+  await follow(page, "Service charge");
+  await press(page, "Mark as handled");
+  await inspect(page, "mail-handled", "Marked as handled by manager@example.org");
+  await follow(page, "Read the letter");
+  await inspect(page, "letter", "We hereby terminate");
+  await press(page, "Send again");
+  await shows(page, "Delivery options");
+  assert.deepEqual([await page.inputValue("#from"), await page.inputValue("#text")], ["manager@example.org", TEXT]);
+  assert.ok(readFileSync(await download(page, LEASE.name)).equals(LEASE.buffer));
+  await page.context().close();
 });
 
 await test("signing out at the provider ends the session", async () => {

@@ -18,6 +18,7 @@ import { chromium } from "playwright-core";
 const TIMEOUT = Number(process.env.TIMEOUT_MS ?? 300_000);
 const ACCOUNTS = {
   anna: { email: "Anna@example.org", email_verified: true, name: "Anna" },
+  manager: { email: "manager@example.org", email_verified: true },
   namesake: { email: "anna@example.org", email_verified: true },
   unverified: { email: "carla@example.org" },
   outsider: { email: "dora@example.com", email_verified: true },
@@ -57,11 +58,13 @@ export const issuer = await start(
 );
 writeFileSync(join(directory, "secret"), client.client_secret, { mode: 0o600 });
 const oidc = `{issuer="${issuer}",label="Example",client_id="portal",client_secret_file="${directory}/secret"}`;
+const firm = `{oidc=${oidc},managers=["manager@example.org"]}`;
 export const demo = await start("fairpost-gateway", ["demo", "--dir", join(directory, "demo")], /http:.*(?=\/anna$)/, {
   FAIRPOST_GATEWAY_CUSTOMERS: '["example.org","example.com"]',
   FAIRPOST_GATEWAY_PORTAL__LISTEN: listen,
   FAIRPOST_GATEWAY_PORTAL__URL: portal,
-  FAIRPOST_GATEWAY_PORTAL__DOMAINS: `{"example.org"={oidc=${oidc}},"example.com"={code=true}}`,
+  FAIRPOST_GATEWAY_PORTAL__DOMAINS: `{"example.org"=${firm},"example.com"={code=true}}`,
+  FAIRPOST_GATEWAY_DOMAINS: '{"example.com"={notify=false}}',
 });
 
 const browser = await chromium.launch({

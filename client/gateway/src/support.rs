@@ -5,6 +5,7 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::model::{Mail, SecondFactor, Stage, Task, TimelineEventKind};
+use crate::store::staff_actions::{SUPPORT, StaffAction};
 use crate::store::{Result, Store};
 
 const MAX_LISTED: u32 = 100;
@@ -142,6 +143,7 @@ pub async fn resend(store: &Store, id: &str) -> Result<(), Refusal> {
     if recent.len() >= MAX_INVITATIONS {
         return Err(Refusal::TooOften);
     }
+    store.record_action(&mail, StaffAction::Resend, SUPPORT).await?;
     let task = if mail.stage == Stage::Sealed {
         Task::Deliver { mail: mail.id }
     } else {
@@ -156,7 +158,9 @@ pub async fn resend(store: &Store, id: &str) -> Result<(), Refusal> {
 ///
 /// When the mail is unknown or no longer open.
 pub async fn withdraw(store: &Store, id: &str) -> Result<(), Refusal> {
-    Ok(store.hurry(&Task::Withdraw { mail: open_mail(store, id).await?.id }).await?)
+    let mail = open_mail(store, id).await?;
+    store.record_action(&mail, StaffAction::Withdraw, SUPPORT).await?;
+    Ok(store.hurry(&Task::Withdraw { mail: mail.id }).await?)
 }
 
 async fn open_mail(store: &Store, id: &str) -> Result<Mail, Refusal> {

@@ -14,6 +14,7 @@ use crate::model::{ApiKey, Mail, MailObject, Stage, parse_time};
 use crate::queue::requests::{self, MAX_ALL_REMINDERS, MAX_REASON_CHARS, Reminder};
 use crate::store::millis;
 use crate::store::paginated_queries::MailFilter;
+use crate::store::staff_actions::StaffAction;
 
 const MAX_WITHDRAWAL_BYTES: usize = 1 << 20;
 
@@ -137,6 +138,7 @@ pub(super) async fn withdraw(
         Stage::Withdrawn => StatusCode::OK,
         Stage::Sealed | Stage::Sent => {
             let notice = withdrawal_notice(body).await?;
+            api.gateway.store.record_action(&mail, StaffAction::Withdraw, &key.id).await?;
             requests::withdraw(&api.gateway.store, &mail, notice.as_deref()).await?;
             StatusCode::ACCEPTED
         }
@@ -180,7 +182,10 @@ pub(super) async fn remind(
 ) -> Result<(StatusCode, Json<MailObject>), Problem> {
     let (mail, now) = (own(&api, &key, &id).await?, fairpost::now());
     Err(match requests::remind(&api.gateway.store, &mail, now).await? {
-        Reminder::Queued => return Ok((StatusCode::ACCEPTED, Json(MailObject::new(&mail)))),
+        Reminder::Queued => {
+            api.gateway.store.record_action(&mail, StaffAction::Remind, &key.id).await?;
+            return Ok((StatusCode::ACCEPTED, Json(MailObject::new(&mail))));
+        }
         Reminder::Ended => {
             Problem::new(Code::AlreadyDecided, "The mail can no longer be accepted, so no reminder is sent.")
         }

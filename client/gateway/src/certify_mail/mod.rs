@@ -170,6 +170,8 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, S
         warnings: examined.warnings.clone(),
         is_name_dropped: examined.sender_name.is_none(),
         reply_to: examined.reply_to.as_ref().map(Address::to_string),
+        sent_by: examined.sent_by.clone(),
+        keep_days: gateway.config.setting(&examined.sender, |profile| profile.keep_days),
         ..resolved.options
     };
     let needs_factor = options.needs_one_time_key() || resolved.missing_factor.is_some();

@@ -39,6 +39,9 @@ pub enum SubmissionRejection {
         "{sender} can't send certified mail here: use the address of your account with this provider as the sender"
     )]
     NoCustomer { sender: Address },
+    /// The sender is not among her domain's `senders`.
+    #[error("{sender} is not permitted to send certified mail: ask your organisation's administrator")]
+    NotPermitted { sender: Address },
     /// It is too large.
     #[error(
         "this mail has {}.{} MB, and the limit for certified mail is {} MB: send large attachments in several \
@@ -119,7 +122,11 @@ impl SubmissionRejection {
     /// Its status in SMTP.
     pub const fn status(&self) -> SmtpStatus {
         let (code, enhanced) = match self {
-            Self::From { .. } | Self::NoSender | Self::NoCustomer { .. } | Self::Revoked(_) => (550, "5.7.1"),
+            Self::From { .. }
+            | Self::NoSender
+            | Self::NoCustomer { .. }
+            | Self::NotPermitted { .. }
+            | Self::Revoked(_) => (550, "5.7.1"),
             Self::Sender(_) => (553, "5.1.7"),
             Self::Recipient(_) => (553, "5.1.3"),
             Self::Quota { .. } => (552, "5.3.1"),

@@ -23,6 +23,8 @@ pub(super) type Draft = AnyDraft<SpooledBuffer>;
 /// A submitted mail that has passed validation.
 pub(super) struct ValidatedMail {
     pub(super) sender: Address,
+    /// The user who submitted it, if the sender is a shared mailbox.
+    pub(super) sent_by: Option<String>,
     pub(super) recipient: Address,
     pub(super) draft: Draft,
     pub(super) size: u64,
@@ -49,6 +51,9 @@ pub(super) fn examine(
     if !config.is_customer(&sender) {
         return Err(SubmissionRejection::NoCustomer { sender });
     }
+    if !config.may_send(&sender) {
+        return Err(SubmissionRejection::NotPermitted { sender });
+    }
     let header = MailHeader::read(&mut mail)?.ok_or(SubmissionRejection::Header)?;
     if header.all(MARK).any(|mark| mark.eq_ignore_ascii_case(&config.domain)) {
         return Err(SubmissionRejection::Loop);
@@ -60,6 +65,7 @@ pub(super) fn examine(
     let author = parsed.from().and_then(|from| address::read(from.first()?.address()?).ok());
     let is_author =
         |mailbox: &Address| author.as_ref().is_some_and(|author| crate::model::is_same(author, mailbox));
+    let sent_by = (!is_author(&sender)).then(|| sender.to_string());
     let sender = config.mailboxes_of(&sender).into_iter().find(is_author).unwrap_or(sender);
     check_from(&header, &parsed, &sender)?;
     let mut requested = requested.with_header(&header)?;
@@ -105,6 +111,7 @@ pub(super) fn examine(
         warnings,
         subject: one_line(&crate::mime::subject(&bytes)),
         sender,
+        sent_by,
         recipient,
         draft,
         size,

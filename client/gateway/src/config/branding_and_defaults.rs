@@ -39,4 +39,8 @@ pub struct BrandingAndMailDefaults {
     pub quota_bytes: Option<u64>,
     /// Whether a mail's opening is kept beyond `evidence.opening_days`. For a customer domain only.
     pub keep_content: bool,
+    /// For how many days after their deadline mails keep their content. For a customer domain only.
+    pub keep_days: Option<u32>,
+    /// Who may send; by default everybody. For a customer domain only.
+    pub senders: Option<super::AddressSet>,
 }

@@ -5,6 +5,7 @@
 //! override the file.
 
 mod branding_and_defaults;
+mod customer_rules;
 mod portal;
 mod services;
 mod toml_sections;
@@ -21,6 +22,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{MAX_REMINDERS, domain};
 pub use branding_and_defaults::BrandingAndMailDefaults;
+pub use customer_rules::AddressSet;
 pub use portal::{PortalConfig, PortalDomain};
 pub use services::{
     ConfirmerConfig, DeliveryEvidenceConfig, Oidc, PdfSigningConfig, Pkcs11, SealLevel, ServedProvider, Sms,
@@ -227,8 +229,7 @@ impl Config {
     /// Until when this mail's opening is kept at least; `None` if as long as the mail.
     pub fn opening_kept_until(&self, mail: &crate::model::Mail) -> Option<fairpost::Timestamp> {
         let days = |days: u32| fairpost::Span::from_seconds(u64::from(days) * 86_400);
-        let until =
-            mail.created.plus(days(self.evidence.opening_days)).min(mail.expires.plus(days(self.keep_days)));
+        let until = mail.created.plus(days(self.evidence.opening_days)).min(self.content_kept_until(mail));
         (!self.keeps_content(&mail.sender)).then_some(until)
     }
 
@@ -339,6 +340,9 @@ impl Config {
         }
         if self.evidence.keep_days.is_some_and(|days| days < self.keep_days) {
             return Some(format!("evidence.keep_days is less than keep_days ({})", self.keep_days));
+        }
+        if let Some(problem) = self.customer_rules_conflict() {
+            return Some(problem);
         }
         let problem = |(table, profile)| Some(format!("{table}.{}", self.profile_conflict(profile)?));
         if let Some(problem) = self.profiles().find_map(problem).or_else(|| self.portal_conflict()) {

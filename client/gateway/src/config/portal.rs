@@ -1,13 +1,14 @@
 //! The table `[portal]`: the senders' web pages, and who may sign in to them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::SocketAddr;
+use std::sync::{Arc, OnceLock};
 
 use fairpost::{Address, address};
 use serde::{Deserialize, Serialize};
 use url::Url;
 
-use super::{Config, MAX_BYTES, Oidc};
+use super::{AddressSet, Config, MAX_BYTES, Oidc};
 use crate::model::{Mail, domain, is_same};
 
 const MAX_SESSION_HOURS: u32 = 720;
@@ -26,6 +27,45 @@ pub struct PortalConfig {
     pub session_hours: u32,
     /// The customer domains whose users may sign in.
     pub domains: BTreeMap<String, PortalDomain>,
+    #[serde(skip)]
+    index: OnceLock<Arc<DomainIndex>>,
+}
+
+/// Spares requests a search through all domains. It is built on first use, and only says where to look.
+#[derive(Debug, Default)]
+struct DomainIndex {
+    /// The keys of `domains`, by their lower case.
+    names: HashMap<String, String>,
+    /// The domains that share a mailbox with a user, by her address in lower case.
+    sharing: HashMap<String, BTreeSet<String>>,
+    has_choice: bool,
+}
+
+impl PortalConfig {
+    fn index(&self) -> &DomainIndex {
+        self.index.get_or_init(|| {
+            let mut index = DomainIndex::default();
+            for (name, settings) in &self.domains {
+                index.names.entry(name.to_ascii_lowercase()).or_insert_with(|| name.clone());
+                index.has_choice |= settings.code && settings.oidc.is_some();
+                for member in
+                    settings.mailboxes.values().flatten().filter_map(|member| address::read(member).ok())
+                {
+                    index
+                        .sharing
+                        .entry(member.as_str().to_ascii_lowercase())
+                        .or_default()
+                        .insert(name.clone());
+                }
+            }
+            Arc::new(index)
+        })
+    }
+
+    /// Whether any domain has both ways to sign in.
+    pub(crate) fn has_choice(&self) -> bool {
+        self.index().has_choice
+    }
 }
 
 /// A table `[portal.domains."DOMAIN"]`.
@@ -40,6 +80,9 @@ pub struct PortalDomain {
     /// The domain's shared mailboxes, each with the addresses of its users.
     #[serde(default)]
     pub mailboxes: BTreeMap<String, Vec<String>>,
+    /// The users who see and handle all of the domain's mail.
+    #[serde(default)]
+    pub managers: AddressSet,
 }
 
 /// The files that fit into a mail of the default size once they are in base64.
@@ -69,14 +112,23 @@ impl Config {
     }
 
     pub fn portal_domain(&self, domain: &str) -> Option<&PortalDomain> {
-        let mut domains = self.portal.as_ref()?.domains.iter();
-        domains.find(|(name, _)| name.eq_ignore_ascii_case(domain)).map(|(_, settings)| settings)
+        let portal = self.portal.as_ref()?;
+        portal.domains.get(portal.index().names.get(&domain.to_ascii_lowercase())?)
+    }
+
+    /// The settings of this user's domain, if she may sign in.
+    pub(crate) fn portal_access(&self, user: &Address) -> Option<&PortalDomain> {
+        self.portal_domain(domain(user))
+            .filter(|settings| self.may_send(user) || settings.managers.contains(user))
     }
 
     /// The addresses whose mails this user may send and see: her own, and then her shared mailboxes.
     pub fn mailboxes_of(&self, user: &Address) -> Vec<Address> {
         let is_user = |member: &String| address::read(member).is_ok_and(|member| is_same(&member, user));
-        let domains = self.portal.iter().flat_map(|portal| portal.domains.values());
+        let domains = self.portal.iter().flat_map(|portal| {
+            let names = portal.index().sharing.get(&user.as_str().to_ascii_lowercase());
+            names.into_iter().flatten().filter_map(|name| portal.domains.get(name))
+        });
         let shared = domains.flat_map(|settings| &settings.mailboxes);
         let shared = shared.filter(|(mailbox, members)| !is_user(mailbox) && members.iter().any(is_user));
         std::iter::once(user.clone())
@@ -113,6 +165,9 @@ impl Config {
         }
         if !settings.code && settings.oidc.is_none() {
             return Some("has no way to sign in: set `code = true`, or add `oidc`".to_owned());
+        }
+        if let Some(outsider) = settings.managers.outside(name) {
+            return Some(format!("has the manager {outsider}, which is not an address in that domain"));
         }
         // Google has one issuer for all tenants, and private accounts can have a verified address in any domain.
         let is_unbound =

@@ -12,6 +12,8 @@ pub struct DeliveryEvidenceConfig {
     pub posting: bool,
     /// How many days after a mail's deadline its evidence is kept without the content; by default as long as the mail.
     pub keep_days: Option<u32>,
+    /// Whether a mail's reference is kept as long as its evidence, and names the files in its notifications.
+    pub keep_references: bool,
     /// Fonts for the characters that the certificates' own font lacks.
     pub fonts: Vec<PathBuf>,
     /// How many days after submission a mail's opening is kept for its sender.
@@ -20,7 +22,7 @@ pub struct DeliveryEvidenceConfig {
 
 impl Default for DeliveryEvidenceConfig {
     fn default() -> Self {
-        Self { posting: true, keep_days: None, fonts: Vec::new(), opening_days: 7 }
+        Self { posting: true, keep_days: None, keep_references: false, fonts: Vec::new(), opening_days: 7 }
     }
 }
 

@@ -77,6 +77,10 @@ pub(crate) async fn posting_certificate(
     if with_opening {
         statements::describe_letter(mail, &mut parts);
     }
+    // No recipient gets this certificate.
+    parts
+        .stated
+        .extend(mail.options.reference.clone().map(fairpost::delivery_certificate::Statement::Reference));
     let pdf = certificate_pdf::write(gateway, &case, parts).await?;
     Ok(pdf.map(|pdf| ProofOfPostingPdf { pdf, has_opening }))
 }

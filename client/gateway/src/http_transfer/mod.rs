@@ -2,6 +2,7 @@
 
 mod drain;
 mod resumable;
+pub(crate) mod zip;
 
 pub(crate) use drain::drain_unread_body;
 pub(crate) use resumable::{Download, download};

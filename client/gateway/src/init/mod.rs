@@ -189,6 +189,7 @@ mod tests {
         );
         let mut config = Config::read(&setup.directory.join("gateway.toml")).unwrap();
         assert_eq!((config.evidence.keep_days, &config.data), (Some(3653), &setup.data));
+        assert!(config.evidence.keep_references);
         config.cards.ask_providers = false;
         let mail = send(
             &Gateway::open(config.clone()).await.unwrap(),

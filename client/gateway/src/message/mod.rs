@@ -18,6 +18,7 @@ use mail_builder::headers::content_type::ContentType;
 use mail_builder::headers::date::Date;
 use mail_builder::headers::text::Text;
 use mail_builder::mime::MimePart;
+use percent_encoding::{CONTROLS, utf8_percent_encode};
 use sha2::{Digest as _, Sha256};
 
 use crate::brand::Brand;
@@ -54,7 +55,8 @@ pub(crate) struct Message {
 
 pub(crate) enum Attachment {
     File {
-        name: &'static str,
+        /// Of letters, digits, dots, hyphens and underscores.
+        name: String,
         media_type: &'static str,
         content: SpooledBuffer,
     },
@@ -150,15 +152,20 @@ fn body<'b>(
 impl Attachment {
     fn write(self, out: &mut impl Write) -> io::Result<()> {
         let mut header = |name: &str, media_type: &str, encoding: &str| {
+            // RFC 2231
+            let value = match name.is_ascii() {
+                true => format!("=\"{name}\""),
+                false => format!("*=UTF-8''{}", utf8_percent_encode(name, CONTROLS)),
+            };
             write!(
                 out,
-                "Content-Type: {media_type};\r\n name=\"{name}\"\r\nContent-Transfer-Encoding: {encoding}\r\n\
-                 Content-Disposition: attachment; filename=\"{name}\"\r\n\r\n"
+                "Content-Type: {media_type};\r\n name{value}\r\nContent-Transfer-Encoding: {encoding}\r\n\
+                 Content-Disposition: attachment; filename{value}\r\n\r\n"
             )
         };
         let mut content = match self {
             Self::File { name, media_type, content } => {
-                header(name, media_type, "base64").map(|()| content)?
+                header(&name, media_type, "base64").map(|()| content)?
             }
             Self::Mail(mail)
                 if is_7bit(&mail) && crate::mime::find(&mail, BOUNDARY_PREFIX.as_bytes()).is_none() =>

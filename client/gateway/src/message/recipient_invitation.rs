@@ -43,7 +43,7 @@ impl RecipientInvitationMail<'_> {
             ]);
         }
         let sealed = Attachment::File {
-            name: "message.fairpost",
+            name: "message.fairpost".to_owned(),
             media_type: fairpost::mail::MEDIA_TYPE,
             content: sealed,
         };

@@ -73,7 +73,8 @@ pub(crate) struct MailObject {
     /// Your own keys and values.
     #[schema(example = json!({"customer": "4711"}))]
     metadata: BTreeMap<String, String>,
-    /// Whether only its evidence is kept. Then subject, Message-ID, reference and metadata are empty.
+    /// Whether only its evidence is kept. Then subject, Message-ID and metadata are empty, and so is the reference
+    /// unless your provider keeps references.
     #[schema(example = false)]
     archived: bool,
     /// Content that the evidence does not cover: `linked_file` (the mail links to a file in a cloud service) or

@@ -45,6 +45,12 @@ pub struct MailOptions {
     pub withdrawal_notice: Option<String>,
     /// The sender's own reference.
     pub reference: Option<String>,
+    /// The user who sent it from a shared mailbox.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sent_by: Option<String>,
+    /// The `keep_days` of the sender's domain at submission.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep_days: Option<u32>,
     /// The sender's own keys and values.
     pub metadata: BTreeMap<String, String>,
     /// The attachments, for certificates that do not contain the mail.

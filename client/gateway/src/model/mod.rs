@@ -7,6 +7,7 @@ mod json;
 mod mail;
 mod mail_options;
 mod outgoing;
+pub(crate) mod reference;
 mod sanitize;
 pub(crate) mod spelling;
 mod task;

@@ -230,8 +230,11 @@ fn files(visit: &MailPageContext, files: &[Attachment], rendered: &RenderedMail)
 
 /// What can be done with the mail.
 fn keep(visit: &MailPageContext, mail: &OpenedMail) -> Markup {
+    let (config, texts) = (&visit.pickup.gateway.config, &visit.reader.texts);
+    let until = texts.date(config.readable_until(&visit.delivery, visit.mail.as_ref()));
     html! {
         h2 { (visit.say("read-keep")) }
+        p { (texts.format("inform-readable-until", &[("time", &until)])) }
         @if can_be_mailed(visit, mail) {
             form method="post" action=(visit.path("/deliver")) {
                 button { (visit.say("read-deliver")) }

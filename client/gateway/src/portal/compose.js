@@ -7,7 +7,9 @@ const draft = form.getAttribute("action");
 let queue = Promise.resolve();
 let timer;
 let uploads = 0;
-let isUnsaved = false;
+// Whether the draft was saved elsewhere since this form was filled in.
+let isOutdated = Boolean(find("#conflict"));
+let isUnsaved = isOutdated;
 let isLeaving = false;
 
 // Posts the form with these files. Resolves to an error message, which is empty after a success.
@@ -16,7 +18,7 @@ function post(files) {
   data.delete("files");
   for (const file of files) data.append("files", file);
   const request = new XMLHttpRequest();
-  request.open("POST", `${draft}?stay=1`);
+  request.open("POST", `${draft}?script=1`);
   request.responseType = "document";
   request.timeout = files.length ? 0 : 60_000;
   if (files.length) {
@@ -30,6 +32,8 @@ function post(files) {
     request.onloadend = () => {
       const attached = request.response?.querySelector("#attached");
       if (attached && files.length) find("#attached").replaceWith(attached);
+      find("#revision").value = (request.response?.querySelector("#revision") ?? find("#revision")).value;
+      isOutdated = request.status === 409;
       find("#upload").hidden = true;
       find("#renew").hidden = request.status !== 403;
       isUnsaved ||= request.status !== 200;
@@ -77,14 +81,15 @@ find("#files").addEventListener("change", ({ target }) => {
   queue = queue.then(() => upload(files));
 });
 
-// The page is left only once its text and its files are stored.
+// The page is left only once its text and its files are stored, or for the page that keeps them and offers a choice.
 form.addEventListener("submit", (event) => {
   event.preventDefault();
   clearTimeout(timer);
   const action = event.submitter?.getAttribute("formaction") ?? draft;
   const wasUploading = uploads > 0;
   queue = queue.then(async () => {
-    if ((wasUploading && find("#refusal").textContent) || (await save())) return;
+    if (event.submitter?.name === "replace") find("#revision").value = event.submitter.value;
+    if ((wasUploading && find("#refusal").textContent) || ((await save()) && !isOutdated)) return;
     isLeaving = true;
     form.action = action;
     form.submit();

@@ -4,14 +4,21 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use maud::{Markup, PreEscaped, html};
 
+use super::drafts::Version;
 use super::form::{FormView, Problem};
 use super::upload::Room;
 use super::visit::User;
-use super::{drafts, layout, letter, send};
+use super::{deadline, drafts, layout, letter, send, send_again};
 use crate::store::portal_drafts::{Draft, DraftFile};
 
 /// Works without the database too, since this page may hold the only copy of the text.
-pub(super) async fn render(user: &User, status: StatusCode, draft: &Draft, problems: &[Problem]) -> Response {
+pub(super) async fn render(
+    user: &User,
+    status: StatusCode,
+    draft: &Draft,
+    version: &Version,
+    problems: &[Problem],
+) -> Response {
     let files = match drafts::own(user, &draft.id).await {
         Ok(own) => user.store().draft_files(&own.id).await.unwrap_or_default(),
         Err(_) => Vec::new(),
@@ -26,11 +33,23 @@ pub(super) async fn render(user: &User, status: StatusCode, draft: &Draft, probl
         .heading { h1 { (title) } }
         (form.summary())
         (send::partly_sent(user, &sent))
-        form #compose .columns method="post" action=(path) enctype="multipart/form-data"
+        @for warning in send_again::warnings(user, &draft.fields) { p.warning { (warning) } }
+        // The Enter key presses a form's first button.
+        button.default form="compose" tabindex="-1" aria-hidden="true" {}
+        @if let Some(newer) = &version.newer {
+            p #conflict .actions {
+                a.button.second href=(path) target="_blank" { (user.say("portal-conflict-show")) }
+                button.second form="compose" formaction={ (path) "?stay=1" } name="replace" value=(newer) {
+                    (user.say("portal-conflict-replace"))
+                }
+            }
+        }
+        // With autocomplete, Back would put the old text into a form of the current version.
+        form #compose .columns method="post" action=(path) enctype="multipart/form-data" autocomplete="off"
             data-saved=(user.say("portal-saved")) data-offline=(user.say("portal-offline"))
             data-failed=(user.say("portal-upload-failed")) {
-            // The Enter key presses a form's first button.
-            button.default tabindex="-1" aria-hidden="true" {}
+            input #revision type="hidden" name="revision" value=(version.base);
+            @for (name, _) in send_again::LOSSES { (form.hidden(name)) }
             section.card {
                 .pair {
                     (form.select("from", "label-from", None, &senders))
@@ -79,9 +98,10 @@ fn options(user: &User, form: &FormView<'_>) -> Markup {
         .iter()
         .map(|texts| (texts.code().to_owned(), texts.get("language-name")))
         .collect();
+    let default_days = user.say_with("portal-last-day-hint", "days", deadline::default_days(user, sender));
     html! {
         h2 { (user.say("portal-options")) }
-        (form.input("last_day", "date", "portal-last-day", None))
+        (form.explained_input("last_day", "date", "portal-last-day", Some(default_days)))
         (form.input("reminders", "text", "portal-reminders", Some("portal-reminders-hint")))
         @if config.pickup_url().is_some() {
             (form.select("factor", "portal-factor", Some("portal-factor-hint"), &factors))

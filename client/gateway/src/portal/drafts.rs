@@ -1,25 +1,42 @@
 //! The routes that create, save, list and discard drafts.
 //!
 //! A draft's id is in the form's URL from the start, so that every repetition of a request means the same draft.
+//! A form names the version that it was filled in from, and replaces no other one (`tests::stale_pages`).
 
 use axum::Extension;
 use axum::extract::{Path, Request};
 use axum::http::StatusCode;
-use axum::response::Response;
 use fairpost::Timestamp;
 use maud::html;
 
 use super::form::{self, Problem};
 use super::upload::Upload;
 use super::visit::{Answer, Failure, User, redirect};
-use super::{compose_page, layout, letter, send};
+use super::{compose_page, layout, letter, send, session};
 use crate::model::{display_line, random_id};
 use crate::store::portal_drafts::{Draft, Progress, draft_file_name};
 
-const MAX_DRAFTS: i64 = 50;
+pub(super) const MAX_DRAFTS: i64 = 50;
 
-pub(super) async fn new(Extension(user): Extension<User>) -> Response {
-    redirect(&user.link_with(&format!("/drafts/{}", random_id()), &[]))
+/// The stored fields that a form stands on.
+pub(super) struct Version {
+    /// Their digest. Unlike the draft's revision it ignores the files, which no form replaces.
+    pub(super) base: String,
+    /// The digest of the fields that were saved since.
+    pub(super) newer: Option<String>,
+}
+
+impl Version {
+    pub(super) fn of(draft: &Draft) -> Self {
+        let fields = draft.fields.0.iter().filter(|(_, value)| !value.is_empty());
+        let parts: Vec<&str> = fields.flat_map(|(name, value)| [name.as_str(), value.as_str()]).collect();
+        Self { base: session::digest(&parts), newer: None }
+    }
+}
+
+pub(super) async fn new(Extension(user): Extension<User>) -> Answer {
+    user.require_sender()?;
+    Ok(redirect(&user.link_with(&format!("/drafts/{}", random_id()), &[])))
 }
 
 /// The user's draft with this id; `None` if the id is still free.
@@ -41,14 +58,14 @@ pub(super) fn is_editable(user: &User, draft: &Draft) -> bool {
     !draft.is_sent && draft.lease < user.now
 }
 
-fn blank(user: &User, id: String) -> Draft {
+pub(super) fn blank(user: &User, id: String) -> Draft {
     Draft {
         id,
         author: user.address.clone(),
         changed: Timestamp::EPOCH,
         lease: Timestamp::EPOCH,
         is_sent: false,
-        fields: letter::defaults(user),
+        fields: letter::defaults(user, user.mailbox(user.query.get("mailbox")).unwrap_or(&user.address)),
         progress: Progress::default(),
     }
 }
@@ -60,7 +77,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     }
     let is_as_tried = draft.progress.revision == draft.changed.millis();
     let problems = if is_as_tried { draft.progress.problems.as_slice() } else { &[] };
-    Ok(compose_page::render(&user, StatusCode::OK, &draft, problems).await)
+    Ok(compose_page::render(&user, StatusCode::OK, &draft, &Version::of(&draft), problems).await)
 }
 
 /// Saves the form. Whatever fails, the response has all that was typed.
@@ -69,9 +86,15 @@ pub(super) async fn save(
     Path(id): Path<String>,
     request: Request,
 ) -> Answer {
-    let (fields, upload) = form::read(request).await?;
-    let mut draft = Draft { fields, ..blank(&user, id) };
-    let (status, problem) = match Box::pin(store(&user, &mut draft, upload)).await {
+    let (mut fields, upload) = form::read(request).await?;
+    let (base, replaced) = (fields.0.remove("revision"), fields.0.remove("replace"));
+    let mut version = Version { base: replaced.or(base).unwrap_or_default(), newer: None };
+    let (mut draft, has_files) = (Draft { fields, ..blank(&user, id) }, upload.has_more());
+    let (status, problem) = match Box::pin(store(&user, &mut draft, &mut version, upload)).await {
+        // After a redirect the script could learn a version that it has never shown.
+        Ok(None) if user.query.filled("script").is_some() => {
+            return Ok(compose_page::render(&user, StatusCode::OK, &draft, &version, &[]).await);
+        }
         Ok(None) => {
             let stays = user.query.filled("remove").or(user.query.filled("stay")).is_some();
             return Ok(redirect(&format!(
@@ -80,6 +103,10 @@ pub(super) async fn save(
                 if stays { "?saved=1" } else { "/preview" }
             )));
         }
+        Ok(Some((field, problem))) if version.newer.is_some() => {
+            let files = if has_files { user.say("portal-attach-again") } else { String::new() };
+            (StatusCode::CONFLICT, (field, format!("{problem} {files}")))
+        }
         Ok(Some(problem)) => (StatusCode::UNPROCESSABLE_ENTITY, problem),
         Err(Failure::NotFound) => return Err(Failure::NotFound),
         Err(Failure::Internal) => {
@@ -87,33 +114,76 @@ pub(super) async fn save(
         }
         Err(_) => (StatusCode::BAD_REQUEST, ("files".to_owned(), user.say("portal-upload-failed"))),
     };
-    Ok(compose_page::render(&user, status, &draft, &[problem]).await)
+    Ok(compose_page::render(&user, status, &draft, &version, &[problem]).await)
 }
 
-async fn store(user: &User, draft: &mut Draft, mut upload: Upload) -> Result<Option<Problem>, Failure> {
-    let (store, stored) = (user.store(), find(user, &draft.id).await?);
-    let is_unchanged = stored.as_ref().is_some_and(|stored| stored.fields == draft.fields);
-    if !is_unchanged && !store.save_draft(draft, MAX_DRAFTS).await? {
-        let problem = match stored {
-            Some(_) => user.say("portal-already-sent"),
-            None => user.say_with("portal-too-many-drafts", "limit", MAX_DRAFTS),
-        };
+async fn store(
+    user: &User,
+    draft: &mut Draft,
+    version: &mut Version,
+    mut upload: Upload,
+) -> Result<Option<Problem>, Failure> {
+    if let Some(problem) = store_fields(user, draft, version).await? {
         return Ok(Some((String::new(), problem)));
     }
-    draft.progress = stored.map(|stored| stored.progress).unwrap_or_default();
     if let Some(file) = user.query.filled("remove") {
-        store.remove_draft_file(draft, file).await?;
+        user.store().remove_draft_file(draft, file).await?;
     }
     let saved = draft.fields.clone();
     let refusal = upload.attach(user, draft).await?;
-    if draft.fields != saved {
-        store.save_draft(draft, MAX_DRAFTS).await?;
+    if draft.fields != saved
+        && let Some(problem) = store_fields(user, draft, version).await?
+    {
+        return Ok(Some((String::new(), problem)));
     }
     Ok(refusal.map(|refusal| ("files".to_owned(), refusal)))
 }
 
+/// Stores the fields and advances `version`, or says why not.
+async fn store_fields(
+    user: &User,
+    draft: &mut Draft,
+    version: &mut Version,
+) -> Result<Option<String>, Failure> {
+    let (typed, mut tried) = (Version::of(draft), None);
+    // Another round follows only if another request has changed the draft since it was read.
+    loop {
+        let stored = find(user, &draft.id).await?;
+        if !user.may_send() {
+            return Ok(Some(user.say("portal-bad-sender")));
+        }
+        draft.changed = stored.as_ref().map_or(Timestamp::EPOCH, |stored| stored.changed);
+        let is_refused = tried.replace(draft.changed) == Some(draft.changed);
+        if let Some(stored) = stored {
+            let current = Version::of(&stored).base;
+            draft.progress = stored.progress.clone();
+            if current == typed.base {
+                break;
+            }
+            if is_refused || !is_editable(user, &stored) {
+                return Ok(Some(user.say("portal-already-sent")));
+            }
+            if current != version.base {
+                version.newer = Some(current);
+                return Ok(Some(user.say("portal-conflict")));
+            }
+        } else if is_refused {
+            return Ok(Some(user.say_with("portal-too-many-drafts", "limit", MAX_DRAFTS)));
+        }
+        if user.store().save_draft(draft, MAX_DRAFTS).await? {
+            break;
+        }
+    }
+    *version = typed;
+    Ok(None)
+}
+
 pub(super) async fn discard(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
+    let is_newer = |draft: &Draft| {
+        user.query.filled("seen").is_some_and(|seen| seen != draft.changed.millis().to_string())
+    };
     match find(&user, &id).await? {
+        Some(draft) if is_newer(&draft) && !draft.is_sent => Ok(redirect("/drafts?changed=1")),
         Some(draft) if !user.store().discard_draft(&draft).await? => Ok(redirect(&format!("/drafts/{id}"))),
         _ => Ok(redirect("/drafts")),
     }
@@ -133,6 +203,7 @@ pub(super) async fn list(Extension(user): Extension<User>) -> Answer {
     let (drafts, title) = (user.store().drafts_of(&user.address).await?, user.say("portal-drafts"));
     let content = html! {
         .heading { h1 { (title) } a.button href="/new" { (user.say("portal-new")) } }
+        @if user.query.filled("changed").is_some() { p.alert role="alert" { (user.say("portal-outdated")) } }
         .card {
             @if drafts.is_empty() { .empty { h2 { (user.say("portal-no-drafts")) } } }
             ul.rows {
@@ -145,7 +216,8 @@ pub(super) async fn list(Extension(user): Extension<User>) -> Answer {
                             p.hint { (display_line(draft.fields.get("to"), 120)) }
                             p.hint { (user.texts.date(draft.changed)) }
                         }
-                        form method="post" action={ "/drafts/" (draft.id) "/discard" } {
+                        form method="post"
+                            action={ "/drafts/" (draft.id) "/discard?seen=" (draft.changed.millis()) } {
                             button.second { (user.say("portal-discard")) }
                         }
                     }

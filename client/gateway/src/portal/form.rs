@@ -65,6 +65,17 @@ impl FormView<'_> {
     }
 
     pub(super) fn input(&self, name: &str, kind: &str, label: &str, hint: Option<&str>) -> Markup {
+        self.explained_input(name, kind, label, self.say(hint))
+    }
+
+    /// `hint` is the text itself, and not its id.
+    pub(super) fn explained_input(
+        &self,
+        name: &str,
+        kind: &str,
+        label: &str,
+        hint: Option<String>,
+    ) -> Markup {
         let completion = match name {
             "address" => "username",
             "code" => "one-time-code",
@@ -84,7 +95,7 @@ impl FormView<'_> {
             textarea id=(name) name=(name) rows=(rows) dir="auto" aria-describedby={ (name) "-help" }
                 aria-invalid=[self.problem(name).map(|_| "true")] { "\n" (self.fields.typed(name)) }
         };
-        self.field(name, label, hint, &control)
+        self.field(name, label, self.say(hint), &control)
     }
 
     /// `choices` are values and their labels.
@@ -103,17 +114,21 @@ impl FormView<'_> {
                 }
             }
         };
-        self.field(name, label, hint, &control)
+        self.field(name, label, self.say(hint), &control)
     }
 
-    fn field(&self, name: &str, label: &str, hint: Option<&str>, control: &Markup) -> Markup {
+    fn say(&self, id: Option<&str>) -> Option<String> {
+        id.map(|id| self.visit.say(id))
+    }
+
+    fn field(&self, name: &str, label: &str, hint: Option<String>, control: &Markup) -> Markup {
         html! {
             .field data-field=(name) {
                 label for=(name) { (self.visit.say(label)) }
                 (control)
                 div id={ (name) "-help" } {
                     @if let Some(problem) = self.problem(name) { p.error { (problem) } }
-                    @if let Some(hint) = hint { p.hint { (self.visit.say(hint)) } }
+                    @if let Some(hint) = hint { p.hint { (hint) } }
                 }
             }
         }

@@ -78,7 +78,7 @@ fn header(visit: &Visit) -> Markup {
             a.brand href="/" { (logo_and_name(&visit.brand)) }
             @if let Some(session) = &visit.session {
                 nav aria-label=(visit.say("service-name")) {
-                    @for (path, label) in pages {
+                    @for (path, label) in pages.into_iter().filter(|(path, _)| *path == "/" || visit.may_send()) {
                         a href=(path) aria-current=[(path == current).then_some("true")] { (visit.say(label)) }
                     }
                 }
@@ -121,14 +121,22 @@ pub(super) fn status_name(visit: &Visit, stage: Stage) -> String {
     }
 }
 
-pub(super) fn badge(visit: &Visit, mail: &Mail, needs_attention: bool) -> Markup {
-    html! {
-        @if needs_attention && !mail.stage.is_end() {
-            span.badge.problem { (visit.say("portal-status-problem")) }
-        } @else {
-            span.badge.(mail.stage.name()) { (status_name(visit, mail.stage)) }
-        }
+/// A mail's status, for pages and exports: its class in the style sheet, and its name.
+pub(super) fn status(visit: &Visit, mail: &Mail, needs_attention: bool) -> (&'static str, String) {
+    if needs_attention && !mail.stage.is_end() {
+        ("problem", visit.say("portal-status-problem"))
+    } else {
+        (mail.stage.name(), status_name(visit, mail.stage))
     }
+}
+
+pub(super) fn badge(visit: &Visit, mail: &Mail, needs_attention: bool) -> Markup {
+    let (class, name) = status(visit, mail, needs_attention);
+    html! { span.badge.(class) { (name) } }
+}
+
+pub(super) fn title(visit: &Visit, mail: &Mail) -> String {
+    if mail.is_archived { visit.say("portal-archived-title") } else { subject(visit, &mail.subject) }
 }
 
 pub(super) fn subject(visit: &Visit, subject: &str) -> String {

@@ -2,17 +2,19 @@
 
 use std::collections::BTreeMap;
 
-use fairpost::{Address, Timestamp, seal};
+use fairpost::{Address, Timestamp};
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 
 use super::form::Problem;
-use super::send;
 use super::visit::{Failure, User};
+use super::{deadline, send};
 use crate::certify_mail::{
     self, LetterFile, Mailbox, Preview, RequestedOptions, SubmissionRejection, SubmittedMail,
 };
+use crate::files::SpooledBuffer;
 use crate::model::address_list::AddressListError;
+use crate::model::reference::SENT_BY;
 use crate::model::{
     DelayAfterSubmission, SecondFactor, WaivedAuthFactor, display_line, domain, is_same, read_address_list,
 };
@@ -21,9 +23,6 @@ use crate::store::portal_drafts::{Draft, DraftFile, Fields, draft_file_name};
 const MAX_RECIPIENTS: usize = 100;
 const MAX_COPIES: usize = 10;
 const MAX_CHARS: [(&str, usize); 3] = [("sender_name", 80), ("subject", 300), ("reference", 200)];
-const DAY_MILLIS: u64 = 86_400_000;
-/// The key in a mail's metadata that names the user of a shared mailbox.
-pub(super) const SENT_BY: &str = "sent_by";
 
 /// A draft that the gateway would accept.
 pub(super) struct Letter {
@@ -43,23 +42,13 @@ pub(super) fn required_factor<'u>(user: &'u User, sender: &Address) -> Option<&'
 }
 
 /// The fields of a new draft, from the settings of the sender's domain.
-pub(super) fn defaults(user: &User) -> Fields {
-    let (config, sender) =
-        (&user.gateway().config, user.mailbox(user.query.get("mailbox")).unwrap_or(&user.address));
-    let days = config.setting(sender, |profile| profile.days);
-    let days = days.map_or(seal::Options::default().lifetime.millis() / DAY_MILLIS, u64::from);
-    // The end of the last day may be too late for the cluster. An empty field means the default number of days.
-    let last_day = (days < u64::from(user.gateway().clusters.max_days())).then(|| {
-        user.local(user.now.plus(fairpost::Span::from_millis(days * DAY_MILLIS))).date().to_string()
-    });
-    let reminders = config.setting(sender, |profile| profile.reminders.clone()).unwrap_or_default();
-    let reminders = reminders.into_iter().filter(|delay| delay.span().millis() < days * DAY_MILLIS);
-    let reminders: Vec<_> = reminders.map(|delay| String::from(delay).replace('d', "")).collect();
+pub(super) fn defaults(user: &User, sender: &Address) -> Fields {
+    let config = &user.gateway().config;
+    let reminders = config.setting(sender, |profile| profile.reminders.as_deref()).unwrap_or_default();
     let fields = [
         ("from", Some(sender.to_string())),
         ("sender_name", user.session.as_ref().map(|session| session.name.clone())),
-        ("last_day", last_day),
-        ("reminders", Some(reminders.join(", "))),
+        ("reminders", Some(deadline::reminders_field(user, sender, reminders))),
         ("factor", required_factor(user, sender).map(str::to_owned)),
         ("confirmer", config.setting(sender, |profile| profile.confirmer.clone())),
         ("language", Some(user.texts.code().to_owned())),
@@ -91,7 +80,10 @@ impl Letter {
             return Ok(Err(vec![explain(user, &letter.sender, &rejection)]));
         }
         for recipient in recipients {
-            let submission = letter.submission(user, draft, &recipient, Vec::new()).await?;
+            // Their names are enough for the warnings.
+            let files =
+                letter.files.iter().map(|file| letter_file(&file.name, SpooledBuffer::new())).collect();
+            let submission = letter.submission(user, draft, &recipient, files).await?;
             match Box::pin(certify_mail::preview(user.gateway(), submission, file_bytes)).await {
                 Ok(preview) => letter.recipients.push((recipient, preview)),
                 Err(rejection) => return Ok(Err(vec![explain(user, &recipient, &rejection)])),
@@ -107,8 +99,7 @@ impl Letter {
             let Some(content) = user.store().files().read(&draft_file_name(id)).await? else {
                 return Ok(None);
             };
-            let media_type = mime_guess::from_path(name).first_or_octet_stream().to_string();
-            opened.push(LetterFile { name: name.clone(), media_type, content });
+            opened.push(letter_file(name, content));
         }
         Ok(Some(opened))
     }
@@ -135,6 +126,7 @@ impl Letter {
         };
         let mail = spawn_blocking(move || letter.write(&mut files)).await??;
         let mut requested = requested(fields);
+        requested.last_day = requested.last_day.or_else(|| deadline::default_last_day(user, &self.sender));
         if !is_same(&self.sender, &user.address) {
             requested.metadata.insert(SENT_BY.to_owned(), user.address.to_string());
         }
@@ -144,9 +136,14 @@ impl Letter {
             key: Some(key),
             // The files and the form have met their own limits.
             max_bytes: Some(u64::MAX),
-            ..SubmittedMail::new(self.sender.clone(), recipient.clone(), mail)
+            ..SubmittedMail::new(user.address.clone(), recipient.clone(), mail)
         })
     }
+}
+
+fn letter_file(name: &str, content: SpooledBuffer) -> LetterFile {
+    let media_type = mime_guess::from_path(name).first_or_octet_stream().to_string();
+    LetterFile { name: name.to_owned(), media_type, content }
 }
 
 fn line(fields: &Fields, name: &str) -> String {
@@ -172,7 +169,7 @@ fn check_fields(
         problems.push((name.to_owned(), problem));
         Vec::new()
     });
-    let sender = user.mailbox(fields.get("from"));
+    let sender = user.mailbox(fields.get("from")).filter(|_| user.may_send());
     let is_recipient = |copy| recipients.iter().any(|recipient| is_same(recipient, copy));
     for (is_wrong, name, id) in [
         (sender.is_none(), "from", "portal-bad-sender"),

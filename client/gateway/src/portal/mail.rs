@@ -1,4 +1,4 @@
-//! One sent mail: its timeline and evidence, reminders, and its withdrawal.
+//! One sent mail: its page, reminders, and its withdrawal.
 
 use axum::Extension;
 use axum::extract::{Path, Request};
@@ -8,34 +8,28 @@ use axum::response::Response;
 use fairpost::Timestamp;
 use maud::{Markup, html};
 
+use super::documents::Documents;
 use super::form::{self, FormView, Problem};
-use super::layout;
-use super::letter::SENT_BY;
 use super::visit::{Answer, Failure, User, link, redirect};
+use super::{layout, send_again, timeline};
 use crate::idn::readable;
-use crate::model::{Mail, MailOptions, SecondFactor, Stage, Task, TimelineEntry, display_line};
+use crate::model::{
+    Mail, MailOptions, SecondFactor, Stage, Task, TimelineEntry, TimelineEventKind, display_line, reference,
+};
 use crate::queue::requests::{self, MAX_REASON_CHARS, Reminder};
 use crate::store::portal_drafts::Fields;
-use crate::{evidence, http_transfer};
+use crate::store::staff_actions::StaffAction;
 
-const PDF: &str = "application/pdf";
-const BINARY: &str = "application/octet-stream";
-
-/// The mail of this exchange, if it is from one of the user's mailboxes.
-async fn own(user: &User, exchange: &str) -> Result<Mail, Failure> {
+/// The mail of this exchange, if the user may see and handle it.
+pub(super) async fn visible(user: &User, exchange: &str) -> Result<Mail, Failure> {
     if !exchange.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Err(Failure::NotFound);
     }
     user.store()
         .mail_by_exchange(exchange)
         .await?
-        .filter(|mail| user.owns(&mail.sender))
+        .filter(|mail| user.scopes().iter().any(|scope| scope.owns(&mail.sender)))
         .ok_or(Failure::NotFound)
-}
-
-/// Whether the proof of posting is still to come.
-async fn is_posting(user: &User, mail: &Mail) -> Result<bool, Failure> {
-    Ok(mail.posted.is_none() && user.store().has_task(&Task::Post { mail: mail.id.clone() }).await?)
 }
 
 fn back_to(mail: &Mail, done: &str) -> Response {
@@ -43,20 +37,16 @@ fn back_to(mail: &Mail, done: &str) -> Response {
 }
 
 pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
-    let (mail, store, path) = (own(&user, &id).await?, user.store(), format!("/mails/{id}"));
+    let (mail, store, path) = (visible(&user, &id).await?, user.store(), format!("/mails/{id}"));
     let needs_attention = !store.needing_attention(std::slice::from_ref(&mail)).await?.is_empty();
     let is_open = !mail.stage.is_end();
     let is_withdrawing = is_open && store.has_task(&Task::Withdraw { mail: mail.id.clone() }).await?;
-    let (entries, title) = (store.timeline(&mail.exchange).await?, layout::subject(&user, &mail.subject));
-    // In this order: the task ends after it has stored the proof.
-    let has_posting = is_posting(&user, &mail).await? || store.posting(&mail.exchange).await?.is_some();
-    let sealed = match mail.stage {
-        Stage::Accepted => store.files().read(&mail.sealed_file()).await.unwrap_or_default(),
-        _ => None,
-    };
+    let (entries, title) = (store.timeline(&mail.exchange).await?, layout::title(&user, &mail));
+    let documents = Box::pin(Documents::of(&user, &mail, &entries)).await?;
+    let timeline = timeline::render(&user, &mail, &entries, &store.staff_actions(&mail).await?);
     let mut facts = vec![
         ("label-from", readable(mail.sender.as_str()).to_string()),
-        ("portal-sent-by", mail.options.metadata.get(SENT_BY).cloned().unwrap_or_default()),
+        ("portal-sent-by", readable(reference::sent_by(&mail).unwrap_or_default())),
         ("label-to", readable(mail.recipient.as_str()).to_string()),
     ];
     facts.extend(option_facts(&user, mail.created, mail.expires, &mail.options));
@@ -64,11 +54,16 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
         mail.options.attachments.files.iter().filter_map(|file| file.name.as_deref()).collect();
     facts.push(("read-files", files.join("\n")));
     facts.push(("inform-withdrawn-reason", mail.options.withdrawal_notice.clone().unwrap_or_default()));
+    facts.extend(documents.retention(&user, &mail));
     facts.push(("label-number", mail.exchange.clone()));
     let content = html! {
-        (result_of_action(&user, &mail))
+        (result_of_action(&user, &mail, &entries))
         .heading {
             div { h1 { bdi { (title) } } p { (layout::badge(&user, &mail, needs_attention)) } }
+            @if documents.has_letter {
+                a.button.second href={ (path) "/letter" } { (user.say("portal-letter")) }
+                (send_again::button(&user, &mail))
+            }
             @if is_open && !is_withdrawing && user.now < mail.expires {
                 form method="post" action={ (path) "/remind" } { button.second { (user.say("portal-remind")) } }
                 a.button.second href={ (path) "/withdraw" } { (user.say("portal-withdraw")) }
@@ -76,7 +71,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
         }
         @if is_withdrawing { p.note role="status" { (user.say("portal-withdrawing")) } }
         @if needs_attention {
-            form.warning method="post" action={ (path) "/dismiss" } {
+            form.warning method="post" action={ (path) "/dismiss?seen=" (latest_problem(&mail, &entries)) } {
                 @let has_failed = !is_open && mail.stage != Stage::Accepted;
                 span { (user.say(if has_failed { "portal-attention-ended" } else { "portal-attention-open" })) }
                 button.second { (user.say("portal-dismiss")) }
@@ -86,15 +81,10 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
         @if let Some(SecondFactor::Passphrase { passphrase, is_generated: true }) = &mail.options.factor {
             p.note { (user.say_with("notify-passphrase", "recipient", &mail.recipient)) " " code { (passphrase) } }
         }
-        @if sealed.is_some_and(|sealed| !evidence::can_embed(&sealed)) {
-            p.note {
-                (user.say("portal-keep-sealed")) " "
-                a href={ (path) "/evidence/sealed" } { (user.say("portal-evidence-sealed")) }
-            }
-        }
+        (documents.requests(&user, &mail))
         .columns {
-            section.card { h2 { (user.say("portal-timeline")) } (timeline(&user, &mail, &entries)) }
-            section.card { h2 { (user.say("portal-evidence")) } (evidence_links(&user, &mail, has_posting)) }
+            section.card { h2 { (user.say("portal-timeline")) } (timeline) }
+            section.card { h2 { (user.say("portal-evidence")) } (documents.list(&user, &mail)) }
             section.card.side { h2 { (user.say("portal-details")) } (layout::facts(&user, &facts)) }
         }
     };
@@ -103,16 +93,25 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     Ok(page)
 }
 
-fn result_of_action(user: &User, mail: &Mail) -> Markup {
+/// Changes with each reason for attention, so that an old page dismisses none that it has not shown.
+fn latest_problem(mail: &Mail, entries: &[TimelineEntry]) -> String {
+    let problem = entries.iter().rfind(|entry| entry.step.is_problem());
+    format!("{}-{}", mail.stage.name(), problem.map_or(0, |entry| entry.at.millis()))
+}
+
+fn result_of_action(user: &User, mail: &Mail, entries: &[TimelineEntry]) -> Markup {
+    let reminder = entries.iter().rfind(|entry| entry.step == TimelineEventKind::Reminded);
+    let reminded = reminder.map(|entry| user.texts.date(entry.at)).unwrap_or_default();
     let (class, id) = match (user.query.get("done"), mail.stage.is_end()) {
         ("sent", false) => ("success", "portal-done-sent"),
         ("reminded", false) => ("success", "portal-done-reminded"),
-        ("limit", false) => ("alert", "portal-reminder-limit"),
+        ("limit", false) if reminder.is_some() => ("note", "portal-reminder-limit"),
+        ("outdated", _) => ("alert", "portal-outdated"),
         ("withdrawal", true) if mail.stage != Stage::Withdrawn => ("alert", "portal-too-late"),
         ("late", _) => ("alert", "portal-too-late"),
         _ => return html! {},
     };
-    html! { p class=(class) role="status" { (user.say(id)) } }
+    html! { p class=(class) role="status" { (user.say_with(id, "time", reminded)) } }
 }
 
 pub(super) fn option_facts(
@@ -144,103 +143,15 @@ pub(super) fn option_facts(
     ]
 }
 
-fn timeline(user: &User, mail: &Mail, entries: &[TimelineEntry]) -> Markup {
-    let mut events = vec![(mail.created, user.say("portal-submitted"), None, false)];
-    events.extend(entries.iter().map(|entry| {
-        (entry.at, user.say(&entry.step.text_id()), entry.public_detail(), entry.step.is_problem())
-    }));
-    let has_failed = !matches!(mail.stage, Stage::Accepted | Stage::Withdrawn);
-    events.extend(mail.decided.map(|at| (at, layout::status_name(user, mail.stage), None, has_failed)));
-    // By the minute that is shown, since the outcome has the cluster's time.
-    events.sort_by_key(|(at, ..)| at.seconds() / 60);
-    html! {
-        ol.timeline {
-            @for (at, label, detail, is_problem) in events {
-                li.problem[is_problem] {
-                    (label)
-                    p.hint { (user.texts.date(at)) @if let Some(detail) = detail { " · " bdi { (detail) } } }
-                }
-            }
-        }
-    }
-}
-
-fn evidence_links(user: &User, mail: &Mail, has_posting: bool) -> Markup {
-    let has_ended = mail.stage.is_end();
-    let kept_until = user.gateway().config.opening_kept_until(mail);
-    let has_opening = !mail.is_archived && kept_until.is_none_or(|until| user.now < until);
-    let links = |kinds: [(&'static str, bool); 3]| {
-        kinds.into_iter().filter(|(_, exists)| *exists).map(|(kind, _)| {
-            let label = user.say(&format!("portal-evidence-{kind}"));
-            (kind, html! { a href={ "/mails/" (mail.exchange) "/evidence/" (kind) } { (label) } })
-        })
-    };
-    let documents =
-        links([("certificate", has_ended), ("posting-certificate", has_posting), ("opening", has_opening)]);
-    let technical = links([("proof", has_ended), ("posting", has_posting), ("sealed", !mail.is_archived)]);
-    html! {
-        @if !has_ended { p.soft { (user.say("portal-evidence-later")) } }
-        @if mail.is_archived { p.soft { (user.say("portal-archived")) } }
-        ul.rows {
-            @for (kind, link) in documents {
-                li { div {
-                    b { (link) }
-                    p.hint {
-                        (user.say(&format!("portal-evidence-{kind}-hint")))
-                        @if let ("opening", Some(until)) = (kind, kept_until) {
-                            " " (user.say_with("portal-kept-until", "time", user.texts.date(until)))
-                        }
-                    }
-                } }
-            }
-            li { p.hint {
-                (user.say("portal-technical"))
-                @for (_, link) in technical {
-                    " · " (link)
-                }
-            } }
-        }
-        @if let Some(url) = user.gateway().config.verification_page() {
-            a.button.second href=(url) { (user.say("notify-verify-button")) }
-        }
-    }
-}
-
-pub(super) async fn download(
-    Extension(user): Extension<User>,
-    Path((id, kind)): Path<(String, String)>,
-) -> Answer {
-    let (mail, gateway, files) = (own(&user, &id).await?, user.gateway(), user.store().files());
-    let delayed = |error: anyhow::Error| {
-        tracing::warn!("cannot create a delivery certificate now: {error:#}");
-        Failure::NotReady
-    };
-    let (content, media_type, extension) = match kind.as_str() {
-        "posting" | "posting-certificate" if is_posting(&user, &mail).await? => {
-            return Err(Failure::NotReady);
-        }
-        "certificate" => {
-            (Box::pin(evidence::certificate(gateway, &mail)).await.map_err(delayed)?, PDF, "pdf")
-        }
-        "posting-certificate" => {
-            let certificate =
-                Box::pin(evidence::posting_certificate(gateway, &mail, true)).await.map_err(delayed)?;
-            (certificate.map(|certificate| certificate.pdf.into()), PDF, "pdf")
-        }
-        "posting" => (user.store().posting(&mail.exchange).await?.map(Into::into), BINARY, "posting"),
-        "proof" => (files.read(&mail.proof_file()).await?, BINARY, "proof"),
-        "opening" => (files.read(&mail.opening_file()).await?, BINARY, "opening"),
-        "sealed" => (files.read(&mail.sealed_file()).await?, BINARY, "fairpost"),
-        _ => return Err(Failure::NotFound),
-    };
-    let name = format!("{kind}-{}-{id:.8}.{extension}", user.local(mail.created).date());
-    Ok(http_transfer::download(&user.headers, &name, media_type, content.ok_or(Failure::NotFound)?).await?)
+async fn record(user: &User, mail: &Mail, action: StaffAction) -> Result<(), Failure> {
+    tracing::info!(user = %user.address, mail = mail.id, ?action, "a user of the portal acts on a mail");
+    Ok(user.store().record_action(mail, action, user.address.as_str()).await?)
 }
 
 pub(super) async fn remind(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
-    let mail = own(&user, &id).await?;
+    let mail = visible(&user, &id).await?;
     let done = match requests::remind(user.store(), &mail, user.now).await? {
-        Reminder::Queued => "reminded",
+        Reminder::Queued => record(&user, &mail, StaffAction::Remind).await.map(|()| "reminded")?,
         Reminder::Ended => "late",
         Reminder::TooMany | Reminder::NotBefore(_) => "limit",
     };
@@ -248,13 +159,20 @@ pub(super) async fn remind(Extension(user): Extension<User>, Path(id): Path<Stri
 }
 
 pub(super) async fn dismiss(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
-    let mail = own(&user, &id).await?;
-    user.store().dismiss(&mail.id).await?;
+    let mail = visible(&user, &id).await?;
+    let latest = latest_problem(&mail, &user.store().timeline(&mail.exchange).await?);
+    if user.query.filled("seen").is_some_and(|seen| seen != latest) {
+        return Ok(back_to(&mail, "outdated"));
+    }
+    if !user.store().needing_attention(std::slice::from_ref(&mail)).await?.is_empty() {
+        record(&user, &mail, StaffAction::Dismiss).await?;
+        user.store().dismiss(&mail.id).await?;
+    }
     Ok(back_to(&mail, ""))
 }
 
 pub(super) async fn confirm_withdrawal(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
-    let mail = own(&user, &id).await?;
+    let mail = visible(&user, &id).await?;
     if mail.stage.is_end() {
         return Ok(back_to(&mail, "withdrawal"));
     }
@@ -294,13 +212,14 @@ pub(super) async fn withdraw(
     request: Request,
 ) -> Answer {
     let (fields, _) = form::read(request).await?;
-    let mail = own(&user, &id).await?;
+    let mail = visible(&user, &id).await?;
     let notice = fields.filled("notify").map(|_| display_line(fields.get("reason"), usize::MAX));
     if notice.as_ref().is_some_and(|reason| reason.chars().count() > MAX_REASON_CHARS) {
         let problem = ("reason".to_owned(), user.say_with("portal-too-long", "limit", MAX_REASON_CHARS));
         return Ok(withdrawal_page(&user, StatusCode::UNPROCESSABLE_ENTITY, &mail, &fields, &[problem]));
     }
     if !mail.stage.is_end() {
+        record(&user, &mail, StaffAction::Withdraw).await?;
         requests::withdraw(user.store(), &mail, notice.as_deref()).await?;
     }
     Ok(back_to(&mail, "withdrawal"))

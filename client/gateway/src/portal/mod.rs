@@ -4,34 +4,46 @@
 //! |---|---|
 //! | `sign_in`, `openid`, `session` | signs users in by a mailed code or OpenID Connect, and recognizes them |
 //! | `drafts`, `compose_page`, `upload` | saves what is typed and attached |
-//! | `letter`, `preview`, `send` | turns a draft into submissions; shows them; certifies them once |
-//! | `list`, `mail` | the sent mails, also as CSV; one mail with its evidence |
+//! | `letter`, `deadline`, `send` | turns a draft into submissions, and certifies them once |
+//! | `preview`, `doubts` | shows them before that, with warnings |
+//! | `search`, `list`, `export` | the sent mails, also as CSV and as a ZIP file of certificates |
+//! | `mail`, `timeline`, `documents` | one mail with its evidence |
+//! | `stored_letter`, `own_letter`, `send_again` | reads its letter; shows it; makes a draft of it |
 //!
 //! # Guarantees
 //!
-//! - A user sees the mails of her own address and her shared mailboxes, and only her own drafts. Anything else looks as
-//!   if it did not exist (`tests::access`).
+//! - A user sees the mails of her own address and her shared mailboxes, a manager also those of her domain, and
+//!   everybody only her own drafts. Anything else looks as if it did not exist (`tests::access`).
+//! - Each request takes the user's rights from the configuration; a session holds none.
 //! - All state is in the database and the file store, so any gateway can answer any request.
 //! - Every page works without scripts. The only script saves drafts and shows the progress of uploads.
 
 mod compose_page;
+mod deadline;
+mod documents;
+mod doubts;
 mod drafts;
+mod export;
 mod form;
 mod layout;
 mod letter;
 mod list;
 mod mail;
 mod openid;
+mod own_letter;
 mod preview;
+mod search;
 mod send;
+mod send_again;
 mod session;
 mod sign_in;
+mod stored_letter;
 #[cfg(test)]
 mod tests;
+mod timeline;
 mod upload;
 mod visit;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use anyhow::Context as _;
@@ -58,19 +70,16 @@ pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Resu
 struct Portal {
     gateway: Arc<Gateway>,
     settings: PortalConfig,
-    /// By customer domain, in lower case.
-    providers: BTreeMap<String, OpenIdProvider>,
 }
 
 fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
     let settings = gateway.config.portal.clone().context("the configuration has no table [portal]")?;
-    let mut providers = BTreeMap::new();
+    // Each sign-in opens its provider anew, but a mistake should show now.
     for (name, domain) in &settings.domains {
         let provider = domain.oidc.as_ref().map(OpenIdProvider::open_for_portal).transpose();
-        let provider = provider.with_context(|| format!("[portal.domains.{name:?}.oidc]"))?;
-        providers.extend(provider.map(|provider| (name.to_ascii_lowercase(), provider)));
+        provider.with_context(|| format!("[portal.domains.{name:?}.oidc]"))?;
     }
-    let portal = Arc::new(Portal { gateway, settings, providers });
+    let portal = Arc::new(Portal { gateway, settings });
     let router =
         private_routes().into_iter().fold(Router::new(), |router, (path, route)| router.route(path, route));
     Ok(router
@@ -90,7 +99,8 @@ fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
 fn private_routes() -> Vec<(&'static str, MethodRouter)> {
     vec![
         ("/", get(list::show)),
-        ("/export.csv", get(list::export)),
+        ("/export.csv", get(export::list)),
+        ("/certificates.zip", get(export::certificates)),
         ("/signed-in", get(session::signed_in)),
         ("/new", get(drafts::new)),
         ("/drafts", get(drafts::list)),
@@ -100,7 +110,11 @@ fn private_routes() -> Vec<(&'static str, MethodRouter)> {
         ("/drafts/{id}/preview", get(preview::show)),
         ("/drafts/{id}/send", post(send::send)),
         ("/mails/{id}", get(mail::show)),
-        ("/mails/{id}/evidence/{kind}", get(mail::download)),
+        ("/mails/{id}/evidence/{kind}", get(documents::download)),
+        ("/mails/{id}/letter", get(own_letter::show)),
+        ("/mails/{id}/letter.eml", get(own_letter::whole)),
+        ("/mails/{id}/letter/{number}", get(own_letter::file)),
+        ("/mails/{id}/again", post(send_again::create)),
         ("/mails/{id}/remind", post(mail::remind)),
         ("/mails/{id}/withdraw", get(mail::confirm_withdrawal).post(mail::withdraw)),
         ("/mails/{id}/dismiss", post(mail::dismiss)),

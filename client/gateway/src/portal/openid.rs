@@ -20,7 +20,7 @@ use serde::{Deserialize, Serialize};
 use super::visit::{Answer, Failure, Visit, local_path, redirect};
 use super::{form, session, sign_in};
 use crate::model::{domain, random_id};
-use crate::oidc::{Callback, Claims, LoginError, LoginSecrets, person_name};
+use crate::oidc::{Callback, Claims, LoginError, LoginSecrets, OpenIdProvider, person_name};
 use crate::store::portal_drafts::Fields;
 use crate::store::portal_sessions::PortalSession;
 
@@ -38,12 +38,18 @@ struct Login {
     next: String,
 }
 
+async fn provider(visit: &Visit, domain: &str) -> Result<OpenIdProvider, Failure> {
+    let settings = visit.gateway().config.portal_domain(domain).and_then(|settings| settings.oidc.clone());
+    let settings = settings.ok_or(Failure::NotFound)?;
+    Ok(tokio::task::spawn_blocking(move || OpenIdProvider::open_for_portal(&settings)).await??)
+}
+
 fn redirect_uri(visit: &Visit, domain: &str) -> String {
     format!("{}{}", visit.portal.settings.url.trim_end_matches('/'), CALLBACK.replace("{domain}", domain))
 }
 
 pub(super) async fn begin(visit: &Visit, user: &Address, fields: &Fields) -> Answer {
-    let provider = visit.portal.providers.get(domain(user)).ok_or(Failure::NotFound)?;
+    let provider = provider(visit, domain(user)).await?;
     let (domain, next) = (domain(user).to_owned(), local_path(fields.get("next")).to_owned());
     let login = Login { domain, state: random_id(), secrets: LoginSecrets::for_single_sign_on(), next };
     let uri = redirect_uri(visit, &login.domain);
@@ -67,7 +73,7 @@ fn failed(visit: &Visit, domain: &str, fields: &Fields, error: &LoginError) -> R
 }
 
 pub(super) async fn callback(Extension(visit): Extension<Arc<Visit>>, Path(domain): Path<String>) -> Answer {
-    let provider = visit.portal.providers.get(&domain).ok_or(Failure::NotFound)?;
+    let provider = provider(&visit, &domain).await?;
     let settings = visit.gateway().config.portal_domain(&domain).ok_or(Failure::NotFound)?;
     let login = visit.cookie(COOKIE).and_then(|cookie| BASE64_URL_SAFE_NO_PAD.decode(cookie).ok());
     let login = login.and_then(|json| serde_json::from_slice::<Login>(&json).ok());
@@ -84,6 +90,9 @@ pub(super) async fn callback(Extension(visit): Extension<Arc<Visit>>, Path(domai
         Ok(found) => found,
         Err(error) => return Ok(failed(&visit, &domain, &fields, &error)),
     };
+    if visit.gateway().config.portal_access(&user).is_none() {
+        return refuse("portal-login-refused");
+    }
     let Some(account) = claim_digest(&claims, "sub") else { return refuse("portal-login-invalid") };
     let issuer = &settings.oidc.as_ref().ok_or(Failure::NotFound)?.issuer;
     if !visit.store().link_portal_account(&account, &user, issuer.trim_end_matches('/')).await? {
@@ -119,7 +128,7 @@ pub(super) async fn back_channel_logout(
     Path(domain): Path<String>,
     request: Request,
 ) -> Answer {
-    let provider = visit.portal.providers.get(&domain).ok_or(Failure::NotFound)?;
+    let provider = provider(&visit, &domain).await?;
     let (fields, _) = form::read(request).await?;
     let claims =
         provider.verify_logout_token(fields.get("logout_token")).await.map_err(|_| Failure::BadForm)?;

@@ -6,9 +6,10 @@ use axum::http::StatusCode;
 use fairpost::Address;
 use maud::{Markup, html};
 
+use super::drafts::Version;
 use super::letter::Letter;
 use super::visit::{Answer, User, redirect};
-use super::{compose_page, drafts, layout, mail, send};
+use super::{compose_page, deadline, doubts, drafts, layout, mail, send};
 use crate::certify_mail::Preview;
 use crate::files::SpooledBuffer;
 use crate::message::{RecipientInvitationMail, TextBlock};
@@ -21,7 +22,14 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     let letter = match Box::pin(Letter::read(&user, &draft)).await? {
         Ok(letter) => letter,
         Err(problems) => {
-            return Ok(compose_page::render(&user, StatusCode::UNPROCESSABLE_ENTITY, &draft, &problems).await);
+            return Ok(compose_page::render(
+                &user,
+                StatusCode::UNPROCESSABLE_ENTITY,
+                &draft,
+                &Version::of(&draft),
+                &problems,
+            )
+            .await);
         }
     };
     let (sent, title) = (send::sent_mails(&user, &draft).await?, user.say("portal-review"));
@@ -31,10 +39,12 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     if let Some((_, preview)) = letter.recipients.first() {
         facts.extend(mail::option_facts(&user, user.now, preview.expires, &preview.options));
     }
+    let doubts = doubts::find(&user, &draft.fields, &letter).await?;
     let content = html! {
         .heading { h1 { (title) } }
         @if user.query.filled("changed").is_some() { p.alert role="alert" { (user.say("portal-changed")) } }
         (send::partly_sent(&user, &sent))
+        @for doubt in &doubts { p.warning { (doubt) } }
         .columns {
             div {
                 @if let Some((recipient, preview)) = letter.recipients.first() {
@@ -57,6 +67,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
                 (layout::facts(&user, &facts))
                 form.actions method="post" action={ (path) "/send" } {
                     input type="hidden" name="revision" value=(draft.changed.millis());
+                    @if deadline::is_short(&user, &draft.fields) { input type="hidden" name="short" value="1"; }
                     button { (user.say("portal-send")) }
                     a.button.second href=(path) { (user.say("portal-edit")) }
                 }

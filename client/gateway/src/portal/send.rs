@@ -20,7 +20,7 @@ use tokio::time::{sleep, timeout};
 use super::form::{self, Problem};
 use super::letter::Letter;
 use super::visit::{Answer, Failure, User, redirect};
-use super::{drafts, layout, list};
+use super::{deadline, drafts, layout, list};
 use crate::certify_mail::certify;
 use crate::model::Mail;
 use crate::store::portal_drafts::Draft;
@@ -40,6 +40,10 @@ pub(super) async fn send(
     let (draft, lease) = (drafts::own(&user, &id).await?, fairpost::now().plus(LEASE));
     if fields.get("revision") != draft.changed.millis().to_string() {
         return Ok(redirect(&format!("/drafts/{id}/preview?changed=1")));
+    }
+    // The preview was of an earlier day, and has not warned of that.
+    if deadline::is_short(&user, &draft.fields) && fields.filled("short").is_none() {
+        return Ok(redirect(&format!("/drafts/{id}/preview")));
     }
     if drafts::is_editable(&user, &draft) && user.store().lease_draft(&draft, lease).await? {
         // The outcome is stored with the draft.

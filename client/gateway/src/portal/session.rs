@@ -14,7 +14,7 @@ use sha2::{Digest as _, Sha256};
 use super::visit::{self, Answer, Failure, User, Visit, link, local_path, redirect};
 use super::{form, layout};
 use crate::config::PortalConfig;
-use crate::model::{domain, random_id};
+use crate::model::random_id;
 use crate::store::portal_sessions::PortalSession;
 use crate::store::{self, Store};
 
@@ -42,19 +42,29 @@ pub(super) fn new(settings: &PortalConfig, address: Address, now: Timestamp) -> 
     }
 }
 
+pub(super) fn new_secret() -> String {
+    random_id() + &random_id()
+}
+
 /// Stores the session, and returns its secret.
 pub(super) async fn add(store: &Store, session: &PortalSession) -> store::Result<String> {
-    let secret = random_id() + &random_id();
+    let secret = new_secret();
     store.add_portal_session(&digest(&[&secret]), session).await?;
     Ok(secret)
 }
 
 /// Starts a session for a user who was just authenticated, and redirects to `next`.
 pub(super) async fn begin(visit: &Visit, session: &PortalSession, next: &str) -> Answer {
-    end(visit).await?;
-    let secret = add(visit.store(), session).await?;
+    enter(visit, session, &add(visit.store(), session).await?, next).await
+}
+
+/// Gives the browser a stored session in place of the one that it has.
+pub(super) async fn enter(visit: &Visit, session: &PortalSession, secret: &str, next: &str) -> Answer {
+    if visit.cookie(COOKIE) != Some(secret) {
+        end(visit).await?;
+    }
     tracing::info!(user = %session.address, issuer = session.issuer, "signed in to the portal");
-    Ok(visit.set_cookie(redirect(local_path(next)), COOKIE, &secret, seconds(&visit.portal.settings)))
+    Ok(visit.set_cookie(redirect(local_path(next)), COOKIE, secret, seconds(&visit.portal.settings)))
 }
 
 /// Starts a session without authentication, and returns its `Set-Cookie` header. No route of the portal calls this.
@@ -71,7 +81,7 @@ pub(crate) async fn open_for_demo(
 pub(super) async fn find(visit: &Visit) -> Result<Option<PortalSession>, Failure> {
     let Some(secret) = visit.cookie(COOKIE) else { return Ok(None) };
     Ok(visit.store().portal_session(&digest(&[secret]), visit.now).await?.filter(|session| {
-        let Some(settings) = visit.gateway().config.portal_domain(domain(&session.address)) else {
+        let Some(settings) = visit.gateway().config.portal_access(&session.address) else {
             return false;
         };
         let is_allowed = match &session.issuer {
@@ -102,7 +112,12 @@ pub(super) async fn require(
     if let Some(session) = &visit.session {
         let (address, mailboxes) =
             (session.address.clone(), visit.gateway().config.mailboxes_of(&session.address));
-        request.extensions_mut().insert(User { visit, address, mailboxes });
+        let is_manager = visit
+            .gateway()
+            .config
+            .portal_access(&address)
+            .is_some_and(|domain| domain.managers.contains(&address));
+        request.extensions_mut().insert(User { visit, address, mailboxes, is_manager });
         return Ok(next.run(request).await);
     }
     let target = visit.link_with(visit.uri.path(), &[]);

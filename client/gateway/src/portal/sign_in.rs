@@ -1,7 +1,7 @@
 //! The sign-in page, and signing in with a mailed code.
 //!
 //! The limits on sent and wrong codes are those of the pickup pages. Since this code opens all of a sender's mails, and
-//! anybody can ask for one, it has nine digits, and works once, in the browser that asked.
+//! anybody can ask for one, it has nine digits, and starts one session, in the browser that asked.
 
 use std::sync::Arc;
 
@@ -9,7 +9,7 @@ use axum::Extension;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
-use fairpost::{Address, address};
+use fairpost::{Address, Span, address};
 use maud::html;
 use rand::Rng as _;
 
@@ -23,6 +23,8 @@ use crate::smtp::ReturnPath;
 use crate::store::portal_drafts::Fields;
 
 const BROWSER_COOKIE: &str = "browser";
+/// How long a used code still leads to its session. After a double click the browser drops the first response.
+const REPEAT: Span = Span::from_seconds(60);
 
 pub(super) async fn show(Extension(visit): Extension<Arc<Visit>>) -> Response {
     page(&visit, StatusCode::OK, &visit.query, None)
@@ -31,8 +33,7 @@ pub(super) async fn show(Extension(visit): Extension<Arc<Visit>>) -> Response {
 pub(super) fn page(visit: &Visit, status: StatusCode, fields: &Fields, problem: Option<String>) -> Response {
     let problems = Vec::from_iter(problem.map(|problem| ("address".to_owned(), problem)));
     let form = FormView { visit, fields, problems: &problems };
-    let has_choice =
-        visit.portal.settings.domains.values().any(|domain| domain.code && domain.oidc.is_some());
+    let has_choice = visit.gateway().config.portal.as_ref().is_some_and(|portal| portal.has_choice());
     let content = html! {
         p.soft { (visit.say("portal-sign-in-intro")) }
         form method="post" action="/sign-in" {
@@ -60,6 +61,7 @@ pub(super) async fn begin(Extension(visit): Extension<Arc<Visit>>, request: Requ
         Some(settings) if settings.oidc.is_some() && fields.get("method") != "code" => {
             openid::begin(&visit, &user, &fields).await
         }
+        Some(_) if visit.gateway().config.portal_access(&user).is_none() => refuse("portal-no-account"),
         Some(settings) if settings.code => Box::pin(send_code(&visit, &user, &fields)).await,
         Some(_) => refuse("portal-no-code"),
         None => refuse("portal-no-account"),
@@ -79,7 +81,10 @@ async fn send_code(visit: &Visit, user: &Address, fields: &Fields) -> Answer {
     let browser = visit.cookie(BROWSER_COOKIE).map_or_else(random_id, str::to_owned);
     let groups = [(); 3].map(|()| format!("{:03}", rand::rngs::OsRng.gen_range(0..1000)));
     let digest = session::digest(&[&browser, user.as_str(), &groups.concat()]);
-    visit.store().add_login(&digest, &key, visit.now.plus(LIFETIME), b"").await?;
+    visit
+        .store()
+        .add_login(&digest, &key, visit.now.plus(LIFETIME), session::new_secret().as_bytes())
+        .await?;
     if let Err(error) = mail_code(visit, user, groups.join(" ")).await {
         tracing::warn!("cannot send a sign-in code: {error:#}");
         visit.store().remove_login(&digest).await?;
@@ -133,24 +138,32 @@ fn code_page(visit: &Visit, status: StatusCode, fields: &Fields, problem: Option
 
 pub(super) async fn check_code(Extension(visit): Extension<Arc<Visit>>, request: Request) -> Answer {
     let (fields, _) = form::read(request).await?;
-    let allows_code =
-        |user: &Address| visit.gateway().config.portal_domain(domain(user)).is_some_and(|own| own.code);
+    let allows_code = |user: &Address| visit.gateway().config.portal_access(user).is_some_and(|own| own.code);
     let user = user_address(fields.get("address")).filter(allows_code).ok_or(Failure::BadForm)?;
     let browser = visit.cookie(BROWSER_COOKIE).unwrap_or_default();
     // Counted per browser, so that a stranger's guesses lock nobody else out.
     let tries = format!("portal:{}", session::digest(&[browser, user.as_str()]));
     let code: String = fields.get("code").chars().filter(char::is_ascii_digit).collect();
     let digest = session::digest(&[browser, user.as_str(), &code]);
-    let is_right = visit.store().login(&digest, visit.now).await?.is_some();
-    let problem = match OneTimeCodes::of(visit.gateway()).count_try(&tries, is_right, visit.now).await? {
-        CodeCheck::Right if visit.store().remove_login(&digest).await? => {
-            let session = session::new(&visit.portal.settings, user, visit.now);
-            return session::begin(&visit, &session, fields.get("next")).await;
-        }
-        CodeCheck::Closed(until) => {
-            visit.say_with("portal-code-paused", "time", visit.texts.until(visit.now, until))
-        }
-        _ => visit.say("portal-code-wrong"),
-    };
+    let login = visit.store().login(&digest, visit.now).await?;
+    let problem =
+        match OneTimeCodes::of(visit.gateway()).count_try(&tries, login.is_some(), visit.now).await? {
+            CodeCheck::Right => {
+                // The codes of version 0.3.0 come without a secret.
+                let secret = login.and_then(|(_, secret)| String::from_utf8(secret).ok());
+                let secret = secret.filter(|secret| !secret.is_empty()).unwrap_or_else(session::new_secret);
+                let (new, key) =
+                    (session::new(&visit.portal.settings, user, visit.now), session::digest(&[&secret]));
+                visit.store().redeem_portal_code(&digest, visit.now.plus(REPEAT), &key, &new).await?;
+                if let Some(session) = visit.store().portal_session(&key, visit.now).await? {
+                    return session::enter(&visit, &session, &secret, fields.get("next")).await;
+                }
+                visit.say("portal-code-wrong")
+            }
+            CodeCheck::Closed(until) => {
+                visit.say_with("portal-code-paused", "time", visit.texts.until(visit.now, until))
+            }
+            _ => visit.say("portal-code-wrong"),
+        };
     Ok(code_page(&visit, StatusCode::UNPROCESSABLE_ENTITY, &fields, Some(problem)))
 }

@@ -19,7 +19,7 @@ use crate::certify_mail::{quota_left, room_for_files};
 use crate::model::{display_line, domain};
 use crate::store::portal_drafts::{Draft, DraftFile, Fields};
 
-const MAX_FILES: usize = 100;
+pub(super) const MAX_FILES: usize = 100;
 const MAX_NAME_CHARS: usize = 220;
 /// The files of a mail that is too small to count towards the quota.
 const FREE_BYTES: u64 = 700_000;
@@ -128,8 +128,12 @@ impl Upload {
             if std::mem::take(&mut announced) > room.bytes {
                 return Ok(Some(room.refusal));
             }
-            let (name, mut content, mut size) =
-                (file_name(&part), user.store().files().writer(self.announced_bytes)?, 0);
+            let path = part.file_name().unwrap_or_default().replace("%22", "\"");
+            let (name, mut content, mut size) = (
+                file_name(path.rsplit(['/', '\\']).next().unwrap_or_default()),
+                user.store().files().writer(self.announced_bytes)?,
+                0,
+            );
             while let Some(chunk) = part.chunk().await.map_err(|_| Failure::BadForm)? {
                 self.buffered.store(0, Ordering::Relaxed);
                 size += chunk.len() as u64;
@@ -148,7 +152,7 @@ impl Upload {
             if size > room.bytes {
                 return Ok(Some(room.refusal));
             }
-            if files.iter().any(|file| file.name == name && file.size == size) {
+            if files.iter().any(|file| file.name.to_lowercase() == name.to_lowercase()) {
                 return Ok(Some(user.say_with("portal-file-twice", "name", name)));
             }
             if !Box::pin(user.store().add_draft_file(draft, &name, size, content)).await? {
@@ -160,10 +164,9 @@ impl Upload {
     }
 }
 
-/// Without a directory or invisible characters. A long name keeps its end, which has the extension.
-fn file_name(part: &Field<'_>) -> String {
-    let name = part.file_name().and_then(|path| path.rsplit(['/', '\\']).next()).unwrap_or_default();
-    let name = display_line(&name.replace("%22", "\""), usize::MAX);
+/// Without slashes or invisible characters. A long name keeps its end, which has the extension.
+pub(super) fn file_name(name: &str) -> String {
+    let name = display_line(&name.replace(['/', '\\'], "_"), usize::MAX);
     let name: String = name.chars().skip(name.chars().count().saturating_sub(MAX_NAME_CHARS)).collect();
     if name.is_empty() { "attachment".to_owned() } else { name }
 }

@@ -15,7 +15,7 @@ use super::{Portal, form, layout, session};
 use crate::Gateway;
 use crate::brand::Brand;
 use crate::i18n::LocalizedTexts;
-use crate::model::is_same;
+use crate::model::{AddressOrDomain, domain, is_same};
 use crate::pickup_pages::middleware::{HEADERS, is_foreign};
 use crate::store::Store;
 use crate::store::portal_drafts::Fields;
@@ -44,12 +44,15 @@ pub(super) struct User {
     pub(super) address: Address,
     /// Her own address, and then her shared mailboxes.
     pub(super) mailboxes: Vec<Address>,
+    /// Whether she sees all mail of her own domain.
+    pub(super) is_manager: bool,
 }
 
 /// Why a request gets an error page, which [`guard`] renders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
     NotFound,
+    NotSender,
     NotReady,
     BadForm,
     TooLarge,
@@ -76,6 +79,7 @@ impl Failure {
     fn page(self, visit: &Visit) -> Response {
         let (status, id) = match self {
             Self::NotFound => (StatusCode::NOT_FOUND, "portal-not-found"),
+            Self::NotSender => (StatusCode::FORBIDDEN, "portal-bad-sender"),
             Self::NotReady => (StatusCode::SERVICE_UNAVAILABLE, "portal-not-ready"),
             Self::BadForm => (StatusCode::BAD_REQUEST, "portal-bad-form"),
             Self::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "portal-form-too-large"),
@@ -93,6 +97,10 @@ impl Visit {
 
     pub(super) fn store(&self) -> &Store {
         &self.gateway().store
+    }
+
+    pub(super) fn may_send(&self) -> bool {
+        self.session.as_ref().is_some_and(|session| self.gateway().config.may_send(&session.address))
     }
 
     pub(super) fn say(&self, id: &str) -> String {
@@ -145,6 +153,16 @@ impl Visit {
 }
 
 impl User {
+    /// Whose mails she may see and handle.
+    pub(super) fn scopes(&self) -> Vec<AddressOrDomain> {
+        let firm = self.is_manager.then(|| AddressOrDomain::Domain(domain(&self.address).to_owned()));
+        firm.into_iter().chain(self.mailboxes.iter().cloned().map(AddressOrDomain::Address)).collect()
+    }
+
+    pub(super) fn require_sender(&self) -> Result<(), Failure> {
+        self.may_send().then_some(()).ok_or(Failure::NotSender)
+    }
+
     pub(super) fn owns(&self, sender: &Address) -> bool {
         self.mailboxes.iter().any(|mailbox| is_same(mailbox, sender))
     }

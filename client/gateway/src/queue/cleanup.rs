@@ -29,6 +29,9 @@ pub async fn work(gateway: &Gateway) -> Infallible {
                 )
             }
         }
+        if let Err(error) = gateway.store.index_references(None).await {
+            tracing::warn!("references can't be indexed for the search now: {error:#}");
+        }
         sleep(PAUSE).await;
     }
 }
@@ -40,6 +43,7 @@ pub(crate) async fn remove_old(gateway: &Gateway, now: Timestamp) -> anyhow::Res
         Timestamp::from_millis(now.millis().saturating_sub(span.millis())).unwrap_or(Timestamp::EPOCH)
     };
     store.remove_old_requests(now).await?;
+    store.release_held_mails(now).await?;
     store.remove_old_logins(now).await?;
     store.remove_old_portal_data(now).await?;
     store.discard_abandoned_submissions(now).await?;
@@ -65,7 +69,7 @@ pub(crate) async fn remove_old(gateway: &Gateway, now: Timestamp) -> anyhow::Res
                 );
                 skipped += 1;
             } else {
-                store.archive(mail).await?;
+                store.archive(mail, config.evidence.keep_references).await?;
                 count += 1;
             }
         }

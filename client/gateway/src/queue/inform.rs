@@ -59,7 +59,7 @@ fn copy_message(
     if let Some(content) = certificate {
         message.blocks.push(TextBlock::Paragraph(texts.get(explanation)));
         message.attachments.push(Attachment::File {
-            name: "certificate.pdf",
+            name: "certificate.pdf".to_owned(),
             media_type: "application/pdf",
             content,
         });

@@ -172,8 +172,8 @@ async fn insert(
 ) -> sqlx::Result<bool> {
     let added = sqlx::query(
         "INSERT INTO mails (id, fingerprint, sender, recipient, encrypted_subject, message_id, language, cluster, \
-         exchange, protocol, created, expires, stage, detail, domain, plain_subject, options, reference_hash) \
-         VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, '', $16, $17) \
+         exchange, protocol, created, expires, stage, detail, domain, plain_subject, options, reference_hash, \
+         held_until) VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, '', $16, $17, $18) \
          ON CONFLICT DO NOTHING",
     )
     .bind(&mail.id)
@@ -192,7 +192,8 @@ async fn insert(
     .bind(&mail.detail)
     .bind(domain(&mail.sender))
 .bind(options)
-.bind(mail.options.reference.as_deref().map(reference_hash));
+.bind(mail.options.reference.as_deref().map(reference_hash))
+    .bind(mail.options.keep_days.map_or(0, |days| millis(mail.expires) + i64::from(days) * 86_400_000));
     Ok(added.execute(connection).await?.rows_affected() > 0)
 }
 

@@ -15,6 +15,7 @@
 //! | `pickup_logins` | an OpenID Connect login that is in progress or finished |
 //! | `api_events`, `usage_counts` | that a mail reached a stage; a part of a sender's monthly counts |
 //! | `mail_sizes` | the size of a large mail, for its customer's quota |
+//! | `reference_terms`, `secrets` | a keyed hash by which a mail's reference is found; the key of those hashes |
 //! | `portal_sessions`, `portal_accounts` | a sender's browser; the OpenID account of her address |
 //! | `portal_drafts`, `portal_files` | a draft in the portal; one of its files |
 //! | `directories` | when another provider's card directory last answered |
@@ -49,11 +50,13 @@ pub mod paginated_queries;
 pub mod personal_data_erasure;
 pub(crate) mod portal_drafts;
 pub(crate) mod portal_sessions;
+mod references;
 mod retention;
 pub(crate) mod return_paths;
 pub mod schema;
 mod sessions;
 pub(crate) mod snapshot;
+pub(crate) mod staff_actions;
 pub mod statistics;
 pub mod tasks;
 #[cfg(test)]

@@ -5,7 +5,7 @@ use sqlx::Row as _;
 
 use super::mails::reference_hash;
 use super::{Result, Store, millis, time, unreadable};
-use crate::model::{AddressOrDomain, EventTopic, Mail, Stage};
+use crate::model::{AddressOrDomain, EventTopic, Mail, Stage, domain, reference};
 
 /// A pagination cursor: the time in milliseconds and the id of the last item of the previous page.
 pub(crate) type Cursor = (i64, String);
@@ -21,8 +21,10 @@ pub struct MailFilter {
     pub recipient_part: Option<String>,
     /// With a failure or a report that the sender has not dismissed.
     pub needs_attention: bool,
-    /// With this reference.
+    /// With exactly this reference.
     pub reference: Option<String>,
+    /// With a reference that has this word or begins with these words, in any letter case and spacing.
+    pub reference_words: Option<String>,
     /// Submitted at or after this time.
     pub created_from: Option<Timestamp>,
     /// Submitted before this time.
@@ -50,6 +52,37 @@ impl Store {
         after: Option<Cursor>,
         limit: u32,
     ) -> Result<Vec<Mail>> {
+        let Some(reference) = &filter.reference else {
+            return self.select_mails(owner, filter, None, after, limit).await;
+        };
+        // An archived mail has the keyed hash. One query for each lets both follow the index's order.
+        let (keyed, mut mails) = (self.reference_key().await?.hash(domain_of(owner), reference), Vec::new());
+        for hash in [reference_hash(reference), keyed] {
+            mails.extend(self.select_mails(owner, filter, Some(hash), after.clone(), limit).await?);
+        }
+        mails.sort_by(|one, other| (other.created, &other.id).cmp(&(one.created, &one.id)));
+        mails.dedup_by(|one, other| one.id == other.id);
+        mails.truncate(limit as usize);
+        Ok(mails)
+    }
+
+    async fn select_mails(
+        &self,
+        owner: &AddressOrDomain,
+        filter: &MailFilter,
+        hash: Option<String>,
+        after: Option<Cursor>,
+        limit: u32,
+    ) -> Result<Vec<Mail>> {
+        let (term, source, time, key) = match &filter.reference_words {
+            Some(words) => {
+                Box::pin(self.index_references(Some(domain_of(owner)))).await?;
+                let term = self.reference_key().await?.hash(domain_of(owner), &reference::term(words));
+                // CROSS JOIN makes SQLite start with the terms.
+                (Some(term), "reference_terms CROSS JOIN mails WHERE id = mail AND", "submitted", "mail")
+            }
+            None => (None, "mails WHERE", "created", "id"),
+        };
         let conditions = [
             (owner_column(owner, "lower(sender)"), Some(owner.to_string().to_ascii_lowercase())),
             ("stage", filter.stage.map(|stage| stage.name().to_owned())),
@@ -57,7 +90,8 @@ impl Store {
                 "lower(recipient)",
                 filter.recipient.as_ref().map(|address| address.as_str().to_ascii_lowercase()),
             ),
-            ("reference_hash", filter.reference.as_deref().map(reference_hash)),
+            ("reference_hash", hash),
+            ("term", term),
         ];
         let end = (filter.created_before.map_or(i64::MAX, millis), String::new());
         let (created, id) = after.map_or(end.clone(), |after| after.min(end));
@@ -72,8 +106,8 @@ impl Store {
             clause += " AND attention = 1";
         }
         let query = format!(
-            "SELECT * FROM mails WHERE (created, id) < ($1, $2) AND created >= $3{clause} ORDER BY created DESC, id \
-             DESC LIMIT $4"
+            "SELECT mails.* FROM {source} ({time}, {key}) < ($1, $2) AND {time} >= $3{clause} \
+             ORDER BY {time} DESC, {key} DESC LIMIT $4"
         );
         let query = sqlx::query(&query).bind(created).bind(id).bind(filter.created_from.map_or(0, millis));
         self.fetch_mails(
@@ -111,6 +145,13 @@ impl Store {
             Ok(EventRecord { mail: row.try_get("mail")?, topic, created: time(row.try_get("created")?) })
         };
         rows.iter().map(read).collect()
+    }
+}
+
+fn domain_of(owner: &AddressOrDomain) -> &str {
+    match owner {
+        AddressOrDomain::Address(address) => domain(address),
+        AddressOrDomain::Domain(name) => name,
     }
 }
 

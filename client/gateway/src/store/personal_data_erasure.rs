@@ -72,6 +72,7 @@ impl Store {
             "DELETE FROM portal_sessions WHERE address = $1",
             "DELETE FROM portal_accounts WHERE address = $1",
             "DELETE FROM portal_drafts WHERE address = $1",
+            super::staff_actions::ANONYMIZE,
             "DELETE FROM api_keys WHERE lower(owner) = $1",
             "DELETE FROM api_calls WHERE webhook IN (SELECT id FROM api_webhooks WHERE lower(owner) = $1)",
             "DELETE FROM api_webhooks WHERE lower(owner) = $1",

@@ -21,7 +21,7 @@ const KEPT: Span = Span::from_seconds(30 * 86_400);
 /// No file takes longer to be stored.
 const LONGEST_WRITE: Span = Span::from_seconds(6 * 3600);
 const NEXT_REVISION: &str = "UPDATE portal_drafts SET changed = CASE WHEN changed < $3 THEN $3 ELSE changed + 1 END \
-                             WHERE id = $1 AND address = $2 AND sent = 0 AND lease < $3";
+                             WHERE id = $1 AND address = $2 AND sent = 0 AND lease < $3 AND ($4 < 0 OR changed = $4)";
 
 /// A form's fields as they were typed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -111,7 +111,8 @@ impl Store {
         })
     }
 
-    /// Stores a draft's fields. Returns `false` if it can't be edited, or would be one more than `max_drafts`.
+    /// Stores a draft's fields. Returns `false` if it can't be edited, is no longer at the revision in `draft`, or
+    /// would be one more than `max_drafts`.
     pub(crate) async fn save_draft(&self, draft: &Draft, max_drafts: i64) -> Result<bool> {
         let insert = "INSERT INTO portal_drafts (id, address, changed, lease, sent, fields) SELECT $1, $2, 0, 0, 0, $3 \
                       WHERE (SELECT COUNT(*) FROM portal_drafts WHERE address = $2 AND sent = 0) < $4 \
@@ -130,7 +131,9 @@ impl Store {
         edit: Query<'static>,
     ) -> Result<bool> {
         let lock = sqlx::query(NEXT_REVISION).bind(draft.id.clone()).bind(draft.author.to_string());
-        let lock = lock.bind(millis(fairpost::now()));
+        // Only the fields are replaced as a whole, so only they can overwrite another edit.
+        let revision = if create.is_some() { millis(draft.changed) } else { -1 };
+        let lock = lock.bind(millis(fairpost::now())).bind(revision);
         let change = self.database.change(|connection| {
             Box::pin(async move {
                 if let Some(create) = create {

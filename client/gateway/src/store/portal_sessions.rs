@@ -3,6 +3,7 @@
 use fairpost::{Address, Timestamp};
 use sqlx::Row as _;
 
+use super::database::Query;
 use super::{Result, Store, address, millis, time};
 use crate::model::{AddressOrDomain, domain};
 
@@ -22,16 +23,40 @@ pub(crate) struct PortalSession {
 
 impl Store {
     pub(crate) async fn add_portal_session(&self, digest: &str, session: &PortalSession) -> Result<()> {
+        self.database.execute(self.insert_session(digest, session)?).await.map(drop)
+    }
+
+    /// Adds the session unless the sign-in code with the digest `code` has had one. The code then ends at `ends`.
+    pub(crate) async fn redeem_portal_code(
+        &self,
+        code: &str,
+        ends: Timestamp,
+        digest: &str,
+        session: &PortalSession,
+    ) -> Result<()> {
+        let redeem =
+            sqlx::query("UPDATE pickup_logins SET link = '', ends = $2 WHERE digest = $1 AND link <> ''");
+        let (redeem, insert) =
+            (redeem.bind(code.to_owned()).bind(millis(ends)), self.insert_session(digest, session)?);
+        let change = self.database.change(|connection| {
+            Box::pin(async move {
+                if redeem.execute(&mut *connection).await?.rows_affected() > 0 {
+                    insert.execute(connection).await?;
+                }
+                Ok(())
+            })
+        });
+        change.await
+    }
+
+    fn insert_session(&self, digest: &str, session: &PortalSession) -> Result<Query<'static>> {
         let insert = "INSERT INTO portal_sessions (digest, address, domain, account, provider_session, created, ends, \
                       content) VALUES ($1, $2, $3, $4, $5, $6, $7, $8)";
-        let insert =
-            sqlx::query(insert).bind(digest).bind(session.address.as_str()).bind(domain(&session.address));
-        let insert = insert.bind(&session.account).bind(&session.provider_session);
+        let PortalSession { address, account, provider_session, .. } = session;
+        let texts = [digest, address.as_str(), domain(address), account, provider_session];
+        let insert = texts.into_iter().fold(sqlx::query(insert), |insert, text| insert.bind(text.to_owned()));
         let insert = insert.bind(millis(session.created)).bind(millis(session.ends));
-        self.database
-            .execute(insert.bind(self.encrypt_json(&(&session.name, &session.issuer))?))
-            .await
-            .map(drop)
+        Ok(insert.bind(self.encrypt_json(&(&session.name, &session.issuer))?))
     }
 
     pub(crate) async fn portal_session(&self, digest: &str, now: Timestamp) -> Result<Option<PortalSession>> {

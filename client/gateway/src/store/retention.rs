@@ -12,11 +12,19 @@ pub(super) const BATCH: i64 = 100;
 const NOTIFICATION_GRACE: Span = Span::from_seconds(365 * 86_400);
 
 /// Mails that have ended, with a deadline before `$1`; of those whose last notification is pending, before `$2`.
-const IS_OLD: &str = "expires < $1 AND stage NOT IN ('sealed', 'sent') AND (expires < $2 \
+const IS_OLD: &str = "held_until = 0 AND expires < $1 AND stage NOT IN ('sealed', 'sent') AND (expires < $2 \
                       OR NOT EXISTS (SELECT 1 FROM tasks WHERE name IN \
                       ('notify:' || mails.id || ':' || mails.stage, 'notify:' || mails.id || ':certificate')))";
 
 impl Store {
+    /// Subjects the mails whose domain's own period has ended to the provider's retention.
+    pub(crate) async fn release_held_mails(&self, now: Timestamp) -> sqlx::Result<()> {
+        let update = "UPDATE mails SET held_until = 0 WHERE id IN \
+                      (SELECT id FROM mails WHERE held_until > 0 AND held_until < $1 LIMIT $2)";
+        while self.database.execute(sqlx::query(update).bind(millis(now)).bind(BATCH)).await? > 0 {}
+        Ok(())
+    }
+
     /// Removes the mails whose deadline was before this time, with their evidence, and returns their number.
     ///
     /// # Errors
@@ -97,16 +105,12 @@ impl Store {
 
     /// Removes everything of a mail except its evidence: addresses, times, proofs, timeline, and the delivery
     /// certificate without content.
-    pub(crate) async fn archive(&self, mail: &Mail) -> anyhow::Result<()> {
+    pub(crate) async fn archive(&self, mail: &Mail, keeps_reference: bool) -> anyhow::Result<()> {
         for file in mail.content_files() {
             self.files.remove(&file).await?;
         }
         self.delete(content_deletions(mail)).await?;
-        // The fingerprint is an unsalted hash of the content.
-        let update = "UPDATE mails SET archived = 1, fingerprint = id, plain_subject = '', encrypted_subject = $2, \
-                      message_id = '', options = NULL, reference_hash = NULL WHERE id = $1";
-        self.database.execute(sqlx::query(update).bind(&mail.id).bind(self.encrypt(b"")?)).await?;
-        Ok(())
+        Ok(self.mark_archived(mail, keeps_reference).await?)
     }
 
     /// Deletes the files before the rows, so that a crash leaves no orphaned file.
@@ -116,6 +120,7 @@ impl Store {
         }
         let mut deletions = content_deletions(mail);
         deletions.push(("DELETE FROM mails WHERE id = $1", mail.id.clone()));
+        deletions.push((super::references::DELETE, mail.id.clone()));
         deletions.push(("DELETE FROM postings WHERE exchange = $1", mail.exchange.clone()));
         deletions.push((DELETE_TIMELINE, mail.exchange.clone()));
         self.delete(deletions).await

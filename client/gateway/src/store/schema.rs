@@ -10,7 +10,7 @@ use sqlx::{AnyConnection, Executor as _, Row as _};
 use super::Database;
 
 /// In the SQL that SQLite and PostgreSQL share; `{bytes}` stands for the binary type.
-const MIGRATIONS: [&str; 10] = [
+const MIGRATIONS: [&str; 11] = [
     include_str!("migrations/1_initial.sql"),
     include_str!("migrations/2_encryption.sql"),
     include_str!("migrations/3_reports.sql"),
@@ -21,6 +21,7 @@ const MIGRATIONS: [&str; 10] = [
     include_str!("migrations/8_portal.sql"),
     include_str!("migrations/9_delivery.sql"),
     include_str!("migrations/10_mail_sizes.sql"),
+    include_str!("migrations/12_filing.sql"),
 ];
 /// The schema version that this program uses.
 pub const CURRENT: usize = MIGRATIONS.len();

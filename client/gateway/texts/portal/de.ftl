@@ -10,6 +10,7 @@ inform-withdrawn =
     { $sender } hat das Einschreiben vom { $sent } zurückgezogen. Es lässt sich nicht mehr öffnen. Sie müssen nichts
     tun.
 inform-withdrawn-reason = Begründung des Absenders
+inform-readable-until = Das Einschreiben ist hier bis { $time } abrufbar. Bitte speichern Sie es vorher.
 
 ## The portal: signing in
 
@@ -58,6 +59,7 @@ portal-text = Nachricht
 portal-text-hint = Der Empfänger sieht Betreff, Nachricht und Anhänge erst nach der Annahme.
 portal-options = Zustelloptionen
 portal-last-day = Letzter Tag für die Annahme
+portal-last-day-hint = Ohne Angabe: der { $days }. Tag nach dem Versand.
 portal-reminders = Erinnerungen
 portal-reminders-hint = Tage nach dem Versand, zum Beispiel: 1, 2
 portal-factor = Zusätzliche Identitätsprüfung
@@ -87,7 +89,7 @@ portal-save = Entwurf speichern
 portal-saved = Entwurf gespeichert
 portal-drafts = Entwürfe
 portal-no-drafts = Sie haben keine Entwürfe
-portal-drafts-kept = Entwürfe werden 30 Tage nach der letzten Änderung gelöscht.
+portal-drafts-kept = Nur Sie sehen Ihre Entwürfe. Diese werden 30 Tage nach der letzten Änderung gelöscht.
 portal-discard = Löschen
 portal-preview-invitation = 1. Der Empfänger erhält diese Einladung
 portal-preview-mail = 2. Nach der Annahme sieht er Ihr Einschreiben
@@ -100,7 +102,7 @@ portal-sending =
 ## The portal: problems with a mail
 
 portal-no-recipient = Geben Sie mindestens einen Empfänger an.
-portal-bad-address = „{ $entry }“ ist keine gültige E-Mail-Adresse.
+portal-bad-address = „{ $entry }“ ist keine gültige E-Mail-Adresse. Mit Namen schreiben Sie: Ben Meier <ben@example.net>
 portal-too-many-addresses = Geben Sie höchstens { $limit } Adressen an.
 portal-copy-is-recipient = Ein Empfänger kann nicht zugleich eine Kopie des Ergebnisses erhalten.
 portal-bad-sender = Sie dürfen nicht von dieser Adresse senden.
@@ -138,6 +140,17 @@ portal-too-many-drafts =
     Sie haben bereits { $limit } Entwürfe. Löschen Sie einen in einem anderen Tab und versuchen Sie es erneut.
 portal-already-sent = Dieser Entwurf wurde bereits gesendet und kann nicht mehr geändert werden.
 portal-changed = Der Entwurf wurde seit Ihrer Prüfung geändert und daher nicht gesendet. Bitte prüfen Sie ihn erneut.
+portal-conflict =
+    Dieser Entwurf wurde in einem anderen Fenster geändert. Ihre Eingaben hier wurden deshalb nicht gespeichert.
+portal-conflict-show = Gespeicherte Fassung anzeigen (neuer Tab)
+portal-conflict-replace = Durch diese Fassung ersetzen
+portal-outdated = Ihre Seite war nicht mehr aktuell, deshalb wurde nichts geändert. Bitte prüfen Sie den neuen Stand.
+portal-doubt-deadline = Der Empfänger hat für die Annahme weniger als einen Tag Zeit: bis { $time }.
+portal-doubt-name =
+    Der Absendername sieht wie eine andere E-Mail-Adresse aus und erscheint deshalb nicht in der Einladung.
+portal-doubt-file = Mehrere Anhänge haben den Namen { $name }.
+portal-doubt-bounced = Das letzte Einschreiben an { $recipient } war unzustellbar. Bitte prüfen Sie die Adresse.
+portal-doubt-unchecked = { $recipient } kann ohne die zusätzliche Prüfung oder Bestätigung annehmen.
 portal-interrupted =
     Der Versand wurde unterbrochen. Senden Sie den Entwurf unverändert erneut: Niemand erhält ihn doppelt.
 portal-partly-sent = Bereits gesendet an { $recipients }. Diese Empfänger erhalten es nicht erneut.
@@ -148,6 +161,17 @@ portal-refused =
 
 portal-sent-mail = Gesendet
 portal-export = CSV exportieren
+portal-csv-separator = ;
+portal-zip = Nachweise (ZIP)
+portal-zip-remark = Bemerkung
+portal-zip-open = Noch kein Ergebnis
+portal-zip-missing = Nachweis fehlt
+portal-zip-incomplete =
+    Fehlende Nachweise: { $count }. Sie sind in index.csv vermerkt. Versuchen Sie es später erneut, oder wenden Sie sich
+    an unseren Support.
+portal-whole-firm = Ganze Organisation
+portal-sender = Absender
+portal-bad-colleague = Geben Sie eine vollständige Adresse Ihrer Organisation an.
 portal-attention = Handlungsbedarf
 portal-show-all = Alle anzeigen
 portal-recipient = Empfänger
@@ -162,7 +186,7 @@ portal-older = Ältere
 portal-no-mails = Noch keine Einschreiben
 portal-no-mails-hint = Alles, was Sie senden, erscheint hier mit Status und Nachweisen.
 portal-no-match = Keine passenden Einschreiben
-portal-no-match-hint = Ein Aktenzeichen muss vollständig und in derselben Schreibweise eingegeben werden.
+portal-no-match-hint = Geben Sie das ganze Aktenzeichen, seine ersten Wörter oder ein ganzes Wort daraus ein.
 portal-status-sealed = Wird gesendet
 portal-status-sent = Annahme ausstehend
 portal-status-problem = Zustellung prüfen
@@ -175,6 +199,22 @@ portal-details = Details
 portal-sent-by = Gesendet von
 portal-timeline = Verlauf
 portal-submitted = Eingeliefert und verschlüsselt
+portal-reminded-by = Erinnerung veranlasst von { $user }
+portal-resent-by = Erneute Einladung veranlasst von { $user }
+portal-withdrawn-by = Zurückziehen veranlasst von { $user }
+portal-dismissed-by = Als erledigt markiert von { $user }
+portal-erased-user = einem gelöschten Benutzer
+portal-letter = Schreiben lesen
+portal-letter-download = Herunterladen (.eml)
+portal-letter-simplified =
+    Diese Seite zeigt nur unformatierten Text. Das vollständige Original können Sie herunterladen.
+portal-back = Zurück
+portal-again = Erneut senden
+portal-again-simplified =
+    Das Original wurde als unformatierter Text übernommen. Bitte prüfen Sie, ob die Nachricht vollständig ist.
+portal-again-check =
+    Das Original verlangte eine Identitätsprüfung oder Bestätigung, die nicht übernommen werden konnte. Bitte prüfen Sie
+    die Optionen.
 portal-attention-open =
     Zu dieser Zustellung liegt eine Meldung vor: siehe Verlauf. Wenn es eilt, kontaktieren Sie den Empfänger auf anderem
     Weg.
@@ -184,6 +224,7 @@ portal-dismiss = Als erledigt markieren
 portal-evidence = Nachweise
 portal-evidence-later = Der Zustellnachweis steht hier bereit, sobald ein Ergebnis vorliegt.
 portal-archived = Der Inhalt dieses Einschreibens wurde gelöscht. Nur die Nachweise werden aufbewahrt.
+portal-archived-title = Archiviertes Einschreiben
 portal-evidence-certificate = Zustellnachweis (PDF)
 portal-evidence-certificate-hint = Belegt das Ergebnis und seinen Zeitpunkt. Nehmen Sie ihn zu Ihren Akten.
 portal-evidence-posting-certificate = Einlieferungsbeleg (PDF)
@@ -191,6 +232,15 @@ portal-evidence-posting-certificate-hint = Belegt, wann Ihr signiertes Einschrei
 portal-evidence-opening = Inhaltsnachweis
 portal-evidence-opening-hint = Belegt zusammen mit einem Nachweis, was Sie geschrieben haben, auch ohne Annahme.
 portal-kept-until = Verfügbar bis { $time }.
+portal-content-until = Inhalt aufbewahrt bis
+portal-evidence-until = Nachweise aufbewahrt bis
+portal-opening-unmailed =
+    Der Inhaltsnachweis wurde nicht per E-Mail zugestellt. Laden Sie ihn herunter: Ohne Annahme belegt nur er, was Sie
+    geschrieben haben.
+portal-opening-deleted =
+    Unsere Kopie wurde gelöscht. Den Inhalt belegen Sie mit den Dateien, die Sie gespeichert oder per E-Mail erhalten
+    haben.
+portal-opening-needless = Unsere Kopie wurde gelöscht. Der Zustellnachweis belegt den Inhalt dieses Einschreibens.
 portal-technical = Technische Dateien
 portal-evidence-sealed = Verschlüsseltes Einschreiben
 portal-keep-sealed =
@@ -210,7 +260,8 @@ portal-reason-hint = Die Mitteilung ist eine gewöhnliche, unverschlüsselte E-M
 portal-withdrawing = Der Rückzug wird verarbeitet.
 portal-done-sent = Ihr Einschreiben ist unterwegs.
 portal-done-reminded = Die Erinnerung ist unterwegs.
-portal-reminder-limit = Es wurde keine Erinnerung gesendet. Möglich sind eine pro Stunde und zehn pro Einschreiben.
+portal-reminder-limit =
+    Die letzte Erinnerung wurde am { $time } gesendet. Möglich sind eine pro Stunde und zehn pro Einschreiben.
 portal-too-late = Das war nicht mehr möglich, weil das Einschreiben nicht mehr offen ist.
 
 ## The portal: error pages

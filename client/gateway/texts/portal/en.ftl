@@ -8,6 +8,7 @@ inform-withdrawn-subject = Withdrawn: certified mail from { $sender }
 inform-withdrawn =
     { $sender } has withdrawn the certified mail of { $sent }. It can no longer be opened. No action is required.
 inform-withdrawn-reason = Reason given by the sender
+inform-readable-until = The mail is available here until { $time }. Please save it before then.
 
 ## The portal: signing in
 
@@ -52,6 +53,7 @@ portal-text = Message
 portal-text-hint = The recipient sees the subject, message and attachments only after accepting.
 portal-options = Delivery options
 portal-last-day = Last day to accept
+portal-last-day-hint = If left empty: day { $days } after sending.
 portal-reminders = Reminders
 portal-reminders-hint = Days after sending, for example: 1, 2
 portal-factor = Additional identity check
@@ -81,7 +83,7 @@ portal-save = Save draft
 portal-saved = Draft saved
 portal-drafts = Drafts
 portal-no-drafts = You have no drafts
-portal-drafts-kept = Drafts are deleted 30 days after the last change.
+portal-drafts-kept = Only you can see your drafts. They are deleted 30 days after the last change.
 portal-discard = Delete
 portal-preview-invitation = 1. The recipient gets this invitation
 portal-preview-mail = 2. After accepting, the recipient sees your mail
@@ -92,7 +94,7 @@ portal-sending = Your mail is being encrypted. Large files can take a few minute
 ## The portal: problems with a mail
 
 portal-no-recipient = Enter at least one recipient.
-portal-bad-address = “{ $entry }” is not a valid e-mail address.
+portal-bad-address = “{ $entry }” is not a valid e-mail address. With a name, write: Ben Meier <ben@example.net>
 portal-too-many-addresses = Enter at most { $limit } addresses.
 portal-copy-is-recipient = A recipient cannot also get a copy of the outcome.
 portal-bad-sender = You are not permitted to send from this address.
@@ -123,6 +125,15 @@ portal-offline = The draft could not be saved. Leave this page open and try agai
 portal-too-many-drafts = You already have { $limit } drafts. Delete one in another tab, then try again.
 portal-already-sent = This draft has already been sent and cannot be changed.
 portal-changed = The draft has changed since your review, so it was not sent. Please review it again.
+portal-conflict = This draft has changed in another window, so your entries here have not been saved.
+portal-conflict-show = Show the saved version (new tab)
+portal-conflict-replace = Replace it with this version
+portal-outdated = Your page was out of date, so nothing was changed. Please check the current state.
+portal-doubt-deadline = The recipient has less than a day to accept: until { $time }.
+portal-doubt-name = The sender name looks like another e-mail address, so the invitation will not show it.
+portal-doubt-file = More than one attachment is named { $name }.
+portal-doubt-bounced = The last mail to { $recipient } could not be delivered. Please check the address.
+portal-doubt-unchecked = { $recipient } can accept without the additional check or confirmation.
 portal-interrupted = Sending was interrupted. Send the draft again unchanged: nobody will receive it twice.
 portal-partly-sent = Already sent to { $recipients }. These recipients will not receive it again.
 portal-refused = The mail cannot be sent. Please give our support this message: { $reason }
@@ -131,6 +142,16 @@ portal-refused = The mail cannot be sent. Please give our support this message: 
 
 portal-sent-mail = Sent mail
 portal-export = Export CSV
+portal-csv-separator = ,
+portal-zip = Certificates (ZIP)
+portal-zip-remark = Remark
+portal-zip-open = No outcome yet
+portal-zip-missing = Certificate missing
+portal-zip-incomplete =
+    Missing certificates: { $count }. They are marked in index.csv. Please try again later, or contact our support.
+portal-whole-firm = Whole organisation
+portal-sender = Sender
+portal-bad-colleague = Enter a full address in your organisation.
 portal-attention = Needs attention
 portal-show-all = Show all
 portal-recipient = Recipient
@@ -145,7 +166,7 @@ portal-older = Older
 portal-no-mails = No certified mail yet
 portal-no-mails-hint = Everything you send appears here with its status and evidence.
 portal-no-match = No mail matches your search
-portal-no-match-hint = A reference must be entered in full, exactly as it was written.
+portal-no-match-hint = Enter the whole reference, its first words, or one whole word of it.
 portal-status-sealed = Sending
 portal-status-sent = Awaiting acceptance
 portal-status-problem = Check delivery
@@ -158,6 +179,19 @@ portal-details = Details
 portal-sent-by = Sent by
 portal-timeline = Timeline
 portal-submitted = Submitted and encrypted
+portal-reminded-by = Reminder requested by { $user }
+portal-resent-by = New invitation requested by { $user }
+portal-withdrawn-by = Withdrawal requested by { $user }
+portal-dismissed-by = Marked as handled by { $user }
+portal-erased-user = a deleted user
+portal-letter = Read the letter
+portal-letter-download = Download (.eml)
+portal-letter-simplified = This page shows plain text only. Download the letter to see it complete and as it was sent.
+portal-back = Back
+portal-again = Send again
+portal-again-simplified = The original was copied as plain text. Please check that the message is complete.
+portal-again-check =
+    The original required an identity check or confirmation that could not be copied. Please check the delivery options.
 portal-attention-open =
     There is a report on this delivery: see the timeline. If it is urgent, contact the recipient another way.
 portal-attention-ended = This mail was not accepted. You may need to send it again or deliver it another way.
@@ -165,6 +199,7 @@ portal-dismiss = Mark as handled
 portal-evidence = Evidence
 portal-evidence-later = The delivery certificate will be available here once the mail has an outcome.
 portal-archived = The content of this mail has been deleted. Only its evidence is kept.
+portal-archived-title = Archived mail
 portal-evidence-certificate = Delivery certificate (PDF)
 portal-evidence-certificate-hint = Proves the outcome and its time. Keep it with your records.
 portal-evidence-posting-certificate = Proof of posting (PDF)
@@ -172,6 +207,14 @@ portal-evidence-posting-certificate-hint = Proves by when your signed mail exist
 portal-evidence-opening = Proof of content
 portal-evidence-opening-hint = Together with a certificate, proves what you wrote, even if the mail is not accepted.
 portal-kept-until = Available until { $time }.
+portal-content-until = Content kept until
+portal-evidence-until = Evidence kept until
+portal-opening-unmailed =
+    The proof of content has not been delivered by e-mail. Download it: unless the mail is accepted, nothing else proves
+    what you wrote.
+portal-opening-deleted =
+    Our copy has been deleted. To prove what you wrote, use the files that you saved or received by e-mail.
+portal-opening-needless = Our copy has been deleted. The delivery certificate proves the content of this mail.
 portal-technical = Technical files
 portal-evidence-sealed = Encrypted mail
 portal-keep-sealed =
@@ -189,7 +232,7 @@ portal-reason-hint = The notice is an ordinary, unencrypted e-mail.
 portal-withdrawing = The withdrawal is being recorded.
 portal-done-sent = Your certified mail is on its way.
 portal-done-reminded = The reminder is on its way.
-portal-reminder-limit = No reminder was sent. The limit is one per hour and ten per mail.
+portal-reminder-limit = The last reminder was sent on { $time }. The limit is one per hour and ten per mail.
 portal-too-late = This was no longer possible, because the mail is not pending any more.
 
 ## The portal: error pages

@@ -9,6 +9,7 @@ inform-withdrawn-subject = Retirado: correo certificado de { $sender }
 inform-withdrawn =
     { $sender } ha retirado el correo certificado del { $sent }. Ya no se puede abrir. No tiene que hacer nada.
 inform-withdrawn-reason = Motivo indicado por el remitente
+inform-readable-until = El correo está disponible aquí hasta el { $time }. Guárdelo antes de esa fecha.
 
 ## The portal: signing in
 
@@ -52,6 +53,7 @@ portal-text = Mensaje
 portal-text-hint = El destinatario solo ve el asunto, el mensaje y los adjuntos después de aceptar.
 portal-options = Opciones de entrega
 portal-last-day = Último día para aceptar
+portal-last-day-hint = Si se deja vacío: el día { $days } tras el envío.
 portal-reminders = Recordatorios
 portal-reminders-hint = Días después del envío, por ejemplo: 1, 2
 portal-factor = Verificación de identidad adicional
@@ -81,7 +83,7 @@ portal-save = Guardar borrador
 portal-saved = Borrador guardado
 portal-drafts = Borradores
 portal-no-drafts = No tiene borradores
-portal-drafts-kept = Los borradores se eliminan 30 días después del último cambio.
+portal-drafts-kept = Solo usted ve sus borradores. Se eliminan 30 días después del último cambio.
 portal-discard = Eliminar
 portal-preview-invitation = 1. El destinatario recibe esta invitación
 portal-preview-mail = 2. Tras aceptar, ve su correo
@@ -93,7 +95,8 @@ portal-sending =
 ## The portal: problems with a mail
 
 portal-no-recipient = Indique al menos un destinatario.
-portal-bad-address = «{ $entry }» no es una dirección de correo válida.
+portal-bad-address =
+    «{ $entry }» no es una dirección de correo válida. Con un nombre, escriba: Ana García <ana@example.net>
 portal-too-many-addresses = Indique como máximo { $limit } direcciones.
 portal-copy-is-recipient = Un destinatario no puede recibir además una copia del resultado.
 portal-bad-sender = No tiene permiso para enviar desde esta dirección.
@@ -126,6 +129,16 @@ portal-offline = No se ha podido guardar el borrador. Deje esta página abierta 
 portal-too-many-drafts = Ya tiene { $limit } borradores. Elimine uno en otra pestaña e inténtelo de nuevo.
 portal-already-sent = Este borrador ya se ha enviado y no se puede modificar.
 portal-changed = El borrador ha cambiado desde su revisión y no se ha enviado. Revíselo de nuevo.
+portal-conflict =
+    Este borrador se ha modificado en otra ventana, por lo que no se han guardado los datos introducidos aquí.
+portal-conflict-show = Mostrar la versión guardada (nueva pestaña)
+portal-conflict-replace = Sustituirla por esta versión
+portal-outdated = Su página no estaba actualizada, por lo que no se ha modificado nada. Compruebe el estado actual.
+portal-doubt-deadline = El destinatario tiene menos de un día para aceptar: hasta el { $time }.
+portal-doubt-name = El nombre del remitente parece otra dirección de correo, por lo que no figurará en la invitación.
+portal-doubt-file = Varios adjuntos tienen el nombre { $name }.
+portal-doubt-bounced = El último correo a { $recipient } no se pudo entregar. Compruebe la dirección.
+portal-doubt-unchecked = { $recipient } puede aceptar sin la comprobación ni la confirmación adicionales.
 portal-interrupted = El envío se ha interrumpido. Envíe de nuevo el borrador sin cambios: nadie lo recibirá dos veces.
 portal-partly-sent = Ya enviado a { $recipients }. Estos destinatarios no lo recibirán de nuevo.
 portal-refused = No se puede enviar el correo. Comunique este mensaje a nuestro soporte: { $reason }
@@ -134,6 +147,16 @@ portal-refused = No se puede enviar el correo. Comunique este mensaje a nuestro 
 
 portal-sent-mail = Enviados
 portal-export = Exportar CSV
+portal-csv-separator = ;
+portal-zip = Certificados (ZIP)
+portal-zip-remark = Observación
+portal-zip-open = Aún sin resultado
+portal-zip-missing = Falta el certificado
+portal-zip-incomplete =
+    Certificados que faltan: { $count }. Se indican en index.csv. Inténtelo más tarde o contacte con nuestro soporte.
+portal-whole-firm = Toda la organización
+portal-sender = Remitente
+portal-bad-colleague = Indique una dirección completa de su organización.
 portal-attention = Requiere atención
 portal-show-all = Mostrar todos
 portal-recipient = Destinatario
@@ -148,7 +171,7 @@ portal-older = Anteriores
 portal-no-mails = Aún no hay correos certificados
 portal-no-mails-hint = Todo lo que envíe aparecerá aquí con su estado y sus pruebas.
 portal-no-match = Ningún correo coincide con la búsqueda
-portal-no-match-hint = La referencia debe indicarse completa, tal como se escribió.
+portal-no-match-hint = Indique la referencia completa, sus primeras palabras o una de sus palabras entera.
 portal-status-sealed = Enviando
 portal-status-sent = Pendiente de aceptación
 portal-status-problem = Revisar la entrega
@@ -161,6 +184,20 @@ portal-details = Detalles
 portal-sent-by = Enviado por
 portal-timeline = Historial
 portal-submitted = Depositado y cifrado
+portal-reminded-by = Recordatorio solicitado por { $user }
+portal-resent-by = Nueva invitación solicitada por { $user }
+portal-withdrawn-by = Retirada solicitada por { $user }
+portal-dismissed-by = Marcado como resuelto por { $user }
+portal-erased-user = un usuario eliminado
+portal-letter = Leer la carta
+portal-letter-download = Descargar (.eml)
+portal-letter-simplified = Esta página solo muestra texto sin formato. Descargue la carta para ver el original completo.
+portal-back = Volver
+portal-again = Enviar de nuevo
+portal-again-simplified = El original se ha copiado como texto sin formato. Compruebe que el mensaje esté completo.
+portal-again-check =
+    El original exigía una comprobación de identidad o una confirmación que no se ha podido copiar. Compruebe las
+    opciones.
 portal-attention-open =
     Hay un aviso sobre esta entrega: consulte el historial. Si es urgente, contacte con el destinatario por otra vía.
 portal-attention-ended = Este correo no se ha aceptado. Si es necesario, envíelo de nuevo o por otra vía.
@@ -168,6 +205,7 @@ portal-dismiss = Marcar como resuelto
 portal-evidence = Pruebas
 portal-evidence-later = El certificado de entrega estará disponible aquí cuando haya un resultado.
 portal-archived = El contenido de este correo se ha eliminado. Solo se conservan las pruebas.
+portal-archived-title = Correo archivado
 portal-evidence-certificate = Certificado de entrega (PDF)
 portal-evidence-certificate-hint = Acredita el resultado y su fecha. Consérvelo en su archivo.
 portal-evidence-posting-certificate = Prueba de envío (PDF)
@@ -175,6 +213,14 @@ portal-evidence-posting-certificate-hint = Acredita en qué momento existía ya 
 portal-evidence-opening = Prueba del contenido
 portal-evidence-opening-hint = Junto con un certificado, acredita lo que escribió, aunque no se acepte el correo.
 portal-kept-until = Disponible hasta el { $time }.
+portal-content-until = Contenido conservado hasta el
+portal-evidence-until = Pruebas conservadas hasta el
+portal-opening-unmailed =
+    La prueba del contenido no se ha entregado por correo. Descárguela: sin aceptación, solo ella acredita lo que
+    escribió.
+portal-opening-deleted =
+    Nuestra copia se ha eliminado. Para acreditar el contenido, use los archivos que guardó o recibió por correo.
+portal-opening-needless = Nuestra copia se ha eliminado. El certificado de entrega acredita el contenido de este correo.
 portal-technical = Archivos técnicos
 portal-evidence-sealed = Correo cifrado
 portal-keep-sealed =
@@ -193,7 +239,7 @@ portal-reason-hint = El aviso es un correo ordinario, sin cifrar.
 portal-withdrawing = Se está registrando la retirada.
 portal-done-sent = Su correo certificado está en camino.
 portal-done-reminded = El recordatorio está en camino.
-portal-reminder-limit = No se ha enviado el recordatorio. El límite es uno por hora y diez por correo.
+portal-reminder-limit = El último recordatorio se envió el { $time }. El límite es uno por hora y diez por correo.
 portal-too-late = Ya no ha sido posible, porque el correo ya no está pendiente.
 
 ## The portal: error pages

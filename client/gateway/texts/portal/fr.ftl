@@ -9,6 +9,7 @@ inform-withdrawn-subject = Retiré : courrier recommandé de { $sender }
 inform-withdrawn =
     { $sender } a retiré le courrier recommandé du { $sent }. Il ne peut plus être ouvert. Aucune action n'est requise.
 inform-withdrawn-reason = Motif indiqué par l'expéditeur
+inform-readable-until = Le courrier est disponible ici jusqu'au { $time }. Veuillez l'enregistrer avant cette date.
 
 ## The portal: signing in
 
@@ -57,6 +58,7 @@ portal-text = Message
 portal-text-hint = Le destinataire ne voit l'objet, le message et les pièces jointes qu'après acceptation.
 portal-options = Options de distribution
 portal-last-day = Dernier jour pour accepter
+portal-last-day-hint = Par défaut : jour { $days } après l'envoi.
 portal-reminders = Rappels
 portal-reminders-hint = Jours après l'envoi, par exemple : 1, 2
 portal-factor = Vérification d'identité supplémentaire
@@ -86,7 +88,8 @@ portal-save = Enregistrer le brouillon
 portal-saved = Brouillon enregistré
 portal-drafts = Brouillons
 portal-no-drafts = Vous n'avez aucun brouillon
-portal-drafts-kept = Les brouillons sont supprimés 30 jours après la dernière modification.
+portal-drafts-kept =
+    Vos brouillons ne sont visibles que par vous. Ils sont supprimés 30 jours après la dernière modification.
 portal-discard = Supprimer
 portal-preview-invitation = 1. Le destinataire reçoit cette invitation
 portal-preview-mail = 2. Après acceptation, il voit votre courrier
@@ -99,7 +102,8 @@ portal-sending =
 ## The portal: problems with a mail
 
 portal-no-recipient = Indiquez au moins un destinataire.
-portal-bad-address = « { $entry } » n'est pas une adresse e-mail valide.
+portal-bad-address =
+    « { $entry } » n'est pas une adresse e-mail valide. Avec un nom, écrivez : Paul Martin <paul@example.net>
 portal-too-many-addresses = Indiquez au plus { $limit } adresses.
 portal-copy-is-recipient = Un destinataire ne peut pas aussi recevoir une copie du résultat.
 portal-bad-sender = Vous n'avez pas l'autorisation d'envoyer depuis cette adresse.
@@ -134,6 +138,16 @@ portal-offline = Le brouillon n'a pas pu être enregistré. Laissez cette page o
 portal-too-many-drafts = Vous avez déjà { $limit } brouillons. Supprimez-en un dans un autre onglet, puis réessayez.
 portal-already-sent = Ce brouillon a déjà été envoyé et ne peut plus être modifié.
 portal-changed = Le brouillon a changé depuis votre vérification et n'a pas été envoyé. Veuillez le vérifier à nouveau.
+portal-conflict = Ce brouillon a été modifié dans une autre fenêtre. Vos saisies ici n'ont donc pas été enregistrées.
+portal-conflict-show = Afficher la version enregistrée (nouvel onglet)
+portal-conflict-replace = La remplacer par cette version
+portal-outdated = Votre page n'était plus à jour, rien n'a donc été modifié. Veuillez vérifier l'état actuel.
+portal-doubt-deadline = Le destinataire a moins d'un jour pour accepter : jusqu'au { $time }.
+portal-doubt-name =
+    Le nom de l'expéditeur ressemble à une autre adresse e-mail et ne figurera donc pas dans l'invitation.
+portal-doubt-file = Plusieurs pièces jointes portent le nom { $name }.
+portal-doubt-bounced = Le dernier courrier à { $recipient } n'a pas pu être distribué. Veuillez vérifier l'adresse.
+portal-doubt-unchecked = { $recipient } peut accepter sans la vérification ni la confirmation supplémentaires.
 portal-interrupted =
     L'envoi a été interrompu. Renvoyez le brouillon sans le modifier : personne ne le recevra deux fois.
 portal-partly-sent = Déjà envoyé à { $recipients }. Ces destinataires ne le recevront pas une seconde fois.
@@ -143,6 +157,17 @@ portal-refused = Le courrier ne peut pas être envoyé. Transmettez ce message �
 
 portal-sent-mail = Envois
 portal-export = Exporter en CSV
+portal-csv-separator = ;
+portal-zip = Attestations (ZIP)
+portal-zip-remark = Remarque
+portal-zip-open = Pas encore d'issue
+portal-zip-missing = Attestation manquante
+portal-zip-incomplete =
+    Attestations manquantes : { $count }. Elles sont signalées dans index.csv. Réessayez plus tard ou contactez notre
+    assistance.
+portal-whole-firm = Toute l'organisation
+portal-sender = Expéditeur
+portal-bad-colleague = Indiquez une adresse complète de votre organisation.
 portal-attention = À traiter
 portal-show-all = Tout afficher
 portal-recipient = Destinataire
@@ -157,7 +182,7 @@ portal-older = Plus anciens
 portal-no-mails = Aucun recommandé pour l'instant
 portal-no-mails-hint = Tous vos envois apparaissent ici avec leur statut et leurs preuves.
 portal-no-match = Aucun courrier ne correspond
-portal-no-match-hint = La référence doit être saisie en entier, à l'identique.
+portal-no-match-hint = Saisissez la référence entière, ses premiers mots ou l'un de ses mots en entier.
 portal-status-sealed = Envoi en cours
 portal-status-sent = En attente d'acceptation
 portal-status-problem = Distribution à vérifier
@@ -170,6 +195,20 @@ portal-details = Détails
 portal-sent-by = Envoyé par
 portal-timeline = Historique
 portal-submitted = Déposé et chiffré
+portal-reminded-by = Rappel demandé par { $user }
+portal-resent-by = Nouvelle invitation demandée par { $user }
+portal-withdrawn-by = Retrait demandé par { $user }
+portal-dismissed-by = Marqué comme traité par { $user }
+portal-erased-user = un utilisateur supprimé
+portal-letter = Lire le courrier
+portal-letter-download = Télécharger (.eml)
+portal-letter-simplified = Cette page n'affiche que le texte brut. Téléchargez le courrier pour voir l'original complet.
+portal-back = Retour
+portal-again = Renvoyer
+portal-again-simplified = L'original a été repris en texte brut. Veuillez vérifier que le message est complet.
+portal-again-check =
+    L'original exigeait une vérification d'identité ou une confirmation qui n'a pas pu être reprise. Veuillez vérifier
+    les options.
 portal-attention-open =
     Un signalement concerne cette distribution : voir l'historique. En cas d'urgence, contactez le destinataire
     autrement.
@@ -178,6 +217,7 @@ portal-dismiss = Marquer comme traité
 portal-evidence = Preuves
 portal-evidence-later = L'attestation de distribution sera disponible ici dès que l'issue sera connue.
 portal-archived = Le contenu de ce courrier a été supprimé. Seules les preuves sont conservées.
+portal-archived-title = Courrier archivé
 portal-evidence-certificate = Attestation de distribution (PDF)
 portal-evidence-certificate-hint = Prouve l'issue et sa date. Conservez-la dans vos dossiers.
 portal-evidence-posting-certificate = Preuve de dépôt (PDF)
@@ -185,6 +225,15 @@ portal-evidence-posting-certificate-hint = Prouve à quelle date votre courrier 
 portal-evidence-opening = Preuve du contenu
 portal-evidence-opening-hint = Avec une attestation, prouve ce que vous avez écrit, même sans acceptation.
 portal-kept-until = Disponible jusqu'au { $time }.
+portal-content-until = Contenu conservé jusqu'au
+portal-evidence-until = Preuves conservées jusqu'au
+portal-opening-unmailed =
+    La preuve du contenu n'a pas été remise par e-mail. Téléchargez-la : sans acceptation, elle seule prouve ce que vous
+    avez écrit.
+portal-opening-deleted =
+    Notre copie a été supprimée. Pour prouver le contenu, utilisez les fichiers que vous avez enregistrés ou reçus par
+    e-mail.
+portal-opening-needless = Notre copie a été supprimée. L'attestation de distribution prouve le contenu de ce courrier.
 portal-technical = Fichiers techniques
 portal-evidence-sealed = Courrier chiffré
 portal-keep-sealed =
@@ -203,7 +252,8 @@ portal-reason-hint = L'avis est un e-mail ordinaire, non chiffré.
 portal-withdrawing = Le retrait est en cours d'enregistrement.
 portal-done-sent = Votre recommandé est en route.
 portal-done-reminded = Le rappel est en route.
-portal-reminder-limit = Aucun rappel n'a été envoyé. La limite est d'un par heure et de dix par courrier.
+portal-reminder-limit =
+    Le dernier rappel a été envoyé le { $time }. La limite est d'un par heure et de dix par courrier.
 portal-too-late = Ce n'était plus possible, car le courrier n'est plus en attente.
 
 ## The portal: error pages

@@ -8,6 +8,7 @@ inform-withdrawn-subject = Ritirata: raccomandata di { $sender }
 inform-withdrawn =
     { $sender } ha ritirato la raccomandata del { $sent }. Non può più essere aperta. Non è richiesta alcuna azione.
 inform-withdrawn-reason = Motivo indicato dal mittente
+inform-readable-until = La raccomandata è disponibile qui fino al { $time }. La salvi prima di tale data.
 
 ## The portal: signing in
 
@@ -52,6 +53,7 @@ portal-text = Messaggio
 portal-text-hint = Il destinatario vede oggetto, messaggio e allegati solo dopo l'accettazione.
 portal-options = Opzioni di consegna
 portal-last-day = Ultimo giorno per accettare
+portal-last-day-hint = Se vuoto: il { $days }° giorno dopo l'invio.
 portal-reminders = Promemoria
 portal-reminders-hint = Giorni dopo l'invio, ad esempio: 1, 2
 portal-factor = Verifica aggiuntiva dell'identità
@@ -81,7 +83,7 @@ portal-save = Salva bozza
 portal-saved = Bozza salvata
 portal-drafts = Bozze
 portal-no-drafts = Non ci sono bozze
-portal-drafts-kept = Le bozze vengono eliminate 30 giorni dopo l'ultima modifica.
+portal-drafts-kept = Solo lei vede le sue bozze. Vengono eliminate 30 giorni dopo l'ultima modifica.
 portal-discard = Elimina
 portal-preview-invitation = 1. Il destinatario riceve questo invito
 portal-preview-mail = 2. Dopo l'accettazione vede la sua raccomandata
@@ -94,7 +96,7 @@ portal-sending =
 ## The portal: problems with a mail
 
 portal-no-recipient = Indichi almeno un destinatario.
-portal-bad-address = «{ $entry }» non è un indirizzo e-mail valido.
+portal-bad-address = «{ $entry }» non è un indirizzo e-mail valido. Con un nome, scriva: Mario Rossi <mario@example.net>
 portal-too-many-addresses = Indichi al massimo { $limit } indirizzi.
 portal-copy-is-recipient = Un destinatario non può ricevere anche una copia dell'esito.
 portal-bad-sender = Non ha il permesso di inviare da questo indirizzo.
@@ -128,6 +130,16 @@ portal-offline = Impossibile salvare la bozza. Lasci aperta questa pagina e ripr
 portal-too-many-drafts = Ha già { $limit } bozze. Ne elimini una in un'altra scheda e riprovi.
 portal-already-sent = Questa bozza è già stata inviata e non può essere modificata.
 portal-changed = La bozza è cambiata dopo la verifica e non è stata inviata. La verifichi di nuovo.
+portal-conflict =
+    Questa bozza è stata modificata in un'altra finestra, quindi i dati inseriti qui non sono stati salvati.
+portal-conflict-show = Mostra la versione salvata (nuova scheda)
+portal-conflict-replace = Sostituiscila con questa versione
+portal-outdated = La pagina non era aggiornata, quindi non è stato modificato nulla. Verifichi lo stato attuale.
+portal-doubt-deadline = Il destinatario ha meno di un giorno per accettare: fino al { $time }.
+portal-doubt-name = Il nome del mittente sembra un altro indirizzo e-mail, quindi non comparirà nell'invito.
+portal-doubt-file = Più allegati hanno il nome { $name }.
+portal-doubt-bounced = L'ultima raccomandata a { $recipient } non è stata recapitata. Verifichi l'indirizzo.
+portal-doubt-unchecked = { $recipient } può accettare senza la verifica o la conferma aggiuntiva.
 portal-interrupted = L'invio è stato interrotto. Invii di nuovo la bozza senza modifiche: nessuno la riceverà due volte.
 portal-partly-sent = Già inviata a { $recipients }. Questi destinatari non la riceveranno di nuovo.
 portal-refused = Impossibile inviare la raccomandata. Comunichi questo messaggio alla nostra assistenza: { $reason }
@@ -136,6 +148,16 @@ portal-refused = Impossibile inviare la raccomandata. Comunichi questo messaggio
 
 portal-sent-mail = Inviate
 portal-export = Esporta CSV
+portal-csv-separator = ;
+portal-zip = Certificati (ZIP)
+portal-zip-remark = Nota
+portal-zip-open = Ancora nessun esito
+portal-zip-missing = Certificato mancante
+portal-zip-incomplete =
+    Certificati mancanti: { $count }. Sono indicati in index.csv. Riprovi più tardi o contatti la nostra assistenza.
+portal-whole-firm = Tutta l'organizzazione
+portal-sender = Mittente
+portal-bad-colleague = Indichi un indirizzo completo della sua organizzazione.
 portal-attention = Richiede attenzione
 portal-show-all = Mostra tutte
 portal-recipient = Destinatario
@@ -150,7 +172,7 @@ portal-older = Meno recenti
 portal-no-mails = Ancora nessuna raccomandata
 portal-no-mails-hint = Tutto ciò che invia compare qui con stato e prove.
 portal-no-match = Nessuna raccomandata corrisponde
-portal-no-match-hint = Il riferimento va inserito per intero, esattamente come è stato scritto.
+portal-no-match-hint = Inserisca l'intero riferimento, le sue prime parole o una sua parola intera.
 portal-status-sealed = Invio in corso
 portal-status-sent = In attesa di accettazione
 portal-status-problem = Verificare la consegna
@@ -163,6 +185,21 @@ portal-details = Dettagli
 portal-sent-by = Inviata da
 portal-timeline = Cronologia
 portal-submitted = Presa in carico e cifrata
+portal-reminded-by = Promemoria richiesto da { $user }
+portal-resent-by = Nuovo invito richiesto da { $user }
+portal-withdrawn-by = Ritiro richiesto da { $user }
+portal-dismissed-by = Segnata come gestita da { $user }
+portal-erased-user = un utente eliminato
+portal-letter = Leggi la lettera
+portal-letter-download = Scarica (.eml)
+portal-letter-simplified =
+    Questa pagina mostra solo testo semplice. Scarichi la lettera per vedere l'originale completo.
+portal-back = Indietro
+portal-again = Invia di nuovo
+portal-again-simplified = L'originale è stato copiato come testo semplice. Verifichi che il messaggio sia completo.
+portal-again-check =
+    L'originale richiedeva una verifica dell'identità o una conferma che non è stato possibile copiare. Verifichi le
+    opzioni.
 portal-attention-open =
     C'è una segnalazione su questa consegna: veda la cronologia. Se è urgente, contatti il destinatario in altro modo.
 portal-attention-ended = Questa raccomandata non è stata accettata. Se necessario, la invii di nuovo o in altro modo.
@@ -170,6 +207,7 @@ portal-dismiss = Segna come gestita
 portal-evidence = Prove
 portal-evidence-later = Il certificato di consegna sarà disponibile qui non appena ci sarà un esito.
 portal-archived = Il contenuto di questa raccomandata è stato eliminato. Si conservano solo le prove.
+portal-archived-title = Raccomandata archiviata
 portal-evidence-certificate = Certificato di consegna (PDF)
 portal-evidence-certificate-hint = Prova l'esito e la sua data. Lo conservi nel suo archivio.
 portal-evidence-posting-certificate = Prova di invio (PDF)
@@ -177,6 +215,15 @@ portal-evidence-posting-certificate-hint = Prova entro quando esisteva la sua ra
 portal-evidence-opening = Prova del contenuto
 portal-evidence-opening-hint = Insieme a un certificato prova ciò che ha scritto, anche senza accettazione.
 portal-kept-until = Disponibile fino al { $time }.
+portal-content-until = Contenuto conservato fino al
+portal-evidence-until = Prove conservate fino al
+portal-opening-unmailed =
+    La prova del contenuto non è stata recapitata per e-mail. La scarichi: senza accettazione è l'unica prova di ciò che
+    ha scritto.
+portal-opening-deleted =
+    La nostra copia è stata eliminata. Per provare il contenuto usi i file che ha salvato o ricevuto per e-mail.
+portal-opening-needless =
+    La nostra copia è stata eliminata. Il certificato di consegna prova il contenuto di questa raccomandata.
 portal-technical = File tecnici
 portal-evidence-sealed = Raccomandata cifrata
 portal-keep-sealed =
@@ -195,7 +242,8 @@ portal-reason-hint = L'avviso è una normale e-mail non cifrata.
 portal-withdrawing = Il ritiro è in corso di registrazione.
 portal-done-sent = La sua raccomandata è in viaggio.
 portal-done-reminded = Il promemoria è in viaggio.
-portal-reminder-limit = Nessun promemoria inviato. Il limite è di uno all'ora e dieci per raccomandata.
+portal-reminder-limit =
+    L'ultimo promemoria è stato inviato il { $time }. Il limite è di uno all'ora e dieci per raccomandata.
 portal-too-late = Non è stato più possibile, perché la raccomandata non è più in attesa.
 
 ## The portal: error pages

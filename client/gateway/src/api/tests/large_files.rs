@@ -94,7 +94,7 @@ async fn check_quota(database: &str) {
     assert_eq!(site.post("/v1/mails", &mail(json!({}))).await.status, 201);
     assert_eq!(store.stored_bytes("example.com").await.unwrap(), 0);
 
-    store.archive(&store.mail(&first).await.unwrap().unwrap()).await.unwrap();
+    store.archive(&store.mail(&first).await.unwrap().unwrap(), false).await.unwrap();
     assert_eq!(store.stored_bytes("example.org").await.unwrap(), 0);
     let (one, other) =
         tokio::join!(upload(&site, "3", json!({}), &file), upload(&site, "4", json!({}), &file));

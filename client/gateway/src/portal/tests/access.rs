@@ -1,16 +1,16 @@
 use axum::body::Body;
 
-use super::site::{ANNA, BEN, CLERK, LETTER, PARTNER, Site, address};
+use super::site::{ANNA, BEN, CLERK, LETTER, MANAGER, PARTNER, Site, address};
 use crate::portal::private_routes;
 
 const EVIDENCE: [&str; 6] = ["certificate", "posting-certificate", "opening", "proof", "posting", "sealed"];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn no_route_serves_anybody_but_the_sender() {
+async fn routes_serve_only_the_sender_and_her_managers() {
     let mut site = Site::new().await;
     site.start_queue();
     let anna = site.user(ANNA).await;
-    anna.send(&[], &[]).await;
+    anna.send(&[("reference", "114")], &[("a.txt", "Termination")]).await;
     let (cookie, _) = site.accept(BEN).await;
     site.mail_to(ANNA, "Accepted:").await;
     anna.send(&[("to", "desk@bank.example")], &[]).await;
@@ -20,21 +20,25 @@ async fn no_route_serves_anybody_but_the_sender() {
     let mut paths = Vec::new();
     for (route, _) in private_routes() {
         let route = route.replace("/drafts/{id}", &draft).replace("{file}", preview.between("/files/", "\""));
+        let route = route.replace("{number}", "0");
         for mail in &mails {
             paths.extend(EVIDENCE.map(|kind| route.replace("{id}", &mail.exchange).replace("{kind}", kind)));
         }
     }
     paths.dedup();
     let is_annas =
-        |path: &str| path.starts_with("/drafts/") || path.starts_with("/mails/") || path.contains('?');
-    paths.extend(["/", "/export.csv"].map(|path| format!("{path}?mailbox={ANNA}")));
+        |path: &str| path.starts_with("/drafts/") || path.starts_with("/mails/") || path.contains("?mailbox");
+    for query in ["mailbox=anna@example.org", "mailbox=example.org", "from=anna@example.org", "reference=114"]
+    {
+        paths.extend(["/", "/export.csv", "/certificates.zip"].map(|path| format!("{path}?{query}")));
+    }
 
     let recipient = site.stranger();
     recipient.keep(&cookie);
     recipient.keep(&cookie.replace("fairpost-mail", "__Host-fairpost-session"));
     let mut others = vec![(site.stranger(), false), (recipient, false)];
-    // A colleague, a namesake at another customer, and a recipient who is a customer.
-    for user in ["carla@example.org", "anna@law.example", "desk@bank.example"] {
+    // A colleague, a namesake at another customer, a recipient who is a customer, and that one's manager.
+    for user in ["carla@example.org", "anna@law.example", "desk@bank.example", "manager@bank.example"] {
         others.push((site.user(user).await, true));
     }
     for (other, is_signed_in) in &others {
@@ -48,6 +52,19 @@ async fn no_route_serves_anybody_but_the_sender() {
                 assert!(is_refused, "{path}: {page:?}");
             }
         }
+    }
+    let manager = site.user(MANAGER).await;
+    for path in paths.iter().filter(|path| path.starts_with("/drafts/")) {
+        assert_eq!(
+            [manager.get(path).await.status, manager.post(path, &preview.revision()).await.status],
+            [404; 2]
+        );
+    }
+    for path in paths.iter().filter(|path| path.contains(&mails[1].exchange)) {
+        assert!(
+            manager.get(path).await.status == 200 || manager.post(path, &[]).await.status == 200,
+            "{path}"
+        );
     }
     for path in &paths {
         let page = anna.request("POST", path, &[("sec-fetch-site", "same-site")], Body::empty()).await;

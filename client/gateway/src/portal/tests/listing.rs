@@ -48,7 +48,7 @@ async fn the_list_pages_filters_and_puts_problems_first() {
         ("status=accepted", &[4]),
         ("status=attention", &[3, 1]),
     ] {
-        for path in ["/", "/export.csv"] {
+        for path in ["/", "/export.csv", "/certificates.zip"] {
             assert_eq!(
                 numbers(anna.get(&format!("{path}?{query}")).await.expect(200, "")),
                 expected,
@@ -56,6 +56,7 @@ async fn the_list_pages_filters_and_puts_problems_first() {
             );
         }
     }
+    anna.get("/export.csv").await.expect(200, "Letter 3,case 1,Check delivery,");
     anna.get("/?since=yesterday").await.expect(422, "valid date");
     anna.post("/mails/3/dismiss", &[]).await.expect(200, "451 mailbox busy");
     anna.post("/mails/1/dismiss", &[]).await;
@@ -67,5 +68,7 @@ async fn the_list_pages_filters_and_puts_problems_first() {
         listed.extend(numbers(&page));
     }
     assert_eq!(listed, (0..COUNT).rev().collect::<Vec<_>>());
-    assert_eq!(numbers(&anna.get("/export.csv").await), listed);
+    for path in ["/export.csv", "/export.csv?reference=CASE", "/certificates.zip"] {
+        assert_eq!(numbers(&anna.get(path).await), listed);
+    }
 }

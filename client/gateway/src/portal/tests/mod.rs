@@ -1,10 +1,15 @@
 //! The portal without a browser. `tests/portal` has the tests in Chromium, and those with an OpenID provider.
 
 mod access;
+mod doubts;
 mod files;
+mod filing;
+mod firm;
 mod fuzzing;
+mod letters;
 mod listing;
 mod notices;
 mod sending;
 mod signing_in;
 mod site;
+mod stale_pages;

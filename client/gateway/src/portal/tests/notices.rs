@@ -1,6 +1,7 @@
 //! Copies of the outcome and notices of withdrawal, by the portal, the API and header fields.
 
 use fairpost::delivery_certificate;
+use mail_parser::MimeHeaders as _;
 use serde_json::{Value, json};
 
 use super::site::{ANNA, BEN, Site};
@@ -10,7 +11,7 @@ use crate::testing::submit;
 
 const COUNSEL: &str = "counsel@example.com";
 
-async fn call(site: &Site, path: &str, body: &Value) -> (u16, Value) {
+pub(super) async fn call(site: &Site, path: &str, body: &Value) -> (u16, Value) {
     let key = keys::add(site.gateway.store.database(), &site.gateway.config, "example.org", "test")
         .await
         .unwrap()
@@ -47,7 +48,7 @@ async fn the_portal_reminds_and_withdraws_with_a_notice() {
     let mut site = Site::new().await;
     site.start_queue();
     let anna = site.user(ANNA).await;
-    let path = anna.send(&[("copy_to", COUNSEL)], &[]).await.path.replace("?done=sent", "");
+    let path = anna.send(&[("copy_to", COUNSEL), ("reference", "114")], &[]).await.mail_path();
     site.mail_to(ANNA, &format!("https://send.example.org{path}")).await;
     anna.post(&format!("{path}/remind"), &[]).await.expect(200, "reminder is on its way");
     site.mail_to(BEN, "Reminder").await;
@@ -55,6 +56,12 @@ async fn the_portal_reminds_and_withdraws_with_a_notice() {
     let (notice, copy) =
         (site.mail_to(BEN, "Wrong <b>date").await, site.mail_to(COUNSEL, "Withdrawn:").await);
     assert!(notice.body_html(0).unwrap().contains("Wrong &lt;b&gt;date"));
+    let own = site.mail_to(ANNA, "Withdrawn:").await;
+    assert_eq!(
+        own.attachment(0).unwrap().attachment_name(),
+        Some("certificate.pdf"),
+        "without keep_references"
+    );
     for mail in [&notice, &copy] {
         assert!(!format!("{:?} {:?}", mail.subject(), mail.body_text(0)).contains("Termination"));
     }

@@ -54,7 +54,7 @@ async fn only_the_previewed_revision_is_sent() {
     let site = Site::new().await;
     let anna = site.user(ANNA).await;
     let (draft, preview) = anna.write(&[("text", "First version")], &[]).await;
-    anna.post(&draft, &LETTER).await;
+    anna.post(&draft, &[&LETTER[..], &anna.get(&draft).await.revision()].concat()).await;
     anna.post(&format!("{draft}/send"), &preview.revision()).await.expect(200, "has changed");
     assert!(site.mails_of(ANNA).await.is_empty());
 }

@@ -26,12 +26,16 @@ async fn a_code_works_once_in_its_browser() {
     browser.post("/sign-in/code", &[("address", CLERK), ("code", &code)]).await.expect(422, "incorrect");
     let elsewhere = browser.at(&site.second(|_| ()).await);
     assert_eq!(elsewhere.post("/sign-in/code", &form).await.expect(200, ANNA).path, "/drafts");
-    browser.post("/sign-in/code", &form).await.expect(422, "incorrect");
+    // A double click, without and with the first response's cookie.
+    for _ in 0..2 {
+        assert_eq!(browser.post("/sign-in/code", &form).await.path, "/drafts");
+    }
 
     let copy = elsewhere.at(&site.gateway);
     assert!(is_signed_in(&copy).await);
     elsewhere.post("/sign-out", &[]).await;
-    assert!(!is_signed_in(&copy).await);
+    assert!(!is_signed_in(&copy).await && !is_signed_in(&browser).await);
+    browser.post("/sign-in/code", &form).await.expect(422, "incorrect");
 }
 
 #[tokio::test]
@@ -97,8 +101,13 @@ async fn mistakes_in_the_section_are_named() {
         ("send.example.org", "example.org/send", "without a path"),
         (".code = true", ".code = false", "no way to sign in"),
         (".code = true", google, "private Google accounts"),
-        ("'bank.example'.code", "'example.net'.code", "not in `customers`"),
+        ("'bank.example'.", "'example.net'.", "not in `customers`"),
         ("partner@law.example", ANNA, "not an address in that domain"),
+        ("manager@bank.example", ANNA, "has the manager anna@example.org"),
+        ("manager@bank.example", "paul,weber@bank.example", "paul,weber"),
+        ("factor = \"sms\"", "senders = ['anna@example.org']", "senders has anna@example.org"),
+        ("factor = \"sms\"", "keep_days = 89", "less than keep_days"),
+        ("cards.ask_providers = false", "provider.senders = []", "[provider] can't have"),
         (CLERK, BEN, "not a customer's address"),
     ] {
         std::fs::write(&path, text.replace(right, wrong)).unwrap();

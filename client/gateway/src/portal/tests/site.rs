@@ -17,13 +17,14 @@ use tokio::task::JoinSet;
 use tower::ServiceExt as _;
 
 use crate::demo::mailboxes::Mailboxes;
-use crate::model::{AddressOrDomain, Mail};
+use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome};
 use crate::queue::tests::verdicts::support::{Behaviour, World};
 use crate::{Config, Gateway, api, pickup_pages, portal, queue};
 
 pub(super) const ANNA: &str = "anna@example.org";
 pub(super) const BEN: &str = "ben@example.net";
 pub(super) const CLERK: &str = "clerk@law.example";
+pub(super) const MANAGER: &str = "manager@example.org";
 pub(super) const PARTNER: &str = "partner@law.example";
 pub(super) const LETTER: [(&str, &str); 3] =
     [("to", BEN), ("subject", "Termination"), ("text", "The lease ends.")];
@@ -72,7 +73,9 @@ impl Site {
             url = 'https://send.example.org'
             max_bytes = {MAX_BYTES}
             domains.'example.org'.code = true
+            domains.'example.org'.managers = ['{MANAGER}']
             domains.'bank.example'.code = true
+            domains.'bank.example'.managers = ['manager@bank.example']
             domains.'law.example' = {{ code = true, mailboxes.'{PARTNER}' = ['{CLERK}'] }}",
             include_str!("inputs/domains.toml")
         );
@@ -113,6 +116,12 @@ impl Site {
         self.gateway.store.mails_of(&owner, &Default::default(), None, 1000).await.unwrap()
     }
 
+    /// Ends a mail without the cluster, and so without a proof.
+    pub(super) async fn end(&self, mail: &Mail, stage: Stage) {
+        let task = Task::Follow { mail: mail.id.clone() };
+        self.gateway.store.complete(&task, &TaskOutcome::Reached { stage, at: None }).await.unwrap();
+    }
+
     /// Waits for a mail whose subject or text has these words.
     pub(super) async fn mail_to(&self, recipient: &str, words: &str) -> Message<'static> {
         let find = |bytes: &[u8]| {
@@ -151,7 +160,6 @@ pub(super) struct Browser {
     cookies: Mutex<BTreeMap<String, String>>,
 }
 
-#[derive(Debug)]
 pub(super) struct Page {
     pub(super) status: u16,
     /// After all redirects.
@@ -159,9 +167,21 @@ pub(super) struct Page {
     pub(super) headers: HeaderMap,
     /// Without a page's head.
     pub(super) text: String,
+    pub(super) bytes: Vec<u8>,
+}
+
+impl std::fmt::Debug for Page {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{} at {}: {}", self.status, self.path, self.text)
+    }
 }
 
 impl Page {
+    /// The path of the mail that was just sent.
+    pub(super) fn mail_path(&self) -> String {
+        self.path.strip_suffix("?done=sent").unwrap_or_else(|| panic!("{self:?}")).to_owned()
+    }
+
     pub(super) fn between(&self, before: &str, after: &str) -> &str {
         self.text
             .split_once(before)
@@ -223,9 +243,10 @@ impl Browser {
             } else if parts.headers.contains_key("refresh") {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             } else {
-                let text = String::from_utf8_lossy(&to_bytes(body, usize::MAX).await.unwrap()).into_owned();
+                let bytes = to_bytes(body, usize::MAX).await.unwrap().to_vec();
+                let text = String::from_utf8_lossy(&bytes).into_owned();
                 let text = text.split_once("</head>").map_or(text.as_str(), |(_, body)| body).to_owned();
-                return Page { status: parts.status.as_u16(), path, headers: parts.headers, text };
+                return Page { status: parts.status.as_u16(), path, headers: parts.headers, text, bytes };
             }
         }
     }

@@ -236,7 +236,7 @@ async fn attach_certificate(
         notification.attach_certificate(without_mail, "certificate.pdf", small);
     }
     if is_separate {
-        notification.say_with("notify-sealed-kept", "days", &gateway.config.keep_days.to_string());
+        notification.say_with("notify-sealed-kept", "days", &gateway.config.content_days(mail).to_string());
     }
     Ok(())
 }

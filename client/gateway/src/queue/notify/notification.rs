@@ -10,7 +10,7 @@ use crate::brand::Brand;
 use crate::files::SpooledBuffer;
 use crate::i18n::LocalizedTexts;
 use crate::message::{Attachment, Message, TextBlock};
-use crate::model::{Mail, Purpose, SecondFactor, display_line, random_id};
+use crate::model::{Mail, Purpose, SecondFactor, display_line, random_id, reference};
 use crate::smtp::{self, Relay, ReturnPath};
 
 /// The most characters that are quoted of a mail server's words.
@@ -103,6 +103,11 @@ impl<'n> Notification<'n> {
     }
 
     pub(super) fn attach(&mut self, name: &'static str, media_type: &'static str, content: SpooledBuffer) {
+        // In a set-up without that setting, programs may pick attachments by their fixed names.
+        let name = match self.gateway.config.evidence.keep_references {
+            true => reference::file_name(self.mail, name),
+            false => name.to_owned(),
+        };
         self.message.attachments.push(Attachment::File { name, media_type, content });
     }
 
@@ -119,6 +124,9 @@ impl<'n> Notification<'n> {
     /// The inner result is Postfix's answer.
     pub(super) async fn send(self, relay: &Relay) -> anyhow::Result<Result<(), smtp::Error>> {
         let Self { gateway, mail, brand, texts, mut message, has_certificate, is_tracked, .. } = self;
+        if let Some(reference) = &mail.options.reference {
+            message.blocks.push(TextBlock::Facts(vec![(texts.get("portal-reference"), reference.clone())]));
+        }
         if let Some(url) = gateway.config.verification_page().filter(|_| has_certificate) {
             let (label, introduction) = (texts.get("notify-verify-button"), texts.get("notify-verify"));
             message.blocks.push(TextBlock::Link { label, introduction, url });

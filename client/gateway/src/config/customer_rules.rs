@@ -1,0 +1,78 @@
+//! A customer domain's own rules: who may send, and how long its mails keep their content.
+
+use std::collections::BTreeSet;
+
+use fairpost::{Address, Span, Timestamp, address};
+use serde::{Deserialize, Serialize};
+
+use super::Config;
+use crate::model::{Mail, MailForPickup};
+
+/// Addresses, whose letter case does not matter.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+#[serde(try_from = "Vec<String>")]
+pub struct AddressSet(BTreeSet<String>);
+
+impl TryFrom<Vec<String>> for AddressSet {
+    type Error = address::Error;
+
+    fn try_from(typed: Vec<String>) -> Result<Self, Self::Error> {
+        let read = |typed: &String| Ok(address::read(typed)?.as_str().to_ascii_lowercase());
+        typed.iter().map(read).collect::<Result<_, _>>().map(Self)
+    }
+}
+
+impl AddressSet {
+    pub fn contains(&self, address: &Address) -> bool {
+        self.0.contains(&address.as_str().to_ascii_lowercase())
+    }
+
+    /// The first address that is not in this domain.
+    pub(super) fn outside(&self, domain: &str) -> Option<&String> {
+        let suffix = format!("@{}", domain.to_ascii_lowercase());
+        self.0.iter().find(|address| !address.ends_with(&suffix))
+    }
+}
+
+impl Config {
+    /// Whether the domain of this customer's address lets it send.
+    pub fn may_send(&self, user: &Address) -> bool {
+        self.setting(user, |profile| profile.senders.as_ref()).is_none_or(|senders| senders.contains(user))
+    }
+
+    /// For how many days after its deadline a mail keeps its content.
+    pub(crate) fn content_days(&self, mail: &Mail) -> u32 {
+        mail.options.keep_days.unwrap_or(0).max(self.keep_days)
+    }
+
+    pub(crate) fn content_kept_until(&self, mail: &Mail) -> Timestamp {
+        mail.expires.plus(days(self.content_days(mail)))
+    }
+
+    /// Until when a recipient's link works. `mail` is `None` if it came from another provider.
+    pub(crate) fn readable_until(&self, delivery: &MailForPickup, mail: Option<&Mail>) -> Timestamp {
+        mail.map_or(delivery.expires.plus(days(self.keep_days)), |mail| self.content_kept_until(mail))
+    }
+
+    pub(super) fn customer_rules_conflict(&self) -> Option<String> {
+        if self.provider.senders.is_some() || self.provider.keep_days.is_some() {
+            return Some(
+                "[provider] can't have senders or keep_days: set them in [domains.\"DOMAIN\"]".to_owned(),
+            );
+        }
+        self.domains.iter().find_map(|(name, profile)| {
+            if profile.keep_days.is_some_and(|days| days < self.keep_days) {
+                return Some(format!(
+                    "domains.{name:?}.keep_days is less than keep_days ({})",
+                    self.keep_days
+                ));
+            }
+            let outsider = profile.senders.as_ref()?.outside(name)?;
+            Some(format!("domains.{name:?}.senders has {outsider}, which is not an address in that domain"))
+        })
+    }
+}
+
+fn days(count: u32) -> Span {
+    Span::from_seconds(u64::from(count) * 86_400)
+}

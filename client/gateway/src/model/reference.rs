@@ -1,0 +1,51 @@
+//! What a firm files a mail by: its reference, and who sent it.
+
+use std::collections::BTreeSet;
+
+use unicode_normalization::UnicodeNormalization as _;
+
+use super::Mail;
+use super::spelling::fold;
+
+/// The key in a mail's metadata under which the portal names the user of a shared mailbox.
+pub(crate) const SENT_BY: &str = "sent_by";
+const MAX_WORDS: usize = 8;
+/// File systems allow 255 bytes, and Windows 260 characters for the whole path.
+const MAX_PREFIX_BYTES: usize = 80;
+
+/// The user of a shared mailbox who sent the mail. Version 0.3.0 has her in the metadata only.
+pub(crate) fn sent_by(mail: &Mail) -> Option<&str> {
+    mail.options.sent_by.as_ref().or(mail.options.metadata.get(SENT_BY)).map(String::as_str)
+}
+
+fn words(text: &str) -> impl Iterator<Item = String> {
+    text.split(|letter: char| letter.is_whitespace() || ",;:()".contains(letter))
+        .map(fold)
+        .filter(|word| !word.is_empty())
+}
+
+/// What is looked up for a search.
+pub(crate) fn term(typed: &str) -> String {
+    words(typed).collect()
+}
+
+/// The terms that find a reference: all of it, each of its first words, and all up to such a word.
+pub(crate) fn terms(reference: &str) -> BTreeSet<String> {
+    let (mut terms, mut start) = (BTreeSet::from([term(reference)]), String::new());
+    for word in words(reference).take(MAX_WORDS) {
+        start += &word;
+        terms.extend([start.clone(), word]);
+    }
+    terms
+}
+
+/// Puts the letters and digits of the mail's reference before a name. Never use it for a recipient's file.
+pub(crate) fn file_name(mail: &Mail, name: &str) -> String {
+    let reference: String = mail.options.reference.as_deref().unwrap_or_default().nfc().collect();
+    let words = reference.split(|letter: char| !letter.is_alphanumeric()).filter(|word| !word.is_empty());
+    let mut prefix = words.collect::<Vec<_>>().join("-");
+    while prefix.len() > MAX_PREFIX_BYTES {
+        prefix.pop();
+    }
+    if prefix.is_empty() { name.to_owned() } else { format!("{prefix}_{name}") }
+}

@@ -1,0 +1,33 @@
+//! A draft's last day. Unless the sender has chosen one, it is counted from the sending.
+
+use fairpost::{Address, Span, seal};
+
+use super::visit::User;
+use crate::model::{DelayAfterSubmission, spelling};
+use crate::store::portal_drafts::Fields;
+
+const DAY_MILLIS: u64 = 86_400_000;
+
+pub(super) fn default_days(user: &User, sender: &Address) -> u64 {
+    let days = user.gateway().config.setting(sender, |profile| profile.days);
+    days.map_or(seal::Options::default().lifetime.millis() / DAY_MILLIS, u64::from)
+}
+
+/// `None` if the end of that day would be too late for the cluster. The days then count to the second.
+pub(super) fn default_last_day(user: &User, sender: &Address) -> Option<String> {
+    let days = default_days(user, sender);
+    let day = user.local(user.now.plus(Span::from_millis(days * DAY_MILLIS))).date();
+    (days < u64::from(user.gateway().clusters.max_days())).then(|| day.to_string())
+}
+
+/// Whether the chosen last day leaves the recipient less than a day.
+pub(super) fn is_short(user: &User, fields: &Fields) -> bool {
+    spelling::date(fields.get("last_day")).is_some_and(|day| day <= user.local(user.now).date())
+}
+
+/// Those of the reminders that come before the default deadline, as the form has them.
+pub(super) fn reminders_field(user: &User, sender: &Address, reminders: &[DelayAfterSubmission]) -> String {
+    let lifetime = default_days(user, sender) * DAY_MILLIS;
+    let in_time = reminders.iter().filter(|delay| delay.span().millis() < lifetime);
+    in_time.map(|delay| String::from(*delay).replace('d', "")).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,183 @@
+//! A mail's evidence: which files there are, for how long, and their downloads.
+
+use axum::Extension;
+use axum::extract::Path;
+use fairpost::{Span, Timestamp};
+use maud::{Markup, html};
+
+use super::mail;
+use super::visit::{Answer, Failure, User};
+use crate::config::{MAX_ATTACHED_BYTES, MAX_BYTES};
+use crate::model::{Mail, Stage, Task, TimelineEntry, TimelineEventKind, reference};
+use crate::{evidence, http_transfer};
+
+const PDF: &str = "application/pdf";
+const BINARY: &str = "application/octet-stream";
+
+/// What is stored of a mail.
+pub(super) struct Documents {
+    has_posting: bool,
+    has_opening: bool,
+    /// Whether no notification brings the sender her opening.
+    is_only_copy: bool,
+    /// Whether the accepted mail is too large for its certificate.
+    is_separate: bool,
+    pub(super) has_letter: bool,
+}
+
+impl Documents {
+    pub(super) async fn of(user: &User, mail: &Mail, timeline: &[TimelineEntry]) -> Result<Self, Failure> {
+        let store = user.store();
+        // In this order: the task ends after it has stored the proof.
+        let has_posting = is_posting(user, mail).await? || store.posting(&mail.exchange).await?.is_some();
+        let sealed = match mail.stage {
+            Stage::Accepted => store.files().read(&mail.sealed_file()).await.unwrap_or_default(),
+            _ => None,
+        };
+        // A file that can't be read now has not been deleted.
+        let opening = store.files().read(&mail.opening_file()).await;
+        let has_opening = !mail.is_archived && !matches!(opening, Ok(None));
+        let limit = user.gateway().config.max_bytes_by_mail().saturating_add(MAX_ATTACHED_BYTES - MAX_BYTES);
+        let is_only_copy = mail.options.is_silent
+            || opening.unwrap_or_default().is_some_and(|file| file.size().is_ok_and(|size| size > limit))
+            || timeline.iter().any(|entry| entry.step == TimelineEventKind::NotificationBounced);
+        Ok(Self {
+            has_posting,
+            has_opening,
+            is_only_copy,
+            has_letter: has_opening || sealed.is_some(),
+            is_separate: sealed.is_some_and(|sealed| !evidence::can_embed(&sealed)),
+        })
+    }
+
+    /// Asks for the downloads without which the sender can't prove the content.
+    pub(super) fn requests(&self, user: &User, mail: &Mail) -> Markup {
+        html! {
+            @if self.has_opening && self.is_only_copy && mail.stage != Stage::Accepted {
+                p.warning {
+                    span { (user.say("portal-opening-unmailed")) " " (opening_kept_until(user, mail)) }
+                    (link(user, mail, "opening"))
+                }
+            }
+            @if self.is_separate { p.note { (user.say("portal-keep-sealed")) " " (link(user, mail, "sealed")) } }
+        }
+    }
+
+    pub(super) fn list(&self, user: &User, mail: &Mail) -> Markup {
+        let (config, has_ended) = (&user.gateway().config, mail.stage.is_end());
+        let existing = |kinds: [(&'static str, bool); 3]| {
+            kinds.into_iter().filter_map(|(kind, exists)| exists.then_some(kind))
+        };
+        let documents = existing([
+            ("certificate", has_ended),
+            ("posting-certificate", self.has_posting),
+            ("opening", self.has_opening),
+        ]);
+        let technical =
+            existing([("proof", has_ended), ("posting", self.has_posting), ("sealed", !mail.is_archived)]);
+        let is_in_certificate = mail.stage == Stage::Accepted && !mail.is_archived && !self.is_separate;
+        let gone = if is_in_certificate { "portal-opening-needless" } else { "portal-opening-deleted" };
+        html! {
+            @if !has_ended { p.soft { (user.say("portal-evidence-later")) } }
+            @if mail.is_archived { p.soft { (user.say("portal-archived")) } }
+            ul.rows {
+                @for kind in documents {
+                    li { div {
+                        b { (link(user, mail, kind)) }
+                        p.hint {
+                            (user.say(&format!("portal-evidence-{kind}-hint")))
+                            @if kind == "opening" { " " (opening_kept_until(user, mail)) }
+                        }
+                    } }
+                }
+                @if !self.has_opening {
+                    li { div { b { (user.say("portal-evidence-opening")) } p.hint { (user.say(gone)) } } }
+                }
+                li { p.hint {
+                    (user.say("portal-technical"))
+                    @for kind in technical { " · " (link(user, mail, kind)) }
+                } }
+            }
+            @if let Some(url) = config.verification_page() {
+                a.button.second href=(url) { (user.say("notify-verify-button")) }
+            }
+        }
+    }
+
+    /// Until when the letter can be read, and until when the evidence is kept.
+    pub(super) fn retention(&self, user: &User, mail: &Mail) -> [(&'static str, String); 2] {
+        let config = &user.gateway().config;
+        let (content, days) = (config.content_kept_until(mail), config.evidence.keep_days.unwrap_or(0));
+        let evidence = content.max(mail.expires.plus(Span::from_seconds(u64::from(days) * 86_400)));
+        // Nothing but its opening reveals a mail that was not accepted.
+        let letter = if mail.stage == Stage::Accepted { Some(content) } else { opening_end(user, mail) };
+        [
+            ("portal-content-until", letter.filter(|_| self.has_letter)),
+            ("portal-evidence-until", Some(evidence)),
+        ]
+        .map(|(label, at)| (label, future_date(user, at).unwrap_or_default()))
+    }
+}
+
+fn link(user: &User, mail: &Mail, kind: &str) -> Markup {
+    let label = user.say(&format!("portal-evidence-{kind}"));
+    html! { a href={ "/mails/" (mail.exchange) "/evidence/" (kind) } { (label) } }
+}
+
+/// `None` while that may depend on the outcome.
+fn opening_end(user: &User, mail: &Mail) -> Option<Timestamp> {
+    let config = &user.gateway().config;
+    let is_settled = mail.stage.is_end() || config.keeps_content(&mail.sender);
+    config.opening_kept_until(mail).or(is_settled.then(|| config.content_kept_until(mail)))
+}
+
+fn future_date(user: &User, at: Option<Timestamp>) -> Option<String> {
+    at.filter(|at| user.now < *at).map(|at| user.texts.date(at))
+}
+
+fn opening_kept_until(user: &User, mail: &Mail) -> String {
+    let date = future_date(user, opening_end(user, mail));
+    date.map(|date| user.say_with("portal-kept-until", "time", date)).unwrap_or_default()
+}
+
+/// With enough of the mail's number that no two of a day's mails share it.
+pub(super) fn file_name(user: &User, mail: &Mail, kind: &str, extension: &str) -> String {
+    let (day, number) = (user.local(mail.created).date(), &mail.exchange);
+    reference::file_name(mail, &format!("{kind}-{day}-{number:.16}.{extension}"))
+}
+
+/// Whether the proof of posting is still to come.
+async fn is_posting(user: &User, mail: &Mail) -> Result<bool, Failure> {
+    Ok(mail.posted.is_none() && user.store().has_task(&Task::Post { mail: mail.id.clone() }).await?)
+}
+
+pub(super) async fn download(
+    Extension(user): Extension<User>,
+    Path((id, kind)): Path<(String, String)>,
+) -> Answer {
+    let (mail, gateway, files) = (mail::visible(&user, &id).await?, user.gateway(), user.store().files());
+    let delayed = |error: anyhow::Error| {
+        tracing::warn!("cannot create a delivery certificate now: {error:#}");
+        Failure::NotReady
+    };
+    let (content, media_type, extension) = match kind.as_str() {
+        "posting" | "posting-certificate" if is_posting(&user, &mail).await? => {
+            return Err(Failure::NotReady);
+        }
+        "certificate" => {
+            (Box::pin(evidence::certificate(gateway, &mail)).await.map_err(delayed)?, PDF, "pdf")
+        }
+        "posting-certificate" => {
+            let certificate =
+                Box::pin(evidence::posting_certificate(gateway, &mail, true)).await.map_err(delayed)?;
+            (certificate.map(|certificate| certificate.pdf.into()), PDF, "pdf")
+        }
+        "posting" => (user.store().posting(&mail.exchange).await?.map(Into::into), BINARY, "posting"),
+        "proof" => (files.read(&mail.proof_file()).await?, BINARY, "proof"),
+        "opening" => (files.read(&mail.opening_file()).await?, BINARY, "opening"),
+        "sealed" => (files.read(&mail.sealed_file()).await?, BINARY, "fairpost"),
+        _ => return Err(Failure::NotFound),
+    };
+    let name = file_name(&user, &mail, &kind, extension);
+    Ok(http_transfer::download(&user.headers, &name, media_type, content.ok_or(Failure::NotFound)?).await?)
+}

@@ -1,0 +1,82 @@
+//! The letter of a sent mail: on a page that can be printed, and as files.
+
+use std::io::{self, Seek as _, SeekFrom};
+
+use axum::Extension;
+use axum::extract::Path;
+use axum::http::StatusCode;
+use maud::html;
+use tokio::task::spawn_blocking;
+
+use super::stored_letter::{Outline, StoredLetter};
+use super::visit::{Answer, Failure, User};
+use super::{documents, layout, mail, send_again};
+use crate::files::SpooledBuffer;
+use crate::http_transfer::{self, Download};
+use crate::idn::readable;
+use crate::model::{Mail, sender_label};
+
+async fn open(user: &User, mail: &Mail) -> Result<StoredLetter, Failure> {
+    Box::pin(StoredLetter::open(user.gateway(), mail)).await?.ok_or(Failure::NotFound)
+}
+
+pub(super) async fn read(user: &User, mail: &Mail) -> Result<(StoredLetter, Outline), Failure> {
+    let mut letter = open(user, mail).await?;
+    Ok(spawn_blocking(move || letter.outline().map(|outline| (letter, outline))).await??)
+}
+
+pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
+    let (mail, path) = (mail::visible(&user, &id).await?, format!("/mails/{id}"));
+    let ((_, outline), title) = (read(&user, &mail).await?, layout::title(&user, &mail));
+    let facts = [
+        ("label-from", sender_label(&mail.sender, &mail.options)),
+        ("label-to", readable(mail.recipient.as_str())),
+        ("label-sent", user.texts.date(mail.created)),
+        ("portal-reference", mail.options.reference.clone().unwrap_or_default()),
+        ("label-number", mail.exchange.clone()),
+    ];
+    let content = html! {
+        .heading {
+            h1 { bdi { (title) } }
+            a.button.second href=(path) { (user.say("portal-back")) }
+            a.button.second href={ (path) "/letter.eml" } { (user.say("portal-letter-download")) }
+            (send_again::button(&user, &mail))
+        }
+        @if outline.is_simplified { p.note { (user.say("portal-letter-simplified")) } }
+        .columns {
+            section.card {
+                p.plain { @if outline.text.is_empty() { (user.say("read-empty")) } @else { (outline.text) } }
+                @if !outline.files.is_empty() { h2 { (user.say("read-files")) } }
+                ul.rows {
+                    @for (number, file) in outline.files.iter().enumerate() {
+                        li { a href={ (path) "/letter/" (number) } download { bdi { (file.name) } } }
+                    }
+                }
+            }
+            section.card.side { h2 { (user.say("portal-details")) } (layout::facts(&user, &facts)) }
+        }
+    };
+    Ok(layout::page(&user, StatusCode::OK, &title, &content))
+}
+
+pub(super) async fn whole(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
+    let mail = mail::visible(&user, &id).await?;
+    let StoredLetter { mut content, start } = open(&user, &mail).await?;
+    let (name, size) =
+        (documents::file_name(&user, &mail, "letter", "eml"), content.size()?.saturating_sub(start));
+    let read_from = move |offset: u64| content.seek(SeekFrom::Start(start + offset)).map(|_| content);
+    let download = Download { name: &name, media_type: "message/rfc822", size, version: &id };
+    Ok(download.respond(&user.headers, read_from).await?)
+}
+
+pub(super) async fn file(
+    Extension(user): Extension<User>,
+    Path((id, number)): Path<(String, String)>,
+) -> Answer {
+    let (mut letter, outline) = read(&user, &mail::visible(&user, &id).await?).await?;
+    let part = number.parse().ok().and_then(|number| outline.files.into_iter().nth(number));
+    let part = part.ok_or(Failure::NotFound)?;
+    let decode = move || io::Result::Ok((SpooledBuffer::of(letter.decode(&part)?)?, part.name));
+    let (content, name) = spawn_blocking(decode).await??;
+    Ok(http_transfer::download(&user.headers, &name, "application/octet-stream", content).await?)
+}

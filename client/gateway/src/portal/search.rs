@@ -1,0 +1,81 @@
+//! The mails that a request's query selects, for the list and its exports.
+//!
+//! A page is read from an index at a cursor, and nothing is counted, so its cost does not grow with the mailbox. Only
+//! the search for a part of an address reads on until it has filled the page.
+
+use fairpost::{Timestamp, address};
+use jiff::civil::Date;
+
+use super::form::Problem;
+use super::visit::{Failure, User};
+use crate::model::{AddressOrDomain, Mail, Stage, domain};
+use crate::store::paginated_queries::{Cursor, MailFilter};
+use crate::store::{self, millis};
+
+pub(super) const FILTERS: [&str; 6] = ["from", "to", "reference", "status", "since", "until"];
+
+#[derive(Clone)]
+pub(super) struct Search {
+    pub(super) owner: AddressOrDomain,
+    pub(super) filter: MailFilter,
+}
+
+#[derive(Default)]
+pub(super) struct Found {
+    pub(super) mails: Vec<Mail>,
+    /// The ids of those that need attention.
+    pub(super) marked: Vec<String>,
+    /// The cursor of the next page, if there is one.
+    pub(super) next: Option<Cursor>,
+}
+
+/// The mailbox or domain that the query names, if the user may see it. The default is her first.
+pub(super) fn scope(user: &User) -> Result<AddressOrDomain, Failure> {
+    let name = user.query.get("mailbox");
+    user.scopes()
+        .into_iter()
+        .find(|scope| name.is_empty() || scope.to_string().eq_ignore_ascii_case(name))
+        .ok_or(Failure::NotFound)
+}
+
+impl Search {
+    pub(super) fn read(user: &User, scope: &AddressOrDomain) -> Result<Self, Problem> {
+        let start_of_day = |name: &str, is_next: bool| {
+            let read = |text: &str| {
+                let day = text.parse::<Date>().and_then(|day| if is_next { day.tomorrow() } else { Ok(day) });
+                let start = day.ok()?.to_zoned_datetime(user.brand.zone.clone()).ok()?;
+                Timestamp::from_millis(u64::try_from(start.timestamp().as_millisecond()).unwrap_or(0))
+            };
+            let problem = || (name.to_owned(), user.say("portal-bad-date"));
+            user.query.filled(name).map(|text| read(text).ok_or_else(problem)).transpose()
+        };
+        let owner = match user.query.filled("from") {
+            Some(typed) => {
+                let sender = address::read(typed).ok().filter(|sender| scope.owns(sender));
+                let problem = || ("from".to_owned(), user.say("portal-bad-colleague"));
+                AddressOrDomain::Address(sender.ok_or_else(problem)?)
+            }
+            None => scope.clone(),
+        };
+        let recipient = address::read(user.query.get("to")).ok().filter(|to| domain(to).contains('.'));
+        let filter = MailFilter {
+            stage: Stage::from_name(user.query.get("status")),
+            needs_attention: user.query.get("status") == "attention",
+            recipient_part: user.query.filled("to").filter(|_| recipient.is_none()).map(str::to_owned),
+            recipient,
+            reference: None,
+            reference_words: user.query.filled("reference").map(str::to_owned),
+            created_from: start_of_day("since", false)?,
+            created_before: start_of_day("until", true)?,
+        };
+        Ok(Self { owner, filter })
+    }
+
+    pub(super) async fn page(&self, user: &User, after: Option<Cursor>, limit: u32) -> store::Result<Found> {
+        let mut mails = user.store().mails_of(&self.owner, &self.filter, after, limit + 1).await?;
+        let has_more = mails.len() > limit as usize;
+        mails.truncate(limit as usize);
+        let next = mails.last().filter(|_| has_more).map(|last| (millis(last.created), last.id.clone()));
+        Ok(Found { marked: user.store().needing_attention(&mails).await?, mails, next })
+    }
+}

@@ -1,0 +1,139 @@
+//! Makes a new draft of a sent mail, with a fresh deadline.
+//!
+//! The draft is from one of the user's own mailboxes. It has all files or does not come about, and it says what else
+//! it could not take over (`tests::letters`).
+
+use std::io::{self, Read as _};
+
+use axum::Extension;
+use axum::extract::Path;
+use axum::http::StatusCode;
+use maud::{Markup, html};
+use tokio::task::spawn_blocking;
+
+use super::drafts::{self, MAX_DRAFTS};
+use super::stored_letter::{Outline, Part, StoredLetter};
+use super::upload::{MAX_FILES, Room};
+use super::visit::{Answer, Failure, User, redirect};
+use super::{deadline, layout, letter, mail, own_letter};
+use crate::idn::readable;
+use crate::model::{Mail, SecondFactor, random_id, reference};
+use crate::store::portal_drafts::{Draft, Fields};
+
+/// The hidden fields that say what a copy lacks, each with its text.
+pub(super) const LOSSES: [(&str, &str); 2] =
+    [("lost_format", "portal-again-simplified"), ("lost_check", "portal-again-check")];
+
+pub(super) fn button(user: &User, mail: &Mail) -> Markup {
+    html! {
+        @if user.may_send() {
+            form method="post" action={ "/mails/" (mail.exchange) "/again" } {
+                button.second { (user.say("portal-again")) }
+            }
+        }
+    }
+}
+
+pub(super) fn warnings(user: &User, fields: &Fields) -> Vec<String> {
+    LOSSES.into_iter().filter(|(name, _)| fields.filled(name).is_some()).map(|(_, id)| user.say(id)).collect()
+}
+
+pub(super) async fn create(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
+    let mail = mail::visible(&user, &id).await?;
+    user.require_sender()?;
+    let (letter, outline) = own_letter::read(&user, &mail).await?;
+    let (draft, fields) = (drafts::blank(&user, random_id()), fields(&user, &mail, &outline));
+    let outcome = Box::pin(fill(&user, &draft, fields, letter, outline.files)).await;
+    if outcome != Ok(None) {
+        user.store().discard_draft(&draft).await?;
+    }
+    let Some(refusal) = outcome? else { return Ok(redirect(&format!("/drafts/{}", draft.id))) };
+    let content = html! {
+        p role="alert" { (refusal) }
+        .actions { a.button.second href={ "/mails/" (id) "/letter" } { (user.say("portal-letter")) } }
+    };
+    Ok(layout::dialog(&user, StatusCode::UNPROCESSABLE_ENTITY, "portal-error-title", &content))
+}
+
+/// Returns the message if a limit is in the way. The fields come last, so that a crash leaves no letter without its
+/// files.
+async fn fill(
+    user: &User,
+    draft: &Draft,
+    fields: Fields,
+    mut letter: StoredLetter,
+    parts: Vec<Part>,
+) -> Result<Option<String>, Failure> {
+    let store = user.store();
+    if parts.len() > MAX_FILES {
+        return Ok(Some(user.say_with("portal-files-too-many", "limit", MAX_FILES)));
+    }
+    if !store.save_draft(draft, MAX_DRAFTS).await? {
+        return Ok(Some(user.say_with("portal-too-many-drafts", "limit", MAX_DRAFTS)));
+    }
+    for part in parts {
+        let Room { bytes, refusal } = Room::of(user, &store.draft_files(&draft.id).await?).await?;
+        let mut content = store.files().writer(letter.content.size()?)?;
+        let copy = move || {
+            let size = io::copy(&mut letter.decode(&part)?.take(bytes.saturating_add(1)), &mut content)?;
+            io::Result::Ok((letter, part.name, size, content))
+        };
+        let (rest, name, size, content) = spawn_blocking(copy).await??;
+        letter = rest;
+        if size > bytes {
+            return Ok(Some(refusal));
+        }
+        if !Box::pin(store.add_draft_file(draft, &name, size, content)).await? {
+            return Err(Failure::NotFound);
+        }
+    }
+    let filled = Draft { fields, ..drafts::own(user, &draft.id).await? };
+    store.save_draft(&filled, MAX_DRAFTS).await?.then_some(None).ok_or(Failure::NotFound)
+}
+
+fn fields(user: &User, mail: &Mail, outline: &Outline) -> Fields {
+    let (options, config) = (&mail.options, &user.gateway().config);
+    let sender = user.mailbox(mail.sender.as_str()).unwrap_or(&user.address);
+    let mut fields = letter::defaults(user, sender);
+    let mut set = |name: &str, value: &str| _ = fields.0.insert(name.to_owned(), value.to_owned());
+    let author = reference::sent_by(mail).unwrap_or(mail.sender.as_str());
+    if user.owns(&mail.sender) && author.eq_ignore_ascii_case(user.address.as_str()) {
+        set("sender_name", &options.sender_name);
+    }
+    set("to", &readable(mail.recipient.as_str()));
+    set("subject", &mail.subject);
+    set("text", &outline.text);
+    set("language", &mail.language);
+    set("reference", options.reference.as_deref().unwrap_or_default());
+    set("copy_to", &options.copy_to.join("; "));
+    set("reminders", &deadline::reminders_field(user, sender, &options.reminders));
+    let mut has_checks = match &options.factor {
+        None => true,
+        Some(SecondFactor::Passphrase { passphrase, is_generated }) => {
+            set("factor", "passphrase");
+            set("passphrase", if *is_generated { "" } else { passphrase });
+            true
+        }
+        Some(SecondFactor::Sms { number }) => {
+            set("factor", "sms");
+            set("phone", number);
+            config.sms.is_some()
+        }
+        Some(SecondFactor::Oidc { provider, claims }) => {
+            set("factor", &format!("oidc:{provider}"));
+            // The form can only require the recipient's address.
+            let is_default = |(name, value): (&String, &String)| {
+                name == "email_verified"
+                    || name == "email" && value.eq_ignore_ascii_case(mail.recipient.as_str())
+            };
+            config.oidc.contains_key(provider) && claims.iter().all(is_default)
+        }
+    };
+    if let Some(name) = &options.confirmer {
+        set("confirmer", name);
+        has_checks &= config.confirmers.contains_key(name);
+    }
+    set("lost_check", if has_checks { "" } else { "1" });
+    set("lost_format", if outline.is_simplified { "1" } else { "" });
+    fields
+}

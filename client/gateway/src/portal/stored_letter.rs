@@ -1,0 +1,145 @@
+//! Reads the letter of a sent mail: from its opening, or else from the sealed mail if that was accepted.
+//!
+//! Only its text is held in memory.
+
+use std::io::{self, BufReader, BufWriter, Read, Seek as _, SeekFrom, Write as _};
+use std::ops::Range;
+
+use anyhow::Context as _;
+use fairpost::{Proof, SealedMail, content_proof};
+use mail_parser::decoders::html::html_to_text;
+use tokio::sync::Semaphore;
+use tokio::task::spawn_blocking;
+
+use super::form::MAX_BYTES;
+use super::upload::file_name;
+use crate::Gateway;
+use crate::files::SpooledBuffer;
+use crate::mime::{Encoding, Entity, Header, TransferDecoder, charset, flowed};
+use crate::model::{Mail, Stage};
+
+/// Bounds the threads and temporary files of the mails that are being decrypted.
+static TURNS: Semaphore = Semaphore::const_new(2);
+
+pub(super) struct StoredLetter {
+    pub(super) content: SpooledBuffer,
+    /// Where the message begins.
+    pub(super) start: u64,
+}
+
+#[derive(Default)]
+pub(super) struct Outline {
+    pub(super) text: String,
+    pub(super) files: Vec<Part>,
+    /// Whether the letter has more than this, such as formatting.
+    pub(super) is_simplified: bool,
+}
+
+pub(super) struct Part {
+    pub(super) name: String,
+    body: Range<u64>,
+    encoding: Encoding,
+}
+
+impl StoredLetter {
+    /// `None` if the gateway can no longer read it.
+    pub(super) async fn open(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<Self>> {
+        let files = gateway.store.files();
+        if let Some(content) = files.read(&mail.opening_file()).await? {
+            return Ok(Some(Self { content, start: content_proof::HEADER_BYTES as u64 }));
+        }
+        if mail.stage != Stage::Accepted {
+            return Ok(None);
+        }
+        let sealed = files.read(&mail.sealed_file()).await?;
+        let Some((sealed, mut proof)) = sealed.zip(files.read(&mail.proof_file()).await?) else {
+            return Ok(None);
+        };
+        let _turn = TURNS.acquire().await?;
+        let mut sealed = spawn_blocking(move || SealedMail::read(sealed)).await??;
+        let identity = gateway.customers.with_key(&mail.sender, sealed.terms().sender.key).await?;
+        let lock = sealed.lock_for(identity.context("the sender's key is missing")?.sealing_key())?;
+        let decrypt = move || {
+            let (mut bytes, mut content) = (Vec::new(), SpooledBuffer::new());
+            proof.read_to_end(&mut bytes)?;
+            let mut out = BufWriter::new(&mut content);
+            sealed.unlock(&lock, &Proof::parse(&bytes)?.token, &mut out)?;
+            out.flush()?;
+            drop(out);
+            Ok(Some(Self { content, start: 0 }))
+        };
+        spawn_blocking(decrypt).await?
+    }
+
+    /// Reads all of the letter, and blocks meanwhile.
+    pub(super) fn outline(&mut self) -> io::Result<Outline> {
+        self.content.seek(SeekFrom::Start(self.start))?;
+        let root = Entity::read(BufReader::with_capacity(64 << 10, &mut self.content))?;
+        let hint = root.as_ref().and_then(Entity::charset);
+        let mut outline = Outline { is_simplified: root.is_none(), ..Outline::default() };
+        // With each part of a later alternative goes the length of the text before the first one.
+        let mut pending = Vec::from_iter(root.map(|root| (root, None)));
+        while let Some((Entity { header, body, parts }, text_before)) = pending.pop() {
+            let (media_type, name) = (header.content_type().value, header.file_name(hint.as_deref()));
+            if !parts.is_empty() {
+                let length = (media_type == "multipart/alternative").then_some(outline.text.len());
+                let parts = parts.into_iter().enumerate().rev();
+                pending
+                    .extend(parts.map(|(place, part)| (part, text_before.or(length.filter(|_| place > 0)))));
+                continue;
+            }
+            let is_text = name.is_none()
+                && header.disposition().value != "attachment"
+                && matches!(media_type.as_str(), "" | "text/plain" | "text/html");
+            let name =
+                name.map_or_else(|| unnamed(&media_type, outline.files.len() + 1), |name| file_name(&name));
+            let part = Part { name, body, encoding: header.encoding().unwrap_or(Encoding::Plain) };
+            if !is_text {
+                outline.files.push(part);
+            } else if text_before.is_some_and(|length| length < outline.text.len()) {
+                outline.is_simplified = true;
+            } else {
+                self.add_text(&header, &part, &mut outline)?;
+            }
+        }
+        Ok(outline)
+    }
+
+    fn add_text(&mut self, header: &Header, part: &Part, outline: &mut Outline) -> io::Result<()> {
+        let (media, mut bytes) = (header.content_type(), Vec::new());
+        let room = MAX_BYTES.saturating_sub(outline.text.len());
+        self.decode(part)?.take(room as u64).read_to_end(&mut bytes)?;
+        outline.is_simplified |= bytes.len() == room || media.value == "text/html";
+        let is_set =
+            |name, value: &str| media.token(name).is_some_and(|token| token.eq_ignore_ascii_case(value));
+        let text = if media.value == "text/html" {
+            // Or the text of adjacent cells and blocks would run together.
+            html_to_text(&charset::decode_html(&bytes, media.charset().as_deref()).replace("</", " </"))
+        } else if is_set("format", "flowed") {
+            flowed::unflow(&charset::decode(&bytes, media.charset().as_deref()), is_set("delsp", "yes"))
+        } else {
+            charset::decode(&bytes, media.charset().as_deref())
+        };
+        if !text.trim().is_empty() {
+            outline.text += if outline.text.is_empty() { "" } else { "\r\n" };
+            outline.text += &text.replace('\0', "");
+        }
+        Ok(())
+    }
+
+    pub(super) fn decode(&mut self, part: &Part) -> io::Result<impl Read + use<'_>> {
+        self.content.seek(SeekFrom::Start(self.start + part.body.start))?;
+        let length = part.body.end - part.body.start;
+        // Lines of uuencode can claim any length.
+        Ok(TransferDecoder::new((&mut self.content).take(length), part.encoding).take(2 * length + 1024))
+    }
+}
+
+fn unnamed(media_type: &str, number: usize) -> String {
+    let extension = match media_type {
+        "text/plain" => Some(&"txt"),
+        "application/octet-stream" => None,
+        other => mime_guess::get_mime_extensions_str(other).and_then(|known| known.first()),
+    };
+    format!("attachment-{number}.{}", extension.unwrap_or(&"bin"))
+}

@@ -1,0 +1,73 @@
+//! What is said before a mail is sent.
+
+use fairpost::Span;
+
+use super::site::{ANNA, BEN, CLERK, Site};
+use crate::model::Stage;
+use crate::testing::submit;
+
+#[tokio::test]
+async fn every_address_field_refuses_a_slip() {
+    let site = Site::new().await;
+    let (anna, slip) = (site.user(ANNA).await, "paul,weber@example.net");
+    for field in ["to", "copy_to"] {
+        anna.write(&[(field, slip)], &[]).await.1.expect(422, &format!("“{slip}”"));
+    }
+    for field in ["to", "copy_to", "reply_to"] {
+        let mut mail = serde_json::json!({"from": ANNA, "to": BEN, "subject": "a", "text": "b"});
+        mail[field] = slip.into();
+        assert_eq!(super::notices::call(&site, "/mails", &mail).await.1["field"], field);
+    }
+    let mail = format!("From: {ANNA}\r\nFairpost-Copy: {slip}\r\n\r\nText\r\n");
+    assert!(submit(&site.gateway, ANNA, BEN, &mail).await.unwrap_err().to_string().contains(slip));
+    site.stranger()
+        .post("/sign-in", &[("address", "paul,anna@example.org")])
+        .await
+        .expect(422, "cannot sign in");
+}
+
+#[tokio::test]
+async fn the_preview_warns_of_what_is_doubtful() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    assert!(!anna.write(&[], &[("a.pdf", "a")]).await.1.expect(200, "").text.contains("class=\"warning\""));
+    anna.send(&[], &[]).await;
+    site.end(&site.mails_of(ANNA).await[0], Stage::Undeliverable).await;
+    let fields = [("text", "See https://firm.sharepoint.com/:w:/a"), ("sender_name", "boss@example.org")];
+    let (_, page) = anna.write(&fields, &[("message.rpmsg", "a")]).await;
+    for warning in ["Only the link is", "rights-protected", "looks like another", "could not be delivered"] {
+        page.expect(200, warning);
+    }
+    anna.write(&[], &[("Letter.pdf", "first"), ("letter.pdf", "corrected")])
+        .await
+        .1
+        .expect(422, "already attached");
+    let fields = [("to", "c@example.net; anna@example.org"), ("factor", "passphrase"), ("waive", "factor")];
+    site.user(CLERK).await.write(&fields, &[]).await.1.expect(200, "anna@example.org can accept without");
+}
+
+#[tokio::test]
+async fn the_default_deadline_counts_from_the_sending() {
+    // Where it is about noon, so that the day does not end during the test.
+    let hour = i64::try_from(fairpost::now().seconds() / 3600 % 24).unwrap();
+    let site = Site::with(&format!("provider.time_zone = 'Etc/GMT{:+}'", hour - 12)).await;
+    let anna = site.user(ANNA).await;
+    anna.get("/new")
+        .await
+        .expect(200, "name=\"last_day\" type=\"date\" value=\"\"")
+        .expect(200, "day 3 after");
+    let (draft, preview) = anna.write(&[], &[]).await;
+    let later =
+        site.second(|config| config.domains.entry("example.org".to_owned()).or_default().days = Some(14));
+    anna.at(&later.await).post(&format!("{draft}/send"), &preview.revision()).await.expect(200, "24:00");
+    let mail = site.mails_of(ANNA).await.remove(0);
+    assert_eq!(mail.created.distance(mail.expires).millis() / Span::from_seconds(86_400).millis(), 14);
+
+    let today = anna.get("/export.csv").await.between("\r\n", " ").to_owned();
+    let (draft, preview) = anna.write(&[("last_day", &today)], &[]).await;
+    let (send, [revision]) = (format!("{draft}/send"), preview.expect(200, "name=\"short\"").revision());
+    // As from a preview of the day before.
+    anna.post(&send, &[revision]).await.expect(200, "less than a day");
+    anna.post(&send, &[revision, ("short", "1")]).await.expect(200, "on its way");
+    anna.get("/export.csv").await.expect(200, &format!(",{today} 24:00:00"));
+}

@@ -1,0 +1,192 @@
+//! References, retention, and the ZIP file of certificates.
+
+use std::io::Read as _;
+
+use fairpost::Span;
+use mail_parser::{MessageParser, MimeHeaders as _};
+
+use super::site::{ANNA, BEN, CLERK, MANAGER, PARTNER, Site, address};
+use crate::http_transfer::zip::tests::unpack;
+use crate::model::{AddressOrDomain, Mail, Stage};
+use crate::store::paginated_queries::MailFilter;
+use crate::testing::{files_with, postgres};
+use crate::{Gateway, evidence};
+
+const KEPT: &str = "evidence = { keep_days = 3653, keep_references = true }";
+const REFERENCE: &str = "KP-2026/114 Müller";
+
+/// Runs the cleanup so many days after the mail's deadline, and returns what is left of the mail. All sessions end.
+async fn after(gateway: &Gateway, mail: &Mail, days: u64) -> Option<Mail> {
+    let then = mail.expires.plus(Span::from_seconds(days * 86_400));
+    Box::pin(crate::queue::cleanup::remove_old(gateway, then)).await.unwrap();
+    gateway.store.mail(&mail.id).await.unwrap()
+}
+
+async fn check_references(site: Site) {
+    let store = &site.gateway.store;
+    let erasing = site.second(|config| config.evidence.keep_references = false).await;
+    let count =
+        async |query: &str| sqlx::query(query).fetch_all(&*store.database().pool()).await.unwrap().len();
+    let search = async |words: &str| {
+        site.user(CLERK).await.get(&format!("/?mailbox={PARTNER}&reference={words}")).await
+    };
+    for (gateway, is_kept) in [(&erasing, false), (&site.gateway, true)] {
+        let clerk = site.user(CLERK).await;
+        let path = clerk.send(&[("from", PARTNER), ("reference", REFERENCE)], &[]).await.mail_path();
+        clerk.post(&format!("{path}/remind"), &[]).await.expect(200, "Reminder requested by");
+        let mail = site.mails_of(PARTNER).await.remove(0);
+        if is_kept {
+            store.index_references(None).await.unwrap();
+        }
+        search("kp-2026/114").await.expect(200, &path);
+        site.end(&mail, Stage::Expired).await;
+        let archived = after(gateway, &mail, 500).await.unwrap();
+        assert!(archived.is_archived && archived.subject.is_empty() && archived.options.factor.is_none());
+
+        for words in ["KP-2026/114", "+kp+2026+/+114++MUELLER", "m%C3%BCller"] {
+            assert_eq!(search(words).await.expect(200, "").text.contains(&path), is_kept, "{words}");
+        }
+        search("KP-2026/11").await.expect(200, "No mail matches");
+        let (page, owner) =
+            (site.user(CLERK).await.get(&path).await, AddressOrDomain::Address(address(PARTNER)));
+        assert_eq!([REFERENCE, "<dt>Sent by"].map(|words| page.text.contains(words)), [is_kept; 2]);
+        for (reference, is_found) in [(REFERENCE, is_kept), ("KP-2026/114", false)] {
+            let exact = MailFilter { reference: Some(reference.to_owned()), ..MailFilter::default() };
+            assert_eq!(store.mails_of(&owner, &exact, None, 9).await.unwrap().len(), usize::from(is_found));
+        }
+        assert!(files_with(&site.directory.join("data"), "2026/114").is_empty());
+        assert_eq!(
+            count("SELECT id FROM mails WHERE length(reference_hash) = 64").await,
+            0,
+            "it can be guessed"
+        );
+        assert_eq!(count("SELECT term FROM reference_terms").await > 0, is_kept);
+        // With the year for which a pending notification holds a mail.
+        assert!(after(gateway, &mail, 3654 + 365).await.is_none());
+        assert_eq!(count("SELECT term FROM reference_terms UNION SELECT step FROM timeline").await, 0);
+    }
+}
+
+#[tokio::test]
+async fn references_outlast_the_content_only_on_request() {
+    Box::pin(check_references(Site::with(KEPT).await)).await;
+}
+
+#[tokio::test]
+async fn references_are_kept_alike_in_postgresql() {
+    let server = postgres::Server::start();
+    let site = Site::with(&format!("{KEPT}\ndatabase = '{}'", server.database("filing").await)).await;
+    Box::pin(check_references(site)).await;
+}
+
+#[tokio::test]
+async fn no_later_configuration_shortens_a_domains_period() {
+    for keys in ["", KEPT] {
+        let site = Site::with(keys).await;
+        let longer = site.second(|config| {
+            config.domains.entry("example.org".to_owned()).or_default().keep_days = Some(730)
+        });
+        let longer = longer.await;
+        let held = crate::testing::send(&longer, ANNA, BEN, "Held").await;
+        let other = crate::testing::send(&longer, CLERK, BEN, "Other").await;
+        for mail in [&held, &other] {
+            site.end(mail, Stage::Accepted).await;
+        }
+        let until = site.gateway.texts.get("en").date(held.expires.plus(Span::from_seconds(730 * 86_400)));
+        let page = site.user(ANNA).await.get(&format!("/mails/{}", held.exchange)).await;
+        page.expect(200, &format!("Content kept until</dt><dd>{until}"));
+        for (mail, days, is_kept) in [(&other, 500, false), (&held, 729, true), (&held, 731, false)] {
+            assert_eq!(after(&site.gateway, mail, days).await.is_some_and(|mail| !mail.is_archived), is_kept);
+            assert_eq!(
+                site.gateway.store.files().read(&mail.sealed_file()).await.unwrap().is_some(),
+                is_kept
+            );
+        }
+    }
+}
+
+fn pdf_text(pdf: &[u8]) -> String {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, pdf).unwrap();
+    let output = std::process::Command::new("pdftotext").arg(file.path()).arg("-").output().unwrap();
+    assert!(output.status.success());
+    String::from_utf8(output.stdout).unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_reference_reaches_the_sender_alone() {
+    let mut site = Site::with(KEPT).await;
+    site.start_queue();
+    let (anna, other) = (site.user(ANNA).await, "carl@example.net");
+    anna.send(&[("reference", REFERENCE)], &[]).await;
+    let (cookie, letter) = site.accept(BEN).await;
+    let path = anna.send(&[("reference", REFERENCE), ("to", other)], &[]).await.mail_path();
+    anna.post(&format!("{path}/withdraw"), &[("notify", "on")]).await;
+    for subject in ["Sent:", "Accepted:", "Withdrawn:"] {
+        let notification = site.mail_to(ANNA, subject).await;
+        assert!(notification.body_text(0).unwrap().contains(REFERENCE), "{subject}");
+        assert!(
+            notification.attachment(0).unwrap().attachment_name().unwrap().starts_with("KP-2026-114-Müller_")
+        );
+    }
+    let posting = anna.get(&format!("{path}/evidence/posting-certificate")).await;
+    assert!(
+        posting.headers["content-disposition"].to_str().unwrap().contains("KP-2026-114-M%C3%BCller_posting")
+    );
+    assert!(pdf_text(&posting.bytes).contains(REFERENCE));
+
+    let mut received = vec![String::from_utf8_lossy(letter.raw_message()).into_owned()];
+    for mail in site.mails_of(ANNA).await {
+        for (_, stored) in site.mailboxes.of(mail.recipient.as_str()) {
+            received.push(format!("{:?}", MessageParser::new().parse(&stored.mail[..]).unwrap().parts));
+        }
+        let (certificate, mut pdf) =
+            (Box::pin(evidence::recipient_certificate(&site.gateway, &mail)), Vec::new());
+        certificate.await.unwrap().unwrap().read_to_end(&mut pdf).unwrap();
+        received.push(pdf_text(&pdf));
+        let link = site.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
+        for page in ["", "/mail", "/mail/whole", "/certificate"] {
+            let url = format!("{}/m/{link}{page}", site.gateway.config.pickup_url().unwrap());
+            let response = reqwest::Client::new().get(url).header("cookie", &cookie).send().await.unwrap();
+            received.push(format!("{:?}", response.headers()));
+            received.push(response.text().await.unwrap());
+        }
+    }
+    assert!(received.concat().contains("available here until"));
+    assert_eq!(received.iter().find(|text| text.contains("KP-2026")), None);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_zip_file_accounts_for_every_mail() {
+    let mut site = Site::with(KEPT).await;
+    site.start_queue();
+    let (anna, manager) = (site.user(ANNA).await, site.user(MANAGER).await);
+    let fields = [("reference", "../=A,=B 7")];
+    let path = anna.send(&fields, &[]).await.mail_path();
+    let page = manager.post(&format!("{path}/withdraw"), &[]).await;
+    page.expect(200, &format!("Withdrawal requested by {MANAGER}"));
+    let notification = site.mail_to(ANNA, "Withdrawn:").await;
+    assert_eq!(notification.attachment(0).unwrap().attachment_name(), Some("A-B-7_certificate.pdf"));
+    let mut mail = after(&site.gateway, &site.mails_of(ANNA).await[0], 500).await.unwrap();
+    let (anna, manager) = (site.user(ANNA).await, site.user(MANAGER).await);
+    anna.send(&fields, &[]).await;
+    anna.send(&[], &[]).await;
+
+    let download = async || unpack(&manager.get("/certificates.zip?reference=7&lang=de").await.bytes, 0);
+    let mut files = download().await;
+    let index = String::from_utf8(files.remove("index.csv").unwrap()).unwrap();
+    let (name, pdf) = files.pop_first().unwrap();
+    assert!(files.is_empty() && name.starts_with("A-B-7_certificate-"), "{name}");
+    assert!(pdf == manager.get(&format!("{path}/evidence/certificate")).await.bytes);
+    assert_eq!(index.lines().count(), 3);
+    for cells in [";../=A,'=B 7;", &format!(";{name};\r\n"), ";;Noch kein Ergebnis\r\n"] {
+        assert!(index.contains(cells), "{cells}: {index}");
+    }
+
+    // A mail whose files are lost.
+    [mail.id, mail.fingerprint, mail.exchange] = ["00"; 3].map(str::to_owned);
+    site.gateway.store.add_mail(&mail, &[]).await.unwrap();
+    let files = download().await;
+    assert!(files.contains_key("INCOMPLETE.txt") && files.contains_key(&name));
+    assert!(String::from_utf8_lossy(&files["index.csv"]).contains(";00;;;Nachweis fehlt"));
+}

@@ -1,0 +1,82 @@
+//! Managers, the limit on who may send, and who did what.
+
+use super::site::{ANNA, BEN, CLERK, LETTER, MANAGER, PARTNER, Site, address};
+use crate::model::Stage;
+use crate::testing::submit;
+
+#[tokio::test]
+async fn a_manager_handles_mail_under_her_name() {
+    let site = Site::new().await;
+    let (anna, manager) = (site.user(ANNA).await, site.user(MANAGER).await);
+    let path = anna.send(&[("sender_name", "Anna Muster"), ("reference", "KP 114")], &[]).await.mail_path();
+    for query in ["", "reference=kp114", "from=Anna@example.org&to=ben"] {
+        for list in ["/", "/export.csv", "/certificates.zip"] {
+            manager.get(&format!("{list}?{query}")).await.expect(200, "Termination");
+        }
+    }
+    manager.get("/?from=carla@example.org").await.expect(200, "No mail matches");
+    manager.write(&[("from", ANNA)], &[]).await.1.expect(422, "not permitted");
+    assert!(submit(&site.gateway, MANAGER, BEN, &format!("From: {ANNA}\r\n\r\nText\r\n")).await.is_err());
+    let copy = manager.post(&format!("{path}/again"), &[]).await;
+    assert!(!copy.expect(200, "The lease ends.").text.to_lowercase().contains("anna"));
+
+    for _ in 0..2 {
+        let page = manager.post(&format!("{path}/remind"), &[]).await;
+        assert_eq!(page.text.matches(&format!("Reminder requested by {MANAGER}")).count(), 1);
+    }
+    let mail = site.mails_of(ANNA).await.remove(0);
+    assert!(site.gateway.store.timeline(&mail.exchange).await.unwrap().is_empty(), "certificates show these");
+    super::notices::call(&site, &format!("/mails/{}/withdraw", mail.id), &serde_json::json!({})).await;
+    crate::support::withdraw(&site.gateway.store, &mail.id).await.unwrap();
+    site.end(&mail, Stage::Withdrawn).await;
+    anna.get(&path)
+        .await
+        .expect(200, "requested by API (key_")
+        .expect(200, "requested by certified.example.org");
+
+    let demoted = site.second(|config| {
+        config.portal.as_mut().unwrap().domains.get_mut("example.org").unwrap().managers = Default::default();
+    });
+    assert_eq!(manager.at(&demoted.await).get(&path).await.status, 404);
+    site.gateway.store.erase(&address(MANAGER)).await.unwrap();
+    anna.get(&path).await.expect(200, "Reminder requested by a deleted user");
+}
+
+#[tokio::test]
+async fn only_listed_senders_send_by_any_way() {
+    let site = Site::new().await;
+    let (anna, manager) = (site.user(ANNA).await, site.user(MANAGER).await);
+    let (path, (draft, preview)) = (anna.send(&[], &[]).await.mail_path(), manager.write(&[], &[]).await);
+    let limited = site.second(|config| {
+        for (domain, sender) in [("example.org", "Carla@example.org"), ("law.example", CLERK)] {
+            config.domains.entry(domain.to_owned()).or_default().senders =
+                vec![sender.to_owned()].try_into().ok();
+        }
+    });
+    let limited = limited.await;
+    let (anna, manager) = (anna.at(&limited), manager.at(&limited));
+    assert_eq!(anna.get("/").await.path, "/sign-in");
+    anna.post("/sign-in", &[("address", ANNA)]).await.expect(422, "cannot sign in");
+    assert!(!manager.get("/").await.expect(200, "Termination").text.contains("/new"));
+    manager.get("/new").await.expect(403, "not permitted");
+    manager.post(&format!("{path}/again"), &[]).await.expect(403, "not permitted");
+    manager.post(&draft, &LETTER).await.expect(422, "not permitted");
+    manager.post(&format!("{draft}/send"), &preview.revision()).await.expect(200, "not permitted");
+    for (user, status) in [(ANNA, Some(550)), (MANAGER, Some(550)), ("carla@example.org", None)] {
+        let result = submit(&limited, user, BEN, &format!("From: {user}\r\n\r\nText\r\n")).await;
+        assert_eq!(result.err().map(|rejection| rejection.status().code), status, "{user}");
+    }
+    site.user(CLERK).await.at(&limited).send(&[("from", PARTNER)], &[]).await.expect(200, "on its way");
+}
+
+#[tokio::test]
+async fn the_start_page_covers_all_her_mailboxes() {
+    let site = Site::new().await;
+    let clerk = site.user(CLERK).await;
+    let mail = submit(&site.gateway, CLERK, BEN, include_str!("inputs/on-behalf.eml")).await.unwrap();
+    assert!(!clerk.get("/").await.text.contains("class=\"mark\""));
+    site.end(&mail, Stage::Undeliverable).await;
+    clerk.get("/").await.expect(200, &mail.exchange).expect(200, &format!("{PARTNER}<span class=\"mark\""));
+    let page = site.user(PARTNER).await.post(&format!("/mails/{}/dismiss", mail.exchange), &[]).await;
+    page.expect(200, &format!("Marked as handled by {PARTNER}")).expect(200, &format!("<bdi>{CLERK}"));
+}

@@ -1,0 +1,95 @@
+//! Reading one's own letter, and sending it again.
+
+use super::site::{ANNA, BEN, CLERK, MAX_BYTES, Site};
+use crate::testing::submit;
+
+#[tokio::test]
+async fn a_letter_is_sent_again_with_everything() {
+    let site = Site::new().await;
+    let (anna, content) = (site.user(ANNA).await, "Zeile ä\n".repeat(20_000));
+    let day = &fairpost::now().plus(fairpost::Span::from_seconds(2 * 86_400)).to_string()[..10];
+    let fields = [
+        ("text", "Grüße,\r\n\r\n  <b>Anna"),
+        ("sender_name", "Anna Muster"),
+        ("reference", "KP 114"),
+        ("last_day", day),
+        ("reminders", "1"),
+        ("language", "it"),
+        ("factor", "sms"),
+        ("phone", "+41 79 123 45 67"),
+        ("copy_to", "c@example.net d@example.net"),
+    ];
+    let sent = anna.send(&fields, &[("Kündigung.txt", &content), ("old.eml", "Subject: a\n\nb")]).await;
+    let (path, first) = (sent.expect(200, "Send again").mail_path(), site.mails_of(ANNA).await.remove(0));
+    let text = ">Grüße,\r\n\r\n  &lt;b&gt;Anna<";
+    anna.get(&format!("{path}/letter")).await.expect(200, text).expect(200, "Kündigung.txt");
+    assert!(anna.get(&format!("{path}/letter/0")).await.text == content);
+
+    let draft = anna.post(&format!("{path}/again"), &[]).await.path;
+    assert_eq!(site.mails_of(ANNA).await.len(), 1);
+    let preview = anna.get(&format!("{draft}/preview")).await;
+    let again = anna.post(&format!("{draft}/send"), &preview.expect(200, text).revision()).await.mail_path();
+    let second = site.gateway.store.mail_by_exchange(&again["/mails/".len()..]).await.unwrap().unwrap();
+    assert!(second.expires > first.expires);
+    let [first, second] =
+        [first, second].map(|mail| (mail.recipient, mail.subject, mail.language, mail.options));
+    assert_eq!(first, second);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_accepted_letter_outlasts_its_opening() {
+    let mut site = Site::new().await;
+    site.start_queue();
+    let anna = site.user(ANNA).await;
+    // Sealed to an address, and to a customer's key.
+    for recipient in [BEN, CLERK] {
+        let path = anna.send(&[("to", recipient), ("subject", recipient)], &[]).await.mail_path();
+        let (_, received) = site.accept(recipient).await;
+        site.mail_to(ANNA, &format!("Accepted: {recipient}")).await;
+        for _ in 0..2 {
+            assert_eq!(anna.get(&format!("{path}/letter.eml")).await.bytes, received.raw_message());
+            site.gateway.store.files().remove(&path.replace("/mails", "openings")).await.unwrap();
+        }
+        anna.get(&path).await.expect(200, "Read the letter").expect(200, "certificate proves the content");
+    }
+}
+
+#[tokio::test]
+async fn a_copy_says_what_it_lacks() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let send = async |kind: &str, first: &str, second: &str| {
+        let mail = format!(
+            "From: {ANNA}\r\nSubject: a\r\nFairpost-SMS: +41791234567\r\nContent-Type: multipart/{kind}; \
+             boundary=b\r\n\r\n--b\r\n\r\n{first}\r\n--b\r\nContent-Type: {second}\r\n--b--\r\n"
+        );
+        let mail = submit(&site.gateway, ANNA, BEN, &mail).await.unwrap();
+        format!("/mails/{}/again", mail.exchange)
+    };
+    let without_sms = anna.at(&site.second(|config| config.sms = None).await);
+    for plain in ["Pay now", ""] {
+        let draft =
+            without_sms.post(&send("alternative", plain, "text/html\r\n\r\n<p>Pay now").await, &[]).await;
+        draft.expect(200, "copied as plain text").expect(200, "could not be copied");
+        assert_eq!(draft.text.matches("Pay now").count(), 1);
+    }
+    let large = format!("application/pdf\r\n\r\n{}", "x\r\n".repeat(MAX_BYTES / 2));
+    anna.post(&send("mixed", "Text", &large).await, &[]).await.expect(422, "may not exceed");
+    assert_eq!(anna.get("/drafts").await.text.matches("/discard").count(), 2);
+}
+
+#[tokio::test]
+async fn an_unmailed_or_deleted_opening_is_announced() {
+    let site = Site::new().await;
+    let (anna, request) = (site.user(ANNA).await, "has not been delivered by e-mail. Download it");
+    assert!(!anna.send(&[], &[]).await.expect(200, "Content kept until").text.contains(request));
+    let silent = site.second(|config| config.provider.notify = Some(false)).await;
+    let path = anna.at(&silent).send(&[], &[]).await.expect(200, request).mail_path();
+    site.gateway.store.files().remove(&path.replace("/mails", "openings")).await.unwrap();
+    let page = anna.get(&path).await;
+    assert!(
+        !page.expect(200, "Our copy has been deleted").text.contains("/letter")
+            && !page.text.contains(request)
+    );
+    assert_eq!(anna.post(&format!("{path}/again"), &[]).await.status, 404);
+}

@@ -1,0 +1,59 @@
+//! Requests from pages that are out of date.
+
+use super::site::{ANNA, MULTIPART, Site, multipart};
+use crate::model::{DeliveryReport, Stage, TimelineEventKind};
+
+#[tokio::test]
+async fn an_older_form_overwrites_nothing() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let (draft, preview) = anna.write(&[("text", "Pay 1,000.")], &[("a.txt", "a")]).await;
+    let (tab, list, stay) = (anna.get(&draft).await, anna.get("/drafts").await, format!("{draft}?stay=1"));
+    let [old] = tab.revision();
+    anna.post(&stay, &[old, ("text", "Pay 10,000.")]).await.expect(200, "Pay 10,000.");
+
+    let typed = [old, ("text", "Pay 1,000."), ("reference", "typed later")];
+    let remove = format!("{draft}?remove={}", preview.between("/files/", "\""));
+    let refused =
+        anna.request("POST", &remove, &[MULTIPART], multipart(&typed, &[("b.txt", "b")]).into()).await;
+    refused.expect(409, "has changed").expect(409, "typed later").expect(409, "attach the files");
+    assert_eq!(refused.revision(), [old], "submitting that page again must not overwrite either");
+    anna.post(&draft, &typed[1..]).await.expect(409, "has changed");
+    let discard = format!("{draft}/discard{}", list.between("/discard", "\""));
+    anna.post(&discard, &[]).await.expect(200, "out of date");
+    anna.get(&draft).await.expect(200, "Pay 10,000.").expect(200, "a.txt");
+
+    let replace = ("replace", refused.between("name=\"replace\" value=\"", "\""));
+    anna.post(&stay, &[old, replace, typed[2]]).await.expect(200, "typed later");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_of_two_simultaneous_edits_is_refused() {
+    let site = Site::new().await;
+    let (anna, store) = (site.user(ANNA).await, &site.gateway.store);
+    let (draft, _) = anna.write(&[], &[]).await;
+    let read = store.draft(&draft["/drafts/".len()..]).await.unwrap().unwrap();
+    let (tab, path) = (anna.get(&draft).await, format!("{draft}?script=1"));
+    let [one, other] = ["One", "Other"].map(|text| [tab.revision()[0], ("text", text)]);
+    let (one, other) = tokio::join!(anna.post(&path, &one), anna.post(&path, &other));
+    assert_eq!((one.status.min(other.status), one.status.max(other.status)), (200, 409));
+    assert!(!store.save_draft(&read, 9).await.unwrap());
+}
+
+#[tokio::test]
+async fn an_old_mail_page_hides_no_news() {
+    let site = Site::new().await;
+    let (anna, store) = (site.user(ANNA).await, &site.gateway.store);
+    let path = anna.send(&[], &[]).await.mail_path();
+    let mail = site.mails_of(ANNA).await.remove(0);
+    store.record(&mail.exchange, TimelineEventKind::Reminded, "5").await.unwrap();
+    anna.post(&format!("{path}/remind"), &[]).await.expect(200, "The last reminder was sent on");
+
+    store.add_report(&mail.id, &DeliveryReport::Delayed("451 busy".to_owned()), None).await.unwrap();
+    let mut page = anna.get(&path).await;
+    site.end(&mail, Stage::Expired).await;
+    for answer in ["out of date", "Marked as handled by anna@"] {
+        page = anna.post(&format!("{path}/dismiss{}", page.between("/dismiss", "\"")), &[]).await;
+        page.expect(200, answer);
+    }
+}

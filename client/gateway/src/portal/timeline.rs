@@ -1,0 +1,56 @@
+//! A mail's timeline as its firm sees it: what happened on its way, and who did what.
+
+use maud::{Markup, html};
+
+use super::layout;
+use super::visit::User;
+use crate::idn::readable;
+use crate::model::{Mail, Stage, TimelineEntry};
+use crate::store::staff_actions::{SUPPORT, StaffAction, StaffEntry};
+
+pub(super) fn render(user: &User, mail: &Mail, entries: &[TimelineEntry], actions: &[StaffEntry]) -> Markup {
+    let author = readable(mail.options.sent_by.as_deref().unwrap_or(mail.sender.as_str()));
+    let mut events = vec![(mail.created, user.say("portal-submitted"), Some(author), false)];
+    events.extend(entries.iter().map(|entry| {
+        let detail = entry.public_detail().map(str::to_owned);
+        (entry.at, user.say(&entry.step.text_id()), detail, entry.step.is_problem())
+    }));
+    events.extend(actions.iter().map(|entry| (entry.at, describe(user, entry), None, false)));
+    events.sort_by_key(|(at, ..)| *at);
+    if let Some(decided) = mail.decided {
+        // The outcome has the cluster's time, so it goes by the minute that is shown. It is handled only afterwards.
+        let dismissals = actions.iter().filter(|entry| entry.action == StaffAction::Dismiss);
+        let handled = dismissals.map(|entry| entry.at).filter(|at| decided < *at).min();
+        let place = events.partition_point(|(at, ..)| {
+            at.seconds() / 60 <= decided.seconds() / 60 && handled.is_none_or(|handled| *at < handled)
+        });
+        let has_failed = !matches!(mail.stage, Stage::Accepted | Stage::Withdrawn);
+        events.insert(place, (decided, layout::status_name(user, mail.stage), None, has_failed));
+    }
+    html! {
+        ol.timeline {
+            @for (at, label, detail, is_problem) in events {
+                li.problem[is_problem] {
+                    (label)
+                    p.hint { (user.texts.date(at)) @if let Some(detail) = detail { " · " bdi { (detail) } } }
+                }
+            }
+        }
+    }
+}
+
+fn describe(user: &User, entry: &StaffEntry) -> String {
+    let actor = match entry.actor.as_str() {
+        "" => user.say("portal-erased-user"),
+        SUPPORT => user.brand.provider.name.clone(),
+        address if address.contains('@') => readable(address),
+        key => format!("API ({key})"),
+    };
+    let id = match entry.action {
+        StaffAction::Remind => "portal-reminded-by",
+        StaffAction::Resend => "portal-resent-by",
+        StaffAction::Withdraw => "portal-withdrawn-by",
+        StaffAction::Dismiss => "portal-dismissed-by",
+    };
+    user.say_with(id, "user", actor)
+}

@@ -1,0 +1,114 @@
+//! Finds mails by their encrypted references, also after they were archived.
+//!
+//! # Guarantees
+//!
+//! - The terms, and the hash of an archived mail's reference, are keyed, so the database alone confirms no guess.
+//! - A search first indexes what the hourly cleanup has not, so it misses no mail, and a submission costs nothing more.
+//! - A reference that is erased leaves no term (`portal::tests::filing`).
+
+use hmac::{Hmac, Mac as _};
+use sha2::Sha256;
+use sqlx::Row as _;
+
+use super::retention::BATCH;
+use super::{Error, Result, Store, millis, unreadable};
+use crate::model::{Mail, MailOptions, domain, random_id, reference};
+
+pub(super) const DELETE: &str = "DELETE FROM reference_terms WHERE mail = $1";
+
+pub(super) struct ReferenceKey(Hmac<Sha256>);
+
+impl ReferenceKey {
+    pub(super) fn hash(&self, domain: &str, text: &str) -> String {
+        let mac = self.0.clone().chain_update(format!("{domain} {text}"));
+        format!("{:.32}", hex::encode(mac.finalize().into_bytes()))
+    }
+}
+
+impl Store {
+    /// It is stored encrypted, and not derived from the gateway's key, so that it survives that key's rotation.
+    pub(super) async fn reference_key(&self) -> Result<ReferenceKey> {
+        let select = || sqlx::query("SELECT secret FROM secrets WHERE name = 'references'");
+        let mut row = self.database.fetch_optional(select()).await?;
+        if row.is_none() {
+            let insert =
+                "INSERT INTO secrets (name, secret) VALUES ('references', $1) ON CONFLICT DO NOTHING";
+            self.database.execute(sqlx::query(insert).bind(self.encrypt(random_id().as_bytes())?)).await?;
+            row = self.database.fetch_optional(select()).await?;
+        }
+        let secret = self.decrypt(&row.ok_or(Error::RowNotFound)?.try_get::<Vec<u8>, _>("secret")?)?;
+        Hmac::<Sha256>::new_from_slice(&secret).map(ReferenceKey).map_err(|_| unreadable("secret"))
+    }
+
+    /// Adds the terms that are missing, for one domain or for all.
+    pub(crate) async fn index_references(&self, only: Option<&str>) -> Result<()> {
+        let rest = if only.is_some() { "domain = $1 AND id > $2" } else { "(domain, id) > ($1, $2)" };
+        let query = format!(
+            "SELECT * FROM mails WHERE has_terms = 0 AND reference_hash IS NOT NULL AND {rest} \
+             ORDER BY domain, id LIMIT $3"
+        );
+        let mut after = (only.unwrap_or_default().to_owned(), String::new());
+        loop {
+            let mails = self.fetch_mails(sqlx::query(&query).bind(after.0).bind(after.1).bind(BATCH)).await?;
+            let Some(last) = mails.last() else { return Ok(()) };
+            after = (domain(&last.sender).to_owned(), last.id.clone());
+            self.add_terms(mails).await?;
+        }
+    }
+
+    async fn add_terms(&self, mails: Vec<Mail>) -> Result<()> {
+        let key = self.reference_key().await?;
+        let claim =
+            "UPDATE mails SET has_terms = 1 WHERE id = $1 AND has_terms = 0 AND reference_hash IS NOT NULL";
+        let insert = "INSERT INTO reference_terms (mail, term, submitted) VALUES ($1, $2, $3)";
+        let change = self.database.change(move |connection| {
+            Box::pin(async move {
+                for mail in mails {
+                    // Options that no key decrypts today get another try.
+                    let Some(text) = &mail.options.reference else { continue };
+                    if sqlx::query(claim).bind(&mail.id).execute(&mut *connection).await?.rows_affected() == 0
+                    {
+                        continue;
+                    }
+                    for term in reference::terms(text) {
+                        let insert =
+                            sqlx::query(insert).bind(&mail.id).bind(key.hash(domain(&mail.sender), &term));
+                        insert.bind(millis(mail.created)).execute(&mut *connection).await?;
+                    }
+                }
+                Ok(())
+            })
+        });
+        change.await
+    }
+
+    /// Erases what a mail's row says about its content, except, on request, its reference and who sent it.
+    pub(super) async fn mark_archived(&self, mail: &Mail, keeps_reference: bool) -> Result<()> {
+        let kept = MailOptions {
+            reference: mail.options.reference.clone().filter(|_| keeps_reference),
+            sent_by: reference::sent_by(mail).filter(|_| keeps_reference).map(str::to_owned),
+            ..MailOptions::default()
+        };
+        let hash = match &kept.reference {
+            Some(text) => Some(self.reference_key().await?.hash(domain(&mail.sender), text)),
+            None => None,
+        };
+        let options = (kept != MailOptions::default()).then(|| self.encrypt_json(&kept)).transpose()?;
+        let delete = hash.is_none().then(|| sqlx::query(DELETE).bind(mail.id.clone()));
+        // The fingerprint is an unsalted hash of the content.
+        let update = "UPDATE mails SET archived = 1, fingerprint = id, plain_subject = '', encrypted_subject = $2, \
+                      message_id = '', options = $3, reference_hash = $4 WHERE id = $1";
+        let update =
+            sqlx::query(update).bind(mail.id.clone()).bind(self.encrypt(b"")?).bind(options).bind(hash);
+        let change = self.database.change(|connection| {
+            Box::pin(async move {
+                update.execute(&mut *connection).await?;
+                if let Some(delete) = delete {
+                    delete.execute(connection).await?;
+                }
+                Ok(())
+            })
+        });
+        change.await
+    }
+}

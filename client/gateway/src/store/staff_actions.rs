@@ -1,0 +1,72 @@
+//! Who reminded, withdrew, or marked a mail as handled.
+//!
+//! These are rows of `timeline`, and so are kept as long as the evidence. [`Store::timeline`] skips them, which keeps
+//! them off certificates and from the recipient.
+
+use fairpost::Timestamp;
+use sqlx::Row as _;
+
+use super::{Result, Store, millis, time};
+use crate::model::Mail;
+
+pub(super) const ANONYMIZE: &str =
+    "UPDATE timeline SET detail = '' WHERE substr(step, 1, 6) = 'staff_' AND detail = $1";
+/// The actor that stands for the provider's support desk.
+pub(crate) const SUPPORT: &str = "support";
+/// A repetition within this time is a double click or a retry.
+const REPEAT_MILLIS: i64 = 60_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StaffAction {
+    Remind,
+    Resend,
+    Withdraw,
+    Dismiss,
+}
+
+impl StaffAction {
+    const ALL: [Self; 4] = [Self::Remind, Self::Resend, Self::Withdraw, Self::Dismiss];
+
+    const fn step(self) -> &'static str {
+        match self {
+            Self::Remind => "staff_remind",
+            Self::Resend => "staff_resend",
+            Self::Withdraw => "staff_withdraw",
+            Self::Dismiss => "staff_dismiss",
+        }
+    }
+}
+
+pub(crate) struct StaffEntry {
+    pub(crate) at: Timestamp,
+    pub(crate) action: StaffAction,
+    /// An address in lower case, the id of an API key, or [`SUPPORT`]; empty if the user was erased.
+    pub(crate) actor: String,
+}
+
+impl Store {
+    pub(crate) async fn record_action(&self, mail: &Mail, action: StaffAction, actor: &str) -> Result<()> {
+        let insert = "INSERT INTO timeline (exchange, step, happened, detail) SELECT $1, $2, $3, $4 WHERE NOT EXISTS \
+                      (SELECT 1 FROM timeline WHERE exchange = $1 AND step = $2 AND detail = $4 AND happened > $5) \
+                      ON CONFLICT DO NOTHING";
+        let now = millis(fairpost::now());
+        let insert = sqlx::query(insert).bind(&mail.exchange).bind(action.step()).bind(now).bind(actor);
+        self.database.execute(insert.bind(now - REPEAT_MILLIS)).await.map(drop)
+    }
+
+    pub(crate) async fn staff_actions(&self, mail: &Mail) -> Result<Vec<StaffEntry>> {
+        let query = sqlx::query("SELECT * FROM timeline WHERE exchange = $1").bind(&mail.exchange);
+        let mut entries = Vec::new();
+        for row in self.database.fetch_all(query).await? {
+            let step: &str = row.try_get("step")?;
+            if let Some(action) = StaffAction::ALL.into_iter().find(|action| action.step() == step) {
+                entries.push(StaffEntry {
+                    at: time(row.try_get("happened")?),
+                    action,
+                    actor: row.try_get("detail")?,
+                });
+            }
+        }
+        Ok(entries)
+    }
+}
