@@ -127,7 +127,7 @@ impl Config {
             new.clone();
         let mut next = Self { customers, customer_directory, domains, provider, sources, ..self.clone() };
         if let Some(running) = &mut next.portal {
-            running.domains = portal.map(|portal| portal.domains).unwrap_or_default();
+            running.replace_domains(portal.map(|portal| portal.domains).unwrap_or_default());
         }
         if let Some(running) = &mut next.connector {
             running.secrets = connector.map(|connector| connector.secrets).unwrap_or_default();

@@ -5,6 +5,7 @@
 //! override the file.
 
 mod branding_and_defaults;
+mod customer_rules;
 mod customers;
 mod portal;
 mod services;
@@ -22,6 +23,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::{MAX_REMINDERS, domain};
 pub use branding_and_defaults::BrandingAndMailDefaults;
+pub use customer_rules::AddressSet;
 pub use customers::CustomerDomains;
 pub use portal::{PortalConfig, PortalDomain};
 pub use services::{
@@ -243,7 +245,7 @@ impl Config {
             false if current > 0 => mail.created.plus(days(period)),
             _ => mail.created,
         };
-        Some(until.min(mail.expires.plus(days(self.keep_days))))
+        Some(until.min(self.content_kept_until(mail)))
     }
 
     /// The provider's and all domains' settings, each with the name of its table.
@@ -346,6 +348,7 @@ impl Config {
         let general = self.general_conflict().map(|problem| self.error(&[], problem));
         general
             .or_else(|| self.profile_error(|profile| self.profile_conflict(profile)))
+            .or_else(|| self.customer_rules_conflict())
             .or_else(|| self.portal_conflict())
     }
 

@@ -230,6 +230,7 @@ mod tests {
         assert!(steps.contains("_dmarc.certified.bank.example. TXT \"v=DMARC1;"), "{steps}");
         let mut config = Config::read(&setup.directory.join("gateway.toml")).unwrap();
         assert_eq!((config.evidence.keep_days, &config.data), (Some(3653), &setup.data));
+        assert!(config.evidence.keep_references);
         config.cards.ask_providers = false;
         let mail = send(
             &Gateway::open(config.clone()).await.unwrap(),

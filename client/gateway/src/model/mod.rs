@@ -8,6 +8,7 @@ mod mail;
 mod mail_options;
 mod outage;
 mod outgoing;
+pub(crate) mod reference;
 mod sanitize;
 pub(crate) mod spelling;
 mod task;

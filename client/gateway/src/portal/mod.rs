@@ -4,30 +4,43 @@
 //! |---|---|
 //! | `sign_in`, `openid`, `session` | signs users in by a mailed code or OpenID Connect, and recognizes them |
 //! | `drafts`, `compose_page`, `upload` | saves what is typed and attached |
-//! | `letter`, `preview`, `send` | turns a draft into submissions; shows them; certifies them once |
-//! | `list`, `mail` | the sent mails, also as CSV; one mail with its evidence |
+//! | `letter`, `deadline`, `send` | turns a draft into submissions, and certifies them once |
+//! | `preview`, `doubts` | shows them before that, with warnings |
+//! | `search`, `list`, `export` | the sent mails, also as CSV and as a ZIP file of certificates |
+//! | `mail`, `timeline`, `documents` | one mail with its evidence |
+//! | `stored_letter`, `own_letter`, `send_again` | reads its letter; shows it; makes a draft of it |
 //!
 //! # Guarantees
 //!
-//! - A user sees the mails of her own address and her shared mailboxes, and only her own drafts. Anything else looks as
-//!   if it did not exist (`tests::access`).
+//! - A user sees the mails of her own address and her shared mailboxes, a manager also those of her domain, and
+//!   everybody only her own drafts. Anything else looks as if it did not exist (`tests::access`).
+//! - Each request takes the user's rights from the configuration; a session holds none.
 //! - All state is in the database and the file store, so any gateway can answer any request.
 //! - Every page works without scripts. The only script saves drafts and shows the progress of uploads.
 
 mod compose_page;
+mod deadline;
+mod documents;
+mod doubts;
 mod drafts;
+mod export;
 mod form;
 mod layout;
 mod letter;
 mod list;
 mod mail;
 mod openid;
+mod own_letter;
 mod preview;
+mod search;
 mod send;
+mod send_again;
 mod session;
 mod sign_in;
+mod stored_letter;
 #[cfg(test)]
 mod tests;
+mod timeline;
 mod upload;
 mod visit;
 
@@ -87,7 +100,8 @@ fn routes(portal: Arc<Portal>) -> Router {
 fn private_routes() -> Vec<(&'static str, MethodRouter)> {
     vec![
         ("/", get(list::show)),
-        ("/export.csv", get(list::export)),
+        ("/export.csv", get(export::list)),
+        ("/certificates.zip", get(export::certificates)),
         ("/signed-in", get(session::signed_in)),
         ("/new", get(drafts::new)),
         ("/drafts", get(drafts::list)),
@@ -97,7 +111,11 @@ fn private_routes() -> Vec<(&'static str, MethodRouter)> {
         ("/drafts/{id}/preview", get(preview::show)),
         ("/drafts/{id}/send", post(send::send)),
         ("/mails/{id}", get(mail::show)),
-        ("/mails/{id}/evidence/{kind}", get(mail::download)),
+        ("/mails/{id}/evidence/{kind}", get(documents::download)),
+        ("/mails/{id}/letter", get(own_letter::show)),
+        ("/mails/{id}/letter.eml", get(own_letter::whole)),
+        ("/mails/{id}/letter/{number}", get(own_letter::file)),
+        ("/mails/{id}/again", post(send_again::create)),
         ("/mails/{id}/remind", post(mail::remind)),
         ("/mails/{id}/withdraw", get(mail::confirm_withdrawal).post(mail::withdraw)),
         ("/mails/{id}/dismiss", post(mail::dismiss)),

@@ -84,6 +84,9 @@ pub(super) async fn callback(Extension(visit): Extension<Arc<Visit>>, Path(domai
         Ok(found) => found,
         Err(error) => return Ok(failed(&visit, &domain, &fields, &error)),
     };
+    if visit.gateway().config.portal_access(&user).is_none() {
+        return refuse("portal-login-refused");
+    }
     let Some(account) = claim_digest(&claims, "sub") else { return refuse("portal-login-invalid") };
     let issuer = &settings.oidc.as_ref().ok_or(Failure::NotFound)?.issuer;
     if !visit.store().link_portal_account(&account, &user, issuer.trim_end_matches('/')).await? {

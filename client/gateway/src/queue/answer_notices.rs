@@ -111,7 +111,7 @@ async fn send_acceptance(
     mail: Option<&Mail>,
     decided: Timestamp,
 ) -> anyhow::Result<Option<String>> {
-    let until = delivery.expires.plus(Span::from_seconds(u64::from(gateway.config.keep_days) * 86_400));
+    let until = gateway.config.readable_until(delivery, mail);
     let times = [("outcome-accepted", decided), ("answer-readable-until", until)];
     send(gateway, delivery, mail, "answer-accepted", &times).await
 }
