@@ -58,10 +58,15 @@ impl HistoryReplicator {
         Ok(has)
     }
 
-    /// Like `has`, but a token counts only with its quorum certificate.
-    pub fn has_certified(&self, exchange: &ExchangeId) -> Result<bool, store::Error> {
-        let is_certified = self.store().is_some_and(|store| store.has_certified(exchange).unwrap_or(false));
-        if is_certified { Ok(true) } else { self.has(exchange).map(|_| false) }
+    /// Like `has`, but a token counts only in a [certified](store::PastEpochStore::has_certified) record.
+    pub fn has_certified(
+        &self,
+        exchange: &ExchangeId,
+        previous: u32,
+        trusts_logs: bool,
+    ) -> Result<bool, store::Error> {
+        let found = self.store().map(|store| store.has_certified(exchange, previous, trusts_logs));
+        if matches!(found, Some(Ok(true))) { Ok(true) } else { self.has(exchange).map(|_| false) }
     }
 
     /// Records `error` if it shows corruption in the store. Readers report their errors here, because the database

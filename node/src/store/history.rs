@@ -48,6 +48,7 @@ use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 pub use fairpost_witness::records::evidence_rank;
+use fairpost_witness::records::is_final;
 use parking_lot::{Mutex, RwLock};
 use serde::{Deserialize, Serialize};
 
@@ -314,9 +315,24 @@ impl PastEpochStore {
         self.0.epochs.read().get(&epoch).cloned().unwrap_or_default()
     }
 
-    /// Whether a readable epoch has a token of this exchange with its quorum certificate.
-    pub fn has_certified(&self, exchange: &ExchangeId) -> Result<bool, Error> {
-        Ok(self.readable_locations(exchange)?.0.iter().any(|location| location.has_certificate))
+    /// Whether a readable epoch has a certified record of this exchange that [ends its import](is_final) from the
+    /// `previous` epoch. If the caller `trusts_logs`, any certified leaf of an archived log does.
+    pub fn has_certified(
+        &self,
+        exchange: &ExchangeId,
+        previous: u32,
+        trusts_logs: bool,
+    ) -> Result<bool, Error> {
+        for location in self.readable_locations(exchange)?.0.into_iter().filter(|it| it.has_certificate) {
+            // The record is read only if its statements matter, and then the quorum does not.
+            if is_final((true, false), location.epoch, previous)
+                || trusts_logs && location.place.is_some()
+                || self.record_at(location, exchange, 1)?.is_some_and(|record| record.nro.is_some())
+            {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The [best](evidence_rank) record of this exchange. An unreadable epoch does not keep another from answering.

@@ -51,8 +51,8 @@ impl<F: Storage> SignedMessageRebuilder<F> {
             return Ok(Some(Doubt::Forgotten));
         }
         let (applied, signed) = (facts.last(), facts.last_chosen()?);
-        // Each share rests on one of these. The ledger may have lost the exchange since, or never have had it.
-        let is_certified = facts.held(exchange)?.is_some() || facts.received_bundle(exchange)?.is_some();
+        // The ledger may have lost the exchange since a share was given, or never have had it.
+        let is_certified = self.has_certificate(exchange)?;
         Ok(recovering
             .map(Doubt::Recovering)
             .or((applied < signed).then_some(Doubt::Behind { applied, signed }))

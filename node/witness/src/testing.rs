@@ -57,6 +57,7 @@ pub(crate) struct World {
     pub(crate) recipient: Person,
     /// When its exchanges are created, as an argument of [`after`].
     pub(crate) created: u64,
+    pub(crate) lifetime: u64,
 }
 
 /// Returns the time `seconds` after the exchanges' creation.
@@ -137,7 +138,7 @@ impl World {
         );
         let sender = person(&issuer, "sender@example.org", 10, |_| {});
         let recipient = person(&issuer, "recipient@example.org", 11, change);
-        Self { view: view.unwrap(), identities, shares, sender, recipient, created: 0 }
+        Self { view: view.unwrap(), identities, shares, sender, recipient, created: 0, lifetime: LIFETIME }
     }
 
     pub(crate) fn trust(&self) -> Trust {
@@ -221,7 +222,7 @@ impl World {
             },
             content: Digest::of(b"salt and mail"),
             created: after(self.created),
-            expires: after(self.created + LIFETIME),
+            expires: after(self.created + self.lifetime),
         });
         let nro = Nro { terms: terms.unwrap(), sealed: Digest::of(b"sealed mail") };
         Signed::sign_as(nro, self.sender.chain.clone(), &self.sender.key).unwrap()

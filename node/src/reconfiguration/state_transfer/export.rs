@@ -76,6 +76,12 @@ impl Cursor {
     }
 }
 
+/// Whether an honest member's page at this cursor lists its history.
+pub(super) fn lists_history(cursor: &[u8]) -> bool {
+    let parsed = cursor.first_chunk().and_then(|name| Cursor::parse(cursor, u64::from_be_bytes(*name)));
+    matches!(parsed, Some(Cursor::History { .. } | Cursor::Claims { .. }))
+}
+
 impl StateExporter {
     pub fn new(
         ledger: Ledger,

@@ -19,8 +19,9 @@ use tokio::time::sleep;
 use tonic::Code;
 use tracing::{debug, info};
 
+use super::export::lists_history;
 use super::import::{answered, client, is_transient};
-use super::relay::peer_client;
+use super::relay::{DECIDED, peer_client};
 use super::{Error, StateImporter};
 use crate::host::background_work;
 use crate::reconfiguration::backoff::{self, Backoff};
@@ -124,7 +125,7 @@ impl StateImporter {
                 Ok::<_, Error>((leaves, sequence))
             });
             let (leaves, sequence) = read.await??;
-            self.inherit_all(leaves).await?;
+            self.inherit_all(leaves, false).await?;
             next = sequence;
         }
         if prefix(store, epoch, last)?.as_ref() == held.first() {
@@ -193,8 +194,12 @@ impl StateImporter {
                 Lister::Old(_) => answered(client(member).list_exchange_ids(request.clone())).await?,
                 Lister::Peer(_) => answered(peer_client(member).list_imported_ids(request.clone())).await?,
             };
-            self.inherit_all(page.exchanges.as_chunks().0.iter().copied().map(ExchangeId::new).collect())
-                .await?;
+            let is_history = match lister {
+                Lister::Old(_) => lists_history(&request.cursor),
+                Lister::Peer(_) => request.cursor.first() == Some(&DECIDED),
+            };
+            let exchanges = page.exchanges.as_chunks().0.iter().copied().map(ExchangeId::new).collect();
+            self.inherit_all(exchanges, is_history).await?;
             if page.cursor.is_empty() {
                 return Ok(Timestamp::from_millis(page.since_millis).unwrap_or(Timestamp::MAX));
             }
@@ -202,12 +207,19 @@ impl StateImporter {
         }
     }
 
-    async fn inherit_all(self: &Arc<Self>, exchanges: Vec<ExchangeId>) -> Result<(), Error> {
-        let history = self.history.clone();
+    /// A history may list millions of erased mails, so those that are in an archived log here are not asked for.
+    async fn inherit_all(
+        self: &Arc<Self>,
+        exchanges: Vec<ExchangeId>,
+        is_history: bool,
+    ) -> Result<(), Error> {
+        let (history, previous) = (self.history.clone(), self.before.epoch());
         let lacking = background_work::spawn_for(exchanges.len() as u64 + 1, move || {
-            let lacking = exchanges.into_iter().filter_map(|id| match history.has_certified(&id) {
-                Ok(has) => (!has).then_some(Ok(id)),
-                Err(error) => Some(Err(error)),
+            let lacking = exchanges.into_iter().filter_map(|id| {
+                match history.has_certified(&id, previous, is_history) {
+                    Ok(has) => (!has).then_some(Ok(id)),
+                    Err(error) => Some(Err(error)),
+                }
             });
             lacking.collect::<Result<Vec<_>, _>>()
         });

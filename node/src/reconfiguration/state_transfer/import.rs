@@ -122,8 +122,10 @@ impl StateImporter {
     /// Imports an exchange: afterwards either the history has its token, or its state is [known](Self::known).
     pub(super) async fn inherit(self: &Arc<Self>, exchange: ExchangeId) -> Result<(), Error> {
         let _asking = self.asking.lock(exchange).await;
-        // One member may have supplied a token without the certificate that the old members have.
-        if self.history.has_certified(&exchange)? || self.known(&exchange)?.is_some() {
+        // One member may have supplied a token without the certificate or the evidence that the old members have.
+        if self.history.has_certified(&exchange, self.before.epoch(), false)?
+            || self.known(&exchange)?.is_some()
+        {
             return Ok(());
         }
         let finding = select_ok([self.ask(exchange).boxed(), self.ask_peers(exchange).boxed()]).await?.0;

@@ -21,7 +21,7 @@ use crate::store::IdPage;
 const HEAD_START: Duration = Duration::from_millis(500);
 /// The first byte of a cursor names the part of the list, and an exchange's ID follows.
 const PENDING: u8 = 0;
-const DECIDED: u8 = 1;
+pub(super) const DECIDED: u8 = 1;
 
 pub(super) fn peer_client(peer: &Channel) -> HandoverClient<Channel> {
     HandoverClient::new(peer.clone()).max_decoding_message_size(limits::CONSENSUS)

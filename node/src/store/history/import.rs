@@ -246,7 +246,7 @@ impl Import<'_> {
         };
         let mut locations = self.locations(&exchange)?;
         if let Some(old) = locations.iter().copied().find(|old| old.epoch == self.epoch) {
-            let had_statements = old.has_certificate
+            let had_statements = old == new && old.place.is_some()
                 || self.store.record_at(old, &exchange, self.quorum)?.is_none_or(|old| old.nro.is_some());
             if rank(old, had_statements) >= rank(new, has_statements) {
                 return Ok(false);

@@ -163,6 +163,21 @@ fn an_uncertified_erasure_displaces_no_evidence() {
 }
 
 #[test]
+fn an_erasure_by_former_members_is_not_final() {
+    let world = World::new();
+    let (exchange, mut forged) = (world.exchange(1), false_erasure(&world));
+    forged.certificate = Some(world.certificate(forged.leaf, &[0, 1, 2]).to_bytes());
+    let directory = tempfile::tempdir().unwrap();
+    let history = open(&directory);
+    let ends_import = || [0, 1].map(|previous| history.has_certified(&exchange, previous, true).unwrap());
+    history.put_records(&world.view, vec![forged.clone()]).unwrap();
+    assert_eq!(ends_import(), [true, false]);
+    history.put_entries(&world.view, AppendPolicy::No, log(&world, &[1], &[0, 1, 2], true)).unwrap();
+    history.put_records(&world.view, vec![forged]).unwrap();
+    assert_eq!((ends_import(), counts(&history)), ([true, true], (1, 1, 1)));
+}
+
+#[test]
 fn a_bare_token_completes_a_certified_leaf() {
     let (world, directory) = (World::new(), tempfile::tempdir().unwrap());
     let history = open(&directory);

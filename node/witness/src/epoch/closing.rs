@@ -9,7 +9,7 @@ use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::log_entry::Command;
 
 use crate::epoch::tenure::{HandoverStage, InheritedMailStatus};
-use crate::records::named_by;
+use crate::records::{evidence_rank, is_final, named_by};
 use crate::signing::engine::{SigningEngine, Storage};
 use crate::signing::persistent_state::{PreviousEpochMailState, SigningState, UndecidedMailState};
 
@@ -65,7 +65,8 @@ impl<F: Storage> SigningEngine<F> {
         if !self.will_close() || !self.past.facts.tenure().is_freeze_synced() {
             return Ok(None);
         }
-        if let Some(record) = record.as_ref().filter(|record| record.certificate.is_some()) {
+        let epoch = self.past.member.view.epoch();
+        if let Some(record) = record.as_ref().filter(|it| is_final(evidence_rank(it), it.epoch, epoch)) {
             return Ok(Some(Closing { record: record.to_bytes(), ..Default::default() }));
         }
         let record = record.map(|record| record.to_bytes()).unwrap_or_default();
@@ -103,10 +104,11 @@ impl<F: Storage> SigningEngine<F> {
         known: Option<PreviousEpochMailState>,
         is_record_unreadable: bool,
     ) -> Result<Option<Closing>, F::Error> {
-        let is_certified = record.as_ref().is_some_and(|record| record.certificate.is_some());
+        let previous = self.past.member.view.epoch().saturating_sub(1);
+        let is_enough = record.as_ref().is_some_and(|it| is_final(evidence_rank(it), it.epoch, previous));
         let record = record.map(|record| record.to_bytes()).unwrap_or_default();
         // A record that cannot be read must not pass for an undecided exchange.
-        if self.has_forgotten() || is_record_unreadable || !is_certified && known.is_none() {
+        if self.has_forgotten() || is_record_unreadable || !is_enough && known.is_none() {
             return Ok(None);
         }
         // Nor must one that the caller does not accept.

@@ -4,9 +4,9 @@
 //!
 //! - The start time is later than everything that the signer has voted for, and than its own epoch's boundary. From
 //!   level 4 on it also lies shortly ahead of the signer's clock: asked for another, the member signs its own proposal.
-//! - Each member signs only one next view, and then asks the other members to sign it too. From level 4 on it must show
-//!   them the operator's own `epoch-start` for that view, because a Byzantine member could otherwise have each member
-//!   sign a different view.
+//! - Each member signs only one next view, and then asks the other members to sign it too. It must show them the
+//!   operator's own `epoch-start`, because a Byzantine member could otherwise have each member sign a different view,
+//!   or below level 4 a different start.
 //! - If the start time has already passed, the members agree on a later one. Each member observes the earliest start
 //!   that it has signed.
 
@@ -24,7 +24,7 @@ use fairpost_proto::trust::Trust;
 use fairpost_proto::{config_change, epoch};
 
 use super::start::StartWindow;
-pub use super::start::{is_in_time, next_start};
+pub use super::start::{is_in_time, next_start, start_after_loss};
 use crate::epoch::tenure::EpochEndTime;
 use crate::keys::Permit;
 use crate::signing::engine::{SignedMessageRebuilder, SigningEngine, Storage};
@@ -43,6 +43,10 @@ pub enum Error<D, W> {
     Change(#[from] config_change::Error),
     #[error("no operator has requested this new cluster configuration")]
     Unrequested,
+    #[error(
+        "a reconfiguration cannot lengthen the grace period: mails that are just expiring would never get a proof"
+    )]
+    LongerGrace,
     #[error("an operator has cancelled this reconfiguration")]
     Cancelled,
     #[error(transparent)]
@@ -71,6 +75,7 @@ pub struct ClusterSignedConfig {
     pub trust: Trust,
     /// The proof of the start time: a quorum's signatures, or, after a disaster recovery, the approved reconfiguration.
     pub starts: Vec<u8>,
+    /// After a disaster recovery, a member replaces this by its own [`start_after_loss`].
     pub from: Timestamp,
 }
 
@@ -189,10 +194,13 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         };
         // A change leaves parts of the view open, and members that sign different views never make a quorum.
         if let Requester::Member { operator_start } = requester
-            && view.level() >= FeatureLevel::FOURTH
-            && !self.is_requested(view, operator_start)
+            && !self.is_requested(view, from, operator_start)
         {
             return Err(Error::Unrequested);
+        }
+        // The next epoch must repeat a certified expiry with its time, which a verifier would then find too early.
+        if view.level() >= FeatureLevel::FOURTH && view.parameters().grace > trust.view().parameters().grace {
+            return Err(Error::LongerGrace);
         }
         let (window, until) = (self.window(), (self.clock)().plus(LATEST));
         let refusal = Error::Start { found: from, from: window.earliest, until };
@@ -247,12 +255,16 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         Ok(moved)
     }
 
-    /// Whether this shows that an operator wants this view.
-    fn is_requested(&self, view: &View, operator_start: &[u8]) -> bool {
+    /// Whether this shows that an operator wants this view, and this start if it cannot be moved afterwards.
+    fn is_requested(&self, view: &View, from: Timestamp, operator_start: &[u8]) -> bool {
         let operators = &self.trust.view().constitution().operators;
-        Signed::<EpochStart>::parse(operator_start).is_ok_and(|start| {
-            start.payload().view == view.digest() && operators.iter().any(|key| start.verify(key).is_ok())
-        })
+        let can_move = view.level() >= FeatureLevel::FOURTH;
+        let is_shown = Signed::<EpochStart>::parse(operator_start).is_ok_and(|start| {
+            start.payload().view == view.digest()
+                && (can_move || start.payload().from == from)
+                && operators.iter().any(|key| start.verify(key).is_ok())
+        });
+        is_shown || !can_move && operators.is_empty()
     }
 
     fn window(&self) -> StartWindow {

@@ -84,6 +84,11 @@ impl RevocationsInForce {
         self.kept.write().insert(certificate, approved);
     }
 
+    /// The name under which a certificate is revoked, given the SHA-256 of its DER or of its `tbsCertificate`.
+    pub fn name(&self, digest: &Digest) -> Option<Digest> {
+        self.all.read().name(digest)
+    }
+
     pub fn kept(&self) -> Vec<Digest> {
         self.kept.read().keys().copied().collect()
     }
@@ -135,7 +140,7 @@ impl MailOutcomeLookup for RevocationsInForce {
     }
 
     fn is_revoked(&self, certificate: &Digest) -> Result<bool, Infallible> {
-        Ok(self.all.read().has(certificate))
+        Ok(self.name(certificate).is_some())
     }
 }
 

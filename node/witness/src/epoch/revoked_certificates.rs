@@ -25,8 +25,8 @@ impl RevokedCertificates {
         self.0.is_empty()
     }
 
-    pub(super) fn has(&self, certificate: &Digest) -> bool {
-        self.0.contains_key(certificate)
+    pub(super) fn name(&self, digest: &Digest) -> Option<Digest> {
+        self.0.get(digest).map(|revoked| revoked.certificate)
     }
 
     /// `approved` is the encoded revocation of `certificate`.
@@ -52,16 +52,19 @@ impl RevokedCertificates {
     }
 }
 
-/// The content of `tbsCertificate` (RFC 5280 §4.1).
+/// The DER of `tbsCertificate` (RFC 5280 §4.1).
 fn signed_part(certificate: &[u8]) -> Option<&[u8]> {
-    content(content(certificate)?)
+    let content = certificate.get(lengths(certificate)?.0..)?;
+    let (header, length) = lengths(content)?;
+    content.get(..header + length)
 }
 
-/// The content of the first DER value, with the forms of length that a chain may have.
-fn content(der: &[u8]) -> Option<&[u8]> {
-    match der {
-        [_, length @ 0..=0x7f, rest @ ..] | [_, 0x81, length, rest @ ..] => rest.get(..usize::from(*length)),
-        [_, 0x82, high, low, rest @ ..] => rest.get(..usize::from(u16::from_be_bytes([*high, *low]))),
+/// The lengths of the first DER value's header and content, in the forms that a chain may have.
+fn lengths(der: &[u8]) -> Option<(usize, usize)> {
+    match *der {
+        [_, length @ 0..=0x7f, ..] => Some((2, length.into())),
+        [_, 0x81, length, ..] => Some((3, length.into())),
+        [_, 0x82, high, low, ..] => Some((4, u16::from_be_bytes([high, low]).into())),
         _ => None,
     }
 }

@@ -22,6 +22,15 @@ pub fn next_start(now: Timestamp, skew: Span) -> Timestamp {
     StartWindow::new(now, skew, None).proposal
 }
 
+/// The start of a recovered epoch, for a member that gets its new share when its clock reads `now`.
+///
+/// The lost servers have stopped by then, whatever time the operators have named. Their clocks were at most one `skew`
+/// ahead of this one, their entries one more, and their mails a third.
+pub fn start_after_loss(now: Timestamp, skew: Span) -> Timestamp {
+    let voted = now.plus(skew).plus(skew).plus(skew);
+    Timestamp::from_seconds(voted.seconds()).unwrap_or(voted)
+}
+
 /// The starts that a member signs at one moment, from level 4 on.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct StartWindow {

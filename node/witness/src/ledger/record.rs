@@ -256,7 +256,7 @@ pub struct DecidedMailRecord {
 }
 
 impl DecidedMailRecord {
-    pub(crate) fn command(&self) -> ClientCommand {
+    pub fn command(&self) -> ClientCommand {
         ClientCommand { verdict: self.leaf.verdict, nro: self.nro.clone(), evidence: self.evidence.clone() }
     }
 

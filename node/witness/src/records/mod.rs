@@ -1,7 +1,8 @@
 //! Which records from other members and from backups count, and when evidence may be erased.
 //!
 //! Whoever knows a token can write a record without a quorum certificate, with any epoch and time, and mark its
-//! evidence as erased. Such a record establishes the verdict, and nothing else.
+//! evidence as erased. Such a record establishes the verdict, and nothing else. With former members' keys, it can
+//! have a quorum certificate too.
 
 pub mod forwarded;
 mod own;
@@ -58,13 +59,18 @@ pub fn verify(
 /// Orders the records of one exchange by what they prove. A token covers neither the time nor the epoch, so without a
 /// quorum certificate both are one member's word, and so is an erasure that rests on them.
 pub const fn evidence_rank(record: &VerdictRecord) -> (bool, bool) {
-    (record.certificate.is_some(), record.nro.is_some())
+    stored_rank(record.certificate.is_some(), record.nro.is_some())
 }
 
-/// A stored record is replaced only by one of the same epoch with a higher rank. With a certificate, the statements are
-/// missing only if they had to be erased.
+/// A stored record is replaced only by one of the same epoch with a higher rank.
 pub const fn stored_rank(has_certificate: bool, has_statements: bool) -> (bool, bool) {
-    (has_certificate, has_certificate || has_statements)
+    (has_certificate, has_statements)
+}
+
+/// Whether a record of this `epoch` ends the search for a better one, for a member of the epoch after `previous`. An
+/// erasure from before that does not: former members may have backdated a mail whose evidence still exists.
+pub const fn is_final((has_certificate, has_statements): (bool, bool), epoch: u32, previous: u32) -> bool {
+    has_certificate && (has_statements || epoch >= previous)
 }
 
 pub fn better(found: Option<VerdictRecord>, other: Option<VerdictRecord>) -> Option<VerdictRecord> {

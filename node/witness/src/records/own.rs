@@ -9,6 +9,7 @@ use fairpost_proto::vote::QuorumCertificate;
 
 use super::{assemble, better, is_proof, named_by};
 use crate::ledger::DecidedMailRecord;
+use crate::messages::quorum_certificate::QuorumCertificateBundle;
 use crate::signing::engine::{SignedMessageRebuilder, Storage};
 
 impl<F: Storage> SignedMessageRebuilder<F> {
@@ -58,6 +59,29 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         Ok(named.map(|demand| (shown(demand), certificate)))
     }
 
+    /// Whether a quorum certificate of this epoch is stored here. Each of this member's shares rests on one.
+    pub fn has_certificate(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
+        Ok(self.facts.held(exchange)?.is_some() || self.facts.received_bundle(exchange)?.is_some())
+    }
+
+    /// All that members need to give their shares, for an exchange that is certified here but not in the ledger.
+    pub fn bundle_outside_ledger(
+        &self,
+        id: &ExchangeId,
+    ) -> Result<Option<QuorumCertificateBundle>, F::Error> {
+        if self.facts.standing(id)?.is_some() || !self.has_certificate(id)? {
+            return Ok(None);
+        }
+        let Some(certificate) = self.highest_certificate(id, &[], false)? else { return Ok(None) };
+        let acknowledgements = self.facts.acknowledgements(id, certificate.leaf().round)?;
+        Ok(named_by(certificate.leaf(), &self.evidence(id)?).and_then(
+            |ClientCommand { nro, evidence, .. }| {
+                QuorumCertificateBundle::new(&self.member.view, certificate, nro, evidence, acknowledgements)
+                    .ok()
+            },
+        ))
+    }
+
     /// The verdict on an exchange whose token is here, with its certificate if that is here too.
     pub fn verdict_record(&self, id: &ExchangeId) -> Result<Option<VerdictRecord>, F::Error> {
         let mut found = Vec::new();
@@ -91,8 +115,10 @@ impl<F: Storage> SignedMessageRebuilder<F> {
             own = Some(self.record(decided, Some(certificate), known.token));
         }
         let best = better(found, own);
-        let Some(bare) = best.as_ref().filter(|best| best.certificate.is_none()) else { return Ok(best) };
-        Ok(self.certify_record(bare)?.or(best))
+        let Some(bare) = best.as_ref().filter(|best| !is_proof(Some(best))) else { return Ok(best) };
+        // A certified erasure yields only to a leaf whose retention period ends later.
+        let is_better = |it: &VerdictRecord| bare.certificate.is_none() || it.leaf.time > bare.leaf.time;
+        Ok(self.certify_record(bare)?.filter(is_better).or(best))
     }
 
     /// Completes a record with a certificate from outside the ledger, such as an inherited one. Nobody votes on an

@@ -1,11 +1,14 @@
 //! What the Byzantine member chooses within an epoch. docs/internals/safety.md lists the values that are its to choose.
 
+use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::log_entry::Command;
+use fairpost_proto::vote::Vote;
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 
+use super::disabled_rules::DisabledSafetyRule;
 use super::{LIAR, Run};
 use crate::ledger::MerkleRootAtEntry;
 use crate::quorums::{check_snapshot_history, check_snapshot_log};
@@ -24,6 +27,17 @@ impl Run<'_> {
     pub(super) fn any_round(&mut self) -> VotingRound {
         let round = [1, 2, 2, 3, self.random.gen_range(1..8), self.random.gen_range(1..u32::MAX), u32::MAX];
         VotingRound::new(*round.choose(&mut self.random).unwrap()).unwrap()
+    }
+
+    /// What a restarted member is shown as its latest signature: nothing, any of its votes, or a forgery.
+    pub(super) fn any_signature(&mut self, member: usize) -> Option<Vec<u8>> {
+        let (world, sequence) = (&self.stage.world, self.random.gen_range(0..=self.logs.size(0).0));
+        let vote = &self.post.votes_on(sequence).find(|(author, _)| *author == member)?.1.vote;
+        if self.random.gen_bool(0.8) {
+            return Some(vote.bytes().to_vec());
+        }
+        let later = Vote { number: self.random.gen_range(1..1 << 40), ..*vote.payload() };
+        Some(Signed::sign(later, world.key(member), &world.identities[LIAR]).bytes().to_vec())
     }
 
     /// Orders commands at any time that the filter for Raft's messages lets through.
@@ -55,9 +69,12 @@ impl Run<'_> {
         let votes: Vec<_> = self.post.votes_on(sequence).map(|(_, vote)| vote.clone()).chain([lie]).collect();
         let history = |other: usize| self.members[other].place.block(sequence).unwrap().map(|it| it.history);
         let confirmed = (0..LIAR).filter(|other| history(*other) == Some(block.history)).count();
+        let lacks = |rule| self.trouble.mutant == Some(rule);
         if !is_fork
-            && check_snapshot_history(&world.view, confirmed + 1).is_ok()
-            && check_snapshot_log(&world.view, &(&block).into(), &votes).is_ok()
+            && (check_snapshot_history(&world.view, confirmed + 1).is_ok()
+                || lacks(DisabledSafetyRule::SnapshotHistory))
+            && (check_snapshot_log(&world.view, &(&block).into(), &votes).is_ok()
+                || lacks(DisabledSafetyRule::SnapshotLog))
         {
             let signers =
                 self.post.votes_on(sequence).filter(|(_, it)| it.vote.payload().log_root == block.log_root);

@@ -12,7 +12,10 @@ use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::voting_round::{QuorumCertificateAck, RoundChangeStatement};
 
 use super::MEMBERS;
-use super::disk::{DisabledSafetyRule, Disk, ForkedLogs, MemberStorage};
+use super::disabled_rules::DisabledSafetyRule;
+use super::disk::Disk;
+use super::logs::ForkedLogs;
+use super::member_storage::MemberStorage;
 use crate::messages::ReceivedVote;
 use crate::signing::engine::{
     AddVoteResult, ClockReading, DurableWrite, MemberIdentity, OutgoingMessage, SignedMessageRebuilder,

@@ -18,8 +18,11 @@
 //! | `FAIRPOST_SIMULATION_SEED` | the first seed; default 1. A failure prints the seed of its run |
 
 mod adversary;
+mod disabled_rules;
 mod disk;
 mod epochs;
+mod logs;
+mod member_storage;
 mod members;
 mod mutation_tests;
 mod scenarios;
@@ -38,7 +41,8 @@ use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
-use self::disk::{DisabledSafetyRule, ForkedLogs};
+use self::disabled_rules::DisabledSafetyRule;
+use self::logs::ForkedLogs;
 use self::members::{HonestMember, InFlightMessage, SimulatedNetwork};
 use crate::messages::NewVotingRoundReply;
 use crate::signing::engine::Storage as _;
@@ -270,9 +274,11 @@ impl<'s> Run<'s> {
                 collects.iter().for_each(|other| self.members[**other].note(*member, &statement));
                 NewVotingRoundReply { statement, evidence: self.members[*member].evidence(&exchange) }
             };
-            collected
-                .add(&world.view, exchange, next, answer)
-                .expect("an honest member stated an invalid certificate");
+            let added = collected.add(&world.view, exchange, next, answer);
+            assert!(
+                added.is_ok() || self.lies(*member),
+                "an honest member stated an invalid certificate: {added:?}"
+            );
         }
         let opened = match asked.first().filter(|leader| !self.lies(**leader)) {
             Some(leader) => {
@@ -326,7 +332,11 @@ impl<'s> Run<'s> {
             return;
         }
         for other in (0..MEMBERS).filter(|other| *other != member) {
-            let newest = (!self.lies(other)).then(|| self.members[other].newest_of(member)).flatten();
+            let newest = if self.lies(other) {
+                self.any_signature(member)
+            } else {
+                self.members[other].newest_of(member)
+            };
             let clock = self.clock;
             self.members[member].hear(clock, other, newest.as_deref(), &mut self.post);
         }

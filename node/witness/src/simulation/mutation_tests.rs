@@ -3,7 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Instant;
 
-use super::disk::DisabledSafetyRule;
+use super::disabled_rules::DisabledSafetyRule;
 use super::{FEW, Run, Stage, Trouble, first_seed};
 
 /// How many runs it may take until a missing rule is found.

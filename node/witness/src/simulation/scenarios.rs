@@ -4,7 +4,7 @@ use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::{Digest, Span, Timestamp, Verdict};
 use fairpost_proto::log_entry::Command;
 
-use super::disk::DisabledSafetyRule;
+use super::disabled_rules::DisabledSafetyRule;
 use super::members::{HonestMember, INCOMPLETE};
 use super::{FEW, LIAR, MEMBERS, Run, Stage, Trouble};
 use crate::denial::Doubt;
@@ -263,4 +263,23 @@ fn who_gave_a_share_denies_nothing() {
         run.members[member].work(run.clock, usize::MAX, None, &mut run.post);
         assert!(run.members[member].past.doubt(first, &SigningState::Open, None).unwrap().is_some());
     }
+}
+
+#[test]
+fn later_rounds_are_ever_harder_to_abort() {
+    let stage = Stage::new(1);
+    let mut run = Run::new(&stage, Trouble { liar: true, fork: false, mutant: None }, 1);
+    run.append(None, &[stage.commands[&(1, Verdict::Withdrawn)].clone().into()]);
+    let seconds = [(); 8].map(|()| {
+        for member in &mut run.members[..2] {
+            member.work(run.clock, usize::MAX, None, &mut run.post);
+        }
+        let size = run.logs.size(0);
+        (1..60).find(|_| {
+            run.clock += 1_000;
+            run.open(1, 0, &[0, 1, super::LIAR], 0.0);
+            run.logs.size(0) > size
+        })
+    });
+    assert_eq!(seconds, [1, 1, 1, 2, 4, 8, 16, 16].map(Some));
 }

@@ -18,6 +18,7 @@ mod machine;
 
 mod closing;
 mod epochs;
+mod erasures;
 mod hand_over;
 
 use std::collections::{HashMap, HashSet};

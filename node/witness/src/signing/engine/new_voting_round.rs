@@ -242,13 +242,21 @@ impl<F: Storage> SigningEngine<F> {
             return Err(RefusalToSign::OtherEpoch.into());
         }
         let signed = self.past.facts.signed(exchange, round)?;
-        safety_rules::may_state(&signed, &contested, round, span(ROUND_TIME))?;
+        safety_rules::may_state(&signed, &contested, round, span(self.patience(exchange)))?;
         info!(target: LOG, %exchange, %round, "this server requests a new voting round on a mail's outcome, and will no \
             longer vote in that mail's earlier rounds");
         metrics::stated();
         let openings = self.unvouched_openings(exchange)?;
         self.writes.push_back(DurableWrite::Statement { exchange: *exchange, round, stated, openings });
         Ok(())
+    }
+
+    /// How long the exchange's last round gets. It doubles from round 4 on, up to 16 s, or one member could abort every
+    /// round of a slow cluster by asking for the next.
+    fn patience(&self, exchange: &ExchangeId) -> Duration {
+        let Some((round, since)) = self.later.get(exchange) else { return ROUND_TIME };
+        let patience = ROUND_TIME * (1 << round.get().saturating_sub(3).min(4));
+        if self.elapsed(*since) < patience { patience } else { ROUND_TIME }
     }
 
     /// This member's statement for a round of an exchange, if it has given one.

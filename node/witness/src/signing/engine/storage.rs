@@ -34,6 +34,10 @@ pub trait Storage {
     type Error: From<RefusalToSign> + From<SigningDisabledError> + Debug;
     type Claims: crate::compat::Claims;
 
+    /// For the simulation, which cannot disable this rule through the engine's inputs.
+    #[cfg(test)]
+    fn ignores_leaf_times(&self) -> bool;
+
     fn tenure(&self) -> &Tenure<Self::Claims>;
     fn revocations(&self) -> &RevocationsInForce;
     /// What [`closing::status`](crate::epoch::closing::status), or [`crate::compat`], says of an older exchange.

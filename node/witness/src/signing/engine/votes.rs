@@ -184,6 +184,10 @@ impl<F: Storage> SigningEngine<F> {
     }
 
     fn may_prove(&self, leaf: &Leaf) -> Result<Result<(), RefusalToSign>, F::Error> {
+        #[cfg(test)]
+        if self.past.facts.ignores_leaf_times() {
+            return Ok(Ok(()));
+        }
         // The ledger has compared a first round with the deadline.
         if leaf.round == VotingRound::FIRST {
             return Ok(Ok(()));

@@ -13,7 +13,7 @@ use super::fixture::{Mail, RETENTION};
 use super::{Cluster, HONEST, Seat};
 use crate::denial::Doubt;
 use crate::signing::engine::Storage as _;
-use crate::simulation::disk::DisabledSafetyRule;
+use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::simulation::{LIAR, Run};
 use crate::testing::LIFETIME;
 
@@ -23,8 +23,7 @@ impl Cluster<'_> {
         let verdicts: BTreeSet<Verdict> = self.runs.iter().flat_map(|run| run.tokens(&mail.id)).collect();
         assert!(verdicts.len() <= 1, "two verdicts{}", self.describe(mail));
         let verdict = *verdicts.first()?;
-        let is_early =
-            verdict == Verdict::Expired && self.now() < mail.created.plus(Span::from_seconds(LIFETIME));
+        let is_early = verdict == Verdict::Expired && self.now() < mail.expires;
         assert!(!is_early, "a mail expires before its deadline{}", self.describe(mail));
         let is_authorized = verdict == Verdict::Expired || self.authorized.contains(&(mail.id, verdict));
         let is_revoked =
@@ -47,8 +46,19 @@ impl Cluster<'_> {
         record.nro.is_none() || record.certificate.is_some() && self.verified(&record).is_some()
     }
 
-    /// A client believes that there is no verdict if two honest members and the Byzantine one say so.
-    pub(super) fn check_denials(&self, epoch: usize, mail: &Mail) {
+    fn check_leaf_times(&self, mail: &Mail) {
+        for run in &self.runs {
+            let due = mail.expires.plus(run.stage.world.view.parameters().grace);
+            for (_, leaf) in run.post.votes_for(&mail.id).filter(|(voter, _)| *voter != LIAR) {
+                let is_late = leaf.verdict == Verdict::Released && leaf.time >= mail.expires;
+                let is_early = leaf.verdict == Verdict::Expired && leaf.time < due;
+                assert!(!is_late && !is_early, "a vote for what the verifier rejects{}", self.describe(mail));
+            }
+        }
+    }
+
+    /// The honest members of an epoch that answer "undecided".
+    pub(super) fn denying(&self, epoch: usize, mail: &Mail) -> Vec<usize> {
         let denies = |member: &usize| {
             let member = self.member((epoch, *member));
             let (place, nro) = (&member.place, &mail.commands[&Verdict::Expired].nro);
@@ -59,9 +69,14 @@ impl Cluster<'_> {
                     doubt => doubt.is_none(),
                 }
         };
+        HONEST.into_iter().filter(denies).collect()
+    }
+
+    /// A client believes that there is no verdict if two honest members and the Byzantine one say so.
+    pub(super) fn check_denials(&self, epoch: usize, mail: &Mail) {
         // Other mutants are not stopped before their worst effect.
         if self.mutant.is_none_or(|mutant| mutant == DisabledSafetyRule::CertifiedDenial) {
-            let denying: Vec<usize> = HONEST.into_iter().filter(denies).collect();
+            let denying = self.denying(epoch, mail);
             let shares =
                 Verdict::ALL.iter().filter_map(|verdict| self.runs[epoch].shares.get(&(mail.id, *verdict)));
             let has_shared = shares.flatten().any(|member| denying.contains(member));
@@ -75,17 +90,26 @@ impl Cluster<'_> {
     }
 
     /// The faults stop, and an honest member leads. The newest epoch alone must then prove all `mails`, while the
-    /// Byzantine member goes on lying, and gives the others no share.
+    /// Byzantine member goes on lying, and gives the others no share. Those from before a disaster only have to keep
+    /// their verdicts.
     pub(super) fn settle(&mut self, mails: &[Mail]) {
-        let open = self.finish(mails.iter().collect());
+        let open = self.finish(mails.iter().filter(|mail| mail.created > self.lost_until).collect());
+        self.check_safety();
         if let Some(mail) = open.first() {
             let violation =
                 if self.verdict(mail).is_some() { "a token has no proof" } else { "a mail never ends" };
             panic!("{violation}{}", self.describe(mail));
         }
-        self.runs.iter().for_each(Run::check);
         for member in HONEST {
             self.member((self.newest(), member)).place.disk(|disk| disk.unsynced_tokens.clear());
+        }
+    }
+
+    pub(super) fn check_safety(&self) {
+        self.runs.iter().for_each(Run::check);
+        for mail in &self.fixture.mails {
+            self.check_leaf_times(mail);
+            self.verdict(mail);
         }
     }
 
@@ -187,7 +211,7 @@ impl Cluster<'_> {
             if open.is_empty() {
                 break;
             }
-            self.clock += 2_000;
+            self.clock += 17_000;
             open.iter().for_each(|mail| self.retry(epoch, mail));
             let unlogged = open.iter().filter(|mail| self.runs[epoch].logs.last(0, &mail.id).is_none());
             let expiries: Vec<Command> =
@@ -214,7 +238,7 @@ impl Cluster<'_> {
         }
     }
 
-    fn describe(&self, mail: &Mail) -> String {
+    pub(super) fn describe(&self, mail: &Mail) -> String {
         let short = |leaf: &Leaf| format!("{} {}", leaf.round, leaf.verdict);
         let revoked = mail.revocations.each_ref().map(|it| self.revoked.get(&it.revocation().certificate));
         let mut text = format!(": mail of {}, parties revoked in epochs {revoked:?}", mail.created);

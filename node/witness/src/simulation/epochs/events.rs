@@ -1,6 +1,6 @@
 //! The random events of a run.
 
-use fairpost_proto::ids::{Span, Verdict};
+use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::vote::QuorumCertificate;
@@ -13,6 +13,7 @@ use crate::messages::quorum_certificate::QuorumCertificateBundle;
 use crate::quorums::RevocationConfirmations;
 use crate::signing::engine::Storage as _;
 use crate::simulation::LIAR;
+use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::testing::LIFETIME;
 
 #[derive(Clone, Copy, Debug)]
@@ -52,10 +53,14 @@ pub(super) enum Event {
     Restore,
     Forge,
     Erase,
+    Forward,
+    Upgrade,
 }
 
 /// Each run scales these weights, and leaves some events out, which reaches states that an even mix does not.
-pub(super) const WEIGHTS: [(Event, u32); 31] = [
+pub(super) const WEIGHTS: [(Event, u32); 33] = [
+    (Event::Forward, 4),
+    (Event::Upgrade, 3),
     (Event::Relapse, 8),
     (Event::Misdate, 8),
     (Event::AskForPromise, 8),
@@ -147,9 +152,7 @@ impl Cluster<'_> {
             Event::Crash => self.run(epoch).restart(member),
             Event::SwitchBranch if is_forked => self.run(epoch).change_log(member),
             Event::Pause => self.clock += self.random.gen_range(0..15_000),
-            Event::LongPause if self.now() < mail.created.plus(Span::from_seconds(LIFETIME)) => {
-                self.clock += LIFETIME * 1000
-            }
+            Event::LongPause if self.now() < mail.expires => self.clock += LIFETIME * 1000,
             Event::Refocus => self.focus = self.any_mail(),
             Event::Revoke => self.revoke(&mail.revocations[usize::from(!coin)], member),
             Event::EndEpoch => {
@@ -180,6 +183,8 @@ impl Cluster<'_> {
                 self.runs.iter().for_each(|run| run.logs.erase(self.now()));
                 self.history(seat).erase(self.now());
             }
+            Event::Forward => self.forward(epoch, mail, verdict),
+            Event::Upgrade => self.upgrade(seat),
             Event::SwitchBranch | Event::LongPause | Event::Straddle => {}
         }
     }
@@ -213,6 +218,14 @@ impl Cluster<'_> {
         self.verdict(mail);
     }
 
+    /// The newest epoch is rushed into any verdict on a few mails.
+    pub(super) fn rush_some(&mut self) {
+        for _ in 0..4 {
+            let (mail, member) = (self.any_mail(), self.random.gen_range(0..LIAR));
+            self.happen(Event::Rush, (self.newest(), member), mail);
+        }
+    }
+
     fn relapse(&mut self, (epoch, member): Seat) {
         let drawn = [(); 3].map(|()| self.any_mail());
         let is_fresh = |mail: &&Mail| !self.authorized.iter().any(|(id, _)| *id == mail.id);
@@ -220,6 +233,8 @@ impl Cluster<'_> {
         if self.random.gen_bool(0.5) {
             let log = |member: usize| self.member((epoch, member % LIAR)).place.log();
             let apart = (member..).find(|it| log(it + 1) == log(it + 2)).unwrap();
+            // Sometimes only the member on the other branch gets the revocation.
+            let apart = apart + if self.random.gen_bool(0.4) { 2 } else { 0 };
             self.happen(Event::Revoke, (epoch, apart % LIAR), mail);
         } else {
             self.happen(Event::Rush, (epoch, member), mail);
@@ -259,6 +274,14 @@ impl Cluster<'_> {
                 .into_iter()
                 .for_each(|member| self.inherit_revocations((epoch + 1, member), &quorum, false));
         }
+        if self.random.gen_bool(0.4) {
+            let forged = self.false_record(mail).filter(|_| self.random.gen_bool(0.5));
+            for other in HONEST {
+                self.offer((new, other), forged.as_slice());
+                let asked = self.some_members(0.9);
+                self.backfill((new, other), &asked, false);
+            }
+        }
         self.rush((new, member), mail, Verdict::Withdrawn, &quorum);
         if !is_old_first {
             HONEST.into_iter().for_each(|member| self.run(old).restart(member));
@@ -287,7 +310,7 @@ impl Cluster<'_> {
     }
 
     /// A party, or whoever has its key, signs a command for this epoch.
-    fn sign(&mut self, epoch: usize, mail: &Mail, verdict: Verdict) -> ClientCommand {
+    pub(super) fn sign(&mut self, epoch: usize, mail: &Mail, verdict: Verdict) -> ClientCommand {
         let signers = if verdict == Verdict::Withdrawn { &mail.revocations[..1] } else { &mail.revocations };
         let is_revoked = |it: &ApprovedRevocation| {
             self.revoked.get(&it.revocation().certificate).is_some_and(|since| *since <= epoch)
@@ -301,7 +324,7 @@ impl Cluster<'_> {
 
     fn show_receipt(&mut self, seat: Seat, mail: &Mail) {
         let (receipt, revoked) = (self.sign(seat.0, mail, Verdict::Released), self.revoked_at(seat));
-        let (member, expires) = (self.member(seat), mail.created.plus(Span::from_seconds(LIFETIME)));
+        let (member, expires) = (self.member(seat), mail.expires);
         let is_revoked = mail.revocations.iter().any(|it| revoked.contains_key(&it.revocation().certificate));
         if !is_revoked && (mail.created..expires).contains(&member.now(self.clock).clock) {
             member.see_receipt(self.clock, &mail.id, &receipt);
@@ -311,10 +334,14 @@ impl Cluster<'_> {
     /// An operator submits a revocation while one honest member is `lagging`. The leader may order it in one branch.
     pub(super) fn revoke(&mut self, revocation: &ApprovedRevocation, lagging: usize) {
         let (epoch, certificate) = (self.newest(), revocation.revocation().certificate);
+        self.submitted.insert(certificate);
         let run = self.run(epoch);
         let only = run.random.gen_bool(0.7).then(|| run.members[(lagging + 1) % LIAR].place.log());
         run.append(only, &[Command::Revoke(revocation.to_bytes())]);
         let mut confirmations = RevocationConfirmations::new(&run.stage.world.view);
+        if run.trouble.mutant == Some(DisabledSafetyRule::RevocationQuorum) {
+            confirmations.add(LIAR + 1);
+        }
         let mut is_acknowledged = confirmations.add(LIAR);
         for index in HONEST.into_iter().filter(|member| *member != lagging) {
             let member = &mut run.members[index];
@@ -351,6 +378,14 @@ impl Cluster<'_> {
 
     fn send_bundle(&mut self, seat: Seat, mail: &Mail, to: &[usize]) {
         let past = self.member(seat).past.clone();
+        let keep = |cluster: &Self, bundle: QuorumCertificateBundle| {
+            for member in to {
+                cluster.member((seat.0, *member)).place.disk(|disk| disk.keep_bundle(&bundle));
+            }
+        };
+        if let Some(bundle) = past.bundle_outside_ledger(&mail.id).unwrap() {
+            return keep(self, bundle);
+        }
         let Some(held) = past.facts.exchange(&mail.id).unwrap() else { return };
         let Some(certificate) = past.proving_certificate(&held).unwrap() else { return };
         self.certificates.entry(mail.id).or_default().push(certificate.clone());
@@ -362,9 +397,7 @@ impl Cluster<'_> {
             held.evidence,
             acknowledgements,
         ) {
-            to.iter().for_each(|member| {
-                self.member((seat.0, *member)).place.disk(|disk| disk.keep_bundle(&bundle))
-            });
+            keep(self, bundle);
         }
     }
 }

@@ -9,6 +9,8 @@ use fairpost_proto::cbor::Writer;
 use fairpost_proto::cert_chain::Chain;
 use fairpost_proto::cluster_config::{Parameters, View};
 use fairpost_proto::config_change::{ApprovedChange, Change};
+use fairpost_proto::cose::Signed;
+use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp, Verdict};
@@ -31,15 +33,20 @@ use crate::testing::{LIFETIME, Person, World, after, authority, person, signing_
 pub(super) const RETENTION: Span = Span::from_seconds(10_000);
 /// When a run's two acts begin, in seconds. The first one's evidence is erased during the second.
 pub(super) const ACTS: [u64; 2] = [0, 9_990];
-/// When an act's mails are created.
+/// So many consecutive seeds have the same mails.
+pub(super) const SEEDS: u64 = 500;
+/// When an act's mails are created, for the first seeds. The others draw creation times and deadlines.
 pub(super) const CREATED: [u64; 6] = [0, 0, 0, 0, 50, 100];
 /// Each act has two.
 const RECONFIGURATIONS: u8 = 4;
-const OPERATOR: u8 = 80;
+/// The number of the plan that stays below level 4.
+const BY_CLAIMS: u64 = 8;
+pub(super) const OPERATOR: u8 = 80;
 
 pub(super) struct Mail {
     pub(super) id: ExchangeId,
     pub(super) created: Timestamp,
+    pub(super) expires: Timestamp,
     pub(super) commands: BTreeMap<Verdict, ClientCommand>,
     /// The same, with other signatures on the parties' certificates.
     pub(super) twins: BTreeMap<Verdict, ClientCommand>,
@@ -49,6 +56,10 @@ pub(super) struct Mail {
 }
 
 impl Mail {
+    pub(super) fn nro(&self) -> Signed<Nro> {
+        Signed::parse(&self.commands[&Verdict::Expired].nro).unwrap()
+    }
+
     pub(super) fn leaf(&self, verdict: Verdict, time: Timestamp) -> Leaf {
         let ClientCommand { nro, evidence, .. } = &self.commands[&verdict];
         let (nro, evidence) = (Digest::of(nro), evidence.as_deref().map(Digest::of));
@@ -68,7 +79,7 @@ pub(super) struct Fixture {
     pub(super) mails: Vec<Mail>,
     /// Expiries of other mails, which make a log longer.
     pub(super) fillers: Vec<ClientCommand>,
-    plans: [OnceCell<Vec<PlannedEpoch>>; 8],
+    plans: [OnceCell<Vec<PlannedEpoch>>; BY_CLAIMS as usize + 1],
     pub(super) verifier: TokenVerifier,
 }
 
@@ -77,7 +88,7 @@ fn genesis() -> World {
     let mut config = world.view.constitution().clone();
     (config.operators, config.agreeing) = (vec![signing_key(OPERATOR).verifying_key()], 1);
     config.parameters = Parameters {
-        feature_level: FeatureLevel::NEWEST.get(),
+        feature_level: FeatureLevel::SECOND.get(),
         longest_lifetime: Span::from_seconds(LIFETIME),
         retention: RETENTION,
         ..config.parameters
@@ -107,11 +118,22 @@ impl EcdsaAuthority {
 }
 
 impl Fixture {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(seed: u64) -> Self {
+        let (mut random, mut times) =
+            (ChaCha8Rng::seed_from_u64(seed / SEEDS), CREATED.map(|it| (it, LIFETIME)));
+        if seed >= SEEDS {
+            for (created, lifetime) in &mut times[1..] {
+                *created = random.gen_range(0..=2 * *created + 40);
+                *lifetime = random.gen_range(1..=LIFETIME).div_ceil(if random.r#gen() { 1 } else { 10 });
+            }
+            times.sort_unstable();
+        }
         let (mut world, issuer, mut mails) = (genesis(), EcdsaAuthority::new(), Vec::new());
         let fillers = (50..=u8::MAX).map(|number| world.command(number, Verdict::Expired)).collect();
-        for (number, created) in (1..).zip(ACTS.into_iter().flat_map(|act| CREATED.map(|it| act + it))) {
-            world.created = created;
+        let times =
+            ACTS.into_iter().flat_map(|act| times.map(|(created, lifetime)| (act + created, lifetime)));
+        for (number, (created, lifetime)) in (1..).zip(times) {
+            (world.created, world.lifetime) = (created, lifetime);
             let [twins, commands] = [(); 2].map(|()| {
                 world.sender = issuer.certify("sender@example.org", 100 + number);
                 world.recipient = issuer.certify("recipient@example.org", 150 + number);
@@ -126,6 +148,7 @@ impl Fixture {
             mails.push(Mail {
                 id: world.exchange(number),
                 created: after(created),
+                expires: after(created + lifetime),
                 commands,
                 twins,
                 revocations,
@@ -145,8 +168,14 @@ impl Fixture {
         self.plans[number as usize].get_or_init(|| {
             let mut random = ChaCha8Rng::seed_from_u64(number);
             let mut plan = vec![self.epoch(genesis(), self.world.trust(), Vec::new())];
-            for step in 0..RECONFIGURATIONS {
-                plan.push(self.successor(plan.last().unwrap(), signing_key(20 + step), &mut random));
+            let (level, steps) = if number == BY_CLAIMS {
+                (FeatureLevel::THIRD, 1)
+            } else {
+                (FeatureLevel::NEWEST, RECONFIGURATIONS)
+            };
+            let rules = Parameters { feature_level: level.get(), ..*self.world.view.parameters() };
+            for step in 0..steps {
+                plan.push(self.successor(plan.last().unwrap(), rules, signing_key(20 + step), &mut random));
             }
             plan
         })
@@ -159,9 +188,10 @@ impl Fixture {
     }
 
     /// Refreshes the shares. It may also replace a member, and make another one the Byzantine member.
-    fn successor(
+    pub(super) fn successor(
         &self,
         before: &PlannedEpoch,
+        rules: Parameters,
         newcomer: SigningKey,
         random: &mut ChaCha8Rng,
     ) -> PlannedEpoch {
@@ -174,6 +204,7 @@ impl Fixture {
             identities.swap(LIAR, random.gen_range(0..LIAR));
         }
         let mut draft = old.view.constitution().draft();
+        draft.parameters = rules;
         for (member, key) in draft.members.iter_mut().zip(&identities) {
             member.identity = key.verifying_key();
         }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch::{EpochStart, write_starts};
 use fairpost_proto::ids::{Span, Timestamp};
+use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::trust::Trust;
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
@@ -18,11 +19,12 @@ use crate::epoch::import::{Answers, Finding, ImportRules};
 use crate::epoch::next_view::{
     ClusterSignedConfig, NextViewRules, NextViewStore as _, Requester, next_start,
 };
-use crate::epoch::revocations::{Listing, RevocationList, RevocationReports, Source};
+use crate::epoch::revocations::{Dates, Listing, RevocationList, RevocationReports, Source};
 use crate::quorums::{ImportedLists, Lister};
+use crate::records::{evidence_rank, is_final};
 use crate::signing::engine::{SignedMessageRebuilder, Storage as _};
 use crate::signing::persistent_state::PreviousEpochMailState;
-use crate::simulation::disk::DisabledSafetyRule;
+use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::simulation::{LIAR, Run, Trouble};
 
 impl Cluster<'_> {
@@ -58,7 +60,7 @@ impl Cluster<'_> {
     }
 
     /// Often one of the earliest or latest that all honest members sign.
-    fn any_start(&mut self) -> Timestamp {
+    pub(super) fn any_start(&mut self) -> Timestamp {
         match self.random.gen_range(0..3) {
             0 => self.now().plus(Span::from_seconds(30)),
             1 => self.now().plus(Span::from_seconds(65)),
@@ -121,7 +123,11 @@ impl Cluster<'_> {
         let member = self.member(seat);
         let next = member.place.disk(|disk| Rc::clone(disk.epoch.next.get_or_insert(Rc::clone(next))));
         member.place.tenure().end_with(member.place.successor().unwrap().as_ref(), Some(&next));
-        if member.now(self.clock).clock > next.from && member.engine.freeze() {
+        let is_over = member.now(self.clock).clock > next.from;
+        if is_over && !next.has_closings() {
+            return self.claim(seat);
+        }
+        if is_over && member.engine.freeze() {
             if crashes {
                 // Somebody may ask before the crash.
                 self.import((seat.0 + 1, seat.1), self.focus, &[seat.1, (seat.1 + 1) % LIAR, LIAR], false);
@@ -143,14 +149,14 @@ impl Cluster<'_> {
             .collect()
     }
 
-    /// Asks these members of the previous epoch, or of the own one. The Byzantine member hides all.
-    pub(super) fn inherit_revocations(&self, seat: Seat, asked: &[usize], is_relayed: bool) {
-        let place = &self.member(seat).place;
+    /// Asks these members of the previous epoch, or of the own one.
+    pub(super) fn inherit_revocations(&mut self, seat: Seat, asked: &[usize], is_relayed: bool) {
+        let (place, oldest) = (self.member(seat).place.clone(), self.oldest);
         let Some(begun) = place.disk(|disk| disk.epoch.begun.clone()) else { return };
         let reports =
             RevocationReports::new(Arc::clone(&self.plan[seat.0].trust), None, &place.revocations().list());
         let epoch = seat.0 - usize::from(!is_relayed);
-        for &other in asked.iter().filter(|_| epoch >= self.oldest) {
+        for &other in asked.iter().filter(|_| epoch >= oldest) {
             let source = Source { epoch: epoch as u32, member: other as u16 };
             let mut listing = Listing { is_complete: true, has_ended: true, ..Listing::default() };
             if other != LIAR {
@@ -166,13 +172,33 @@ impl Cluster<'_> {
                 listing.dates = Arc::new(list.iter().map(|(id, it)| (*id, it.since)).collect());
                 listing.is_complete = member.engine.has_all_revocations(is_relayed);
                 listing.has_ended = member.place.disk(|disk| disk.epoch.next.is_some());
+            } else if self.random.gen_bool(0.2) {
+                listing.dates = Arc::new(self.false_revocation(&reports, source));
             }
             reports.put(source, listing);
         }
         if let Some(list) = reports.conclude(&begun, place.revocations(), None, self.now()) {
+            assert!(
+                list.keys().all(|it| self.submitted.contains(it)),
+                "a revocation that no operator has approved"
+            );
             place.disk(|disk| disk.epoch.revocations = Some(list.clone()));
             place.revocations().set(list, true);
         }
+    }
+
+    /// The Byzantine member lists any certificate with any date, and approves it itself unless an operator has.
+    fn false_revocation(&mut self, reports: &RevocationReports, source: Source) -> Dates {
+        let (mail, world) = (self.any_mail(), &self.plan[source.epoch as usize].stage.world);
+        let mut revocation = mail.revocations[0].clone();
+        let certificate = revocation.revocation().certificate;
+        if !self.submitted.contains(&certificate) {
+            let der = mail.nro().signer().certificates()[0].clone();
+            revocation = ApprovedRevocation::new(world.view.cluster(), der).unwrap();
+            revocation.approve(&world.identities[LIAR]);
+        }
+        let _ = reports.accept(source, vec![(certificate, revocation.to_bytes())]);
+        [(certificate, self.run(source.epoch as usize).any_time())].into()
     }
 
     fn closing(&mut self, seat: Seat, mail: &Mail, is_relayed: bool) -> Option<Closing> {
@@ -203,8 +229,16 @@ impl Cluster<'_> {
     /// Returns whether the member has the mail's state afterwards.
     pub(super) fn import(&mut self, seat: Seat, mail: &Mail, asked: &[usize], are_relayed: bool) -> bool {
         let (place, (epoch, member)) = (self.member(seat).place.clone(), seat);
-        let is_certified = self.history(seat).find(&mail.id).is_some_and(|it| it.certificate.is_some());
-        if epoch == 0 || is_certified || place.known(&mail.id).is_some() {
+        if !place.tenure().has_closings() {
+            self.fetch_claims(seat, asked);
+            return true;
+        }
+        let previous =
+            if self.mutant == Some(DisabledSafetyRule::FinalRecord) { 0 } else { epoch as u32 - 1 };
+        let found = self.history(seat).find(&mail.id);
+        if found.is_some_and(|it| is_final(evidence_rank(&it), it.epoch, previous))
+            || place.known(&mail.id).is_some()
+        {
             return true;
         }
         let mut answers = Answers { are_relayed, ..Answers::default() };
@@ -222,7 +256,7 @@ impl Cluster<'_> {
         if self.mutant == Some(DisabledSafetyRule::InheritedCertificates) {
             answers.all.values_mut().for_each(|closing| closing.certificate.clear());
         }
-        if self.mutant == Some(DisabledSafetyRule::Corroboration)
+        if matches!(self.mutant, Some(DisabledSafetyRule::Corroboration | DisabledSafetyRule::LeafTime))
             && answers.all.len() >= if are_relayed { 2 } else { 3 }
             && let Some(certificate) = answers.all.get(&LIAR).map(|lie| lie.certificate.clone())
         {
@@ -260,14 +294,22 @@ impl Cluster<'_> {
             .or((seat.0 == 0).then_some(Timestamp::EPOCH))
     }
 
-    /// Imports all that these members of the previous epoch list, or of the own one. The Byzantine one lists nothing.
+    /// Imports all that these members of the previous epoch list, or of the own one.
     pub(super) fn backfill(&mut self, seat: Seat, asked: &[usize], is_relayed: bool) {
         if self.completion(seat).is_some() {
             return;
         }
         let mut lists =
             ImportedLists::new(self.plan[seat.0 - 1].trust.view(), self.plan[seat.0].trust.view());
+        if self.mutant == Some(DisabledSafetyRule::ListQuorum) {
+            lists.add(Lister::Old(LIAR + 1), Timestamp::EPOCH);
+            lists.add(Lister::Peer(LIAR + 1), Timestamp::EPOCH);
+        }
         for &other in asked {
+            while other == LIAR && self.random.gen_bool(0.3) {
+                let listed = self.fixture.mails.choose(&mut self.random).unwrap();
+                self.import(seat, listed, asked, is_relayed);
+            }
             let since = match other {
                 LIAR if self.random.gen_bool(0.5) => Some(Timestamp::EPOCH),
                 LIAR => Some(self.run(seat.0).any_time()),

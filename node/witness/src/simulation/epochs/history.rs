@@ -16,7 +16,7 @@ use crate::epoch::closing::Closing;
 use crate::records;
 use crate::signing::engine::Storage as _;
 use crate::simulation::LIAR;
-use crate::simulation::disk::DisabledSafetyRule;
+use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::testing::after;
 
 impl Cluster<'_> {
@@ -82,7 +82,7 @@ impl Cluster<'_> {
         records::verify(view, &[record.to_bytes()], &self.fixture.verifier, self.now()).ok()?.pop()
     }
 
-    /// A record without a certificate. Its token is valid if one can exist.
+    /// A record without a certificate, or with one by the members of a retired epoch. Its token is valid if one can exist.
     pub(super) fn false_record(&mut self, mail: &Mail) -> Option<VerdictRecord> {
         let made = self.verdict(mail);
         // Rarely without, because its rejection takes a pairing.
@@ -103,6 +103,14 @@ impl Cluster<'_> {
         }
         if self.random.gen_bool(0.7) {
             record.leaf.time = Timestamp::from_millis(after(0).millis() - RETENTION.millis()).unwrap();
+        } else if self.random.gen_bool(0.5) {
+            record.leaf.time = self.run(self.newest()).any_time();
+        }
+        if let Some(former) = self.plan[..self.oldest].choose(&mut self.random)
+            && self.random.gen_bool(0.5)
+        {
+            record.epoch = former.trust.view().epoch();
+            record.certificate = Some(former.stage.world.certificate(record.leaf, &HONEST).to_bytes());
         }
         Some(record)
     }
@@ -137,6 +145,10 @@ impl Cluster<'_> {
         if receipt || certificate.is_some() {
             closing.evidence =
                 mail.commands.values().map(|it| Command::Party(it.clone()).to_bytes()).collect();
+        }
+        // A member that is shown this receipt in time may act on it.
+        if receipt {
+            self.sign(previous + 1, mail, Verdict::Released);
         }
         let run = self.run(previous);
         Closing {

@@ -1,18 +1,22 @@
-//! Scripted imports of false closings.
+//! Scripted tests of what an epoch inherits.
 
+use fairpost_proto::cluster_config::Parameters;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
-use fairpost_proto::ids::{Timestamp, Verdict};
+use fairpost_proto::ids::{Span, Timestamp, Verdict};
 use fairpost_proto::request::Method;
+use rand::SeedableRng as _;
+use rand_chacha::ChaCha8Rng;
 
 use super::fixture::Fixture;
 use crate::epoch::closing::Closing;
 use crate::epoch::import::{Answers, Finding, ImportRules};
+use crate::epoch::next_view::{Error, NextViewRules, Requester};
 use crate::records::may_answer;
 use crate::signing::engine::Storage as _;
 use crate::signing::persistent_state::PreviousEpochMailState;
 use crate::simulation::{LIAR, Run, Trouble};
-use crate::testing::{LIFETIME, after};
+use crate::testing::{LIFETIME, after, signing_key};
 
 /// What a member of epoch 2 makes of these closings of the first mail.
 fn judge(fixture: &Fixture, closings: [Closing; 3]) -> Finding {
@@ -37,7 +41,7 @@ fn erased_record(fixture: &Fixture, epoch: u32) -> VerdictRecord {
 
 #[test]
 fn a_misdated_token_stalls_no_hand_over() {
-    let fixture = Fixture::new();
+    let fixture = Fixture::new(0);
     let closing = Closing { record: erased_record(&fixture, 2).to_bytes(), ..Closing::default() };
     assert!(matches!(
         judge(&fixture, [closing, Closing::default(), Closing::default()]),
@@ -47,7 +51,7 @@ fn a_misdated_token_stalls_no_hand_over() {
 
 #[test]
 fn former_members_alone_certify_nothing() {
-    let fixture = Fixture::new();
+    let fixture = Fixture::new(0);
     let (mail, first) = (&fixture.mails[0], &fixture.plan(0)[0]);
     let certify = |leaf| first.stage.world.certificate(leaf, &[0, 1, 2]).to_bytes();
     let closing = |round| {
@@ -68,7 +72,7 @@ fn former_members_alone_certify_nothing() {
 /// Versions before 0.4.0 may have inherited such a certificate.
 #[test]
 fn nobody_votes_for_what_the_verifier_rejects() {
-    let fixture = Fixture::new();
+    let fixture = Fixture::new(0);
     let (mail, plan) = (&fixture.mails[0], fixture.plan(0));
     for (verdict, time, is_valid) in [
         (Verdict::Released, LIFETIME - 1, true),
@@ -95,4 +99,20 @@ fn nobody_votes_for_what_the_verifier_rejects() {
             "{verdict} at {time}"
         );
     }
+}
+
+#[test]
+fn no_view_makes_a_certified_expiry_unprovable() {
+    let fixture = Fixture::new(0);
+    let before = &fixture.plan(0)[1];
+    let run = Run::new(&before.stage, Trouble { liar: true, fork: false, mutant: None }, 1);
+    let (files, past) = (&run.members[0].place, &run.members[0].past);
+    let choose = |seconds| {
+        let rules = Parameters { grace: Span::from_seconds(seconds), ..*before.trust.view().parameters() };
+        let next = fixture.successor(before, rules, signing_key(30), &mut ChaCha8Rng::seed_from_u64(1));
+        let rules = NextViewRules { trust: &before.trust, files, past, clock: &|| after(0) };
+        rules.choose(&next.proposals[0], after(40), Requester::Operator)
+    };
+    assert!(matches!(choose(31), Err(Error::LongerGrace)));
+    assert!(choose(29).is_ok());
 }

@@ -2,14 +2,18 @@
 //!
 //! A seed has two acts. In each, the cluster is reconfigured twice amid [`events`], and then led honestly. [`checks`]
 //! asserts that no mail gets two verdicts, that every token leaves a proof, that a revoked key decides nothing, and
-//! that every mail ends.
+//! that every mail ends. Some seeds have a [`disaster`], and some stay at the lower [`levels`].
 
 mod checks;
+mod disaster;
 mod events;
 mod fixture;
+mod forwarding;
 mod handover;
 mod history;
 mod imports;
+mod levels;
+mod mutation_tests;
 pub(super) mod storage;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,6 +23,7 @@ use std::time::Instant;
 
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::evidence_log_leaf::Leaf;
+use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
 use fairpost_proto::vote::QuorumCertificate;
 use rand::seq::SliceRandom as _;
@@ -26,9 +31,9 @@ use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
 use self::events::{Event, WEIGHTS};
-use self::fixture::{ACTS, CREATED, Fixture, Mail, PlannedEpoch};
+use self::fixture::{ACTS, CREATED, Fixture, Mail, PlannedEpoch, SEEDS};
 use self::storage::History;
-use super::disk::DisabledSafetyRule;
+use super::disabled_rules::DisabledSafetyRule;
 use super::members::HonestMember;
 use super::{MEMBERS, Run, first_seed, seconds};
 use crate::epoch::next_view::ClusterSignedConfig;
@@ -60,6 +65,10 @@ struct Cluster<'f> {
     forged: BTreeMap<ExchangeId, Leaf>,
     /// How likely each part of a Byzantine closing is false.
     lies: [f64; 7],
+    /// Mails that were created up to this time are older than a disaster.
+    lost_until: Timestamp,
+    /// The certificates whose revocation an operator has submitted.
+    submitted: BTreeSet<Digest>,
     /// The epoch that has acknowledged each revocation.
     revoked: BTreeMap<Digest, usize>,
     /// The commands that were signed before a revocation forbade them.
@@ -86,6 +95,8 @@ impl<'f> Cluster<'f> {
             certificates: BTreeMap::new(),
             forged: BTreeMap::new(),
             lies: [0.0; 7],
+            lost_until: Timestamp::EPOCH,
+            submitted: BTreeSet::new(),
             revoked: BTreeMap::new(),
             authorized: BTreeSet::new(),
             pending: 0,
@@ -95,6 +106,9 @@ impl<'f> Cluster<'f> {
     fn play_acts(&mut self) {
         let fork = self.random.gen_bool(0.3);
         self.start_epoch(fork, Vec::new());
+        if self.plan[1].trust.view().level() < FeatureLevel::FOURTH {
+            return self.play_claims();
+        }
         for (act, begins) in (1..).zip(ACTS) {
             self.clock = begins * 1000;
             self.focus = self.any_mail();
@@ -104,6 +118,11 @@ impl<'f> Cluster<'f> {
             for is_first in [true, false] {
                 self.phase(if is_hasty { 20 } else { 50 });
                 let fork = self.random.gen_bool(0.4);
+                if self.random.gen_bool(0.05) {
+                    self.recover(fork);
+                    self.phase(100);
+                    continue;
+                }
                 let stolen = self.random.gen_bool(0.15).then(|| self.any_mail());
                 if let Some(mail) = stolen {
                     self.revoke(&mail.revocations[0], 0);
@@ -181,7 +200,7 @@ fn play(fixture: &Fixture, mutant: Option<DisabledSafetyRule>, seed: u64) -> Res
 
 #[test]
 fn with_reconfigurations_fairness_holds() {
-    let (fixture, began, mut failures) = (Fixture::new(), Instant::now(), Vec::new());
+    let (mut fixture, began, mut failures) = (Fixture::new(first_seed()), Instant::now(), Vec::new());
     let (mut seeds, mut reconfigurations, mut pending) = (0, 0, 0);
     while (seeds < 200 || began.elapsed() < seconds()) && failures.len() < 20 {
         match play(&fixture, None, first_seed() + seeds) {
@@ -192,6 +211,9 @@ fn with_reconfigurations_fairness_holds() {
             Err(failure) => failures.push(failure),
         }
         seeds += 1;
+        if (first_seed() + seeds).is_multiple_of(SEEDS) {
+            fixture = Fixture::new(first_seed() + seeds);
+        }
     }
     println!(
         "{seeds} seeds from {} and {reconfigurations} reconfigurations in {:?}",
@@ -201,78 +223,4 @@ fn with_reconfigurations_fairness_holds() {
     println!("{pending} imports of pending mails");
     assert!(failures.is_empty(), "{}", failures.join("\n"));
     assert!(pending > 0, "no mail was pending during a hand-over");
-}
-
-/// Runs without a rule until a seed fails with this `violation`, and passes with the rule.
-fn is_found(mutant: DisabledSafetyRule, violation: &str) {
-    is_found_from(1, mutant, violation);
-}
-
-/// For a rare violation: `first` only shortens the search, which goes on if the events have changed.
-fn is_found_from(first: u64, mutant: DisabledSafetyRule, violation: &str) {
-    let fixture = Fixture::new();
-    let fails = |seed: &u64| play(&fixture, Some(mutant), *seed).is_err_and(|it| it.contains(violation));
-    let seed = (first..first + 3_000).find(fails).expect("no seed shows the violation");
-    assert_eq!(play(&fixture, None, seed).err(), None);
-    println!("{mutant:?} is found by seed {seed}");
-}
-
-#[test]
-fn the_revocation_gap_is_found() {
-    is_found(DisabledSafetyRule::RevocationGap, "a revoked key has decided");
-}
-
-#[test]
-fn the_uncertified_record_is_found() {
-    is_found(DisabledSafetyRule::UncertifiedRecord, "evidence is denied before its time");
-}
-
-#[test]
-fn votes_without_closings_are_found() {
-    is_found(DisabledSafetyRule::Closings, "two verdicts");
-}
-
-#[test]
-fn ignored_inherited_certificates_are_found() {
-    is_found(DisabledSafetyRule::InheritedCertificates, "two verdicts");
-}
-
-#[test]
-fn a_lifted_freeze_is_found() {
-    is_found_from(23, DisabledSafetyRule::Freeze, "two verdicts");
-}
-
-#[test]
-fn a_second_next_view_is_found() {
-    is_found(DisabledSafetyRule::NextView, "two next views");
-}
-
-#[test]
-fn starts_out_of_order_are_found() {
-    is_found(DisabledSafetyRule::Boundary, "two verdicts");
-}
-
-#[test]
-fn a_distant_start_is_found() {
-    is_found(DisabledSafetyRule::StartWindow, "new mails wait");
-}
-
-#[test]
-fn certificates_of_former_members_are_found() {
-    is_found(DisabledSafetyRule::Corroboration, "no party has asked for");
-}
-
-#[test]
-fn another_encoding_is_found() {
-    is_found(DisabledSafetyRule::Encodings, "a revoked key has decided");
-}
-
-#[test]
-fn a_truncated_revocation_is_found() {
-    is_found_from(228, DisabledSafetyRule::KeptRevocations, "a revoked key has decided");
-}
-
-#[test]
-fn a_denial_after_a_share_is_found() {
-    is_found(DisabledSafetyRule::CertifiedDenial, "denies what it gave a share for");
 }

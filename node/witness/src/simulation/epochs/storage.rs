@@ -1,21 +1,25 @@
 //! What a simulated member stores about reconfigurations, and its history of past epochs.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::convert::Infallible;
+use std::io;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use fairpost_proto::log_entry::ClientCommand;
 
 use super::fixture::RETENTION;
+use crate::compat::Claims;
 use crate::epoch::next_view::{ClusterSignedConfig, NextViewStore, SignedNextConfig};
 use crate::epoch::revocations::{RevocationList, RevocationsInForce};
 use crate::epoch::tenure::{HandoverStage, Tenure};
-use crate::records::{evidence_rank, is_erasable, stored_rank};
+use crate::records::{evidence_rank, is_erasable};
 use crate::signing::persistent_state::PreviousEpochMailState;
-use crate::simulation::disk::{DisabledSafetyRule, MemberStorage};
+use crate::simulation::disabled_rules::DisabledSafetyRule;
+use crate::simulation::member_storage::MemberStorage;
 
 /// The synced state of one epoch.
 #[derive(Clone, Default)]
@@ -32,12 +36,30 @@ pub(crate) struct EpochFiles {
     /// Set once all exchanges are imported.
     pub(crate) completion: Option<Timestamp>,
     pub(crate) history: History,
+    /// Below level 4: this member's claims, and those of the previous epoch's members.
+    pub(crate) claims: Option<Arc<ClaimedMails>>,
+    pub(crate) claims_before: BTreeMap<u16, Arc<ClaimedMails>>,
+}
+
+pub(crate) struct ClaimedMails {
+    pub(crate) since: Timestamp,
+    pub(crate) mails: BTreeSet<ExchangeId>,
+}
+
+impl Claims for ClaimedMails {
+    fn since(&self) -> Timestamp {
+        self.since
+    }
+
+    fn has(&self, exchange: &ExchangeId) -> io::Result<bool> {
+        Ok(self.mails.contains(exchange))
+    }
 }
 
 /// The state that a crash loses.
 #[derive(Default)]
 pub(crate) struct EpochState {
-    pub(crate) tenure: Tenure<Infallible>,
+    pub(crate) tenure: Tenure<ClaimedMails>,
     pub(crate) revocations: RevocationsInForce,
     /// Imported exchanges for which there was nothing to store.
     pub(crate) blank: RefCell<HashMap<ExchangeId, Timestamp>>,
@@ -51,9 +73,15 @@ impl EpochState {
             state.tenure.reach(HandoverStage::Frozen);
             state.tenure.freeze_synced();
         }
+        if let Some(claims) = &files.claims {
+            state.tenure.reach(HandoverStage::Closed(Arc::clone(claims)));
+        }
         if let Some(begun) = &files.begun {
-            state.tenure.begin(begun.from, begun.trust.view().quorum().q());
-            state.tenure.expect_closings();
+            let missing = usize::from(mutant == Some(DisabledSafetyRule::ClaimQuorum));
+            state.tenure.begin(begun.from, begun.trust.view().quorum().q() - missing);
+            if begun.has_closings() {
+                state.tenure.expect_closings();
+            }
             let is_complete =
                 files.revocations.is_some() || mutant == Some(DisabledSafetyRule::RevocationGap);
             state.revocations.set(files.revocations.clone().unwrap_or_default(), is_complete);
@@ -103,8 +131,8 @@ impl History {
     }
 
     pub(crate) fn wants(&self, record: &VerdictRecord) -> bool {
-        let rank = |it: &VerdictRecord| stored_rank(it.certificate.is_some(), it.nro.is_some());
-        self.0.borrow().get(&(record.leaf.exchange, record.epoch)).map(rank) < Some(rank(record))
+        self.0.borrow().get(&(record.leaf.exchange, record.epoch)).map(evidence_rank)
+            < Some(evidence_rank(record))
     }
 
     pub(crate) fn put(&self, record: VerdictRecord) {

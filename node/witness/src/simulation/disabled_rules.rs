@@ -1,0 +1,68 @@
+//! The rules that a run can do without.
+
+/// A safety rule that a mutation test disables, to check that the simulation detects the violation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum DisabledSafetyRule {
+    /// A vote is forgotten.
+    Votes,
+    /// Promises are forgotten.
+    Promises,
+    /// A statement hides the highest certificate.
+    Certificates,
+    /// Another statement is given for the same round.
+    Statements,
+    /// A signature is sent before its choice is on disk.
+    Sync,
+    /// The log may be as long as one that was signed before.
+    Log,
+    /// A server that was set back goes on signing.
+    SetBack,
+    /// What was counted for one ledger counts for the next.
+    Edition,
+    /// Nobody looks when an entry came.
+    Skew,
+    /// A receipt that was seen in time counts for nothing.
+    Receipts,
+    /// A new epoch votes before it has the revocations, as in release a84b2e03.
+    RevocationGap,
+    /// A record in the history is served whatever it proves, as in release a84b2e03.
+    UncertifiedRecord,
+    /// A new epoch votes on older mails without their closings.
+    Closings,
+    /// Certificates in closings are ignored.
+    InheritedCertificates,
+    /// A member goes on after it has given its closings.
+    Freeze,
+    /// The choice of the next view is forgotten.
+    NextView,
+    /// A start need not be later than that of the member's own epoch.
+    Boundary,
+    /// A start may be anywhere after that.
+    StartWindow,
+    /// The Byzantine member's word on an old certificate needs no second one.
+    Corroboration,
+    /// A revocation covers one encoding of its certificate.
+    Encodings,
+    /// Revocations are confirmed from the ledger alone.
+    KeptRevocations,
+    /// A member denies a verdict although it has a certificate.
+    CertifiedDenial,
+    /// Like `Corroboration`, and members repeat a leaf whatever its time.
+    LeafTime,
+    /// Any certified record ends a mail's import, even if its evidence is missing.
+    FinalRecord,
+    /// A recovered epoch starts when the operators say.
+    StartAfterLoss,
+    /// Below level 4, a member's request for a start counts like an operator's.
+    OperatorStart,
+    /// One member less than a quorum leaves a mail to the next epoch.
+    ClaimQuorum,
+    /// One list less completes an import.
+    ListQuorum,
+    /// One confirmation less acknowledges a revocation.
+    RevocationQuorum,
+    /// No quorum needs to have signed a snapshot's log.
+    SnapshotLog,
+    /// Nobody needs to confirm the rest of a snapshot.
+    SnapshotHistory,
+}

@@ -1,0 +1,55 @@
+//! A disaster recovery, with any time of loss, and a backup of any age on each server.
+
+use std::rc::Rc;
+
+use fairpost_proto::config_change::{ApprovedChange, Change};
+use fairpost_proto::ids::Span;
+use fairpost_proto::trust::Trust;
+use rand::Rng as _;
+
+use super::events::Event;
+use super::fixture::OPERATOR;
+use super::{Cluster, HONEST};
+use crate::epoch::next_view::{ClusterSignedConfig, start_after_loss};
+use crate::epoch::revocations::RevocationList;
+use crate::simulation::disabled_rules::DisabledSafetyRule;
+use crate::testing::{after, signing_key};
+
+impl Cluster<'_> {
+    /// All servers stop, and the next epoch begins at once.
+    pub(super) fn recover(&mut self, fork: bool) {
+        self.rush_some();
+        let (old, new) = (self.newest(), self.newest() + 1);
+        let (trust, next, loss) = (&self.plan[old].trust, &self.plan[new].trust, self.run(old).any_time());
+        let change = Change::after_loss(trust, next.view().constitution().draft(), after(100_000), loss);
+        let mut change = ApprovedChange::new(change.unwrap());
+        change.approve(trust, &signing_key(OPERATOR)).unwrap();
+        let approved = ClusterSignedConfig::new(Trust::clone(next), change.to_bytes()).unwrap();
+        let starts = HONEST.map(|_| {
+            let clock = after(0).plus(Span::from_millis(
+                self.clock.saturating_add_signed(self.random.gen_range(-4_000..4_000)),
+            ));
+            let mut from = start_after_loss(clock, trust.view().parameters().skew);
+            self.lost_until = self.lost_until.max(from);
+            if self.mutant == Some(DisabledSafetyRule::StartAfterLoss) {
+                from = from.min(approved.from);
+            }
+            Rc::new(ClusterSignedConfig { from, ..approved.clone() })
+        });
+        // The operators repeat the revocations that their backups lack.
+        let seats = (0..new).flat_map(|epoch| HONEST.map(|member| (epoch, member)));
+        let revocations: RevocationList = seats.flat_map(|seat| self.revoked_at(seat)).collect();
+        self.histories.clear();
+        self.oldest = new;
+        self.start_epoch(fork, starts.into());
+        for member in HONEST {
+            self.member((new, member)).place.disk(|disk| {
+                disk.epoch.revocations = Some(revocations.clone());
+                disk.epoch.completion = disk.epoch.begun.as_ref().map(|begun| begun.from);
+            });
+            self.run(new).restart(member);
+            self.happen(Event::Restore, (new, member), self.focus);
+        }
+        self.rush_some();
+    }
+}

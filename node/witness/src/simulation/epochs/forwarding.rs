@@ -1,0 +1,76 @@
+//! What a server passes on of the answers to a request that it has forwarded.
+
+use std::sync::Arc;
+
+use fairpost_proto::ids::{Span, Verdict};
+use rand::Rng as _;
+
+use super::Cluster;
+use super::fixture::{Mail, RETENTION};
+use crate::denial::{ResponseTally, UnprovenAnswer};
+use crate::records::forwarded::ForwardedVerdict;
+use crate::simulation::LIAR;
+
+#[derive(Clone, PartialEq, Eq)]
+enum Answer {
+    Undecided,
+    Rejected,
+}
+
+impl UnprovenAnswer for Answer {
+    fn is_denial(&self) -> bool {
+        *self == Self::Undecided
+    }
+}
+
+impl Cluster<'_> {
+    pub(super) fn forward(&mut self, epoch: usize, mail: &Mail, verdict: Verdict) {
+        // Mutants are not stopped before their worst effect.
+        if self.mutant.is_none() {
+            self.forward_denials(epoch, mail);
+        }
+        self.forward_verdict(mail, verdict);
+    }
+
+    /// The Byzantine member answers at several addresses.
+    fn forward_denials(&self, epoch: usize, mail: &Mail) {
+        let (world, trust) = (&self.plan[epoch].stage.world, Arc::clone(&self.plan[self.newest()].trust));
+        let mut tally = ResponseTally::new(trust, self.oldest as u32..epoch as u32 + 1);
+        for _ in 0..2 {
+            assert!(!tally.add(world.key(LIAR), &Answer::Rejected), "a false rejection is passed on");
+        }
+        for member in [LIAR; 3].into_iter().chain(self.denying(epoch, mail)) {
+            let is_passed_on = tally.add(world.key(member), &Answer::Undecided);
+            assert!(
+                !is_passed_on || self.verdict(mail).is_none(),
+                "a false denial is passed on{}",
+                self.describe(mail)
+            );
+        }
+    }
+
+    /// It combines any verdict, evidence and certificate with any token that exists.
+    fn forward_verdict(&mut self, mail: &Mail, verdict: Verdict) {
+        let [of_token, of_evidence] =
+            [(); 2].map(|()| if self.random.gen_bool(0.7) { mail } else { self.any_mail() });
+        let Some(made) = self.verdict(of_token) else { return };
+        let [verdict, signed] = [(); 2].map(|()| if self.random.gen_bool(0.7) { made } else { verdict });
+        let evidence =
+            of_evidence.commands[&signed].evidence.as_deref().filter(|_| self.random.gen_bool(0.6));
+        let token = &self.fixture.token(of_token, made);
+        let answer = ForwardedVerdict { verdict, evidence: evidence.unwrap_or_default(), token };
+        let (trust, nro) = (&self.plan[self.newest()].trust, mail.nro());
+        let (terms, certificate) = (&nro.payload().terms, self.any_certificate(of_evidence));
+        if answer.is_valid(trust, terms, self.random.r#gen(), self.now())
+            || certificate.is_some_and(|it| answer.is_proved(trust, terms, nro.bytes(), &it.to_bytes()))
+        {
+            assert_eq!(self.verdict(mail), Some(verdict), "a false verdict is passed on");
+            let is_erased =
+                evidence.is_none() && mail.created.plus(RETENTION) <= self.now().plus(Span::from_seconds(10));
+            assert!(
+                is_erased || evidence == mail.commands[&verdict].evidence.as_deref(),
+                "false evidence is passed on"
+            );
+        }
+    }
+}

@@ -1,0 +1,110 @@
+//! Upgrades, and a reconfiguration below level 4. There a mail may stay pending for ever, so no run ends in a calm.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::cose::Signed;
+use fairpost_proto::epoch::{EpochStart, write_starts};
+use fairpost_proto::ids::Timestamp;
+use fairpost_proto::log_entry::Command;
+use fairpost_proto::trust::Trust;
+use fairpost_proto::upgrade::{ApprovedUpgrade, Upgrade};
+use rand::Rng as _;
+
+use super::events::Event;
+use super::fixture::OPERATOR;
+use super::storage::ClaimedMails;
+use super::{Cluster, HONEST, Seat};
+use crate::epoch::next_view::{ClusterSignedConfig, NextViewRules, Requester, next_start};
+use crate::epoch::tenure::HandoverStage;
+use crate::signing::engine::Storage as _;
+use crate::simulation::LIAR;
+use crate::simulation::disabled_rules::DisabledSafetyRule;
+use crate::testing::signing_key;
+
+impl Cluster<'_> {
+    /// The operator asks for a level up to the next view's, or the Byzantine member for any. Both name any epoch.
+    pub(super) fn upgrade(&mut self, seat: Seat) {
+        let (world, place) = (&self.plan[seat.0].stage.world, self.member(seat).place.clone());
+        let level = if self.random.gen_bool(0.9) { self.random.gen_range(0..6) } else { self.random.r#gen() };
+        let is_operator = level <= self.plan[1].trust.view().level().get() && self.random.gen_bool(0.5);
+        let key = if is_operator { signing_key(OPERATOR) } else { world.identities[LIAR].clone() };
+        let epoch = self.random.gen_range(0..=world.view.epoch() + 1);
+        let upgrade = ApprovedUpgrade::new(Upgrade { cluster: world.view.cluster(), epoch, level }, &key);
+        let before = place.level(&world.view).get();
+        self.run(seat.0).append(Some(place.log()), &[Command::Upgrade(upgrade.to_bytes())]);
+        let approved = if is_operator && epoch == world.view.epoch() { before.max(level) } else { before };
+        assert_eq!(place.level(&world.view).get(), approved, "not the level that the operator has approved");
+    }
+
+    pub(super) fn play_claims(&mut self) {
+        self.phase(80);
+        let (world, next) = (&self.plan[0].stage.world, &self.plan[1].trust);
+        let proper = next_start(self.now(), world.view.parameters().skew);
+        let from = if self.random.gen_bool(0.5) { proper } else { self.any_start() };
+        let start = EpochStart::new(next.view(), from);
+        let mut starts: Vec<_> =
+            HONEST.into_iter().filter_map(|member| self.sign_start(member, start)).collect();
+        starts.retain(|it| *it.payload() == start);
+        assert!(from != proper || starts.len() == HONEST.len(), "one member blocks a change");
+        starts.push(world.sign(LIAR, start));
+        if let Ok(agreed) = ClusterSignedConfig::new(Trust::clone(next), write_starts(&starts)) {
+            let fork = self.random.gen_bool(0.4);
+            self.start_epoch(fork, vec![Rc::new(agreed)]);
+            self.phase(40);
+            self.clock +=
+                from.millis().saturating_sub(self.now().millis()) + self.random.gen_range(0..20_000);
+            let member = self.random.gen_range(0..LIAR);
+            self.happen(Event::Straddle, (1, member), self.focus);
+            (0..3).for_each(|_| self.phase(100));
+        }
+        self.check_safety();
+    }
+
+    /// The Byzantine member has seen the operator's request, and comes first with any view and start.
+    fn sign_start(&mut self, member: usize, start: EpochStart) -> Option<Signed<EpochStart>> {
+        let (key, lie, view) = (signing_key(OPERATOR), self.any_start(), self.random.gen_range(0..2));
+        let request = Signed::sign(start, key_id(&key.verifying_key()), &key);
+        let liar = match self.mutant {
+            Some(DisabledSafetyRule::OperatorStart) => Requester::Operator,
+            _ => Requester::Member { operator_start: request.bytes() },
+        };
+        let (member, proposals) = (self.member((0, member)), &self.plan[1].proposals);
+        let clock = &|| member.now(self.clock).clock;
+        let rules =
+            NextViewRules { trust: &self.plan[0].trust, files: &member.place, past: &member.past, clock };
+        let _ = rules.choose(&proposals[view], lie, liar);
+        let relayed = Requester::Member { operator_start: request.bytes() };
+        let permit = rules.choose(&proposals[0], start.from, relayed).ok()?;
+        Some(member.past.member.identity.sign_permitted(permit.start()))
+    }
+
+    pub(super) fn claim(&self, seat: Seat) {
+        let place = &self.member(seat).place;
+        let ids = self.fixture.mails.iter().map(|mail| mail.id);
+        let mails = ids
+            .filter(|id| place.voted_round(id).unwrap().is_some() || place.standing(id).unwrap().is_some());
+        let claims = Arc::new(ClaimedMails { since: Timestamp::EPOCH, mails: mails.collect() });
+        let claims = place.disk(|disk| Arc::clone(disk.epoch.claims.get_or_insert(claims)));
+        place.tenure().reach(HandoverStage::Closed(claims));
+    }
+
+    pub(super) fn fetch_claims(&mut self, seat: Seat, asked: &[usize]) {
+        let Some(old) = seat.0.checked_sub(1).filter(|old| *old >= self.oldest) else { return };
+        for &other in asked {
+            let claims = if other == LIAR {
+                let since =
+                    if self.random.gen_bool(0.8) { Timestamp::EPOCH } else { self.run(old).any_time() };
+                let mails =
+                    self.fixture.mails.iter().map(|mail| mail.id).filter(|_| self.random.gen_bool(0.1));
+                Some(Arc::new(ClaimedMails { since, mails: mails.collect() }))
+            } else {
+                self.member((old, other)).place.disk(|disk| disk.epoch.claims.clone())
+            };
+            self.member(seat)
+                .place
+                .disk(|disk| disk.epoch.claims_before.extend(claims.map(|it| (other as u16, it))));
+        }
+    }
+}

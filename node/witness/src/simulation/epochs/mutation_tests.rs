@@ -1,0 +1,134 @@
+//! Each rule across epochs is removed once, and random runs must show the violation.
+
+use super::fixture::{Fixture, SEEDS};
+use super::play;
+use crate::simulation::disabled_rules::DisabledSafetyRule;
+
+/// Runs without a rule until a seed fails with this `violation`, and passes with the rule. Returns that seed.
+fn is_found(mutant: DisabledSafetyRule, violation: &str) -> u64 {
+    is_found_from(1, mutant, violation)
+}
+
+/// For a rare violation: `first` only shortens the search, which goes on if the events have changed.
+fn is_found_from(first: u64, mutant: DisabledSafetyRule, violation: &str) -> u64 {
+    let mut fixture = Fixture::new(first);
+    let fails = |seed: &u64| {
+        if seed.is_multiple_of(SEEDS) {
+            fixture = Fixture::new(*seed);
+        }
+        play(&fixture, Some(mutant), *seed).is_err_and(|it| it.contains(violation))
+    };
+    let seed = (first..first + 3_000).find(fails).expect("no seed shows the violation");
+    assert_eq!(play(&fixture, None, seed).err(), None);
+    println!("{mutant:?} is found by seed {seed}");
+    seed
+}
+
+#[test]
+fn the_revocation_gap_is_found() {
+    is_found(DisabledSafetyRule::RevocationGap, "a revoked key has decided");
+}
+
+#[test]
+fn the_uncertified_record_is_found() {
+    is_found(DisabledSafetyRule::UncertifiedRecord, "evidence is denied before its time");
+}
+
+#[test]
+fn votes_without_closings_are_found() {
+    is_found(DisabledSafetyRule::Closings, "two verdicts");
+}
+
+#[test]
+fn ignored_inherited_certificates_are_found() {
+    is_found(DisabledSafetyRule::InheritedCertificates, "two verdicts");
+}
+
+#[test]
+fn a_lifted_freeze_is_found() {
+    is_found(DisabledSafetyRule::Freeze, "two verdicts");
+}
+
+#[test]
+fn a_second_next_view_is_found() {
+    is_found(DisabledSafetyRule::NextView, "two next views");
+}
+
+#[test]
+fn starts_out_of_order_are_found() {
+    is_found(DisabledSafetyRule::Boundary, "two verdicts");
+}
+
+#[test]
+fn a_distant_start_is_found() {
+    is_found(DisabledSafetyRule::StartWindow, "new mails wait");
+}
+
+#[test]
+fn certificates_of_former_members_are_found() {
+    is_found(DisabledSafetyRule::Corroboration, "no party has asked for");
+}
+
+#[test]
+fn another_encoding_is_found() {
+    is_found(DisabledSafetyRule::Encodings, "a revoked key has decided");
+}
+
+#[test]
+fn a_truncated_revocation_is_found() {
+    is_found(DisabledSafetyRule::KeptRevocations, "a revoked key has decided");
+}
+
+#[test]
+fn a_denial_after_a_share_is_found() {
+    is_found(DisabledSafetyRule::CertifiedDenial, "denies what it gave a share for");
+}
+
+#[test]
+fn a_forged_erasure_is_found() {
+    is_found(DisabledSafetyRule::FinalRecord, "a token has no proof");
+}
+
+#[test]
+fn too_early_a_loss_is_found() {
+    is_found(DisabledSafetyRule::StartAfterLoss, "two verdicts");
+}
+
+#[test]
+fn a_start_chosen_by_a_member_is_found() {
+    is_found(DisabledSafetyRule::OperatorStart, "blocks a change");
+}
+
+#[test]
+fn too_few_claims_are_found() {
+    is_found(DisabledSafetyRule::ClaimQuorum, "two verdicts");
+}
+
+#[test]
+fn too_few_lists_are_found() {
+    is_found(DisabledSafetyRule::ListQuorum, "two verdicts");
+}
+
+#[test]
+fn too_few_confirmations_are_found() {
+    is_found(DisabledSafetyRule::RevocationQuorum, "a revoked key has decided");
+}
+
+#[test]
+fn an_unsigned_snapshot_is_found() {
+    is_found(DisabledSafetyRule::SnapshotLog, "a snapshot that too few");
+}
+
+#[test]
+fn an_unconfirmed_snapshot_is_found() {
+    is_found(DisabledSafetyRule::SnapshotHistory, "a snapshot that too few");
+}
+
+/// Only a forged certificate has such a leaf, so both runs inherit those, as versions before 0.4.0 did.
+#[test]
+fn an_unprovable_leaf_is_found() {
+    let violation = "a vote for what the verifier rejects";
+    let seed = is_found(DisabledSafetyRule::LeafTime, violation);
+    let with_rule = play(&Fixture::new(seed), Some(DisabledSafetyRule::Corroboration), seed).err();
+    assert!(with_rule.is_none_or(|it| !it.contains(violation)));
+}

@@ -1,0 +1,138 @@
+//! The log that a simulated leader writes, in up to two branches.
+
+use std::cell::{Ref, RefCell};
+use std::collections::HashMap;
+use std::rc::Rc;
+use std::sync::Arc;
+
+use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
+use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
+use fairpost_proto::log_entry::{Command, Entry};
+use fairpost_proto::revocation::ApprovedRevocation;
+
+use crate::epoch::revocations::DatedRevocation;
+use crate::ledger::{AppliedEntryRecord, DecidedMailRecord};
+use crate::messages::ReceivedVote;
+use crate::records::is_erasable;
+use crate::signing::vote_tally::{self, VoteBitmap};
+use crate::testing::{Memory, World};
+
+/// How many entries of each log the liar lies about at a time.
+const NEWEST: usize = 8;
+
+/// The two branches of a possibly forked log. Each is applied only once, and every member reads up to its own position.
+#[derive(Clone)]
+pub(super) struct ForkedLogs(Rc<RefCell<Inner>>);
+
+struct Inner {
+    world: Arc<World>,
+    logs: [Written; 2],
+}
+
+pub(super) struct Written {
+    pub(super) ledger: Memory,
+    pub(super) entries: Vec<Entry>,
+    pub(super) revocations: Vec<(u64, Digest, DatedRevocation)>,
+    /// Each exchange as its rounds had it.
+    pub(super) rounds: HashMap<ExchangeId, Vec<DecidedMailRecord>>,
+}
+
+impl ForkedLogs {
+    pub(super) fn new(world: Arc<World>) -> Self {
+        let log = || Written {
+            ledger: Memory::new(),
+            entries: Vec::new(),
+            revocations: Vec::new(),
+            rounds: HashMap::new(),
+        };
+        Self(Rc::new(RefCell::new(Inner { world, logs: [log(), log()] })))
+    }
+
+    pub(super) fn branches(&self) -> Ref<'_, [Written; 2]> {
+        Ref::map(self.0.borrow(), |inner| &inner.logs)
+    }
+
+    pub(super) fn append(&self, log: usize, time: Timestamp, commands: &[Command]) {
+        let Inner { world, logs } = &mut *self.0.borrow_mut();
+        let Written { ledger, entries, revocations, rounds } = &mut logs[log];
+        let time = time.max(ledger.state.time);
+        let entry = world.entry(0, &ledger.state, time, commands);
+        ledger.apply(world, &entry).unwrap();
+        entries.push(Entry::parse(&entry).unwrap());
+        for approved in &ledger.blocks.last().unwrap().revocations {
+            let certificate = ApprovedRevocation::parse(approved).unwrap().revocation().certificate;
+            let dated = DatedRevocation { since: time, approved: approved.clone().into() };
+            revocations.push((ledger.state.sequence, certificate, dated));
+        }
+        for leaf in &ledger.blocks.last().unwrap().leaves {
+            rounds.entry(leaf.exchange).or_default().push(ledger.exchanges[&leaf.exchange].clone());
+        }
+    }
+
+    /// Erases the evidence whose retention period has ended.
+    pub(super) fn erase(&self, now: Timestamp) {
+        let Inner { world, logs } = &mut *self.0.borrow_mut();
+        for Written { ledger, rounds, .. } in logs {
+            for held in rounds.values_mut().flatten().filter(|held| held.dropped.is_none()) {
+                let time = ledger.blocks[held.sequence as usize - 1].time.max(held.leaf.time);
+                if is_erasable(time, world.view.parameters().retention, now) {
+                    *held = held.clone().drop_bytes(now);
+                }
+            }
+        }
+    }
+
+    /// Returns the latest round of `exchange` in branch `log`.
+    pub(super) fn last(&self, log: usize, exchange: &ExchangeId) -> Option<VotingRound> {
+        self.0.borrow().logs[log].rounds.get(exchange)?.last().map(|last| last.leaf.round)
+    }
+
+    /// The number of entries and of leaves in a branch.
+    pub(super) fn size(&self, log: usize) -> (u64, u64) {
+        let state = &self.0.borrow().logs[log].ledger.state;
+        (state.sequence, state.log.size())
+    }
+
+    pub(super) fn block(&self, log: usize, sequence: u64) -> Option<AppliedEntryRecord> {
+        self.0.borrow().logs[log].ledger.blocks.get(sequence.checked_sub(1)? as usize).cloned()
+    }
+
+    pub(super) fn exchanges(&self, log: usize) -> Vec<ExchangeId> {
+        let mut all: Vec<ExchangeId> = self.0.borrow().logs[log].rounds.keys().copied().collect();
+        all.sort_unstable();
+        all
+    }
+
+    /// Returns the newest entries of both branches, each with a bitmap that selects all of its leaves.
+    pub(super) fn everything(&self) -> Vec<(AppliedEntryRecord, VoteBitmap)> {
+        let inner = self.0.borrow();
+        let blocks = inner.logs.iter().flat_map(|log| log.ledger.blocks.iter().rev().take(NEWEST));
+        let all = |block: &AppliedEntryRecord| VoteBitmap::of(block.leaves.len(), 0..block.leaves.len());
+        blocks.map(|block| (block.clone(), all(block))).collect()
+    }
+
+    /// Returns the vote's author and the leaves that it votes for.
+    pub(super) fn read_vote(&self, received: &ReceivedVote) -> (usize, Vec<Leaf>) {
+        let (inner, vote) = (self.0.borrow(), received.vote.payload());
+        let (author, _) = inner.world.view.member_by_key(*received.vote.signer()).unwrap();
+        let blocks = inner.logs.iter().filter_map(|log| log.ledger.blocks.get(vote.sequence as usize - 1));
+        let leaves = blocks.filter_map(|block| {
+            let leaves = VoteBitmap::parse(&received.leaves, block.leaves.len())?;
+            let is_meant = block.log_root == vote.log_root && vote_tally::root(block, &leaves) == vote.ballot;
+            is_meant.then(|| chosen(block, &leaves).copied().collect())
+        });
+        (usize::from(author), leaves.into_iter().next().unwrap_or_default())
+    }
+
+    pub(super) fn later_leaves(&self) -> Vec<Leaf> {
+        let leaves = self.everything().into_iter().flat_map(|(block, _)| block.leaves);
+        leaves.filter(|leaf| leaf.round > VotingRound::FIRST).collect()
+    }
+}
+
+pub(super) fn chosen<'b>(
+    block: &'b AppliedEntryRecord,
+    leaves: &VoteBitmap,
+) -> impl Iterator<Item = &'b Leaf> {
+    (0..).zip(&block.leaves).filter(|(place, _)| leaves.contains(*place)).map(|(_, leaf)| leaf)
+}

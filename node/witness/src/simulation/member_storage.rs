@@ -1,0 +1,449 @@
+//! What a simulated member's engine reads: its disk, and its branch of the log.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::cose::Signed as Cose;
+use fairpost_proto::evidence::Nro;
+use fairpost_proto::evidence_log_leaf::VotingRound;
+use fairpost_proto::feature_level::FeatureLevel;
+use fairpost_proto::ids::{Digest, ExchangeId, KeyId, Timestamp, Verdict};
+use fairpost_proto::log_entry::{ClientCommand, Command, Entry};
+use fairpost_proto::threshold_signing::Token;
+use fairpost_proto::vote::QuorumCertificate;
+use fairpost_proto::voting_round::QuorumCertificateAck;
+
+use super::disabled_rules::DisabledSafetyRule;
+use super::disk::Disk;
+use super::epochs::storage::{ClaimedMails, EpochState};
+use super::logs::{ForkedLogs, Written};
+use crate::epoch::closing;
+use crate::epoch::revocations::{DatedRevocation, RevocationList, RevocationsInForce};
+use crate::epoch::tenure::{InheritedMailStatus, Tenure};
+use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, RecordedMailOutcome};
+use crate::signing::engine::{SigningDisabledError, Storage};
+use crate::signing::persistent_state::{
+    PersistedVoteBatch, PreviousEpochMailState, QuorumCertificateLocation, ReceiptArrivalRecord,
+    StoredPaxosPromise, name,
+};
+use crate::signing::safety_rules::{MerkleTreeHead, PriorSignatures, RefusalToSign};
+use crate::signing::vote_tally::CountedVote;
+
+/// A member's disk, the branch of the log that it follows, and its position in that branch.
+#[derive(Clone)]
+pub(super) struct MemberStorage(Rc<RefCell<Local>>, Rc<EpochState>);
+
+struct Local {
+    logs: ForkedLogs,
+    disk: Disk,
+    log: usize,
+    applied: u64,
+    /// The last entry that came in a snapshot.
+    taken: u64,
+    edition: u64,
+    mutant: Option<DisabledSafetyRule>,
+}
+
+impl MemberStorage {
+    pub(super) fn new(logs: &ForkedLogs, log: usize, mutant: Option<DisabledSafetyRule>) -> Self {
+        let (logs, disk) = (logs.clone(), Disk::default());
+        Self(
+            Rc::new(RefCell::new(Local { logs, disk, log, applied: 0, taken: 0, edition: 0, mutant })),
+            Rc::default(),
+        )
+    }
+
+    /// Loses all that is not synced, including the ledger's last `entries`.
+    pub(super) fn crash(&mut self, entries: u64) {
+        let applied = self.last().saturating_sub(entries).max(self.taken());
+        self.0.borrow_mut().applied = applied;
+        let mutant = self.mutant();
+        self.1 = self.disk(|disk| {
+            for token in disk.unsynced_tokens.drain(..) {
+                disk.tokens.remove(&token);
+            }
+            Rc::new(EpochState::load(&disk.epoch, mutant))
+        });
+        let kept = self.disk(|disk| disk.epoch.kept.clone());
+        for (certificate, revocation) in kept.iter().chain(&self.logged_revocations()) {
+            self.record(*certificate, revocation, 0);
+        }
+        kept.into_iter().for_each(|(certificate, it)| self.revocations().keep(certificate, it.approved));
+    }
+
+    fn record(&self, certificate: Digest, revocation: &DatedRevocation, sequence: u64) {
+        let approved = if self.is(DisabledSafetyRule::Encodings) { &[][..] } else { &revocation.approved };
+        self.revocations().record(certificate, approved, sequence);
+    }
+
+    /// Syncs a revocation of the ledger. Returns whether the member may confirm it.
+    pub(super) fn keep_revocation(&self, certificate: Digest) -> bool {
+        if let Some(logged) = self.logged_revocations().remove(&certificate) {
+            if self.is(DisabledSafetyRule::KeptRevocations) {
+                return true;
+            }
+            self.disk(|disk| disk.epoch.kept.insert(certificate, logged.clone()));
+            self.revocations().keep(certificate, logged.approved);
+        }
+        self.revocations().durable(&certificate).is_some()
+    }
+
+    /// The same disk, for a member that does not know when its epoch began.
+    pub(super) fn without_boundary(&self) -> Self {
+        Self(Rc::clone(&self.0), Rc::default())
+    }
+
+    /// Replaces the ledger by a snapshot of a branch up to this entry.
+    pub(super) fn install(&self, log: usize, sequence: u64) {
+        {
+            let local = &mut *self.0.borrow_mut();
+            (local.log, local.applied, local.taken, local.edition) =
+                (log, sequence, sequence, local.edition + 1);
+        }
+        self.revocations().forget_positions();
+        self.logged_revocations().iter().for_each(|(certificate, it)| self.record(*certificate, it, 0));
+    }
+
+    /// The command that opened this round in a branch that the member has left.
+    pub(super) fn left_opening(&self, exchange: &ExchangeId, round: VotingRound) -> Option<Vec<Command>> {
+        let local = self.0.borrow();
+        let (logs, other) = (&local.logs.branches(), 1 - local.log);
+        let held = logs[other].rounds.get(exchange)?.iter().find(|held| held.leaf.round == round)?;
+        let is_left = local.disk.left.contains(&(other, held.sequence));
+        is_left.then(|| logs[other].entries[held.sequence as usize - 1].commands.clone())
+    }
+
+    pub(super) fn state(&self) -> &EpochState {
+        &self.1
+    }
+
+    /// What this member has imported of an exchange; `None` if it has to ask.
+    pub(super) fn known(&self, exchange: &ExchangeId) -> Option<PreviousEpochMailState> {
+        let since = self.disk(|disk| disk.epoch.completion).or(self.1.blank.borrow().get(exchange).copied());
+        let since = since.or(self.is(DisabledSafetyRule::Closings).then_some(Timestamp::EPOCH));
+        self.inherited(exchange).unwrap().or(since.map(PreviousEpochMailState::nothing))
+    }
+
+    /// The revocations in the applied log.
+    pub(super) fn logged_revocations(&self) -> RevocationList {
+        self.read(|log, applied| {
+            let applied = log.revocations.iter().filter(|(sequence, ..)| *sequence <= applied);
+            applied.map(|(_, certificate, dated)| (*certificate, dated.clone())).collect()
+        })
+    }
+
+    pub(super) fn disk<T>(&self, act: impl FnOnce(&mut Disk) -> T) -> T {
+        act(&mut self.0.borrow_mut().disk)
+    }
+
+    /// Applies up to `most` further entries, and records `now` as the time at which they were first seen.
+    pub(super) fn apply(&self, most: usize, now: Timestamp) {
+        self.read(|log, applied| {
+            let new = applied + 1..=applied.saturating_add(most as u64);
+            for (sequence, certificate, revocation) in log.revocations.iter().filter(|it| new.contains(&it.0))
+            {
+                self.record(*certificate, revocation, *sequence);
+            }
+        });
+        let local = &mut *self.0.borrow_mut();
+        let count = local.logs.branches()[local.log].ledger.blocks.len() as u64;
+        let next = local.applied.saturating_add(most as u64).min(count);
+        for sequence in local.applied + 1..=next {
+            local.disk.seen.entry((local.log, sequence)).or_insert(now);
+        }
+        local.applied = next;
+    }
+
+    pub(super) fn log(&self) -> usize {
+        self.0.borrow().log
+    }
+
+    /// Discards the ledger and switches to the other branch of the log.
+    pub(super) fn change_log(&self) {
+        for certificate in self.logged_revocations().into_keys() {
+            self.keep_revocation(certificate);
+        }
+        let local = &mut *self.0.borrow_mut();
+        // What a crash has taken from the ledger is assumed to come back from the Raft log before a truncation.
+        local
+            .disk
+            .left
+            .extend(local.disk.seen.keys().copied().chain((1..=local.applied).map(|it| (local.log, it))));
+        (local.log, local.applied, local.taken) = (1 - local.log, 0, 0);
+        if local.mutant != Some(DisabledSafetyRule::Edition) {
+            local.edition += 1;
+        }
+    }
+
+    pub(super) fn mutant(&self) -> Option<DisabledSafetyRule> {
+        self.0.borrow().mutant
+    }
+
+    fn is(&self, mutant: DisabledSafetyRule) -> bool {
+        self.mutant() == Some(mutant)
+    }
+
+    /// What stands in the log as far as this member has come.
+    fn read<T>(&self, read: impl FnOnce(&Written, u64) -> T) -> T {
+        let local = self.0.borrow();
+        read(&local.logs.branches()[local.log], local.applied)
+    }
+}
+
+/// The reason why a member does not sign.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum SigningError {
+    #[error(transparent)]
+    Refused(#[from] RefusalToSign),
+    #[error(transparent)]
+    Closed(#[from] SigningDisabledError),
+}
+
+impl Storage for MemberStorage {
+    type Error = SigningError;
+    type Claims = ClaimedMails;
+
+    fn ignores_leaf_times(&self) -> bool {
+        self.is(DisabledSafetyRule::LeafTime)
+    }
+
+    fn tenure(&self) -> &Tenure<ClaimedMails> {
+        &self.1.tenure
+    }
+
+    fn revocations(&self) -> &RevocationsInForce {
+        &self.1.revocations
+    }
+
+    fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus {
+        if !self.tenure().has_closings() {
+            return self.disk(|disk| self.tenure().status_by(&disk.epoch.claims_before, exchange, created));
+        }
+        closing::status(
+            self.known(exchange),
+            Some(self.disk(|disk| disk.epoch.history.has(exchange))),
+            created,
+        )
+    }
+
+    fn inherited(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, SigningError> {
+        Ok(self.disk(|disk| disk.epoch.inherited.get(exchange).cloned()))
+    }
+
+    fn voted_round(&self, exchange: &ExchangeId) -> Result<Option<VotingRound>, SigningError> {
+        Ok(self
+            .disk(|disk| disk.voted.keys().filter(|(id, _)| id == exchange).map(|(_, round)| *round).max()))
+    }
+
+    fn exchange(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailRecord>, SigningError> {
+        Ok(self.rounds(exchange)?.pop())
+    }
+
+    fn all_left(&self) -> Result<Vec<ExchangeId>, SigningError> {
+        let logs = &self.0.borrow().logs;
+        Ok([logs.exchanges(0), logs.exchanges(1)].concat())
+    }
+
+    fn bundle_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, SigningError> {
+        Ok(self.disk(|disk| {
+            disk.bundles.get(exchange).into_iter().flatten().map(|(_, it)| it.demand().clone()).collect()
+        }))
+    }
+
+    fn number(&self) -> Result<u64, SigningError> {
+        Ok(self.disk(|disk| disk.number))
+    }
+
+    fn log(&self) -> Result<Option<MerkleTreeHead>, SigningError> {
+        Ok(self.disk(|disk| disk.log).filter(|_| !self.is(DisabledSafetyRule::Log)))
+    }
+
+    fn level(&self, view: &View) -> FeatureLevel {
+        self.read(|log, _| log.ledger.state.level(view))
+    }
+
+    fn last_chosen(&self) -> Result<u64, SigningError> {
+        Ok(self.disk(|disk| disk.ballots.keys().last().copied().unwrap_or_default()))
+    }
+
+    fn chose(&self, sequence: u64) -> Result<Option<bool>, SigningError> {
+        let chose = self.disk(|disk| disk.ballots.get(&sequence).map(|(_, leaves, ..)| !leaves.is_empty()));
+        Ok(chose.filter(|_| !self.is(DisabledSafetyRule::Votes)))
+    }
+
+    fn chosen(&self, block: &AppliedEntryRecord) -> Result<Option<PersistedVoteBatch>, SigningError> {
+        let held = self.disk(|disk| disk.ballots.get(&block.sequence).cloned());
+        Ok(held.and_then(|(number, leaves, ballot, log)| {
+            (leaves.as_bytes().len() == block.leaves.len().div_ceil(8)).then_some(())?;
+            PersistedVoteBatch::of(block, number, leaves, ballot, Some(log))
+        }))
+    }
+
+    fn signed(&self, exchange: &ExchangeId, round: VotingRound) -> Result<PriorSignatures, SigningError> {
+        let key = (*exchange, round);
+        let signed = self.disk(|disk| PriorSignatures {
+            voted: disk.voted.get(&key).copied(),
+            acknowledged: disk.acknowledged.get(&key).map(|(_, leaf)| *leaf),
+            promised: disk.promised.get(exchange).copied(),
+        });
+        Ok(PriorSignatures {
+            voted: signed.voted.filter(|_| !self.is(DisabledSafetyRule::Votes)),
+            acknowledged: signed.acknowledged,
+            promised: signed.promised.filter(|_| !self.is(DisabledSafetyRule::Promises)),
+        })
+    }
+
+    fn all_promised(&self) -> Result<Vec<ExchangeId>, SigningError> {
+        Ok(self.disk(|disk| disk.promised.keys().copied().collect()))
+    }
+
+    fn stated(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Option<StoredPaxosPromise>, SigningError> {
+        Ok(self.disk(|disk| disk.stated.get(&(*exchange, round)).cloned()))
+    }
+
+    fn acknowledged(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Option<(u64, Digest)>, SigningError> {
+        Ok(self.disk(|disk| disk.acknowledged.get(&(*exchange, round)).copied()))
+    }
+
+    fn votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, SigningError> {
+        Ok(self.disk(|disk| disk.votes.get(&(block.sequence, name(block))).cloned().unwrap_or_default()))
+    }
+
+    fn checkpoint_votes(&self, _: &AppliedEntryRecord) -> Result<Vec<CountedVote>, SigningError> {
+        Ok(Vec::new())
+    }
+
+    fn acknowledgements(
+        &self,
+        exchange: &ExchangeId,
+        round: VotingRound,
+    ) -> Result<Vec<Cose<QuorumCertificateAck>>, SigningError> {
+        Ok(self.disk(|disk| disk.quorums.get(&(*exchange, round)).cloned().unwrap_or_default()))
+    }
+
+    fn held(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificateLocation>, SigningError> {
+        let of = |disk: &mut Disk| {
+            let all = disk.held.range((*exchange, VotingRound::FIRST)..);
+            all.take_while(|((held, _), _)| held == exchange).last().map(|(_, held)| *held)
+        };
+        Ok(self.disk(of).filter(|_| !self.is(DisabledSafetyRule::Certificates)))
+    }
+
+    fn received_bundle(&self, exchange: &ExchangeId) -> Result<Option<QuorumCertificate>, SigningError> {
+        Ok(self.disk(|disk| Some(disk.bundles.get(exchange)?.values().last()?.certificate().clone())))
+    }
+
+    fn left_block(&self, sequence: u64, entry: &Digest) -> Result<Option<AppliedEntryRecord>, SigningError> {
+        Ok(self.disk(|disk| disk.blocks.get(&(sequence, *entry)).cloned()))
+    }
+
+    fn receipt(&self, exchange: &ExchangeId) -> Result<Option<ReceiptArrivalRecord>, SigningError> {
+        let receipt = self.disk(|disk| disk.receipts.get(exchange).cloned());
+        Ok(receipt.filter(|_| !self.is(DisabledSafetyRule::Receipts)))
+    }
+
+    fn left(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, SigningError> {
+        // What it had in the other log it has kept.
+        let local = self.0.borrow();
+        let (logs, left) = (local.logs.branches(), &local.disk.left);
+        let rounds = logs.iter().enumerate().flat_map(|(log, written)| {
+            let rounds = written.rounds.get(exchange).into_iter().flatten();
+            rounds.filter(move |held| left.contains(&(log, held.sequence)))
+        });
+
+        let inherited = local.disk.epoch.evidence.get(exchange).into_iter().flatten().cloned();
+        Ok(inherited.chain(rounds.map(DecidedMailRecord::command)).collect())
+    }
+
+    fn checkpoint(&self) -> u64 {
+        self.disk(|disk| disk.vouched)
+    }
+
+    fn unsuccessful_truncations(&self) -> Result<u64, SigningError> {
+        Ok(0)
+    }
+
+    fn heard(&self) -> Result<BTreeMap<KeyId, u64>, SigningError> {
+        Ok(BTreeMap::new())
+    }
+
+    fn is_revoked_in_ledger(
+        &self,
+        verdict: Verdict,
+        nro: &Cose<Nro>,
+        evidence: Option<&[u8]>,
+    ) -> Result<bool, Self::Error> {
+        let logged = RevocationsInForce::default();
+        logged.set(self.logged_revocations(), true);
+        Ok(logged.forbid(verdict, nro.bytes(), evidence).is_some())
+    }
+
+    fn edition(&self) -> u64 {
+        self.0.borrow().edition
+    }
+
+    fn last(&self) -> u64 {
+        self.0.borrow().applied
+    }
+
+    fn taken(&self) -> u64 {
+        self.0.borrow().taken
+    }
+
+    fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, SigningError> {
+        let place = sequence.checked_sub(1).map(|place| place as usize);
+        Ok(self.read(|log, applied| {
+            let block = log.ledger.blocks.get(place?)?;
+            (block.sequence <= applied).then(|| block.clone())
+        }))
+    }
+
+    fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, SigningError> {
+        Ok(self.rounds(exchange)?.last().map(RecordedMailOutcome::from))
+    }
+
+    fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<DecidedMailRecord>, SigningError> {
+        Ok(self.read(|log, applied| {
+            let rounds = log.rounds.get(exchange).into_iter().flatten();
+            rounds.take_while(|held| held.sequence <= applied).cloned().collect()
+        }))
+    }
+
+    fn token(
+        &self,
+        exchange: &ExchangeId,
+        verdict: Verdict,
+    ) -> Result<Option<[u8; Token::SIZE]>, SigningError> {
+        Ok(self.disk(|disk| disk.tokens.get(&(*exchange, verdict)).copied()))
+    }
+
+    fn first_seen(&self, index: u64) -> Option<Timestamp> {
+        let local = self.0.borrow();
+        if local.mutant == Some(DisabledSafetyRule::Skew) {
+            return Some(local.logs.branches()[local.log].ledger.blocks[index as usize - 1].time);
+        }
+        local.disk.seen.get(&(local.log, index)).copied()
+    }
+
+    fn entry(&self, index: u64) -> Option<Entry> {
+        self.read(|log, _| log.entries.get(index.checked_sub(1)? as usize).cloned())
+    }
+
+    fn beyond(&self) -> u64 {
+        0
+    }
+
+    fn is_awaited(&self, _: &ExchangeId) -> bool {
+        false
+    }
+}
