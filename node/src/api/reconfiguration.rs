@@ -15,7 +15,7 @@ use fairpost_api::v1::{
     ReshareResponse,
 };
 use fairpost_proto::config_change::ApprovedChange;
-use fairpost_proto::ids::{Digest, ExchangeId, Span};
+use fairpost_proto::ids::{Digest, ExchangeId, Span, Timestamp};
 use fairpost_proto::key_ceremony::NewShares;
 use fairpost_proto::trust::Trust;
 use tokio::task::spawn_blocking;
@@ -194,7 +194,11 @@ impl Epochs for ReconfigurationService {
 
     async fn end_epoch(&self, request: Request<EndEpochRequest>) -> GrpcResult<EndEpochResponse> {
         if self.engines.newest().is_none() {
-            return after_loss(self.joining(&request)?, request.into_inner()).await;
+            // A member could give each server another start.
+            let is_operator =
+                self.engines.pending().is_some_and(|it| it.gate.operator_alone(&request).is_ok());
+            let start = Timestamp::from_millis(request.get_ref().from_millis).filter(|_| is_operator);
+            return after_loss(self.joining(&request)?, request.into_inner(), start).await;
         }
         self.gate.operator(&request)?;
         let engine = match ApprovedChange::parse(&request.get_ref().change) {
@@ -306,13 +310,19 @@ impl Epochs for ReconfigurationService {
 }
 
 /// What a server of the next epoch signs if those before it are lost.
-async fn after_loss(joining: JoiningServer, request: EndEpochRequest) -> GrpcResult<EndEpochResponse> {
+async fn after_loss(
+    joining: JoiningServer,
+    request: EndEpochRequest,
+    start: Option<Timestamp>,
+) -> GrpcResult<EndEpochResponse> {
     let signed = off(move || {
         let shares =
             NewShares::parse(&request.new_shares).map_err(|error| malformed("new_shares", &error))?;
-        joining.sign_after_loss(&shares).map_err(|error| not_now(&error))
+        let signed = joining.sign_after_loss(&shares).map_err(|error| not_now(&error))?;
+        Ok((signed, joining.align_start(start).map_err(|error| not_now(&error))?))
     });
-    let (view, share) = signed.await?;
+    let ((view, share), start) = signed.await?;
+    let asked = start.map(|start| EndEpochRequest { from_millis: start.millis(), ..Default::default() });
     let (view, share) = (view.bytes().to_vec(), share.to_bytes().to_vec());
-    Ok(Response::new(EndEpochResponse { view, share, ..EndEpochResponse::default() }))
+    Ok(Response::new(EndEpochResponse { view, share, asked, ..EndEpochResponse::default() }))
 }

@@ -1,8 +1,8 @@
 //! An epoch's boundary: the time up to which mails may have been decided by earlier epochs.
 //!
-//! Normally that is the epoch's start. But versions before 0.4.0 signed starts out of order, and in a disaster recovery
-//! the start is the operators' word. So the boundary is the latest of all starts on this server's disk. Retired epochs
-//! and backups have no starts, and count with the creation time of their latest decided mail.
+//! Normally that is the epoch's start. But versions before 0.4.0 signed starts out of order, and took the operators'
+//! word in a disaster recovery. So the boundary is the latest of all starts on this server's disk. Retired epochs and
+//! backups have no starts, and count with the creation time of their latest decided mail.
 //!
 //! Tested by the e2e test `no_start_brings_a_second_verdict`.
 

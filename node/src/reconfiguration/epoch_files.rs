@@ -47,6 +47,7 @@ pub struct EpochFilePaths {
     ends: PathBuf,
     next: PathBuf,
     begins: PathBuf,
+    recovered: PathBuf,
     retired: PathBuf,
     signature: PathBuf,
     claims: PathBuf,
@@ -75,6 +76,7 @@ impl EpochFilePaths {
             ends: file("epoch-ends"),
             next: file("epoch-next"),
             begins: file("epoch-begins"),
+            recovered: file("epoch-recovered"),
             retired: file("epoch-retired"),
             signature: file("epoch-signature"),
             claims: file("claims"),
@@ -195,7 +197,26 @@ impl EpochFilePaths {
 
     /// This epoch's signed view and start time, or `None` for the first epoch. `known` is as for [`Self::next`].
     pub fn own(&self, known: &Trust) -> Result<Option<ClusterSignedConfig>, Error> {
-        begun(&self.begins, |bytes| Trust::parse_after(bytes, known))
+        let mut own = begun(&self.begins, |bytes| Trust::parse_after(bytes, known))?;
+        if let Some(own) = own.as_mut().filter(|own| own.is_after_loss()) {
+            own.from = self.start_after_loss()?.unwrap_or(own.from);
+        }
+        Ok(own)
+    }
+
+    /// The start of a recovered epoch. A server has none if it got no share, or recovered with a version before 0.4.0.
+    pub fn start_after_loss(&self) -> Result<Option<Timestamp>, Error> {
+        let Some((time, digest)) = read(&self.recovered)? else { return Ok(None) };
+        let is_intact = Digest::from_slice(&digest) == Some(Digest::of(&time));
+        let time = time.try_into().ok().map(u64::from_be_bytes).and_then(Timestamp::from_millis);
+        let damaged =
+            || Error::Damaged { path: self.recovered.clone(), problem: "the checksum is wrong".into() };
+        time.filter(|_| is_intact).map(Some).ok_or_else(damaged)
+    }
+
+    pub fn put_start_after_loss(&self, from: Timestamp) -> Result<(), Error> {
+        let time = from.millis().to_be_bytes();
+        write(&self.recovered, &time, Digest::of(&time).as_bytes())
     }
 
     /// This server's own epoch, for a caller that has no verified trust yet.

@@ -20,6 +20,7 @@ use fairpost_proto::key_ceremony::{
 };
 use fairpost_proto::threshold_signing::SignatureShare;
 use fairpost_proto::trust::Trust;
+use fairpost_witness::epoch::next_view::start_after_loss;
 use fairpost_witness::keys::IdentityKey;
 use parking_lot::Mutex;
 use tracing::{info, warn};
@@ -372,6 +373,11 @@ impl JoiningServer {
         for action in actions {
             match action {
                 Action::Keep(new) => {
+                    // First, so that no new share exists without it.
+                    if self.0.change.change().loss().is_some() {
+                        let from = start_after_loss(clock::now(), self.0.trust.view().parameters().skew);
+                        EpochFilePaths::new(&self.0.config.data).put_start_after_loss(from)?;
+                    }
                     self.0.file.put_with(&new, self.0.passphrase.lock().as_ref())?;
                     *kept = Some(new);
                 }
@@ -410,6 +416,22 @@ impl JoiningServer {
         let kept = self.0.kept.lock();
         let share = kept.as_ref().and_then(|kept| kept.sign_after_loss(change, trust, shares));
         share.map(|share| (view, share)).ok_or(Error::NotOfThese)
+    }
+
+    /// For a disaster recovery: postpones this server's start to `wanted`, if another honest server can have that one.
+    /// Returns the start.
+    ///
+    /// # Errors
+    ///
+    /// If the disk fails.
+    pub fn align_start(&self, wanted: Option<Timestamp>) -> Result<Option<Timestamp>, Error> {
+        let (files, kept) = (EpochFilePaths::new(&self.0.config.data), self.0.kept.lock());
+        let (own, skew) = (files.start_after_loss()?, self.0.trust.view().parameters().skew);
+        let latest = start_after_loss(clock::now().plus(skew), skew);
+        // Without secrets, the epoch may have begun.
+        let wanted = wanted.filter(|it| kept.is_some() && own.is_some_and(|own| own < *it) && *it <= latest);
+        wanted.map(|it| files.put_start_after_loss(it)).transpose()?;
+        Ok(wanted.or(own))
     }
 
     /// Begins the epoch: from now on this server's files are those of one of its members.

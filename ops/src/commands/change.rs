@@ -57,7 +57,8 @@ pub(crate) enum ReconfigurationCommand {
         #[arg(long = "anchor", value_name = "FILE")]
         anchors: Vec<PathBuf>,
         /// Recover from permanent loss of quorum. The value is a time after which none of the old servers has run, such
-        /// as 2026-06-01T12:00:00Z, or an age, such as 2h. Mails sealed before then that have no verdict never get one.
+        /// as 2026-06-01T12:00:00Z, or an age, such as 2h. Whatever the value, mails that were sealed before
+        /// `change apply` and have no verdict never get one.
         #[arg(long, value_name = "TIME", value_parser = evidence::parse_time)]
         loss: Option<Timestamp>,
         /// Number of days until the change expires if it is not applied.
@@ -385,13 +386,6 @@ fn apply(
     write_trust(&out, &applied.trust)?;
     print(&next_steps(&change, &applied, &out))?;
     let Some(seconds) = wait else { return Ok(ExitCode::SUCCESS) };
-    if change.change().loss().is_some() {
-        // The servers are ready before then, but a mail that is sealed earlier never gets a verdict. Its creation
-        // time is rounded down to a second.
-        std::thread::sleep(Duration::from_millis(
-            (applied.from.millis() + 1000).saturating_sub(operator::now().millis()),
-        ));
-    }
     let (line, code) = health::wait_after_change(applied.trust, operator, seconds)?;
     print(&line)?;
     Ok(code)

@@ -6,7 +6,7 @@
 //!    of the next epoch.
 //! 2. Those servers generate new key shares among themselves ([`super::key_resharing`]).
 //! 3. The current servers sign the next view and its start time, and `q` of their signature shares form its token.
-//!    After a loss of quorum the new servers sign it, and the approved change sets the start time
+//!    After a loss of quorum the new servers sign it, and their clocks set the start time
 //!    ([`super::next_config_signing`]).
 //! 4. All servers are notified: the new ones start, and the old ones refer exchanges created from then on to them.
 //!
@@ -31,7 +31,7 @@ use futures::future::join_all;
 use tonic::{Code, Status};
 
 use super::key_resharing::reshare;
-use super::next_config_signing::{end, found, propose, signed};
+use super::next_config_signing::{end, propose, recover, signed};
 use super::server_connections::{
     CONNECT_TIMEOUT, RETRY_INTERVAL, ServerConnection, connect, prepare, statuses, timed,
 };
@@ -156,7 +156,7 @@ pub async fn apply(
         let shares = Box::pin(make_shares(plan, operator, key, &mut tell)).await?;
         if lost {
             tell("the new servers are signing the new configuration");
-            ClusterSignedConfig::new(Box::pin(found(plan, &new, &shares)).await?, plan.change.to_bytes())?
+            Box::pin(recover(plan, &new, &shares)).await?
         } else {
             tell("the current servers are signing the new configuration");
             let request = Box::pin(propose(plan, &old, &shares, key)).await?;

@@ -1,5 +1,7 @@
 //! Collects the signatures on the next epoch's view (its configuration) and start time.
 
+use std::time::Duration;
+
 use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{EndEpochRequest, EndEpochResponse, ShareState};
 use fairpost_node::reconfiguration::epoch_files::ClusterSignedConfig;
@@ -20,6 +22,9 @@ use tonic::{Code, Status};
 use super::apply::{ApplyOptions, Error};
 use super::server_connections::{ServerConnection, statuses, timed, why};
 use crate::operator;
+
+/// How much later than the others a slow server may get its new share.
+const SPREAD_MILLIS: u64 = 30_000;
 
 /// The request that the current servers have already signed, as most of them report it; `None` if none has signed.
 pub(super) async fn signed(
@@ -95,16 +100,14 @@ pub(super) async fn end(
 ) -> Result<ClusterSignedConfig, Error> {
     let needed = plan.trust.view().quorum().q();
     let mut all: Vec<(u16, &ServerConnection)> = (0..).zip(servers).collect();
-    let mut said = ask(plan, &all, request.clone()).await;
+    let mut said = ask(plan, &mut all, request.clone()).await;
     if let Some(begun) = next_config_signatures::agreed(plan.trust, &said.words)? {
         return Ok(begun);
     }
     // Somebody has signed long ago, and the others have decided more since.
     if plan.change.change().next().draft().parameters.feature_level >= FeatureLevel::FOURTH.get() {
-        // The start would be stale again after waiting for a server that hangs.
-        all.sort_by_key(|(member, _)| !said.words.iter().any(|word| word.member == *member));
         let from = sign_next_config::next_start(operator::now(), plan.trust.view().parameters().skew);
-        said = ask(plan, &all, EndEpochRequest { from_millis: from.millis(), ..request }).await;
+        said = ask(plan, &mut all, EndEpochRequest { from_millis: from.millis(), ..request }).await;
         if let Some(begun) = next_config_signatures::agreed(plan.trust, &said.words)? {
             return Ok(begun);
         }
@@ -112,7 +115,7 @@ pub(super) async fn end(
         // Below level 4 it signs no other start, so they have to be enough without it.
         let shares = NewShares::parse(&request.new_shares)?;
         let proposed = propose(plan, servers, &shares, key).await?;
-        said = ask(plan, &said.refuse, proposed).await;
+        said = ask(plan, &mut said.refuse, proposed).await;
         if let Some(begun) = next_config_signatures::agreed(plan.trust, &said.words)? {
             return Ok(begun);
         }
@@ -134,12 +137,11 @@ struct SigningResponses<'s> {
 /// [credibly](adopt) signed, so that they converge even if two operators do this concurrently.
 async fn ask<'s>(
     plan: &ApplyOptions<'_>,
-    servers: &[(u16, &'s ServerConnection)],
-    mut request: EndEpochRequest,
+    servers: &mut [(u16, &'s ServerConnection)],
+    request: EndEpochRequest,
 ) -> SigningResponses<'s> {
-    let (mut said, mut servers) = (SigningResponses::default(), servers.iter());
-    let mut take = |(member, server): (u16, &'s ServerConnection),
-                    answer: Result<EndEpochResponse, Status>| {
+    let (mut said, own_start) = (SigningResponses::default(), request.from_millis);
+    let take = |(member, server): (u16, &'s ServerConnection), answer: Result<EndEpochResponse, Status>| {
         let answer = match answer {
             Ok(answer) => answer,
             Err(status) => {
@@ -159,35 +161,76 @@ async fn ask<'s>(
         }
         answer.asked
     };
-    let call = async |server: &ServerConnection, request: EndEpochRequest| {
-        let answer = server.epochs.clone().end_epoch(timed(request)).await;
-        answer.map(tonic::Response::into_inner)
+    let adopted = |asked| adopt(plan.trust, plan.change, asked, own_start);
+    let call = |(_, server): (u16, &'s ServerConnection), request| {
+        let mut client = server.epochs.clone();
+        async move { client.end_epoch(timed(request)).await.map(tonic::Response::into_inner) }
     };
-    for (member, server) in servers.by_ref() {
-        let answer = call(server, request.clone()).await;
-        let signed = take((*member, *server), answer);
-        if let Some(signed) = signed.and_then(|it| adopt(plan.trust, plan.change, it, request.from_millis)) {
-            request = signed;
-            break;
-        }
-    }
-    let others: Vec<_> = servers.collect();
-    let answers = join_all(others.iter().map(|(_, server)| call(server, request.clone()))).await;
-    for ((member, server), answer) in others.into_iter().zip(answers) {
-        take((*member, *server), answer);
-    }
+    one_then_all(servers, request, call, take, adopted).await;
     said
 }
 
-/// After a loss of quorum: has the next epoch's servers sign their own view. Returns the extended trust file.
-pub(super) async fn found(
+/// Calls the servers in turn until one's answer is `adopted` as the request, and then the rest at once. That server
+/// comes first afterwards: a second start would be stale again after waiting for one that hangs.
+async fn one_then_all<S: Copy, R: Clone, F: Future>(
+    servers: &mut [S],
+    request: R,
+    call: impl Fn(S, R) -> F,
+    mut take: impl FnMut(S, F::Output) -> Option<R>,
+    adopted: impl Fn(R) -> Option<R>,
+) {
+    for place in 0..servers.len() {
+        let Some((first, rest)) = servers.get(place..).and_then(<[S]>::split_first) else { return };
+        let answer = call(*first, request.clone()).await;
+        if let Some(request) = take(*first, answer).and_then(&adopted) {
+            let calls: Vec<F> = rest.iter().map(|server| call(*server, request.clone())).collect();
+            for (answer, server) in join_all(calls).await.into_iter().zip(rest) {
+                take(*server, answer);
+            }
+            return servers.rotate_left(place);
+        }
+    }
+}
+
+/// After a loss of quorum: has the next epoch's servers sign their own view, and take the same start. Returns once that
+/// has passed, because a mail that is sealed earlier never gets a verdict.
+pub(super) async fn recover(
     plan: &ApplyOptions<'_>,
     servers: &[ServerConnection],
     shares: &NewShares,
-) -> Result<Trust, Error> {
+) -> Result<ClusterSignedConfig, Error> {
+    let (trust, starts) = found(plan, servers, shares, 0).await?;
+    let (faults, skew) = (trust.view().quorum().f(), plan.trust.view().parameters().skew.millis());
+    let mut begun = ClusterSignedConfig::new(trust, plan.change.to_bytes())?;
+    // Servers before version 0.4.0 report no start, and go by the change.
+    let (from, beyond) = common_start(starts, faults, skew).unwrap_or((begun.from.millis(), 0));
+    begun.from = Timestamp::from_millis(from).unwrap_or(begun.from);
+    // This machine's clock may be wrong. Creation times are rounded down to a second.
+    tokio::time::sleep(Duration::from_millis(3 * skew + beyond + 1000)).await;
+    found(plan, servers, shares, from).await?;
+    Ok(begun)
+}
+
+/// The latest of these starts that can be an honest server's, and by how much it may exceed all honest ones.
+fn common_start(mut starts: Vec<u64>, faults: usize, skew: u64) -> Option<(u64, u64)> {
+    starts.sort_unstable();
+    let honest = *starts.iter().nth_back(faults)?;
+    let latest = starts.into_iter().rfind(|start| start.saturating_sub(honest) <= skew + SPREAD_MILLIS)?;
+    Some((latest, latest - honest))
+}
+
+/// Asks the next epoch's servers for their signatures, and to start no earlier than `from_millis`. Returns the extended
+/// trust file, and their starts.
+async fn found(
+    plan: &ApplyOptions<'_>,
+    servers: &[ServerConnection],
+    shares: &NewShares,
+    from_millis: u64,
+) -> Result<(Trust, Vec<u64>), Error> {
     let (change, commitment) = (plan.change.change(), shares.commitment());
     let view = change.view_after_loss(plan.trust, commitment.clone())?;
-    let request = EndEpochRequest { new_shares: shares.to_bytes(), ..EndEpochRequest::default() };
+    let request =
+        EndEpochRequest { new_shares: shares.to_bytes(), from_millis, ..EndEpochRequest::default() };
     let asked = (0..).zip(servers).map(|(member, server): (u16, _)| {
         let (mut client, request, view) = (server.epochs.clone(), timed(request.clone()), &view);
         async move {
@@ -198,13 +241,17 @@ pub(super) async fn found(
                 let held = commitment.share_key(member).verify(&view.message(), &share);
                 held.map(|()| (member, share)).map_err(|error| error.to_string())
             });
-            share.map_err(|problem| format!("{} says {problem}", server.name))
+            let start = said.asked.map(|asked| asked.from_millis);
+            share.map(|share| (share, start)).map_err(|problem| format!("{} says {problem}", server.name))
         }
     });
-    let (mut given, mut problems) = (Vec::new(), Vec::new());
+    let (mut given, mut starts, mut problems) = (Vec::new(), Vec::new(), Vec::new());
     for said in join_all(asked).await {
         match said {
-            Ok(share) => given.push(share),
+            Ok((share, start)) => {
+                given.push(share);
+                starts.extend(start);
+            }
             Err(problem) => problems.push(problem),
         }
     }
@@ -218,7 +265,7 @@ pub(super) async fn found(
     }
     let mut trust = plan.trust.clone();
     trust.extend(view.clone(), combine(needed, &given)?)?;
-    Ok(trust)
+    Ok((trust, starts))
 }
 
 /// Builds the signing request: the next view, following the log as it is now, and the earliest start time that all
@@ -280,4 +327,36 @@ pub fn end_request(
         from_millis: from.millis(),
         operator_start: start.bytes().to_vec(),
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::cell::RefCell;
+
+    use futures::FutureExt as _;
+
+    use super::*;
+
+    #[test]
+    fn responsive_servers_are_asked_first_next_time() {
+        let (mut servers, calls) = (["hangs", "n2", "n3"], RefCell::new(Vec::new()));
+        let call = |server, request: u8| {
+            calls.borrow_mut().push((server, request));
+            std::future::ready((server != "hangs").then_some(request + 1))
+        };
+        for request in [10, 20] {
+            one_then_all(&mut servers, request, call, |_, answer| answer, Some).now_or_never().unwrap();
+        }
+        assert_eq!(
+            calls.take(),
+            [("hangs", 10), ("n2", 10), ("n3", 11), ("n2", 20), ("n3", 21), ("hangs", 21)]
+        );
+    }
+
+    #[test]
+    fn one_false_start_delays_no_recovery() {
+        for lie in [0, u64::MAX] {
+            assert_eq!(common_start(vec![7000, lie, 5000, 6000], 1, 1000).unwrap().0, 7000);
+        }
+    }
 }

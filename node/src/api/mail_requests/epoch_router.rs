@@ -126,10 +126,14 @@ impl RequestRouter {
                 }
                 EpochResponsibleForMail::Before => {}
             }
-            // An epoch that started out of order still serves what it has decided between its start and its boundary.
-            if oldest.member.hand_over.begins().is_some_and(|start| start < created)
-                && matches!(look_up(|| oldest.contact.witness.token(&exchange)).await, Ok(Some(_)))
-            {
+            // An epoch serves what it has decided before this member's boundary, which others may have earlier.
+            let witness = &oldest.contact.witness;
+            let is_decided_here = || {
+                matches!(witness.token(&exchange), Ok(Some(_)))
+                    || !oldest.contact.ledger.tenure().is_frozen()
+                        && matches!(witness.stored().has_certificate(&exchange), Ok(true))
+            };
+            if look_up(is_decided_here).await {
                 return Ok(Route::Engine(oldest));
             }
             if !is_consulted && Box::pin(self.consult(&oldest, method, request)).await {

@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::Path;
 
+use fairpost::client::{Error, Reason};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::EndEpochRequest;
 use fairpost_api::v1::epochs_client::EpochsClient;
@@ -75,10 +76,15 @@ async fn backdate(cluster: &mut Cluster, past: Timestamp) {
     }
 }
 
-/// Recovers from backups, with a time of loss that is before all mails.
-async fn recover_too_early(lost: &mut Cluster) -> Cluster {
+/// Recovers from backups, with a time of loss that is before all mails. One more mail is read after the backup.
+async fn recover_too_early(lost: &mut Cluster, people: &Parties) -> Cluster {
     let (dir, backup) = (text(&lost.path()), text(&lost.path().join("backup")));
     ctl(0, &["backup", "save", "--dir", &dir, &backup]).await;
+    // Terms have whole seconds.
+    let saved = fairpost::now().seconds();
+    eventually("the next second", async || (fairpost::now().seconds() > saved).then_some(())).await.unwrap();
+    let mut unsaved = people.seal(lost, Protocol::Cmp2, HOUR).unwrap();
+    assert_eq!(open(&lost.client(0).unwrap(), people, &mut unsaved).await.unwrap(), mail());
     let copies = ["n1", "n2", "n3", "n4"].map(|name| (name, lost.path().join(name).with_extension("copy")));
     for (node, (_, copy)) in copies.iter().enumerate() {
         let (config, part) = (text(&lost.nodes[node].config), text(&copy.with_extension("part")));
@@ -86,7 +92,6 @@ async fn recover_too_early(lost: &mut Cluster) -> Cluster {
         ctl(0, &["share", "key-part", "--dir", &dir, "--out", &part, &text(copy)]).await;
         lost.kill(node).unwrap();
     }
-    let stopped = fairpost::now();
     let names = copies.each_ref().map(|(name, copy)| (*name, Some(copy.as_path())));
     let mut next = lost.after_loss(&names, Path::new("no passphrase")).await.unwrap();
     let cards: Vec<_> =
@@ -97,15 +102,21 @@ async fn recover_too_early(lost: &mut Cluster) -> Cluster {
     fs::write(next.path().join("cluster.change"), &change).unwrap();
     for node in 0..4 {
         fs::write(next.nodes[node].config.with_file_name("cluster.change"), &change).unwrap();
-        ctl(0, &["backup", "restore", "--config", &text(&next.nodes[node].config), &backup]).await;
+        // The others have no history when they start.
+        if node == 0 {
+            ctl(0, &["backup", "restore", "--config", &text(&next.nodes[node].config), &backup]).await;
+        }
         next.launch(node).unwrap();
     }
     let applied = lost.apply(&mut next).await.unwrap();
     assert_eq!(applied.code, Some(0), "{applied:?}");
-    // Terms have whole seconds.
-    eventually("the next second", async || (fairpost::now().seconds() > stopped.seconds()).then_some(()))
-        .await
-        .unwrap();
+    for node in 0..4 {
+        next.ready(node).await.unwrap();
+        assert_eq!(next.status(node).await.unwrap().epoch_from_millis, Some(beginning(&applied).millis()));
+    }
+    let second = next.client(1).unwrap().withdraw(&people.sender, &unsaved).await;
+    let over = Reason::Other("EPOCH_OVER".into());
+    assert!(matches!(&second, Err(Error::Rejected(why)) if why.reason == over), "{second:?}");
     next
 }
 
@@ -129,7 +140,11 @@ async fn no_start_brings_a_second_verdict() {
 
     Box::pin(backdate(&mut cluster, past)).await;
     assert!(Box::pin(verdicts_stand(&cluster, &people, &mut mails)).await);
+    let alerts = async || {
+        cluster.metrics(0).await.ok()?.contains("fairpost_conditions{kind=\"epoch\"} 1").then_some(())
+    };
+    eventually("the metric of the alert", alerts).await.unwrap();
 
-    let recovered = Box::pin(recover_too_early(&mut cluster)).await;
-    assert!(Box::pin(verdicts_stand(&recovered, &people, &mut mails)).await);
+    let recovered = Box::pin(recover_too_early(&mut cluster, &people)).await;
+    assert!(!Box::pin(verdicts_stand(&recovered, &people, &mut mails)).await);
 }
