@@ -70,8 +70,12 @@ impl Client {
     }
 
     async fn revocation_of(&self, chain: &Chain) -> Result<Option<CertificateRevocation>, Error> {
-        let digests =
-            chain.certificates().iter().map(|certificate| Digest::of(certificate).as_bytes().to_vec());
+        // The signed part is the same in every encoding of the CA's signature.
+        let signed_parts = chain.certificates().iter().filter_map(|der| {
+            Some(Digest::of(x509_parser::parse_x509_certificate(der).ok()?.1.tbs_certificate.as_ref()))
+        });
+        let digests = chain.certificates().iter().map(|der| Digest::of(der)).chain(signed_parts);
+        let digests = digests.map(|digest| digest.as_bytes().to_vec());
         let request = &GetRevokedRequest { certificates: digests.collect() };
         let ask = |client: Self| async move { client.ask_for_revocation(request).await };
         self.following(FRESH, Instant::now() + self.options.deadline, ask, |_| false).await

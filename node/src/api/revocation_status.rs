@@ -19,15 +19,18 @@ impl Revocations for RevocationsService {
         let mut ledgers = self.engines.all().into_iter().map(|engine| engine.contact.ledger.clone());
         let ledger =
             ledgers.find(|ledger| ledger.tenure().revocations().is_complete()).ok_or_else(not_begun)?;
-        let (inherited, mut revoked) = (ledger.tenure().revocations().list(), Vec::new());
+        let in_force = ledger.tenure().revocations();
+        let (inherited, mut revoked) = (in_force.list(), Vec::new());
         for certificate in request.into_inner().certificates {
             let Some(digest) = Digest::from_slice(&certificate) else { continue };
-            let mut recorded = None;
+            let (digest, mut recorded) = (in_force.name(&digest).unwrap_or(digest), None);
             if ledger.is_revoked(&digest).map_err(error::internal)? {
                 recorded =
                     Some(ledger.revoked_at(&digest).map_err(error::internal)?.unwrap_or(Timestamp::EPOCH));
             }
-            if let Some(since) = inherited.get(&digest).map(|it| it.since).into_iter().chain(recorded).min() {
+            let since = inherited.get(&digest).map(|it| it.since).into_iter().chain(recorded).min();
+            // A fork may have taken it out of the ledger, and its date with it.
+            if let Some(since) = since.or_else(|| in_force.durable(&digest).map(|_| Timestamp::EPOCH)) {
                 revoked.push(RevokedCertificate { certificate, recorded_millis: since.millis() });
             }
         }

@@ -45,6 +45,7 @@ async fn a_revocation_outlasts_signatures_and_ledgers() {
     ctl(0, &["cert", "revoke", "--dir", &dir, &file]).await;
     let answer = client.redeem(&people.recipient, &after).await;
     assert!(matches!(&answer, Err(Error::Rejected(why)) if why.reason == Reason::Certificate), "{answer:?}");
+    assert!(client.revocation(&people.recipient).await.unwrap().is_some());
 
     (0..3).for_each(|node| cluster.kill(node).unwrap());
     for node in 0..3 {
