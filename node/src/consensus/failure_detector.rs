@@ -221,6 +221,15 @@ impl RaftHandle {
         self.inner().doubts.0.known.lock().progress_timeout(Instant::now())
     }
 
+    /// Waits until this node has applied what is committed here now. Returns whether it had such a backlog, for which
+    /// no leader is to blame.
+    pub async fn work_off_backlog(&self) -> bool {
+        let Ok((_, committed)) = self.standing().await else { return false };
+        let mut metrics = self.raft().metrics();
+        let is_behind = metrics.borrow().last_applied < committed;
+        is_behind && metrics.wait_for(|now| now.last_applied >= committed).await.is_ok()
+    }
+
     /// Suspects the leader of this term because a command timed out, if this node still follows it.
     ///
     /// Does nothing while this node is receiving a checkpointed snapshot that it needs: the cluster may be unable to

@@ -14,13 +14,16 @@
 //! - A probe ends when the leader owes nothing more, with a rejection that this member can confirm, or after `LONGEST`
 //!   timeouts.
 //! - A member runs at most `EACH` probes per requester, itself included.
+//! - A late token is timed in the same way, once per mail. In place of resubmitting a command, the member tries to open
+//!   the next round, and the leader gets the time for that on top.
 //!
 //! # Guarantees
 //!
 //! - A leader that ignores any kind of command is replaced (tests `a_leader_that_does_nothing_is_replaced`,
 //!   `a_leader_that_ignores_rounds_is_replaced`, `a_leader_that_ignores_revocations_is_replaced`).
-//! - One that works through its queue within `limits.request_millis` is not (test
-//!   `a_leader_with_a_backlog_is_not_suspected`).
+//! - One that works through its queue is not (tests `a_leader_with_a_backlog_is_not_suspected`,
+//!   `a_probe_waits_in_a_long_queue`). An honest leader drops a forwarded command after a few seconds, except a
+//!   probe's, so that one soon reaches the head of the queue, however high the load is.
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
@@ -30,31 +33,35 @@ use std::time::Duration;
 
 use fairpost_api::v1::command_result::Kind;
 use fairpost_api::v1::{CommandResult, SuspectRequest};
-use fairpost_proto::log_entry::Command;
+use fairpost_proto::ids::{ExchangeId, Verdict};
+use fairpost_proto::log_entry::{ClientCommand, Command};
 use parking_lot::Mutex;
 use tokio::sync::{Notify, Semaphore};
-use tokio::time::{sleep, timeout};
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
 use tracing::debug;
 
 use super::RequestCoordinator;
 use super::command_effect::Effect;
-use super::leader_duty::{Goal, LeaderDuty};
+use super::leader_duty::{Goal, LeaderDuty, TOKEN_POLL};
 use super::leader_stall_timers::Timer;
 use crate::consensus;
 use crate::host::pause_aware_timers;
 use crate::key_ceremony::leader_timeout::{self, LONGEST, ProbeConcurrencyLimiter, RETRY};
 use crate::members::MemberClients;
+use crate::signing::voting_rounds::repair_time;
 
 /// Maximum number of concurrent probes per requesting member.
 const EACH: usize = 4;
-/// The extra time for a leader that has to notice a failed round, and collect the statements for the next.
-const ANOTHER_ROUND: Duration = Duration::from_secs(10);
+
+/// What is timed: an effect, and whether its token is meant.
+type Subject = (Effect, bool);
 
 /// This member's timed commands and probes. Clones share their state.
 #[derive(Clone)]
 pub struct LeaderProbes {
     /// The own commands that are being timed, each with the signal that stops its timer.
-    timed: Arc<Mutex<HashMap<Effect, Arc<Notify>>>>,
+    timed: Arc<Mutex<HashMap<Subject, Arc<Notify>>>>,
     /// First come, first served, so that a leader can't keep a command from its probe by delaying newer ones.
     own: Arc<Semaphore>,
     /// Keyed by requester too, so that no member can pre-empt another's probe.
@@ -78,7 +85,8 @@ impl LeaderProbes {
         goal: Goal,
     ) -> Option<Arc<Notify>> {
         let effect = Effect::of(&contact.view, command)?;
-        let stop = match self.timed.lock().entry(effect) {
+        let subject = (effect, matches!(goal, Goal::Token(_)));
+        let stop = match self.timed.lock().entry(subject) {
             Entry::Occupied(running) => return Some(Arc::clone(running.get())),
             Entry::Vacant(free) => Arc::clone(free.insert(Arc::default())),
         };
@@ -94,53 +102,102 @@ impl LeaderProbes {
                 _ = leader.wait_for(|_| false) => {}
                 () = probes.probe_if_slow(&duty, &timer) => {}
             }
-            probes.timed.lock().remove(&effect);
+            probes.timed.lock().remove(&subject);
         });
         Some(stop)
+    }
+
+    /// Times the token of a mail, if that is in the ledger.
+    pub(super) fn time_token(&self, contact: &RequestCoordinator, exchange: ExchangeId) {
+        if let Ok(Some(held)) = contact.ledger.exchange(&exchange) {
+            // This names the mail to the others, and stays valid whatever becomes of the parties' certificates.
+            let expiry = ClientCommand { verdict: Verdict::Expired, nro: held.nro, evidence: None };
+            self.time(contact, &expiry.into(), Goal::Token(exchange));
+        }
     }
 
     async fn probe_if_slow(&self, duty: &LeaderDuty, timer: &Timer) {
         let consensus = &duty.contact.consensus;
         let half = consensus.progress_timeout() / 2;
-        timer.run(|_| pause_aware_timers::sleep(half)).await;
+        timer.run(consensus.progress_timeout() * LONGEST, || pause_aware_timers::sleep(half)).await;
+        if let Goal::Token(exchange) = duty.goal {
+            return Box::pin(self.probe_token(duty, exchange, timer)).await;
+        }
         let _place = tokio::select! {
             place = self.own.acquire() => place,
             // Parties' requests would pile up during an outage. A retry starts a new timer.
             () = sleep(half * 2), if matches!(duty.command, Command::Party(_)) => return,
         };
         let (contact, command) = (duty.contact.clone(), duty.command.clone());
-        let verified = tokio::task::spawn_blocking(move || contact.verify_command(&command)).await;
+        let verified = spawn_blocking(move || contact.verify_command(&command)).await;
         if matches!(verified, Ok(Ok(_))) && duty.is_for_this_member() {
-            let waited = if duty.has_same_leader() { half } else { Duration::ZERO };
             tokio::select! {
                 biased;
                 () = ask_others(duty, half) => {}
-                () = Box::pin(probe(duty, waited)) => {}
+                () = Box::pin(probe(duty)) => {}
             }
+        }
+    }
+
+    /// Keeps no place among the probes, which a leader could otherwise fill with tokens that it delays a little.
+    async fn probe_token(&self, duty: &LeaderDuty, exchange: ExchangeId, timer: &Timer) {
+        let decidable_round = || {
+            let contact = duty.contact.clone();
+            spawn_blocking(move || contact.decidable_round(&exchange))
+        };
+        let timed = async {
+            let Ok(Some(round)) = decidable_round().await else { return };
+            // This limits the rate. A party that is kept waiting asks the others itself.
+            if let Ok(_place) = self.own.try_acquire() {
+                ask_once(duty);
+                sleep(RETRY).await;
+            }
+            pause_aware_timers::sleep(repair_time(round)).await;
+            if matches!(decidable_round().await, Ok(Some(_))) {
+                measure(&duty.contact.consensus, timer).await;
+            }
+        };
+        let released = async {
+            while duty.is_owed() {
+                duty.contact.rounds.stuck(exchange);
+                sleep(TOKEN_POLL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = released => timer.complete(),
+            () = timed => {}
         }
     }
 
     /// Starts a probe at the request of `member`, for a command that [`RequestCoordinator::verify_command`] has passed.
     pub(crate) fn asked(&self, contact: &RequestCoordinator, member: u16, command: Command, effect: Effect) {
+        if let Effect::Verdict(exchange, _) | Effect::Round(exchange, _) = effect {
+            self.time_token(contact, exchange);
+        }
         let Some(place) = self.requested.places.take(member) else { return };
         let Some(running) = self.requested.running.take((member, effect)) else { return };
-        let duty = LeaderDuty::requested(contact, command, effect);
+        let duty = LeaderDuty::new(contact, command, effect, Goal::Recorded);
         if duty.is_owed() {
             tokio::spawn(async move {
                 let _held = (place, running);
-                Box::pin(probe(&duty, Duration::ZERO)).await;
+                Box::pin(probe(&duty)).await;
             });
         }
     }
 }
 
+fn ask_once(duty: &LeaderDuty) {
+    let request = SuspectRequest { suspicions: Vec::new(), command: duty.command.to_bytes() };
+    let peers = Arc::clone(&duty.contact.peers);
+    // The others may lack the command even if this member's probe ends at once.
+    tokio::spawn(async move { peers.suspect(request).await });
+}
+
 /// Asks the others to probe, and repeats that while the ledger lacks the command: they may have had no room.
 async fn ask_others(duty: &LeaderDuty, every: Duration) {
     loop {
-        let request = SuspectRequest { suspicions: Vec::new(), command: duty.command.to_bytes() };
-        let peers = Arc::clone(&duty.contact.peers);
-        // The others may lack the command even if this member's probe ends at once.
-        tokio::spawn(async move { peers.suspect(request).await });
+        ask_once(duty);
         sleep(every).await;
         if !duty.is_due() {
             return pending().await;
@@ -148,22 +205,32 @@ async fn ask_others(duty: &LeaderDuty, every: Duration) {
     }
 }
 
-/// Suspects each leader that neglects the duty for a progress timeout, towards which `waited` counts.
-async fn probe(duty: &LeaderDuty, waited: Duration) {
-    let (contact, consensus) = (&duty.contact, &duty.contact.consensus);
+/// Suspects each leader that completes nothing older than the `timer` for a progress timeout.
+async fn measure(consensus: &consensus::RaftHandle, timer: &Timer) {
+    let longest = consensus.progress_timeout() * LONGEST;
+    let timed = timer.run(longest, || async move {
+        let given_up = async {
+            pause_aware_timers::sleep(longest).await;
+            // Or a leader would escape by giving this member a backlog that outlasts the probe.
+            if consensus.work_off_backlog().await {
+                pause_aware_timers::sleep(consensus.progress_timeout()).await;
+            }
+        };
+        tokio::select! {
+            () = leader_timeout::measure(consensus, Duration::ZERO) => {}
+            () = given_up => {}
+        }
+    });
+    timed.await;
+}
+
+/// Resubmits the command, and times the leader for as long as it neglects the duty.
+async fn probe(duty: &LeaderDuty) {
+    let contact = &duty.contact;
     debug!(effect = ?duty.effect, "a command is slow: probing whether the leader makes progress");
     let _waits = matches!(duty.command, Command::Party(_)).then(|| contact.waiting.enter());
     // A new timer, because the resubmitted command queues behind all that are pending now.
     let timer = contact.timers.start();
-    let timed = timer.run(|was_restarted| async move {
-        if duty.may_take_another_round() {
-            let _ = timeout(ANOTHER_ROUND, consensus.watch_leader().changed()).await;
-        }
-        tokio::select! {
-            () = leader_timeout::measure(consensus, if was_restarted { Duration::ZERO } else { waited }) => {}
-            () = pause_aware_timers::sleep(consensus.progress_timeout() * LONGEST) => {}
-        }
-    });
     // No single event covers the ledger, the votes and the hand-over.
     let released = async {
         while duty.is_owed() {
@@ -172,9 +239,9 @@ async fn probe(duty: &LeaderDuty, waited: Duration) {
     };
     tokio::select! {
         biased;
-        () = released => {}
+        () = released => timer.complete(),
         () = resubmit(duty) => {}
-        () = timed => {}
+        () = measure(&contact.consensus, &timer) => {}
     }
 }
 
@@ -184,7 +251,7 @@ async fn resubmit(duty: &LeaderDuty) {
     loop {
         let mut pause = RETRY;
         if duty.is_due()
-            && let Ok(result) = contact.send_to_leader(&duty.command).await
+            && let Ok(result) = contact.send_to_leader(&duty.command, true).await
         {
             if is_rejected(contact, &duty.command, &result) {
                 return;

@@ -30,6 +30,7 @@ use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::{self, Method};
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 use tonic::Status;
 use tracing::{Instrument as _, debug};
 
@@ -53,6 +54,10 @@ use crate::{disk_space, signing};
 const RETRY: Duration = Duration::from_millis(50);
 /// Maximum interval between clock readings while waiting for a deadline, because the clock may have been adjusted.
 const LOOK: Duration = Duration::from_secs(60);
+/// How long a request waits for a token before the leader is timed for it.
+const LATE_TOKEN: Duration = Duration::from_secs(1);
+/// The timeout of one attempt to make a token without the ledger.
+const OUTSIDE_LEDGER: Duration = Duration::from_secs(10);
 
 /// The key under which verified requests are counted against a quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -159,19 +164,25 @@ impl RequestCoordinator {
             return Err(under_revoked(certificate));
         }
         let demand = ClientCommand { verdict, nro: admitted.nro.bytes().to_vec(), evidence };
-        self.check_inherited_revocations(&demand)?;
+        self.check_revocations(&demand)?;
         Ok(demand)
     }
 
-    /// Rejects a command that relies on a revoked certificate, unless an earlier epoch had already certified a
-    /// verdict, which this one must repeat.
-    fn check_inherited_revocations(&self, demand: &ClientCommand) -> Result<(), Status> {
+    /// Rejects a command that relies on a revoked certificate, unless the mail has a quorum certificate, which a
+    /// later round must repeat.
+    fn check_revocations(&self, demand: &ClientCommand) -> Result<(), Status> {
         let ClientCommand { verdict, nro, evidence } = demand;
         let forbidden = self.ledger.tenure().revocations().forbid(*verdict, nro, evidence.as_deref());
         let Some(certificate) = forbidden else { return Ok(()) };
         let exchange = Signed::<Nro>::parse(nro).map_err(error::internal)?.payload().terms.exchange();
-        let is_certified = self.witness.has_inherited_certificate(&exchange).map_err(error::internal)?;
+        let is_certified = self.is_certified_anywhere(&exchange).map_err(error::internal)?;
         if is_certified { Ok(()) } else { Err(under_revoked(certificate)) }
+    }
+
+    /// Whether this member has a quorum certificate for the mail, of any round, branch or epoch.
+    fn is_certified_anywhere(&self, exchange: &ExchangeId) -> Result<bool, signing::Error> {
+        Ok(self.witness.stored().has_certificate(exchange)?
+            || self.witness.has_inherited_certificate(exchange)?)
     }
 
     /// Drives a command that [`Self::demand`] has verified to its verdict and token, or returns the existing verdict.
@@ -207,11 +218,25 @@ impl RequestCoordinator {
     }
 
     /// Whether this server may answer "undecided". It may not while it lacks entries that it once had, or when an
-    /// earlier epoch may have released a token that this one has yet to reproduce.
+    /// earlier epoch may have released a token that this one has yet to reproduce. If a fork has removed a certified
+    /// verdict, this starts to make its token for the caller's retry.
     pub fn may_deny(&self, exchange: &ExchangeId) -> Result<(), Status> {
         let recovering = self.consensus.recovering();
         let state = self.witness.engine(|engine| engine.state().clone());
         let doubt = self.witness.stored().doubt(exchange, &state, recovering).map_err(error::internal)?;
+        if doubt.is_some() && self.witness.stored().has_certificate(exchange).map_err(error::internal)? {
+            let (collector, exchange) = (self.collector.clone(), *exchange);
+            let mut leader = self.consensus.watch_leader();
+            tokio::spawn(async move {
+                tokio::select! {
+                    made = timeout(OUTSIDE_LEDGER, Box::pin(collector.finish_outside_ledger(exchange))) => {
+                        debug!(%exchange, ?made, "tried to sign a certified outcome that is not in the ledger");
+                    }
+                    // Raft has stopped, and this task must not keep the databases open.
+                    _ = leader.wait_for(|_| false) => {}
+                }
+            });
+        }
         doubt.map_or(Ok(()), |doubt| Err(error::unavailable(doubt.to_string())))
     }
 
@@ -252,7 +277,7 @@ impl RequestCoordinator {
     /// timeout.
     async fn order(&self, exchange: Option<&ExchangeId>, demand: &ClientCommand) -> Result<(), Status> {
         self.ledger.tenure().revocations().completed().await;
-        self.check_inherited_revocations(demand)?;
+        self.check_revocations(demand)?;
         let (command, _waits) = (Command::Party(demand.clone()), self.waiting.enter());
         // The votes on a resubmitted or inherited request may split under any leader.
         let goal = if exchange.is_some() { Goal::Certified } else { Goal::Recorded };
@@ -320,14 +345,14 @@ impl RequestCoordinator {
 
     async fn submit_timed(&self, command: &Command, goal: Goal) -> Result<CommandResult, String> {
         let stop_timer = self.trials.time(self, command, goal);
-        let result = self.send_to_leader(command).await?;
+        let result = self.send_to_leader(command, false).await?;
         if let Some(stop_timer) = stop_timer.filter(|_| is_rejected(self, command, &result)) {
             stop_timer.notify_one();
         }
         Ok(result)
     }
 
-    async fn send_to_leader(&self, command: &Command) -> Result<CommandResult, String> {
+    async fn send_to_leader(&self, command: &Command, is_probe: bool) -> Result<CommandResult, String> {
         let results = match self.sequencer.order(vec![command.clone()]).await {
             Ok(results) => results,
             Err(sequencer::Error::NotLeader { leader: Some(leader) }) => {
@@ -335,7 +360,8 @@ impl RequestCoordinator {
                 let is_other =
                     |now: &Option<Leader>| now.as_ref().is_some_and(|now| now.id != u64::from(leader));
                 return tokio::select! {
-                    result = self.peers.forward(leader, command) => result,
+                    result = self.peers.forward(leader, command), if !is_probe => result,
+                    result = self.peers.forward_patiently(leader, command), if is_probe => result,
                     _ = leads.wait_for(is_other) => Err("the leader has changed".to_owned()),
                 };
             }
@@ -360,10 +386,17 @@ impl RequestCoordinator {
     ) -> Result<(DecidedMailRecord, VerifiedThresholdSignature), Status> {
         let started = Instant::now();
         let mut missing = None;
+        let mut timing = Box::pin(async {
+            loop {
+                tokio::time::sleep(LATE_TOKEN).await;
+                self.trials.time_token(self, *exchange);
+            }
+        });
         loop {
             let frozen = self.ledger.tenure().reached(|stage| matches!(stage, EpochHandoverStage::Frozen));
             let token = tokio::select! {
                 token = self.collector.token_since(exchange, since) => token,
+                () = &mut timing => continue,
                 () = frozen => return Err(error::unavailable("a reconfiguration has moved this mail to the cluster's \
                     new members: retry")),
             };

@@ -43,10 +43,17 @@ pub(crate) async fn measure(consensus: &consensus::RaftHandle, waited: Duration)
     loop {
         let followed = consensus.followed();
         let left = consensus.progress_timeout().saturating_sub(std::mem::take(&mut waited));
+        let timed_out = async {
+            pause_aware_timers::sleep(left).await;
+            // Only once: a leader can keep this node busy for ever. The votes on the backlog take time too.
+            if consensus.work_off_backlog().await {
+                pause_aware_timers::sleep(consensus.progress_timeout() / 2).await;
+            }
+        };
         tokio::select! {
             // An error means that Raft has stopped.
             changed = leader.changed() => if changed.is_err() { return },
-            () = pause_aware_timers::sleep(left) => {
+            () = timed_out => {
                 if let Some((leader, term)) = followed {
                     consensus.suspect(leader, term);
                 }

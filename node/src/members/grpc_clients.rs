@@ -15,8 +15,9 @@ use fairpost_api::v1::consensus_client::ConsensusClient;
 use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_api::v1::tokens_client::TokensClient;
 use fairpost_api::v1::{
-    CommandResult, CompareEntriesRequest, GetNewestRequest, GetStatementRequest, GetTokensRequest,
-    GetVotesRequest, GetVotesResponse, HandInTokensRequest, HealRequest, HealResponse, SuspectRequest,
+    CommandResult, CompareEntriesRequest, ForwardRequest, GetNewestRequest, GetStatementRequest,
+    GetTokensRequest, GetVotesRequest, GetVotesResponse, HandInTokensRequest, HealRequest, HealResponse,
+    SuspectRequest,
 };
 use fairpost_api::{FOR_EPOCH, limits};
 use fairpost_proto::cluster_config::{self, View};
@@ -195,6 +196,15 @@ impl MemberClients {
             ForwardedCommand { command: command.to_bytes(), parent: RemoteSpanContext::current(), answer };
         member.commands.try_send(forward).map_err(|_| "too many commands are queued for the leader")?;
         receiver.await.map_err(|_| "the call to the leader ended without an answer")?
+    }
+
+    /// Like `forward`, without a timeout, so that the command keeps its place in the leader's queue.
+    pub async fn forward_patiently(&self, leader: u16, command: &Command) -> Result<CommandResult, String> {
+        let mut client =
+            self.members.get(usize::from(leader)).ok_or("the leader is not a member")?.peer.clone();
+        let answer = Box::pin(client.forward(ForwardRequest { commands: vec![command.to_bytes()] })).await;
+        let result = answer.map_err(|status| describe(&status))?.into_inner().results.pop();
+        result.ok_or_else(|| "the leader gave no answer for the command".to_owned())
     }
 }
 

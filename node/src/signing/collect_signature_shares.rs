@@ -32,6 +32,8 @@
 //! (`a_wrong_share_is_found_and_done_without`). A member that sent a bad share is not asked again while others answer
 //! (`who_sends_wrong_shares_is_asked_last_until_it_is_cleared`).
 
+mod outside_ledger;
+
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::pin::pin;
 use std::sync::Arc;

@@ -92,7 +92,7 @@ pub struct Options {
 pub struct NewRoundTrigger(mpsc::Sender<ExchangeId>);
 
 impl NewRoundTrigger {
-    /// Reports that a quorum of shares could not be collected for this exchange, although it is certified here.
+    /// Reports that a quorum of shares could not be collected for this exchange, whose token somebody awaits.
     pub fn stuck(&self, exchange: ExchangeId) {
         // It will be told again.
         let _ = self.0.try_send(exchange);
@@ -158,6 +158,7 @@ impl VotingRoundTask {
 
     fn tell(&mut self, exchange: ExchangeId) {
         let now = Instant::now();
+        self.turns.retry_by(now + OTHERS, &exchange);
         if self.told.len() < QUEUE || self.told.contains_key(&exchange) {
             self.told.entry(exchange).or_insert((now, now)).1 = now;
         }
@@ -168,7 +169,10 @@ impl VotingRoundTask {
         let (now, wait) = (Instant::now(), if self.options.lead.leads() { LEADER } else { OTHERS });
         self.told.retain(|_, (_, last)| now.duration_since(*last) < OTHERS);
         let refused = self.told.iter().filter(|(_, (since, _))| now.duration_since(*since) >= wait);
-        let refused = refused.map(|(exchange, _)| *exchange).collect();
+        let mut refused: Vec<_> = refused.map(|(exchange, (since, _))| (*since, *exchange)).collect();
+        // The leader is timed by the oldest.
+        refused.sort_unstable();
+        let refused = refused.into_iter().map(|(_, exchange)| exchange).collect();
         let witness = &self.options.witness;
         let is_over = |exchange: &ExchangeId| witness.round_timed_out(exchange, |round| time(wait, round));
         self.turns.take(
@@ -186,6 +190,11 @@ fn time(wait: Duration, round: VotingRound) -> Duration {
     let doublings = round.get().saturating_sub(2).min(DOUBLINGS);
     let leader = Duration::from_secs(1 << doublings).min(LONGEST);
     wait + leader.saturating_sub(LEADER)
+}
+
+/// How long it may take a follower to get the next round ordered, once it reports an exchange in `round` as stuck.
+pub fn repair_time(round: VotingRound) -> Duration {
+    time(OTHERS, round) + LIMIT
 }
 
 /// Collects statements for the exchange's next round until they make a leaf, and has the round ordered.

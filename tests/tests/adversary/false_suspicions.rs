@@ -10,15 +10,20 @@ use fairpost_node::config::Config;
 use fairpost_ops::operator::read_key;
 use fairpost_proto::evidence::{MailReference, Withdrawal};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
+use fairpost_proto::log_entry::Command;
 use fairpost_proto::request::Method;
-use fairpost_tests::rogue::{Censor, decided, scripted};
+use fairpost_tests::rogue::{Censor, ForwardedBatch, decided, scripted};
 use fairpost_tests::rogue_cluster::{RogueCluster, RogueRole, demand};
-use fairpost_tests::{
-    Cluster, DEADLINE, Parties, Settings, call, eventually, member_channel, open, run, within,
-};
-use tokio::time::sleep;
+use fairpost_tests::{Cluster, Parties, Settings, eventually, member_channel, open, run, within};
+use futures::future::try_join_all;
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use tokio::sync::mpsc::Receiver;
+use tokio::time::{sleep, timeout};
 
-use crate::cell::{Ally, ask, suspicions};
+use crate::cell::{Ally, answered, ask, suspicions};
+
+/// How many probes a member runs for another at a time.
+const PROBES: usize = 4;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn probes_for_undecidable_commands_depose_nobody() {
@@ -33,8 +38,10 @@ async fn probes_for_undecidable_commands_depose_nobody() {
         let signed = people.sender.sign(Withdrawal(MailReference::to(mail.nro()))).unwrap();
         demand(Verdict::Withdrawn, mail, Some(signed.bytes()))
     };
-    let mut read = seal(&cluster, &people);
-    open(&cluster.client(0).unwrap(), &people, &mut read).await.unwrap();
+    let mut read = [(); PROBES].map(|()| seal(&cluster, &people));
+    for mail in &mut read {
+        open(&cluster.client(0).unwrap(), &people, mail).await.unwrap();
+    }
     let [dir, file] = ["", "stolen.crt"].map(|name| cluster.path().join(name).display().to_string());
     std::fs::write(&file, &robbed.sender.chain().unwrap().certificates()[0]).unwrap();
     let revoked = run("fairpostctl", ["cert", "revoke", "--dir", &dir, &file], b"").await.unwrap();
@@ -48,55 +55,62 @@ async fn probes_for_undecidable_commands_depose_nobody() {
     let config = Config::load(&cluster.nodes[byzantine].config).unwrap();
     let peer =
         PeerClient::new(member_channel(&cluster, &read_key(&config.identity).unwrap(), honest).unwrap());
-    let (before, valid) = (suspicions(&cluster, honest).await.unwrap(), seal(&cluster, &people));
-    let commands = [
-        withdrawal(&people, &read),
-        withdrawal(&robbed, &seal(&cluster, &robbed)),
-        demand(Verdict::Expired, &seal(&cluster, &people), None),
-        // This one shows that the member does probe.
-        withdrawal(&people, &valid),
-    ];
-    let is_ordered = async || {
-        for command in &commands {
-            let request = SuspectRequest { suspicions: vec![], command: command.to_bytes() };
-            peer.clone().suspect(request).await.ok()?;
-        }
-        cluster.client(honest).unwrap().status(&people.sender, &valid).await.ok()?
+    let before = suspicions(&cluster, honest).await.unwrap();
+    let probe = async |command: Command| {
+        peer.clone().suspect(SuspectRequest { suspicions: vec![], command: command.to_bytes() }).await
     };
-    Box::pin(eventually("the valid command's verdict", is_ordered)).await.unwrap();
-    // No event marks the absence of a suspicion, so this waits for two progress timeouts.
-    sleep(Duration::from_millis(config.raft.election_max_millis * 6)).await;
+    for undecidable in [
+        read.each_ref().map(|mail| withdrawal(&people, mail)),
+        [(); PROBES].map(|()| withdrawal(&robbed, &seal(&cluster, &robbed))),
+        [(); PROBES].map(|()| demand(Verdict::Expired, &seal(&cluster, &people), None)),
+    ] {
+        for command in undecidable {
+            probe(command).await.unwrap();
+        }
+        // Probes that ran until their timeout would leave no room for this one before the suspicion.
+        let valid = seal(&cluster, &people);
+        let is_ordered = async || {
+            probe(withdrawal(&people, &valid)).await.ok()?;
+            cluster.client(honest).unwrap().status(&people.sender, &valid).await.ok()?
+        };
+        Box::pin(eventually("the valid command's verdict", is_ordered)).await.unwrap();
+    }
     assert_eq!(suspicions(&cluster, honest).await.unwrap(), before, "the honest leader is suspected");
     let metrics = cluster.metrics(honest).await.unwrap();
     let no_refusals = "fairpost_refusals_total{reason=\"other_epoch\"} 0";
     assert!(metrics.lines().any(|line| line == no_refusals), "an undecidable command was ordered");
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn a_leader_with_a_backlog_is_not_suspected() {
-    /// At one a second, the last command waits for longer than the progress timeout of 7.5 s.
-    const BACKLOG: usize = 10;
+/// Sends so many receipts to one member, which must not suspect a rogue that leads in this way.
+async fn is_not_suspected(receipts: usize, lead: impl AsyncFn(Censor<'_>, &mut Receiver<ForwardedBatch>)) {
     scripted(async || {
-        let cluster = Cluster::make(Settings::default()).unwrap();
-        cluster.limit(|limits| limits.request_millis = DEADLINE.as_millis() as u64).unwrap();
-        let stage = RogueCluster::take(cluster, RogueRole::Leader).await.unwrap();
+        let stage = RogueCluster::set(Settings::default(), RogueRole::Leader).await.unwrap();
         stage.rogue.give(|_, _| None);
         let (contact, mut orders) = (stage.honest[0], stage.rogue.take_orders().await);
         let reign = stage.rogue.elected(stage.branch.last).await.unwrap();
         let before = suspicions(&stage.cluster, contact).await.unwrap();
-        let channel = stage.cluster.channel(contact).unwrap();
-        let requests =
-            [(); BACKLOG].map(|()| ask(&stage, Method::Redeem, &stage.seal().unwrap(), Ally::Nobody));
-        let calls = requests.map(|request| {
-            let channel = channel.clone();
-            tokio::spawn(async move { call(&channel, Method::Redeem, request).await })
-        });
-        let mut leader =
+        let requests: Vec<_> = (0..receipts)
+            .map(|_| ask(&stage, Method::Redeem, &stage.seal().unwrap(), Ally::Nobody))
+            .collect();
+        let calls = try_join_all(requests.iter().map(|it| answered(&stage, contact, Method::Redeem, it)));
+        let leader =
             Censor { stage: &stage, reign: &reign, branch: stage.branch.clone(), served: &stage.honest };
+        let (answers, led) = tokio::join!(calls, within("all commands", Box::pin(lead(leader, &mut orders))));
+        assert_eq!(suspicions(&stage.cluster, contact).await.unwrap(), before);
+        led.and(answers).unwrap();
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_with_a_backlog_is_not_suspected() {
+    /// At one a second, the last command waits for longer than a request and a progress timeout together.
+    const BACKLOG: usize = 22;
+    Box::pin(is_not_suspected(BACKLOG, async |mut leader, orders| {
         let mut queue = Vec::new();
         for next in 0..BACKLOG {
             while queue.len() == next || !orders.is_empty() {
-                let mut batch = within("a command", orders.recv()).await.unwrap().unwrap();
+                let mut batch = orders.recv().await.unwrap();
                 let _ = batch.answer.send(decided(&batch.commands, 0));
                 batch.commands.retain(|command| !queue.contains(command));
                 queue.extend(batch.commands);
@@ -105,10 +119,25 @@ async fn a_leader_with_a_backlog_is_not_suspected() {
                 tokio::join!(leader.order(&queue[next..=next]), sleep(Duration::from_secs(1)));
             ordered.unwrap();
         }
-        assert_eq!(suspicions(&stage.cluster, contact).await.unwrap(), before);
-        for call in calls {
-            call.await.unwrap().unwrap();
-        }
-    })
+    }))
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_probe_waits_in_a_long_queue() {
+    /// Longer than a member waits for an ordinary command, which an honest leader then drops.
+    const QUEUE: Duration = Duration::from_millis(4500);
+    Box::pin(is_not_suspected(1, async |mut leader, orders| {
+        let mut queue = FuturesUnordered::new();
+        let ForwardedBatch { commands, answer, .. } = loop {
+            tokio::select! {
+                Some(mut batch) = orders.recv() => queue.push(async move {
+                    timeout(QUEUE, batch.answer.closed()).await.is_err().then_some(batch)
+                }),
+                Some(waited) = queue.next() => if let Some(batch) = waited { break batch },
+            }
+        };
+        let _ = answer.send(decided(&commands, leader.order(&commands).await.unwrap()));
+    }))
     .await;
 }

@@ -1,11 +1,14 @@
-//! Tests that a Byzantine leader is replaced if it ignores one kind of command, whatever it answers.
+//! Tests that a Byzantine leader is replaced if it ignores one kind of command, or obstructs one mail's rounds.
 
+use std::future::pending;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context as _, bail, ensure};
+use fairpost_api::v1::CommandResult;
+use fairpost_api::v1::command_result::Kind;
 use fairpost_proto::evidence_log_leaf::VotingRound;
-use fairpost_proto::ids::Verdict;
-use fairpost_proto::log_entry::Command;
+use fairpost_proto::ids::{ExchangeId, Verdict};
+use fairpost_proto::log_entry::{Command, NewRoundJustification};
 use fairpost_tests::rogue::{Censor, not_injected};
 use fairpost_tests::rogue_cluster::RogueCluster;
 use fairpost_tests::{eventually, prove, run};
@@ -94,5 +97,94 @@ async fn a_leader_that_ignores_revocations_is_replaced() {
         });
         despite(censor, |command| matches!(command, Command::Revoke(_)), random, revoke).await
     })
+    .await;
+}
+
+/// The sender must get the proof of a receipt that the rogue leader obstructs in this way.
+async fn is_proved(
+    behaviour: &str,
+    obstruct: impl AsyncFn(Censor<'_>, ExchangeId, Command) -> anyhow::Result<()>,
+) {
+    play(behaviour, Role::Leader, &[Ally::Recipient], async |stage, _, _| {
+        let (stage, mut sealed) = (&*stage, stage.seal()?);
+        let (exchange, receipt) = (sealed.exchange(), stage.receipt(&sealed)?);
+        stage.rogue.give(|_, _| None);
+        let reign = stage.rogue.elected(stage.branch.last).await?;
+        let censor =
+            Censor { stage, reign: &reign, branch: stage.branch.clone(), served: &stage.honest[..2] };
+        let obstructing = async {
+            println!("the rogue has ended with {:?}", obstruct(censor, exchange, receipt).await);
+            pending().await
+        };
+        let proving = async {
+            stage.decided(&stage.honest[..2], stage.branch.state.sequence + 1).await?;
+            prove(&stage.client(stage.honest[0])?, &stage.people, &mut sealed).await
+        };
+        let report = tokio::select! {
+            report = Box::pin(proving) => report?,
+            never = Box::pin(obstructing) => never,
+        };
+        ensure!(report.verdict == Verdict::Released, "{} is proved", report.verdict);
+        if suspicions(&stage.cluster, stage.honest[0]).await? == 0 {
+            not_injected("the rogue lost its term for another reason").await;
+        }
+        Ok(Trace { seen: vec![(exchange, Verdict::Released)], mails: vec![sealed] })
+    })
+    .await;
+}
+
+/// Tells a member that lacks the mail that it cannot expire yet, so that no command is ignored.
+async fn answer_promptly(stage: &RogueCluster) -> anyhow::Result<()> {
+    let mut orders = stage.rogue.take_orders().await;
+    while let Some(batch) = orders.recv().await {
+        let early = CommandResult { kind: Kind::TooEarly.into(), ..CommandResult::default() };
+        let _ = batch.answer.send(vec![early; batch.commands.len()]);
+    }
+    Ok(())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hiding_the_first_round_fails() {
+    Box::pin(is_proved("hidden first round", async |mut censor, _, receipt| {
+        censor.order(&[receipt]).await?;
+        answer_promptly(censor.stage).await
+    }))
+    .await;
+}
+
+/// Two members get each round, and promise the next before the third gets it.
+#[tokio::test(flavor = "multi_thread")]
+async fn aborting_each_round_with_the_next_fails() {
+    Box::pin(is_proved("aborted rounds", async |mut censor, exchange, mut command| {
+        let (stage, mut round) = (censor.stage, VotingRound::FIRST);
+        let Command::Party(receipt) = command.clone() else { bail!("not a receipt") };
+        loop {
+            round = round.next().unwrap();
+            let page = censor.branch.add(
+                &stage.rogue.identity,
+                censor.reign.leader(),
+                fairpost::now(),
+                &[command],
+            )?;
+            let mut statements = vec![stage.rogue.state(exchange, round, None)];
+            for node in censor.served {
+                censor.reign.show(*node, &page).await?;
+            }
+            for node in censor.served {
+                let promise =
+                    async || stage.rogue.statement_of(&stage.cluster, *node, exchange, round).await.ok();
+                statements.push(eventually("a promise", promise).await?);
+            }
+            censor.reign.show(stage.honest[2], &page).await?;
+            statements.sort_by_key(|statement| *statement.signer());
+            command = Command::Round(NewRoundJustification {
+                nro: receipt.nro.clone(),
+                statements: statements.iter().map(|statement| statement.bytes().to_vec()).collect(),
+                receipt: receipt.evidence.clone(),
+                withdrawal: None,
+                refusal: None,
+            });
+        }
+    }))
     .await;
 }

@@ -453,6 +453,32 @@ async fn a_slow_member_takes_in_no_more() {
     server.stop(&hub).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn an_own_backlog_delays_the_suspicion() {
+    let (_folder, hub, server) = one_of(4).await;
+    let (handle, id) = (&server.handle, |index| LogId::new(CommittedLeaderId::new(9, 2), index));
+    let payloads = [EntryPayload::Blank, EntryPayload::Normal(Proposal(Bytes::from_static(b"x")))];
+    let entries = (0..).zip(payloads).map(|(index, payload)| Entry { log_id: id(index), payload }).collect();
+    server.book.stands_still.send_replace(true);
+    handle.append_entries(2, append(2, 9, None, entries, Some(id(1)))).await.unwrap();
+    let overdue = crate::key_ceremony::leader_timeout::measure(handle, handle.progress_timeout());
+    let leads = async {
+        for _ in 0..100 {
+            handle.append_entries(2, beat(2, 9)).await.unwrap();
+            assert!(handle.suspicions().is_empty(), "it blames the leader for its own backlog");
+        }
+        server.book.stands_still.send_replace(false);
+        while handle.suspicions().is_empty() {
+            let _ = handle.append_entries(2, beat(2, 9)).await;
+        }
+    };
+    tokio::select! {
+        () = overdue => panic!("Raft has stopped"),
+        suspected = timeout(WAIT, Box::pin(leads)) => suspected.unwrap(),
+    }
+    server.stop(&hub).await;
+}
+
 /// A single leader whose log, or ledger, is on a disk that breaks.
 async fn breaking(breaks: DatabaseKind) -> (tempfile::TempDir, RaftHandle, Arc<AtomicBool>) {
     let folder = tempfile::tempdir().unwrap();

@@ -326,7 +326,7 @@ fn start_contact(
         collector: collector.clone(),
         rounds: stuck,
         trials: LeaderProbes::default(),
-        timers: ProgressTimers::new(&config.limits),
+        timers: ProgressTimers::default(),
         drain: host.drain.clone(),
         space: disks.space.clone(),
         waiting: UncommittedRequestCounter::default(),

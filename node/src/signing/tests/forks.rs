@@ -381,3 +381,27 @@ async fn who_has_an_earlier_verdict_gives_its_share_on_a_later_certificate_that_
     let again = peer::given(witness, exchange).await;
     assert_eq!(again.verdict, u32::from(Verdict::Released.code()), "without being handed it again");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_truncated_verdict_is_proved_without_the_ledger() {
+    let cluster = Cluster::start().await;
+    cluster.set(Fault::Lost, &[3]);
+    cluster.fork(&[(&[0, 1, 2], (1, Verdict::Released))]).await;
+    let exchange = cluster.world.exchange(1);
+    cluster.certified(&[1, 2], &exchange).await;
+    cluster.set(Fault::Lost, &[0, 3]);
+    for Member { ledger, store, .. } in &cluster.members[1..3] {
+        let (block, exchanges) = (ledger.block(1).unwrap().unwrap(), ledger.rounds(&exchange).unwrap());
+        let left =
+            ForkedLogEntry { block, seen: after(10), exchanges, openings: Vec::new(), commands: Vec::new() };
+        store.leave(&[left]).await.unwrap();
+        ledger.undo(0, Bytes::from_static(b"position")).await.unwrap();
+    }
+    cluster.set(Fault::Lost, &[0]);
+    let collector = &cluster.members[1].collector;
+    assert!(collector.received_bundle(&exchange).await.unwrap().is_none());
+    collector.finish_outside_ledger(exchange).await.unwrap();
+    let (record, certificate, _) = collector.received_bundle(&exchange).await.unwrap().unwrap();
+    assert_eq!(record.command(), cluster.world.command(1, Verdict::Released));
+    certificate.check(&cluster.world.view).unwrap();
+}

@@ -102,6 +102,13 @@ impl RoundScheduler {
         due
     }
 
+    /// Shortens the exchange's backoff.
+    pub(super) fn retry_by(&mut self, latest: Instant, exchange: &ExchangeId) {
+        if let Some(tries) = self.tries.get_mut(exchange) {
+            tries.next = tries.next.min(latest);
+        }
+    }
+
     /// Ends the attempt for this exchange. If it `opened` a round, the backoff is reset, whatever that round's outcome.
     pub(super) fn done(&mut self, now: Instant, exchange: &ExchangeId, opened: bool) {
         if let Some(tries) = self.tries.get_mut(exchange) {
