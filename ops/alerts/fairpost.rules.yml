@@ -217,6 +217,16 @@ groups:
           description: "Some servers have signed the end of their epoch, but fewer than a quorum. Mails sealed after that time get no verdict until the reconfiguration completes."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostepochhalfended"
 
+      - alert: FairpostEpochProblem
+        expr: max by (job, instance) (fairpost_conditions{kind="epoch"}) > 0 unless on (job, instance) fairpost:acknowledged{alarm="epoch"}
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} reports a problem with its epoch"
+          description: "`fairpostctl status` names it. If the epoch starts out of order, mails may have two verdicts."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostepochproblem"
+
       - alert: FairpostNextServerFails
         expr: max by (job, instance) (increase(fairpost_next_server_ends_total[30m])) > 2
         labels:

@@ -12,7 +12,19 @@ tests:
       - {series: 'fairpost_peer_unreachable{job="fairpost", instance="n1", member="n4"}', values: '1x120'}
       - {series: 'up{job="fairpost", instance="n4"}', values: '0x120'}
       - {series: 'fairpost_share_backup_stale{job="fairpost", instance="n1"}', values: '1x90 0x30'}
+      - {series: 'fairpost_conditions{job="fairpost", instance="n1", kind="epoch"}', values: '1x90 0x30'}
     alert_rule_test:
+      - eval_time: 80m
+        alertname: FairpostEpochProblem
+        exp_alerts:
+          - exp_labels: {job: fairpost, instance: n1, severity: warning}
+            exp_annotations:
+              description: "`fairpostctl status` names it. If the epoch starts out of order, mails may have two verdicts."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostepochproblem"
+              summary: "n1 of fairpost reports a problem with its epoch"
+      - eval_time: 100m
+        alertname: FairpostEpochProblem
+        exp_alerts: []
       - eval_time: 80m
         alertname: FairpostDataDamaged
         exp_alerts:
