@@ -104,7 +104,7 @@ fn run(config: PathBuf, log: &str, format: LogFormat) -> anyhow::Result<()> {
             start_again().into()
         }
         Ok(server::StopReason::ReplaceDatabase) => {
-            manager.status("a database is damaged: restarting to set it aside");
+            manager.status("restarting to replace a database");
             start_again().into()
         }
         Err(error) => error,

@@ -54,7 +54,7 @@ pub enum StopReason {
     TruncateFork,
     /// Its disk was full. It restarts at once, using its reserved space or space that has been freed since.
     DiskWasFull,
-    /// A database is damaged. It restarts at once, and sets that database aside.
+    /// A database is damaged, or whole again. It restarts at once, and opens another one.
     ReplaceDatabase,
 }
 

@@ -26,7 +26,7 @@ pub enum Error {
         failures: Vec<Failure>,
     },
     /// Servers were reached, but they currently have no quorum. The request may still take effect. Retrying is safe.
-    #[error("the cluster has no quorum just now: {}", listed(.failures))]
+    #[error("{}: {}", unavailable(.failures), listed(.failures))]
     NoQuorum {
         /// The last failure of each server.
         failures: Vec<Failure>,
@@ -284,6 +284,15 @@ fn stranger(party: Party, identity: &Address, key: &KeyId, sender: &Address, rec
         "only the {party} may do this, and you are {identity} with key {key}; the mail is from {sender} to \
          {recipient}"
     )
+}
+
+fn unavailable(failures: &[Failure]) -> &'static str {
+    let lacks_votes = |failure: &&Failure| failure.message.contains("signed votes on the mail's outcome");
+    if failures.iter().filter(lacks_votes).count() * 2 > failures.len() {
+        "the mail is decided, but no server has supplied its proof; if that lasts, tell the cluster's operators"
+    } else {
+        "the cluster has no quorum just now"
+    }
 }
 
 fn listed(failures: &[Failure]) -> String {

@@ -24,8 +24,7 @@ use crate::reconfiguration::handover::EpochHandover;
 use crate::signing::vote_tally::Tally;
 use crate::signing::{self, signature_replication};
 use crate::store::{
-    self, AppendPolicy, ArchivedLogEntry, Database, DatabaseKind, EpochImportStatus, Ledger,
-    StoredVerdictRecord,
+    self, AppendPolicy, ArchivedLogEntry, Database, EpochImportStatus, Ledger, StoredVerdictRecord,
 };
 
 /// How many entries, leaves or records are written at once, about.
@@ -73,9 +72,18 @@ impl OpenDatabases {
         self.log.path().parent().unwrap_or(Path::new("."))
     }
 
-    /// Where the Raft log, the ledger and the witness database are.
+    /// The Raft log, the ledger and the witness database, or their stand-ins.
+    pub(crate) fn databases(&self) -> [Database; 3] {
+        [self.log.clone(), self.ledger.database(), self.witness.stored_votes().0]
+    }
+
     pub fn database_paths(&self) -> [PathBuf; 3] {
-        [self.log.path().to_owned(), self.ledger.path(), self.directory().join(DatabaseKind::Witness.name())]
+        self.databases().map(|database| database.original_path())
+    }
+
+    /// Whether the ledger or the witness database is.
+    pub(super) fn is_damaged(&self) -> bool {
+        self.database_paths().iter().skip(1).any(|path| store::damage::reason(path).is_some())
     }
 
     /// Whether the epoch decides nothing any more.
@@ -86,7 +94,7 @@ impl OpenDatabases {
     /// Whether the ledger is complete. One that lacks entries on which this member has voted was lost and is not
     /// restored yet.
     pub(crate) fn has_whole_ledger(&self) -> bool {
-        !self.ledger.is_damaged()
+        !self.is_damaged()
             && !self.witness.has_lost_store()
             && self.witness.voted().is_ok_and(|voted| voted <= self.ledger.last())
     }

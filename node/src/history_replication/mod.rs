@@ -10,6 +10,7 @@
 //! | limit the time that each of them gets | `fetch_turns` |
 //! | fetch from it, and verify the data | `fetch` |
 //! | find the best record of an exchange | `lookup` |
+//! | count the verdicts that have no proof | `lost_proofs` |
 //! | replace damaged parts | `repair` |
 //! | enforce retention in the archived ledgers, and bound their number | `archive_cleanup` |
 //! | run these tasks, and delete signed statements after the retention period | `service` |
@@ -34,6 +35,7 @@ mod fetch;
 mod fetch_plan;
 mod fetch_turns;
 mod lookup;
+mod lost_proofs;
 pub mod metrics;
 mod peers;
 mod repair;
@@ -42,6 +44,7 @@ mod service;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
+use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -109,6 +112,8 @@ struct Inner {
     fetching: Mutex<Option<Progress>>,
     /// The epochs whose ledgers were copied after all conditions for retiring were met.
     copied_last: Mutex<BTreeSet<u32>>,
+    /// How many verdicts lack a quorum certificate that nobody needs.
+    harmless: AtomicU64,
 }
 
 /// A fetch that is under way.
@@ -142,6 +147,7 @@ impl HistoryReplicator {
             peers: watch::Sender::default(),
             fetching: Mutex::default(),
             copied_last: Mutex::default(),
+            harmless: AtomicU64::default(),
         })))
     }
 

@@ -85,6 +85,7 @@ impl HistoryReplicator {
             () = Box::pin(self.archive(&attempted)) => {}
             () = Box::pin(self.fetch_and_repair(&attempted)) => {}
             () = Box::pin(self.retain()) => {}
+            () = Box::pin(self.discount_harmless()) => {}
             () = Box::pin(self.retain_in_linked_ledgers()) => {}
         }
     }
@@ -172,7 +173,7 @@ impl HistoryReplicator {
             Ok(()) if is_last => drop(self.0.copied_last.lock().insert(epoch)),
             Ok(()) => {}
             // The epoch still retires only once a complete copy has been fetched.
-            Err(_) if is_last && local.ledger.is_damaged() && self.check_room().is_ok() => {
+            Err(_) if is_last && local.is_damaged() && self.check_room().is_ok() => {
                 self.0.copied_last.lock().insert(epoch);
             }
             Err(error) => self

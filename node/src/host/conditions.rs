@@ -19,10 +19,12 @@ pub enum ConditionKind {
     OldShare,
     /// The escrow file of the key share could not be renewed.
     Escrow,
+    /// Verdicts have no proof here. The text begins with their number.
+    Proofs,
 }
 
 impl ConditionKind {
-    pub const ALL: &[Self] = &[Self::Damage, Self::Epoch, Self::OldShare, Self::Escrow];
+    pub const ALL: &[Self] = &[Self::Damage, Self::Epoch, Self::OldShare, Self::Escrow, Self::Proofs];
 
     /// Its name in the API and in metrics.
     pub const fn word(self) -> &'static str {
@@ -31,6 +33,7 @@ impl ConditionKind {
             Self::Epoch => "epoch",
             Self::OldShare => "old-share",
             Self::Escrow => "escrow",
+            Self::Proofs => "proofs",
         }
     }
 

@@ -54,7 +54,8 @@ fn databases(data: &Path) -> impl Iterator<Item = PathBuf> + use<> {
     let entries = fs::read_dir(data).into_iter().flatten().flatten();
     let is_database = |entry: &fs::DirEntry| {
         let name = entry.file_name().to_string_lossy().into_owned();
-        ["ledger", "log", "witness", "archive", "reserve", "claims"].contains(&name.as_str())
+        ["ledger", "log", "witness", "archive", "reserve", "claims"]
+            .contains(&name.trim_end_matches(".stand-in"))
             || name.strip_prefix("ledger-").is_some_and(|number| number.parse::<u32>().is_ok())
             || name.starts_with("claims-before-")
     };

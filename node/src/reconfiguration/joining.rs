@@ -62,8 +62,13 @@ pub enum Error {
          recovery, and this is an ordinary reconfiguration"
     )]
     NoLoss,
-    #[error("this server's previous key share is encrypted: unlock it with `fairpostctl share open`")]
+    #[error(
+        "this server's previous key share is encrypted: its owner must unlock it with `fairpostctl share open`, or \
+         the member must be replaced"
+    )]
     Locked,
+    #[error("this server's key share is locked, and its owner has configured a new passphrase")]
+    NewPassphrase,
     #[error("this server received no key share when the cluster key was redistributed (resharing)")]
     NotOfThese,
     #[error("cannot switch to the new cluster configuration: {0}")]
@@ -258,6 +263,9 @@ impl JoiningServer {
     pub fn open(&self, passphrase: Passphrase) -> Result<(), Error> {
         if let Some(share) = self.old_share() {
             share.unlock(Some(&passphrase))?;
+        } else if self.0.share.is_some() && self.0.passphrase.lock().is_some() {
+            // Nothing could check this one, and the owner has chosen another.
+            return Ok(());
         }
         let mut kept = self.0.kept.lock();
         *kept = self.0.file.get_with(Some(&passphrase))?;
@@ -267,38 +275,35 @@ impl JoiningServer {
 
     fn old_share(&self) -> Option<&KeyShareFile> {
         let files = EpochFilePaths::new(&self.0.config.data);
-        self.0.share.as_ref().filter(|_| !files.is_old_share_forgone(self.0.change.change().digest()))
+        let is_forgone = files.is_old_share_forgone(self.0.change.change().digest());
+        self.0.share.as_ref().filter(|_| !is_forgone || self.0.config.passphrase.is_none())
     }
 
     pub fn has_old_share(&self) -> bool {
         self.old_share().is_some()
     }
 
-    /// Whether this server waits for a passphrase, and has not used it in this resharing yet.
+    /// Whether the owner has configured another passphrase than the share's, which this resharing has not used yet.
     pub fn may_forgo_old_share(&self) -> bool {
-        self.is_locked() && !self.0.file.is_encrypted()
+        self.is_locked() && !self.0.file.is_encrypted() && self.0.config.passphrase.is_some()
     }
 
-    /// Goes on as a member that has lost its share. Returns whether the new share will be encrypted, which takes a
-    /// configured passphrase file.
+    /// Goes on as a member that has lost its share. Returns `true`: the new share will be encrypted.
     ///
     /// # Errors
     ///
-    /// If the disk fails.
+    /// If no passphrase file is configured, or the disk fails.
     pub fn forgo_old_share(&self) -> Result<bool, Error> {
         let config = &self.0.config;
-        let configured = config.passphrase.as_deref().map(read_passphrase).transpose()?;
+        let configured = read_passphrase(config.passphrase.as_deref().ok_or(Error::Locked)?)?;
         let mut passphrase = self.0.passphrase.lock();
         // The owner may have entered it just now.
         if passphrase.is_none() {
             EpochFilePaths::new(&config.data).put_old_share_forgone(self.0.change.change().digest())?;
-            *passphrase = configured;
-            warn!(
-                is_encrypted = passphrase.is_some(),
-                "the key share stays locked: getting a new one without it"
-            );
+            *passphrase = Some(configured);
+            warn!("the key share stays locked: getting a new one without it");
         }
-        Ok(passphrase.is_some())
+        Ok(true)
     }
 
     /// Whether nothing can go on until somebody gives the passphrase.
@@ -360,7 +365,8 @@ impl JoiningServer {
         let resharing = self.replay(transcript)?;
         // Without its share this member would say that it has lost it.
         if self.is_locked() {
-            return Ok(KeyResharingReply { messages: Vec::new(), lost: Some(Error::Locked.to_string()) });
+            let reason = if self.may_forgo_old_share() { Error::NewPassphrase } else { Error::Locked };
+            return Ok(KeyResharingReply { messages: Vec::new(), lost: Some(reason.to_string()) });
         }
         let (mut kept, share) = (self.0.kept.lock(), self.old_share().and_then(|share| share.share()));
         let turn = self.0.identity.reshare(&resharing, share.as_deref(), kept.as_ref());

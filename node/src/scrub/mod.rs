@@ -9,7 +9,9 @@
 //! | history | [`history_replication`](crate::history_replication) replaces the damaged part |
 //! | ledger | it is rebuilt from the other members, once they can do without this one (`rebuild`) |
 //! | Raft log | it is only reported, because a member without its log cannot vote in that epoch's elections |
-//! | witness database | it is never rebuilt: the server restarts without it, and so cannot sign in that epoch again |
+//! | witness database | it stays in place, and the server signs nothing until it reads whole again |
+//!
+//! A Raft log or witness database that does not open gets a [stand-in](Database::open_or_stand_in).
 //!
 //! # Guarantees
 //!
@@ -38,13 +40,13 @@ use crate::history_replication::HistoryReplicator;
 use crate::host::background_work::BackgroundThrottle;
 use crate::host::conditions::Conditions;
 use crate::host::{clock, ticker};
-use crate::store::{DatabaseScrub, Error, MemoryBudget};
+use crate::store::{Database, DatabaseScrub, Error, MemoryBudget, damage};
 pub use report::describe;
 
 /// Lets a server join its cluster first.
 const FIRST_DELAY: Duration = Duration::from_secs(1);
 const INTERVAL: Duration = Duration::from_secs(24 * 3600);
-/// The interval while a database is unreadable for a reason that may pass.
+/// The interval while a database is damaged or unreadable. The cause may pass.
 const RETRY: Duration = Duration::from_secs(600);
 /// The rate on an idle server.
 const BYTES_PER_SECOND: f64 = 64e6;
@@ -94,7 +96,7 @@ impl Scrubber {
         self.0.status.lock().clone()
     }
 
-    /// Also runs the history's tasks. Returns only if the process must restart, to set a damaged database aside.
+    /// Also runs the history's tasks. Returns only if the process must restart, to replace a database.
     pub async fn run(self) {
         tokio::select! {
             () = Box::pin(self.0.options.history.clone().run()) => {}
@@ -103,8 +105,18 @@ impl Scrubber {
         }
     }
 
+    /// Those that are written to, the newest epoch first.
+    fn databases(&self) -> Vec<Database> {
+        let history = &self.0.options.history;
+        let running = history.engines().into_iter().rev().flat_map(|engine| engine.databases());
+        running.chain(history.store().map(|store| store.database())).collect()
+    }
+
     async fn watch(&self) {
         loop {
+            // A database records damage itself, and the next scrub reports any other error.
+            let all = self.databases();
+            let _ = spawn_blocking(move || all.iter().for_each(|it| drop(it.guard_files()))).await;
             let needs_restart = self.0.options.history.needs_new_store() || self.needs_new_database().await;
             if let Err(error) = self.delete_replaced_copies().await {
                 warn!(%error, "failed to delete a damaged database that has been replaced");
@@ -118,32 +130,42 @@ impl Scrubber {
         }
     }
 
+    /// Returns when a stand-in is no longer needed.
     async fn scrub_regularly(&self) {
-        let mut delay = FIRST_DELAY;
+        let mut last = None::<Instant>;
         loop {
             let scrub = async move {
-                sleep(delay).await;
-                self.scrub_all().await
+                sleep(FIRST_DELAY).await;
+                let pause = || if self.0.status.lock().problems.is_empty() { INTERVAL } else { RETRY };
+                while last.is_some_and(|last| last.elapsed() < pause()) {
+                    sleep(RETRY).await;
+                }
+                let (all, memory) = (self.databases(), self.0.options.memory.clone());
+                let is_back = spawn_blocking(move || all.iter().any(|it| it.is_original_back(&memory))).await;
+                if is_back.unwrap_or(false) {
+                    return true;
+                }
+                self.scrub_all().await;
+                false
             };
-            delay = tokio::select! {
-                is_all_read = scrub => if is_all_read { INTERVAL } else { RETRY },
-                () = self.0.requested.notified() => Duration::ZERO,
+            last = tokio::select! {
+                is_back = scrub => if is_back { break } else { Some(Instant::now()) },
+                () = self.0.requested.notified() => None,
             };
         }
+        info!("restarting, because a database that was damaged reads whole again");
     }
 
-    /// Returns whether every database was found either intact or corrupt.
-    async fn scrub_all(&self) -> bool {
+    async fn scrub_all(&self) {
         let (began, own) = (clock::now(), self.clone());
         self.0.status.lock().scrubbed_bytes = 0;
-        let Ok(databases) = spawn_blocking(move || own.begin()).await else { return false };
+        let Ok(databases) = spawn_blocking(move || own.begin()).await else { return };
         let mut unreadable = Vec::new();
         for database in databases {
             let read = async { self.scrub(database?).await };
             // The database has recorded corruption itself.
             unreadable.extend(read.await.err().filter(|error| !matches!(error, Error::Corrupt { .. })));
         }
-        let is_all_read = unreadable.is_empty();
         *self.0.unreadable.lock() = unreadable;
         self.report().await;
         self.0.status.lock().scrubbed_millis = began.millis();
@@ -152,20 +174,20 @@ impl Scrubber {
         let status = self.status();
         counter!(report::SCRUBS).increment(1);
         info!(bytes = status.scrubbed_bytes, problems = status.problems.len(), "scrubbed the databases");
-        is_all_read
     }
 
-    /// The newest epoch comes first. It blocks.
+    /// It blocks.
     fn begin(&self) -> Vec<Result<DatabaseScrub, Error>> {
         let (Options { history, memory, .. }, mut all) = (&self.0.options, Vec::new());
-        memory.evict_blocks();
-        for engine in history.engines().iter().rev() {
-            all.extend(
-                [engine.witness.stored_votes().scrub(), engine.log.scrub(), engine.ledger.scrub()].map(Ok),
-            );
+        for database in self.databases() {
+            // A flush may start a compaction, which stops all writes if it meets the damage.
+            if history.check_room().is_ok() && damage::reason(database.path()).is_none() {
+                all.extend(database.flush_logs().err().map(Err));
+            }
+            all.push(Ok(database.scrub()));
         }
+        memory.evict_blocks();
         if let Some(store) = history.store() {
-            all.push(Ok(store.scrub()));
             for epoch in store.linked_epochs() {
                 match store.scrub_linked_ledger(epoch) {
                     Ok(both) => all.extend(both.into_iter().map(Ok)),
@@ -184,7 +206,11 @@ impl Scrubber {
             let began = Instant::now();
             let step = spawn_blocking(move || (database.step(), database)).await;
             let (read, rest) = step.map_err(|error| Error::io(&path, &error.into()))?;
-            let Some(bytes) = read? else { return Ok(()) };
+            let Some(bytes) = read? else {
+                let is_running =
+                    self.0.options.history.engines().iter().any(|it| it.database_paths().contains(&path));
+                return if rest.is_recheck && is_running { damage::clear(&path) } else { Ok(()) };
+            };
             database = rest;
             self.0.status.lock().scrubbed_bytes += bytes as u64;
             counter!(report::BYTES).increment(bytes as u64);

@@ -43,18 +43,8 @@ impl Scrubber {
     /// Whether the next start will set a database aside.
     pub(super) async fn needs_new_database(&self) -> bool {
         for engine in self.0.options.history.engines() {
-            let [_, ledger, witness] = engine.database_paths();
-            // A cluster that tolerates no fault could never give the member a new share.
-            if engine.view.quorum().f() > 0 && damage::reason(&witness).is_some() {
-                if damage::persist(&witness) {
-                    return true;
-                }
-                if !engine.witness.is_closed() {
-                    let _ = engine.witness.close_share();
-                }
-            }
             // An epoch that has ended is fetched into the history instead.
-            if damage::persist(&ledger)
+            if damage::persist(&engine.ledger.path())
                 && !engine.ledger.tenure().is_frozen()
                 && self.may_rebuild(&engine.view).await
             {

@@ -39,7 +39,7 @@ pub(super) fn stored_status(data: &Path) -> StorageStatus {
 }
 
 impl Scrubber {
-    /// Brings conditions, status and metrics up to date.
+    /// Brings signing, conditions, status and metrics up to date.
     pub async fn report(&self) {
         let own = self.clone();
         if let Ok(Err(error)) = spawn_blocking(move || own.report_blocking()).await {
@@ -59,10 +59,12 @@ impl Scrubber {
         }
         let (engines, mut rebuilding) = (history.engines(), Vec::new());
         for engine in &engines {
+            engine.witness.follow_damage();
             let has_copy = damage::copies_in(engine.directory())?
                 .iter()
                 .any(|(name, _)| name == DatabaseKind::Ledger.name() || name == DatabaseKind::Log.name());
-            rebuilding.extend((has_copy || engine.raft.recovering().is_some()).then(|| engine.view.epoch()));
+            let is_rebuilding = has_copy || engine.log.is_stand_in() || engine.raft.recovering().is_some();
+            rebuilding.extend(is_rebuilding.then(|| engine.view.epoch()));
         }
         let is_all_read = self.0.unreadable.lock().is_empty();
         let mut status = self.0.status.lock();
@@ -100,18 +102,14 @@ impl Scrubber {
         let running =
             engines.iter().flat_map(|engine| engine.database_paths()).flat_map(|path| damage::below(&path));
         for (path, reason) in running.chain(history.store().map(|store| store.damage()).unwrap_or_default()) {
-            let is_log = path.ends_with(DatabaseKind::Log.name());
-            let remedy = if is_log { ", and `fairpostctl key refresh` replaces it" } else { "" };
-            add(&path, format!("is damaged{remedy}: {reason}"));
+            add(&path, format!("is damaged: {reason}"));
         }
         let directories: BTreeSet<&Path> =
             engines.iter().map(|engine| engine.directory()).chain([&**data]).collect();
         for directory in directories {
             for (name, path) in damage::copies_in(directory)? {
-                let until = if name == DatabaseKind::Witness.name() {
-                    "; this server cannot sign until `fairpostctl key refresh` has given it a new key share"
-                } else if name == DatabaseKind::Log.name() {
-                    "; this server cannot vote in elections until the next `fairpostctl key refresh`"
+                let until = if name == DatabaseKind::Witness.name() || name == DatabaseKind::Log.name() {
+                    ", and is kept until the next reconfiguration"
                 } else if name == DatabaseKind::Ledger.name() {
                     ", and is kept until it is rebuilt from the other members"
                 } else {

@@ -1,11 +1,10 @@
 //! The three databases and their writers, opened and closed together.
 //!
-//! A ledger or witness database is set aside for an empty one if it is too corrupt to open, or as [`crate::scrub`]
-//! describes. An empty witness database is not the one that the key share is bound to, so the server then signs
-//! nothing. Any other error stops the start.
+//! [`crate::scrub`] says what happens to a damaged one. Any other error stops the start.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::feature_level::FeatureLevel;
@@ -17,6 +16,9 @@ use crate::config::Config;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::store::{self, DataDir, DatabaseKind, DiskReserve, Ledger, LedgerOpenOptions, Writer, damage};
 use crate::{consensus, disk_space, signing};
+
+/// How long members that were started together may take to report intact databases.
+const PEERS_START: Duration = Duration::from_secs(10);
 
 pub(super) struct Databases {
     pub(super) log: store::Database,
@@ -48,22 +50,9 @@ impl Databases {
         let (memory, is_replaceable) = (&host.memory, view.quorum().f() > 0);
         // The ledger of a frozen epoch still serves the hand-over, and may never be rebuilt.
         let is_running = !EpochFilePaths::new(&config.data).may_be_frozen();
-        for kind in [DatabaseKind::Ledger, DatabaseKind::Witness] {
-            if is_replaceable
-                && folder.is_damaged(kind)?
-                && (kind == DatabaseKind::Witness || is_running && host.scrubber.may_rebuild(view).await)
-            {
-                folder.set_aside(kind)?;
-            }
+        if is_running && folder.is_damaged(DatabaseKind::Ledger)? && host.scrubber.may_rebuild(view).await {
+            folder.set_aside(DatabaseKind::Ledger)?;
         }
-        let replace = |kind: DatabaseKind, error: store::Error| {
-            if !is_replaceable || kind == DatabaseKind::Log || !matches!(error, store::Error::Corrupt { .. })
-            {
-                return Err(error);
-            }
-            damage::note(&error);
-            folder.set_aside(kind)
-        };
         let full = Arc::<AtomicBool>::default();
         let (stop, is_full) = (fatal.clone(), Arc::clone(&full));
         let on_fatal = move |error: &store::Error| {
@@ -76,12 +65,28 @@ impl Databases {
             disk_space::DiskSpaceHandle::begin(DiskReserve::new(&config.data, config.disk.reserve_bytes)?)?;
         // First: what is left of a snapshot is removed with it, and may be what fills the disk.
         let home = LedgerOpenOptions::new(Arc::clone(&folder), memory.clone(), on_fatal.clone());
-        let ledger = Ledger::open(home.clone())
-            .or_else(|error| replace(DatabaseKind::Ledger, error).and_then(|_| Ledger::open(home)))?;
+        let ledger = match Ledger::open(home.clone()) {
+            Err(error @ store::Error::Corrupt { .. }) if is_replaceable => {
+                let began = Instant::now();
+                while is_running && !host.scrubber.may_rebuild(view).await {
+                    if began.elapsed() > PEERS_START {
+                        return Err(Error::Fatal(format!(
+                            "{error}. Too few other members are intact for a rebuild: put back what is missing, or \
+                             see docs/operating/runbooks-storage.md#data-is-damaged"
+                        )));
+                    }
+                    tokio::time::sleep(PEERS_START / 20).await;
+                }
+                damage::note(&error);
+                folder.set_aside(DatabaseKind::Ledger).and_then(|_| Ledger::open(home))?
+            }
+            opened => opened?,
+        };
         let mut threads = Vec::new();
-        let mut open = |store, columns| -> Result<_, Error> {
-            let open = || folder.database(store, columns, memory);
-            let database = open().or_else(|error| replace(store, error).and_then(|_| open()))?;
+        let mut open = |store: DatabaseKind, columns| -> Result<_, Error> {
+            let (path, must_be_whole) =
+                (config.data.join(store.name()), is_replaceable && store != DatabaseKind::Log);
+            let database = store::Database::open_or_stand_in(&path, columns, memory, must_be_whole)?;
             let (writer, thread) = Writer::start(database.clone(), store, on_fatal.clone())?;
             threads.push(thread);
             Ok((database, writer))
@@ -92,15 +97,18 @@ impl Databases {
         Ok(Self { log, log_writer, ledger, witness, witness_writer, folder, space, full, threads })
     }
 
-    /// Writes and syncs what is queued, and ends the writers.
+    /// Writes and syncs what is queued, ends the writers, and flushes the databases.
     pub(super) async fn close(self) -> Result<(), Error> {
         for writer in [&self.log_writer, &self.witness_writer] {
             writer.close().await;
         }
         self.ledger.close().await?;
-        let threads = self.threads;
+        let (threads, has_room) = (self.threads, self.space.takes() == store::LowDiskWritePolicy::All);
+        let all = [self.witness, self.log, self.ledger.database()];
         let joined = tokio::task::spawn_blocking(move || {
-            threads.into_iter().map(std::thread::JoinHandle::join).collect::<Vec<_>>()
+            let ended: Vec<_> = threads.into_iter().map(std::thread::JoinHandle::join).collect();
+            all.iter().filter(|_| has_room).for_each(store::Database::close_cleanly);
+            ended
         });
         for ended in joined.await.map_err(|error| Error::Fatal(error.to_string()))? {
             match ended {

@@ -450,6 +450,9 @@ impl Supervisor {
                 _ => {}
             }
         }
+        if let Some(store) = self.host.history.store() {
+            let _ = tokio::task::spawn_blocking(move || store.database().flush_logs()).await;
+        }
         info!("stopped");
         ended
     }

@@ -35,7 +35,7 @@ use super::store::MailIndex;
 use super::vote_tally::{ReceivedVote, Tally};
 use crate::keys::{self, Passphrase};
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord, MailOutcomeLookup as _, RecordedMailOutcome};
-use crate::store::{IdPage, Ledger, VerifiedThresholdSignature};
+use crate::store::{IdPage, Ledger, VerifiedThresholdSignature, damage};
 
 #[derive(Debug, thiserror::Error)]
 pub enum UnlockError {
@@ -75,16 +75,38 @@ impl SigningHandle {
             closed => return Err(UnlockError::Closed(closed.problem().unwrap_or_default())),
         }
         self.0.share.unlock(passphrase)?;
-        self.0.engine(|engine| engine.unlocked());
-        self.0.opened.notify_one();
-        Ok(())
+        self.follow_damage();
+        self.damage().map_or(Ok(()), |damage| Err(UnlockError::Closed(damage)))
     }
 
     /// Locks the key share, removing it from memory until it is unlocked again.
     pub fn close_share(&self) -> Result<(), UnlockError> {
-        self.0.engine(|engine| engine.lock()).map_err(|closed| UnlockError::Closed(closed.0))?;
-        self.0.share.lock();
-        Ok(())
+        let locked = self.0.engine(|engine| engine.lock().map(|()| self.0.share.lock()));
+        locked.map_err(|closed| UnlockError::Closed(closed.0))
+    }
+
+    /// Suspends signing while the witness database is damaged, and otherwise resumes it with the rollback check.
+    pub fn follow_damage(&self) {
+        self.0.engine(|engine| match (*engine.state() == SigningState::Locked, self.damage()) {
+            (false, Some(_)) => drop(engine.lock()),
+            (true, None) if !self.is_share_locked() => {
+                engine.unlocked();
+                self.0.opened.notify_one();
+            }
+            _ => {}
+        });
+    }
+
+    /// A cluster that tolerates no fault needs this server for the refresh that heals it. What it can't read, it does
+    /// not sign.
+    fn damage(&self) -> Option<String> {
+        let database = self.stored_votes().0;
+        let suspends = database.is_stand_in() || self.member().view.quorum().f() > 0;
+        let reason = damage::reason(&database.original_path()).filter(|_| suspends)?;
+        Some(format!(
+            "it signs again when its witness database reads whole, or with a new key share \
+             (docs/operating/runbooks-storage.md#data-is-damaged): {reason}"
+        ))
     }
 
     /// Destroys the key share permanently. The server still votes on the exchanges that it has claimed, and serves the
@@ -134,7 +156,7 @@ impl SigningHandle {
 
     /// Why this server cannot sign; `None` if it can.
     pub fn closed_because(&self) -> Option<String> {
-        self.signing_state().problem()
+        self.signing_state().problem().map(|problem| self.damage().unwrap_or(problem))
     }
 
     pub(super) fn member(&self) -> &MemberIdentity {

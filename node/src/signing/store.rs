@@ -220,6 +220,10 @@ impl Store {
         let store = Self { database, writer, newest, vouched, arrivals };
         store.restore_newest()?;
         store.restore_checkpoint()?;
+        if store.database.is_stand_in() {
+            let expected = share.witness().map(hex::encode).unwrap_or_default();
+            return Ok((store, SigningState::Lost { expected, found: None }));
+        }
         if share.held() == keys::KeyShareAvailability::Nothing {
             let standing =
                 share.damage().map(|problem| SigningState::Damaged { problem: problem.to_owned() });
@@ -543,7 +547,7 @@ impl Store {
 
     /// The stored votes on an entry: those of its quorum certificates, or those that make it a checkpoint.
     pub fn certificate(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Error> {
-        let votes = self.database.get(CERTIFICATES, certificate_key(block))?;
+        let votes = self.database.get_or_salvage(CERTIFICATES, certificate_key(block))?;
         votes.map_or_else(|| Ok(Vec::new()), |bytes| read_votes(&bytes, block))
     }
 
@@ -628,7 +632,7 @@ impl Store {
         exchange: &ExchangeId,
         round: VotingRound,
     ) -> Result<Vec<Cose<QuorumCertificateAck>>, Error> {
-        let Some(bytes) = self.database.get(ACKNOWLEDGEMENTS, round_key(exchange, round))? else {
+        let Some(bytes) = self.database.get_or_salvage(ACKNOWLEDGEMENTS, round_key(exchange, round))? else {
             return Ok(Vec::new());
         };
         Ok(parse_acknowledgements(&bytes)?)

@@ -46,6 +46,16 @@ pub fn note(error: &Error) {
     }
 }
 
+/// Forgets the damage of a database that has read whole since.
+pub fn clear(path: &Path) -> Result<(), Error> {
+    if exists(&path.join(MARKER))? {
+        let removed = fs::remove_file(path.join(MARKER)).and_then(|()| File::open(path)?.sync_all());
+        removed.map_err(|error| Error::io(path, &error))?;
+    }
+    KNOWN.lock().remove(path);
+    Ok(())
+}
+
 /// Whether damage was recorded since the last call that no earlier start knew of.
 pub fn take_is_new() -> bool {
     HAS_NEW_MARKER.swap(false, Ordering::Relaxed)

@@ -1,11 +1,14 @@
 //! One RocksDB database: named columns, and reads of the current state or of a snapshot.
 
+mod open_files;
 mod scrub;
+mod stand_in;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use parking_lot::Mutex;
 use rocksdb::checkpoint::Checkpoint;
 use rocksdb::{
     BottommostLevelCompaction, ColumnFamily, ColumnFamilyDescriptor, CompactOptions, DB, DBIterator,
@@ -17,6 +20,7 @@ use super::options::{BloomFilterPolicy, MemoryBudget};
 use super::write_batch::WriteOp;
 use super::{Durability, Error, WriteBatchSink, WriteOps, damage, torn_writes};
 use crate::host::background_work::BackgroundThrottle;
+use open_files::OpenFiles;
 pub use scrub::DatabaseScrub;
 
 pub type KeyValue = (Box<[u8]>, Box<[u8]>);
@@ -73,6 +77,10 @@ struct Inner {
     /// The marker with which each write batch begins.
     stamp: torn_writes::WalRecordMarker,
     is_read_only: bool,
+    /// None if it is not written, or no longer.
+    files: Mutex<Option<OpenFiles>>,
+    /// What it stands in for, if that opens for reading.
+    original: OnceLock<Database>,
 }
 
 impl fmt::Debug for Database {
@@ -126,18 +134,8 @@ impl Database {
         memory: &MemoryBudget,
     ) -> Result<Self, Error> {
         damage::recall(path)?;
-        // RocksDB would create an empty database, and delete the tables as unused.
-        let has_data = |file: &PathBuf| is_table(file) || file.is_dir() || file.ends_with(torn_writes::STAMP);
-        let files = damage::children(path)?;
-        let is_new = !files.iter().any(|file| file.ends_with("CURRENT"));
-        if is_new && files.iter().filter(|file| !file.ends_with("lost+found")).any(has_data) {
-            return Err(Error::Corrupt {
-                path: path.to_owned(),
-                reason: "the file CURRENT is missing".into(),
-            });
-        }
         let mut options = memory.database_options();
-        options.create_if_missing(is_new);
+        options.create_if_missing(!open_files::check_manifest(path)?);
         options.set_wal_recovery_mode(recovery);
         let db = DB::open_cf_descriptors(&options, path, descriptors(columns, memory));
         let db = db.map_err(|error| Error::rocksdb(path, &error))?;
@@ -145,13 +143,21 @@ impl Database {
             Some(stamp) => stamp,
             None => torn_writes::make_stamp(path)?,
         };
-        Ok(Self(Arc::new(Inner {
-            path: path.to_owned(),
-            db,
-            columns: columns.to_vec(),
-            stamp,
-            is_read_only: false,
-        })))
+        let files = OpenFiles::find(path)?;
+        files.store(path, false);
+        Ok(Self::new(path, db, columns, stamp, Some(files)))
+    }
+
+    fn new(
+        path: &Path,
+        db: DB,
+        columns: &[ColumnFamilySpec],
+        stamp: [u8; 16],
+        files: Option<OpenFiles>,
+    ) -> Self {
+        let (path, columns, original) = (path.to_owned(), columns.to_vec(), OnceLock::new());
+        let (is_read_only, files) = (files.is_none(), Mutex::new(files));
+        Self(Arc::new(Inner { path, db, columns, stamp, is_read_only, files, original }))
     }
 
     /// Opens an existing database without writing anything, so also on a full disk. Every write to it fails.
@@ -167,13 +173,7 @@ impl Database {
             false,
         );
         let db = db.map_err(|error| Error::rocksdb(path, &error))?;
-        Ok(Self(Arc::new(Inner {
-            path: path.to_owned(),
-            db,
-            columns: columns.to_vec(),
-            stamp: Default::default(),
-            is_read_only: true,
-        })))
+        Ok(Self::new(path, db, columns, Default::default(), None))
     }
 
     pub fn path(&self) -> &Path {

@@ -460,7 +460,22 @@ impl PastEpochStore {
         self.update(epoch, |state, _| {
             state.completeness = state.completeness.max(completeness);
             Ok(())
-        })
+        })?;
+        // The source is deleted next, and a write-ahead log is easily lost.
+        self.0.database.flush_logs()
+    }
+
+    pub fn database(&self) -> Database {
+        self.0.database.clone()
+    }
+
+    /// The exchanges for which the index has no quorum certificate.
+    pub fn uncertified(&self) -> Result<impl Iterator<Item = Result<ExchangeId, Error>>, Error> {
+        let uncertified = |(id, bytes): super::KeyValue| {
+            ExchangeId::from_slice(&id)
+                .filter(|_| !Location::parse_all(&bytes).iter().any(|it| it.has_certificate))
+        };
+        Ok(self.0.database.scan(INDEX, &[])?.filter_map(move |stored| stored.map(uncertified).transpose()))
     }
 
     /// Notes that these members of the epoch have erased their shares.

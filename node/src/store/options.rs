@@ -3,7 +3,8 @@
 use std::fmt;
 
 use rocksdb::{
-    BlockBasedIndexType, BlockBasedOptions, Cache, DBCompressionType, Options, WriteBufferManager,
+    BlockBasedIndexType, BlockBasedOptions, Cache, ChecksumType, DBCompressionType, Options,
+    WriteBufferManager,
 };
 
 /// Each database's write buffers get this fraction of the budget. An epoch has three databases, so during a
@@ -90,6 +91,9 @@ impl MemoryBudget {
     /// What is not set here keeps RocksDB's default: checksums are written and verified, and paranoid checks are on.
     pub(super) fn column_options(&self, filters: BloomFilterPolicy) -> Options {
         let mut blocks = BlockBasedOptions::default();
+        // What all released versions read. A later RocksDB may have other defaults.
+        blocks.set_format_version(7);
+        blocks.set_checksum_type(ChecksumType::XXH3);
         blocks.set_block_cache(&self.cache);
         blocks.set_cache_index_and_filter_blocks(true);
         if filters != BloomFilterPolicy::None {

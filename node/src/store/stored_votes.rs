@@ -62,7 +62,7 @@ pub(crate) fn parse_acknowledgements(
 
 /// Reads the votes in a witness database, or in a copy that has nothing else.
 #[derive(Clone)]
-pub struct StoredVotes(Database);
+pub struct StoredVotes(pub(crate) Database);
 
 impl StoredVotes {
     pub(crate) const fn new(witness: Database) -> Self {

@@ -77,11 +77,11 @@ pub(super) fn make_stamp(path: &Path) -> Result<WalRecordMarker, Error> {
     Ok(stamp)
 }
 
-/// The logs of the database at `path`, the oldest first; none if there is no database yet.
-fn logs(path: &Path) -> io::Result<Vec<PathBuf>> {
+/// The logs of the database at `path`, by number; none if there is no database yet.
+pub(super) fn logs(path: &Path) -> io::Result<BTreeMap<u64, PathBuf>> {
     let mut logs = BTreeMap::new();
     let entries = match fs::read_dir(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(logs),
         entries => entries?,
     };
     for entry in entries {
@@ -90,7 +90,7 @@ fn logs(path: &Path) -> io::Result<Vec<PathBuf>> {
         let number = name.to_str().and_then(|name| name.strip_suffix(".log")?.parse::<u64>().ok());
         logs.extend(number.map(|number| (number, entry.path())));
     }
-    Ok(logs.into_values().collect())
+    Ok(logs)
 }
 
 /// Reads a log. Returns nothing if it is gone because the database is open elsewhere, which RocksDB will report.
@@ -103,7 +103,7 @@ fn read(log: &Path) -> io::Result<Vec<u8>> {
 
 /// Describes the first gap in the logs of the database at `path` that is followed by further records, if there is one.
 pub(super) fn hole(path: &Path, stamp: Option<WalRecordMarker>) -> io::Result<Option<String>> {
-    for path in logs(path)? {
+    for path in logs(path)?.into_values() {
         let log = read(&path)?;
         let (end, _) = ends(&log);
         if is_followed(&log, end, stamp) {
@@ -119,7 +119,7 @@ pub(super) fn hole(path: &Path, stamp: Option<WalRecordMarker>) -> io::Result<Op
 
 /// Makes RocksDB report corruption where a log of the database at `path` has zeros instead of the start of a record.
 pub(super) fn mark(path: &Path) -> io::Result<()> {
-    for path in logs(path)? {
+    for path in logs(path)?.into_values() {
         let log = read(&path)?;
         let (_, end) = ends(&log);
         // Neither a length nor a type.
@@ -137,7 +137,7 @@ pub(super) fn mark(path: &Path) -> io::Result<()> {
 
 /// Truncates a torn last record from the newest log of the database at `path`. Returns whether there was one.
 pub(super) fn cut(path: &Path, stamp: Option<WalRecordMarker>) -> io::Result<bool> {
-    let Some(newest) = logs(path)?.pop() else { return Ok(false) };
+    let Some((_, newest)) = logs(path)?.pop_last() else { return Ok(false) };
     let log = fs::read(&newest)?;
     let Some(begin) = torn(&log, stamp) else { return Ok(false) };
     let file = OpenOptions::new().write(true).open(&newest)?;

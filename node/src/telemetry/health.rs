@@ -164,7 +164,12 @@ impl ReadinessMonitor {
              a hung disk"
                 .to_owned()
         });
+        let (own, newest) = (self.own.contact.view.member_by_name(&self.own.name), self.own.history.trust());
+        let is_removed = own.is_some_and(|(_, own)| newest.view().member_by_key(own.key_id()).is_none());
         let leader = match consensus.leader() {
+            None if is_removed => {
+                Some("this server was removed from the cluster: stop it once `fairpostctl health` is fine")
+            }
             None => Some("no leader is known"),
             Some(_) if consensus.leads_without_quorum() => Some(
                 "this server is the leader, but no majority answers it: the others may follow another leader",
@@ -184,7 +189,7 @@ impl ReadinessMonitor {
         ];
         let checks = checks.map(|(name, because)| ReadinessCheck::new(name, because));
         let mut order = checks.each_ref();
-        if witness.is_closed() {
+        if witness.is_closed() && !is_removed {
             // No leader changes that.
             order.swap(3, 4);
         }

@@ -8,8 +8,9 @@ use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Timestamp;
 
 use super::Acknowledgements;
+use super::cluster_health::SHARE_WAITS;
 use crate::coordinator::RequestCoordinator;
-use crate::host::conditions::Conditions;
+use crate::host::conditions::{ConditionKind, Conditions};
 use crate::host::{clock, resource_usage};
 use crate::keys::{TlsFile, backup_record};
 use crate::reconfiguration::handover::EpochHandover;
@@ -42,7 +43,9 @@ impl LocalStatus {
     }
 
     pub fn node_conditions(&self) -> NodeConditions {
-        let all = self.conditions.all().into_iter();
+        let lost = self.history.lost_proofs();
+        let lost = (lost > 0).then(|| (ConditionKind::Proofs, format!("{lost} verdicts have no proof here")));
+        let all = lost.into_iter().chain(self.conditions.all());
         let conditions = all.map(|(kind, text)| Condition { kind: kind.word().into(), text }).collect();
         let members = (0..).zip(self.contact.view.members());
         let silent = members.filter(|(index, _)| self.contact.peers.is_unreachable(*index));
@@ -65,6 +68,8 @@ impl LocalStatus {
         // Health looks only now and then.
         let closed = || witness.closed_because().filter(|_| witness.is_closed());
         let not_ready = self.contact.drain.reason().or_else(closed).or_else(|| self.health.not_ready());
+        let is_waiting = !witness.may_sign() && !witness.is_closed();
+        let not_ready = not_ready.map(|reason| if is_waiting { reason + SHARE_WAITS } else { reason });
         let disk = resource_usage::disk(&self.data);
         let waits = witness.longest_uncertified();
         let role = match raft.role {

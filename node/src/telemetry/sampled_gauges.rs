@@ -15,6 +15,7 @@ use tokio::time::sleep_until;
 use tracing::{info, warn};
 
 use super::LocalStatus;
+use super::cluster_health::{AlarmKind, leading_number};
 use crate::coordinator::RequestCoordinator;
 use crate::host::conditions::ConditionKind;
 use crate::host::shutdown::halted;
@@ -112,7 +113,12 @@ impl GaugeSamplingTask {
     }
 
     fn sample_conditions(&self) {
-        let (view, reported) = (&self.own.contact.view, self.own.node_conditions());
+        let (view, mut reported) = (&self.own.contact.view, self.own.node_conditions());
+        let mut known = self.own.acknowledgements.all(clock::now()).into_iter();
+        let known =
+            known.find(|it| it.alarm == AlarmKind::ProofsLost.word()).map(|it| leading_number(&it.comment));
+        let proofs = ConditionKind::Proofs.word();
+        reported.conditions.retain(|set| set.kind != proofs || Some(leading_number(&set.text)) > known);
         let count =
             |kind: ConditionKind| reported.conditions.iter().filter(|set| set.kind == kind.word()).count();
         for kind in ConditionKind::ALL {

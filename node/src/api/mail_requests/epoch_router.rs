@@ -142,6 +142,9 @@ impl RequestRouter {
             (oldest, is_consulted) = (before, false);
         }
         let forwarding = RequestForwarder::new(&self.history, request, &oldest, TargetEpoch::Earlier)?;
+        if is_decided && method == Method::Proof {
+            return Ok(Route::Forward(forwarding.or_else(super::elsewhere())));
+        }
         let is_over = self.past_epochs(&oldest, &exchange, created).rule_out_verdict(is_decided);
         Ok(Route::Forward(forwarding.or_else(if is_over { over() } else { self.not_here(oldest.epoch()) })))
     }

@@ -69,9 +69,9 @@ fn of_file(share: Option<KeyShareFile>, config: &Config, is_locked: bool) -> Old
     match share {
         None => OldShare::Missing,
         Some(share) if share.held() != KeyShareAvailability::Locked => OldShare::Usable,
+        Some(_) if config.passphrase.is_none() => OldShare::Encrypted,
         Some(_) if is_locked => OldShare::Locked,
-        Some(_) if config.passphrase.is_some() => OldShare::Usable,
-        Some(_) => OldShare::Encrypted,
+        Some(_) => OldShare::Usable,
     }
 }
 
@@ -221,7 +221,7 @@ impl Handover for ReconfigurationService {
         off(move || {
             if !is_named || !matches!(old_share(ending.as_deref(), Some(&joining)), Ok(OldShare::Locked)) {
                 return Err(not_now(
-                    &"this server has no locked key share for which that reconfiguration waits",
+                    &"that change waits for no locked key share whose owner has configured a new passphrase",
                 ));
             }
             let is_encrypted = joining.forgo_old_share().map_err(|error| not_now(&error))?;

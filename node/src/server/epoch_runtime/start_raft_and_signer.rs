@@ -246,6 +246,9 @@ async fn recover(setting: &Setting<'_>, share: &mut dyn KeyShareProvider) -> Res
     {
         log.forget().await?;
     }
+    if disks.log.is_stand_in() {
+        log.forget().await?;
+    }
     // Whatever has become of its share since.
     if witness.rolled_back()?.is_some() {
         log.mark_rolled_back();

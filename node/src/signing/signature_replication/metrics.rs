@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 
-const MISSING: &str = "fairpost_proofs_missing";
+pub(crate) const MISSING: &str = "fairpost_proofs_missing";
 const OLDEST: &str = "fairpost_oldest_missing_proof_seconds";
 const WAITING: &str = "fairpost_token_copies_waiting";
 const COPIED: &str = "fairpost_tokens_copied_total";
@@ -12,8 +12,7 @@ const COPIED: &str = "fairpost_tokens_copied_total";
 pub fn describe() {
     describe_gauge!(
         MISSING,
-        "Decided exchanges that this server cannot prove alone yet, because it is still fetching their token or \
-         quorum certificate."
+        "Verdicts, also of past epochs, that this server cannot prove: it lacks their token or quorum certificate."
     );
     describe_gauge!(
         OLDEST,
@@ -23,12 +22,12 @@ pub fn describe() {
     describe_counter!(COPIED, "Verified tokens that this server has received from other members.");
     describe_gauge!(WAITING, "Tokens from other members that this server has yet to verify and store.");
     waiting(0);
-    missing(0, Duration::ZERO);
+    gauge!(MISSING).set(0);
+    oldest_missing(Duration::ZERO);
     counter!(COPIED).absolute(0);
 }
 
-pub(super) fn missing(count: usize, oldest: Duration) {
-    gauge!(MISSING).set(count as f64);
+pub(super) fn oldest_missing(oldest: Duration) {
     gauge!(OLDEST).set(oldest.as_secs_f64());
 }
 

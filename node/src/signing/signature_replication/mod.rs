@@ -60,6 +60,15 @@ struct Inner {
     pending: VerificationQueue,
     own: Arc<OwnShares>,
     made: mpsc::Sender<ReplicatedThresholdSignature>,
+    missing: parking_lot::Mutex<MissingProofs>,
+}
+
+/// How many verdicts this server can't prove alone.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct MissingProofs {
+    pub all: u64,
+    /// Those whose quorum certificate the other members have not supplied when asked.
+    pub lost: u64,
 }
 
 /// Looks up tokens, and accepts new ones for replication or verification.
@@ -67,6 +76,10 @@ struct Inner {
 pub struct ReplicationHandle(Arc<Inner>);
 
 impl ReplicationHandle {
+    pub fn missing(&self) -> MissingProofs {
+        *self.0.missing.lock()
+    }
+
     /// Whether a token for this verdict is here, verified or not.
     pub fn has(&self, exchange: &ExchangeId, verdict: Verdict) -> Result<bool, store::Error> {
         Ok(self.0.pending.has(exchange, verdict) || self.0.ledger.token(exchange, verdict)?.is_some())
@@ -209,6 +222,7 @@ impl ReplicationTask {
             pending: VerificationQueue::default(),
             own: witness.own_shares(),
             made: sender,
+            missing: parking_lot::Mutex::default(),
         });
         (Self { inner: Arc::clone(&inner), made, index, members }, ReplicationHandle(inner))
     }
@@ -231,7 +245,7 @@ impl ReplicationTask {
             () = verification::run(&inner, Senders::Blamed) => {}
             () = inner.pending.report() => {}
             () = survey.run() => {}
-            () = Box::pin(summarize_proofs(&inner, &votes)) => {}
+            () = Box::pin(summarize_proofs(&inner, &votes)), if !votes.0.is_stand_in() => {}
         }
     }
 }

@@ -20,7 +20,7 @@ use futures::future::join_all;
 use tokio::time::{sleep_until, timeout};
 use tracing::{info, warn};
 
-use super::{Inner, metrics};
+use super::{Inner, MissingProofs, metrics};
 use crate::host::{background_work, ticker};
 use crate::ledger::MailOutcomeLookup as _;
 use crate::members::PeerRpcClient;
@@ -67,8 +67,7 @@ struct Lacking {
     /// When something is done about it.
     due: Instant,
     pause: Duration,
-    /// Whether a token is here that is yet to be checked.
-    comes: bool,
+    lack: Lack,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -130,15 +129,19 @@ impl MissingSignatureScanner {
             if let Err(error) = looked.await {
                 warn!(%error, "failed to scan this server's delivery records for missing proofs; will retry");
             }
-            let missing = || self.lacking.values().filter(|lacking| !lacking.comes);
+            let missing = || self.lacking.values().filter(|lacking| lacking.lack != Lack::Check);
             let oldest = missing().map(|lacking| lacking.since.elapsed()).max();
-            metrics::missing(missing().count(), oldest.unwrap_or_default());
+            metrics::oldest_missing(oldest.unwrap_or_default());
+            let lost = missing().filter(|lacking| lacking.lack == Lack::Certificate).count() as u64;
+            *self.inner.missing.lock() = MissingProofs { all: missing().count() as u64, lost };
         }
     }
 
     /// Goes on through the ledger, up to where it ended at the last look.
     async fn look(&mut self) -> Result<(), Error> {
         let (database, from) = self.inner.ledger.proved_from()?;
+        // The watermark counts on the certificates in the witness database.
+        let from = if self.witness.has_lost_store() { 1 } else { from };
         if database != self.database {
             // What came with a snapshot came without tokens, and without certificates.
             (self.database, self.next, self.written) = (database, from, from);
@@ -159,8 +162,13 @@ impl MissingSignatureScanner {
             // Without a thread, the next look starts at the same entry.
             let Ok(found) = found else { return Ok(()) };
             let now = Instant::now();
-            let new =
-                |sequence| Lacking { sequence, since: now, due: now + EVERY, pause: EVERY, comes: false };
+            let new = |sequence| Lacking {
+                sequence,
+                since: now,
+                due: now + EVERY,
+                pause: EVERY,
+                lack: Lack::Token,
+            };
             self.lacking.extend(found?.into_iter().map(|(sequence, exchange)| (exchange, new(sequence))));
             self.next = end + 1;
             if self.next <= settled {
@@ -220,7 +228,7 @@ impl MissingSignatureScanner {
             if lack == Lack::Nothing {
                 self.lacking.remove(exchange);
             } else if let Some(lacking) = self.lacking.get_mut(exchange) {
-                lacking.comes = lack == Lack::Check;
+                lacking.lack = lack;
                 all.push((*exchange, lack));
             }
         }
@@ -259,7 +267,7 @@ impl MissingSignatureScanner {
     /// Writes down up to where nothing is missing.
     async fn write(&mut self) -> Result<(), Error> {
         let first = self.lacking.values().map(|lacking| lacking.sequence).min().unwrap_or(self.next);
-        if first > self.written {
+        if first > self.written && !self.witness.has_lost_store() {
             self.inner.ledger.put_proved_from(self.database, first).await?;
             if self.written == 1 {
                 info!(

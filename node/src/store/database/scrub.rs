@@ -19,9 +19,15 @@ pub struct DatabaseScrub {
     path: PathBuf,
     column: usize,
     from: Vec<u8>,
+    /// Whether damage was on record at the beginning. Each key is then also looked up, which reads the filters.
+    pub is_recheck: bool,
 }
 
 impl Ledger {
+    pub(crate) fn database(&self) -> Database {
+        self.generation().database.clone()
+    }
+
     pub fn scrub(&self) -> DatabaseScrub {
         self.generation().database.scrub()
     }
@@ -42,6 +48,7 @@ impl Database {
             path: self.0.path.clone(),
             column: 0,
             from: Vec::new(),
+            is_recheck: damage::reason(self.path()).is_some(),
         }
     }
 
@@ -60,7 +67,7 @@ impl Database {
                 return Err(Error::Corrupt { path: self.path().to_owned(), reason });
             }
         }
-        Ok(())
+        self.guard_files()
     }
 }
 
@@ -79,6 +86,9 @@ impl DatabaseScrub {
                 if bytes >= STEP_BYTES {
                     self.from = key.into_vec();
                     return Ok(Some(bytes));
+                }
+                if self.is_recheck {
+                    database.get_once(*column, &key)?;
                 }
                 bytes += key.len() + value.len();
             }

@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use fairpost_proto::cluster_config::View;
+use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::trust::Trust;
 
@@ -71,6 +72,25 @@ impl DamagedHistory {
     pub fn concerns(&self, epoch: u32) -> bool {
         self.contents.contains_key(&epoch)
             || self.contents.is_empty() && self.epoch.is_none_or(|own| own == epoch)
+    }
+
+    /// Reads the records in the index of the closed store at `path`.
+    pub(in crate::store) fn read_proofs(
+        path: &Path,
+        memory: &MemoryBudget,
+        trust: &Trust,
+        found: &mut dyn FnMut(Result<VerdictRecord, Error>),
+    ) -> Result<(), Error> {
+        let store = PastEpochStore::load(Database::open_read_only(path, &COLUMNS, memory)?, memory)?;
+        for epoch in store.linked_epochs() {
+            let ledger = LinkedLedger::open_as(&store.ledger_path(epoch), memory, true)?;
+            store.0.linked.lock().insert(epoch, Arc::new(ledger));
+        }
+        for stored in store.0.database.scan(INDEX, &[])? {
+            let best = ExchangeId::from_slice(&stored?.0).and_then(|id| store.find(trust, &id).transpose());
+            best.into_iter().for_each(&mut *found);
+        }
+        Ok(())
     }
 
     pub(super) fn open_store(&self, memory: &MemoryBudget) -> Result<Option<PastEpochStore>, Error> {

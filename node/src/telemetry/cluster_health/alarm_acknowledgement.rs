@@ -16,8 +16,8 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 
-use super::StatusResponse;
 use super::alarms::{AlarmKind, Finding};
+use super::{StatusResponse, leading_number};
 
 /// The maximum number of acknowledgements that are read from one member. An honest member reports no more.
 pub const MOST: usize = 256;
@@ -51,6 +51,9 @@ pub struct Acknowledgement {
 pub(super) fn alarms(found: Vec<Finding>, acknowledged: &[Acknowledgement]) -> Vec<Alarm> {
     let alarm = |(kind, member, text): Finding| {
         let known = acknowledged.iter().find(|known| known.alarm == kind.word() && known.member == member);
+        // A further loss alarms again.
+        let lost = if kind == AlarmKind::ProofsLost { leading_number(&text) } else { 0 };
+        let known = known.filter(|known| leading_number(&known.comment) >= lost);
         let acknowledged_until = known.map(|known| known.until.clone());
         Alarm { alarm: Some(kind.word()), member, text, page: kind.page(), acknowledged_until }
     };

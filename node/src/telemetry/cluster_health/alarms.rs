@@ -44,6 +44,8 @@ pub(super) fn all(
     let mut alarms = Vec::new();
     alarms.extend(ailing.map(|(node, text)| of(kind::of_node_problem(node))((&node.name, text))));
     alarms.extend(answers.iter().flat_map(|(name, answer)| super::conditions::alarms(name, answer)));
+    let lost = super::conditions::lost_proofs(answers, view.quorum().f());
+    alarms.extend(lost.map(whole(AlarmKind::ProofsLost)));
     alarms.extend(super::links::alarms(nodes));
     alarms.extend(epochs(view, answers).map(of(AlarmKind::Epoch)));
     alarms.extend(half_ended(answers).map(of(AlarmKind::Epoch)));

@@ -36,12 +36,14 @@ use serde::Serialize;
 
 pub use alarm_acknowledgement::{Acknowledgement, Alarm, MOST as MOST_ACKNOWLEDGED};
 pub use alarms::{AlarmKind, authority, node_problem};
-pub use conditions::ShareBackup;
+pub use conditions::{ShareBackup, leading_number};
 pub use history::{EpochHandoverStatus, FetchProgress, ReplicationStatus};
 pub use reconfiguration::PendingReconfiguration;
 pub(super) use response::clean;
 pub use response::{StatusQuery, StatusResponse, explain};
 
+/// Ends the reason why a server is not ready, until its rollback check has passed.
+pub(super) const SHARE_WAITS: &str = "; its key share is intact, and waits for the other members";
 const VERSION: u32 = 1;
 /// Roles in which a node's Raft runs and votes in elections.
 const VOTERS: [&str; 3] = ["leader", "follower", "candidate"];
@@ -148,6 +150,9 @@ pub enum KeyShareStatus {
     /// It does not match the public commitment.
     Bad,
     Unknown,
+    /// It is intact, and waits for the rollback check.
+    #[serde(rename = "closed")]
+    Waiting,
 }
 
 impl std::fmt::Display for KeyShareStatus {
@@ -157,6 +162,7 @@ impl std::fmt::Display for KeyShareStatus {
             Self::Closed => "closed",
             Self::Bad => "bad",
             Self::Unknown => "unknown",
+            Self::Waiting => "intact",
         })
     }
 }
@@ -230,6 +236,8 @@ impl Report {
                 .and_then(PendingReconfiguration::alarm)
                 .map(|text| (AlarmKind::Change, None, text)),
         );
+        let can_refresh = quorum.margin >= 0 && leader.is_some() && answers.len() == quorum.members;
+        conditions::advise_on_damage(&mut found, can_refresh);
         let alarms: Vec<String> = found.iter().map(|(.., text)| text.clone()).collect();
         let acknowledged = alarm_acknowledgement::standing(view, &answers, now);
         let alarm_details = alarm_acknowledgement::alarms(found, &acknowledged);
@@ -351,6 +359,7 @@ fn expiry(status: &NodeStatus) -> Option<Timestamp> {
 fn share(status: &NodeStatus) -> KeyShareStatus {
     match status.share() {
         ShareState::Working => KeyShareStatus::Working,
+        ShareState::Closed if status.not_ready_because.ends_with(SHARE_WAITS) => KeyShareStatus::Waiting,
         ShareState::Closed => KeyShareStatus::Closed,
         ShareState::Bad => KeyShareStatus::Bad,
         ShareState::Unspecified => KeyShareStatus::Unknown,

@@ -140,7 +140,7 @@ fn state(node: &MemberStatus) -> (Look, &'static str) {
 fn share_class(share: Option<KeyShareStatus>) -> &'static str {
     match share {
         Some(KeyShareStatus::Bad) => "bad",
-        Some(KeyShareStatus::Closed | KeyShareStatus::Unknown) => "warning",
+        Some(KeyShareStatus::Closed | KeyShareStatus::Waiting | KeyShareStatus::Unknown) => "warning",
         Some(KeyShareStatus::Working) | None => "",
     }
 }

@@ -39,11 +39,13 @@ pub enum AlarmKind {
     History,
     /// No member has a copy of a past epoch.
     HistoryLost,
+    /// Verdicts within the retention period have no proof.
+    ProofsLost,
 }
 
 impl AlarmKind {
     /// All kinds, starting with those that are about one member (see [`AlarmKind::is_members`]).
-    pub const ALL: [Self; 18] = [
+    pub const ALL: [Self; 19] = [
         Self::NoAnswer,
         Self::NotReady,
         Self::ShareClosed,
@@ -62,6 +64,7 @@ impl AlarmKind {
         Self::Change,
         Self::History,
         Self::HistoryLost,
+        Self::ProofsLost,
     ];
 
     /// Its word, and the page and heading that say what to do, in this program's documentation.
@@ -85,6 +88,7 @@ impl AlarmKind {
             Self::Change => ("change", "docs/incidents.md#a-stalled-change"),
             Self::History => ("history", "docs/incidents.md#fairposthistoryatrisk"),
             Self::HistoryLost => ("history-lost", "docs/incidents.md#lost-history"),
+            Self::ProofsLost => ("proofs-lost", "docs/incidents.md#fairpostproofslost"),
         }
     }
 
@@ -111,6 +115,7 @@ impl AlarmKind {
                 | Self::Change
                 | Self::History
                 | Self::HistoryLost
+                | Self::ProofsLost
         )
     }
 }
