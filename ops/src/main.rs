@@ -45,14 +45,12 @@ const VERBS: &[Entry] = &[
 /// The headings of `--help`, and the subcommands under each. A heading needs several words: scripts that parse the
 /// help take a single word for the end of `Commands:`.
 const GROUPS: &[(&str, &[&str])] = &[
-    ("Bootstrap a cluster", &["init", "node", "operator", "auditor", "proposal", "key", "ca"]),
-    (
-        "Monitor and troubleshoot",
-        &["status", "health", "alarm", "doctor", "storage", "config", "debug", "refusals", "bench"],
-    ),
-    ("Reconfigure and upgrade", &["member", "change", "upgrade"]),
-    ("Manage key shares and certificates", &["share", "cert", "authority"]),
-    ("Audit and back up", &["exchange", "evidence", "audit", "blame", "backup"]),
+    ("Daily checks and backups", &["status", "health", "alarm", "backup"]),
+    ("Find and repair a fault", &["doctor", "storage", "exchange", "refusals", "config", "debug"]),
+    ("Audit the evidence", &["audit", "evidence", "blame"]),
+    ("Reconfigure and upgrade", &["member", "operator", "auditor", "change", "upgrade"]),
+    ("Manage keys and certificates", &["share", "key", "cert", "authority"]),
+    ("Set up a cluster", &["init", "node", "proposal", "ca", "bench"]),
     ("Shell integration and help", &["completions", "man", "help"]),
 ];
 

@@ -137,6 +137,23 @@ pub async fn status(cluster: &Cluster) -> Result<Report, OperatorKeyRejected> {
     Ok(Report { version: 1, members: members.collect() })
 }
 
+/// Starts a scrub on these members, and returns at once.
+///
+/// # Errors
+///
+/// If they refuse the key, as they do an auditor's.
+pub async fn start_scrub(cluster: &Cluster, members: &[Member]) -> Result<(), String> {
+    let refusals = members.iter().map(|member| async move {
+        let said =
+            timeout(cluster.patience, client(cluster, member).ok()?.start_scrub(StartScrubRequest {})).await;
+        match said.ok()? {
+            Ok(_) => Some(Ok(())),
+            Err(status) => (status.code() == Code::PermissionDenied).then(|| Err(explain(&status))),
+        }
+    });
+    join_all(refusals).await.into_iter().flatten().min().unwrap_or(Ok(()))
+}
+
 /// Starts a scrub on these members, and waits for its end.
 pub async fn scrub(cluster: &Cluster, members: &[Member]) -> Report {
     let scrubs = members.iter().map(|member| async move {

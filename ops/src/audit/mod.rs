@@ -19,7 +19,7 @@
 //! |---|---|
 //! | 0 | all logs are valid and agree, up to the shortest |
 //! | 1 | a file can't be read |
-//! | 2 | some logs could not be fetched or compared, an epoch is missing or ends early, or none was freshly fetched |
+//! | 2 | some logs could not be fetched or compared, an epoch or proofs are missing, or none was freshly fetched |
 //! | 4 | a log is invalid, servers contradict each other, or misconduct is proven |
 //! | 75 | no server answered |
 //!

@@ -30,6 +30,7 @@ pub fn table(report: &Report) -> String {
     for gap in &report.incomplete_epochs {
         text.push_str(&format!("\nepoch {} is INCOMPLETE: {}\n", gap.epoch, gap.reason));
     }
+    text.extend(report.lost_proofs.map(|lost| lost.to_string()));
     let mut audited: Vec<u32> = report.epochs().map(|epoch| epoch.epoch).collect();
     audited.reverse();
     let mut scope = numbered(&audited);

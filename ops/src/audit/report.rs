@@ -7,7 +7,9 @@ use serde::Serialize;
 
 use super::compare::{LogComparison, LogDivergence, ProvenMisconduct, add};
 use super::fetch::FetchedLogs;
-use crate::cluster::MemberResponse;
+use crate::backup::LostProofs;
+use crate::backup::inventory::Inventory;
+use crate::cluster::{Cluster, MemberResponse};
 use crate::evidence::{self, IncompleteEpoch, StoredEpochSize};
 use crate::misbehavior;
 
@@ -61,6 +63,8 @@ pub struct Report {
     pub convicted: Vec<ProvenMisconduct>,
     /// The nodes' accusations against members; null if no node was queried.
     pub blames: Option<Vec<misbehavior::MisbehaviorRecord>>,
+    /// Null if no node was queried.
+    pub lost_proofs: Option<LostProofs>,
 }
 
 /// The audit result for one epoch.
@@ -205,6 +209,7 @@ impl Report {
             skipped_epochs,
             convicted,
             blames: None,
+            lost_proofs: None,
         };
         report.judge();
         report
@@ -227,12 +232,22 @@ impl Report {
         self.judge();
     }
 
+    /// Counts the verdicts that no member can prove.
+    pub async fn count_lost_proofs(&mut self, cluster: &Cluster, fetched: &[FetchedLogs]) {
+        let files = fetched.iter().flat_map(|epoch| &epoch.sources).map(|source| &source.path);
+        self.lost_proofs = Some(LostProofs::ask(cluster, &Inventory::of(&cluster.trust, files)).await);
+        self.judge();
+    }
+
     fn judge(&mut self) {
         self.state = if !self.epochs().all(AuditedEpoch::is_valid) || !self.convicted.is_empty() {
             AuditResult::Invalid
         } else if self.epochs().all(AuditedEpoch::is_unreached) {
             AuditResult::Unreached
-        } else if !self.epochs().all(AuditedEpoch::is_complete) || !self.incomplete_epochs.is_empty() {
+        } else if !self.epochs().all(AuditedEpoch::is_complete)
+            || !self.incomplete_epochs.is_empty()
+            || self.lost_proofs.is_some_and(LostProofs::is_alarming)
+        {
             AuditResult::Incomplete
         } else {
             AuditResult::Clean

@@ -5,17 +5,26 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
+use fairpost_api::v1::GetExchangeRequest;
+use fairpost_node::host::resource_usage;
 use fairpost_proto::cluster_config::Member;
+use fairpost_proto::ids::ExchangeId;
+use tokio::time::timeout;
 
-use super::completeness::ProvedMailFlags;
 use super::false_erasures::FalseErasures;
+use super::inventory::Inventory;
 use super::segments::{LogSegment, file_name, name, parts};
 use super::summary::RecordCounts;
-use super::{Error, mail_outcomes_file};
-use crate::cluster::Cluster;
-use crate::evidence::Error::{Broken, Lacks, Log, Other, Unreached};
+use super::{APART, Error, mail_outcomes_file};
+use crate::cluster::{Cluster, in_epoch};
+use crate::evidence::Error::{Lacks, Other, Refused, Room, Unreached};
 use crate::evidence::{self, Options, Progress, StoredEpochSize, export_from};
-use crate::operator::now;
+
+/// So many leaves at the end of a log are fetched again if one lacks its proof. About earlier ones a member is asked
+/// first, since some never get one.
+const TAIL: u64 = 4096;
+/// The most leaves that a member is asked about.
+const QUESTIONS: usize = 1000;
 
 /// A file that was added to the backup.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -30,16 +39,15 @@ pub struct DownloadedFile {
 }
 
 /// The files of one epoch.
-pub(super) struct EpochFiles<'a> {
+pub(super) struct EpochFiles<'a, 't> {
     cluster: &'a Cluster,
     folder: &'a Path,
     progress: Progress<'a>,
     pub(super) epoch: u32,
-    quorum: usize,
     parts: Vec<LogSegment>,
     records: Vec<PathBuf>,
-    /// Of all parts, once they have been read.
-    coverage: Option<ProvedMailFlags>,
+    /// Of the whole backup.
+    inventory: &'a mut Inventory<'t>,
     pub(super) new: Vec<DownloadedFile>,
 }
 
@@ -48,18 +56,19 @@ fn io(path: &Path) -> impl Fn(io::Error) -> Error + use<> {
     move |source| Error::Io { path: path.clone(), source }
 }
 
-impl<'a> EpochFiles<'a> {
+impl<'a, 't> EpochFiles<'a, 't> {
     pub(super) fn open(
         cluster: &'a Cluster,
         folder: &'a Path,
         epoch: u32,
         progress: Progress<'a>,
+        inventory: &'a mut Inventory<'t>,
     ) -> Result<Self, Error> {
-        let quorum = cluster.trust.view_of(epoch).ok_or(evidence::Error::NoEpoch { epoch })?.quorum().q();
+        cluster.trust.view_of(epoch).ok_or(evidence::Error::NoEpoch { epoch })?;
         let records = mail_outcomes_file::files(folder)?.into_iter().filter(|(found, _)| *found == epoch);
         let records = records.map(|(_, path)| path).collect();
         let parts = parts(folder)?.into_iter().filter(|part| part.header.epoch == epoch).collect();
-        Ok(Self { cluster, folder, progress, epoch, quorum, parts, records, coverage: None, new: Vec::new() })
+        Ok(Self { cluster, folder, progress, epoch, parts, records, inventory, new: Vec::new() })
     }
 
     /// The size of the log; `None` if there are no parts.
@@ -81,13 +90,9 @@ impl<'a> EpochFiles<'a> {
         paths.map(|path| Ok((file_name(path), fs::metadata(path).map_err(io(path))?.len()))).collect()
     }
 
-    /// Reads the files and counts their contents.
-    pub(super) fn count(&mut self) -> Result<RecordCounts, Error> {
-        let has_log = !self.parts.is_empty();
-        let coverage = self.coverage()?;
-        let (log_size, (verdicts, proofs)) =
-            (has_log.then_some(coverage.size()), coverage.verdicts_and_proofs());
-        let mut amount = RecordCounts { log_size, verdicts, proofs, ..RecordCounts::default() };
+    /// Reads the files of records and counts them.
+    pub(super) fn count(&self) -> Result<RecordCounts, Error> {
+        let mut amount = RecordCounts { log_size: self.size(), ..RecordCounts::default() };
         for path in &self.records {
             let (records, proofs) = count_records(path)?;
             (amount.records, amount.record_proofs) =
@@ -96,50 +101,50 @@ impl<'a> EpochFiles<'a> {
         Ok(amount)
     }
 
-    fn coverage(&mut self) -> Result<&ProvedMailFlags, Error> {
-        let coverage = match self.coverage.take() {
-            Some(coverage) => coverage,
-            None => {
-                let mut coverage = ProvedMailFlags::new(0, self.quorum, now());
-                self.parts.iter().try_for_each(|part| coverage.add(part).map(drop))?;
-                coverage
-            }
-        };
-        Ok(self.coverage.insert(coverage))
-    }
-
-    /// For a running epoch: downloads the log after the last part, starting earlier if recent leaves of that part lack
-    /// tokens or votes. Uses the first of `members` that sends all of it.
-    pub(super) async fn continue_log(&mut self, members: &[&Member]) -> Result<(), Error> {
-        let last = self.parts.iter().max_by_key(|part| part.header.size);
-        let mut coverage = ProvedMailFlags::new(last.map_or(0, LogSegment::from), self.quorum, now());
-        last.map(|last| coverage.add(last)).transpose()?;
-        let mut members = members.to_vec();
-        let (node, part) = loop {
-            let downloaded = self.download(&members, coverage.first_recent_lacking()).await;
-            let failed = match &downloaded {
-                Err(Error::Export(Broken { node, .. } | Log { node, .. })) if members.len() > 1 => {
-                    members.iter().position(|member| member.name == *node)
+    /// Adds what this member's log has beyond the backup. `size` is the size that it reports, if it does.
+    pub(super) async fn continue_log(&mut self, member: &Member, size: Option<u64>) -> Result<(), Error> {
+        // A resumed download ends where the log ended then.
+        loop {
+            let from = Box::pin(self.first_wanted(member)).await.min(size.unwrap_or(u64::MAX));
+            let (part, is_resumed) = match self.download(member, from).await {
+                // Its log is another one, or shorter. Neither keeps it from having proofs.
+                Err(Error::OtherLog { .. } | Error::Export(Refused { .. })) if from > 0 => {
+                    self.download(member, 0).await?
                 }
-                _ => None,
+                downloaded => downloaded?,
             };
-            let Some(failed) = failed else { break downloaded? };
-            members.remove(failed);
-        };
-        if coverage.add(&part)? || self.parts.is_empty() {
-            self.coverage = None;
-            self.add_part(node, part)
-        } else {
-            remove(&part.path)
+            self.add_if_new(member.name.clone(), part)?;
+            if !is_resumed {
+                return Ok(());
+            }
         }
     }
 
-    /// For an epoch that has ended: downloads this member's log from the first leaf that lacks anything. The member
-    /// was chosen for what it claims to have, so its log is verified before it counts.
-    pub(super) async fn complete_log(&mut self, member: &Member) -> Result<(), Error> {
-        let mut coverage = self.coverage()?.clone();
-        let (node, part) = self.download(&[member], coverage.first_lacking()).await?;
-        if !coverage.add(&part)? && !self.parts.is_empty() {
+    /// What follows the last checkpoint may have been replaced since.
+    async fn first_wanted(&self, member: &Member) -> u64 {
+        let signed = self.inventory.checkpoints.get(&self.epoch).map_or(0, |checkpoint| checkpoint.size);
+        for (asked, (index, exchange)) in self.inventory.lacking(self.epoch).enumerate() {
+            if index + TAIL >= signed
+                || asked >= QUESTIONS
+                || self.proves(member, exchange).await != Some(false)
+            {
+                return index.min(signed);
+            }
+        }
+        signed
+    }
+
+    async fn proves(&self, member: &Member, exchange: ExchangeId) -> Option<bool> {
+        let request = GetExchangeRequest { exchange: exchange.as_bytes().to_vec(), addresses: false };
+        let mut client = self.cluster.audit(member).ok()?;
+        let said = timeout(self.cluster.patience, client.get_exchange(in_epoch(Some(self.epoch), request)));
+        let said = said.await.ok()?.ok()?.into_inner();
+        Some(said.token_verdict != 0 && said.rounds.iter().any(|round| round.certified))
+    }
+
+    fn add_if_new(&mut self, node: String, part: LogSegment) -> Result<(), Error> {
+        let difference = self.inventory.compare(&part.path);
+        if !difference.adds && Some(part.header.size) <= self.size() {
             return remove(&part.path);
         }
         let progress = |done, all| (self.progress)(&format!("verifying epoch {}", self.epoch), done, all);
@@ -149,8 +154,21 @@ impl<'a> EpochFiles<'a> {
             remove(&part.path)?;
             return Err(evidence::Error::Log { node, reason }.into());
         }
-        self.coverage = Some(coverage);
+        self.refuse_contradiction(&node, &part.path, difference.contradicts)?;
         self.add_part(node, part)
+    }
+
+    /// The file must have been verified.
+    fn refuse_contradiction(&self, node: &str, file: &Path, mail: Option<ExchangeId>) -> Result<(), Error> {
+        let Some(mail) = mail.filter(|_| !self.folder.ends_with(APART)) else { return Ok(()) };
+        remove(file)?;
+        let finding = format!("{node} has another verdict on mail {mail}");
+        Err(Error::RolledBack { path: self.folder.to_owned(), finding })
+    }
+
+    /// A member that sends without end leaves room for the others.
+    fn room(&self) -> Option<u64> {
+        resource_usage::disk(self.folder).map(|(free, _)| free - free / 10)
     }
 
     /// Downloads and verifies this member's verdict records.
@@ -158,13 +176,19 @@ impl<'a> EpochFiles<'a> {
         let (trust, node, next) = (&self.cluster.trust, member.name.clone(), self.next()?);
         let header =
             mail_outcomes_file::FileHeader { cluster: trust.cluster(), epoch: self.epoch, replaces_log };
-        if let Err(error) = mail_outcomes_file::fetch(self.cluster, member, header, &next, None).await {
+        if let Err(error) = mail_outcomes_file::fetch(self.cluster, member, header, &next, self.room()).await
+        {
             remove(&next)?;
             return Err(error.into());
         }
         if let Some(reason) = mail_outcomes_file::verify(&next, trust, |_| ())?.problem {
             remove(&next)?;
             return Err(evidence::Error::Log { node, reason }.into());
+        }
+        let difference = self.inventory.compare(&next);
+        self.refuse_contradiction(&node, &next, difference.contradicts)?;
+        if !difference.adds && (!replaces_log || self.extent(None)?.replaces_log) {
+            return remove(&next);
         }
         let path = self.unused(&mail_outcomes_file::name(self.epoch));
         fs::rename(&next, &path).map_err(io(&path))?;
@@ -185,28 +209,32 @@ impl<'a> EpochFiles<'a> {
     }
 
     /// Downloads the log starting at the entry that contains leaf `from`, or resumes that download. Returns the
-    /// server's name and the new part.
-    async fn download(&self, members: &[&Member], from: u64) -> Result<(String, LogSegment), Error> {
+    /// new part, and whether it was resumed.
+    async fn download(&self, member: &Member, from: u64) -> Result<(LogSegment, bool), Error> {
         let next = self.next()?;
         let options =
-            Options { node: None, epoch: Some(self.epoch), out: Some(next.clone()), from, room: None };
+            Options { node: None, epoch: Some(self.epoch), out: Some(next.clone()), from, room: self.room() };
         let interrupted = next.with_extension("part");
-        let export = async || Box::pin(export_from(self.cluster, members, &options, self.progress)).await;
+        let export = async || Box::pin(export_from(self.cluster, &[member], &options, self.progress)).await;
         let exported = match export().await {
             // What was interrupted last time is from a server that does not answer now, or begins elsewhere.
-            Err(Other { .. } | Unreached { .. } | Lacks { .. }) if interrupted.exists() => {
+            Err(Other { .. } | Unreached { .. } | Lacks { .. } | Refused { .. }) if interrupted.exists() => {
                 remove(&interrupted)?;
-                export().await?
+                export().await
             }
-            exported => exported?,
+            exported => exported,
         };
+        if matches!(exported, Err(Room { .. })) {
+            remove(&interrupted)?;
+        }
+        let exported = exported?;
         let part = LogSegment::read(&next)?;
         if part.from() > from || !self.leads_to(&part)? {
             remove(&next)?;
             let path = self.parts.last().map_or(self.folder, |last| &last.path).to_owned();
             return Err(Error::OtherLog { node: exported.node, path });
         }
-        Ok((exported.node, part))
+        Ok((part, exported.resumed.is_some()))
     }
 
     /// Whether some part has the log from which `new` continues.
@@ -242,6 +270,7 @@ impl<'a> EpochFiles<'a> {
     fn added(&mut self, path: &Path, node: String, leaves: Option<u64>) -> Result<(), Error> {
         File::open(self.folder).and_then(|folder| folder.sync_all()).map_err(io(self.folder))?;
         let bytes = fs::metadata(path).map_err(io(path))?.len();
+        self.inventory.add(path);
         self.new.push(DownloadedFile { path: path.to_owned(), bytes, node, leaves });
         Ok(())
     }

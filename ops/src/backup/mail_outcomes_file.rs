@@ -17,7 +17,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::Error;
 pub(crate) use fetch::fetch;
-pub(crate) use verify::{VerifiedRecords, verify};
+pub(crate) use verify::{VerifiedRecords, check, verify};
 
 const TAG: &str = "fairpost/verdict-file/v1";
 pub(crate) const EXTENSION: &str = "verdicts";

@@ -22,15 +22,19 @@
 //! - A truncated part, or one from a different log, does not count as part of the backup ([`verify`](verify()); test
 //!   `a_backup_grows_by_what_is_new`).
 //! - A new backup has all epochs, or reports the missing ones (`a_new_backup_has_all_epochs`, `lost_epochs_are_named`).
+//! - No member decides what a backup has (`a_backup_asks_every_member`).
 //! - Saving only adds files. An interrupted save resumes on the next run ([`BackupWriter`]).
 
-mod completeness;
 mod download;
 pub(crate) mod false_erasures;
+pub(crate) mod inventory;
+mod lost_proofs;
 pub(crate) mod mail_outcomes_file;
+mod old_data;
 mod render;
 mod restore;
 mod revocations;
+mod rollback;
 mod save;
 mod segments;
 mod summary;
@@ -47,13 +51,18 @@ use fairpost_proto::ids::ClusterId;
 use crate::{evidence, settings};
 
 pub use download::DownloadedFile;
+pub use lost_proofs::LostProofs;
+pub use old_data::OldData;
 pub use render::{listed, saved_lines, table};
 pub(crate) use restore::take_folder;
-pub use restore::{RestoreSummary, restore};
+pub use restore::{RestoreSummary, restore, restore_with};
 pub use revocations::{VerifiedRevocations, save_revocations};
 pub use save::{BackupWriter, SavedEpoch};
 pub use segments::{LogSegment, parts};
-pub use verify::{EpochBackupReport, Report, VerifiedFile, verify};
+pub use verify::{EpochBackupReport, Report, VerifiedFile, verify, verify_with};
+
+/// The directory in a backup for what a cluster has after a rollback. It is a backup of its own.
+pub const APART: &str = "diverged";
 
 /// Why a backup cannot be saved, verified or restored.
 #[derive(Debug, thiserror::Error)]
@@ -90,16 +99,20 @@ pub enum Error {
     #[error(transparent)]
     Export(#[from] evidence::Error),
     /// The server's log does not continue from the end of the backup.
-    #[error(
-        "the log of {node} does not continue from the end of {path}: the logs have diverged, or one was truncated. \
-         Save into a new directory, and run `fairpostctl audit`"
-    )]
+    #[error("the log of {node} does not continue the one in {path}")]
     OtherLog {
         /// The server.
         node: String,
         /// The last part.
         path: PathBuf,
     },
+    /// The cluster has less than it has signed before, or contradicts it.
+    #[error(
+        "the cluster may have been ROLLED BACK, since it does not match what it has signed in this backup: {finding}. \
+         Keep {path}, stop all servers, and follow docs/operating/recovery.md#all-servers-were-rolled-back. What the \
+         servers have now goes to {path}/{APART}"
+    )]
+    RolledBack { path: PathBuf, finding: String },
     /// The backup failed verification.
     #[error("the backup failed verification, and nothing was restored: {0}")]
     Invalid(String),
@@ -124,7 +137,7 @@ pub enum Error {
         /// The server's data directory.
         path: PathBuf,
     },
-    /// The server's files do not say which epoch it is in.
+    /// A server's files or answers are of no use.
     #[error("{0}")]
     Server(String),
 }

@@ -38,8 +38,9 @@ pub fn listed(folder: &Path) -> Result<String, Error> {
 
 /// Formats what was saved of one epoch.
 pub fn saved_lines(epoch: u32, saved: &SavedEpoch) -> String {
-    let SavedEpoch { size, records, new, gap } = saved;
+    let SavedEpoch { size, records, new, gap, skipped } = saved;
     let mut text = String::new();
+    text.extend(skipped.iter().map(|reason| format!("epoch {epoch}: skipped a member: {reason}\n")));
     for file in new {
         let (path, node, bytes) = (file.path.display(), &file.node, file.bytes);
         text.push_str(&match file.leaves {
@@ -92,12 +93,17 @@ pub fn table(report: &Report) -> String {
     for gap in &report.incomplete_epochs {
         text.push_str(&format!("\nepoch {} is INCOMPLETE: {}", gap.epoch, gap.reason));
     }
+    text.push_str(&format!("\n\n{}", report.lost_proofs));
+    text.extend(report.old_data.iter().map(ToString::to_string));
     text.push_str(match (report.valid, report.complete) {
-        (true, true) => "\n\nthe backup is valid\n",
-        (true, false) => {
-            "\n\nincomplete: its files are valid, but epochs are missing. Run `fairpostctl backup save`\n"
+        (true, true) => "the backup is valid\n",
+        (true, false) if report.incomplete_epochs.is_empty() => {
+            "incomplete: its files are valid, but proofs are missing\n"
         }
-        (false, _) => "\n\nthe backup is NOT valid\n",
+        (true, false) => {
+            "incomplete: its files are valid, but epochs are missing. Run `fairpostctl backup save`\n"
+        }
+        (false, _) => "the backup is NOT valid\n",
     });
     text
 }

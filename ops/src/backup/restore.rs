@@ -19,7 +19,7 @@ use fairpost_proto::trust::Trust;
 
 use super::false_erasures::FalseErasures;
 use super::segments::{LogSegment, TRUST, parts};
-use super::{Error, mail_outcomes_file, revocations, verify};
+use super::{Error, OldData, mail_outcomes_file, revocations, verify};
 use crate::evidence::Progress;
 use crate::{local_servers, settings};
 
@@ -50,6 +50,20 @@ pub struct RestoreSummary {
 ///
 /// If the backup is not valid, has nothing from before the member's epoch, or the member's data can't be written.
 pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<RestoreSummary, Error> {
+    Ok(restore_with(folder, None, config, progress)?.0)
+}
+
+/// Like [`restore`], but also takes the proofs that only a server's old `data` directory has.
+///
+/// # Errors
+///
+/// As [`restore`], or if `data` has no databases.
+pub fn restore_with(
+    folder: &Path,
+    data: Option<&Path>,
+    config: &Path,
+    progress: Progress<'_>,
+) -> Result<(RestoreSummary, Option<OldData>), Error> {
     let load = |path: &Path| Config::load_from_outside(path).map_err(settings::Error::from);
     let (first, newest) = (load(config)?, load(&local_servers::newest(config)?)?);
     let (trust, epoch) = own_epoch(&newest)?;
@@ -90,11 +104,13 @@ pub fn restore(folder: &Path, config: &Path, progress: Progress<'_>) -> Result<R
             epochs.insert(view.epoch(), EpochImportStatus::Complete);
         }
     }
+    let old = data.map(|data| OldData::restore(data, &trust, epoch, &history)).transpose()?;
     for (epoch, completeness) in epochs {
         history.finish(epoch, completeness)?;
         restored.exchanges += history.state(epoch).verdicts;
     }
-    Ok(restored)
+    history.database().flush_logs()?;
+    Ok((restored, old))
 }
 
 fn check(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<(), Error> {

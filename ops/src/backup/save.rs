@@ -1,19 +1,28 @@
-//! Incremental backup: selects a server for each epoch, and checks that the epoch is complete afterwards.
+//! Incremental backup: takes from every server what the backup lacks of an epoch, and checks that it is complete.
 
+use std::cmp::Reverse;
 use std::fs::{DirBuilder, File, TryLockError};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
+use std::time::Duration;
 
 use fairpost_api::v1::Holding;
 use fairpost_proto::cluster_config::Member;
+use tokio::sync::Mutex;
+use tokio::time::timeout;
 
-use super::Error;
 use super::download::{DownloadedFile, EpochFiles};
+use super::inventory::Inventory;
 use super::segments::{TRUST, check_cluster};
 use super::summary::{CachedEpochSummary, RecordCounts};
+use super::{APART, Error, LostProofs, rollback};
 use crate::cluster::Cluster;
 use crate::evidence::{self, EpochReplicas, IncompleteEpoch, Progress, is_archived, keep_trust};
 use crate::member::find;
+
+/// The time that one member gets for an epoch, plus a second for so many leaves, so that none holds the backup up.
+const TURN: Duration = Duration::from_secs(600);
+const LEAVES_PER_SECOND: u64 = 20;
 
 /// What was saved of one epoch.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +35,8 @@ pub struct SavedEpoch {
     pub new: Vec<DownloadedFile>,
     /// What is still missing from the epoch.
     pub gap: Option<IncompleteEpoch>,
+    /// Why members have not contributed.
+    pub skipped: Vec<String>,
 }
 
 /// One run of `backup save`.
@@ -35,6 +46,7 @@ pub struct BackupWriter<'a> {
     /// The server to use for every epoch that it has.
     node: Option<&'a str>,
     holders: EpochReplicas<'a>,
+    inventory: Mutex<Inventory<'a>>,
     _lock: File,
 }
 
@@ -43,7 +55,8 @@ impl<'a> BackupWriter<'a> {
     ///
     /// # Errors
     ///
-    /// If the directory is not a backup of this cluster or is in use, or the members refuse the operator's key.
+    /// If the directory is not a backup of this cluster or is in use, the members refuse the operator's key, or
+    /// they were [rolled back](Error::RolledBack).
     pub async fn open(cluster: &'a Cluster, folder: &'a Path, node: Option<&'a str>) -> Result<Self, Error> {
         let io = |source| Error::Io { path: folder.to_owned(), source };
         check_cluster(&folder.join(TRUST), &cluster.trust)?;
@@ -55,8 +68,21 @@ impl<'a> BackupWriter<'a> {
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
             return Err(evidence::Error::Busy { path: folder.to_owned() }.into());
         }
+        let inventory = Inventory::of_backup(&cluster.trust, folder)?;
+        if !folder.ends_with(APART) {
+            Box::pin(rollback::check(cluster, folder, &inventory)).await?;
+        }
         keep_trust(&cluster.trust, folder).map_err(io)?;
-        Ok(Self { cluster, folder, node, holders, _lock: lock })
+        Ok(Self { cluster, folder, node, holders, inventory: Mutex::new(inventory), _lock: lock })
+    }
+
+    /// Counts the verdicts that the backup can't prove, and records how many of them are acknowledged.
+    ///
+    /// # Errors
+    ///
+    /// If the directory cannot be written.
+    pub async fn lost_proofs(&self) -> Result<LostProofs, Error> {
+        LostProofs::ask(self.cluster, &*self.inventory.lock().await).await.store(self.folder)
     }
 
     /// Saves the parts of this epoch that the backup does not have yet.
@@ -66,37 +92,82 @@ impl<'a> BackupWriter<'a> {
     /// If the directory cannot be read or written, or no server provides the newest epoch. A past epoch that is
     /// unavailable is reported in the result instead.
     pub async fn save(&self, epoch: u32, progress: Progress<'_>) -> Result<SavedEpoch, Error> {
-        let mut files = EpochFiles::open(self.cluster, self.folder, epoch, progress)?;
-        let view = self.cluster.view();
-        if epoch == view.epoch() {
-            let members = match self.node {
-                Some(name) => vec![find(view, name).map_err(evidence::Error::from)?],
-                None => view.members().iter().collect(),
-            };
-            files.continue_log(&members).await?;
-            return Ok(SavedEpoch {
-                size: files.size().unwrap_or_default(),
-                records: 0,
-                new: files.new,
-                gap: None,
-            });
+        let mut inventory = self.inventory.lock().await;
+        let mut files = EpochFiles::open(self.cluster, self.folder, epoch, progress, &mut inventory)?;
+        if epoch == self.cluster.view().epoch() {
+            return Box::pin(self.save_newest(files)).await;
         }
         let mut summary = CachedEpochSummary::read(self.folder, epoch);
         summary.final_size = summary.final_size.max(self.holders.final_size(epoch));
         let mut problems = Vec::new();
-        let is_reached = Box::pin(self.save_stored(&mut files, &mut summary, &mut problems)).await?
-            || Box::pin(self.save_running(&mut files, &summary, &mut problems)).await?;
+        let is_stored = Box::pin(self.save_stored(&mut files, &mut summary, &mut problems)).await?;
+        let is_reached = Box::pin(self.save_running(&mut files, &summary, is_stored, &mut problems)).await?;
         summary.write(self.folder, epoch)?;
         let mut gap = files.extent(summary.final_size)?.gap(&self.cluster.trust, epoch);
         if !is_reached {
-            gap = self.explain(gap, &files, problems)?;
+            gap = self.explain(gap, &files, std::mem::take(&mut problems))?;
         }
         Ok(SavedEpoch {
             size: files.size().unwrap_or_default(),
             records: summary.saved.records,
             new: files.new,
             gap,
+            skipped: problems,
         })
+    }
+
+    async fn save_newest(&self, mut files: EpochFiles<'_, '_>) -> Result<SavedEpoch, Error> {
+        let view = self.cluster.view();
+        self.node.map(|name| find(view, name)).transpose().map_err(evidence::Error::from)?;
+        let mut members = self.chosen(self.holders.current(), |(member, _)| member);
+        // The first one supplies nearly everything, so it should not lag.
+        let usual = self.usual(members.iter().filter_map(|(_, size)| *size));
+        members.sort_by_key(|(_, size)| Reverse(size.map(|size| size.min(usual))));
+        let (mut skipped, mut claimed, mut is_lasting) = (Vec::new(), None, false);
+        for &(member, size) in &members {
+            let wanted = usual.saturating_sub(files.size().unwrap_or_default());
+            if let Err(error) = self.in_turn(member, wanted, Box::pin(files.continue_log(member, size))).await
+            {
+                is_lasting |= !matches!(&error, Error::Export(error) if error.exit_code() == 75);
+                claimed = claimed.max(size);
+                skipped.push(of_one_server(error)?);
+            }
+        }
+        if skipped.len() == members.len() {
+            let (node, reason) = (self.node.unwrap_or("every node").into(), skipped.join("; "));
+            return Err(if is_lasting {
+                Error::Server(reason)
+            } else {
+                evidence::Error::Unreached { node, reason }.into()
+            });
+        }
+        // Otherwise a quorum has supplied its logs, and one member's word does not count against them.
+        let gap = (claimed > files.size() && skipped.len() > view.quorum().f()).then(|| IncompleteEpoch {
+            epoch: view.epoch(),
+            reason: "a member that was skipped has a longer log".into(),
+        });
+        Ok(SavedEpoch { size: files.size().unwrap_or_default(), records: 0, new: files.new, gap, skipped })
+    }
+
+    /// A size that an honest member reaches, if enough have answered; otherwise the smallest.
+    fn usual(&self, sizes: impl Iterator<Item = u64>) -> u64 {
+        let mut sizes = Vec::from_iter(sizes);
+        sizes.sort_unstable();
+        sizes.into_iter().rev().take(self.cluster.view().quorum().f() + 1).min().unwrap_or_default()
+    }
+
+    /// Limits the time for a download of about so many leaves, unless the member was named.
+    async fn in_turn(
+        &self,
+        member: &Member,
+        leaves: u64,
+        download: impl Future<Output = Result<(), Error>>,
+    ) -> Result<(), Error> {
+        let limit = TURN + Duration::from_secs(leaves / LEAVES_PER_SECOND);
+        timeout(if self.node.is_some() { Duration::MAX } else { limit }, download).await.map_err(|_| {
+            let (reason, advice) = (format!("it took more than {limit:?}"), "--node sets no limit".into());
+            evidence::Error::Broken { node: member.name.clone(), reason, advice }
+        })?
     }
 
     /// Only the server that was named, if it is among these.
@@ -108,11 +179,11 @@ impl<'a> BackupWriter<'a> {
         all
     }
 
-    /// Downloads from each member whose history store has more than the directory. Returns whether the directory then
-    /// has all that one complete copy has.
+    /// Downloads from each member whose history store has changed. Returns whether the directory then has
+    /// all that one complete copy has.
     async fn save_stored(
         &self,
-        files: &mut EpochFiles<'_>,
+        files: &mut EpochFiles<'_, '_>,
         summary: &mut CachedEpochSummary,
         problems: &mut Vec<String>,
     ) -> Result<bool, Error> {
@@ -124,10 +195,12 @@ impl<'a> BackupWriter<'a> {
             (summary.saved, summary.files) = (files.count()?, files.names()?);
             summary.fetched.clear();
         }
+        let usual = self.usual(stored.iter().map(|(_, it)| it.log_size.max(it.verdicts)));
         let (archived, partial): (Vec<_>, Vec<_>) = stored.into_iter().partition(|(_, it)| is_archived(it));
         let mut is_complete = false;
         for (member, holding) in self.chosen(archived, |(member, _)| member).into_iter().chain(partial) {
-            match self.save_copy(files, summary, member, holding).await {
+            match self.in_turn(member, usual, Box::pin(self.save_copy(files, summary, member, holding))).await
+            {
                 Ok(()) => is_complete |= is_archived(holding),
                 Err(error) => problems.push(of_one_server(error)?),
             }
@@ -138,52 +211,46 @@ impl<'a> BackupWriter<'a> {
 
     async fn save_copy(
         &self,
-        files: &mut EpochFiles<'_>,
+        files: &mut EpochFiles<'_, '_>,
         summary: &mut CachedEpochSummary,
         member: &Member,
         holding: &Holding,
     ) -> Result<(), Error> {
         let offer = RecordCounts::of(holding);
-        // A member may count in another way, or lie: it is asked once for each number that it gives.
+        // Equal numbers need not mean equal verdicts, so each member is asked once for each number that it gives.
         let is_new = summary.fetched.get(&member.name) != Some(&offer);
-        let mut has_asked = false;
-        if is_new && offer.has_better_log(&summary.saved) {
-            files.complete_log(member).await?;
-            (summary.saved, has_asked) = (files.count()?, true);
+        if is_new && holding.has_log {
+            files.continue_log(member, offer.log_size).await?;
         }
         let replaces_log = is_archived(holding) && self.holders.has_only_records(files.epoch);
-        if is_new && offer.has_better_records(&summary.saved)
-            || replaces_log && !files.extent(None)?.replaces_log
-        {
+        if is_new && holding.records > 0 || replaces_log && !files.extent(None)?.replaces_log {
             files.add_records(member, replaces_log).await?;
-            (summary.saved, has_asked) = (files.count()?, true);
         }
-        if has_asked {
-            summary.fetched.insert(member.name.clone(), offer);
+        if summary.files != files.names()? {
+            summary.saved = files.count()?;
         }
+        summary.fetched.insert(member.name.clone(), offer);
         Ok(())
     }
 
-    /// Continues the log from a server that still runs the epoch. Returns whether any server provided it.
+    /// Continues the log from the servers that still run the epoch. Returns whether any server has provided it by now.
     async fn save_running(
         &self,
-        files: &mut EpochFiles<'_>,
+        files: &mut EpochFiles<'_, '_>,
         summary: &CachedEpochSummary,
+        mut is_reached: bool,
         problems: &mut Vec<String>,
     ) -> Result<bool, Error> {
-        let epoch = files.epoch;
-        let has_all = |files: &EpochFiles<'_>| {
-            Ok::<_, Error>(files.extent(summary.final_size)?.gap(&self.cluster.trust, epoch).is_none())
-        };
+        let (epoch, trust) = (files.epoch, &self.cluster.trust);
         let mut members = self.holders.running(epoch);
-        if summary.final_size.is_none() || !has_all(files)? {
+        let has_all =
+            summary.final_size.is_some() && files.extent(summary.final_size)?.gap(trust, epoch).is_none();
+        if !is_reached && !has_all {
             members.extend(self.holders.former(epoch));
         }
-        let mut is_reached = false;
+        let size = trust.view_of(epoch + 1).and_then(|next| next.previous()).map_or(0, |it| it.log_size);
         for member in self.chosen(members, |member| member) {
-            match files.continue_log(&[member]).await {
-                Ok(()) if has_all(files)? => return Ok(true),
-                // It lags, and the next one may not.
+            match self.in_turn(member, size, Box::pin(files.continue_log(member, None))).await {
                 Ok(()) => is_reached = true,
                 Err(error) => problems.push(of_one_server(error)?),
             }
@@ -196,7 +263,7 @@ impl<'a> BackupWriter<'a> {
     fn explain(
         &self,
         gap: Option<IncompleteEpoch>,
-        files: &EpochFiles<'_>,
+        files: &EpochFiles<'_, '_>,
         mut problems: Vec<String>,
     ) -> Result<Option<IncompleteEpoch>, Error> {
         let epoch = files.epoch;
@@ -216,17 +283,23 @@ impl<'a> BackupWriter<'a> {
         let details = if problems.is_empty() { problems } else { format!(" ({problems})") };
         Ok(lacks.map(|lacks| IncompleteEpoch {
             epoch,
-            reason: format!("{lacks}, and no server has a complete copy{details}"),
+            reason: format!("{lacks}, and no server has supplied a complete copy{details}"),
         }))
     }
 }
 
 /// The text of an error after which another server is worth trying; any other error as it is.
 fn of_one_server(error: Error) -> Result<String, Error> {
-    use evidence::Error::{Broken, Lacks, Log, Other, Refused, Unreached};
+    use evidence::Error::{Broken, Lacks, Log, Other, Refused, Room, Unreached};
     match error {
         Error::Export(
-            Unreached { .. } | Lacks { .. } | Broken { .. } | Refused { .. } | Other { .. } | Log { .. },
+            Unreached { .. }
+            | Lacks { .. }
+            | Broken { .. }
+            | Refused { .. }
+            | Other { .. }
+            | Log { .. }
+            | Room { .. },
         )
         | Error::OtherLog { .. } => Ok(error.to_string()),
         other => Err(other),

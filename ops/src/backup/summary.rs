@@ -1,5 +1,5 @@
-//! `EPOCH.json`: a cached summary of an ended epoch, so that a nightly backup need not reread it. It is not evidence:
-//! if it is missing, the next run recounts.
+//! `EPOCH.json`: a cached summary of an ended epoch, so that a nightly backup need not fetch it again. It is not
+//! evidence: if it is missing, the next run recounts.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -38,17 +38,6 @@ impl RecordCounts {
             record_proofs: holding.proofs.saturating_sub(verdicts),
         }
     }
-
-    pub(super) fn has_better_log(&self, other: &Self) -> bool {
-        self.log_size.is_some()
-            && (self.log_size > other.log_size
-                || self.verdicts > other.verdicts
-                || self.proofs > other.proofs)
-    }
-
-    pub(super) const fn has_better_records(&self, other: &Self) -> bool {
-        self.records > other.records || self.record_proofs > other.record_proofs
-    }
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,7 +46,7 @@ pub(super) struct CachedEpochSummary {
     pub(super) final_size: Option<u64>,
     /// The files that were counted, with their sizes in bytes.
     pub(super) files: BTreeMap<String, u64>,
-    /// The counts for these files.
+    /// The log size and the records in these files.
     pub(super) saved: RecordCounts,
     /// The counts that each member reported at the last download from it.
     pub(super) fetched: BTreeMap<String, RecordCounts>,

@@ -4,7 +4,9 @@ use std::fs::File;
 use std::io::BufReader;
 use std::path::Path;
 
-use fairpost_proto::evidence_log::{EncodedToken, Reader, Record, VerdictEvidence, VerdictRecord};
+use fairpost_proto::evidence_log::{
+    EncodedToken, Reader, Record, SignedRoot, VerdictEvidence, VerdictRecord,
+};
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::Timestamp;
 
@@ -19,35 +21,59 @@ pub(crate) struct ScannedVerdict {
     pub(crate) has_certificate: bool,
     /// Its index, if it is in a log.
     pub(crate) index: Option<u64>,
+    pub(crate) epoch: u32,
+    /// In a log: how many members have voted for it.
+    pub(crate) votes: usize,
+    /// In a log: the root after its entry.
+    pub(crate) root: Option<SignedRoot>,
 }
 
 /// Stops silently at a read error, which the file's verification reports.
 pub(crate) fn each_verdict(path: &Path, mut take: impl FnMut(ScannedVerdict)) {
-    if mail_outcomes_file::is_named_so(path) {
-        let Ok(mut reader) = mail_outcomes_file::Reader::open(path) else { return };
-        while let Ok(Some(VerdictRecord { leaf, token, nro, dropped, certificate, .. })) = reader.next() {
-            let has_certificate = certificate.is_some();
-            take(ScannedVerdict { leaf, token: Some(token), nro, dropped, has_certificate, index: None });
+    if let Ok(mut reader) = mail_outcomes_file::Reader::open(path) {
+        while let Ok(Some(VerdictRecord { epoch, leaf, token, nro, dropped, certificate, .. })) =
+            reader.next()
+        {
+            let (token, has_certificate, (index, votes, root)) =
+                (Some(token), certificate.is_some(), Default::default());
+            take(ScannedVerdict { leaf, token, nro, dropped, has_certificate, index, epoch, votes, root });
         }
         return;
     }
     let Ok(file) = File::open(path) else { return };
-    let (mut reader, mut leaves) = (Reader::new(BufReader::new(file)), Vec::new().into_iter());
+    let (mut reader, mut leaves) = (Reader::new(BufReader::new(file)), Vec::new().into_iter().enumerate());
+    let (mut epoch, mut ballots, mut root) = (0, Vec::new(), None);
     while let Ok(Some(record)) = reader.next_encoded() {
         match record {
-            Record::Entry(entry) => leaves = entry.leaves.into_iter(),
+            Record::Header(header) => epoch = header.epoch,
+            Record::Entry(entry) => {
+                let members =
+                    entry.votes.iter().filter(|it| it.vote.payload().log_root == entry.log_root).count();
+                root = Some(SignedRoot {
+                    sequence: entry.sequence,
+                    size: entry.log_size,
+                    root: entry.log_root,
+                    members,
+                });
+                (leaves, ballots) = (entry.leaves.into_iter().enumerate(), entry.votes);
+            }
             Record::Kept(VerdictEvidence { index, token, nro, dropped, .. }) => {
-                let Some(leaf) = leaves.next() else { return };
+                let Some((place, leaf)) = leaves.next() else { return };
+                let (index, has_certificate) = (Some(index), false);
+                let votes = ballots.iter().filter(|ballot| ballot.has(place)).count();
                 take(ScannedVerdict {
                     leaf,
                     token,
                     nro,
                     dropped,
-                    has_certificate: false,
-                    index: Some(index),
+                    has_certificate,
+                    index,
+                    epoch,
+                    votes,
+                    root,
                 });
             }
-            Record::Header(_) | Record::End(_) => {}
+            Record::End(_) => {}
         }
     }
 }

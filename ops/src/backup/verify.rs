@@ -9,10 +9,11 @@ use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
 use super::false_erasures::FalseErasures;
+use super::inventory::Inventory;
 use super::revocations::{self, VerifiedRevocations};
 use super::segments::{LogSegment, file_name, parts};
 use super::summary::CachedEpochSummary;
-use super::{Error, mail_outcomes_file};
+use super::{Error, LostProofs, OldData, mail_outcomes_file};
 use crate::evidence::{self, IncompleteEpoch, MemoryLimits, Progress, StoredEpochSize};
 
 /// Version of the JSON schema.
@@ -25,7 +26,7 @@ pub struct Report {
     pub version: u32,
     /// Whether all files in the backup are valid.
     pub valid: bool,
-    /// Whether it has every epoch of the trust file.
+    /// Whether it has every epoch of the trust file, and every proof that is not acknowledged as lost.
     pub complete: bool,
     /// The trusted cluster's id.
     pub cluster: String,
@@ -35,6 +36,9 @@ pub struct Report {
     pub incomplete_epochs: Vec<IncompleteEpoch>,
     /// Null for a backup from before version 0.3.0.
     pub revocations: Option<VerifiedRevocations>,
+    pub lost_proofs: LostProofs,
+    /// Null without `--data`.
+    pub old_data: Option<OldData>,
 }
 
 /// The verification result for one epoch.
@@ -77,10 +81,27 @@ pub struct VerifiedFile {
 ///
 /// If a file cannot be read, or there are no files. Problems with the contents go into the report instead.
 pub fn verify(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Report, Error> {
-    let mut report = verify_files(folder, trust, progress)?;
-    for (path, problem) in
-        FalseErasures::in_backup(&evidence::newer_trust(trust, folder), folder, None)?.problems
-    {
+    verify_with(folder, None, trust, progress)
+}
+
+/// Like [`verify`], but also looks for proofs that only a server's old `data` directory has.
+///
+/// # Errors
+///
+/// As [`verify`], or if `data` has no databases.
+pub fn verify_with(
+    folder: &Path,
+    data: Option<&Path>,
+    trust: &Trust,
+    progress: Progress<'_>,
+) -> Result<Report, Error> {
+    let (mut report, trust) = (verify_files(folder, trust, progress)?, evidence::newer_trust(trust, folder));
+    let inventory = Inventory::of_backup(&trust, folder)?;
+    report.lost_proofs = LostProofs::read(folder, &inventory);
+    report.old_data = data.map(|data| OldData::compare(data, &trust, &inventory)).transpose()?;
+    report.complete &=
+        !report.lost_proofs.is_alarming() && !report.old_data.as_ref().is_some_and(OldData::is_needed);
+    for (path, problem) in FalseErasures::in_backup(&trust, folder, None)?.problems {
         let files = report.epochs.iter_mut().flat_map(|epoch| &mut epoch.parts);
         for file in files.filter(|file| file.file == file_name(&path)) {
             file.problem.get_or_insert_with(|| format!("{problem}. `backup restore` skips such records"));
@@ -128,7 +149,17 @@ pub(super) fn verify_files(folder: &Path, trust: &Trust, progress: Progress<'_>)
     let revocations = revocations::verify(folder, trust)?;
     let valid = valid && revocations.as_ref().is_none_or(|revocations| revocations.problem.is_none());
     let (cluster, complete) = (trust.cluster().to_string(), gaps.is_empty());
-    Ok(Report { version: VERSION, valid, complete, cluster, epochs, incomplete_epochs: gaps, revocations })
+    Ok(Report {
+        version: VERSION,
+        valid,
+        complete,
+        cluster,
+        epochs,
+        incomplete_epochs: gaps,
+        revocations,
+        lost_proofs: LostProofs::default(),
+        old_data: None,
+    })
 }
 
 /// Verifies the parts of one epoch, reading each once.

@@ -4,6 +4,7 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::Parser;
+use fairpost_node::telemetry::cluster_health::AlarmKind;
 use fairpost_ops::alarm::{self, AcknowledgeRequest, AlarmList};
 use fairpost_ops::operator;
 use fairpost_ops::status::{self, ClusterHealth};
@@ -81,6 +82,11 @@ impl RunCommand for Alarm {
                     };
                 let end = operator::now().plus(Span::from_seconds(days.saturating_mul(DAY)));
                 let until = if undo { Timestamp::EPOCH } else { end };
+                let comment = if wanted.kinds.contains(&AlarmKind::ProofsLost) {
+                    format!("{} proofs: {comment}", report.lost_proofs())
+                } else {
+                    comment
+                };
                 let said = block_on(wanted.acknowledge(&cluster, until, &comment))??;
                 for (node, answer) in &said {
                     if let Err(problem) = answer {

@@ -24,9 +24,9 @@ use crate::cli::{
 #[derive(Debug, Parser)]
 #[command(after_help = "Example:\n  fairpostctl audit --dir demo --proofs proofs --report audit.json\n  \
     fairpostctl audit --cluster demo/cluster.trust --evidence n1.evidence n2.evidence\n\n\
-    Exit codes: 0 all logs are valid and agree, 1 error, 2 some logs could not be fetched or compared, an epoch is \
-    missing, or none was fetched, 4 a log is invalid, servers contradict each other, or misconduct is proven, 64 \
-    wrong usage, 75 no server answered, or interrupted.")]
+    Exit codes: 0 all logs are valid and agree, 1 error, 2 some logs could not be fetched or compared, an epoch or \
+    proofs are missing, or none was fetched, 4 a log is invalid, servers contradict each other, or misconduct is \
+    proven, 64 wrong usage, 75 no server answered, or interrupted.")]
 pub(crate) struct Audit {
     #[command(flatten)]
     files: ClusterFileArgs,
@@ -110,6 +110,7 @@ fn fetched(cluster: &Cluster, folder: &LogDirectory, epoch: Option<u32>) -> anyh
     let proofs = block_on(misbehavior::kept_proofs(cluster, &said))??;
     let mut report = with_bar(|progress| audit::audit_fetched(&cluster.trust, &fetched, progress))?;
     report.blame(&cluster.trust, &said, &proofs);
+    block_on(report.count_lost_proofs(cluster, &fetched))?;
     Ok(report)
 }
 

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
+use fairpost_ops::backup::Error::RolledBack;
 use fairpost_ops::backup::{self, BackupWriter, RestoreSummary};
 use fairpost_ops::cluster::Cluster;
 use fairpost_ops::{member, settings};
@@ -22,14 +23,14 @@ pub(crate) enum Backup {
         after_help = "Example:\n  fairpostctl backup save --cluster cluster.trust --operator ada.key /backup/post\n\n\
             The directory is created if necessary. It contains statements signed by users: treat it as personal \
             data, and start a new directory when your retention period ends.\n\n\
-            Exit codes: 0 saved, or nothing is new, 1 error, 2 an epoch is incomplete and all the rest was saved, 64 \
-            wrong usage, 75 interrupted, or no server answers: run it again."
+            Exit codes: 0 saved, or nothing is new, 1 error, or the cluster was rolled back, 2 an epoch is incomplete \
+            or verdicts have no proof, and all the rest was saved, 64 wrong usage, 75 interrupted, or no server \
+            answers: run it again."
     )]
     Save {
         #[command(flatten)]
         cluster: ClusterArgs,
-        /// The server to save from, for every epoch that it has [default: the first that answers; for a past epoch
-        /// the one with the most verdicts].
+        /// The server to save from, for every epoch that it has [default: all that answer].
         #[arg(long, value_name = "NAME")]
         node: Option<String>,
         /// Save only this epoch [default: all].
@@ -46,12 +47,15 @@ pub(crate) enum Backup {
     },
     /// Verify a backup offline: its signatures and its completeness.
     #[command(after_help = "Example:\n  fairpostctl backup verify --cluster cluster.trust /backup/post\n\n\
-        Exit codes: 0 valid and complete, 1 error, 2 an epoch is missing or ends early, 4 invalid, 64 wrong usage.")]
+        Exit codes: 0 valid and complete, 1 error, 2 an epoch or proofs are missing, 4 invalid, 64 wrong usage.")]
     Verify {
         /// The cluster's trust file, from a source that you trust. The one in the backup is used if it extends this
         /// one.
         #[arg(long, value_name = "FILE", env = "FAIRPOSTCTL_CLUSTER")]
         cluster: PathBuf,
+        /// Also check that the backup has every proof in this old data directory of a server.
+        #[arg(long, value_name = "DIR")]
+        data: Option<PathBuf>,
         #[command(flatten)]
         output: OutputArgs,
         /// The backup directory.
@@ -60,14 +64,17 @@ pub(crate) enum Backup {
     /// Restore the past epochs of a backup on one member. The other members replicate them from it.
     #[command(
         after_help = "Example:\n  fairpostctl backup restore --config /etc/fairpost/n1/fairpostd.toml /backup/post\n\n\
-            Run it on the server's machine, as the server's user, while the server is stopped. The backup is \
-            verified first, and replaces the damaged parts of the server's history.\n\n\
+            Run it on the server's machine, as the owner of its data directory, while the server is stopped. The \
+            backup is verified first, and replaces the damaged parts of the server's history.\n\n\
             Exit codes: 0 restored, 1 error, 64 wrong usage."
     )]
     Restore {
         /// The server's configuration.
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
+        /// Also restore the proofs in this old data directory of a server.
+        #[arg(long, value_name = "DIR")]
+        data: Option<PathBuf>,
         /// The backup directory.
         folder: PathBuf,
     },
@@ -81,11 +88,22 @@ impl RunCommand for Backup {
             Self::Save { cluster, node, epoch, folder } => {
                 let cluster = cluster.open()?;
                 exit_when_interrupted(None)?;
-                return block_on(Box::pin(save(&cluster, &folder, node.as_deref(), epoch, &bar)))?;
+                let save =
+                    |folder: &Path| block_on(Box::pin(save(&cluster, folder, node.as_deref(), epoch, &bar)))?;
+                let saved = save(&folder);
+                if matches!(
+                    saved.as_ref().map_err(|error| error.downcast_ref()),
+                    Err(Some(RolledBack { .. }))
+                ) && let Err(error) = save(&folder.join(backup::APART))
+                {
+                    tell(error);
+                }
+                return saved;
             }
             Self::Inspect { folder } => print(&backup::listed(&folder)?)?,
-            Self::Verify { cluster, output, folder } => {
-                let report = backup::verify(&folder, &settings::read_trust(&cluster)?, &draw);
+            Self::Verify { cluster, data, output, folder } => {
+                let report =
+                    backup::verify_with(&folder, data.as_deref(), &settings::read_trust(&cluster)?, &draw);
                 bar.clear();
                 let report = report?;
                 output.show(&report, backup::table)?;
@@ -96,10 +114,11 @@ impl RunCommand for Backup {
                     return Ok(DEGRADED.into());
                 }
             }
-            Self::Restore { config, folder } => {
-                let restored = backup::restore(&folder, &config, &draw);
+            Self::Restore { config, data, folder } => {
+                let restored = backup::restore_with(&folder, data.as_deref(), &config, &draw);
                 bar.clear();
-                let restored = restored?;
+                let (restored, old) = restored?;
+                old.iter().try_for_each(|old| print(&old.to_string()))?;
                 print(&answers_for(&restored))?;
                 match restored.revocations {
                     Some(0) => {}
@@ -133,9 +152,10 @@ async fn save(
     if let Some(name) = node.filter(|name| view.member_by_name(name).is_none()) {
         member::find(cluster.view(), name).map_err(ExitError::usage)?;
     }
-    let saver = BackupWriter::open(cluster, folder, node)
-        .await
-        .map_err(|error| ExitError::new(code(&error), error))?;
+    let saver = match BackupWriter::open(cluster, folder, node).await {
+        Err(error @ RolledBack { .. }) => return Err(error.into()),
+        opened => opened.map_err(|error| ExitError::new(code(&error), error))?,
+    };
     let (mut failed, mut is_complete) = (None, true);
     for epoch in (only.unwrap_or(0)..=last).rev() {
         let saved = Box::pin(saver.save(epoch, &|what, done, all| bar.draw(what, done, all))).await;
@@ -145,6 +165,7 @@ async fn save(
                 is_complete &= saved.gap.is_none();
                 print(&backup::saved_lines(epoch, &saved))?;
             }
+            Err(error @ RolledBack { .. }) => return Err(error.into()),
             Err(error) => {
                 tell(format!("epoch {epoch}: {error}"));
                 failed = failed.or(Some(code(&error)));
@@ -159,7 +180,9 @@ async fn save(
             failed = failed.or((last == cluster.view().epoch()).then(|| code(&error)));
         }
     }
-    Ok(failed.unwrap_or(if is_complete { 0 } else { DEGRADED }).into())
+    let lost = saver.lost_proofs().await?;
+    print(&lost.to_string())?;
+    Ok(failed.unwrap_or(if is_complete && !lost.is_alarming() { 0 } else { DEGRADED }).into())
 }
 
 /// Describes which exchanges the server will serve after a restore.

@@ -401,16 +401,24 @@ fn next_steps(change: &ApprovedChange, applied: &ReconfigurationResult, out: &Pa
     let (view, from) = (applied.trust.view(), applied.from);
     let (next, before) = (view.epoch(), view.epoch() - 1);
     let names: Vec<&str> = view.members().iter().map(|member| member.name.as_str()).collect();
-    let backups = format!(
+    let mut backups = format!(
         "All backups of key shares are now stale. The owners of {} must make new ones with `fairpostctl share copy`, \
          unless their server renews its escrow file: `fairpostctl status` lists who has none.",
         names.join(", ")
     );
+    let known =
+        applied.trust.view_of(before).map(|view| view.constitution().auditors.clone()).unwrap_or_default();
+    if view.constitution().auditors.iter().any(|auditor| !known.contains(auditor)) {
+        backups.push_str(
+            "\nA new auditor can save backups only once the servers' owners have added its key to \
+             `evidence_readers` and restarted.",
+        );
+    }
     if change.change().loss().is_some() {
         return format!(
             "Mails sealed from {from} on are handled by the servers of epoch {next}. No server of epoch {before} may \
-             run again: `fairpostctl backup restore` on one member restores the earlier verdicts.\nThe new trust \
-             file is {}; the old one remains valid.\n{backups}\n",
+             run again. Keep their data directories until `fairpostctl backup verify --data` finds every proof in \
+             them in a new backup.\nThe new trust file is {}; the old one remains valid.\n{backups}\n",
             out.display()
         );
     }

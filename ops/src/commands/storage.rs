@@ -96,6 +96,7 @@ impl RunCommand for Storage {
                 };
                 // Tells a rejected key from an outage.
                 block_on(storage::status(&cluster))??;
+                block_on(storage::start_scrub(&cluster, members))?.map_err(anyhow::Error::msg)?;
                 show(&block_on(storage::scrub(&cluster, members))?, &output)
             }
             Self::Status { cluster, output } => show(&block_on(storage::status(&cluster.open()?))??, &output),

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use fairpost_api::v1::{GetNodeStatusRequest, Holding, HoldingState, Holdings};
+use fairpost_api::v1::{GetNodeStatusRequest, Holding, HoldingState, Holdings, NodeStatus};
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
@@ -14,18 +14,28 @@ pub(crate) struct EpochReplicas<'c> {
     trust: &'c Trust,
     /// Versions before 0.2.0 report no holdings.
     answers: Vec<(&'c Member, Result<Option<Holdings>, String>)>,
+    /// The sizes of their running logs.
+    sizes: Vec<Option<u64>>,
 }
 
 impl<'c> EpochReplicas<'c> {
     /// Asks all current members.
     pub(crate) async fn ask(cluster: &'c Cluster) -> Result<Self, OperatorKeyRejected> {
         let said = cluster
-            .each(async |mut client| {
-                Ok(client.get_node_status(GetNodeStatusRequest {}).await?.into_inner().history)
-            })
+            .each(async |mut client| Ok(client.get_node_status(GetNodeStatusRequest {}).await?.into_inner()))
             .await?;
-        let answers = cluster.view().members().iter().zip(said.into_iter().map(|(_, answer)| answer));
-        Ok(Self { trust: &cluster.trust, answers: answers.collect() })
+        let size = |status: &NodeStatus| {
+            (status.epoch == cluster.view().epoch()).then_some(status.evidence_log_size)
+        };
+        let sizes = said.iter().map(|(_, answer)| answer.as_ref().ok().and_then(size)).collect();
+        let answers =
+            cluster.view().members().iter().zip(said.into_iter().map(|(_, answer)| Ok(answer?.history)));
+        Ok(Self { trust: &cluster.trust, answers: answers.collect(), sizes })
+    }
+
+    /// All current members, with the sizes that they report for the newest epoch's log.
+    pub(crate) fn current(&self) -> Vec<(&'c Member, Option<u64>)> {
+        self.answers.iter().map(|(member, _)| *member).zip(self.sizes.iter().copied()).collect()
     }
 
     fn holdings(&self, epoch: u32) -> impl Iterator<Item = (&'c Member, &Holding)> {

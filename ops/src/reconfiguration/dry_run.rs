@@ -86,8 +86,7 @@ fn describe(participant: &Participant) -> Option<&str> {
             "its key share is encrypted: `change apply` will wait for `fairpostctl share open`"
         }
         Ok(OldShare::Locked) => {
-            "its key share is locked: without `fairpostctl share open` it gets a new one, which the old passphrase \
-             does not protect"
+            "its key share is locked: it gets a new one if its owner has configured a new passphrase"
         }
         Ok(OldShare::Unspecified) => "its version cannot tell whether it can take part",
     })

@@ -7,8 +7,9 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use ed25519_dalek::SigningKey;
-use fairpost_api::v1::{ForgoOldShareRequest, OldShare, ReshareRequest};
+use fairpost_api::v1::{ForgoOldShareRequest, ReshareRequest};
 use fairpost_node::keys::atomic_file;
+use fairpost_node::reconfiguration::joining;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::key_ceremony::{Message, Misbehavior, NewShares, Resharing, ResharingTranscript};
@@ -21,8 +22,6 @@ use super::server_connections::{RETRY_INTERVAL, ServerConnection, prepare, timed
 
 /// Servers that have just been given the change take a moment: only what lasts longer is reported.
 const QUIET: Duration = Duration::from_secs(2);
-/// How long the owner of a locked share has to unlock it, if the others can do without it.
-const PASSPHRASE_TIME: Duration = Duration::from_secs(30);
 
 /// Relays messages and maintains the resharing transcript until the new shares exist.
 pub(super) async fn reshare(
@@ -79,7 +78,7 @@ pub(super) async fn reshare(
                 said
             }
         });
-        let (mut waiting, mut further, mut is_any_held_up) = (Vec::new(), false, false);
+        let (mut waiting, mut further, mut willing) = (Vec::new(), false, Vec::new());
         let mut is_any_down = false;
         for (server, answer) in servers.iter().zip(join_all(asked).await) {
             match answer.map(tonic::Response::into_inner) {
@@ -87,8 +86,13 @@ pub(super) async fn reshare(
                     for message in &said.messages {
                         further |= take(&mut resharing, &mut transcript, message);
                     }
+                    // Version 0.3.0 never says this, and would store the new share in clear.
+                    if said.lost == joining::Error::NewPassphrase.to_string()
+                        && !forgone.contains(&server.name)
+                    {
+                        willing.push(server);
+                    }
                     if !said.lost.is_empty() {
-                        is_any_held_up = true;
                         waiting.push(format!("{}: {}", server.name, said.lost));
                     }
                 }
@@ -98,8 +102,7 @@ pub(super) async fn reshare(
                 }
             }
         }
-        let is_overdue = is_any_held_up && begun.elapsed() > PASSPHRASE_TIME.min(plan.timeout / 2);
-        if further || is_overdue && forgo_locked_shares(plan, servers, &mut forgone, tell).await {
+        if further || forgo_locked_shares(plan, servers, &willing, &mut forgone, tell).await {
             continue;
         }
         let progress = resharing.progress();
@@ -127,29 +130,24 @@ fn objection(plan: &ApplyOptions<'_>, participants: &[forecast::Participant]) ->
     forecast::objection(plan.trust.view().quorum(), plan.change.change().next().quorum(), participants)
 }
 
-/// Has servers go on without their locked shares, if that completes the resharing. Returns whether `forgone` has grown.
+/// Has the `willing` go on without their shares, if that completes the resharing. Returns whether `forgone` has grown.
 async fn forgo_locked_shares(
     plan: &ApplyOptions<'_>,
     servers: &[ServerConnection],
+    willing: &[&ServerConnection],
     forgone: &mut Vec<String>,
     tell: &mut impl FnMut(&str),
 ) -> bool {
-    let (participants, before) = (forecast::ask(plan, servers).await, forgone.len());
-    if objection(plan, &participants).is_some() {
+    let before = forgone.len();
+    if willing.is_empty() || objection(plan, &forecast::ask(plan, servers).await).is_some() {
         return false;
     }
-    for (ServerConnection { name, handover, .. }, participant) in servers.iter().zip(participants) {
+    for ServerConnection { name, handover, .. } in willing {
         let request = ForgoOldShareRequest { change: plan.change.change().digest().as_bytes().to_vec() };
-        if participant.share == Ok(OldShare::Locked)
-            && !forgone.contains(name)
-            && let Ok(said) = handover.clone().forgo_old_share(timed(request)).await
-        {
-            let protection = if said.get_ref().is_encrypted {
-                "encrypted with its passphrase file"
-            } else {
-                "not encrypted until its owner runs `fairpostctl share close`"
-            };
-            tell(&format!("{name} goes on without its locked key share; the new one is {protection}"));
+        if handover.clone().forgo_old_share(timed(request)).await.is_ok() {
+            tell(&format!(
+                "{name} goes on without its locked key share; the new one is encrypted with its passphrase file"
+            ));
             forgone.push(name.clone());
         }
     }

@@ -85,7 +85,7 @@ pub(crate) fn verify(
     }
 }
 
-fn check(view: &View, batch: Vec<VerdictRecord>) -> Result<Vec<VerdictRecord>, String> {
+pub(crate) fn check(view: &View, batch: Vec<VerdictRecord>) -> Result<Vec<VerdictRecord>, String> {
     let (mut tokens, now) = (PendingSignatures::new(view.cluster(), view.public_key()), now());
     for record in &batch {
         let exchange = record.leaf.exchange;

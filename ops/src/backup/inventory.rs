@@ -1,0 +1,151 @@
+//! What a set of files proves, by mail. It takes about 100 bytes for each, and verifies nothing.
+
+use std::collections::{BTreeMap, HashMap};
+use std::path::Path;
+
+use fairpost_proto::evidence_log::SignedRoot;
+use fairpost_proto::evidence_log_leaf::Leaf;
+use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_proto::trust::Trust;
+
+use super::verdict_scan::{ScannedVerdict, each_verdict};
+use super::{Error, mail_outcomes_file, parts};
+
+/// How long after a verdict of the running epoch its quorum certificate may still be under way.
+const UNDER_WAY_MILLIS: u64 = 120_000;
+
+/// The three parts of a proof, each as a set of verdicts.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+struct Parts {
+    token: u8,
+    certificate: u8,
+    statements: u8,
+}
+
+impl Parts {
+    const fn with(self, other: Self) -> Self {
+        Self {
+            token: self.token | other.token,
+            certificate: self.certificate | other.certificate,
+            statements: self.statements | other.statements,
+        }
+    }
+
+    /// Erased statements do not count as missing.
+    const fn proved(self) -> u8 {
+        self.token & self.certificate
+    }
+}
+
+const fn bit(leaf: &Leaf) -> u8 {
+    1 << leaf.verdict.code()
+}
+
+/// What a file has beyond an inventory.
+#[derive(Default)]
+pub(super) struct Difference {
+    pub(super) adds: bool,
+    /// A mail for which it has the token of another verdict.
+    pub(super) contradicts: Option<ExchangeId>,
+}
+
+pub(crate) struct Inventory<'t> {
+    trust: &'t Trust,
+    /// With the epoch and the time of the verdict.
+    mails: HashMap<ExchangeId, (Parts, u32, Timestamp)>,
+    /// The leaves that had no proof when they were read, by epoch and index.
+    unproved: BTreeMap<(u32, u64), ExchangeId>,
+    /// For each epoch, the longest log that a quorum has signed and whose last entry has a token.
+    pub(super) checkpoints: BTreeMap<u32, SignedRoot>,
+    /// The time of the latest certified verdict. Retention goes by it, so that a wrong clock hides no loss.
+    latest: Timestamp,
+}
+
+impl<'t> Inventory<'t> {
+    pub(crate) fn of(trust: &'t Trust, files: impl IntoIterator<Item = impl AsRef<Path>>) -> Self {
+        let (mails, unproved, checkpoints) = Default::default();
+        let mut inventory = Self { trust, mails, unproved, checkpoints, latest: Timestamp::EPOCH };
+        files.into_iter().for_each(|path| inventory.add(path.as_ref()));
+        inventory
+    }
+
+    pub(super) fn of_backup(trust: &'t Trust, folder: &Path) -> Result<Self, Error> {
+        let records = mail_outcomes_file::files(folder)?.into_iter().map(|(_, path)| path);
+        Ok(Self::of(trust, parts(folder)?.into_iter().map(|part| part.path).chain(records)))
+    }
+
+    fn quorum(&self, epoch: u32) -> usize {
+        self.trust.view_of(epoch).unwrap_or(self.trust.view()).quorum().q()
+    }
+
+    fn parts_in(&self, found: &ScannedVerdict) -> Parts {
+        let set = |is_there: bool| if is_there { bit(&found.leaf) } else { 0 };
+        Parts {
+            token: set(found.token.is_some()),
+            certificate: set(found.has_certificate || found.votes >= self.quorum(found.epoch)),
+            statements: set(found.nro.is_some()),
+        }
+    }
+
+    fn known(&self, exchange: &ExchangeId) -> Parts {
+        self.mails.get(exchange).map(|(parts, ..)| *parts).unwrap_or_default()
+    }
+
+    pub(super) fn add(&mut self, path: &Path) {
+        each_verdict(path, |found| {
+            let (new, epoch, Leaf { exchange, time, .. }) = (self.parts_in(&found), found.epoch, found.leaf);
+            let mail = self.mails.entry(exchange).or_insert((new, epoch, time));
+            mail.0 = mail.0.with(new);
+            if let Some(index) = found.index.filter(|_| mail.0.proved() == 0 && found.dropped.is_none()) {
+                self.unproved.insert((epoch, index), exchange);
+            }
+            if new.certificate != 0 {
+                self.latest = self.latest.max(time);
+            }
+            if let Some(root) = found.root.filter(|root| new.token != 0 && root.members >= self.quorum(epoch))
+                && self.checkpoints.get(&epoch).is_none_or(|known| known.size < root.size)
+            {
+                self.checkpoints.insert(epoch, root);
+            }
+        });
+    }
+
+    pub(super) fn compare(&self, path: &Path) -> Difference {
+        let mut difference = Difference::default();
+        each_verdict(path, |found| {
+            let (known, new) = (self.known(&found.leaf.exchange), self.parts_in(&found));
+            difference.adds |= known.with(new) != known;
+            if known.token != 0 && new.token & !known.token != 0 {
+                difference.contradicts = Some(found.leaf.exchange);
+            }
+        });
+        difference
+    }
+
+    /// The leaves of this epoch whose mails have no proof, in order.
+    pub(super) fn lacking(&self, epoch: u32) -> impl Iterator<Item = (u64, ExchangeId)> {
+        let all = self.unproved.range((epoch, 0)..=(epoch, u64::MAX)).map(|((_, index), id)| (*index, *id));
+        all.filter(|(_, exchange)| self.known(exchange).proved() == 0)
+    }
+
+    fn is_retained(&self, epoch: u32, time: Timestamp) -> bool {
+        self.trust.view_of(epoch).is_none_or(|view| time.plus(view.parameters().retention) > self.latest)
+    }
+
+    /// Whether this verdict is within the retention period, and has no proof here.
+    pub(super) fn misses(&self, epoch: u32, leaf: &Leaf) -> bool {
+        self.known(&leaf.exchange).proved() & bit(leaf) == 0 && self.is_retained(epoch, leaf.time)
+    }
+
+    /// How many verdicts within the retention period have a token, but no proof.
+    pub(crate) fn unprovable(&self, now: Timestamp) -> u64 {
+        let lost = self.mails.values().filter(|(parts, epoch, time)| {
+            let is_recent = time.millis().abs_diff(now.millis()) < UNDER_WAY_MILLIS;
+            parts.token & parts.statements != 0
+                && parts.proved() == 0
+                && self.is_retained(*epoch, *time)
+                && !(is_recent && *epoch == self.trust.view().epoch())
+        });
+        lost.count() as u64
+    }
+}

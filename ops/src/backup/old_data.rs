@@ -1,0 +1,100 @@
+//! The proofs in a data directory that a server no longer uses: whether a backup has them all, and their rescue.
+
+use std::collections::{BTreeSet, HashSet};
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use fairpost_node::store::{PastEpochStore, read_stored_proofs};
+use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::trust::Trust;
+use serde::Serialize;
+
+use super::inventory::Inventory;
+use super::{Error, mail_outcomes_file};
+
+/// How many read errors are listed.
+const LISTED: usize = 10;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct OldData {
+    pub path: PathBuf,
+    /// How many mails have a proof there.
+    pub proofs: usize,
+    /// How many of those proofs exist only there.
+    pub missing: usize,
+    /// The first read errors.
+    pub unreadable: BTreeSet<String>,
+}
+
+impl OldData {
+    fn read(
+        path: &Path,
+        trust: &Trust,
+        mut is_missing: impl FnMut(VerdictRecord) -> Result<bool, Error>,
+    ) -> Result<Self, Error> {
+        let (mut proofs, mut missing, mut unreadable) = (HashSet::new(), HashSet::new(), BTreeSet::new());
+        let mut failure = None;
+        let databases = read_stored_proofs(path, trust, &mut |found| match found {
+            Ok(record) if record.certificate.is_some() && record.nro.is_some() && failure.is_none() => {
+                let exchange = record.leaf.exchange;
+                proofs.insert(exchange);
+                match is_missing(record) {
+                    Ok(is_missing) => missing.extend(is_missing.then_some(exchange)),
+                    Err(error) => failure = Some(error),
+                }
+            }
+            Err(error) if unreadable.len() < LISTED => drop(unreadable.insert(error.to_string())),
+            _ => {}
+        });
+        if databases == 0 {
+            return Err(Error::Server(format!("found no server's databases in {}", path.display())));
+        }
+        failure.map_or(
+            Ok(Self { path: path.to_owned(), proofs: proofs.len(), missing: missing.len(), unreadable }),
+            Err,
+        )
+    }
+
+    pub(super) fn compare(path: &Path, trust: &Trust, backup: &Inventory<'_>) -> Result<Self, Error> {
+        Self::read(path, trust, |record| Ok(backup.misses(record.epoch, &record.leaf)))
+    }
+
+    /// Adds the valid proofs of the epochs before `epoch`, unless the history has another verdict on the mail.
+    pub(super) fn restore(
+        path: &Path,
+        trust: &Trust,
+        epoch: u32,
+        history: &PastEpochStore,
+    ) -> Result<Self, Error> {
+        Self::read(path, trust, |record| {
+            match history.find(trust, &record.leaf.exchange)? {
+                Some(known) if known.leaf.verdict != record.leaf.verdict => return Ok(true),
+                Some(known) if known.certificate.is_some() => return Ok(false),
+                _ => {}
+            }
+            let Some(view) = trust.view_of(record.epoch).filter(|_| record.epoch < epoch) else {
+                return Ok(true);
+            };
+            let Ok(valid) = mail_outcomes_file::check(view, vec![record]) else { return Ok(true) };
+            history.put_records(view, valid)?;
+            Ok(false)
+        })
+    }
+
+    pub fn is_needed(&self) -> bool {
+        self.missing > 0 || !self.unreadable.is_empty()
+    }
+}
+
+impl fmt::Display for OldData {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { path, proofs, missing, unreadable } = self;
+        unreadable.iter().try_for_each(|error| writeln!(f, "unreadable: {error}"))?;
+        let advice = if self.is_needed() { ": KEEP it" } else { "" };
+        writeln!(
+            f,
+            "{} has {proofs} readable proofs, and {missing} of them exist only there{advice}",
+            path.display()
+        )
+    }
+}
