@@ -141,6 +141,16 @@ groups:
           description: "An exchange in the log of {{ $labels.instance }} has been waiting for a quorum of votes for {{ $value | humanizeDuration }}."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostexchangesstuck"
 
+      - alert: FairpostProofsLost
+        expr: sum by (job) (fairpost_conditions{kind="proofs"}) > max by (job) (fairpost_members - fairpost_quorum)
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.job }} has verdicts without a proof"
+          description: "Senders can't get the proofs of decided mails. Keep all backups and old data directories."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostproofslost"
+
       - alert: FairpostProofsMissing
         expr: max by (job, instance) (fairpost_oldest_missing_proof_seconds) > 300
         for: 5m

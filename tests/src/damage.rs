@@ -20,6 +20,19 @@ pub fn largest_table(database: &Path) -> anyhow::Result<PathBuf> {
     Ok(largest.with_context(|| format!("{} has no table", database.display()))?.path())
 }
 
+/// The files whose names contain `kind`, of all databases below `directory`.
+pub fn database_files(directory: &Path, kind: &str) -> Vec<PathBuf> {
+    let mut found = Vec::new();
+    for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
+        if entry.path().is_dir() {
+            found.extend(database_files(&entry.path(), kind));
+        } else if directory.join("CURRENT").exists() && entry.file_name().to_string_lossy().contains(kind) {
+            found.push(entry.path());
+        }
+    }
+    found
+}
+
 /// Flips one bit of a database's largest table, so many thousandths into the file.
 pub fn flip_bit(database: &Path, per_mille: u64) -> anyhow::Result<()> {
     let file = File::options().read(true).write(true).open(largest_table(database)?)?;

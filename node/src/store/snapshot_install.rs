@@ -99,6 +99,7 @@ pub(super) struct LedgerDatabase {
 impl LedgerDatabase {
     /// Marks it for removal, because it is not or no longer the current generation.
     fn retire(&self) {
+        self.database.stop_guarding();
         self.leftover.0.store(true, Ordering::SeqCst);
     }
 

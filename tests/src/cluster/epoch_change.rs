@@ -43,6 +43,15 @@ impl Cluster {
     /// Prepares the next epoch's servers, and approves the change. Names of current members stay in the cluster; other
     /// names are new members. The returned cluster has the old `trust` until the change is applied.
     pub async fn successor(&self, names: &[&str]) -> anyhow::Result<Self> {
+        self.successor_with(names, &[]).await
+    }
+
+    /// Like [`Self::successor`], for a disaster recovery from the disks of the stopped servers.
+    pub async fn recovered(&self, names: &[&str]) -> anyhow::Result<Self> {
+        self.successor_with(names, &["--loss", "0s"]).await
+    }
+
+    async fn successor_with(&self, names: &[&str], options: &[&str]) -> anyhow::Result<Self> {
         let trust = self.path().join("cluster.trust").display().to_string();
         let joins = names.iter().map(|name| {
             let before = self.nodes.iter().find(|node| node.name == **name);
@@ -52,7 +61,7 @@ impl Cluster {
                 |config| vec!["--after".into(), config],
             )
         });
-        self.next_epoch(&names.iter().copied().zip(joins).collect::<Vec<_>>(), &[]).await
+        self.next_epoch(&names.iter().copied().zip(joins).collect::<Vec<_>>(), options).await
     }
 
     /// Like [`Self::successor`], for recovery after all current servers are lost. Each server either has a backup of

@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
 
 use ed25519_dalek::SigningKey;
-use ed25519_dalek::pkcs8::EncodePublicKey as _;
+use ed25519_dalek::pkcs8::{EncodePrivateKey as _, EncodePublicKey as _};
 use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::audit_client::AuditClient;
 use fairpost_api::v1::{GetBlamesRequest, GetExchangeRequest};
@@ -61,7 +62,9 @@ async fn an_auditor_key_only_reads() {
 
     let public = cluster.path().join("auditor.pub").display().to_string();
     fs::write(&public, key.verifying_key().to_public_key_pem(Default::default()).unwrap()).unwrap();
-    begun(&cluster.change(&["auditor", "add", &public]).await.unwrap()).await;
+    let applied = cluster.change(&["auditor", "add", &public]).await.unwrap();
+    assert!(format!("{applied:?}").contains("`evidence_readers`"), "{applied:?}");
+    begun(&applied).await;
     for node in 0..4 {
         cluster.retired(node).await.unwrap();
     }
@@ -75,6 +78,15 @@ async fn an_auditor_key_only_reads() {
             AdminClient::new(channel).get_blames(GetBlamesRequest { member: "n3".into() }).await.err();
         assert_eq!([addresses, evidence].map(|status| Some(status?.code())), [refusal; 2]);
     }
+
+    let private = public.replace(".pub", ".key");
+    fs::write(&private, key.to_pkcs8_pem(Default::default()).unwrap()).unwrap();
+    fs::set_permissions(&private, fs::Permissions::from_mode(0o600)).unwrap();
+    let scrubbed = cluster.ctl(&format!("storage scrub --operator {private}")).await.unwrap();
+    assert_eq!(scrubbed.code, Some(1), "{scrubbed:?}");
+    // One member that lets it read is enough for a backup.
+    let saved = cluster.ctl(&format!("backup save --operator {private} {private}.backup")).await.unwrap();
+    assert!(saved.code == Some(0) && format!("{saved:?}").contains("n1 refuses"), "{saved:?}");
 
     begun(&cluster.change(&["auditor", "remove", &reader]).await.unwrap()).await;
     assert_eq!(permitted(&cluster, &opted_in).await, BTreeSet::new());

@@ -217,7 +217,8 @@ async fn ledgers_are_rebuilt_and_witness_databases_never() {
 
     flip_bit(&site.path(0, &witness), 100).unwrap();
     site.expect(2, "storage scrub --node n1").await;
-    site.alarm(0, "witness.damaged").await;
+    site.alarm(0, "witness is damaged").await;
+    site.alarm(0, "key refresh").await;
     let metrics = site.cluster.metrics(0).await.unwrap();
     assert!(metrics.contains("\nfairpost_share_usable 0"), "{metrics}");
     flip_bit(&site.path(0, &log), 100).unwrap();

@@ -1,6 +1,7 @@
 //! A Jepsen-style test: it injects all kinds of faults on a seeded schedule while clients run, and then checks the
 //! clients' history.
 
+mod accidents;
 mod clients;
 mod last;
 mod progress;
@@ -78,7 +79,7 @@ async fn run(seed: u64, length: Duration, progress: &Arc<Progress>) -> anyhow::R
     let over = Arc::new(AtomicBool::new(false));
     let working: Vec<_> = (0..CLIENTS)
         .map(|client| {
-            let party = clients::Party::new(&world, seed.wrapping_add(client))?;
+            let party = clients::Party::new(&world.cluster, seed.wrapping_add(client))?;
             Ok(tokio::spawn(party.work(Arc::clone(&book), Arc::clone(&over), pause)))
         })
         .collect::<anyhow::Result<_>>()?;

@@ -11,8 +11,9 @@ use crate::expression;
 use crate::metrics::documented;
 use crate::prometheus::{promtool, root};
 
-/// Alerts for clusters, and for mail gateways.
-const RULES: [&str; 2] = ["ops/alerts/fairpost.rules.yml", "ops/alerts/gateway.rules.yml"];
+/// Alerts for clusters, mail gateways and the nightly backup.
+const RULES: [&str; 3] =
+    ["ops/alerts/fairpost.rules.yml", "ops/alerts/gateway.rules.yml", "ops/alerts/backup.rules.yml"];
 
 fn text() -> String {
     RULES.map(|file| fs::read_to_string(root().join(file)).unwrap()).concat()
@@ -27,7 +28,7 @@ fn lines(key: &str) -> Vec<String> {
 
 #[test]
 fn promtool_takes_rules_and_configuration() {
-    let checked = promtool(&["check", "rules", RULES[0], RULES[1]], "");
+    let checked = promtool(&["check", "rules", RULES[0], RULES[1], RULES[2]], "");
     assert!(checked.status.success(), "{checked:?}");
     let text = String::from_utf8(checked.stdout).unwrap();
     let found = text.lines().filter_map(|line| line.trim().strip_prefix("SUCCESS: ")?.split_once(" rules"));

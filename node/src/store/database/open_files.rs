@@ -144,7 +144,15 @@ impl Database {
 
     /// Moves all data from the logs to tables, unless the manifest is lost. It blocks.
     pub fn flush_logs(&self) -> Result<(), Error> {
+        if self.0.files.lock().is_none() {
+            return Ok(());
+        }
         self.guard_files().and_then(|()| self.flush_all()).and_then(|()| self.guard_files())
+    }
+
+    /// For a database that is about to be deleted.
+    pub(in crate::store) fn stop_guarding(&self) {
+        self.0.files.lock().take();
     }
 
     /// Records a clean stop, after which the logs may be lost. Nothing may be written afterwards. It blocks.

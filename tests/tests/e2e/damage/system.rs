@@ -1,5 +1,7 @@
 //! Makes system calls fail while servers open their databases. It needs `strace` and `prlimit`.
 
+mod everywhere;
+
 use std::fs;
 
 use super::{ARCHIVED, Site};

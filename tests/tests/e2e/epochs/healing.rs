@@ -5,6 +5,8 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 use fairpost::sealed_mail::SealedMail;
+use fairpost_api::v1::ForgoOldShareRequest;
+use fairpost_api::v1::handover_client::HandoverClient;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, mail, open, prove, undecided};
 
@@ -72,17 +74,30 @@ async fn a_refresh_heals_lost_and_locked_shares() {
         .await;
     restart(&mut cluster, 0, |_| ()).await;
 
-    // No share is given up while the resharing cannot complete.
-    approved_refresh(&cluster).await;
+    // No share is given up without its owner.
+    let change = approved_refresh(&cluster).await.change().digest().as_bytes().to_vec();
+    dry_run(&cluster, 75, "will wait for `fairpostctl share open`").await;
+    let (dir, file) = (text(&cluster.path()), text(&cluster.path().join("cluster.change")));
+    waits_for("n1: this server's previous key share is encrypted", &dir, &file).await;
+    let mut handover = HandoverClient::new(cluster.operator_channel(0).unwrap());
+    let refused = handover.forgo_old_share(ForgoOldShareRequest { change }).await.unwrap_err();
+    assert!(refused.message().contains("a new passphrase"), "{refused}");
+
+    // Nor while the resharing cannot complete.
+    fs::write(&passphrase, "twelve new words").unwrap();
+    fs::write(&config, format!("passphrase = {passphrase:?}\n{}", fs::read_to_string(&config).unwrap()))
+        .unwrap();
+    restart(&mut cluster, 0, |_| ()).await;
     cluster.kill(3).unwrap();
     dry_run(&cluster, 75, "only 3 servers of the new configuration can take part").await;
-    waits_for("is encrypted", &text(&cluster.path()), &text(&cluster.path().join("cluster.change"))).await;
+    waits_for("has configured a new passphrase", &dir, &file).await;
     assert!(!cluster.data(0).join("epochs/1/data/old-share-forgone").exists());
     cluster.launch(3).unwrap();
     cluster.ready(3).await.unwrap();
 
     let told = heal(&mut cluster, "n1, stays: its key share is locked").await;
-    assert!(told.contains("n1 goes on without its locked key share; the new one is not encrypted"), "{told}");
+    assert!(told.contains("n1 goes on without its locked key share; the new one is encrypted"), "{told}");
+    assert!(!fs::read_to_string(cluster.data(0).join("epochs/1/share.toml")).unwrap().contains("\nshare = "));
     assert!(!share_file(&cluster, 0).contains("share = "));
 
     restart(&mut cluster, 1, |own| fs::remove_file(own.join("data/epochs/1/share.toml")).unwrap()).await;
@@ -127,4 +142,29 @@ async fn a_refresh_heals_an_old_disk_image() {
     assert_eq!(open(&healed, &people, &mut pending).await.unwrap(), mail());
     let proved = prove(&healed, &people, &mut withdrawn).await.unwrap();
     assert_eq!((proved.verdict, proved.epoch), (Verdict::Withdrawn, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_locked_member_can_be_replaced() {
+    let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
+    let (config, passphrase) = (text(&cluster.nodes[3].config), text(&passphrase_file(&cluster)));
+    ctl(0, &["share", "close", "--config", &config, "--timeout", "60", "--passphrase-file", &passphrase])
+        .await;
+    let card = text(&cluster.recruit("n5").await.unwrap());
+    cluster.change(&["member", "replace", "n4", "--with", &card]).await.unwrap();
+    fine(&text(&cluster.path())).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_replaced_member_says_so() {
+    let mut cluster = Cluster::start(Settings { skew_millis: 2000, ..Settings::default() }).await.unwrap();
+    cluster.kill(3).unwrap();
+    let card = text(&cluster.recruit("n5").await.unwrap());
+    cluster.change(&["member", "replace", "n4", "--with", &card]).await.unwrap();
+    for node in 0..3 {
+        cluster.retired(node).await.unwrap();
+    }
+    cluster.launch(3).unwrap();
+    let says = async || cluster.log(3).contains("this server was removed from the cluster").then_some(());
+    eventually("the reason why it is not ready", says).await.unwrap();
 }

@@ -14,9 +14,8 @@ use fairpost_proto::ids::{ExchangeId, Protocol, Span, Verdict};
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use fairpost_proto::verify;
-use fairpost_tests::certified;
-use fairpost_tests::fault_injection::FaultCluster;
 use fairpost_tests::history::{Answer, Event};
+use fairpost_tests::{Cluster, certified};
 use rand::{Rng as _, SeedableRng as _};
 use rand_chacha::ChaCha8Rng;
 
@@ -99,13 +98,13 @@ pub(super) struct Party {
 }
 
 impl Party {
-    pub(super) fn new(world: &FaultCluster, seed: u64) -> anyhow::Result<Self> {
-        let ca = world.cluster.ca();
+    pub(super) fn new(cluster: &Cluster, seed: u64) -> anyhow::Result<Self> {
+        let ca = cluster.ca();
         let person = |address| certified(&ca, address, 365, fairpost::now()).map(Arc::new);
         Ok(Self {
             sender: person("sender@example.org")?,
             recipient: person("recipient@example.org")?,
-            trust: world.cluster.trust.clone(),
+            trust: cluster.trust.clone(),
             random: ChaCha8Rng::seed_from_u64(seed),
         })
     }
@@ -154,7 +153,12 @@ impl Party {
         Ok(Client::new(self.trust.clone(), options)?)
     }
 
-    fn begin(&mut self, book: &Book, operation: &'static str, lifetime: Span) -> anyhow::Result<SealedMail> {
+    pub(super) fn begin(
+        &mut self,
+        book: &Book,
+        operation: &'static str,
+        lifetime: Span,
+    ) -> anyhow::Result<SealedMail> {
         let protocol = if self.random.r#gen() { Protocol::Cmp1 } else { Protocol::Cmp2 };
         let options = seal::Options { protocol, lifetime, now: None };
         let card = Card::parse(&self.recipient.card(fairpost::now())?)?;

@@ -154,7 +154,7 @@ async fn look(
 }
 
 /// What a node answers about an exchange, and its proof if there is a verdict.
-async fn ask_node(
+pub(super) async fn ask_node(
     trust: &Trust,
     book: &Book,
     id: ExchangeId,

@@ -1,0 +1,101 @@
+//! What a seed stands for.
+
+use rand::seq::SliceRandom as _;
+use rand::{Rng as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Accident {
+    /// The files with `kind` in their names are missing or garbled, in the databases with `database` in their paths.
+    Files {
+        kind: &'static str,
+        database: &'static str,
+        is_missing: bool,
+        lasts: Lasts,
+    },
+    Lag,
+    OperatorsClock {
+        ahead_seconds: i64,
+    },
+    /// Each command is killed after this time, and run again.
+    Interrupted {
+        after_millis: u64,
+    },
+    Repeated,
+    Nothing,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Lasts {
+    Briefly,
+    ThroughTheProcedure,
+    ForGood,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum State {
+    Running,
+    Stopped,
+    Killed,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Procedure {
+    Backup,
+    Refresh,
+    /// Of the first victim.
+    Replacement,
+    Recovery,
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct Plan {
+    pub(super) accident: Accident,
+    pub(super) victims: Vec<usize>,
+    /// Of the victims, when it strikes.
+    pub(super) state: State,
+    /// What becomes of running victims right afterwards.
+    pub(super) restart: State,
+    pub(super) procedure: Procedure,
+    pub(super) has_history: bool,
+}
+
+fn pick<T: Copy>(random: &mut ChaCha8Rng, all: &[T]) -> T {
+    *all.choose(random).unwrap()
+}
+
+impl Plan {
+    pub(super) fn draw(seed: u64) -> Self {
+        use Procedure::{Backup, Recovery, Refresh, Replacement};
+        let random = &mut ChaCha8Rng::seed_from_u64(seed);
+        let procedure = pick(random, &[Backup, Refresh, Replacement, Recovery]);
+        // After a recovery, no server runs on the old files.
+        let long = if procedure == Recovery { Lasts::ForGood } else { Lasts::ThroughTheProcedure };
+        let database = pick(random, &["", "", "witness", "witness", "ledger", "log", "history"]);
+        let accident = match random.gen_range(0..12) {
+            0 => Accident::Lag,
+            1 => Accident::OperatorsClock { ahead_seconds: pick(random, &[-86_400, -600, 600, 86_400]) },
+            2 => Accident::Interrupted { after_millis: random.gen_range(20..1500) },
+            3 => Accident::Repeated,
+            _ => Accident::Files {
+                kind: pick(
+                    random,
+                    &[".log", ".log", ".log", ".sst", ".sst", ".sst", "MANIFEST", "CURRENT", ".json"],
+                ),
+                database,
+                is_missing: random.gen_ratio(2, 3),
+                lasts: pick(random, &[Lasts::Briefly, long, Lasts::ForGood]),
+            },
+        };
+        let count = pick(random, &[1, 2, 4, 4]);
+        let victims = [0, 1, 2, 3].choose_multiple(random, count).copied().collect();
+        let [state, restart] =
+            [(); 2].map(|()| pick(random, &[State::Running, State::Stopped, State::Killed]));
+        let has_history = database == "history" || random.gen_ratio(1, 4);
+        Self { accident, victims, state, restart, procedure, has_history }
+    }
+
+    pub(super) const fn lasts(&self) -> Lasts {
+        if let Accident::Files { lasts, .. } = self.accident { lasts } else { Lasts::Briefly }
+    }
+}

@@ -1,0 +1,119 @@
+//! The manual's procedures, carried out by an operator who may have the accident himself.
+
+use std::fs;
+use std::process::{Output, Stdio};
+use std::time::Duration;
+
+use anyhow::ensure;
+use fairpost_tests::fault_injection::Clock;
+use fairpost_tests::{binary, within};
+use tokio::process::Command;
+
+use super::Site;
+use super::plan::{Accident, Lasts, Procedure};
+
+impl Site {
+    /// Runs `fairpostctl`.
+    async fn operate(&mut self, line: &str) -> anyhow::Result<Output> {
+        let mut command = Command::new(binary("fairpostctl"));
+        command.args(line.split(' ')).stdin(Stdio::null()).kill_on_drop(true);
+        match self.plan.accident {
+            Accident::OperatorsClock { ahead_seconds } => {
+                let clock = Clock::make(&self.cluster.path().join("clock"))?;
+                clock.set(ahead_seconds * 1000)?;
+                command.envs(clock.environment());
+            }
+            Accident::Interrupted { after_millis } => {
+                let mut first = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;
+                if tokio::time::timeout(Duration::from_millis(after_millis), first.wait()).await.is_err() {
+                    first.kill().await?;
+                }
+            }
+            Accident::Repeated => drop(within(line, command.output()).await??),
+            _ => {}
+        }
+        let output = within(line, command.output()).await??;
+        let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+        self.transcript.push_str(&format!("$ {line}\n{said}{}\n", output.status));
+        ensure!(output.status.success() || !said.is_empty() && !said.contains("panicked"), "{line}: {said}");
+        // What was saved before the accident was in tables, so only their loss can look like this.
+        ensure!(!said.contains("ROLLED BACK") || self.plan.lasts() != Lasts::Briefly, "{line}: {said}");
+        Ok(output)
+    }
+
+    async fn succeeds(&mut self, line: &str) -> anyhow::Result<bool> {
+        Ok(Box::pin(self.operate(line)).await?.status.success())
+    }
+
+    /// Begins or continues the procedure. Returns whether it is complete.
+    pub(super) async fn procedure(&mut self) -> anyhow::Result<bool> {
+        match self.plan.procedure {
+            Procedure::Backup => self.save().await,
+            Procedure::Refresh => self.change("key refresh").await,
+            Procedure::Replacement => {
+                if self.cluster.nodes.len() == 4 {
+                    self.cluster.recruit("n5").await?;
+                }
+                let (victim, card) = (self.plan.victims[0] + 1, self.cluster.path().join("n5/node.card"));
+                self.change(&format!("member replace n{victim} --with {}", card.display())).await
+            }
+            Procedure::Recovery => self.recover().await,
+        }
+    }
+
+    pub(super) async fn save(&mut self) -> anyhow::Result<bool> {
+        let (dir, backup) = (self.cluster.path().display().to_string(), self.backup.clone());
+        Ok(self.succeeds(&format!("backup save --timeout 20 --dir {dir} {backup}")).await?
+            && self.succeeds(&format!("backup verify --cluster {dir}/cluster.trust {backup}")).await?)
+    }
+
+    async fn change(&mut self, words: &str) -> anyhow::Result<bool> {
+        let dir = self.cluster.path().display().to_string();
+        let file = format!("{dir}/procedure.change");
+        let seconds = if self.plan.lasts() == Lasts::Briefly { 120 } else { 20 };
+        let apply = format!("--timeout {seconds} --dir {dir} {file}");
+        if fs::exists(&file)? && self.apply(&apply).await? {
+            return Ok(true);
+        }
+        let proposed = Box::pin(self.operate(&format!("{words} --dir {dir}"))).await?;
+        fs::write(&file, proposed.stdout)?;
+        Ok(self.succeeds(&format!("change approve --dir {dir} {file}")).await? && self.apply(&apply).await?)
+    }
+
+    async fn apply(&mut self, arguments: &str) -> anyhow::Result<bool> {
+        let is_applied = self.succeeds(&format!("change apply {arguments}")).await?;
+        if is_applied {
+            self.cluster.trust = fairpost::trust::load(&self.cluster.path().join("cluster.trust"))?;
+        }
+        Ok(is_applied)
+    }
+
+    /// All four survive, as they do when an accident has cost the quorum.
+    async fn recover(&mut self) -> anyhow::Result<bool> {
+        if self.lost.is_none() {
+            self.save().await?;
+            for node in 0..4 {
+                if self.cluster.process_id(node).is_some() {
+                    self.cluster.stop(node).await?;
+                }
+            }
+            let next = Box::pin(self.cluster.recovered(&["n1", "n2", "n3", "n4"])).await?;
+            self.lost = Some(std::mem::replace(&mut self.cluster, next));
+        }
+        let (old, new) = (self.lost.as_ref().unwrap().path(), self.cluster.path());
+        let (old, new, backup) = (old.display(), new.display(), self.backup.clone());
+        for (node, name) in ["n1", "n2", "n3", "n4"].into_iter().enumerate() {
+            let restore = format!(
+                "backup restore --config {new}/{name}/fairpostd.toml --data {old}/{name}/data {backup}"
+            );
+            if self.cluster.process_id(node).is_none() {
+                if !self.succeeds(&restore).await? {
+                    return Ok(false);
+                }
+                self.cluster.launch(node)?;
+            }
+        }
+        let before = format!("--cluster {old}/cluster.trust --operator {old}/operator/operator.key");
+        self.apply(&format!("{before} --timeout 120 --out {new}/cluster.trust {new}/cluster.change")).await
+    }
+}
