@@ -209,7 +209,11 @@ impl Scrubber {
             let Some(bytes) = read? else {
                 let is_running =
                     self.0.options.history.engines().iter().any(|it| it.database_paths().contains(&path));
-                return if rest.is_recheck && is_running && path.exists() { damage::clear(&path) } else { Ok(()) };
+                return if rest.is_recheck && is_running && path.exists() {
+                    damage::clear(&path)
+                } else {
+                    Ok(())
+                };
             };
             database = rest;
             self.0.status.lock().scrubbed_bytes += bytes as u64;

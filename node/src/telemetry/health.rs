@@ -167,7 +167,7 @@ impl ReadinessMonitor {
         let (own, newest) = (self.own.contact.view.member_by_name(&self.own.name), self.own.history.trust());
         let is_removed = own.is_some_and(|(_, own)| newest.view().member_by_key(own.key_id()).is_none());
         let leader = match consensus.leader() {
-            None if is_removed => {
+            known if is_removed && (known.is_none() || !witness.may_sign()) => {
                 Some("this server was removed from the cluster: stop it once `fairpostctl health` is fine")
             }
             None => Some("no leader is known"),

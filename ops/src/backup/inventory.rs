@@ -149,3 +149,64 @@ impl<'t> Inventory<'t> {
         lost.count() as u64
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use fairpost_proto::evidence_log::{Reader, Record, Writer};
+    use fairpost_proto::ids::{Span, Verdict};
+    use tempfile::NamedTempFile;
+
+    use super::*;
+    use crate::evidence::tests::{bytes, vectors};
+
+    fn log(change: impl Fn(&mut Record)) -> NamedTempFile {
+        let log = bytes(&vectors("evidence_log.json").0[0]["log"]);
+        let (mut reader, mut writer) =
+            (Reader::new(log.as_slice()), Writer::new(NamedTempFile::new().unwrap()));
+        while let Some(mut record) = reader.next().unwrap().filter(|it| !matches!(it, Record::End(_))) {
+            change(&mut record);
+            writer.put(&record.to_bytes()).unwrap();
+        }
+        writer.finish().unwrap()
+    }
+
+    #[test]
+    fn only_tokens_contradict() {
+        let (trust, whole) = (vectors("evidence_log.json").1, log(|_| ()));
+        for has_tokens in [false, true] {
+            let other = log(|record| match record {
+                Record::Entry(entry) => {
+                    let released = entry.leaves.iter_mut().filter(|leaf| leaf.verdict == Verdict::Released);
+                    released.for_each(|leaf| leaf.verdict = Verdict::Withdrawn);
+                }
+                Record::Kept(kept) => kept.token = kept.token.filter(|_| has_tokens),
+                _ => {}
+            });
+            let difference = Inventory::of(&trust, [other]).compare(whole.path());
+            assert_eq!((difference.adds, difference.contradicts.is_some()), (true, has_tokens));
+        }
+    }
+
+    #[test]
+    fn recent_and_erased_verdicts_are_not_lost() {
+        let (trust, whole) = (vectors("evidence_log.json").1, log(|_| ()));
+        let then = Inventory::of(&trust, [&whole]).latest;
+        let [bare, erased] = [false, true].map(|is_erased| {
+            log(|record| match record {
+                Record::Entry(entry) => {
+                    entry.votes.clear();
+                    entry.leaves.iter_mut().for_each(|leaf| leaf.time = then);
+                }
+                Record::Kept(kept) if is_erased => {
+                    (kept.nro, kept.evidence, kept.dropped) = (None, None, Some(then))
+                }
+                _ => {}
+            })
+        });
+        let lost =
+            |file, seconds| Inventory::of(&trust, [file]).unprovable(then.plus(Span::from_seconds(seconds)));
+        assert_eq!((lost(&bare, 60), lost(&bare, 300) > 0, lost(&erased, 300)), (0, true, 0));
+        let difference = Inventory::of(&trust, [&whole]).compare(erased.path());
+        assert!(!difference.adds && difference.contradicts.is_none());
+    }
+}

@@ -199,4 +199,15 @@ mod tests {
             assert!(heading.is_empty() || anchors.any(|anchor| anchor == heading), "{page}");
         }
     }
+
+    #[test]
+    fn a_further_loss_of_proofs_alarms_again() {
+        let (member, until, by) = Default::default();
+        let known =
+            [Acknowledgement { alarm: "proofs-lost", member, until, by, comment: "2 proofs: ".into() }];
+        let found = ["2 verdicts", "3 verdicts"].map(|text| (AlarmKind::ProofsLost, None, text.into()));
+        assert!(
+            alarms(found.into(), &known).iter().map(|it| it.acknowledged_until.is_some()).eq([true, false])
+        );
+    }
 }

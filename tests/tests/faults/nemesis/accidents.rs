@@ -26,10 +26,8 @@ use super::clients::{Book, Party, ask};
 use super::progress::Progress;
 use super::{SECONDS, SEED, number};
 use crate::scenario;
-use plan::{Accident, Lasts, Plan, State};
+use plan::{Accident, Lasts, Plan, Procedure, State, short_seed};
 
-/// What runs if neither a seed nor a duration is given.
-const SHORT_SEED: u64 = 1;
 /// Only ends a hang: a seed takes about a minute.
 const LIMIT: Duration = Duration::from_secs(1500);
 /// How long a client tries where the cluster may have stopped.
@@ -41,7 +39,7 @@ fn length() -> anyhow::Result<Duration> {
 
 scenario!(no_accident_loses_a_proof, length().unwrap() + LIMIT + super::AROUND, async {
     let (length, began, mut failed) = (length()?, Instant::now(), Vec::new());
-    let first = number(SEED)?.unwrap_or_else(|| if length.is_zero() { SHORT_SEED } else { rand::random() });
+    let first = number(SEED)?.unwrap_or_else(|| if length.is_zero() { short_seed() } else { rand::random() });
     for seed in (0..).map(|round| first.wrapping_add(round)) {
         let (plan, start) = (Plan::draw(seed), Instant::now());
         eprintln!("{SEED}={seed}: {plan:?}");
@@ -99,7 +97,7 @@ impl Site {
         let mut harmed = Box::pin(self.strike()).await.context("during the accident")?;
         if matches!(plan.accident, Accident::Files { .. }) {
             Box::pin(self.ask_all(BRIEFLY)).await?;
-            Box::pin(self.judge()).await.context("after the accident")?;
+            Box::pin(self.judge(false)).await.context("after the accident")?;
         }
         if plan.lasts() == Lasts::Briefly {
             Box::pin(self.undo(&mut harmed)).await?;
@@ -114,10 +112,11 @@ impl Site {
             self.cluster.healthy().await.context("the accident is over")?;
             ensure!(Box::pin(self.save()).await?, "the nightly backup fails although the accident is over");
         } else if is_done {
-            let _ = tokio::time::timeout(5 * BRIEFLY, self.cluster.healthy()).await;
+            let patience = if plan.procedure == Procedure::Backup { 5 * BRIEFLY } else { DEADLINE / 2 };
+            let _ = tokio::time::timeout(patience, self.cluster.healthy()).await;
         }
         Box::pin(self.ask_all(BRIEFLY)).await?;
-        Box::pin(self.judge()).await.context("in the end")
+        Box::pin(self.judge(plan.lasts() != Lasts::ForGood)).await.context("in the end")
     }
 
     /// Leaves verdicts in the history, in tables and in write-ahead logs, and a mail pending.

@@ -14,14 +14,14 @@ use super::super::last::ask_node;
 use super::Site;
 
 impl Site {
-    /// Returns what the cluster says.
-    pub(super) async fn judge(&mut self) -> anyhow::Result<String> {
+    /// Returns what the cluster says. If it `was_fine` just now, an alarm of a busy machine excuses nothing.
+    pub(super) async fn judge(&mut self, was_fine: bool) -> anyhow::Result<String> {
         let mut history = History { events: self.book.events(), nodes: 4, quorum: 3, ..History::default() };
-        let mut complaint = self.complaint().await?;
+        let mut complaint = self.complaint().await?.filter(|_| !was_fine);
         if complaint.is_none() {
             Box::pin(self.read_finally(&mut history)).await?;
             // A server may notice a loss only when it is asked.
-            complaint = self.complaint().await?;
+            complaint = self.complaint().await?.filter(|_| !was_fine);
         }
         let mut violations = check(&history).violations;
         violations.retain(|violation| match violation {

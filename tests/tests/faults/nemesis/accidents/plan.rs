@@ -99,3 +99,11 @@ impl Plan {
         if let Accident::Files { lasts, .. } = self.accident { lasts } else { Lasts::Briefly }
     }
 }
+
+/// What runs if neither a seed nor a duration is given: all members crash, and lack their write-ahead logs for a while.
+pub(super) fn short_seed() -> u64 {
+    let accident = Accident::Files { kind: ".log", database: "", is_missing: true, lasts: Lasts::Briefly };
+    let wanted = (accident, 4, State::Killed, Procedure::Backup, false);
+    let fits = |it: Plan| (it.accident, it.victims.len(), it.state, it.procedure, it.has_history) == wanted;
+    (0..u64::MAX).find(|seed| fits(Plan::draw(*seed))).unwrap()
+}
