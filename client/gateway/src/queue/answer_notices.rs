@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use fairpost::authentication::Authentication;
 use fairpost::client::ContentDisclosure;
 use fairpost::identification::Parties;
-use fairpost::{Proof, SealedMail, Span, Timestamp, Verdict};
+use fairpost::{Proof, SealedMail, Timestamp, Verdict};
 use sha2::{Digest as _, Sha256};
 
 use super::schedule::{self, PollSchedule};

@@ -16,8 +16,8 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 
-use super::StatusResponse;
 use super::alarms::{AlarmKind, Finding};
+use super::{StatusResponse, leading_number};
 
 /// The maximum number of acknowledgements that are read from one member. An honest member reports no more.
 pub const MOST: usize = 256;
@@ -51,6 +51,9 @@ pub struct Acknowledgement {
 pub(super) fn alarms(found: Vec<Finding>, acknowledged: &[Acknowledgement]) -> Vec<Alarm> {
     let alarm = |(kind, member, text): Finding| {
         let known = acknowledged.iter().find(|known| known.alarm == kind.word() && known.member == member);
+        // A further loss alarms again.
+        let lost = if kind == AlarmKind::ProofsLost { leading_number(&text) } else { 0 };
+        let known = known.filter(|known| leading_number(&known.comment) >= lost);
         let acknowledged_until = known.map(|known| known.until.clone());
         Alarm { alarm: Some(kind.word()), member, text, page: kind.page(), acknowledged_until }
     };
@@ -195,5 +198,16 @@ mod tests {
                 headings.map(|line| line.trim_start_matches(['#', ' ']).to_lowercase().replace(' ', "-"));
             assert!(heading.is_empty() || anchors.any(|anchor| anchor == heading), "{page}");
         }
+    }
+
+    #[test]
+    fn a_further_loss_of_proofs_alarms_again() {
+        let (member, until, by) = Default::default();
+        let known =
+            [Acknowledgement { alarm: "proofs-lost", member, until, by, comment: "2 proofs: ".into() }];
+        let found = ["2 verdicts", "3 verdicts"].map(|text| (AlarmKind::ProofsLost, None, text.into()));
+        assert!(
+            alarms(found.into(), &known).iter().map(|it| it.acknowledged_until.is_some()).eq([true, false])
+        );
     }
 }
