@@ -47,6 +47,14 @@ pub fn read(typed: &str) -> Result<Address, Error> {
     if named.is_some_and(|(name, address)| is_list(name, address)) {
         return Err(Error::Several { found: typed.chars().take(SHOWN).collect() });
     }
+    if let Some((name, rest)) = named
+        && let Some((_, start)) = name.rsplit_once('<')
+        && start.contains(char::is_alphabetic)
+        && !start.contains(|char: char| char.is_whitespace() || "@>\")".contains(char))
+    {
+        // In `Paul <paul<weber@example.net>` the last bracket is a slip, and what follows it is somebody else.
+        return Err(Error::LocalPart { found: format!("{start}<{rest}").chars().take(SHOWN).collect() });
+    }
     let text = named.map_or(typed, |(_, address)| address.trim());
     let found = || text.chars().take(SHOWN).collect();
     let Some((local, domain)) = text.rsplit_once('@') else { return Ok(Address::parse(text)?) };
@@ -149,6 +157,7 @@ mod tests {
             "\"a@example.net, A\"",
             "27\" @ Home",
             "Muster, Ben",
+            "Ben <3",
             "\"Ben \\\" @ home\"",
             "B@example.net",
         ] {
@@ -159,6 +168,7 @@ mod tests {
     #[test]
     fn what_no_signature_can_have_names_the_cause() {
         assert!(matches!(read("müller@example.org"), Err(Error::LocalPart { .. })));
+        assert!(matches!(read("Paul <paul<weber@example.net>"), Err(Error::LocalPart { .. })));
         for bad in ["anna@exa mple.org", "anna@-example.org", "anna@", "anna@a..b", "anna@a_b.example"] {
             assert!(matches!(read(bad), Err(Error::Domain { .. })), "{bad}: {:?}", read(bad));
         }

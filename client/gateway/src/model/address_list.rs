@@ -31,6 +31,27 @@ pub(crate) fn read_address_list(text: &str, limit: usize) -> Result<Vec<Address>
     Ok(list)
 }
 
+/// The words of a valid list that count as a name or another cell, but could also stand for a further person.
+pub(crate) fn ambiguous_words(text: &str) -> Vec<&str> {
+    let mut found = Vec::new();
+    for line in text.split(['\n', '\r']) {
+        if row(line).is_some() {
+            // An address that has lost its at sign looks like a web site.
+            found.extend(line.split('\t').map(str::trim).filter(|cell| {
+                let ending = cell.rsplit_once('.').map_or("", |(_, ending)| ending);
+                ending.len() > 1 && ending.chars().all(char::is_alphabetic) && !cell.contains([' ', '@'])
+            }));
+        } else if !line.contains(';') {
+            let is_list = line.matches('@').count() > 1;
+            found.extend(entries(line).filter_map(|entry| {
+                let (start, _) = entry.trim_matches([',', ' ']).rsplit_once(',')?;
+                (!start.contains(['"', '@']) && (is_list || start.contains(' '))).then_some(start.trim())
+            }));
+        }
+    }
+    found
+}
+
 /// The addresses in a row of a spreadsheet, whose other cells may hold anything.
 fn row(line: &str) -> Option<Vec<Address>> {
     let mut found = Vec::new();
@@ -46,16 +67,18 @@ fn row(line: &str) -> Option<Vec<Address>> {
 }
 
 fn read_line(line: &str) -> Result<Vec<Address>, AddressListError> {
-    let (mut found, mut commas_separate) = (Vec::new(), false);
+    let (mut found, mut after_bare) = (Vec::new(), None);
     for typed in entries(&display_line(line, usize::MAX)) {
         let entry = typed.trim_matches([';', ',', ' ']);
         if entry.is_empty() {
             continue;
         }
         let plain: Option<Vec<_>> = entry.split(' ').map(bare).collect();
-        // After `a@example.net,` the entry `Carl Roth, Ben <b@example.net>` is two people.
+        // After `a@example.net,` the entry `Carl Roth, Ben <b@example.net>` is two people. After `a@example.co;` the
+        // entry `uk, Ben <b@example.net>` has the end of that address.
+        let commas_separate = after_bare == Some(',') || after_bare == Some(';') && !typed.starts_with(' ');
         let is_two = commas_separate && !entry.starts_with('"') && entry.contains(',');
-        commas_separate = plain.is_some() && typed.ends_with(',');
+        after_bare = typed.chars().next_back().filter(|_| plain.is_some());
         let addresses = plain.or_else(|| Some(vec![named(entry).filter(|_| !is_two)?]));
         found.extend(
             addresses.ok_or_else(|| AddressListError::Invalid(display_line(entry, MAX_QUOTED_CHARS)))?,
@@ -185,12 +208,28 @@ mod tests {
     }
 
     #[test]
+    fn words_that_may_be_people_are_found() {
+        for (text, words) in [
+            ("a@example.net\tb.example.net", "b.example.net"),
+            ("Anna <a@example.net>, Carl, Ben <b@example.net>", "Carl"),
+            ("Carl Roth, Ben <b@example.net>", "Carl Roth"),
+            ("Muster, Anna <a@example.net>", ""),
+            ("von Roth, Carl <c@example.net>; Meier, Ben <b@example.net>", ""),
+            ("\"Muster, Anna\" <a@example.net>, b@example.net, c@example.net", ""),
+            ("Example S.A.\ta@example.net\t31.12.2026", ""),
+        ] {
+            assert_eq!(ambiguous_words(text).concat(), words, "{text}");
+        }
+    }
+
+    #[test]
     fn nobody_is_dropped_silently() {
         for text in [
             "Muster, Anna; b@example.net",
             "a.example.net, b@example.net",
             "a.example.net, Ben <b@example.net>",
             "a@example.net, Ben",
+            "a@example.co;uk, Ben <b@example.net>",
             "a@example.net Ben <b@example.net>",
             "a@",
         ] {

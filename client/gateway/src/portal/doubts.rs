@@ -6,12 +6,19 @@ use super::letter::Letter;
 use super::visit::{Failure, User};
 use super::{deadline, send_again};
 use crate::idn::readable;
-use crate::model::{AddressOrDomain, Stage, domain};
+use crate::model::address_list::ambiguous_words;
+use crate::model::{AddressOrDomain, Stage, display_line, domain};
 use crate::store::paginated_queries::MailFilter;
 use crate::store::portal_drafts::Fields;
 
+const MAX_QUOTED_CHARS: usize = 500;
+
 pub(super) async fn find(user: &User, fields: &Fields, letter: &Letter) -> Result<Vec<String>, Failure> {
     let mut doubts = send_again::warnings(user, fields);
+    let words = ["to", "copy_to"].map(|name| ambiguous_words(fields.get(name))).concat().join("; ");
+    if !words.is_empty() {
+        doubts.push(user.say_with("portal-doubt-words", "words", display_line(&words, MAX_QUOTED_CHARS)));
+    }
     if let Some((_, preview)) = letter.recipients.first() {
         if deadline::is_short(user, fields) {
             doubts.push(user.say_with("portal-doubt-deadline", "time", user.texts.date(preview.expires)));

@@ -148,6 +148,7 @@ portal-outdated = Ihre Seite war nicht mehr aktuell, deshalb wurde nichts geänd
 portal-doubt-deadline = Der Empfänger hat für die Annahme weniger als einen Tag Zeit: bis { $time }.
 portal-doubt-name =
     Der Absendername sieht wie eine andere E-Mail-Adresse aus und erscheint deshalb nicht in der Einladung.
+portal-doubt-words = Bitte prüfen Sie die Adressen. Folgendes gilt nicht als eigener Empfänger: { $words }
 portal-doubt-file = Mehrere Anhänge haben den Namen { $name }.
 portal-doubt-bounced = Das letzte Einschreiben an { $recipient } war unzustellbar. Bitte prüfen Sie die Adresse.
 portal-doubt-unchecked = { $recipient } kann ohne die zusätzliche Prüfung oder Bestätigung annehmen.

@@ -131,6 +131,7 @@ portal-conflict-replace = Replace it with this version
 portal-outdated = Your page was out of date, so nothing was changed. Please check the current state.
 portal-doubt-deadline = The recipient has less than a day to accept: until { $time }.
 portal-doubt-name = The sender name looks like another e-mail address, so the invitation will not show it.
+portal-doubt-words = Please check the addresses. The following does not count as a separate recipient: { $words }
 portal-doubt-file = More than one attachment is named { $name }.
 portal-doubt-bounced = The last mail to { $recipient } could not be delivered. Please check the address.
 portal-doubt-unchecked = { $recipient } can accept without the additional check or confirmation.

@@ -136,6 +136,7 @@ portal-conflict-replace = Sustituirla por esta versión
 portal-outdated = Su página no estaba actualizada, por lo que no se ha modificado nada. Compruebe el estado actual.
 portal-doubt-deadline = El destinatario tiene menos de un día para aceptar: hasta el { $time }.
 portal-doubt-name = El nombre del remitente parece otra dirección de correo, por lo que no figurará en la invitación.
+portal-doubt-words = Compruebe las direcciones. Lo siguiente no cuenta como un destinatario aparte: { $words }
 portal-doubt-file = Varios adjuntos tienen el nombre { $name }.
 portal-doubt-bounced = El último correo a { $recipient } no se pudo entregar. Compruebe la dirección.
 portal-doubt-unchecked = { $recipient } puede aceptar sin la comprobación ni la confirmación adicionales.

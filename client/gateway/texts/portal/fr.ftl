@@ -145,6 +145,7 @@ portal-outdated = Votre page n'était plus à jour, rien n'a donc été modifié
 portal-doubt-deadline = Le destinataire a moins d'un jour pour accepter : jusqu'au { $time }.
 portal-doubt-name =
     Le nom de l'expéditeur ressemble à une autre adresse e-mail et ne figurera donc pas dans l'invitation.
+portal-doubt-words = Veuillez vérifier les adresses. Ceci ne compte pas comme un destinataire distinct : { $words }
 portal-doubt-file = Plusieurs pièces jointes portent le nom { $name }.
 portal-doubt-bounced = Le dernier courrier à { $recipient } n'a pas pu être distribué. Veuillez vérifier l'adresse.
 portal-doubt-unchecked = { $recipient } peut accepter sans la vérification ni la confirmation supplémentaires.

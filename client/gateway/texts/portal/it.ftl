@@ -137,6 +137,7 @@ portal-conflict-replace = Sostituiscila con questa versione
 portal-outdated = La pagina non era aggiornata, quindi non è stato modificato nulla. Verifichi lo stato attuale.
 portal-doubt-deadline = Il destinatario ha meno di un giorno per accettare: fino al { $time }.
 portal-doubt-name = Il nome del mittente sembra un altro indirizzo e-mail, quindi non comparirà nell'invito.
+portal-doubt-words = Verifichi gli indirizzi. Quanto segue non conta come destinatario distinto: { $words }
 portal-doubt-file = Più allegati hanno il nome { $name }.
 portal-doubt-bounced = L'ultima raccomandata a { $recipient } non è stata recapitata. Verifichi l'indirizzo.
 portal-doubt-unchecked = { $recipient } può accettare senza la verifica o la conferma aggiuntiva.

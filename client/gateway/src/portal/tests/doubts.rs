@@ -12,6 +12,8 @@ async fn every_address_field_refuses_a_slip() {
     let (anna, slip) = (site.user(ANNA).await, "paul,weber@example.net");
     for field in ["to", "copy_to"] {
         anna.write(&[(field, slip)], &[]).await.1.expect(422, &format!("“{slip}”"));
+        let list = "Dora <d@example.net>, Carl Roth, Emil <e@example.net>";
+        anna.write(&[(field, list)], &[]).await.1.expect(200, "separate recipient: Carl Roth");
     }
     for field in ["to", "copy_to", "reply_to"] {
         let mut mail = serde_json::json!({"from": ANNA, "to": BEN, "subject": "a", "text": "b"});
