@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use unicode_normalization::UnicodeNormalization as _;
 
 use super::Mail;
-use super::spelling::fold;
+use super::spelling::{fold, is_dash};
 
 /// The key in a mail's metadata under which the portal names the user of a shared mailbox.
 pub(crate) const SENT_BY: &str = "sent_by";
@@ -31,10 +31,14 @@ pub(crate) fn term(typed: &str) -> String {
 
 /// The terms that find a reference: all of it, each of its first words, and all up to such a word.
 pub(crate) fn terms(reference: &str) -> BTreeSet<String> {
-    let (mut terms, mut start) = (BTreeSet::from([term(reference)]), String::new());
-    for word in words(reference).take(MAX_WORDS) {
-        start += &word;
-        terms.extend([start.clone(), word]);
+    let mut terms = BTreeSet::from([term(reference)]);
+    // A hyphen may join the parts of a number, or stand between words.
+    for text in [reference.to_owned(), reference.replace(is_dash, " ")] {
+        let mut start = String::new();
+        for word in words(&text).take(MAX_WORDS) {
+            start += &word;
+            terms.extend([start.clone(), word]);
+        }
     }
     terms
 }

@@ -47,7 +47,7 @@ pub(crate) fn fold(typed: &str) -> String {
     folded
 }
 
-const fn is_dash(character: char) -> bool {
+pub(super) const fn is_dash(character: char) -> bool {
     matches!(character, '-' | '\u{2010}'..='\u{2015}' | '\u{2212}')
 }
 

@@ -4,6 +4,7 @@
 //!
 //! - The terms, and the hash of an archived mail's reference, are keyed, so the database alone confirms no guess.
 //! - A search first indexes what the hourly cleanup has not, so it misses no mail, and a submission costs nothing more.
+//! - All of it can be made again from the references, which happens if no key decrypts its secret.
 //! - A reference that is erased leaves no term (`portal::tests::filing`).
 
 use hmac::{Hmac, Mac as _};
@@ -11,16 +12,20 @@ use sha2::Sha256;
 use sqlx::Row as _;
 
 use super::retention::BATCH;
-use super::{Error, Result, Store, millis, unreadable};
+use super::{Result, Store, millis, unreadable};
 use crate::model::{Mail, MailOptions, domain, random_id, reference};
 
 pub(super) const DELETE: &str = "DELETE FROM reference_terms WHERE mail = $1";
 
-pub(super) struct ReferenceKey(Hmac<Sha256>);
+#[derive(Clone)]
+pub(super) struct ReferenceKey {
+    mac: Hmac<Sha256>,
+    encrypted: Vec<u8>,
+}
 
 impl ReferenceKey {
     pub(super) fn hash(&self, domain: &str, text: &str) -> String {
-        let mac = self.0.clone().chain_update(format!("{domain} {text}"));
+        let mac = self.mac.clone().chain_update(format!("{domain} {text}"));
         format!("{:.32}", hex::encode(mac.finalize().into_bytes()))
     }
 }
@@ -28,20 +33,50 @@ impl ReferenceKey {
 impl Store {
     /// It is stored encrypted, and not derived from the gateway's key, so that it survives that key's rotation.
     pub(super) async fn reference_key(&self) -> Result<ReferenceKey> {
-        let select = || sqlx::query("SELECT secret FROM secrets WHERE name = 'references'");
-        let mut row = self.database.fetch_optional(select()).await?;
-        if row.is_none() {
+        let mut encrypted = self.reference_secret().await?;
+        if self.decrypt(&encrypted).is_err() {
+            self.replace_reference_secret(encrypted).await?;
+            encrypted = self.reference_secret().await?;
+        }
+        let mac =
+            Hmac::<Sha256>::new_from_slice(&self.decrypt(&encrypted)?).map_err(|_| unreadable("secret"))?;
+        Ok(ReferenceKey { mac, encrypted })
+    }
+
+    /// Empty if there is none yet.
+    async fn reference_secret(&self) -> Result<Vec<u8>> {
+        let select = sqlx::query("SELECT secret FROM secrets WHERE name = 'references'");
+        let row = self.database.fetch_optional(select).await?;
+        row.map_or(Ok(Vec::new()), |row| row.try_get::<Vec<u8>, _>("secret"))
+    }
+
+    /// Does nothing if another request was quicker.
+    async fn replace_reference_secret(&self, old: Vec<u8>) -> Result<()> {
+        let new = self.encrypt(random_id().as_bytes())?;
+        if old.is_empty() {
             let insert =
                 "INSERT INTO secrets (name, secret) VALUES ('references', $1) ON CONFLICT DO NOTHING";
-            self.database.execute(sqlx::query(insert).bind(self.encrypt(random_id().as_bytes())?)).await?;
-            row = self.database.fetch_optional(select()).await?;
+            return self.database.execute(sqlx::query(insert).bind(new)).await.map(drop);
         }
-        let secret = self.decrypt(&row.ok_or(Error::RowNotFound)?.try_get::<Vec<u8>, _>("secret")?)?;
-        Hmac::<Sha256>::new_from_slice(&secret).map(ReferenceKey).map_err(|_| unreadable("secret"))
+        tracing::warn!("no key decrypts the index of references, so it is rebuilt");
+        let update = "UPDATE secrets SET secret = $1 WHERE name = 'references' AND secret = $2";
+        let update = sqlx::query(update).bind(new).bind(old);
+        let change = self.database.change(move |connection| {
+            Box::pin(async move {
+                if update.execute(&mut *connection).await?.rows_affected() > 0 {
+                    let reset = sqlx::query("UPDATE mails SET has_terms = 0 WHERE has_terms = 1");
+                    reset.execute(&mut *connection).await?;
+                    sqlx::query("DELETE FROM reference_terms").execute(connection).await?;
+                }
+                Ok(())
+            })
+        });
+        change.await
     }
 
     /// Adds the terms that are missing, for one domain or for all.
     pub(crate) async fn index_references(&self, only: Option<&str>) -> Result<()> {
+        let key = self.reference_key().await?;
         let rest = if only.is_some() { "domain = $1 AND id > $2" } else { "(domain, id) > ($1, $2)" };
         let query = format!(
             "SELECT * FROM mails WHERE has_terms = 0 AND reference_hash IS NOT NULL AND {rest} \
@@ -52,21 +87,23 @@ impl Store {
             let mails = self.fetch_mails(sqlx::query(&query).bind(after.0).bind(after.1).bind(BATCH)).await?;
             let Some(last) = mails.last() else { return Ok(()) };
             after = (domain(&last.sender).to_owned(), last.id.clone());
-            self.add_terms(mails).await?;
+            self.add_terms(key.clone(), mails).await?;
         }
     }
 
-    async fn add_terms(&self, mails: Vec<Mail>) -> Result<()> {
-        let key = self.reference_key().await?;
-        let claim =
-            "UPDATE mails SET has_terms = 1 WHERE id = $1 AND has_terms = 0 AND reference_hash IS NOT NULL";
+    async fn add_terms(&self, key: ReferenceKey, mails: Vec<Mail>) -> Result<()> {
+        let claim = "UPDATE mails SET has_terms = 1, \
+                     reference_hash = CASE WHEN archived = 1 THEN $2 ELSE reference_hash END \
+                     WHERE id = $1 AND has_terms = 0 AND reference_hash IS NOT NULL \
+                     AND EXISTS (SELECT 1 FROM secrets WHERE secret = $3)";
         let insert = "INSERT INTO reference_terms (mail, term, submitted) VALUES ($1, $2, $3)";
         let change = self.database.change(move |connection| {
             Box::pin(async move {
                 for mail in mails {
                     // Options that no key decrypts today get another try.
                     let Some(text) = &mail.options.reference else { continue };
-                    if sqlx::query(claim).bind(&mail.id).execute(&mut *connection).await?.rows_affected() == 0
+                    let claim = sqlx::query(claim).bind(&mail.id).bind(key.hash(domain(&mail.sender), text));
+                    if claim.bind(key.encrypted.clone()).execute(&mut *connection).await?.rows_affected() == 0
                     {
                         continue;
                     }

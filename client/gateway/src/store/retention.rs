@@ -47,15 +47,15 @@ impl Store {
 
     /// Like `remove_old`, but only for mails from other providers, which have no row in `mails`.
     pub(crate) async fn remove_old_inbound(&self, before: Timestamp) -> anyhow::Result<usize> {
-        let query = "SELECT * FROM deliveries WHERE expires < $1 AND NOT EXISTS \
+        let query = "SELECT * FROM deliveries WHERE expires >= $3 AND expires < $1 AND NOT EXISTS \
                      (SELECT 1 FROM mails WHERE mails.exchange = deliveries.exchange) ORDER BY expires LIMIT $2";
-        let mut removed = 0;
+        // The cursor keeps each batch from passing all mails again that their domains keep longer.
+        let (mut removed, mut cursor) = (0, 0_i64);
         loop {
-            let deliveries =
-                self.fetch_deliveries(sqlx::query(query).bind(millis(before)).bind(BATCH)).await?;
-            if deliveries.is_empty() {
-                return Ok(removed);
-            }
+            let batch = sqlx::query(query).bind(millis(before)).bind(BATCH).bind(cursor);
+            let deliveries = self.fetch_deliveries(batch).await?;
+            let Some(last) = deliveries.last() else { return Ok(removed) };
+            cursor = millis(last.expires);
             for delivery in &deliveries {
                 self.remove_delivery(delivery).await?;
             }

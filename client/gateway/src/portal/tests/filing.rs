@@ -9,7 +9,7 @@ use super::site::{ANNA, BEN, CLERK, MANAGER, PARTNER, Site, address};
 use crate::http_transfer::zip::tests::unpack;
 use crate::model::{AddressOrDomain, Mail, Stage};
 use crate::store::paginated_queries::MailFilter;
-use crate::testing::{files_with, postgres};
+use crate::testing::{files_with, postgres, vault};
 use crate::{Gateway, evidence};
 
 const KEPT: &str = "evidence = { keep_days = 3653, keep_references = true }";
@@ -54,6 +54,12 @@ async fn check_references(site: Site) {
             let exact = MailFilter { reference: Some(reference.to_owned()), ..MailFilter::default() };
             assert_eq!(store.mails_of(&owner, &exact, None, 9).await.unwrap().len(), usize::from(is_found));
         }
+        // As after the loss of the key for which the secret was encrypted.
+        let lose = sqlx::query("UPDATE secrets SET secret = $1").bind(vault().encrypt(b"lost").unwrap());
+        lose.execute(&*store.database().pool()).await.unwrap();
+        assert_eq!(search("2026/114").await.expect(200, "").text.contains(&path), is_kept);
+        let exact = MailFilter { reference: Some(REFERENCE.to_owned()), ..MailFilter::default() };
+        assert_eq!(store.mails_of(&owner, &exact, None, 9).await.unwrap().len(), usize::from(is_kept));
         assert!(files_with(&site.directory.join("data"), "2026/114").is_empty());
         assert_eq!(
             count("SELECT id FROM mails WHERE length(reference_hash) = 64").await,
