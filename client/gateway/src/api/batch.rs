@@ -72,7 +72,8 @@ pub(super) async fn send(
         }
         for index in 0..count {
             let original = original(&api, &key, &mut request, index, attempt).await?;
-            let original = SubmittedMail { key: idempotency_key(&key, &headers), ..original };
+            let mut original = SubmittedMail { key: idempotency_key(&key, &headers), ..original };
+            original.requested.api_key = Some(key.id.clone());
             mails.push(MailObject::new(
                 &Box::pin(certify_mail::certify(&api.gateway, original)).await.map_err(refused)?,
             ));

@@ -75,6 +75,7 @@ pub(super) async fn hand_in(
         let mut original = tokio::task::spawn_blocking(read).await.map_err(Problem::internal)??;
         drop(room);
         (original.key, original.max_bytes) = (idempotency_key(&key, &headers), Some(api.composed_limit()));
+        original.requested.api_key = Some(key.id.clone());
         let mail = Box::pin(certify(&api.gateway, original)).await.map_err(refused)?;
         ApiResponse::new(StatusCode::CREATED, Some(format!("/v1/mails/{}", mail.id)), &MailObject::new(&mail))
     };

@@ -49,6 +49,8 @@ pub struct RequestedOptions {
     pub reference: Option<String>,
     /// The sender's own keys and values.
     pub metadata: BTreeMap<String, String>,
+    /// The id of the API key that submits the mail.
+    pub api_key: Option<String>,
 }
 
 /// An option's names in a mail's header and in the API.

@@ -15,7 +15,7 @@ use crate::config::Config;
 use crate::config::MAX_BYTES;
 use crate::files::SpooledBuffer;
 use crate::i18n::Catalog;
-use crate::model::{ContentWarning, random_id};
+use crate::model::{ContentWarning, domain, random_id};
 use crate::smtp::MARK;
 
 /// A mail without the header fields that its recipient must not see.
@@ -24,7 +24,7 @@ pub(super) type Draft = AnyDraft<SpooledBuffer>;
 /// A submitted mail that has passed validation.
 pub(super) struct ValidatedMail {
     pub(super) sender: Address,
-    /// The user who submitted it, if the sender is a shared mailbox.
+    /// The id of the API key that submitted it, or the user of a shared mailbox.
     pub(super) sent_by: Option<String>,
     pub(super) recipient: Address,
     pub(super) draft: Draft,
@@ -66,8 +66,13 @@ pub(super) fn examine(
     let author = parsed.from().and_then(|from| address::read(from.first()?.address()?).ok());
     let is_author =
         |mailbox: &Address| author.as_ref().is_some_and(|author| crate::model::is_same(author, mailbox));
-    let sent_by = (!is_author(&sender)).then(|| sender.to_string());
+    let sent_by = requested.api_key.clone().or_else(|| (!is_author(&sender)).then(|| sender.to_string()));
+    let own_domain = domain(&sender).to_owned();
     let sender = config.mailboxes_of(&sender).into_iter().find(is_author).unwrap_or(sender);
+    // A domain's `senders` can't list a user from another domain, so it has to list her mailbox.
+    if domain(&sender) != own_domain && !config.may_send(&sender) {
+        return Err(SubmissionRejection::NotPermitted { sender });
+    }
     check_from(&header, &parsed, &sender)?;
     let mut requested = requested.with_header(&header)?;
     if let Some(number) = number_in_subject(&crate::mime::subject(&bytes)) {

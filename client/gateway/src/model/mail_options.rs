@@ -48,7 +48,7 @@ pub struct MailOptions {
     pub withdrawal_notice: Option<String>,
     /// The sender's own reference.
     pub reference: Option<String>,
-    /// The user who sent it from a shared mailbox.
+    /// The id of the API key that sent it, or the user of a shared mailbox.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub sent_by: Option<String>,
     /// The `keep_days` of the sender's domain at submission.

@@ -13,7 +13,8 @@ const MAX_WORDS: usize = 8;
 /// File systems allow 255 bytes, and Windows 260 characters for the whole path.
 const MAX_PREFIX_BYTES: usize = 80;
 
-/// The user of a shared mailbox who sent the mail. Version 0.3.0 has her in the metadata only.
+/// The API key, or the user of a shared mailbox. The metadata counts only for mails of version 0.3.0, since every
+/// later mail that has metadata also has `sent_by`.
 pub(crate) fn sent_by(mail: &Mail) -> Option<&str> {
     mail.options.sent_by.as_ref().or(mail.options.metadata.get(SENT_BY)).map(String::as_str)
 }

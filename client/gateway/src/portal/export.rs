@@ -15,12 +15,12 @@ use futures::{StreamExt as _, stream};
 
 use super::search::{self, Search};
 use super::visit::{Answer, Failure, User};
-use super::{documents, layout};
+use super::{documents, layout, timeline};
 use crate::evidence;
 use crate::files::SpooledBuffer;
 use crate::http_transfer::zip::{ZipEntry, ZipStream};
 use crate::idn::readable;
-use crate::model::{Mail, reference, spreadsheet_cell};
+use crate::model::{Mail, spreadsheet_cell};
 use crate::store::paginated_queries::Cursor;
 
 const BATCH: u32 = 100;
@@ -133,7 +133,7 @@ fn row(user: &User, mail: &Mail, marked: &[String]) -> Vec<String> {
         mail.decided.map(|at| time(user, at)).unwrap_or_default(),
         time(user, mail.expires),
         mail.exchange.clone(),
-        readable(reference::sent_by(mail).unwrap_or_default()),
+        timeline::sent_by(mail).unwrap_or_default(),
     ]
 }
 

@@ -239,6 +239,7 @@ pub(super) fn explain(user: &User, recipient: &Address, rejection: &SubmissionRe
             "waive" => ("waive", "portal-has-account"),
             _ => ("", "portal-refused"),
         },
+        SubmissionRejection::NotPermitted { .. } => ("from", "portal-bad-sender"),
         SubmissionRejection::Quota { .. } => ("files", "portal-quota"),
         SubmissionRejection::TooLargeToMail { can_waive: true, .. } => {
             ("waive", "portal-too-large-for-account")

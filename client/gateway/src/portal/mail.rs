@@ -14,7 +14,7 @@ use super::visit::{Answer, Failure, User, link, redirect};
 use super::{layout, send_again, timeline};
 use crate::idn::readable;
 use crate::model::{
-    Mail, MailOptions, SecondFactor, Stage, Task, TimelineEntry, TimelineEventKind, display_line, reference,
+    Mail, MailOptions, SecondFactor, Stage, Task, TimelineEntry, TimelineEventKind, display_line,
 };
 use crate::queue::requests::{self, MAX_REASON_CHARS, Reminder};
 use crate::store::portal_drafts::Fields;
@@ -46,7 +46,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     let timeline = timeline::render(&user, &mail, &entries, &store.staff_actions(&mail).await?);
     let mut facts = vec![
         ("label-from", readable(mail.sender.as_str()).to_string()),
-        ("portal-sent-by", readable(reference::sent_by(&mail).unwrap_or_default())),
+        ("portal-sent-by", timeline::sent_by(&mail).unwrap_or_default()),
         ("label-to", readable(mail.recipient.as_str()).to_string()),
     ];
     facts.extend(option_facts(&user, mail.created, mail.expires, &mail.options));

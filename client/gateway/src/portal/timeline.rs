@@ -5,12 +5,13 @@ use maud::{Markup, html};
 use super::layout;
 use super::visit::User;
 use crate::idn::readable;
-use crate::model::{Mail, Stage, TimelineEntry};
+use crate::model::{Mail, Stage, TimelineEntry, reference};
 use crate::store::staff_actions::{SUPPORT, StaffAction, StaffEntry};
 
 pub(super) fn render(user: &User, mail: &Mail, entries: &[TimelineEntry], actions: &[StaffEntry]) -> Markup {
-    let author = readable(mail.options.sent_by.as_deref().unwrap_or(mail.sender.as_str()));
-    let mut events = vec![(mail.created, user.say("portal-submitted"), Some(author), false)];
+    // Archiving may have erased who it was.
+    let author = sent_by(mail).or_else(|| (!mail.is_archived).then(|| readable(mail.sender.as_str())));
+    let mut events = vec![(mail.created, user.say("portal-submitted"), author, false)];
     events.extend(entries.iter().map(|entry| {
         let detail = entry.public_detail().map(str::to_owned);
         (entry.at, user.say(&entry.step.text_id()), detail, entry.step.is_problem())
@@ -39,12 +40,20 @@ pub(super) fn render(user: &User, mail: &Mail, entries: &[TimelineEntry], action
     }
 }
 
+/// Who sent the mail, unless its sender did so herself.
+pub(super) fn sent_by(mail: &Mail) -> Option<String> {
+    reference::sent_by(mail).map(user_or_key)
+}
+
+fn user_or_key(actor: &str) -> String {
+    if actor.contains('@') { readable(actor) } else { format!("API ({actor})") }
+}
+
 fn describe(user: &User, entry: &StaffEntry) -> String {
     let actor = match entry.actor.as_str() {
         "" => user.say("portal-erased-user"),
         SUPPORT => user.brand.provider.name.clone(),
-        address if address.contains('@') => readable(address),
-        key => format!("API ({key})"),
+        actor => user_or_key(actor),
     };
     let id = match entry.action {
         StaffAction::Remind => "portal-reminded-by",

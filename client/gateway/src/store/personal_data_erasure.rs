@@ -22,7 +22,7 @@ pub struct PersonalData {
     pub api_keys: u64,
     /// Webhooks for this address alone.
     pub webhooks: u64,
-    /// Sessions, linked accounts, drafts and drafts' files in the portal.
+    /// Sessions, linked accounts, drafts, drafts' files and names in timelines in the portal.
     pub portal_records: u64,
     /// Mails that other customers sent to this address. They are their senders' evidence, and are not erased.
     pub mails_of_others: u64,
@@ -40,7 +40,8 @@ impl Store {
             let query = format!("SELECT COUNT(*) AS number FROM {rows}");
             number(&self.database.scan(sqlx::query(&query).bind(key)).await?)
         };
-        let mut portal_records = 0;
+        let mut portal_records =
+            count("timeline WHERE substr(step, 1, 6) = 'staff_' AND detail = $1", &lower).await?;
         for table in ["sessions", "accounts", "drafts", "files"] {
             portal_records += count(&format!("portal_{table} WHERE address = $1"), &lower).await?;
         }

@@ -67,7 +67,8 @@ impl Remove {
             gateway.store.orphaned_files_of(address, |sender| gateway.config.is_customer(sender)).await?;
         ensure!(
             data != PersonalData::default() || !orphaned.is_empty(),
-            "the gateway has no data about {address}: `fairpost-gateway customer list` shows its customers"
+            "the gateway has no data about {address} that it can erase: `fairpost-gateway customer list` shows its \
+             customers"
         );
         ensure!(
             self.dry_run || self.force || data.open_mails == 0,
@@ -115,7 +116,10 @@ fn text(report: &Report, keep_days: u32) -> String {
         (report.orphaned_files as u64, "files of mails that are not in the database".to_owned()),
         (data.api_keys, "API keys".to_owned()),
         (data.webhooks, "webhooks".to_owned()),
-        (data.portal_records, "sessions, linked accounts, drafts and files in the portal".to_owned()),
+        (
+            data.portal_records,
+            "sessions, linked accounts, drafts, files and names in timelines in the portal".to_owned(),
+        ),
     ] {
         text.push_str(&format!("{number:>8}  {what}\n"));
     }
@@ -127,6 +131,10 @@ fn text(report: &Report, keep_days: u32) -> String {
             data.mails_of_others
         ));
     }
+    text.push_str(&format!(
+        "- The address, encrypted, in any mail that this user sent from a shared mailbox: that mailbox's records, \
+         for up to {keep_days} days after the deadline, or its domain's own period.\n"
+    ));
     for Retention { cluster, retention_days } in &report.clusters {
         text.push_str(&format!(
             "- The cluster {cluster:?} keeps the evidence of each decided mail for {retention_days} days: both \

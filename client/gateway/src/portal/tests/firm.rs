@@ -38,6 +38,8 @@ async fn a_manager_handles_mail_under_her_name() {
         config.portal.as_mut().unwrap().domains.get_mut("example.org").unwrap().managers = Default::default();
     });
     assert_eq!(manager.at(&demoted.await).get(&path).await.status, 404);
+    // Her session, two drafts, and the reminder.
+    assert_eq!(site.gateway.store.personal_data(&address(MANAGER)).await.unwrap().portal_records, 4);
     site.gateway.store.erase(&address(MANAGER)).await.unwrap();
     anna.get(&path).await.expect(200, "Reminder requested by a deleted user");
 }
@@ -79,4 +81,59 @@ async fn the_start_page_covers_all_her_mailboxes() {
     clerk.get("/").await.expect(200, &mail.exchange).expect(200, &format!("{PARTNER}<span class=\"mark\""));
     let page = site.user(PARTNER).await.post(&format!("/mails/{}/dismiss", mail.exchange), &[]).await;
     page.expect(200, &format!("Marked as handled by {PARTNER}")).expect(200, &format!("<bdi>{CLERK}"));
+}
+
+#[tokio::test]
+async fn metadata_cannot_name_who_sent_a_mail() {
+    let site = Site::new().await;
+    let mut mail = serde_json::json!({"from": ANNA, "to": BEN, "subject": "a", "text": "b"});
+    mail["metadata"] = serde_json::json!({"sent_by": MANAGER});
+    assert_eq!(super::notices::call(&site, "/mails", &mail).await.0, 201);
+    let (anna, mail) = (site.user(ANNA).await, site.mails_of(ANNA).await.remove(0));
+    for (path, count) in [(format!("/mails/{}", mail.exchange), 2), ("/export.csv".to_owned(), 1)] {
+        let page = anna.get(&path).await;
+        assert_eq!(
+            [MANAGER, "API (key_"].map(|words| page.text.matches(words).count()),
+            [0, count],
+            "{page:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_reload_changes_access_at_once() {
+    let site = Site::new().await;
+    let reload = |old: &str, new: &str| {
+        let path = site.directory.join("gateway.toml");
+        let text = std::fs::read_to_string(&path).unwrap();
+        assert!(text.contains(old), "{old}");
+        std::fs::write(&path, text.replacen(old, new, 1)).unwrap();
+        assert!(site.gateway.reload().unwrap().is_empty());
+    };
+    // All requests go to one router.
+    let (browser, carla, newcomer) = (site.user(ANNA).await, "carla@example.org", "nina@new.example");
+    let path = browser.send(&[], &[]).await.mail_path();
+    reload("[domains.", &format!("[domains.'example.org']\nsenders = ['{carla}']\n[domains."));
+    assert!(browser.get(&path).await.path.starts_with("/sign-in"));
+
+    site.sign_in(&browser, carla).await;
+    assert_eq!(browser.get(&path).await.status, 404);
+    reload(MANAGER, carla);
+    browser.get(&path).await.expect(200, "Termination");
+
+    browser.write(&[("from", PARTNER)], &[]).await.1.expect(422, "not permitted");
+    reload(CLERK, carla);
+    browser.send(&[("from", PARTNER)], &[]).await.expect(200, "on its way");
+    // The mailbox's domain also limits users from other domains.
+    reload("factor = ", "senders = []\nfactor = ");
+    browser.write(&[("from", PARTNER)], &[]).await.1.expect(422, "not permitted to send from this address");
+    reload("senders = []", &format!("senders = ['{PARTNER}']"));
+    browser.write(&[("from", PARTNER)], &[]).await.1.expect(200, "Send certified mail");
+
+    site.sign_in(&browser, newcomer).await;
+    assert_eq!(browser.get("/").await.path, "/sign-in");
+    std::fs::create_dir(site.directory.join("customers")).unwrap();
+    std::fs::write(site.directory.join("customers/new.example.toml"), "portal.code = true").unwrap();
+    reload("customers = ", "customer_directory = 'customers'\ncustomers = ");
+    browser.send(&[], &[]).await.expect(200, "on its way");
 }

@@ -106,9 +106,14 @@ impl Site {
     }
 
     pub(super) async fn user(&self, user: &str) -> Browser {
-        let (browser, settings) = (self.stranger(), self.gateway.config.portal.as_ref().unwrap());
-        browser.keep(&portal::open_for_demo(&self.gateway.store, settings, address(user)).await.unwrap());
+        let browser = self.stranger();
+        self.sign_in(&browser, user).await;
         browser
+    }
+
+    pub(super) async fn sign_in(&self, browser: &Browser, user: &str) {
+        let settings = self.gateway.config.portal.as_ref().unwrap();
+        browser.keep(&portal::open_for_demo(&self.gateway.store, settings, address(user)).await.unwrap());
     }
 
     /// The newest first.
