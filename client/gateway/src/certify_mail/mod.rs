@@ -197,7 +197,9 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, S
         return Err(SubmissionRejection::TooLargeToMail { limit, can_waive: has_pages });
     }
     match (&card, resolved.waive, resolved.missing_factor) {
-        (Some(_), Some(WaivedAuthFactor::Factor), _) => (options.factor, options.confirmer) = (None, None),
+        (Some(_), Some(WaivedAuthFactor::Factor), _) => {
+            (options.factor, options.confirmer, options.is_check_waived) = (None, None, needs_factor);
+        }
         (Some(_), ..) if needs_factor => {
             let check = if options.confirmer.is_some() {
                 "confirmation and any second factor"

@@ -35,6 +35,9 @@ pub struct MailOptions {
     /// The name of the second provider that has to confirm the recipient's answer.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub confirmer: Option<String>,
+    /// Whether a second factor or a confirmation was dropped because the recipient has a key.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_check_waived: bool,
     /// Whether the sender gets no notifications by mail.
     pub is_silent: bool,
     /// In columns of its own, which the cleanup searches.

@@ -38,7 +38,9 @@ impl Documents {
         let opening = store.files().read(&mail.opening_file()).await;
         let has_opening = !mail.is_archived && !matches!(opening, Ok(None));
         let limit = user.gateway().config.max_bytes_by_mail().saturating_add(MAX_ATTACHED_BYTES - MAX_BYTES);
-        let is_only_copy = mail.options.is_silent
+        // The options and the size tell before the first notification, and for the mails of earlier versions.
+        let is_only_copy = stayed_unmailed(user, mail).await?
+            || mail.options.is_silent
             || opening.unwrap_or_default().is_some_and(|file| file.size().is_ok_and(|size| size > limit))
             || timeline.iter().any(|entry| entry.step == TimelineEventKind::NotificationBounced);
         Ok(Self {
@@ -119,6 +121,20 @@ impl Documents {
     }
 }
 
+/// Whether the notification that should have had the opening has left without it.
+async fn stayed_unmailed(user: &User, mail: &Mail) -> Result<bool, Failure> {
+    if !mail.options.opening.is_unmailed || mail.stage == Stage::Sealed {
+        return Ok(false);
+    }
+    for stage in [Stage::Sent, mail.stage] {
+        if user.store().has_task(&Task::Notify { mail: mail.id.clone(), stage }).await? {
+            return Ok(false);
+        }
+    }
+    // The task may have marked the opening since the mail was read.
+    Ok(user.store().mail(&mail.id).await?.is_some_and(|mail| mail.options.opening.is_unmailed))
+}
+
 fn link(user: &User, mail: &Mail, kind: &str) -> Markup {
     let label = user.say(&format!("portal-evidence-{kind}"));
     html! { a href={ "/mails/" (mail.exchange) "/evidence/" (kind) } { (label) } }
@@ -127,7 +143,8 @@ fn link(user: &User, mail: &Mail, kind: &str) -> Markup {
 /// `None` while that may depend on the outcome.
 fn opening_end(user: &User, mail: &Mail) -> Option<Timestamp> {
     let config = &user.gateway().config;
-    let is_settled = mail.stage.is_end() || config.keeps_content(&mail.sender);
+    let is_settled =
+        mail.stage.is_end() || mail.options.opening.days.is_none() || config.keeps_content(&mail.sender);
     config.opening_kept_until(mail).or(is_settled.then(|| config.content_kept_until(mail)))
 }
 

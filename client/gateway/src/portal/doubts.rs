@@ -32,7 +32,6 @@ pub(super) async fn find(user: &User, fields: &Fields, letter: &Letter) -> Resul
             doubts.push(user.say_with("portal-doubt-file", "name", &file.name));
         }
     }
-    let wants_check = fields.filled("factor").is_some() || !["", "none"].contains(&fields.get("confirmer"));
     let owner = match user.is_manager && domain(&letter.sender) == domain(&user.address) {
         true => AddressOrDomain::Domain(domain(&user.address).to_owned()),
         false => AddressOrDomain::Address(letter.sender.clone()),
@@ -42,7 +41,7 @@ pub(super) async fn find(user: &User, fields: &Fields, letter: &Letter) -> Resul
         let last = user.store().mails_of(&owner, &filter, None, 1).await?.pop();
         for (applies, id) in [
             (last.is_some_and(|mail| mail.stage == Stage::Undeliverable), "portal-doubt-bounced"),
-            (wants_check && !preview.options.needs_one_time_key(), "portal-doubt-unchecked"),
+            (preview.options.is_check_waived, "portal-doubt-unchecked"),
         ] {
             doubts.extend(applies.then(|| user.say_with(id, "recipient", readable(recipient.as_str()))));
         }

@@ -20,7 +20,7 @@ use crate::evidence;
 use crate::files::SpooledBuffer;
 use crate::http_transfer::zip::{ZipEntry, ZipStream};
 use crate::idn::readable;
-use crate::model::{Mail, spreadsheet_cell};
+use crate::model::{Mail, Stage, spreadsheet_cell};
 use crate::store::paginated_queries::Cursor;
 
 const BATCH: u32 = 100;
@@ -79,21 +79,26 @@ async fn write_zip(user: &User, search: &Search, mut zip: ZipStream) -> anyhow::
     while let Some(after) = page {
         let (found, mut rows) = (search.page(user, after, BATCH).await?, Vec::new());
         for mail in &found.mails {
-            let file_and_remark = match Box::pin(certificate(user, mail)).await {
-                Ok(Some(entry)) => {
-                    let name = documents::file_name(user, mail, "certificate", "pdf");
-                    zip.add(&name, user.local(mail.decided.unwrap_or(mail.created)).datetime(), entry)
-                        .await?;
-                    vec![name, String::new()]
+            let (mut name, mut remark) = (String::new(), user.say("portal-zip-open"));
+            let time = user.local(mail.decided.unwrap_or(mail.created)).datetime();
+            match Box::pin(certificate(user, mail)).await {
+                Ok(Some((pdf, sealed))) => {
+                    (name, remark) = (documents::file_name(user, mail, "certificate", "pdf"), String::new());
+                    zip.add(&name, time, pdf).await?;
+                    if let Some(sealed) = sealed {
+                        let name = documents::file_name(user, mail, "sealed", "fairpost");
+                        zip.add(&name, time, sealed).await?;
+                        remark = format!("{} {name}", user.say("portal-keep-sealed"));
+                    }
                 }
-                Ok(None) => vec![String::new(), user.say("portal-zip-open")],
+                Ok(None) => {}
                 Err(error) => {
                     tracing::warn!(mail = mail.id, "a ZIP file lacks a delivery certificate: {error:#}");
                     missing += 1;
-                    vec![String::new(), user.say("portal-zip-missing")]
+                    remark = user.say("portal-zip-missing");
                 }
-            };
-            rows.push([row(user, mail, &found.marked), file_and_remark].concat());
+            }
+            rows.push([row(user, mail, &found.marked), vec![name, remark]].concat());
         }
         index.write_all(&lines(user, rows)?)?;
         page = found.next.map(Some);
@@ -107,13 +112,21 @@ async fn write_zip(user: &User, search: &Search, mut zip: ZipStream) -> anyhow::
     zip.finish().await
 }
 
-/// `None` for a mail without an outcome.
-async fn certificate(user: &User, mail: &Mail) -> anyhow::Result<Option<ZipEntry>> {
+/// With the sealed mail, if that was accepted and is too large to be inside. `None` for a mail without an outcome.
+async fn certificate(user: &User, mail: &Mail) -> anyhow::Result<Option<(ZipEntry, Option<ZipEntry>)>> {
     if !mail.stage.is_end() {
         return Ok(None);
     }
     let pdf = Box::pin(evidence::certificate(user.gateway(), mail)).await?;
-    ZipEntry::read(pdf.context("its proof is missing or damaged")?).await.map(Some)
+    let pdf = ZipEntry::read(pdf.context("its proof is missing or damaged")?).await?;
+    if mail.stage != Stage::Accepted || mail.is_archived {
+        return Ok(Some((pdf, None)));
+    }
+    let sealed = user.store().files().read_usable(&mail.sealed_file()).await?;
+    match sealed.filter(|sealed| !evidence::can_embed(sealed)) {
+        Some(sealed) => Ok(Some((pdf, Some(ZipEntry::read(sealed).await?)))),
+        None => Ok(Some((pdf, None))),
+    }
 }
 
 fn head(user: &User, more: &[&str]) -> anyhow::Result<Vec<u8>> {

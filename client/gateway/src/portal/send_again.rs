@@ -21,8 +21,11 @@ use crate::model::{Mail, SecondFactor, random_id, reference};
 use crate::store::portal_drafts::{Draft, Fields};
 
 /// The hidden fields that say what a copy lacks, each with its text.
-pub(super) const LOSSES: [(&str, &str); 2] =
-    [("lost_format", "portal-again-simplified"), ("lost_check", "portal-again-check")];
+pub(super) const LOSSES: [(&str, &str); 3] = [
+    ("lost_format", "portal-again-simplified"),
+    ("lost_check", "portal-again-check"),
+    ("lost_options", "portal-again-options"),
+];
 
 pub(super) fn button(user: &User, mail: &Mail) -> Markup {
     html! {
@@ -106,9 +109,15 @@ fn fields(user: &User, mail: &Mail, outline: &Outline) -> Fields {
     set("language", &mail.language);
     set("reference", options.reference.as_deref().unwrap_or_default());
     set("copy_to", &options.copy_to.join("; "));
-    set("reminders", &deadline::reminders_field(user, sender, &options.reminders));
+    let reminders = deadline::reminders_field(user, sender, &options.reminders);
+    set("reminders", &reminders);
+    let has_options = reminders.split_terminator(',').count() == options.reminders.len()
+        && options.reply_to.is_none()
+        && options.metadata.keys().all(|key| key == reference::SENT_BY)
+        && options.is_silent == (config.setting(sender, |profile| profile.notify) == Some(false));
+    set("lost_options", if has_options { "" } else { "1" });
     let mut has_checks = match &options.factor {
-        None => true,
+        None => !options.is_check_waived,
         Some(SecondFactor::Passphrase { passphrase, is_generated }) => {
             set("factor", "passphrase");
             set("passphrase", if *is_generated { "" } else { passphrase });

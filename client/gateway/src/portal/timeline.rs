@@ -5,18 +5,21 @@ use maud::{Markup, html};
 use super::layout;
 use super::visit::User;
 use crate::idn::readable;
-use crate::model::{Mail, Stage, TimelineEntry, reference};
+use crate::model::{Mail, Outage, Stage, TimelineEntry, reference};
 use crate::store::staff_actions::{SUPPORT, StaffAction, StaffEntry};
 
 pub(super) fn render(user: &User, mail: &Mail, entries: &[TimelineEntry], actions: &[StaffEntry]) -> Markup {
     // Archiving may have erased who it was.
     let author = sent_by(mail).or_else(|| (!mail.is_archived).then(|| readable(mail.sender.as_str())));
-    let mut events = vec![(mail.created, user.say("portal-submitted"), author, false)];
+    let mut events = vec![(mail.created, None, user.say("portal-submitted"), author, false)];
     events.extend(entries.iter().map(|entry| {
-        let detail = entry.public_detail().map(str::to_owned);
-        (entry.at, user.say(&entry.step.text_id()), detail, entry.step.is_problem())
+        let (until, detail) = match Outage::of_entry(entry) {
+            Some(outage) => (Some(outage.ended), Some(outage.reason).filter(|reason| !reason.is_empty())),
+            None => (None, entry.public_detail().map(str::to_owned)),
+        };
+        (entry.at, until, user.say(&entry.step.text_id()), detail, entry.step.is_problem())
     }));
-    events.extend(actions.iter().map(|entry| (entry.at, describe(user, entry), None, false)));
+    events.extend(actions.iter().map(|entry| (entry.at, None, describe(user, entry), None, false)));
     events.sort_by_key(|(at, ..)| *at);
     if let Some(decided) = mail.decided {
         // The outcome has the cluster's time, so it goes by the minute that is shown. It is handled only afterwards.
@@ -26,14 +29,18 @@ pub(super) fn render(user: &User, mail: &Mail, entries: &[TimelineEntry], action
             at.seconds() / 60 <= decided.seconds() / 60 && handled.is_none_or(|handled| *at < handled)
         });
         let has_failed = !matches!(mail.stage, Stage::Accepted | Stage::Withdrawn);
-        events.insert(place, (decided, layout::status_name(user, mail.stage), None, has_failed));
+        events.insert(place, (decided, None, layout::status_name(user, mail.stage), None, has_failed));
     }
     html! {
         ol.timeline {
-            @for (at, label, detail, is_problem) in events {
+            @for (at, until, label, detail, is_problem) in events {
                 li.problem[is_problem] {
                     (label)
-                    p.hint { (user.texts.date(at)) @if let Some(detail) = detail { " · " bdi { (detail) } } }
+                    p.hint {
+                        (user.texts.date(at))
+                        @if let Some(until) = until { " – " (user.texts.date(until)) }
+                        @if let Some(detail) = detail { " · " bdi { (detail) } }
+                    }
                 }
             }
         }

@@ -213,6 +213,8 @@ portal-back = Zurück
 portal-again = Erneut senden
 portal-again-simplified =
     Das Original wurde als unformatierter Text übernommen. Bitte prüfen Sie, ob die Nachricht vollständig ist.
+portal-again-options =
+    Nicht alle Optionen wurden übernommen, etwa eine Antwortadresse oder Erinnerungen nach der neuen Frist.
 portal-again-check =
     Das Original verlangte eine Identitätsprüfung oder Bestätigung, die nicht übernommen werden konnte. Bitte prüfen Sie
     die Optionen.

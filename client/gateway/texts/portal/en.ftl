@@ -191,6 +191,7 @@ portal-letter-simplified = This page shows plain text only. Download the letter 
 portal-back = Back
 portal-again = Send again
 portal-again-simplified = The original was copied as plain text. Please check that the message is complete.
+portal-again-options = Not all options were copied, such as a reply address or reminders after the new deadline.
 portal-again-check =
     The original required an identity check or confirmation that could not be copied. Please check the delivery options.
 portal-attention-open =

@@ -196,6 +196,8 @@ portal-letter-simplified = Esta página solo muestra texto sin formato. Descargu
 portal-back = Volver
 portal-again = Enviar de nuevo
 portal-again-simplified = El original se ha copiado como texto sin formato. Compruebe que el mensaje esté completo.
+portal-again-options =
+    No se han copiado todas las opciones, como una dirección de respuesta o recordatorios posteriores al nuevo plazo.
 portal-again-check =
     El original exigía una comprobación de identidad o una confirmación que no se ha podido copiar. Compruebe las
     opciones.

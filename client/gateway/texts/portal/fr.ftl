@@ -207,6 +207,8 @@ portal-letter-simplified = Cette page n'affiche que le texte brut. Téléchargez
 portal-back = Retour
 portal-again = Renvoyer
 portal-again-simplified = L'original a été repris en texte brut. Veuillez vérifier que le message est complet.
+portal-again-options =
+    Certaines options n'ont pas été reprises, comme une adresse de réponse ou des rappels après le nouveau délai.
 portal-again-check =
     L'original exigeait une vérification d'identité ou une confirmation qui n'a pas pu être reprise. Veuillez vérifier
     les options.

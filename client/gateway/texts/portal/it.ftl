@@ -198,6 +198,8 @@ portal-letter-simplified =
 portal-back = Indietro
 portal-again = Invia di nuovo
 portal-again-simplified = L'originale è stato copiato come testo semplice. Verifichi che il messaggio sia completo.
+portal-again-options =
+    Alcune opzioni non sono state copiate, come un indirizzo di risposta o i promemoria successivi alla nuova scadenza.
 portal-again-check =
     L'originale richiedeva una verifica dell'identità o una conferma che non è stato possibile copiare. Verifichi le
     opzioni.

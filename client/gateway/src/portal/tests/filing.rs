@@ -196,3 +196,17 @@ async fn the_zip_file_accounts_for_every_mail() {
     assert!(files.contains_key("INCOMPLETE.txt") && files.contains_key(&name));
     assert!(String::from_utf8_lossy(&files["index.csv"]).contains(";00;;;Nachweis fehlt"));
 }
+
+#[tokio::test]
+async fn the_zip_file_has_large_accepted_mails() {
+    let (site, limit) = (Site::new().await, fairpost::delivery_certificate::MAX_SEALED);
+    let (files, mail) =
+        (site.gateway.store.files(), crate::testing::send(&site.gateway, ANNA, BEN, "Plans").await);
+    site.end(&mail, Stage::Accepted).await;
+    files.put(&mail.certificate_file(), b"%PDF-1.7".to_vec()).await.unwrap();
+    let anna = site.user(ANNA).await;
+    assert!(!anna.get("/certificates.zip").await.expect(200, "%PDF-1.7").text.contains(".fairpost"));
+    files.put(&mail.sealed_file(), vec![0_u8; limit + 1]).await.unwrap();
+    let zip = anna.get("/certificates.zip").await.bytes;
+    assert!(String::from_utf8_lossy(&zip[limit..]).contains("also save this file: sealed-"));
+}

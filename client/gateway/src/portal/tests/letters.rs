@@ -1,6 +1,7 @@
 //! Reading one's own letter, and sending it again.
 
 use super::site::{ANNA, BEN, CLERK, MAX_BYTES, Site};
+use crate::model::{Outage, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::testing::submit;
 
 #[tokio::test]
@@ -28,6 +29,7 @@ async fn a_letter_is_sent_again_with_everything() {
     let draft = anna.post(&format!("{path}/again"), &[]).await.path;
     assert_eq!(site.mails_of(ANNA).await.len(), 1);
     let preview = anna.get(&format!("{draft}/preview")).await;
+    assert!(!preview.text.contains("copied"), "{preview:?}");
     let again = anna.post(&format!("{draft}/send"), &preview.expect(200, text).revision()).await.mail_path();
     let second = site.gateway.store.mail_by_exchange(&again["/mails/".len()..]).await.unwrap().unwrap();
     assert!(second.expires > first.expires);
@@ -76,6 +78,18 @@ async fn a_copy_says_what_it_lacks() {
     let large = format!("application/pdf\r\n\r\n{}", "x\r\n".repeat(MAX_BYTES / 2));
     anna.post(&send("mixed", "Text", &large).await, &[]).await.expect(422, "may not exceed");
     assert_eq!(anna.get("/drafts").await.text.matches("/discard").count(), 2);
+
+    // Anna has a key by now.
+    let carla = site.user("carla@example.org").await;
+    for (fields, warning) in [
+        ("Fairpost-Passphrase: open sesame\r\nFairpost-Waive: factor", "required an identity check"),
+        ("Fairpost-Days: 14\r\nFairpost-Reminders: 1d, 7d", "Not all options"),
+        ("Reply-To: desk@example.org", "Not all options"),
+    ] {
+        let mail = format!("From: carla@example.org\r\n{fields}\r\n\r\nText\r\n");
+        let mail = submit(&site.gateway, "carla@example.org", ANNA, &mail).await.unwrap();
+        carla.post(&format!("/mails/{}/again", mail.exchange), &[]).await.expect(200, warning);
+    }
 }
 
 #[tokio::test]
@@ -83,6 +97,17 @@ async fn an_unmailed_or_deleted_opening_is_announced() {
     let site = Site::new().await;
     let (anna, request) = (site.user(ANNA).await, "has not been delivered by e-mail. Download it");
     assert!(!anna.send(&[], &[]).await.expect(200, "Content kept until").text.contains(request));
+    let (store, mail) = (&site.gateway.store, site.mails_of(ANNA).await.remove(0));
+    let path = format!("/mails/{}", mail.exchange);
+    site.end(&mail, Stage::Sent).await;
+    assert!(!anna.get(&path).await.text.contains(request));
+    // As when the relay takes only a notification without the opening.
+    let notify = Task::Notify { mail: mail.id.clone(), stage: Stage::Sent };
+    store.complete(&notify, &TaskOutcome::Done).await.unwrap();
+    anna.get(&path).await.expect(200, request);
+    store.mark_opening_mailed(&mail.id).await.unwrap();
+    assert!(!anna.get(&path).await.text.contains(request));
+
     let silent = site.second(|config| config.provider.notify = Some(false)).await;
     let path = anna.at(&silent).send(&[], &[]).await.expect(200, request).mail_path();
     site.gateway.store.files().remove(&path.replace("/mails", "openings")).await.unwrap();
@@ -92,4 +117,14 @@ async fn an_unmailed_or_deleted_opening_is_announced() {
             && !page.text.contains(request)
     );
     assert_eq!(anna.post(&format!("{path}/again"), &[]).await.status, 404);
+}
+
+#[tokio::test]
+async fn the_timeline_words_an_outages_period() {
+    let site = Site::new().await;
+    let mail = crate::testing::send(&site.gateway, ANNA, BEN, "Notice").await;
+    let outage = Outage { began: mail.created, ended: mail.expires, reason: "Power cut".to_owned() };
+    site.gateway.store.record(&mail.exchange, TimelineEventKind::Outage, &outage.detail()).await.unwrap();
+    let page = site.user(ANNA).await.get(&format!("/mails/{}", mail.exchange)).await;
+    page.expect(200, &format!(" – {} · <bdi>Power cut", site.gateway.texts.get("en").date(outage.ended)));
 }
