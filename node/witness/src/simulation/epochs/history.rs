@@ -82,7 +82,7 @@ impl Cluster<'_> {
         records::verify(view, &[record.to_bytes()], &self.fixture.verifier, self.now()).ok()?.pop()
     }
 
-    /// A record without a certificate, or with one by the members of a retired epoch. Its token is valid if one can exist.
+    /// A record without a certificate, or with one by former members. Its token is valid if one can exist.
     pub(super) fn false_record(&mut self, mail: &Mail) -> Option<VerdictRecord> {
         let made = self.verdict(mail);
         // Rarely without, because its rejection takes a pairing.
