@@ -74,7 +74,7 @@ impl ImportRules<'_> {
         if all.len() < needed {
             return Err(Inconclusive("too few members have reported the state of a mail"));
         }
-        let all: Vec<&Closing> = all.values().collect();
+        let (by_member, all) = (all, all.values().collect::<Vec<&Closing>>());
         let certificates: Vec<_> = all.iter().map(|answer| self.certificate(exchange, answer)).collect();
         let evidence = all.iter().flat_map(|answer| answer.evidence.iter().take(EVIDENCE));
         let evidence: Vec<ClientCommand> = evidence
@@ -93,11 +93,13 @@ impl ImportRules<'_> {
                 self.earlier_view(record.epoch)
                     .is_some_and(|view| record.verify_except_token(view, self.now).is_ok())
             };
-            let best = records.into_iter().find(verifies);
-            return best.map(Finding::Decided).ok_or(Inconclusive(
-                "the previous members sent a mail's threshold signature without a \
-                    valid record of its outcome",
-            ));
+            if let Some(best) = records.into_iter().find(verifies) {
+                return Ok(Finding::Decided(best));
+            }
+            // After a disaster only a Byzantine member may have the token. The other answers count, if they are enough.
+            let mut rest = by_member.clone();
+            rest.retain(|_, answer| answer.record.is_empty());
+            return self.judge(exchange, &Answers { all: rest, own: own.clone(), are_relayed: *are_relayed });
         }
         let summaries = all.iter().zip(&certificates).map(|(answer, certificate)| ReportedMailState {
             certified: certificate.as_ref().and_then(|it| Some((it.epoch()?, it.leaf().round))),
