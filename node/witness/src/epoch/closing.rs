@@ -131,6 +131,8 @@ impl<F: Storage> SigningEngine<F> {
 
 /// Which epoch decides an older exchange, given what was imported of it, and whether the history has its token. `None`
 /// stands for what is unknown or unreadable.
+///
+/// Members may disagree on how far back they know the past. A quorum certificate settles that: its honest voters knew.
 pub fn status(
     known: Option<PreviousEpochMailState>,
     has_token: Option<bool>,
@@ -138,7 +140,9 @@ pub fn status(
 ) -> InheritedMailStatus {
     match (known, has_token) {
         (_, Some(true)) => InheritedMailStatus::Earlier,
-        (Some(known), Some(false)) if known.is_blocked || created <= known.since => {
+        (Some(known), Some(false))
+            if known.is_blocked || created <= known.since && known.certificate.is_none() =>
+        {
             InheritedMailStatus::Earlier
         }
         (Some(_), Some(false)) => InheritedMailStatus::Inherited,

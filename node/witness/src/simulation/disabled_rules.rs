@@ -53,6 +53,8 @@ pub(super) enum DisabledSafetyRule {
     FinalRecord,
     /// A recovered epoch starts when the operators say.
     StartAfterLoss,
+    /// A mail from before some member's start is not taken over, although it is certified.
+    CertifiedAfterLoss,
     /// Below level 4, a member's request for a start counts like an operator's.
     OperatorStart,
     /// One member less than a quorum leaves a mail to the next epoch.

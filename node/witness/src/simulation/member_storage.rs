@@ -221,11 +221,11 @@ impl Storage for MemberStorage {
         if !self.tenure().has_closings() {
             return self.disk(|disk| self.tenure().status_by(&disk.epoch.claims_before, exchange, created));
         }
-        closing::status(
-            self.known(exchange),
-            Some(self.disk(|disk| disk.epoch.history.has(exchange))),
-            created,
-        )
+        let mut known = self.known(exchange);
+        if let Some(known) = known.as_mut().filter(|_| self.is(DisabledSafetyRule::CertifiedAfterLoss)) {
+            known.certificate = None;
+        }
+        closing::status(known, Some(self.disk(|disk| disk.epoch.history.has(exchange))), created)
     }
 
     fn inherited(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, SigningError> {

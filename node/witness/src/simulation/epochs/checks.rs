@@ -90,10 +90,19 @@ impl Cluster<'_> {
     }
 
     /// The faults stop, and an honest member leads. The newest epoch alone must then prove all `mails`, while the
-    /// Byzantine member goes on lying, and gives the others no share. Those from before a disaster only have to keep
-    /// their verdicts.
+    /// Byzantine member goes on lying, and gives the others no share. A mail from before a recovery need not
+    /// end, but every token that was made since needs its proof.
     pub(super) fn settle(&mut self, mails: &[Mail]) {
-        let open = self.finish(mails.iter().filter(|mail| mail.created > self.lost_until).collect());
+        let has_token = |runs: &[Run<'_>], mail: &Mail| runs.iter().any(|run| run.token(&mail.id).is_some());
+        // `change apply` has told the operators that the starts differ, and that a key refresh repairs that.
+        if mails.iter().any(|it| it.created <= self.lost_until && has_token(&self.runs[self.newest()..], it))
+        {
+            self.reconfigure(false, 0);
+        }
+        let is_owed =
+            |it: &&Mail| it.created > self.lost_until || has_token(&self.runs[self.recovered..], it);
+        let owed = mails.iter().filter(is_owed).collect();
+        let open = self.finish(owed);
         self.check_safety();
         if let Some(mail) = open.first() {
             let violation =

@@ -12,6 +12,7 @@ use super::fixture::OPERATOR;
 use super::{Cluster, HONEST};
 use crate::epoch::next_view::{ClusterSignedConfig, start_after_loss};
 use crate::epoch::revocations::RevocationList;
+use crate::simulation::LIAR;
 use crate::simulation::disabled_rules::DisabledSafetyRule;
 use crate::testing::{after, signing_key};
 
@@ -25,7 +26,7 @@ impl Cluster<'_> {
         let mut change = ApprovedChange::new(change.unwrap());
         change.approve(trust, &signing_key(OPERATOR)).unwrap();
         let approved = ClusterSignedConfig::new(Trust::clone(next), change.to_bytes()).unwrap();
-        let starts = HONEST.map(|_| {
+        let mut starts = HONEST.map(|_| {
             let clock = after(0).plus(Span::from_millis(
                 self.clock.saturating_add_signed(self.random.gen_range(-4_000..4_000)),
             ));
@@ -36,20 +37,34 @@ impl Cluster<'_> {
             }
             Rc::new(ClusterSignedConfig { from, ..approved.clone() })
         });
+        // One member gets its share so late that a mail is created between the others' starts and its own.
+        let (late, reach) = (self.random.gen_range(0..LIAR), self.lost_until.plus(Span::from_seconds(90)));
+        let between =
+            self.fixture.mails.iter().find(|it| self.lost_until < it.created && it.created <= reach);
+        let between = between.filter(|_| self.random.gen_bool(0.7));
+        if let Some(mail) = between {
+            self.lost_until = mail.created;
+            starts[late] = Rc::new(ClusterSignedConfig { from: mail.created, ..approved });
+        }
         // The operators repeat the revocations that their backups lack.
         let seats = (0..new).flat_map(|epoch| HONEST.map(|member| (epoch, member)));
         let revocations: RevocationList = seats.flat_map(|seat| self.revoked_at(seat)).collect();
         self.histories.clear();
-        self.oldest = new;
-        self.start_epoch(fork, starts.into());
+        (self.oldest, self.recovered) = (new, new);
+        self.start_epoch(fork, starts.to_vec());
         for member in HONEST {
             self.member((new, member)).place.disk(|disk| {
                 disk.epoch.revocations = Some(revocations.clone());
-                disk.epoch.completion = disk.epoch.begun.as_ref().map(|begun| begun.from);
+                disk.epoch.begun = Some(Rc::clone(&starts[member]));
+                disk.epoch.completion = Some(starts[member].from);
             });
             self.run(new).restart(member);
             self.happen(Event::Restore, (new, member), self.focus);
         }
         self.rush_some();
+        if let Some(mail) = between {
+            self.clock += mail.created.millis().saturating_sub(self.now().millis());
+            self.happen(Event::Rush, (new, (late + 1) % LIAR), mail);
+        }
     }
 }

@@ -37,8 +37,8 @@ pub(super) const ACTS: [u64; 2] = [0, 9_990];
 pub(super) const SEEDS: u64 = 500;
 /// When an act's mails are created, for the first seeds. The others draw creation times and deadlines.
 pub(super) const CREATED: [u64; 6] = [0, 0, 0, 0, 50, 100];
-/// Each act has two.
-const RECONFIGURATIONS: u8 = 4;
+/// Each act has two, and a third if the operators must repair a recovery.
+const RECONFIGURATIONS: u8 = 6;
 /// The number of the plan that stays below level 4.
 const BY_CLAIMS: u64 = 8;
 pub(super) const OPERATOR: u8 = 80;

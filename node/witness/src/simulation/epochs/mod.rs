@@ -65,7 +65,9 @@ struct Cluster<'f> {
     forged: BTreeMap<ExchangeId, Leaf>,
     /// How likely each part of a Byzantine closing is false.
     lies: [f64; 7],
-    /// Mails that were created up to this time are older than a disaster.
+    /// The first epoch after the last disaster.
+    recovered: usize,
+    /// Some member takes the mails that were created up to this time for older than a disaster.
     lost_until: Timestamp,
     /// The certificates whose revocation an operator has submitted.
     submitted: BTreeSet<Digest>,
@@ -95,6 +97,7 @@ impl<'f> Cluster<'f> {
             certificates: BTreeMap::new(),
             forged: BTreeMap::new(),
             lies: [0.0; 7],
+            recovered: 0,
             lost_until: Timestamp::EPOCH,
             submitted: BTreeSet::new(),
             revoked: BTreeMap::new(),

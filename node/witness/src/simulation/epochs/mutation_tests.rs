@@ -95,6 +95,11 @@ fn too_early_a_loss_is_found() {
 }
 
 #[test]
+fn a_proof_lost_between_starts_is_found() {
+    is_found(DisabledSafetyRule::CertifiedAfterLoss, "a token has no proof");
+}
+
+#[test]
 fn a_start_chosen_by_a_member_is_found() {
     is_found(DisabledSafetyRule::OperatorStart, "blocks a change");
 }
