@@ -64,6 +64,11 @@ impl LeaderDuty {
         self.contact.consensus.followed() == self.followed
     }
 
+    /// The leader that had this duty, if it leads no more.
+    pub(super) fn replaced_leader(&self) -> Option<u64> {
+        self.followed.filter(|_| !self.has_same_leader()).map(|(leader, _)| leader)
+    }
+
     /// `None` if the ledger can't be read, which is not the leader's fault.
     fn progress(&self) -> Option<Progress> {
         let ledger = &self.contact.ledger;
@@ -157,6 +162,8 @@ impl RequestCoordinator {
             return None;
         }
         let expires = Signed::<Nro>::parse(&held.nro).ok()?.payload().terms.expires;
+        // Every round repeats an inherited leaf, even one for which nobody votes.
+        signing::safety_rules::may_prove(&held.leaf, expires, self.view.parameters().grace).ok()?;
         let is_decidable = self.is_certified_anywhere(exchange).ok()?
             || now >= expires.plus(self.view.parameters().grace)
             || (held.leaf.verdict != Verdict::Released || now < expires)

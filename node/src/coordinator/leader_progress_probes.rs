@@ -14,8 +14,8 @@
 //! - A probe ends when the leader owes nothing more, with a rejection that this member can confirm, or after `LONGEST`
 //!   timeouts.
 //! - A member runs at most `EACH` probes per requester, itself included.
-//! - A late token is timed in the same way, once per mail. In place of resubmitting a command, the member tries to open
-//!   the next round, and the leader gets the time for that on top.
+//! - A late token is timed in the same way, within `token_probe_limits`. In place of resubmitting a command, the member
+//!   tries to open the next round, and the leader gets the time for that on top.
 //!
 //! # Guarantees
 //!
@@ -29,8 +29,9 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::future::pending;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use fairpost_api::tls::ConcurrencyPermit;
 use fairpost_api::v1::command_result::Kind;
 use fairpost_api::v1::{CommandResult, SuspectRequest};
 use fairpost_proto::ids::{ExchangeId, Verdict};
@@ -45,6 +46,7 @@ use super::RequestCoordinator;
 use super::command_effect::Effect;
 use super::leader_duty::{Goal, LeaderDuty, TOKEN_POLL};
 use super::leader_stall_timers::Timer;
+use super::token_probe_limits::TokenProbeLimits;
 use crate::consensus;
 use crate::host::pause_aware_timers;
 use crate::key_ceremony::leader_timeout::{self, LONGEST, ProbeConcurrencyLimiter, RETRY};
@@ -54,8 +56,8 @@ use crate::signing::voting_rounds::repair_time;
 /// Maximum number of concurrent probes per requesting member.
 const EACH: usize = 4;
 
-/// What is timed: an effect, and whether its token is meant.
-type Subject = (Effect, bool);
+/// What is timed: an effect, whether its token is meant, and the member that has asked for that.
+type Subject = (Effect, bool, Option<u16>);
 
 /// This member's timed commands and probes. Clones share their state.
 #[derive(Clone)]
@@ -66,26 +68,28 @@ pub struct LeaderProbes {
     own: Arc<Semaphore>,
     /// Keyed by requester too, so that no member can pre-empt another's probe.
     requested: ProbeConcurrencyLimiter<u16, (u16, Effect), EACH>,
+    tokens: Arc<TokenProbeLimits>,
 }
 
 impl Default for LeaderProbes {
     fn default() -> Self {
-        let (timed, requested) = Default::default();
-        Self { timed, own: Arc::new(Semaphore::new(EACH)), requested }
+        let (timed, requested, tokens) = Default::default();
+        Self { timed, own: Arc::new(Semaphore::new(EACH)), requested, tokens }
     }
 }
 
 impl LeaderProbes {
     /// Times a command that this member submits, unless an earlier attempt has started its timer. Returns the signal
-    /// that stops the timer.
+    /// that stops the timer. `asked` is the place of the member at whose request a token is timed.
     pub(super) fn time(
         &self,
         contact: &RequestCoordinator,
         command: &Command,
         goal: Goal,
+        asked: Option<ConcurrencyPermit<u16>>,
     ) -> Option<Arc<Notify>> {
         let effect = Effect::of(&contact.view, command)?;
-        let subject = (effect, matches!(goal, Goal::Token(_)));
+        let subject = (effect, matches!(goal, Goal::Token(_)), asked.as_ref().map(ConcurrencyPermit::key));
         let stop = match self.timed.lock().entry(subject) {
             Entry::Occupied(running) => return Some(Arc::clone(running.get())),
             Entry::Vacant(free) => Arc::clone(free.insert(Arc::default())),
@@ -100,7 +104,7 @@ impl LeaderProbes {
                 () = stopped.notified() => {}
                 // Raft has stopped, and this task must not keep the databases open.
                 _ = leader.wait_for(|_| false) => {}
-                () = probes.probe_if_slow(&duty, &timer) => {}
+                () = probes.probe_if_slow(&duty, &timer, asked.is_none()) => {}
             }
             probes.timed.lock().remove(&subject);
         });
@@ -108,20 +112,25 @@ impl LeaderProbes {
     }
 
     /// Times the token of a mail, if that is in the ledger.
-    pub(super) fn time_token(&self, contact: &RequestCoordinator, exchange: ExchangeId) {
+    pub(super) fn time_token(
+        &self,
+        contact: &RequestCoordinator,
+        exchange: ExchangeId,
+        asked: Option<ConcurrencyPermit<u16>>,
+    ) {
         if let Ok(Some(held)) = contact.ledger.exchange(&exchange) {
             // This names the mail to the others, and stays valid whatever becomes of the parties' certificates.
             let expiry = ClientCommand { verdict: Verdict::Expired, nro: held.nro, evidence: None };
-            self.time(contact, &expiry.into(), Goal::Token(exchange));
+            self.time(contact, &expiry.into(), Goal::Token(exchange), asked);
         }
     }
 
-    async fn probe_if_slow(&self, duty: &LeaderDuty, timer: &Timer) {
+    async fn probe_if_slow(&self, duty: &LeaderDuty, timer: &Timer, is_own: bool) {
         let consensus = &duty.contact.consensus;
         let half = consensus.progress_timeout() / 2;
         timer.run(consensus.progress_timeout() * LONGEST, || pause_aware_timers::sleep(half)).await;
         if let Goal::Token(exchange) = duty.goal {
-            return Box::pin(self.probe_token(duty, exchange, timer)).await;
+            return Box::pin(self.probe_token(duty, exchange, timer, is_own)).await;
         }
         let _place = tokio::select! {
             place = self.own.acquire() => place,
@@ -140,7 +149,9 @@ impl LeaderProbes {
     }
 
     /// Keeps no place among the probes, which a leader could otherwise fill with tokens that it delays a little.
-    async fn probe_token(&self, duty: &LeaderDuty, exchange: ExchangeId, timer: &Timer) {
+    async fn probe_token(&self, duty: &LeaderDuty, exchange: ExchangeId, timer: &Timer, is_own: bool) {
+        let _turn = if is_own { self.tokens.own_turn().await } else { None };
+        let (faults, mut is_measured) = (duty.contact.view.quorum().f(), false);
         let decidable_round = || {
             let contact = duty.contact.clone();
             spawn_blocking(move || contact.decidable_round(&exchange))
@@ -148,12 +159,15 @@ impl LeaderProbes {
         let timed = async {
             let Ok(Some(round)) = decidable_round().await else { return };
             // This limits the rate. A party that is kept waiting asks the others itself.
-            if let Ok(_place) = self.own.try_acquire() {
+            if is_own && let Ok(_place) = self.own.try_acquire() {
                 ask_once(duty);
                 sleep(RETRY).await;
             }
             pause_aware_timers::sleep(repair_time(round)).await;
-            if matches!(decidable_round().await, Ok(Some(_))) {
+            if matches!(decidable_round().await, Ok(Some(_)))
+                && self.tokens.may_blame(&exchange, faults, Instant::now())
+            {
+                is_measured = true;
                 measure(&duty.contact.consensus, timer).await;
             }
         };
@@ -168,12 +182,17 @@ impl LeaderProbes {
             () = released => timer.complete(),
             () = timed => {}
         }
+        if is_measured && let Some(leader) = duty.replaced_leader() {
+            self.tokens.record_failure(exchange, leader, Instant::now());
+        }
     }
 
     /// Starts a probe at the request of `member`, for a command that [`RequestCoordinator::verify_command`] has passed.
     pub(crate) fn asked(&self, contact: &RequestCoordinator, member: u16, command: Command, effect: Effect) {
-        if let Effect::Verdict(exchange, _) | Effect::Round(exchange, _) = effect {
-            self.time_token(contact, exchange);
+        if let Effect::Verdict(exchange, _) | Effect::Round(exchange, _) = effect
+            && let Some(place) = self.tokens.place_for(member)
+        {
+            self.time_token(contact, exchange, Some(place));
         }
         let Some(place) = self.requested.places.take(member) else { return };
         let Some(running) = self.requested.running.take((member, effect)) else { return };

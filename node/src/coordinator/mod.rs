@@ -14,6 +14,7 @@ mod leader_duty;
 pub mod leader_progress_probes;
 pub mod leader_stall_timers;
 pub(crate) mod metrics;
+mod token_probe_limits;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -344,7 +345,7 @@ impl RequestCoordinator {
     }
 
     async fn submit_timed(&self, command: &Command, goal: Goal) -> Result<CommandResult, String> {
-        let stop_timer = self.trials.time(self, command, goal);
+        let stop_timer = self.trials.time(self, command, goal, None);
         let result = self.send_to_leader(command, false).await?;
         if let Some(stop_timer) = stop_timer.filter(|_| is_rejected(self, command, &result)) {
             stop_timer.notify_one();
@@ -389,7 +390,7 @@ impl RequestCoordinator {
         let mut timing = Box::pin(async {
             loop {
                 tokio::time::sleep(LATE_TOKEN).await;
-                self.trials.time_token(self, *exchange);
+                self.trials.time_token(self, *exchange, None);
             }
         });
         loop {
