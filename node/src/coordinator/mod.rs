@@ -31,7 +31,6 @@ use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::{self, Method};
 use futures::future::BoxFuture;
 use tokio::sync::mpsc;
-use tokio::time::timeout;
 use tonic::Status;
 use tracing::{Instrument as _, debug};
 
@@ -57,8 +56,6 @@ const RETRY: Duration = Duration::from_millis(50);
 const LOOK: Duration = Duration::from_secs(60);
 /// How long a request waits for a token before the leader is timed for it.
 const LATE_TOKEN: Duration = Duration::from_secs(1);
-/// The timeout of one attempt to make a token without the ledger.
-const OUTSIDE_LEDGER: Duration = Duration::from_secs(10);
 
 /// The key under which verified requests are counted against a quota.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -225,14 +222,14 @@ impl RequestCoordinator {
         let recovering = self.consensus.recovering();
         let state = self.witness.engine(|engine| engine.state().clone());
         let doubt = self.witness.stored().doubt(exchange, &state, recovering).map_err(error::internal)?;
-        if doubt.is_some() && self.witness.stored().has_certificate(exchange).map_err(error::internal)? {
-            let (collector, exchange) = (self.collector.clone(), *exchange);
+        if doubt.is_some()
+            && self.witness.stored().has_certificate(exchange).map_err(error::internal)?
+            && let Some(attempt) = self.collector.attempt_outside_ledger(*exchange)
+        {
             let mut leader = self.consensus.watch_leader();
             tokio::spawn(async move {
                 tokio::select! {
-                    made = timeout(OUTSIDE_LEDGER, Box::pin(collector.finish_outside_ledger(exchange))) => {
-                        debug!(%exchange, ?made, "tried to sign a certified outcome that is not in the ledger");
-                    }
+                    () = attempt => {}
                     // Raft has stopped, and this task must not keep the databases open.
                     _ = leader.wait_for(|_| false) => {}
                 }

@@ -40,6 +40,7 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
+use fairpost_api::tls::ConcurrencyLimit;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::VotingRound;
@@ -154,6 +155,7 @@ pub struct SignatureShareCollector {
     blame: misbehavior::MisbehaviorReporter,
     /// Held while an exchange's shares are collected.
     collecting: KeyedLock<ExchangeId>,
+    outside_ledger: Arc<ConcurrencyLimit<ExchangeId>>,
     /// Until when a member is asked last.
     slow: Arc<Mutex<BTreeMap<u16, Instant>>>,
     /// Bounds the threads that sign own shares, which would crowd out Raft's.
@@ -171,7 +173,21 @@ impl SignatureShareCollector {
         let (view, index) = (Arc::clone(&member.view), member.index);
         let (collecting, slow) = Default::default();
         let signing = Arc::new(Semaphore::new(crate::host::cores::count()));
-        Self { view, index, ledger, witness, combiner, copies, others, blame, collecting, slow, signing }
+        let outside_ledger = ConcurrencyLimit::new(1, usize::MAX);
+        Self {
+            view,
+            index,
+            ledger,
+            witness,
+            combiner,
+            copies,
+            others,
+            blame,
+            collecting,
+            outside_ledger,
+            slow,
+            signing,
+        }
     }
 
     /// Whether the exchange's token is here, though perhaps not verified yet.

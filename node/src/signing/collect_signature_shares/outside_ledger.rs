@@ -3,15 +3,36 @@
 //! The ledger rejects the resubmitted request if a party's certificate has expired or been revoked since. Shares need
 //! only the quorum certificate, however (test `a_truncated_verdict_is_proved_without_the_ledger`).
 
+use std::time::Duration;
+
 use fairpost_proto::ids::ExchangeId;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::task::spawn_blocking;
+use tokio::time::{sleep, timeout};
+use tracing::debug;
 
 use super::{Answer, Error, SignatureShareCollector, of_verdict};
 use crate::signing::combine_signature_shares::SignatureSharesByMember;
 
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a failed attempt keeps the next from starting.
+const PAUSE: Duration = Duration::from_secs(2);
+
 impl SignatureShareCollector {
+    /// An attempt to run in the background. `None` while there is one, so that a polling client adds no work.
+    pub(crate) fn attempt_outside_ledger(&self, exchange: ExchangeId) -> Option<BoxFuture<'static, ()>> {
+        let (place, collector) = (self.outside_ledger.take(exchange)?, self.clone());
+        Some(Box::pin(async move {
+            let made = timeout(TIMEOUT, Box::pin(collector.finish_outside_ledger(exchange))).await;
+            debug!(%exchange, ?made, "tried to sign a certified outcome that is not in the ledger");
+            if !matches!(made, Ok(Ok(()))) {
+                sleep(PAUSE).await;
+            }
+            drop(place);
+        }))
+    }
+
     /// Hands the certificate to all members once, and stores the token, which [`Self::received_bundle`] then returns.
     /// Does nothing for any other exchange.
     pub async fn finish_outside_ledger(&self, id: ExchangeId) -> Result<(), Error> {

@@ -400,6 +400,8 @@ async fn a_truncated_verdict_is_proved_without_the_ledger() {
     cluster.set(Fault::Lost, &[0]);
     let collector = &cluster.members[1].collector;
     assert!(collector.received_bundle(&exchange).await.unwrap().is_none());
+    let attempts = [(); 2].map(|()| collector.attempt_outside_ledger(exchange));
+    assert_eq!(attempts.map(|attempt| attempt.is_some()), [true, false]);
     collector.finish_outside_ledger(exchange).await.unwrap();
     let (record, certificate, _) = collector.received_bundle(&exchange).await.unwrap().unwrap();
     assert_eq!(record.command(), cluster.world.command(1, Verdict::Released));
