@@ -58,14 +58,20 @@ impl HistoryReplicator {
         Ok(has)
     }
 
-    /// Like `has`, but a token counts only in a [certified](store::PastEpochStore::has_certified) record.
-    pub fn has_certified(
+    /// Like `has`, but a token counts only with its quorum certificate.
+    pub fn has_certified(&self, exchange: &ExchangeId) -> Result<bool, store::Error> {
+        let is_certified = self.store().is_some_and(|store| store.has_certified(exchange).unwrap_or(false));
+        if is_certified { Ok(true) } else { self.has(exchange).map(|_| false) }
+    }
+
+    /// Like `has`, but a token counts only in a [final](store::PastEpochStore::has_final_record) record.
+    pub fn has_final_record(
         &self,
         exchange: &ExchangeId,
         previous: u32,
         trusts_logs: bool,
     ) -> Result<bool, store::Error> {
-        let found = self.store().map(|store| store.has_certified(exchange, previous, trusts_logs));
+        let found = self.store().map(|store| store.has_final_record(exchange, previous, trusts_logs));
         if matches!(found, Some(Ok(true))) { Ok(true) } else { self.has(exchange).map(|_| false) }
     }
 

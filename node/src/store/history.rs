@@ -315,9 +315,14 @@ impl PastEpochStore {
         self.0.epochs.read().get(&epoch).cloned().unwrap_or_default()
     }
 
+    /// Whether a readable epoch has a token of this exchange with its quorum certificate.
+    pub fn has_certified(&self, exchange: &ExchangeId) -> Result<bool, Error> {
+        Ok(self.readable_locations(exchange)?.0.iter().any(|location| location.has_certificate))
+    }
+
     /// Whether a readable epoch has a certified record of this exchange that [ends its import](is_final) from the
     /// `previous` epoch. If the caller `trusts_logs`, any certified leaf of an archived log does.
-    pub fn has_certified(
+    pub fn has_final_record(
         &self,
         exchange: &ExchangeId,
         previous: u32,

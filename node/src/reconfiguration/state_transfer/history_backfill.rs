@@ -216,7 +216,7 @@ impl StateImporter {
         let (history, previous) = (self.history.clone(), self.before.epoch());
         let lacking = background_work::spawn_for(exchanges.len() as u64 + 1, move || {
             let lacking = exchanges.into_iter().filter_map(|id| {
-                match history.has_certified(&id, previous, is_history) {
+                match history.has_final_record(&id, previous, is_history) {
                     Ok(has) => (!has).then_some(Ok(id)),
                     Err(error) => Some(Err(error)),
                 }

@@ -123,7 +123,7 @@ impl StateImporter {
     pub(super) async fn inherit(self: &Arc<Self>, exchange: ExchangeId) -> Result<(), Error> {
         let _asking = self.asking.lock(exchange).await;
         // One member may have supplied a token without the certificate or the evidence that the old members have.
-        if self.history.has_certified(&exchange, self.before.epoch(), false)?
+        if self.history.has_final_record(&exchange, self.before.epoch(), false)?
             || self.known(&exchange)?.is_some()
         {
             return Ok(());

@@ -169,7 +169,7 @@ fn an_erasure_by_former_members_is_not_final() {
     forged.certificate = Some(world.certificate(forged.leaf, &[0, 1, 2]).to_bytes());
     let directory = tempfile::tempdir().unwrap();
     let history = open(&directory);
-    let ends_import = || [0, 1].map(|previous| history.has_certified(&exchange, previous, true).unwrap());
+    let ends_import = || [0, 1].map(|previous| history.has_final_record(&exchange, previous, true).unwrap());
     history.put_records(&world.view, vec![forged.clone()]).unwrap();
     assert_eq!(ends_import(), [true, false]);
     history.put_entries(&world.view, AppendPolicy::No, log(&world, &[1], &[0, 1, 2], true)).unwrap();
