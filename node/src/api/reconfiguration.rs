@@ -194,11 +194,12 @@ impl Epochs for ReconfigurationService {
 
     async fn end_epoch(&self, request: Request<EndEpochRequest>) -> GrpcResult<EndEpochResponse> {
         if self.engines.newest().is_none() {
-            // A member could give each server another start.
-            let is_operator =
-                self.engines.pending().is_some_and(|it| it.gate.operator_alone(&request).is_ok());
-            let start = Timestamp::from_millis(request.get_ref().from_millis).filter(|_| is_operator);
-            return after_loss(self.joining(&request)?, request.into_inner(), start).await;
+            let (joining, pending) = (self.joining(&request)?, self.engines.pending());
+            // A member could give each server another start, or begin the epoch before the starts are aligned.
+            if !self.history.trust().view().constitution().operators.is_empty() {
+                pending.as_ref().map_or(&self.gate, |pending| &pending.gate).operator_alone(&request)?;
+            }
+            return after_loss(joining, request.into_inner()).await;
         }
         self.gate.operator(&request)?;
         let engine = match ApprovedChange::parse(&request.get_ref().change) {
@@ -310,11 +311,8 @@ impl Epochs for ReconfigurationService {
 }
 
 /// What a server of the next epoch signs if those before it are lost.
-async fn after_loss(
-    joining: JoiningServer,
-    request: EndEpochRequest,
-    start: Option<Timestamp>,
-) -> GrpcResult<EndEpochResponse> {
+async fn after_loss(joining: JoiningServer, request: EndEpochRequest) -> GrpcResult<EndEpochResponse> {
+    let start = Timestamp::from_millis(request.from_millis);
     let signed = off(move || {
         let shares =
             NewShares::parse(&request.new_shares).map_err(|error| malformed("new_shares", &error))?;

@@ -34,6 +34,7 @@ use super::revocations;
 use super::state_transfer::{StateExporter, StateImporter};
 use crate::consensus::{self, sequencer};
 use crate::history_replication;
+use crate::host::clock;
 use crate::host::shutdown::halted;
 use crate::ledger::EpochHandoverStage;
 use crate::members::{MemberClients, error};
@@ -120,6 +121,14 @@ impl EpochHandover {
     /// When this epoch began; none if it is the first.
     pub fn begins(&self) -> Option<Timestamp> {
         self.own.begun.as_ref().map(|begun| begun.from)
+    }
+
+    /// Why a recovered epoch is not ready: no other would decide a mail that is sealed before its start.
+    pub(crate) fn awaits_start(&self) -> Option<String> {
+        let from = self.own.begun.as_ref().filter(|begun| begun.is_after_loss())?.from;
+        // Creation times are rounded down to a second.
+        (clock::now().seconds() <= from.seconds())
+            .then(|| format!("the recovered cluster decides only mails that are sealed after {from}"))
     }
 
     /// The proof of when this epoch began; none if it is the first.

@@ -180,7 +180,7 @@ impl ReadinessMonitor {
         let checks = [
             ("raft", raft),
             ("drain", drain.reason()),
-            ("recovery", consensus.recovering()),
+            ("recovery", consensus.recovering().or_else(|| self.own.hand_over.awaits_start())),
             ("leader", leader.map(str::to_owned)),
             ("share", witness.closed_because()),
             ("clock", consensus.clock_problem()),

@@ -156,7 +156,7 @@ pub async fn apply(
         let shares = Box::pin(make_shares(plan, operator, key, &mut tell)).await?;
         if lost {
             tell("the new servers are signing the new configuration");
-            Box::pin(recover(plan, &new, &shares)).await?
+            Box::pin(recover(plan, &new, &shares, &mut tell)).await?
         } else {
             tell("the current servers are signing the new configuration");
             let request = Box::pin(propose(plan, &old, &shares, key)).await?;

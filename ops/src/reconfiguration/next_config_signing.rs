@@ -198,8 +198,10 @@ pub(super) async fn recover(
     plan: &ApplyOptions<'_>,
     servers: &[ServerConnection],
     shares: &NewShares,
+    tell: &mut impl FnMut(&str),
 ) -> Result<ClusterSignedConfig, Error> {
     let (trust, starts) = found(plan, servers, shares, 0).await?;
+    let starts = starts.into_iter().flatten().collect();
     let (faults, skew) = (trust.view().quorum().f(), plan.trust.view().parameters().skew.millis());
     let mut begun = ClusterSignedConfig::new(trust, plan.change.to_bytes())?;
     // Servers before version 0.4.0 report no start, and go by the change.
@@ -207,8 +209,25 @@ pub(super) async fn recover(
     begun.from = Timestamp::from_millis(from).unwrap_or(begun.from);
     // This machine's clock may be wrong. Creation times are rounded down to a second.
     tokio::time::sleep(Duration::from_millis(3 * skew + beyond + 1000)).await;
-    found(plan, servers, shares, from).await?;
+    // Only now, because a server takes no start that is far ahead of its clock.
+    let (_, starts) = found(plan, servers, shares, from).await?;
+    if let Some(warning) = unaligned(servers.iter().map(|server| server.name.as_str()), &starts, from) {
+        tell(&warning);
+    }
     Ok(begun)
+}
+
+/// A warning about the servers that have not confirmed the start `from`.
+fn unaligned<'a>(names: impl Iterator<Item = &'a str>, starts: &[Option<u64>], from: u64) -> Option<String> {
+    let others: Vec<&str> =
+        names.zip(starts).filter(|(_, it)| **it != Some(from)).map(|(name, _)| name).collect();
+    (!others.is_empty() && starts.iter().any(Option::is_some)).then(|| {
+        format!(
+            "warning: {} did not confirm the start, so a mail sealed around that time may stay without a verdict or \
+             a proof: run `fairpostctl key refresh` once all servers are up",
+            others.join(", ")
+        )
+    })
 }
 
 /// The latest of these starts that can be an honest server's, and by how much it may exceed all honest ones.
@@ -220,13 +239,13 @@ fn common_start(mut starts: Vec<u64>, faults: usize, skew: u64) -> Option<(u64, 
 }
 
 /// Asks the next epoch's servers for their signatures, and to start no earlier than `from_millis`. Returns the extended
-/// trust file, and their starts.
+/// trust file, and each server's start.
 async fn found(
     plan: &ApplyOptions<'_>,
     servers: &[ServerConnection],
     shares: &NewShares,
     from_millis: u64,
-) -> Result<(Trust, Vec<u64>), Error> {
+) -> Result<(Trust, Vec<Option<u64>>), Error> {
     let (change, commitment) = (plan.change.change(), shares.commitment());
     let view = change.view_after_loss(plan.trust, commitment.clone())?;
     let request =
@@ -247,11 +266,9 @@ async fn found(
     });
     let (mut given, mut starts, mut problems) = (Vec::new(), Vec::new(), Vec::new());
     for said in join_all(asked).await {
+        starts.push(said.as_ref().ok().and_then(|(_, start)| *start));
         match said {
-            Ok((share, start)) => {
-                given.push(share);
-                starts.extend(start);
-            }
+            Ok((share, _)) => given.push(share),
             Err(problem) => problems.push(problem),
         }
     }
@@ -351,6 +368,14 @@ mod tests {
             calls.take(),
             [("hangs", 10), ("n2", 10), ("n3", 11), ("n2", 20), ("n3", 21), ("hangs", 21)]
         );
+    }
+
+    #[test]
+    fn servers_with_another_start_are_named() {
+        let warning = |starts: [Option<u64>; 3]| unaligned(["n1", "n2", "n3"].into_iter(), &starts, 7);
+        assert!(warning([Some(8), Some(7), None]).unwrap().starts_with("warning: n1, n3 did not"));
+        assert_eq!(warning([Some(7); 3]), None);
+        assert_eq!(warning([None; 3]), None, "older servers all go by the change");
     }
 
     #[test]

@@ -5,15 +5,19 @@ use std::path::Path;
 
 use fairpost::client::{Error, Reason};
 use fairpost::sealed_mail::SealedMail;
+use fairpost_api::tls::ChannelOptions;
 use fairpost_api::v1::EndEpochRequest;
 use fairpost_api::v1::epochs_client::EpochsClient;
+use fairpost_node::config::Config;
 use fairpost_node::reconfiguration::epoch_files::{ClusterSignedConfig, EpochFilePaths};
+use fairpost_ops::operator::OperatorCredentials;
 use fairpost_ops::{operator, reconfiguration};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch::{EpochStart, write_starts};
 use fairpost_proto::ids::{Protocol, Timestamp, Verdict};
 use fairpost_tests::{Cluster, Parties, Settings, beginning, eventually, mail, open, prove};
+use tonic::Code;
 
 use super::{HOUR, approved_refresh, end_request, new_shares_logged};
 use crate::loss::ctl;
@@ -98,7 +102,8 @@ async fn recover_too_early(lost: &mut Cluster, people: &Parties) -> Cluster {
         next.nodes.iter().map(|node| text(&node.config.with_file_name("node.card"))).collect();
     let mut words = vec!["change", "new", "--loss", "900s"];
     words.extend(cards.iter().flat_map(|card| ["--card", card]));
-    let change = reconfiguration::text(&super::approved(lost, &words).await);
+    let approved = super::approved(lost, &words).await;
+    let change = reconfiguration::text(&approved);
     fs::write(next.path().join("cluster.change"), &change).unwrap();
     for node in 0..4 {
         fs::write(next.nodes[node].config.with_file_name("cluster.change"), &change).unwrap();
@@ -108,6 +113,15 @@ async fn recover_too_early(lost: &mut Cluster, people: &Parties) -> Cluster {
         }
         next.launch(node).unwrap();
     }
+    let member = OperatorCredentials::open(&Config::load(&next.nodes[1].config).unwrap().identity).unwrap();
+    let channel = member.channel(&approved.change().next().members()[0], ChannelOptions::default()).unwrap();
+    let answer = async || {
+        let code =
+            EpochsClient::new(channel.clone()).end_epoch(EndEpochRequest::default()).await.err()?.code();
+        matches!(code, Code::PermissionDenied | Code::InvalidArgument).then_some(code)
+    };
+    let code = Box::pin(eventually("an answer to a member", answer)).await.unwrap();
+    assert_eq!(code, Code::PermissionDenied, "a member could begin the epoch before the starts are aligned");
     let applied = lost.apply(&mut next).await.unwrap();
     assert_eq!(applied.code, Some(0), "{applied:?}");
     for node in 0..4 {
@@ -145,6 +159,13 @@ async fn no_start_brings_a_second_verdict() {
     };
     eventually("the metric of the alert", alerts).await.unwrap();
 
-    let recovered = Box::pin(recover_too_early(&mut cluster, &people)).await;
+    let mut recovered = Box::pin(recover_too_early(&mut cluster, &people)).await;
     assert!(!Box::pin(verdicts_stand(&recovered, &people, &mut mails)).await);
+
+    recovered.kill(3).unwrap();
+    EpochFilePaths::new(&recovered.data(3)).put_start_after_loss(fairpost::now().plus(HOUR)).unwrap();
+    recovered.launch(3).unwrap();
+    let waits =
+        async || recovered.status(3).await.ok()?.not_ready_because.contains("sealed after").then_some(());
+    Box::pin(eventually("a server that is not ready before its start", waits)).await.unwrap();
 }
