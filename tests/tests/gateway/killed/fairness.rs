@@ -97,11 +97,11 @@ impl Run {
         }
         if is_long {
             self.provider.noticed(fault).await;
-            self.provider.advance(100);
+            self.provider.advance(100).await;
             self.outages.push((fault, self.provider.now()));
             // Part of the fault: a gateway that wrongly went on renewing its heartbeat would do so now.
-            sleep(Duration::from_secs(6)).await;
-            self.provider.advance(100);
+            sleep(Duration::from_secs(4)).await;
+            self.provider.advance(100).await;
         }
         self.provider.end(fault, cause).await;
         for ((address, ..), _) in plans.iter().zip(statuses).filter(|(_, status)| *status >= 500) {
@@ -129,7 +129,7 @@ impl Run {
     async fn judge(&mut self) {
         let are_all = async || (self.mails("").await.len() == self.submitted).then_some(());
         eventually("all submissions", are_all).await.unwrap();
-        self.provider.advance(4 * 86_400);
+        self.provider.advance(4 * 86_400).await;
         // Only standing still counts as a failure, however slow the machine is.
         let mut open = usize::MAX;
         while open > 0 {

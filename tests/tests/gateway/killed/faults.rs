@@ -78,9 +78,13 @@ impl Provider {
         let folder = tempfile::tempdir().unwrap();
         let (clock, disk) =
             (Clock::make(&folder.path().join("clock")).unwrap(), Mount::new(folder.path().join("data")));
+        // Reading the offset at every look at the clock would starve the servers on a busy machine.
+        let mut environment = clock.environment();
+        environment.retain(|(name, _)| name != "FAKETIME_NO_CACHE");
+        environment.push(("FAKETIME_CACHE_DURATION".into(), "1".into()));
         let mut cluster = Cluster::make(Settings { patient: true, ..Settings::default() }).unwrap();
         for node in 0..4 {
-            cluster.nodes[node].run_under([""; 0], clock.environment());
+            cluster.nodes[node].run_under([""; 0], environment.clone());
             cluster.launch(node).unwrap();
         }
         for node in 0..4 {
@@ -89,7 +93,7 @@ impl Provider {
         let postgres = has_postgres.then(postgres::Server::start);
         let database = postgres.iter().map(|server| format!("database = '{}'", server.address("postgres")));
         let keys = format!("data = '{}'\n{}", disk.0, database.collect::<String>());
-        let site = Site::with(cluster, &keys, clock.environment()).await;
+        let site = Site::with(cluster, &keys, environment).await;
         let (listener, is_relay_up) =
             (TcpListener::bind("127.0.0.1:0").await.unwrap(), watch::Sender::new(true));
         site.gateway.kill();
@@ -114,9 +118,11 @@ impl Provider {
         fairpost::now().plus(self.ahead)
     }
 
-    pub(super) fn advance(&mut self, seconds: u64) {
+    pub(super) async fn advance(&mut self, seconds: u64) {
         self.ahead = Span::from_millis(self.ahead.millis() + seconds * 1000);
         self.clock.set(self.ahead.millis().try_into().unwrap()).unwrap();
+        // Until every process's cached offset has expired.
+        tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     }
 
     pub(super) fn begin(&self, fault: Fault) -> Cause {
