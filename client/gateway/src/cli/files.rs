@@ -10,7 +10,8 @@ use super::{Configured, Exit, block_on};
 /// Compare the stored files with the database: list those that are missing, damaged, or belong to no known mail.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway files\n\n\
-    Decrypts every mail's files, and of one above 96 MiB only both ends. Deletes nothing. Exits with 2 if it lists any.")]
+    Decrypts every mail's files, and of one above 96 MiB only both ends. Deletes nothing. \
+    Exits with 2 if it lists any.")]
 pub(super) struct AuditFiles {
     #[command(flatten)]
     config: Configured,

@@ -93,7 +93,7 @@ async fn note(gateway: &Gateway, id: &str, report: SpooledBuffer) -> anyhow::Res
         _ => {}
     }
     // Whoever has answered had the invitation and the code, and a withdrawn mail needs neither.
-    let is_moot = mail.stage.is_end() && mail.stage != Stage::Expired;
+    let is_moot = mail.stage.is_end() && mail.stage != Stage::Expired && purpose != Purpose::Notice;
     // A failure is no duplicate of the warning before it.
     let occasion = format!("{id} {}", cause.is_some());
     Ok(match to_report(purpose, class) {
