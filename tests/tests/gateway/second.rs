@@ -97,7 +97,7 @@ async fn arrived(site: &Site, count: usize) -> Vec<String> {
     }
     site.mails.idle().await.unwrap();
     let mails = RECIPIENTS.iter().flat_map(|recipient| site.mails.mailbox(recipient));
-    mails.filter(|mail| !mail.contains("no-reply@")).collect()
+    mails.filter(|mail| !mail.contains("no-reply@") && !mail.contains("receipts@")).collect()
 }
 
 fn exchanges(mails: &[String]) -> HashSet<String> {
