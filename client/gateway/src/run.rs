@@ -133,7 +133,7 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
         // Before the first probes report to it.
         crate::metrics::recorder()?;
     }
-    if timeout(health::PATIENCE, Box::pin(health::probe(&gateway))).await.is_err() {
+    if timeout(health::PATIENCE, Box::pin(health::probe(&gateway, true))).await.is_err() {
         gateway.condition.is_unhealthy.store(true, std::sync::atomic::Ordering::Relaxed);
     }
     let mut running = JoinSet::new();

@@ -4,14 +4,16 @@
 //!
 //! - A gateway is healthy while it can use its own database, files and keys. The relay and the clusters don't count:
 //!   another gateway would fare no better.
+//! - A gateway that keeps crashing soon after its start hides no outage.
 //! - A probe that hangs counts as failed, and no second one is started beside it.
 
 #[cfg(test)]
 mod tests;
 
 use std::convert::Infallible;
+use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
 use fairpost::Span;
@@ -21,6 +23,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
 use crate::clusters::Cluster;
+use crate::model::RESTART;
 use crate::store::outages::Service;
 use crate::store::probe::WrongFiles;
 use crate::user_certificate_ca::{self, CertifiedUserGroup};
@@ -30,17 +33,22 @@ const PAUSE: Duration = Duration::from_secs(5);
 /// The pause for what is paid by the request or logs each one: a bucket, the relay, a cluster.
 const REMOTE_PAUSE: Duration = Duration::from_secs(30);
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
+/// A gateway that has run for less may be in a crash loop.
+const WARM_UP: Duration = Duration::from_secs(15);
 /// A heartbeat of this age may come from a gateway that is still healthy.
 const FRESH: Span = Span::from_seconds(45);
 
 /// Probes for ever. The caller has made the first probe of the gateway itself.
-pub(crate) async fn watch(gateway: &Gateway) -> Infallible {
-    let condition = &gateway.condition;
+pub(crate) async fn watch(gateway: &Arc<Gateway>) -> Infallible {
+    let (condition, started) = (&gateway.condition, Instant::now());
     let own = async {
+        let mut is_new = true;
         loop {
-            let is_calm = gateway.store.files().are_far() && !condition.is_unhealthy.load(Relaxed);
+            let is_calm = !is_new && gateway.store.files().are_far() && !condition.is_unhealthy.load(Relaxed);
             sleep(if is_calm { REMOTE_PAUSE } else { PAUSE }).await;
-            let mut probing = Box::pin(probe(gateway));
+            is_new = started.elapsed() < WARM_UP;
+            let current = gateway.current();
+            let mut probing = Box::pin(probe(&current, is_new));
             if timeout(PATIENCE, &mut probing).await.is_err() {
                 tracing::error!("the gateway is unhealthy: its database, files or keys do not answer");
                 condition.is_unhealthy.store(true, Relaxed);
@@ -65,12 +73,13 @@ pub(crate) async fn watch(gateway: &Gateway) -> Infallible {
     tokio::select! { never = own => never, never = visits => never, never = others => never }
 }
 
-pub(crate) async fn probe(gateway: &Gateway) {
+/// `is_new` if this process has only just started.
+pub(crate) async fn probe(gateway: &Gateway, is_new: bool) {
     let (store, condition) = (&gateway.store, &gateway.condition);
     let stored = store.probe().await;
     condition.has_wrong_files.store(stored.as_ref().is_err_and(|error| error.is::<WrongFiles>()), Relaxed);
     let is_failed = stored.is_err();
-    let probed = if is_failed { stored } else { probe_signing(gateway).await };
+    let probed = if is_failed { stored } else { probe_signing(gateway, is_new).await };
     match (condition.is_unhealthy.swap(probed.is_err(), Relaxed), probed) {
         (_, Err(error)) => tracing::error!("the gateway is unhealthy: {error:#}"),
         (true, Ok(())) => tracing::info!("the gateway is healthy again"),
@@ -81,20 +90,24 @@ pub(crate) async fn probe(gateway: &Gateway) {
     condition.yields_tasks.store(heartbeat.is_some_and(|at| fairpost::now() < at.plus(FRESH)), Relaxed);
 }
 
-/// Renews the heartbeat if recipients can answer here.
-async fn probe_signing(gateway: &Gateway) -> anyhow::Result<()> {
+/// Renews the heartbeat if the gateway is healthy and has the recipients' pages.
+async fn probe_signing(gateway: &Gateway, is_new: bool) -> anyhow::Result<()> {
     let config = &gateway.config;
     spawn_blocking(|| Spool::of(&[0_u8; 4096][..])).await?.context("TMPDIR can't be written")?;
     probe_ca(gateway, CertifiedUserGroup::Recipients).await?;
-    if config.pickup.is_some() || config.pickup_url().is_none() {
-        gateway.store.service_works(Service::Gateway, fairpost::now()).await?;
-    }
     if config.submission.is_some()
         || config.connector.is_some()
         || config.api.is_some()
         || config.portal.is_some()
     {
         probe_ca(gateway, CertifiedUserGroup::Customers).await?;
+    }
+    // A new process ends an outage at once, so that it stands on no later mail, but does not prevent one.
+    let (store, now) = (&gateway.store, fairpost::now());
+    if (config.pickup.is_some() || config.pickup_url().is_none())
+        && (!is_new || store.last_heartbeat().await?.is_none_or(|at| at.plus(RESTART) < now))
+    {
+        store.service_works(Service::Gateway, now).await?;
     }
     Ok(())
 }

@@ -1,12 +1,11 @@
 use std::fs;
-use std::sync::Arc;
 
 use super::*;
 use crate::Config;
 use crate::testing::{Provider, postgres, send, submit};
 
 async fn is_healthy(gateway: &Gateway) -> bool {
-    Box::pin(probe(gateway)).await;
+    Box::pin(probe(gateway, false)).await;
     !gateway.condition.is_unhealthy.load(Relaxed)
 }
 
@@ -95,4 +94,34 @@ async fn a_postgresql_standby_is_unhealthy() {
     gateway.store.service_works(Service::Gateway, mail.expires).await.unwrap();
     let timeline = gateway.store.timeline(&mail.exchange).await.unwrap();
     assert_eq!(timeline.iter().map(|entry| entry.step.name()).collect::<Vec<_>>(), ["outage", "page_failed"]);
+}
+
+#[tokio::test]
+async fn a_crash_loop_is_one_outage() {
+    let provider = Provider::new();
+    let gateway = provider.gateway().await;
+    let (store, now) = (&gateway.store, fairpost::now());
+    let ago = |seconds: u64| fairpost::Timestamp::from_seconds(now.seconds() - seconds).unwrap();
+    for seconds in [600, 300] {
+        store.service_works(Service::Gateway, ago(seconds)).await.unwrap();
+    }
+    Box::pin(probe(&gateway, true)).await;
+    let outages = store.outages().await.unwrap();
+    assert!(outages.len() == 1 && outages[0].began == ago(600) && outages[0].ended >= now, "{outages:?}");
+
+    store.service_works(Service::Gateway, ago(1)).await.unwrap();
+    for is_new in [true, false] {
+        Box::pin(probe(&gateway, is_new)).await;
+        assert_eq!(store.last_heartbeat().await.unwrap() == Some(ago(1)), is_new);
+    }
+}
+
+#[tokio::test]
+async fn an_unusable_customer_ca_stops_the_heartbeat() {
+    let provider = Provider::new();
+    let (gateway, _) = with_mail(&provider, "api.listen = '127.0.0.1:0'").await;
+    let beat = gateway.store.last_heartbeat().await.unwrap().unwrap();
+    fs::remove_file(provider.folder.path().join("ca/ca.key")).unwrap();
+    assert!(!is_healthy(&gateway).await);
+    assert_eq!(gateway.store.last_heartbeat().await.unwrap(), Some(beat));
 }

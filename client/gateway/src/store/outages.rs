@@ -48,6 +48,7 @@ impl Store {
                     if began.plus(RESTART) < now {
                         tracing::warn!(%began, cluster, reason, "an outage has ended, and will stand on certificates");
                         record(connection, &cluster, &Outage { began, ended: now, reason: reason.to_owned() }).await?;
+                        join_previous(connection, &cluster, reason, began).await?;
                     }
                 }
                 if is_renewed {
@@ -140,6 +141,26 @@ async fn record(connection: &mut AnyConnection, cluster: &str, outage: &Outage) 
                    ON CONFLICT DO NOTHING";
     let now = millis(fairpost::now());
     Ok(query(reissue).bind(format!(":{now}")).bind(now).execute(connection).await?.rows_affected())
+}
+
+/// Makes one outage of two that meet at this time, as those of a crash loop do.
+async fn join_previous(
+    connection: &mut AnyConnection,
+    cluster: &str,
+    reason: &str,
+    at: Timestamp,
+) -> Result<()> {
+    let query = |text: &'static str| {
+        sqlx::query(text).bind(cluster.to_owned()).bind(reason.to_owned()).bind(millis(at))
+    };
+    let take = query("DELETE FROM outages WHERE cluster = $1 AND reason = $2 AND ended = $3 RETURNING began");
+    let rows = take.fetch_all(&mut *connection).await?;
+    let starts = rows.iter().map(|row| row.try_get("began")).collect::<Result<Vec<i64>>>()?;
+    if let Some(began) = starts.into_iter().min() {
+        let extend = query("UPDATE outages SET began = $4 WHERE cluster = $1 AND reason = $2 AND began = $3");
+        extend.bind(began).execute(connection).await?;
+    }
+    Ok(())
 }
 
 fn from_row(row: &AnyRow) -> Result<Outage> {
