@@ -56,6 +56,7 @@ async fn lost_rows_are_reported_and_mails_open() {
     assert!(browser.send_in_vain("/accept", &form).await.contains("fault in our service"));
     site.gateway.says("fairpost_gateway_server_errors_total{frontend=\"pickup\"} 1").await;
     says(&site, "check", 2, "lacks the marker").await;
+    says(&site, &format!("customer remove {SENDER}"), 1, "lacks the marker").await;
     // A probe that was under way may have made the directory again.
     drop(fs::remove_dir_all(data.join("files/sealed")));
     fs::rename(data.join("away"), data.join("files/sealed")).unwrap();

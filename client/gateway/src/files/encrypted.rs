@@ -4,6 +4,7 @@ use std::io::{self, BufReader, Read as _, Seek as _};
 
 use anyhow::Context as _;
 use fairpost::spool::Spool;
+use rustix::io::Errno;
 use tokio::task::spawn_blocking;
 
 use super::{Files, SpooledBuffer};
@@ -63,15 +64,15 @@ impl EncryptedFiles {
         self.decrypt(name, stored).await
     }
 
-    /// Like `read`, but a file that is cut off or can't be decrypted counts as missing. An unreachable bucket is still
-    /// an error.
+    /// Like `read`, but a file that is cut off or can't be decrypted counts as missing. An unreachable bucket or a
+    /// transient failure is still an error.
     pub(crate) async fn read_usable(&self, name: &str) -> anyhow::Result<Option<SpooledBuffer>> {
         let read = match self.files.read(name).await {
             Ok(Some(mut stored)) => match has_known_start(&mut stored) {
                 true => self.decrypt(name, stored).await,
                 false => Err(anyhow::anyhow!("the file {name} is damaged")),
             },
-            Err(error) if self.are_far() => return Err(error),
+            Err(error) if self.are_far() || is_transient(&error) => return Err(error),
             other => other,
         };
         Ok(read.inspect_err(|error| tracing::error!("{error:#}")).unwrap_or_default())
@@ -97,10 +98,15 @@ impl EncryptedFiles {
 
     /// Whether there is such a file, readable or not.
     pub(crate) async fn exists(&self, name: &str) -> anyhow::Result<bool> {
-        match self.files.read(name).await {
-            Err(_) if !self.are_far() => Ok(true),
-            read => Ok(read?.is_some()),
+        match self.opens(name).await {
+            Err(error) if !self.are_far() && !is_transient(&error) => Ok(true),
+            opened => opened,
         }
+    }
+
+    /// Whether there is such a file, intact or not. Fails if it can't be read.
+    pub(crate) async fn opens(&self, name: &str) -> anyhow::Result<bool> {
+        Ok(self.files.read(name).await?.is_some())
     }
 
     pub(crate) async fn list(&self, directory: &'static str) -> anyhow::Result<Vec<String>> {
@@ -151,6 +157,12 @@ impl EncryptedFiles {
         let Some(mut stored) = self.files.read(name).await? else { return Ok(()) };
         if is_encrypted(&mut stored)? { Ok(()) } else { self.put(name, stored).await }
     }
+}
+
+/// Whether an error is about the process or the mount, and says nothing about the file.
+fn is_transient(error: &anyhow::Error) -> bool {
+    let errno = error.downcast_ref::<io::Error>().and_then(Errno::from_io_error);
+    errno.is_some_and(|errno| [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::STALE].contains(&errno))
 }
 
 fn is_encrypted(stored: &mut SpooledBuffer) -> io::Result<bool> {

@@ -125,3 +125,37 @@ async fn an_unusable_customer_ca_stops_the_heartbeat() {
     assert!(!is_healthy(&gateway).await);
     assert_eq!(gateway.store.last_heartbeat().await.unwrap(), Some(beat));
 }
+
+#[tokio::test]
+async fn an_empty_mount_point_is_never_adopted() {
+    let archive = "UPDATE mails SET archived = 1; DELETE FROM deliveries";
+    for (statements, new_mails) in [("SELECT 1", 8), ("DELETE FROM mails", 0), (archive, 0)] {
+        let provider = Provider::new();
+        let (gateway, _) = with_mail(&provider, "").await;
+        sqlx::Executor::execute(&*gateway.store.database().pool(), statements).await.unwrap();
+        let (files, away) = (gateway.config.files(), provider.folder.path().join("away"));
+        fs::rename(&files, &away).unwrap();
+        fs::create_dir(&files).unwrap();
+        for number in 0..new_mails {
+            send(&gateway, "anna@example.org", "ben@example.net", &format!("Batch {number}")).await;
+        }
+        assert!(!is_healthy(&gateway).await, "{statements}");
+        fs::remove_dir_all(&files).unwrap();
+        fs::rename(&away, &files).unwrap();
+        assert!(is_healthy(&gateway).await, "{statements}");
+    }
+}
+
+#[tokio::test]
+async fn a_gateway_that_reads_nothing_is_unhealthy() {
+    let provider = Provider::new();
+    let (gateway, first) = with_mail(&provider, "").await;
+    let second = send(&gateway, "anna@example.org", "ben@example.net", "Two").await;
+    for (mail, expected) in [(second, true), (first, false)] {
+        // No mode keeps root from reading.
+        let path = format!("{}/{}", gateway.config.files(), mail.sealed_file());
+        fs::remove_file(&path).unwrap();
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        assert_eq!(is_healthy(&gateway).await, expected);
+    }
+}

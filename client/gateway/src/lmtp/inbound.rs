@@ -86,6 +86,9 @@ async fn linked(
     let link = match gateway.store.delivery_by_exchange(&exchange).await? {
         Some(known) => known.link,
         None => {
+            if gateway.condition.has_wrong_files.load(std::sync::atomic::Ordering::Relaxed) {
+                gateway.store.expect_own_files().await?;
+            }
             let mut sealed = sealed;
             let part = spawn_blocking(move || SpooledBuffer::of(sealed.part()?)).await??;
             gateway.store.files().put(&sealed_file(&exchange), part).await?;

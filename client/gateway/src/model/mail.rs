@@ -102,7 +102,7 @@ impl Mail {
 
     /// The name of the file with its proof, once there is one.
     pub fn proof_file(&self) -> String {
-        format!("proofs/{}", self.exchange)
+        proof_file(&self.exchange)
     }
 
     /// The name of the file with its delivery certificate, once there is one.
@@ -155,6 +155,10 @@ pub fn opening_file(exchange: &str) -> String {
 /// The name of the file with an exchange's sealed part.
 pub fn sealed_file(exchange: &str) -> String {
     format!("sealed/{exchange}")
+}
+
+pub(crate) fn proof_file(exchange: &str) -> String {
+    format!("proofs/{exchange}")
 }
 
 /// A sealed mail whose recipient opens it on this gateway's pickup pages. The store calls it a *delivery*.

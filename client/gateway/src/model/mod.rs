@@ -22,6 +22,7 @@ pub use access_scope::{AddressOrDomain, ApiKey};
 pub(crate) use address_list::read_address_list;
 pub use delivery_report::{DeliveryReport, Obstacle};
 pub(crate) use json::{Event, EventTopic, MailObject};
+pub(crate) use mail::proof_file;
 pub(crate) use mail::sender_label;
 pub use mail::{Mail, MailForPickup, Stage, opening_file, sealed_file};
 pub(crate) use mail_options::is_same_passphrase;

@@ -2,15 +2,17 @@
 //!
 //! An unmounted share looks like an empty one, and a single lost file must not take a gateway out of service. So the
 //! right file store is recognized by a marker file, whose name is in the database. A store without it is adopted if it
-//! has the newest mails (`health::tests`).
+//! has both the newest and the oldest mails (`health::tests`).
+
+use std::collections::BTreeSet;
 
 use anyhow::{Context as _, bail, ensure};
 use sqlx::Row as _;
 
 use super::{Store, millis};
-use crate::model::{random_id, sealed_file};
+use crate::model::{proof_file, random_id, sealed_file};
 
-/// How many of the newest mails are tried.
+/// How many mails of each kind are tried.
 const SAMPLE: i64 = 8;
 /// With this file an administrator vouches for a store that no gateway has marked yet.
 const FIRST_MARKER: &str = "sealed/store";
@@ -18,7 +20,7 @@ const WRITE_PROBE: &str = "sealed/store-probe";
 
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "`files` lacks the marker {0} and recent mails: mount the share, or correct `files`. If they are lost for good, \
+    "`files` lacks the marker {0} and stored mails: mount the share, or correct `files`. If they are lost for good, \
      create the marker as an empty file"
 )]
 pub(crate) struct WrongFiles(String);
@@ -40,7 +42,7 @@ impl Store {
         let newest =
             "SELECT exchange, encrypted_subject FROM mails WHERE archived = 0 ORDER BY created DESC LIMIT $1";
         let newest = self.database.fetch_all(sqlx::query(newest).bind(SAMPLE)).await;
-        let mut names = Vec::new();
+        let (mut errors, mut is_readable) = (Vec::new(), self.files.are_far());
         for row in newest.context("the database can't be read")? {
             let name = sealed_file(row.try_get("exchange")?);
             let subject: Option<Vec<u8>> = row.try_get("encrypted_subject")?;
@@ -52,27 +54,68 @@ impl Store {
                     "no key in `keys` decrypts {name}: give all gateways the same keys, and restart this one"
                 );
             }
-            names.push(name);
+            if !is_readable {
+                match self.files.opens(&name).await {
+                    Ok(is_found) => is_readable = is_found,
+                    Err(error) => errors.push(error),
+                }
+            }
         }
+        if let Some(error) = errors.into_iter().nth(1).filter(|_| !is_readable) {
+            return Err(error.context("no recent mail can be read: check the owner and mode of `files`"));
+        }
+        self.marker().await
+    }
+
+    /// Call it before work whose effect on the files would be lost on an empty mount point.
+    ///
+    /// # Errors
+    ///
+    /// When the files are not those of the database, or either can't be read.
+    pub async fn expect_own_files(&self) -> anyhow::Result<()> {
+        Box::pin(self.marker()).await.map(drop)
+    }
+
+    async fn marker(&self) -> anyhow::Result<(String, bool)> {
         let known = self.database.fetch_optional(sqlx::query("SELECT marker FROM file_store")).await?;
         let known: Option<String> = known.map(|row| row.try_get("marker")).transpose()?;
         let marker = known.as_deref().unwrap_or(FIRST_MARKER);
-        // Any store will do while there are no mails, so `FIRST_MARKER` proves little.
-        let is_marked = self.files.exists(marker).await?;
-        if names.is_empty() {
-            return Ok((FIRST_MARKER.to_owned(), true));
-        }
+        let is_marked = self.files.opens(marker).await?;
         if is_marked && marker != FIRST_MARKER {
             return Ok((marker.to_owned(), false));
+        }
+        // Any store will do while there are no mails, so `FIRST_MARKER` proves little.
+        let names = self.sample_files().await?;
+        if names.is_empty() {
+            return Ok((FIRST_MARKER.to_owned(), true));
         }
         let mut found = 0;
         for name in &names {
             found += usize::from(self.files.exists(name).await?);
         }
-        if found == names.len() || found > 0 && marker == FIRST_MARKER {
+        // After an upgrade or a restore no marker is known.
+        if found == names.len() || found > 0 && (is_marked || known.is_none()) {
             return Ok((format!("{FIRST_MARKER}-{}", random_id()), true));
         }
         ensure!(is_marked, WrongFiles(marker.to_owned()));
         Ok((marker.to_owned(), false))
+    }
+
+    /// Files that the store should have. The newest alone may have been written to an empty mount point.
+    async fn sample_files(&self) -> sqlx::Result<BTreeSet<String>> {
+        let mut names = BTreeSet::new();
+        for query in [
+            "SELECT exchange, archived FROM mails WHERE archived = 0 ORDER BY created DESC LIMIT $1",
+            "SELECT exchange, archived FROM mails WHERE archived = 0 ORDER BY created LIMIT $1",
+            "SELECT exchange, archived FROM mails ORDER BY expires LIMIT $1",
+            "SELECT exchange FROM deliveries ORDER BY expires LIMIT $1",
+        ] {
+            for row in self.database.fetch_all(sqlx::query(query).bind(SAMPLE)).await? {
+                let exchange: &str = row.try_get("exchange")?;
+                let is_archived = matches!(row.try_get::<i64, _>("archived"), Ok(1));
+                names.insert(if is_archived { proof_file(exchange) } else { sealed_file(exchange) });
+            }
+        }
+        Ok(names)
     }
 }

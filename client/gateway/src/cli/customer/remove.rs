@@ -81,6 +81,7 @@ impl Remove {
         let certified_until =
             identity.and_then(|identity| Some(identity.chain().ok()?.not_after().to_string()));
         if !self.dry_run {
+            gateway.store.expect_own_files().await?;
             for name in &orphaned {
                 gateway.store.files().remove(name).await?;
             }
