@@ -39,8 +39,8 @@ impl PageContentBuilder<'_> {
                 sentences.extend(ids.into_iter().rev().map(|id| texts.get(id)));
             }
             Verdict::Released => {
-                let has_failed = last_of(&[EventKind::DisplayFailed, EventKind::Displayed])
-                    == Some(EventKind::DisplayFailed);
+                let has = |kind: EventKind| events.iter().any(|event| event.kind == kind);
+                let has_failed = has(EventKind::DisplayFailed) && !has(EventKind::Displayed);
                 sentences.extend(has_failed.then(|| texts.get("obstacle-display")));
             }
             Verdict::Refused => {}

@@ -68,7 +68,7 @@ pub enum EventKind {
     ConfirmationAwaited,
     /// An attempt to show the accepted mail failed.
     DisplayFailed,
-    /// It showed the accepted mail, after such a failure.
+    /// It showed the accepted mail, before or after such a failure.
     Displayed,
     /// The mail that tells the recipient of the acceptance was refused.
     NoticeFailed,

@@ -80,7 +80,7 @@ pub enum TimelineEventKind {
     ConfirmationAwaited,
     /// The accepted mail could not be shown.
     DisplayFailed,
-    /// The accepted mail was shown, after such a failure.
+    /// The accepted mail was shown, before or after such a failure.
     Displayed,
     /// The notice of acceptance to the recipient was refused, or bounced.
     NoticeFailed,

@@ -116,8 +116,9 @@ pub(super) fn storage_fault(visit: &MailPageContext) -> Response {
 }
 
 /// A failure must not stand alone on the sender's certificate once the recipient has got the mail.
-async fn record_recovery(visit: &MailPageContext) -> crate::store::Result<()> {
+async fn record_display(visit: &MailPageContext) -> crate::store::Result<()> {
     let (store, exchange) = (&visit.pickup.gateway.store, &visit.delivery.exchange);
+    store.mark_shown(exchange).await?;
     if store.has_display_failed(exchange).await? {
         store.record(exchange, TimelineEventKind::Displayed, "").await?;
         if let Some(mail) = &visit.mail {
@@ -155,8 +156,8 @@ async fn whole_page(visit: &MailPageContext) -> Result<Response, ReadError> {
         (&visit.reader.texts, visit.reader.texts.clone(), visit.say("read-no-subject"));
     let mail = open(visit).await?;
     let rendered = with_outline(mail.clone(), move |outline| outline.page(&moved)).await?;
-    if let Err(error) = record_recovery(visit).await {
-        tracing::warn!(%error, "cannot record that an accepted mail was shown after all");
+    if let Err(error) = record_display(visit).await {
+        tracing::warn!(%error, "cannot record that an accepted mail was shown");
     }
     let (Some(rendered), Some(outline)) = (rendered, &mail.structure) else {
         let content =

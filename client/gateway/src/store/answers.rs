@@ -3,7 +3,7 @@
 use fairpost::{Span, Timestamp, Verdict};
 
 use super::delivery_reports::NewReport;
-use super::{Result, Store, evidence, tasks};
+use super::{Result, Store, evidence, millis, tasks};
 use crate::model::{DeliveryReport, MailForPickup, Obstacle, Stage, Task, TimelineEventKind as Kind};
 
 /// How long the page has to get the verdict itself, before the queue asks for it.
@@ -61,15 +61,43 @@ impl Store {
             _ => return Ok(()),
         };
         let (report, occasion) = (DeliveryReport::Blocked(obstacle, String::new()), occasion.to_be_bytes());
+        let was_shown = is_accepted && self.was_shown(&delivery.exchange).await?;
+        if was_shown {
+            // Without it, the failure would suggest that the recipient has never seen the mail.
+            let state = "INSERT INTO timeline (exchange, step, happened, detail) SELECT exchange, $2, shown, '' \
+                         FROM deliveries WHERE exchange = $1 AND NOT EXISTS \
+                         (SELECT 1 FROM timeline WHERE exchange = $1 AND step = $2) ON CONFLICT DO NOTHING";
+            self.database
+                .execute(sqlx::query(state).bind(&delivery.exchange).bind(Kind::Displayed.name()))
+                .await?;
+        }
         let Some(mail) = mail else {
             return self.record(&delivery.exchange, report.timeline_entry().0, "").await;
         };
         // Link scanners meet outages too, so the sender of an open mail is not alarmed.
-        let is_quiet = !is_accepted && !mail.stage.is_end();
+        let is_quiet = was_shown || !is_accepted && !mail.stage.is_end();
         let remedy = Some((Task::reissue(&mail.id), at));
         self.file_report(&mail.id, NewReport { at, is_quiet, remedy, ..NewReport::new(report, &occasion) })
             .await
             .map(drop)
+    }
+
+    /// Notes when an accepted mail was first shown. The timeline gets that time only beside a failure.
+    pub(crate) async fn mark_shown(&self, exchange: &str) -> Result<()> {
+        if !self.was_shown(exchange).await? {
+            let update =
+                sqlx::query("UPDATE deliveries SET shown = $2 WHERE exchange = $1 AND shown IS NULL");
+            let update = update.bind(exchange.to_owned()).bind(millis(fairpost::now()));
+            self.database
+                .change(|connection| Box::pin(async move { update.execute(connection).await.map(drop) }))
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn was_shown(&self, exchange: &str) -> Result<bool> {
+        let query = sqlx::query("SELECT 1 FROM deliveries WHERE exchange = $1 AND shown IS NOT NULL");
+        Ok(self.database.fetch_optional(query.bind(exchange)).await?.is_some())
     }
 
     /// Whether the last that the timeline knows of showing this mail is a failure.

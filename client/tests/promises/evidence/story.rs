@@ -146,6 +146,10 @@ async fn page_one_keeps_obstacles_in_a_flood() {
         assert_eq!(top.contains("kept it from showing"), verdict == Verdict::Released);
         assert_eq!(rest.contains("why no answer was recorded"), verdict == Verdict::Expired);
     }
+    events.push(Event::new(at(1), EventKind::Displayed));
+    let proof = case.proof(Verdict::Released);
+    let words = case.words(&case.certificate(&proof).events(&events).write().unwrap());
+    assert!(words.contains("could not be shown") && !words.contains("kept it from showing"), "{words}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

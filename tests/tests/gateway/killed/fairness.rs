@@ -190,7 +190,14 @@ impl Run {
         let (status, page) = self.answer(address, &link, None, "accept").await;
         if !String::from_utf8_lossy(&page).contains(CONTENT) {
             println!("{address} can't read his mail: {status}");
-            self.certificate_says(mail, &["kept it from showing the accepted mail".to_owned()]).await;
+            self.certificate_says(mail, &["The accepted mail could not be shown".to_owned()]).await;
+            let has_read = self.timeline(mail).await.iter().any(|entry| entry["type"] == "displayed");
+            let words = if has_read {
+                "The accepted mail was shown"
+            } else {
+                "kept it from showing the accepted mail"
+            };
+            self.certificate_says(mail, &[words.to_owned()]).await;
         }
     }
 

@@ -130,6 +130,7 @@ async fn a_failure_to_show_reaches_the_certificate() {
     let (mut post, mail) = Post::invited("", "").await;
     post.accept(&mail).await;
     post.wait(1).await;
+    post.sql("UPDATE deliveries SET shown = NULL").await;
     let first = stored_file(&post.gateway, &mail.certificate_file()).await.unwrap();
     let sealed = stored_file(&post.gateway, &mail.sealed_file()).await.unwrap();
     post.gateway.store.files().remove(&mail.sealed_file()).await.unwrap();
@@ -183,4 +184,18 @@ async fn accepted_mails_open_after_a_restore() {
         assert!(post.mails_for("ben@")[0].subject.starts_with("You have accepted"));
         assert!(post.accept(&mail).await.contains("The lease ends."));
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failure_after_reading_alarms_nobody() {
+    let (mut post, mail) = Post::invited("", "").await;
+    post.accept(&mail).await;
+    post.wait(1).await;
+    post.mails_for("");
+    assert!(!post.steps(&mail).await.contains(&"displayed"));
+    let link = post.delivery(&mail).await.link;
+    post.gateway.store.add_failed_visit(&link, fairpost::now(), true).await.unwrap();
+    post.run_due().await;
+    assert!(post.steps(&mail).await.ends_with(&["displayed", "display_failed"]));
+    assert!(post.mails_for("").is_empty());
 }

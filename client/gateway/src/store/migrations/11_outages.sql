@@ -38,3 +38,6 @@ CREATE TABLE file_store (
 
 ALTER TABLE tasks ADD COLUMN failing_since BIGINT;
 CREATE INDEX tasks_failing ON tasks (failing_since) WHERE failing_since IS NOT NULL;
+
+-- When the accepted mail was first shown.
+ALTER TABLE deliveries ADD COLUMN shown BIGINT;
