@@ -169,12 +169,12 @@ pub(crate) async fn store_certificates(gateway: &Gateway, mail: &Mail) -> anyhow
 
 /// Replaces a mail's stored certificates by ones with its current timeline. If that fails, the old ones stay.
 pub(crate) async fn reissue(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
+    let Some(parts) = proofs(gateway, mail).await? else { return Ok(()) };
+    gateway.store.expect_own_files().await?;
     if !mail.is_archived {
-        write_full(gateway, mail).await?;
+        Box::pin(write_full(gateway, mail)).await?;
     }
-    if let Some(parts) = proofs(gateway, mail).await? {
-        write_and_store(gateway, &CertifiedMailDetails::of_mail(mail), parts, &mail.evidence_file()).await?;
-    }
+    write_and_store(gateway, &CertifiedMailDetails::of_mail(mail), parts, &mail.evidence_file()).await?;
     Ok(())
 }
 

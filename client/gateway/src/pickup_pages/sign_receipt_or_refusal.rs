@@ -103,6 +103,11 @@ async fn decide(
     };
     let mail =
         spawn_blocking(|| SealedMail::read(part)).await?.context("cannot parse a stored encrypted mail")?;
+    // The notice of acceptance must not depend on the file.
+    let store = &pickup.gateway.store;
+    if store.sealed_header(&delivery.exchange).await?.is_none() {
+        store.keep_sealed_header(&delivery.exchange, &mail.header()).await?;
+    }
     let request = if now >= delivery.expires { RecipientRequest::Ask } else { request };
     let Some(identity) = identity(pickup, delivery, &mail, Some(credentials.clone())).await? else {
         return Ok(AcceptOrDeclineResult::ForeignKey);
@@ -130,7 +135,6 @@ async fn decide(
                 "the cluster rejected a recipient's acceptance or refusal: {}",
                 rejection.message
             );
-            let store = &pickup.gateway.store;
             if let Some(sent) = store.mail_by_exchange(&delivery.exchange).await? {
                 store.add_report(&sent.id, &DeliveryReport::CertificateRejected, None).await?;
             }
@@ -144,7 +148,6 @@ async fn decide(
             return Err(error).context("cannot submit a recipient's acceptance or refusal");
         }
     };
-    let store = &pickup.gateway.store;
     store.keep_verdict(&delivery.link, outcome.verdict.code(), &outcome.token.to_bytes()).await?;
     // The code has shown that the address is real. Capitals were the sender's choice, and are not the customer's name.
     let is_lower_case = !delivery.recipient.as_str().bytes().any(|byte| byte.is_ascii_uppercase());

@@ -14,6 +14,7 @@ use fairpost::{Proof, SealedMail, Timestamp, Verdict};
 use sha2::{Digest as _, Sha256};
 
 use super::schedule::{self, PollSchedule};
+use crate::files::SpooledBuffer;
 use crate::message::{Message, TextBlock};
 use crate::model::{
     DeliveryReport, Mail, MailForPickup, Obstacle, Purpose, TaskOutcome, TimelineEventKind, random_id,
@@ -66,7 +67,10 @@ async fn follow_inbound(gateway: &Gateway, delivery: &MailForPickup) -> anyhow::
     }
     let (store, cluster, name) =
         (&gateway.store, gateway.clusters.get(&delivery.cluster)?, delivery.sealed_file());
-    let sealed = store.files().read(&name).await?.with_context(|| format!("the file {name} is missing"))?;
+    let sealed = match store.sealed_header(&delivery.exchange).await? {
+        Some(header) => SpooledBuffer::from(header),
+        None => store.files().read(&name).await?.with_context(|| format!("the file {name} is missing"))?,
+    };
     let header = SealedMail::read_header(BufReader::new(sealed))?;
     let identity = match (&delivery.identity, header.terms().recipient.key) {
         (Some(kept), _) => Some(Arc::new(gateway.vault.decrypt_identity(kept)?)),

@@ -32,8 +32,10 @@ impl Store {
                 let unfinished = Task::NotifyUnfinished { exchange: exchange.clone() };
                 tasks::insert(connection, &[unfinished], now.plus(pause)).await?;
                 if is_inbound {
-                    tasks::insert(connection, &[Task::NotifyAcceptance { exchange }], now.plus(HEAD_START))
-                        .await
+                    // A second try does not wait out the backoff of the first.
+                    let notice = Task::NotifyAcceptance { exchange };
+                    tasks::remove(connection, &notice).await?;
+                    tasks::insert(connection, &[notice], now.plus(HEAD_START)).await
                 } else {
                     tasks::follow(connection, &exchange, now.plus(HEAD_START)).await
                 }

@@ -53,8 +53,9 @@ impl Store {
         exchange: &str,
         header: &[u8],
     ) -> Result<super::database::Query<'static>> {
-        let insert = "INSERT INTO sealed_headers (exchange, header) SELECT exchange, $2 FROM mails \
-                      WHERE exchange = $1 ON CONFLICT DO NOTHING";
+        let insert = "INSERT INTO sealed_headers (exchange, header) SELECT $1, $2 \
+                      WHERE EXISTS (SELECT 1 FROM mails WHERE exchange = $1) \
+                      OR EXISTS (SELECT 1 FROM deliveries WHERE exchange = $1) ON CONFLICT DO NOTHING";
         Ok(sqlx::query(insert).bind(exchange.to_owned()).bind(self.encrypt(header)?))
     }
 

@@ -103,6 +103,15 @@ impl Store {
         self.database.fetch_all(as_of_now(&query)).await?.iter().map(from_row).collect()
     }
 
+    /// Whether a certificate that was written at this time may lack one of the mail's outages, or its end.
+    pub(crate) async fn has_outage_since(&self, exchange: &str, since: Timestamp) -> Result<bool> {
+        let Some(last) = self.outages_of(exchange).await?.iter().map(|outage| outage.ended).max() else {
+            return Ok(false);
+        };
+        let recorded = sqlx::query("SELECT 1 FROM outages WHERE recorded >= $1 LIMIT 1").bind(millis(since));
+        Ok(last >= since || self.database.fetch_optional(recorded).await?.is_some())
+    }
+
     /// The outages while a customer's mail was open.
     pub(crate) async fn outages_of(&self, exchange: &str) -> Result<Vec<Outage>> {
         let query = format!(
@@ -130,16 +139,18 @@ async fn record(connection: &mut AnyConnection, cluster: &str, outage: &Outage) 
     let query = |text: &'static str| {
         sqlx::query(text).bind(cluster.to_owned()).bind(millis(outage.began)).bind(millis(outage.ended))
     };
-    let insert =
-        "INSERT INTO outages (cluster, began, ended, reason) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING";
-    if query(insert).bind(outage.reason.clone()).execute(&mut *connection).await?.rows_affected() == 0 {
+    let insert = "INSERT INTO outages (cluster, began, ended, reason, recorded) VALUES ($1, $2, $3, $4, $5) \
+                  ON CONFLICT DO NOTHING";
+    let now = millis(fairpost::now());
+    if query(insert).bind(outage.reason.clone()).bind(now).execute(&mut *connection).await?.rows_affected()
+        == 0
+    {
         return Ok(0);
     }
     // `+ 0` keeps the planner away from the indexes that contain open mails.
     let reissue = "INSERT INTO tasks (name, due, tries) SELECT 'reissue:' || id || $4, $5, 0 FROM mails \
                    WHERE decided > $2 AND expires + 0 > $2 AND created + 0 < $3 AND $1 IN ('', cluster) \
                    ON CONFLICT DO NOTHING";
-    let now = millis(fairpost::now());
     Ok(query(reissue).bind(format!(":{now}")).bind(now).execute(connection).await?.rows_affected())
 }
 

@@ -70,6 +70,12 @@ impl Store {
             .await
     }
 
+    /// Keeps a mail's opening for as long as its content.
+    pub(crate) async fn keep_opening(&self, id: &str) -> sqlx::Result<()> {
+        let update = sqlx::query("UPDATE mails SET opening_expires = 0, opening_days = NULL WHERE id = $1");
+        self.database.execute(update.bind(id)).await.map(drop)
+    }
+
     /// Deletes the openings that have been kept both for their own period and for `days`, unless `is_kept`. With no
     /// `days`, it deletes all that their senders have by mail. An opening also stays while a notification is pending,
     /// and if one has bounced.
@@ -137,7 +143,7 @@ impl Store {
         deletions.push(("DELETE FROM mails WHERE id = $1", mail.id.clone()));
         deletions.push((super::references::DELETE, mail.id.clone()));
         deletions.push(("DELETE FROM postings WHERE exchange = $1", mail.exchange.clone()));
-        deletions.push(("DELETE FROM sealed_headers WHERE exchange = $1", mail.exchange.clone()));
+        deletions.push((DELETE_HEADER, mail.exchange.clone()));
         deletions.push((DELETE_TIMELINE, mail.exchange.clone()));
         self.delete(deletions).await
     }
@@ -148,6 +154,7 @@ impl Store {
         if self.mail_by_exchange(&delivery.exchange).await?.is_none() {
             self.files.remove(&delivery.sealed_file()).await?;
             self.files.remove(&delivery.certificate_file()).await?;
+            deletions.push((DELETE_HEADER, delivery.exchange.clone()));
             deletions.push((DELETE_TIMELINE, delivery.exchange.clone()));
         }
         self.delete(deletions).await
@@ -172,6 +179,7 @@ pub(super) fn opening(row: &sqlx::any::AnyRow) -> sqlx::Result<OpeningRetention>
     Ok(OpeningRetention { days, is_unmailed: row.try_get::<i64, _>("opening_unmailed")? == 1 })
 }
 
+const DELETE_HEADER: &str = "DELETE FROM sealed_headers WHERE exchange = $1";
 const DELETE_TIMELINE: &str = "DELETE FROM timeline WHERE exchange = $1";
 
 fn content_deletions(mail: &Mail) -> Vec<(&'static str, String)> {

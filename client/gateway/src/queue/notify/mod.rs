@@ -69,11 +69,15 @@ async fn expect_proof(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
 /// An outage may have been recorded between the first certificate and the mail's final stage.
 async fn update_certificates(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
     expect_proof(gateway, mail).await?;
-    if gateway.store.outages_of(&mail.exchange).await?.is_empty() {
-        evidence::store_certificates(gateway, mail).await
-    } else {
-        evidence::reissue(gateway, mail).await
+    let store = &gateway.store;
+    if store.has_outage_since(&mail.exchange, mail.decided.unwrap_or(mail.created)).await? {
+        if store.expect_own_files().await.is_ok() {
+            return evidence::reissue(gateway, mail).await;
+        }
+        // The outcome does not wait for the share.
+        store.hurry(&Task::Reissue { mail: mail.id.clone(), occasion: 0 }).await?;
     }
+    evidence::store_certificates(gateway, mail).await
 }
 
 /// Returns whether `work` got its proof and seals promptly. If not, a task of its own sends the certificate.
@@ -236,10 +240,19 @@ async fn point_to_opening(
             notification.say("notify-opening-fetch");
             notification.state_retention();
         }
+        // The share may only be unmounted.
+        None if is_unmailed && is_opening_kept(gateway, mail) => {
+            notification.say("notify-opening-fetch");
+            notification.state_retention();
+        }
         None if is_unmailed => {}
         _ => notification.say("notify-content-in-posting"),
     }
     Ok(())
+}
+
+fn is_opening_kept(gateway: &Gateway, mail: &Mail) -> bool {
+    gateway.config.opening_kept_until(mail).is_none_or(|until| fairpost::now() < until)
 }
 
 /// A sender by SMTP may have no other way to get it.
@@ -294,7 +307,7 @@ async fn attach_opening(
 ) -> anyhow::Result<()> {
     match gateway.store.files().read_intact(&mail.opening_file()).await? {
         Some(file) if is_small || file.size()? > max_mailed_opening(gateway) => {
-            let is_kept = gateway.config.opening_kept_until(mail).is_none_or(|until| fairpost::now() < until);
+            let is_kept = is_opening_kept(gateway, mail);
             notification.say(if is_kept { "notify-opening-fetch" } else { "notify-opening-refused" });
             notification.state_retention();
         }
@@ -303,6 +316,11 @@ async fn attach_opening(
             notification.attach(content_proof::FILE_NAME, content_proof::MEDIA_TYPE, file);
             (notification.has_content, notification.has_opening) = (true, true);
             notification.state_retention();
+        }
+        // If it comes back, it is the only copy.
+        None if mail.options.opening.is_unmailed => {
+            gateway.store.keep_opening(&mail.id).await?;
+            notification.say("notify-opening-fetch");
         }
         None => {}
     }

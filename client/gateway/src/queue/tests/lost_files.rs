@@ -95,3 +95,55 @@ async fn files_without_rows_are_kept_and_attributed() {
         store.files().remove(&files[left - 1]).await.unwrap();
     }
 }
+
+/// Runs the due tasks while the share is unmounted.
+async fn run_without_files(post: &Post) {
+    post.gateway.store.probe().await.unwrap();
+    let files = post.gateway.config.files();
+    let away = format!("{files}.away");
+    fs::rename(&files, &away).unwrap();
+    fs::create_dir(&files).unwrap();
+    post.wait(1).await;
+    fs::remove_dir_all(&files).unwrap();
+    fs::rename(&away, &files).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_certificate_waits_for_the_share() {
+    let (post, mail) = Post::invited("", "").await;
+    post.run(Task::Withdraw { mail: mail.id.clone() }).await;
+    let before = stored_file(&post.gateway, &mail.certificate_file()).await.unwrap();
+    let (store, now) = (&post.gateway.store, fairpost::now());
+    let outage =
+        crate::model::Outage { began: fairpost::Timestamp::EPOCH, ended: now, reason: String::new() };
+    store.declare_outage(&outage).await.unwrap();
+    for (since, is_new) in [(now, true), (days_later(1), false)] {
+        assert_eq!(store.has_outage_since(&mail.exchange, since).await.unwrap(), is_new);
+    }
+    run_without_files(&post).await;
+    post.wait(10).await;
+    assert!(stored_file(&post.gateway, &mail.certificate_file()).await.unwrap() != before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_opening_that_missed_its_notification_stays() {
+    let (mut post, _) = Post::invited("[evidence]\nopening_days = 0", "").await;
+    let mail = send(&post.gateway, "anna@example.org", "ben@example.net", "Two").await;
+    let sent = crate::model::TaskOutcome::Reached { stage: Stage::Sent, at: None };
+    post.gateway.store.complete(&Task::Deliver { mail: mail.id.clone() }, &sent).await.unwrap();
+    run_without_files(&post).await;
+    assert!(post.mails_for("anna@").iter().any(|told| told.text.contains("Please download it")));
+    cleanup::remove_old(&post.gateway, days_later(1)).await.unwrap();
+    assert!(stored_file(&post.gateway, &mail.opening_file()).await.is_some());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_inbound_notice_needs_no_file() {
+    let (mut post, mail) = Post::invited("", "").await;
+    post.sql("DELETE FROM mails; DELETE FROM sealed_headers").await;
+    post.accept(&mail).await;
+    run_without_files(&post).await;
+    assert!(post.mails_for("ben@")[0].subject.starts_with("You have accepted"));
+    cleanup::remove_old(&post.gateway, days_later(400)).await.unwrap();
+    assert_eq!(post.gateway.store.sealed_header(&mail.exchange).await.unwrap(), None);
+}

@@ -26,6 +26,7 @@ CREATE TABLE outages (
     reason TEXT NOT NULL,
     began BIGINT NOT NULL,
     ended BIGINT NOT NULL,
+    recorded BIGINT NOT NULL,
     PRIMARY KEY (ended, began, cluster, reason)
 );
 
