@@ -563,6 +563,7 @@ timeline-login-failed = Anmeldung fehlgeschlagen
 timeline-confirmer-failed = Bestätigung durch den zweiten Anbieter fehlgeschlagen
 timeline-outage = Ausfall des Dienstes
 timeline-invitation-late = Einladung verspätet versandt, dadurch weniger Zeit für die Antwort
+timeline-invitation-unsent = Einladung nicht vor Ablauf der Frist versandt
 timeline-page-failed = Die Seite des Empfängers zeigte einen technischen Fehler
 timeline-mail-unavailable = Die Kopie der E-Mail beim Anbieter fehlte oder war beschädigt
 timeline-chose-to-accept = Empfänger wählte die Annahme

@@ -507,6 +507,7 @@ timeline-login-failed = Sign-in failed
 timeline-confirmer-failed = Confirmation by the second provider failed
 timeline-outage = Service outage
 timeline-invitation-late = Invitation sent late, which shortened the time to answer
+timeline-invitation-unsent = Invitation not sent before the deadline
 timeline-page-failed = The recipient's page showed a technical error
 timeline-mail-unavailable = The provider's copy of the mail was missing or damaged
 timeline-chose-to-accept = Recipient chose to accept

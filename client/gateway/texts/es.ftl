@@ -514,6 +514,7 @@ timeline-login-failed = Error de inicio de sesión
 timeline-confirmer-failed = Error en la confirmación del segundo proveedor
 timeline-outage = Interrupción del servicio
 timeline-invitation-late = Invitación enviada con retraso, lo que redujo el plazo de respuesta
+timeline-invitation-unsent = Invitación no enviada dentro del plazo
 timeline-page-failed = La página del destinatario mostró un error técnico
 timeline-mail-unavailable = La copia del correo del proveedor faltaba o estaba dañada
 timeline-chose-to-accept = El destinatario eligió aceptar

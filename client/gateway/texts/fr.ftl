@@ -539,6 +539,7 @@ timeline-login-failed = Échec de la connexion
 timeline-confirmer-failed = Échec de la confirmation par le second prestataire
 timeline-outage = Interruption du service
 timeline-invitation-late = Invitation envoyée en retard, ce qui a réduit le délai de réponse
+timeline-invitation-unsent = Invitation non envoyée avant la fin du délai
 timeline-page-failed = La page du destinataire a affiché une erreur technique
 timeline-mail-unavailable = La copie du courrier chez le prestataire était absente ou endommagée
 timeline-chose-to-accept = Le destinataire a choisi d'accepter

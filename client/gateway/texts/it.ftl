@@ -520,6 +520,7 @@ timeline-login-failed = Accesso non riuscito
 timeline-confirmer-failed = Conferma del secondo fornitore non riuscita
 timeline-outage = Interruzione del servizio
 timeline-invitation-late = Invito spedito in ritardo, con meno tempo per rispondere
+timeline-invitation-unsent = Invito non spedito entro la scadenza
 timeline-page-failed = La pagina del destinatario ha mostrato un errore tecnico
 timeline-mail-unavailable = La copia del messaggio presso il fornitore era assente o danneggiata
 timeline-chose-to-accept = Il destinatario ha scelto di accettare

@@ -56,6 +56,8 @@ pub enum EventKind {
     Outage,
     /// The invitation left so late that the recipient lost much of the time to answer.
     InvitationLate,
+    /// The invitation had not left by the deadline.
+    InvitationUnsent,
     /// A request for the recipient's page failed.
     PageFailed,
     /// It could not read its copy of the sealed mail.
@@ -102,6 +104,7 @@ impl EventKind {
             Self::AnswerFailed => "event-answer-failed",
             Self::Outage => "event-outage",
             Self::InvitationLate => "event-invitation-late",
+            Self::InvitationUnsent => "event-invitation-unsent",
             Self::PageFailed => "event-page-failed",
             Self::MailUnavailable => "event-mail-unavailable",
             Self::ChoseToAccept => "event-chose-to-accept",
@@ -123,6 +126,7 @@ impl EventKind {
             | Self::AnswerFailed
             | Self::PageFailed => Some("obstacle"),
             Self::InvitationLate => Some("obstacle-late"),
+            Self::InvitationUnsent => Some("obstacle-unsent"),
             Self::MailUnavailable => Some("obstacle-mail"),
             _ => None,
         }

@@ -30,6 +30,7 @@ pub(super) fn event(entry: &TimelineEntry) -> Option<Event> {
         TimelineEventKind::LoginFailed => EventKind::LoginFailed,
         TimelineEventKind::Outage => return Outage::of_entry(entry).map(outage),
         TimelineEventKind::InvitationLate => EventKind::InvitationLate,
+        TimelineEventKind::InvitationUnsent => EventKind::InvitationUnsent,
         TimelineEventKind::PageFailed => EventKind::PageFailed,
         TimelineEventKind::MailUnavailable => EventKind::MailUnavailable,
         TimelineEventKind::ChoseToAccept => EventKind::ChoseToAccept,

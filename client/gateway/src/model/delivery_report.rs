@@ -21,6 +21,8 @@ pub enum Obstacle {
     Outage,
     /// The invitation left late.
     LateInvitation,
+    /// The invitation had not left by the deadline.
+    UnsentInvitation,
     /// The recipient's page.
     Page,
     /// The stored copy of the sealed mail.
@@ -119,6 +121,7 @@ impl DeliveryReport {
             Self::Blocked(Obstacle::Service, reason) => (Kind::AnswerFailed, reason),
             Self::Blocked(Obstacle::Outage, reason) => (Kind::Outage, reason),
             Self::Blocked(Obstacle::LateInvitation, reason) => (Kind::InvitationLate, reason),
+            Self::Blocked(Obstacle::UnsentInvitation, reason) => (Kind::InvitationUnsent, reason),
             Self::Blocked(Obstacle::Page, reason) => (Kind::PageFailed, reason),
             Self::Blocked(Obstacle::File, reason) => (Kind::MailUnavailable, reason),
             Self::Blocked(Obstacle::Display, reason) => (Kind::DisplayFailed, reason),

@@ -68,6 +68,8 @@ pub enum TimelineEventKind {
     Outage,
     /// The invitation left late.
     InvitationLate,
+    /// The invitation had not left by the deadline.
+    InvitationUnsent,
     /// A request for the recipient's page failed.
     PageFailed,
     /// The sealed mail was missing or damaged.
@@ -91,7 +93,7 @@ pub enum TimelineEventKind {
 }
 
 impl TimelineEventKind {
-    pub const ALL: [Self; 33] = [
+    pub const ALL: [Self; 34] = [
         Self::Invited,
         Self::Delayed,
         Self::Bounced,
@@ -115,6 +117,7 @@ impl TimelineEventKind {
         Self::LoginFailed,
         Self::Outage,
         Self::InvitationLate,
+        Self::InvitationUnsent,
         Self::PageFailed,
         Self::MailUnavailable,
         Self::ChoseToAccept,
@@ -153,6 +156,7 @@ impl TimelineEventKind {
             Self::LoginFailed => "login_failed",
             Self::Outage => "outage",
             Self::InvitationLate => "invitation_late",
+            Self::InvitationUnsent => "invitation_unsent",
             Self::PageFailed => "page_failed",
             Self::MailUnavailable => "mail_unavailable",
             Self::ChoseToAccept => "chose_to_accept",

@@ -49,6 +49,11 @@ pub(super) async fn deliver(
     }
     if mail.expires <= fairpost::now() {
         if store.reports(&mail.id).await?.contains(&DeliveryReport::Blocked(Obstacle::File, String::new())) {
+            if is_unsent {
+                let report =
+                    NewReport::new(DeliveryReport::Blocked(Obstacle::UnsentInvitation, String::new()), &[]);
+                store.file_report(&mail.id, NewReport { is_quiet: true, ..report }).await?;
+            }
             // A missing file withdraws nothing.
             store.hurry_exchange(&mail.exchange).await?;
         } else if is_unsent {
@@ -190,11 +195,14 @@ async fn compose(gateway: &Gateway, mail: &Mail, prefers_link: bool) -> anyhow::
     if prefers_link && invitation.page.is_some() {
         return Ok(invitation.link_only());
     }
-    let Some(sealed) = gateway.store.files().read_intact(&mail.sealed_file()).await? else {
-        gateway
-            .store
-            .add_report(&mail.id, &DeliveryReport::Blocked(Obstacle::File, String::new()), None)
-            .await?;
+    let read = gateway.store.files().read_intact(&mail.sealed_file()).await;
+    // A bucket that does not answer is given as long as a relay.
+    let is_overdue = mail.stage == Stage::Sealed && mail.created.plus(DELAYED) <= fairpost::now();
+    if read.as_ref().map_or(is_overdue, Option::is_none) {
+        let report = DeliveryReport::Blocked(Obstacle::File, String::new());
+        gateway.store.add_report(&mail.id, &report, None).await?;
+    }
+    let Some(sealed) = read? else {
         anyhow::bail!("the file {} is missing or damaged", mail.sealed_file());
     };
     let is_link_only = invitation.page.is_some() && sealed.size()? > MAX_ATTACHED_BYTES;

@@ -119,6 +119,7 @@ certificate-event-confirmer-failed = Bestätigung durch den zweiten Anbieter feh
 certificate-event-answer-failed = Die Antwort des Empfängers konnte nicht erfasst werden
 certificate-event-outage = Ausfall des Dienstes
 certificate-event-invitation-late = Einladung verspätet versandt, dadurch weniger Zeit für die Antwort
+certificate-event-invitation-unsent = Einladung nicht vor Ablauf der Frist versandt
 certificate-event-page-failed = Die Seite des Empfängers zeigte einen technischen Fehler
 certificate-event-mail-unavailable = Die Kopie der E-Mail beim Anbieter fehlte oder war beschädigt
 certificate-event-chose-to-accept = Empfänger wählte die Annahme
@@ -134,6 +135,7 @@ certificate-obstacle-outage = Laut Anbieter war sein Dienst von { $from } bis { 
 certificate-obstacle-outages = Es war nicht der einzige Ausfall.
 certificate-obstacle-late =
     Laut Anbieter wurde die Einladung verspätet versandt, sodass weniger Zeit für die Antwort blieb.
+certificate-obstacle-unsent = Laut Anbieter konnte die Einladung nicht vor Ablauf der Frist versandt werden.
 certificate-obstacle-mail =
     Laut Anbieter fehlte seine Kopie der E-Mail oder war beschädigt, was eine Antwort verhindert haben kann.
 certificate-obstacle-accept =

@@ -115,6 +115,7 @@ certificate-event-confirmer-failed = Confirmation by the second provider failed
 certificate-event-answer-failed = The recipient's answer could not be recorded
 certificate-event-outage = Service outage
 certificate-event-invitation-late = Invitation sent late, which shortened the time to answer
+certificate-event-invitation-unsent = Invitation not sent before the deadline
 certificate-event-page-failed = The recipient's page showed a technical error
 certificate-event-mail-unavailable = The provider's copy of the mail was missing or damaged
 certificate-event-chose-to-accept = Recipient chose to accept
@@ -129,6 +130,7 @@ certificate-see-details = See the timeline at the end
 certificate-obstacle-outage = The provider states that its service had an outage from { $from } until { $until }.
 certificate-obstacle-outages = It was not the only one.
 certificate-obstacle-late = The provider states that it sent the invitation late, which shortened the time to answer.
+certificate-obstacle-unsent = The provider states that it could not send the invitation before the deadline.
 certificate-obstacle-mail =
     The provider states that its copy of the mail was missing or damaged, which may have prevented an answer.
 certificate-obstacle-accept =

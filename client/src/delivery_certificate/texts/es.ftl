@@ -116,6 +116,7 @@ certificate-event-confirmer-failed = Error en la confirmación del segundo prove
 certificate-event-answer-failed = No se pudo registrar la respuesta del destinatario
 certificate-event-outage = Interrupción del servicio
 certificate-event-invitation-late = Invitación enviada con retraso, lo que redujo el plazo de respuesta
+certificate-event-invitation-unsent = Invitación no enviada dentro del plazo
 certificate-event-page-failed = La página del destinatario mostró un error técnico
 certificate-event-mail-unavailable = La copia del correo del proveedor faltaba o estaba dañada
 certificate-event-chose-to-accept = El destinatario eligió aceptar
@@ -131,6 +132,7 @@ certificate-obstacle-outage =
     Según el proveedor, su servicio estuvo interrumpido desde el { $from } hasta el { $until }.
 certificate-obstacle-outages = No fue la única interrupción.
 certificate-obstacle-late = Según el proveedor, la invitación se envió con retraso, lo que redujo el plazo de respuesta.
+certificate-obstacle-unsent = Según el proveedor, la invitación no pudo enviarse dentro del plazo.
 certificate-obstacle-mail =
     Según el proveedor, su copia del correo faltaba o estaba dañada, lo que pudo impedir una respuesta.
 certificate-obstacle-accept = Según el proveedor, el destinatario eligió aceptar, pero esa respuesta no se completó.

@@ -116,6 +116,7 @@ certificate-event-confirmer-failed = Échec de la confirmation par le second pre
 certificate-event-answer-failed = La réponse du destinataire n’a pas pu être enregistrée
 certificate-event-outage = Interruption du service
 certificate-event-invitation-late = Invitation envoyée en retard, ce qui a réduit le délai de réponse
+certificate-event-invitation-unsent = Invitation non envoyée avant la fin du délai
 certificate-event-page-failed = La page du destinataire a affiché une erreur technique
 certificate-event-mail-unavailable = La copie du courrier chez le prestataire était absente ou endommagée
 certificate-event-chose-to-accept = Le destinataire a choisi d'accepter
@@ -131,6 +132,7 @@ certificate-obstacle-outage = Selon le prestataire, son service a été interrom
 certificate-obstacle-outages = Ce ne fut pas la seule interruption.
 certificate-obstacle-late =
     Selon le prestataire, l'invitation a été envoyée en retard, ce qui a réduit le délai de réponse.
+certificate-obstacle-unsent = Selon le prestataire, l'invitation n'a pas pu être envoyée avant la fin du délai.
 certificate-obstacle-mail =
     Selon le prestataire, sa copie du courrier était absente ou endommagée, ce qui a pu empêcher une réponse.
 certificate-obstacle-accept =

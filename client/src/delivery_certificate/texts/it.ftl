@@ -118,6 +118,7 @@ certificate-event-confirmer-failed = Conferma del secondo fornitore non riuscita
 certificate-event-answer-failed = Impossibile registrare la risposta del destinatario
 certificate-event-outage = Interruzione del servizio
 certificate-event-invitation-late = Invito spedito in ritardo, con meno tempo per rispondere
+certificate-event-invitation-unsent = Invito non spedito entro la scadenza
 certificate-event-page-failed = La pagina del destinatario ha mostrato un errore tecnico
 certificate-event-mail-unavailable = La copia del messaggio presso il fornitore era assente o danneggiata
 certificate-event-chose-to-accept = Il destinatario ha scelto di accettare
@@ -133,6 +134,7 @@ certificate-obstacle-outage = Secondo il fornitore, il servizio è stato interro
 certificate-obstacle-outages = Non è stata l'unica interruzione.
 certificate-obstacle-late =
     Secondo il fornitore, l'invito è stato spedito in ritardo, riducendo il tempo per rispondere.
+certificate-obstacle-unsent = Secondo il fornitore, non è stato possibile spedire l'invito entro la scadenza.
 certificate-obstacle-mail =
     Secondo il fornitore, la sua copia del messaggio era assente o danneggiata, il che può aver impedito una risposta.
 certificate-obstacle-accept =

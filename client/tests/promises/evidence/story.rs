@@ -150,6 +150,10 @@ async fn page_one_keeps_obstacles_in_a_flood() {
     let proof = case.proof(Verdict::Released);
     let words = case.words(&case.certificate(&proof).events(&events).write().unwrap());
     assert!(words.contains("could not be shown") && !words.contains("kept it from showing"), "{words}");
+
+    let (proof, events) = (case.proof(Verdict::Expired), [Event::new(now, EventKind::InvitationUnsent)]);
+    let words = case.words(&case.certificate(&proof).events(&events).write().unwrap());
+    assert_has(&words, &["could not send the invitation"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -129,6 +129,7 @@ fn describe(notification: &mut Notification<'_>, report: &DeliveryReport) {
                 Obstacle::Confirmer => "report-confirmer-failed",
                 Obstacle::Service => "report-answer-failed",
                 Obstacle::LateInvitation => "report-invitation-late",
+                Obstacle::UnsentInvitation => "report-never-arrived",
                 Obstacle::Page => "report-page-failed",
                 Obstacle::File => "report-mail-unavailable",
                 Obstacle::Display => "report-display-failed",

@@ -69,6 +69,7 @@ async fn an_unsent_mail_waits_for_its_file() {
     assert_eq!(store.database().stuck_tasks(days_later(2)).await.unwrap()[0].0, task);
 
     perform(&post.gateway, &task, Some(Mail { expires: mail.created, ..mail.clone() })).await.unwrap();
+    assert!(post.steps(&mail).await.contains(&"invitation_unsent"));
     assert!(store.has_task(&Task::Follow { mail: mail.id.clone() }).await.unwrap());
     store.files().put(&mail.sealed_file(), sealed).await.unwrap();
     post.wait(1).await;
