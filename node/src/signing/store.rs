@@ -62,7 +62,7 @@ use crate::host::background_work::BackgroundThrottle;
 use crate::keys::{self, KeyShareProvider};
 use crate::ledger::{AppliedEntryRecord, read_time};
 use crate::store::stored_votes::{
-    ACKNOWLEDGEMENTS, CERTIFICATES, MalformedVoteRecord, certificate_key, parse_acknowledgements,
+    ACKNOWLEDGEMENTS, CERTIFICATES, HANDED, MalformedVoteRecord, certificate_key, parse_acknowledgements,
     parse_votes, round_key,
 };
 use crate::store::{
@@ -91,9 +91,7 @@ const LEFT_BLOCKS: ColumnFamilySpec = ColumnFamilySpec::new("left-blocks");
 const LEFT: ColumnFamilySpec = ColumnFamilySpec::new("left");
 /// By exchange and round: the commands that opened later rounds in truncated forks, or in what may be a fork.
 const LEFT_OPENINGS: ColumnFamilySpec = ColumnFamilySpec::new("left-openings");
-/// By exchange and round: certificates received in bundles from other members.
-const HANDED: ColumnFamilySpec = ColumnFamilySpec::new("handed");
-/// The evidence that came with them, by exchange and round.
+/// The evidence that came with the certificates in bundles, by exchange and round.
 const HANDED_EVIDENCE: ColumnFamilySpec = ColumnFamilySpec::new("handed-evidence");
 const META: ColumnFamilySpec = ColumnFamilySpec::new("meta");
 

@@ -80,7 +80,7 @@ pub use legacy_archive::LegacyArchive;
 pub use options::MemoryBudget;
 pub use secure_deletion::LastSecureDeletion;
 pub use snapshot_install::{LedgerOpenOptions, RestoredLedger, StagedLedger};
-pub use stored_proofs::read_stored_proofs;
+pub use stored_proofs::{NO_TOKEN, read_stored_proofs};
 pub use stored_votes::StoredVotes;
 pub use write_batch::WriteOps;
 pub(crate) use writer::WriteBatchSink;

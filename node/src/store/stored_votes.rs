@@ -20,6 +20,8 @@ pub(crate) const CERTIFICATES: ColumnFamilySpec = ColumnFamilySpec::new("certifi
 /// By [`round_key`]: the acknowledgements of a quorum.
 pub(crate) const ACKNOWLEDGEMENTS: ColumnFamilySpec = ColumnFamilySpec::new("acknowledgements");
 const COLUMNS: &[ColumnFamilySpec] = &[CERTIFICATES, ACKNOWLEDGEMENTS];
+/// By exchange and round: certificates received in bundles from other members.
+pub(crate) const HANDED: ColumnFamilySpec = ColumnFamilySpec::new("handed");
 
 pub(crate) fn certificate_key(block: &AppliedEntryRecord) -> Vec<u8> {
     [&block.sequence.to_be_bytes()[..], name(block).as_bytes()].concat()

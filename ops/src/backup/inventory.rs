@@ -132,6 +132,10 @@ impl<'t> Inventory<'t> {
         self.trust.view_of(epoch).is_none_or(|view| time.plus(view.parameters().retention) > self.latest)
     }
 
+    pub(super) fn has_token(&self, leaf: &Leaf) -> bool {
+        self.known(&leaf.exchange).token & bit(leaf) != 0
+    }
+
     /// Whether this verdict is within the retention period, and has no proof here.
     pub(super) fn misses(&self, epoch: u32, leaf: &Leaf) -> bool {
         self.known(&leaf.exchange).proved() & bit(leaf) == 0 && self.is_retained(epoch, leaf.time)

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, HashSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
-use fairpost_node::store::{PastEpochStore, read_stored_proofs};
+use fairpost_node::store::{NO_TOKEN, PastEpochStore, read_stored_proofs};
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
@@ -35,7 +35,7 @@ impl OldData {
         let (mut proofs, mut missing, mut unreadable) = (HashSet::new(), HashSet::new(), BTreeSet::new());
         let mut failure = None;
         let databases = read_stored_proofs(path, trust, &mut |found| match found {
-            Ok(record) if record.certificate.is_some() && record.nro.is_some() && failure.is_none() => {
+            Ok(record) if record.certificate.is_some() && record.dropped.is_none() && failure.is_none() => {
                 let exchange = record.leaf.exchange;
                 proofs.insert(exchange);
                 match is_missing(record) {
@@ -56,7 +56,9 @@ impl OldData {
     }
 
     pub(super) fn compare(path: &Path, trust: &Trust, backup: &Inventory<'_>) -> Result<Self, Error> {
-        Self::read(path, trust, |record| Ok(backup.misses(record.epoch, &record.leaf)))
+        Self::read(path, trust, |VerdictRecord { epoch, leaf, token, .. }| {
+            Ok((token != NO_TOKEN || backup.has_token(&leaf)) && backup.misses(epoch, &leaf))
+        })
     }
 
     /// Adds the valid proofs of the epochs before `epoch`, unless the history has another verdict on the mail.
@@ -66,13 +68,23 @@ impl OldData {
         epoch: u32,
         history: &PastEpochStore,
     ) -> Result<Self, Error> {
-        Self::read(path, trust, |record| {
+        Self::read(path, trust, |mut record| {
+            let is_decided = record.token != NO_TOKEN;
             match history.find(trust, &record.leaf.exchange)? {
-                Some(known) if known.leaf.verdict != record.leaf.verdict => return Ok(true),
+                Some(known) if known.leaf.verdict != record.leaf.verdict => return Ok(is_decided),
                 Some(known) if known.certificate.is_some() => return Ok(false),
-                _ => {}
+                Some(known) => {
+                    record.token = known.token;
+                    if record.nro.is_none() {
+                        (record.nro, record.evidence) = (known.nro, known.evidence);
+                    }
+                }
+                None if !is_decided => return Ok(false),
+                None => {}
             }
-            let Some(view) = trust.view_of(record.epoch).filter(|_| record.epoch < epoch) else {
+            let Some(view) =
+                trust.view_of(record.epoch).filter(|_| record.epoch < epoch && record.nro.is_some())
+            else {
                 return Ok(true);
             };
             let Ok(valid) = mail_outcomes_file::check(view, vec![record]) else { return Ok(true) };

@@ -16,6 +16,7 @@ use crate::ledger::DecidedMailRecord;
 const PROOFS: ColumnFamilySpec = ColumnFamilySpec::new("proofs");
 /// By epoch: how many leaves of its log were archived.
 const EPOCHS: ColumnFamilySpec = ColumnFamilySpec::unfiltered("epochs");
+const COLUMNS: &[ColumnFamilySpec] = &[EXCHANGES, CERTIFICATES, PROOFS, EPOCHS];
 
 /// The archive's database. Clones share it.
 #[derive(Clone)]
@@ -28,8 +29,21 @@ impl LegacyArchive {
 
     /// The archive in this data directory, if there is one.
     pub fn open(data: &Path, memory: &MemoryBudget) -> Result<Option<Self>, Error> {
-        let (path, columns) = (Self::path(data), [EXCHANGES, CERTIFICATES, PROOFS, EPOCHS]);
-        damage::exists(&path)?.then(|| Database::open(&path, &columns, memory).map(Self)).transpose()
+        let path = Self::path(data);
+        damage::exists(&path)?.then(|| Database::open(&path, COLUMNS, memory).map(Self)).transpose()
+    }
+
+    pub(super) fn read_proofs(
+        path: &Path,
+        memory: &MemoryBudget,
+        found: &mut dyn FnMut(Result<VerdictRecord, Error>),
+    ) -> Result<(), Error> {
+        let archive = Self(Database::open_read_only(path, COLUMNS, memory)?);
+        for stored in archive.0.scan(PROOFS, &[])? {
+            let record = ExchangeId::from_slice(&stored?.0).and_then(|id| archive.get(&id).transpose());
+            record.into_iter().for_each(&mut *found);
+        }
+        Ok(())
     }
 
     pub fn get(&self, id: &ExchangeId) -> Result<Option<VerdictRecord>, Error> {

@@ -115,6 +115,14 @@ pub(super) fn check_writes(path: &Path) -> Result<(), Error> {
 }
 
 impl Database {
+    /// Fails if opening it for reading would silently show an earlier state.
+    pub(in crate::store) fn check_closed(path: &Path) -> Result<(), Error> {
+        check_writes(path)?;
+        let hole =
+            torn_writes::hole(path, torn_writes::stamp(path)?).map_err(|error| Error::io(path, &error))?;
+        hole.map_or(Ok(()), |reason| Err(corrupt(path, &reason)))
+    }
+
     /// Updates the record. What a lost log had is still in memory, and is written to tables. It blocks.
     pub fn guard_files(&self) -> Result<(), Error> {
         let (path, mut guarded) = (self.path(), self.0.files.lock());

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context as _, ensure};
 use fairpost::sealed_mail::SealedMail;
-use fairpost_node::store::read_stored_proofs;
+use fairpost_node::store::{NO_TOKEN, read_stored_proofs};
 use fairpost_proto::ids::ExchangeId;
 use fairpost_tests::history::{FinalState, History, Violation, check};
 use fairpost_tests::{DEADLINE, eventually};
@@ -59,7 +59,12 @@ impl Site {
         let mut existing: BTreeSet<ExchangeId> = self.safe.iter().copied().collect();
         if let Some(lost) = &self.lost {
             read_stored_proofs(&lost.path(), trust, &mut |found| {
-                existing.extend(found.ok().filter(|it| it.certificate.is_some()).map(|it| it.leaf.exchange));
+                existing.extend(
+                    found
+                        .ok()
+                        .filter(|it| it.certificate.is_some() && it.token != NO_TOKEN)
+                        .map(|it| it.leaf.exchange),
+                );
             });
         }
         let mut opened = book.begun.lock().unwrap().clone();
