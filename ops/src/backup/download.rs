@@ -15,7 +15,7 @@ use super::false_erasures::FalseErasures;
 use super::inventory::Inventory;
 use super::segments::{LogSegment, file_name, name, parts};
 use super::summary::RecordCounts;
-use super::{APART, Error, mail_outcomes_file};
+use super::{Error, mail_outcomes_file};
 use crate::cluster::{Cluster, in_epoch};
 use crate::evidence::Error::{Lacks, Other, Refused, Room, Unreached};
 use crate::evidence::{self, Options, Progress, StoredEpochSize, export_from};
@@ -47,7 +47,8 @@ pub(super) struct EpochFiles<'a, 't> {
     parts: Vec<LogSegment>,
     records: Vec<PathBuf>,
     /// Of the whole backup.
-    inventory: &'a mut Inventory<'t>,
+    pub(super) inventory: &'a mut Inventory<'t>,
+    is_apart: bool,
     pub(super) new: Vec<DownloadedFile>,
 }
 
@@ -63,12 +64,13 @@ impl<'a, 't> EpochFiles<'a, 't> {
         epoch: u32,
         progress: Progress<'a>,
         inventory: &'a mut Inventory<'t>,
+        is_apart: bool,
     ) -> Result<Self, Error> {
         cluster.trust.view_of(epoch).ok_or(evidence::Error::NoEpoch { epoch })?;
         let records = mail_outcomes_file::files(folder)?.into_iter().filter(|(found, _)| *found == epoch);
         let records = records.map(|(_, path)| path).collect();
         let parts = parts(folder)?.into_iter().filter(|part| part.header.epoch == epoch).collect();
-        Ok(Self { cluster, folder, progress, epoch, parts, records, inventory, new: Vec::new() })
+        Ok(Self { cluster, folder, progress, epoch, parts, records, inventory, is_apart, new: Vec::new() })
     }
 
     /// The size of the log; `None` if there are no parts.
@@ -160,7 +162,7 @@ impl<'a, 't> EpochFiles<'a, 't> {
 
     /// The file must have been verified.
     fn refuse_contradiction(&self, node: &str, file: &Path, mail: Option<ExchangeId>) -> Result<(), Error> {
-        let Some(mail) = mail.filter(|_| !self.folder.ends_with(APART)) else { return Ok(()) };
+        let Some(mail) = mail.filter(|_| !self.is_apart) else { return Ok(()) };
         remove(file)?;
         let finding = format!("{node} has another verdict on mail {mail}");
         Err(Error::RolledBack { path: self.folder.to_owned(), finding })

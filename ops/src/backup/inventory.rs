@@ -128,6 +128,20 @@ impl<'t> Inventory<'t> {
         all.filter(|(_, exchange)| self.known(exchange).proved() == 0)
     }
 
+    /// How many leaves at the beginning of this epoch's log need not be fetched again.
+    pub(super) fn proved_size(&self, epoch: u32) -> u64 {
+        let signed = self.checkpoints.get(&epoch).map_or(0, |checkpoint| checkpoint.size);
+        self.lacking(epoch).next().map_or(signed, |(index, _)| index.min(signed))
+    }
+
+    /// Whether a leaf of this epoch lacks a proof that can't be under way any more.
+    pub(super) fn has_overdue(&self, epoch: u32, now: Timestamp) -> bool {
+        let mut mails = self.lacking(epoch).filter_map(|(_, exchange)| self.mails.get(&exchange));
+        mails.any(|(.., time)| {
+            time.millis() + UNDER_WAY_MILLIS < now.millis() && self.is_retained(epoch, *time)
+        })
+    }
+
     fn is_retained(&self, epoch: u32, time: Timestamp) -> bool {
         self.trust.view_of(epoch).is_none_or(|view| time.plus(view.parameters().retention) > self.latest)
     }
@@ -141,14 +155,18 @@ impl<'t> Inventory<'t> {
         self.known(&leaf.exchange).proved() & bit(leaf) == 0 && self.is_retained(epoch, leaf.time)
     }
 
-    /// How many verdicts within the retention period have a token, but no proof.
+    /// How many verdicts within the retention period have a token or a quorum certificate, but no proof.
     pub(crate) fn unprovable(&self, now: Timestamp) -> u64 {
         let lost = self.mails.values().filter(|(parts, epoch, time)| {
             let is_recent = time.millis().abs_diff(now.millis()) < UNDER_WAY_MILLIS;
-            parts.token & parts.statements != 0
+            let is_running = *epoch == self.trust.view().epoch();
+            // A backup or an epoch may end between a certificate and its token.
+            let needs_token = is_running && time.millis() + UNDER_WAY_MILLIS < self.latest.millis();
+            let decided = if needs_token { parts.token | parts.certificate } else { parts.token };
+            decided & parts.statements != 0
                 && parts.proved() == 0
                 && self.is_retained(*epoch, *time)
-                && !(is_recent && *epoch == self.trust.view().epoch())
+                && !(is_recent && is_running)
         });
         lost.count() as u64
     }
@@ -189,6 +207,23 @@ mod tests {
             let difference = Inventory::of(&trust, [other]).compare(whole.path());
             assert_eq!((difference.adds, difference.contradicts.is_some()), (true, has_tokens));
         }
+    }
+
+    #[test]
+    fn a_log_without_tokens_is_wanted_again() {
+        let trust = vectors("evidence_log.json").1;
+        let bare = log(|record| {
+            if let Record::Kept(kept) = record {
+                kept.token = None;
+            }
+        });
+        let (mut inventory, epoch) = (Inventory::of(&trust, [bare]), trust.view().epoch());
+        assert_eq!(inventory.proved_size(epoch), 0);
+        assert!(
+            inventory.has_overdue(epoch, Timestamp::MAX) && !inventory.has_overdue(epoch, Timestamp::EPOCH)
+        );
+        inventory.latest = inventory.latest.plus(Span::from_seconds(300));
+        assert!(inventory.unprovable(Timestamp::MAX) > 0);
     }
 
     #[test]

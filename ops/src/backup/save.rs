@@ -15,10 +15,11 @@ use super::download::{DownloadedFile, EpochFiles};
 use super::inventory::Inventory;
 use super::segments::{TRUST, check_cluster};
 use super::summary::{CachedEpochSummary, RecordCounts};
-use super::{APART, Error, LostProofs, rollback};
+use super::{Error, LostProofs, rollback};
 use crate::cluster::Cluster;
 use crate::evidence::{self, EpochReplicas, IncompleteEpoch, Progress, is_archived, keep_trust};
 use crate::member::find;
+use crate::operator;
 
 /// The time that one member gets for an epoch, plus a second for so many leaves, so that none holds the backup up.
 const TURN: Duration = Duration::from_secs(600);
@@ -47,6 +48,7 @@ pub struct BackupWriter<'a> {
     node: Option<&'a str>,
     holders: EpochReplicas<'a>,
     inventory: Mutex<Inventory<'a>>,
+    is_apart: bool,
     _lock: File,
 }
 
@@ -58,6 +60,20 @@ impl<'a> BackupWriter<'a> {
     /// If the directory is not a backup of this cluster or is in use, the members refuse the operator's key, or
     /// they were [rolled back](Error::RolledBack).
     pub async fn open(cluster: &'a Cluster, folder: &'a Path, node: Option<&'a str>) -> Result<Self, Error> {
+        Self::open_as(cluster, folder, node, false).await
+    }
+
+    /// Like `open`. A directory that `is_apart` takes what servers have after a rollback, even if it contradicts.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::open`].
+    pub async fn open_as(
+        cluster: &'a Cluster,
+        folder: &'a Path,
+        node: Option<&'a str>,
+        is_apart: bool,
+    ) -> Result<Self, Error> {
         let io = |source| Error::Io { path: folder.to_owned(), source };
         check_cluster(&folder.join(TRUST), &cluster.trust)?;
         let holders = EpochReplicas::ask(cluster).await.map_err(evidence::Error::from)?;
@@ -69,11 +85,11 @@ impl<'a> BackupWriter<'a> {
             return Err(evidence::Error::Busy { path: folder.to_owned() }.into());
         }
         let inventory = Inventory::of_backup(&cluster.trust, folder)?;
-        if !folder.ends_with(APART) {
+        if !is_apart {
             Box::pin(rollback::check(cluster, folder, &inventory)).await?;
         }
         keep_trust(&cluster.trust, folder).map_err(io)?;
-        Ok(Self { cluster, folder, node, holders, inventory: Mutex::new(inventory), _lock: lock })
+        Ok(Self { cluster, folder, node, holders, inventory: Mutex::new(inventory), is_apart, _lock: lock })
     }
 
     /// Counts the verdicts that the backup can't prove, and records how many of them are acknowledged.
@@ -93,7 +109,8 @@ impl<'a> BackupWriter<'a> {
     /// unavailable is reported in the result instead.
     pub async fn save(&self, epoch: u32, progress: Progress<'_>) -> Result<SavedEpoch, Error> {
         let mut inventory = self.inventory.lock().await;
-        let mut files = EpochFiles::open(self.cluster, self.folder, epoch, progress, &mut inventory)?;
+        let mut files =
+            EpochFiles::open(self.cluster, self.folder, epoch, progress, &mut inventory, self.is_apart)?;
         if epoch == self.cluster.view().epoch() {
             return Box::pin(self.save_newest(files)).await;
         }
@@ -125,7 +142,7 @@ impl<'a> BackupWriter<'a> {
         members.sort_by_key(|(_, size)| Reverse(size.map(|size| size.min(usual))));
         let (mut skipped, mut claimed, mut is_lasting) = (Vec::new(), None, false);
         for &(member, size) in &members {
-            let wanted = usual.saturating_sub(files.size().unwrap_or_default());
+            let wanted = usual.saturating_sub(files.inventory.proved_size(view.epoch()));
             if let Err(error) = self.in_turn(member, wanted, Box::pin(files.continue_log(member, size))).await
             {
                 is_lasting |= !matches!(&error, Error::Export(error) if error.exit_code() == 75);
@@ -141,10 +158,12 @@ impl<'a> BackupWriter<'a> {
                 evidence::Error::Unreached { node, reason }.into()
             });
         }
+        let may_have_more = claimed > files.size()
+            || claimed.is_some() && files.inventory.has_overdue(view.epoch(), operator::now());
         // Otherwise a quorum has supplied its logs, and one member's word does not count against them.
-        let gap = (claimed > files.size() && skipped.len() > view.quorum().f()).then(|| IncompleteEpoch {
+        let gap = (may_have_more && skipped.len() > view.quorum().f()).then(|| IncompleteEpoch {
             epoch: view.epoch(),
-            reason: "a member that was skipped has a longer log".into(),
+            reason: "a member that was skipped has a longer log, or may have missing proofs".into(),
         });
         Ok(SavedEpoch { size: files.size().unwrap_or_default(), records: 0, new: files.new, gap, skipped })
     }

@@ -88,13 +88,14 @@ impl RunCommand for Backup {
             Self::Save { cluster, node, epoch, folder } => {
                 let cluster = cluster.open()?;
                 exit_when_interrupted(None)?;
-                let save =
-                    |folder: &Path| block_on(Box::pin(save(&cluster, folder, node.as_deref(), epoch, &bar)))?;
-                let saved = save(&folder);
+                let save = |folder: &Path, is_apart: bool| {
+                    block_on(Box::pin(save(&cluster, folder, is_apart, node.as_deref(), epoch, &bar)))?
+                };
+                let saved = save(&folder, false);
                 if matches!(
                     saved.as_ref().map_err(|error| error.downcast_ref()),
                     Err(Some(RolledBack { .. }))
-                ) && let Err(error) = save(&folder.join(backup::APART))
+                ) && let Err(error) = save(&folder.join(backup::APART), true)
                 {
                     tell(error);
                 }
@@ -137,6 +138,7 @@ impl RunCommand for Backup {
 async fn save(
     cluster: &Cluster,
     folder: &Path,
+    is_apart: bool,
     node: Option<&str>,
     only: Option<u32>,
     bar: &ProgressBar,
@@ -152,7 +154,7 @@ async fn save(
     if let Some(name) = node.filter(|name| view.member_by_name(name).is_none()) {
         member::find(cluster.view(), name).map_err(ExitError::usage)?;
     }
-    let saver = match BackupWriter::open(cluster, folder, node).await {
+    let saver = match BackupWriter::open_as(cluster, folder, node, is_apart).await {
         Err(error @ RolledBack { .. }) => return Err(error.into()),
         opened => opened.map_err(|error| ExitError::new(code(&error), error))?,
     };

@@ -183,7 +183,8 @@ async fn a_backup_asks_every_member() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_notices_the_rollback_of_all() {
     let mut site = Site::small().await;
-    let (backup, pending) = (site.file("backup"), site.seal());
+    // The name of its subdirectory means nothing here.
+    let (backup, pending) = (site.file("diverged"), site.seal());
     let (save, image) = (format!("backup save {backup}"), |data: PathBuf| data.with_file_name("image"));
     site.stop(0..4).await;
     (0..4).for_each(|node| copy(&site.cluster.data(node), &image(site.cluster.data(node))));
@@ -209,7 +210,7 @@ async fn a_backup_notices_the_rollback_of_all() {
     has_proofs(&site.cluster, 0, 2).await.unwrap();
     site.stop(1..4).await;
     let said = site.expect(1, &save).await;
-    assert!(said.contains("n1 has another verdict") && said.contains("diverged/0000-"), "{said}");
+    assert!(said.contains("n1 has another verdict") && said.contains("diverged/diverged/0000-"), "{said}");
     assert_eq!(ctl(0, &["backup", "inspect", &backup]).await, before);
     site.verify(0, &[&format!("{backup}/diverged")]).await;
 
