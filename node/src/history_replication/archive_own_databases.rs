@@ -191,6 +191,8 @@ impl HistoryReplicator {
                 store.put_entries(&local.view, AppendPolicy::From(&local.name), entries)?;
                 if next.is_none() {
                     store.put_records(&local.view, local.handed_over()?)?;
+                    // The source may be deleted next.
+                    store.database().flush_logs()?;
                 }
                 Ok::<_, Error>(next)
             });

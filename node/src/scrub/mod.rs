@@ -201,7 +201,7 @@ impl Scrubber {
     async fn scrub(&self, mut database: DatabaseScrub) -> Result<(), Error> {
         let (path, history) = (database.path().to_owned(), self.0.options.history.clone());
         let verdicts = move || history.engines().last().map_or(0, |newest| newest.ledger.state().log.size());
-        let mut pace = BackgroundThrottle::new(verdicts);
+        let (mut pace, findings) = (BackgroundThrottle::new(verdicts), damage::findings(&path));
         loop {
             let began = Instant::now();
             let step = spawn_blocking(move || (database.step(), database)).await;
@@ -210,7 +210,7 @@ impl Scrubber {
                 let is_running =
                     self.0.options.history.engines().iter().any(|it| it.database_paths().contains(&path));
                 return if rest.is_recheck && is_running && path.exists() {
-                    damage::clear(&path)
+                    damage::clear_unless_found_again(&path, findings)
                 } else {
                     Ok(())
                 };

@@ -4,11 +4,13 @@
 //! ledger is rebuilt only if a quorum of other members reports intact databases. A member stops reporting
 //! that before it asks, so of two that are damaged at once, at least one learns of the other.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fairpost_api::limits;
-use fairpost_api::v1::GetStorageStatusRequest;
+use fairpost_api::v1::history_client::HistoryClient;
 use fairpost_api::v1::storage_client::StorageClient;
+use fairpost_api::v1::{GetHoldingsRequest, GetStorageStatusRequest, HoldingState};
 use fairpost_proto::cluster_config::{Member, View};
 use futures::future::join_all;
 use tracing::info;
@@ -18,7 +20,7 @@ use crate::history_replication::{Error, OpenDatabases};
 use crate::members::grpc_clients::{answered, connect};
 use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::gradual_file_deletion;
-use crate::store::{DatabaseKind, damage};
+use crate::store::{DatabaseKind, EpochImportStatus, damage};
 
 const TIMEOUT: Duration = Duration::from_secs(3);
 
@@ -31,6 +33,33 @@ impl Scrubber {
         let intact = join_all(asked).await.into_iter().filter(|is_intact| *is_intact).count();
         // Without fault tolerance, the next start sets nothing aside.
         view.quorum().f() > 0 && intact >= view.quorum().q() && self.0.options.history.check_room().is_ok()
+    }
+
+    /// Whether a ledger that does not open may be set aside. A frozen epoch needs no quorum, but an honest copy.
+    pub async fn may_give_up(&self, view: &View, is_running: bool) -> bool {
+        if is_running {
+            return self.may_rebuild(view).await;
+        }
+        let (history, epoch) = (&self.0.options.history, view.epoch());
+        if history.state(epoch).completeness == EpochImportStatus::Complete {
+            return true;
+        }
+        let newest = history.trust();
+        let mut others: Vec<&Member> = view.members().iter().chain(newest.view().members()).collect();
+        others.retain(|member| member.name != self.0.options.name);
+        let asked: Vec<_> = others.iter().map(|member| self.has_copy(member, epoch)).collect();
+        let answers = join_all(asked).await;
+        let holders = others.iter().zip(answers).filter(|(_, has_copy)| *has_copy);
+        holders.map(|(member, _)| member.name.as_str()).collect::<BTreeSet<_>>().len() > view.quorum().f()
+    }
+
+    async fn has_copy(&self, member: &Member, epoch: u32) -> bool {
+        let Ok(channel) = connect(member, &self.0.options.credentials) else { return false };
+        let mut client = HistoryClient::new(channel).max_decoding_message_size(limits::STATUS);
+        let held = answered(TIMEOUT, client.get_holdings(GetHoldingsRequest {})).await.unwrap_or_default();
+        let is_archived =
+            held.epochs.iter().any(|it| it.epoch == epoch && it.state() == HoldingState::Archived);
+        is_archived || self.is_intact(member, epoch).await
     }
 
     async fn is_intact(&self, member: &Member, epoch: u32) -> bool {

@@ -48,7 +48,7 @@ impl Databases {
         }
         // A cluster that tolerates no fault may have no other copy.
         let (memory, is_replaceable) = (&host.memory, view.quorum().f() > 0);
-        // The ledger of a frozen epoch still serves the hand-over, and may never be rebuilt.
+        // The ledger of a frozen epoch still serves the hand-over, so it stays for as long as it opens.
         let is_running = !EpochFilePaths::new(&config.data).may_be_frozen();
         if is_running && folder.is_damaged(DatabaseKind::Ledger)? && host.scrubber.may_rebuild(view).await {
             folder.set_aside(DatabaseKind::Ledger)?;
@@ -68,7 +68,7 @@ impl Databases {
         let ledger = match Ledger::open(home.clone()) {
             Err(error @ store::Error::Corrupt { .. }) if is_replaceable => {
                 let began = Instant::now();
-                while is_running && !host.scrubber.may_rebuild(view).await {
+                while !Box::pin(host.scrubber.may_give_up(view, is_running)).await {
                     if began.elapsed() > PEERS_START {
                         return Err(Error::Fatal(format!(
                             "{error}. Too few other members are intact for a rebuild: put back what is missing, or \

@@ -25,12 +25,15 @@ const SET_ASIDE: &str = "damaged";
 
 /// The reasons, by path. Like a database's lock, a finding belongs to its directory and outlives any handle.
 static KNOWN: Mutex<BTreeMap<PathBuf, String>> = Mutex::new(BTreeMap::new());
+/// How often each database has reported corruption.
+static FINDINGS: Mutex<BTreeMap<PathBuf, u64>> = Mutex::new(BTreeMap::new());
 static LATEST: Mutex<Option<String>> = Mutex::new(None);
 static HAS_NEW_MARKER: AtomicBool = AtomicBool::new(false);
 
 /// Records `error` if it shows corruption.
 pub fn note(error: &Error) {
     let Error::Corrupt { path, reason } = error else { return };
+    *FINDINGS.lock().entry(path.clone()).or_default() += 1;
     // A database is at most two levels below what was set aside.
     let is_set_aside = path.ancestors().take(3).any(|directory| original_name(directory).is_some());
     if is_set_aside || KNOWN.lock().insert(path.clone(), reason.clone()).is_some() {
@@ -54,6 +57,16 @@ pub fn clear(path: &Path) -> Result<(), Error> {
     }
     KNOWN.lock().remove(path);
     Ok(())
+}
+
+pub fn findings(path: &Path) -> u64 {
+    FINDINGS.lock().get(path).copied().unwrap_or_default()
+}
+
+/// Like [`clear`], unless there are more [`findings`] than `before` the reading began.
+pub fn clear_unless_found_again(path: &Path, before: u64) -> Result<(), Error> {
+    let findings = FINDINGS.lock();
+    if findings.get(path).is_some_and(|now| *now > before) { Ok(()) } else { clear(path) }
 }
 
 /// Whether damage was recorded since the last call that no earlier start knew of.
@@ -150,6 +163,18 @@ mod tests {
             Vec::from_iter(copies_in(data.path()).unwrap().into_iter().map(read)),
             ["first", "second"]
         );
+    }
+
+    #[test]
+    fn a_finding_during_a_scrub_outlasts_it() {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
+        let error = Error::Corrupt { path: path.to_owned(), reason: "checksum".into() };
+        note(&error);
+        let before = findings(path);
+        note(&error);
+        assert_eq!((clear_unless_found_again(path, before), recall(path)), (Ok(()), Ok(true)));
+        assert_eq!((clear_unless_found_again(path, findings(path)), recall(path)), (Ok(()), Ok(false)));
     }
 
     #[test]

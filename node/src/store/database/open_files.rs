@@ -23,6 +23,8 @@ struct Record {
     manifest: (u64, u64),
     /// The newest log's number; none after a clean stop.
     log: Option<u64>,
+    /// The number of a later manifest that was there before any damage, and so is not from a repair.
+    undamaged: Option<u64>,
 }
 
 /// The files' numbers and metadata at one moment.
@@ -52,7 +54,7 @@ impl OpenFiles {
 
     fn record(&self) -> Record {
         let log = self.log.as_ref().map_or(0, |(number, _)| *number);
-        Record { manifest: (self.manifest.0, self.manifest.1.len()), log: Some(log) }
+        Record { manifest: (self.manifest.0, self.manifest.1.len()), log: Some(log), undamaged: None }
     }
 
     pub(super) fn store(&self, path: &Path, is_closed: bool) {
@@ -76,6 +78,21 @@ fn corrupt(path: &Path, reason: &str) -> Error {
 
 fn recorded(path: &Path) -> Result<Option<Record>, Error> {
     Ok(read_file(&path.join(RECORD))?.and_then(|bytes| serde_json::from_slice(&bytes).ok()))
+}
+
+/// For a closed database without known damage. Its record lags after a crash during an open, or a downgrade.
+pub(super) fn note_undamaged(path: &Path) -> Result<(), Error> {
+    // Either file may be the one that is missing.
+    let current = fs::read_to_string(path.join("CURRENT")).unwrap_or_default();
+    let number = |file: &Path| file.file_name()?.to_str()?.strip_prefix("MANIFEST-")?.parse::<u64>().ok();
+    let newest = damage::children(path)?.iter().filter_map(|file| number(file)).max();
+    let undamaged = number(Path::new(current.trim())).or(newest);
+    match recorded(path)? {
+        Some(record) if undamaged > Some(record.manifest.0) && undamaged != record.undamaged => {
+            write_file(path, RECORD, &Record { undamaged, ..record })
+        }
+        _ => Ok(()),
+    }
 }
 
 /// Checks a closed database, and returns whether there is one. RocksDB would delete the tables that it does not know.
@@ -102,13 +119,16 @@ pub(super) fn check_writes(path: &Path) -> Result<(), Error> {
     }
     let found = OpenFiles::find(path)?.record();
     let is_reopened = record.is_some_and(|record| record.manifest.0 != found.manifest.0);
-    if damage::exists(&path.join("lost"))? || is_reopened && damage::recall(path)? {
+    let is_known = record.is_some_and(|record| record.undamaged == Some(found.manifest.0));
+    if damage::exists(&path.join("lost"))? || is_reopened && !is_known && damage::recall(path)? {
         return Err(corrupt(path, "another program has repaired it, which may have dropped data"));
     }
     let logs = torn_writes::logs(path).map_err(|error| Error::io(path, &error))?;
     let has_log = match record {
         Some(Record { log: None, .. }) if !is_reopened => true,
-        Some(Record { log: Some(log), manifest }) if manifest == found.manifest => logs.contains_key(&log),
+        Some(Record { log: Some(log), manifest, .. }) if manifest == found.manifest => {
+            logs.contains_key(&log)
+        }
         _ => !logs.is_empty() && found.log >= record.and_then(|record| record.log),
     };
     has_log.then_some(()).ok_or_else(|| corrupt(path, "its write-ahead log (*.log) is missing"))

@@ -47,6 +47,9 @@ impl Database {
         must_be_whole: bool,
     ) -> Result<Self, Error> {
         let is_damaged = damage::recall(path)?;
+        if !is_damaged {
+            open_files::note_undamaged(path)?;
+        }
         open_files::check_writes(path)?;
         if is_damaged && must_be_whole {
             // A scrub does not keep it open.
@@ -120,6 +123,23 @@ mod tests {
                 ["table", "log"].iter().all(|key| open(&path).get(COLUMN, key) == Ok(Some(vec![1]))),
                 "{kind}"
             );
+        }
+    }
+
+    #[test]
+    fn a_lagging_record_is_no_repair() {
+        for kind in [".log", ".sst", "MANIFEST", "CURRENT"] {
+            let folder = tempfile::tempdir().unwrap();
+            let [path, record, away] =
+                ["witness", "witness/open-files.json", "away"].map(|it| folder.path().join(it));
+            drop(open(&path));
+            let before = fs::read(&record).unwrap();
+            let file = filled(&path, kind).1;
+            fs::write(record, before).unwrap();
+            fs::rename(&file, &away).unwrap();
+            assert!(open(&path).is_stand_in(), "{kind}");
+            fs::rename(away, file).unwrap();
+            assert!(!open(&path).is_stand_in(), "{kind}");
         }
     }
 

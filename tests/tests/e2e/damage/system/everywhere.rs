@@ -8,6 +8,7 @@ use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::GetMetricsRequest;
 use fairpost_api::v1::admin_client::AdminClient;
+use fairpost_node::reconfiguration::epoch_files::EpochFilePaths;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::damage::{database_files, largest_table};
 use fairpost_tests::{Cluster, Parties, Settings, eventually, has_proofs, open, prove};
@@ -156,6 +157,13 @@ async fn a_returned_file_lets_all_sign_again() {
         site.has_released_all().await;
         site.deliver(pending).await;
     }
+
+    // The ledgers of a frozen epoch wait for their files, too.
+    site.stop(0..4).await;
+    (0..4).for_each(|node| EpochFilePaths::new(&site.cluster.data(node)).put_frozen().unwrap());
+    (0..4).for_each(|node| fs::remove_file(largest_table(&site.path(node, "ledger")).unwrap()).unwrap());
+    site.all_fail_twice("put back what is missing").await;
+    assert!(!site.path(0, "ledger.damaged").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
