@@ -142,7 +142,9 @@ groups:
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostexchangesstuck"
 
       - alert: FairpostProofsLost
-        expr: sum by (job) (fairpost_conditions{kind="proofs"}) > max by (job) (fairpost_members - fairpost_quorum)
+        expr: >-
+          sum by (job) (fairpost_conditions{kind="proofs"}) > max by (job) (fairpost_members - fairpost_quorum)
+          and sum by (job) (1 - fairpost_conditions{kind="proofs"}) <= max by (job) (fairpost_members - fairpost_quorum)
         for: 5m
         labels:
           severity: critical

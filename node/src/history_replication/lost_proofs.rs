@@ -1,22 +1,23 @@
 //! Counts the verdicts within the retention period for which this member has no quorum certificate, and so no proof.
 
-use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use tokio::time::sleep;
 
 use super::{Error, HistoryReplicator};
 use crate::host::background_work;
+use crate::host::proof_loss::ProofLoss;
 use crate::store::EpochImportStatus;
 
 impl HistoryReplicator {
     /// Of the running epoch and the history.
-    pub fn lost_proofs(&self) -> u64 {
-        self.current_engine().map_or(0, |engine| engine.copies.missing().lost) + self.lost_in_history()
+    pub fn lost_proofs(&self) -> ProofLoss {
+        let running = self.current_engine().map(|engine| engine.copies.missing().lost);
+        running.unwrap_or_default().plus(self.lost_in_history())
     }
 
-    pub(super) fn lost_in_history(&self) -> u64 {
-        self.uncertified().saturating_sub(self.0.harmless.load(Ordering::Relaxed))
+    pub(super) fn lost_in_history(&self) -> ProofLoss {
+        *self.0.lost.lock()
     }
 
     /// Until then, certificates are still arriving.
@@ -29,27 +30,38 @@ impl HistoryReplicator {
         epochs.map(|epoch| self.state(epoch)).map(|state| state.verdicts.saturating_sub(state.proofs)).sum()
     }
 
-    /// Finds the uncertified verdicts that are erased, or certified in another epoch. It never returns.
-    pub(super) async fn discount_harmless(&self) {
+    /// Leaves out the uncertified verdicts that are erased, or certified in another epoch. It never returns.
+    pub(super) async fn scan_for_lost_proofs(&self) {
+        // A loss can also end without a change of the number, so it is checked again.
+        let (mut scanned, mut again) = (0, None::<Instant>);
         loop {
             let (began, all, own) = (Instant::now(), self.uncertified(), self.clone());
-            let lost =
-                if all == 0 { Ok(Ok(0)) } else { background_work::spawn(move || own.count_lost()).await };
-            if let Ok(Ok(lost)) = lost {
-                self.0.harmless.store(all.saturating_sub(lost), Ordering::Relaxed);
+            if all == 0 {
+                *self.0.lost.lock() = ProofLoss::default();
+            } else if all != scanned || again.is_some_and(|again| again <= began) {
+                let found = background_work::spawn(move || own.count_lost()).await.ok().and_then(Result::ok);
+                // What can't be read is not known to be harmless.
+                let lost = found.unwrap_or_else(|| ProofLoss { count: all, ..self.lost_in_history() });
+                *self.0.lost.lock() = lost;
+                again = (lost.count > 0).then(|| began + began.elapsed() * 50);
             }
-            sleep(Duration::from_secs(1).max(began.elapsed() * 50)).await;
+            scanned = all;
+            sleep(Duration::from_secs(1).max(began.elapsed())).await;
         }
     }
 
-    fn count_lost(&self) -> Result<u64, Error> {
-        let (Some(store), mut lost) = (self.store(), 0) else { return Ok(0) };
+    fn count_lost(&self) -> Result<ProofLoss, Error> {
+        let mut lost = ProofLoss::default();
+        let Some(store) = self.store() else { return Ok(lost) };
         for id in store.uncertified()? {
             let best = store.find(&self.trust(), &id?)?;
             let Some(best) = best.filter(|best| self.is_final(best.epoch)) else { continue };
             let running = self.current_engine().map(|it| it.witness.verdict_record(&best.leaf.exchange));
+            let one = ProofLoss::one(best.leaf.time);
             let mut records = running.transpose()?.flatten().into_iter().chain([best]);
-            lost += u64::from(records.all(|record| record.certificate.is_none() && record.dropped.is_none()));
+            if records.all(|record| record.certificate.is_none() && record.dropped.is_none()) {
+                lost = lost.plus(one);
+            }
         }
         Ok(lost)
     }

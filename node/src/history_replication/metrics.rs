@@ -25,7 +25,7 @@ impl HistoryReplicator {
     pub fn sample(&self) {
         let (own, quorum) = (self.holdings().epochs, self.trust().view().quorum());
         let running = self.engines().last().map_or(0, |engine| engine.copies.missing().all);
-        gauge!(signature_replication::metrics::MISSING).set((running + self.lost_in_history()) as f64);
+        gauge!(signature_replication::metrics::MISSING).set((running + self.lost_in_history().count) as f64);
         let is_held = |state| matches!(state, HoldingState::Archived | HoldingState::InLedger);
         gauge!(MISSING).set(own.iter().filter(|holding| !is_held(holding.state())).count() as f64);
         let backlog = own.iter().map(|holding| holding.expected_verdicts.saturating_sub(holding.verdicts));

@@ -44,7 +44,6 @@ mod service;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::PathBuf;
-use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
@@ -57,6 +56,7 @@ use fairpost_proto::trust::Trust;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::host::proof_loss::ProofLoss;
 use crate::store::{self, DamagedHistory, EpochImportStatus, LegacyArchive, MemoryBudget, damage};
 pub use archive_own_databases::OpenDatabases;
 pub(crate) use archive_own_databases::{entry_of, kept_of};
@@ -112,8 +112,8 @@ struct Inner {
     fetching: Mutex<Option<Progress>>,
     /// The epochs whose ledgers were copied after all conditions for retiring were met.
     copied_last: Mutex<BTreeSet<u32>>,
-    /// How many verdicts lack a quorum certificate that nobody needs.
-    harmless: AtomicU64,
+    /// What the last scan of the store has found.
+    lost: Mutex<ProofLoss>,
 }
 
 /// A fetch that is under way.
@@ -147,7 +147,7 @@ impl HistoryReplicator {
             peers: watch::Sender::default(),
             fetching: Mutex::default(),
             copied_last: Mutex::default(),
-            harmless: AtomicU64::default(),
+            lost: Mutex::default(),
         })))
     }
 

@@ -85,7 +85,7 @@ impl HistoryReplicator {
             () = Box::pin(self.archive(&attempted)) => {}
             () = Box::pin(self.fetch_and_repair(&attempted)) => {}
             () = Box::pin(self.retain()) => {}
-            () = Box::pin(self.discount_harmless()) => {}
+            () = Box::pin(self.scan_for_lost_proofs()) => {}
             () = Box::pin(self.retain_in_linked_ledgers()) => {}
         }
     }

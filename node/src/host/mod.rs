@@ -11,6 +11,7 @@ pub(crate) mod keyed_lock;
 pub mod log_output;
 pub(crate) mod log_throttle;
 pub(crate) mod pause_aware_timers;
+pub mod proof_loss;
 pub mod resource_usage;
 pub(crate) mod shutdown;
 pub(crate) mod stages;

@@ -44,7 +44,7 @@ impl LocalStatus {
 
     pub fn node_conditions(&self) -> NodeConditions {
         let lost = self.history.lost_proofs();
-        let lost = (lost > 0).then(|| (ConditionKind::Proofs, format!("{lost} verdicts have no proof here")));
+        let lost = (lost.count > 0).then(|| (ConditionKind::Proofs, lost.to_string()));
         let all = lost.into_iter().chain(self.conditions.all());
         let conditions = all.map(|(kind, text)| Condition { kind: kind.word().into(), text }).collect();
         let members = (0..).zip(self.contact.view.members());

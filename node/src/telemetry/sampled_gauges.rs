@@ -15,9 +15,10 @@ use tokio::time::sleep_until;
 use tracing::{info, warn};
 
 use super::LocalStatus;
-use super::cluster_health::{AlarmKind, leading_number};
+use super::cluster_health::AlarmKind;
 use crate::coordinator::RequestCoordinator;
 use crate::host::conditions::ConditionKind;
+use crate::host::proof_loss::ProofLoss;
 use crate::host::shutdown::halted;
 use crate::host::{clock, resource_usage, ticker};
 use crate::ledger;
@@ -115,10 +116,10 @@ impl GaugeSamplingTask {
     fn sample_conditions(&self) {
         let (view, mut reported) = (&self.own.contact.view, self.own.node_conditions());
         let mut known = self.own.acknowledgements.all(clock::now()).into_iter();
-        let known =
-            known.find(|it| it.alarm == AlarmKind::ProofsLost.word()).map(|it| leading_number(&it.comment));
+        let known = known.find(|it| it.alarm == AlarmKind::ProofsLost.word());
+        let known = known.map(|it| ProofLoss::parse(&it.comment)).unwrap_or_default();
         let proofs = ConditionKind::Proofs.word();
-        reported.conditions.retain(|set| set.kind != proofs || Some(leading_number(&set.text)) > known);
+        reported.conditions.retain(|set| set.kind != proofs || !known.covers(ProofLoss::parse(&set.text)));
         let count =
             |kind: ConditionKind| reported.conditions.iter().filter(|set| set.kind == kind.word()).count();
         for kind in ConditionKind::ALL {

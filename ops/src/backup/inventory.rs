@@ -155,8 +155,8 @@ impl<'t> Inventory<'t> {
         self.known(&leaf.exchange).proved() & bit(leaf) == 0 && self.is_retained(epoch, leaf.time)
     }
 
-    /// How many verdicts within the retention period have a token or a quorum certificate, but no proof.
-    pub(crate) fn unprovable(&self, now: Timestamp) -> u64 {
+    /// The times of the verdicts within the retention period that have a token or a quorum certificate, but no proof.
+    pub(crate) fn unprovable(&self, now: Timestamp) -> Vec<Timestamp> {
         let lost = self.mails.values().filter(|(parts, epoch, time)| {
             let is_recent = time.millis().abs_diff(now.millis()) < UNDER_WAY_MILLIS;
             let is_running = *epoch == self.trust.view().epoch();
@@ -168,7 +168,7 @@ impl<'t> Inventory<'t> {
                 && self.is_retained(*epoch, *time)
                 && !(is_recent && is_running)
         });
-        lost.count() as u64
+        lost.map(|(.., time)| *time).collect()
     }
 }
 
@@ -223,7 +223,7 @@ mod tests {
             inventory.has_overdue(epoch, Timestamp::MAX) && !inventory.has_overdue(epoch, Timestamp::EPOCH)
         );
         inventory.latest = inventory.latest.plus(Span::from_seconds(300));
-        assert!(inventory.unprovable(Timestamp::MAX) > 0);
+        assert!(!inventory.unprovable(Timestamp::MAX).is_empty());
     }
 
     #[test]
@@ -242,8 +242,9 @@ mod tests {
                 _ => {}
             })
         });
-        let lost =
-            |file, seconds| Inventory::of(&trust, [file]).unprovable(then.plus(Span::from_seconds(seconds)));
+        let lost = |file, seconds| {
+            Inventory::of(&trust, [file]).unprovable(then.plus(Span::from_seconds(seconds))).len()
+        };
         assert_eq!((lost(&bare, 60), lost(&bare, 300) > 0, lost(&erased, 300)), (0, true, 0));
         let difference = Inventory::of(&trust, [&whole]).compare(erased.path());
         assert!(!difference.adds && difference.contradicts.is_none());

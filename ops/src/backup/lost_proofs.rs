@@ -3,8 +3,10 @@
 use std::fmt;
 use std::path::Path;
 
+use fairpost_node::host::proof_loss::ProofLoss;
 use fairpost_node::keys::atomic_file;
-use fairpost_node::telemetry::cluster_health::{AlarmKind, leading_number};
+use fairpost_node::telemetry::cluster_health::AlarmKind;
+use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 
 use super::Error;
@@ -21,24 +23,41 @@ pub struct LostProofs {
     pub count: u64,
     /// How many the acknowledgement of the alarm `proofs-lost` covers.
     pub acknowledged: u64,
+    #[serde(skip)]
+    until: u64,
 }
 
 impl LostProofs {
+    fn new(lost: &[Timestamp], ProofLoss { count, until }: ProofLoss) -> Self {
+        let earlier = lost.iter().filter(|time| time.seconds() <= until).count() as u64;
+        Self { count: lost.len() as u64, acknowledged: earlier.min(count), until }
+    }
+
     pub(crate) async fn ask(cluster: &Cluster, inventory: &Inventory<'_>) -> Self {
-        let count = inventory.unprovable(operator::now());
-        let report = if count > 0 { Box::pin(status::report(cluster)).await.ok() } else { None };
-        let mut all = report.iter().flat_map(|report| &report.acknowledged);
-        let known = all.find(|known| known.alarm == AlarmKind::ProofsLost.word());
-        Self { count, acknowledged: known.map_or(0, |known| leading_number(&known.comment)) }
+        let lost = inventory.unprovable(operator::now());
+        let report = if lost.is_empty() { None } else { Box::pin(status::report(cluster)).await.ok() };
+        let known = report.and_then(|report| {
+            let known =
+                report.acknowledged.iter().find(|known| known.alarm == AlarmKind::ProofsLost.word())?;
+            let known = ProofLoss::parse(&known.comment);
+            // Files can have more such verdicts than the servers count, so the number limits only the servers' loss.
+            Some(if known.covers(report.lost_proofs()) {
+                ProofLoss { count: u64::MAX, ..known }
+            } else {
+                known
+            })
+        });
+        Self::new(&lost, known.unwrap_or_default())
     }
 
     pub(super) fn read(folder: &Path, inventory: &Inventory<'_>) -> Self {
-        let acknowledged = leading_number(&std::fs::read_to_string(folder.join(FILE)).unwrap_or_default());
-        Self { count: inventory.unprovable(operator::now()), acknowledged }
+        let known = ProofLoss::parse(&std::fs::read_to_string(folder.join(FILE)).unwrap_or_default());
+        Self::new(&inventory.unprovable(operator::now()), known)
     }
 
     pub(super) fn store(self, folder: &Path) -> Result<Self, Error> {
-        let (path, text) = (folder.join(FILE), format!("{} proofs\n", self.acknowledged));
+        let known = ProofLoss { count: self.acknowledged, until: self.until };
+        let (path, text) = (folder.join(FILE), format!("{known}\n"));
         if self.acknowledged > 0 || path.exists() {
             atomic_file::write(&path, text.as_bytes()).map_err(|source| Error::Io { path, source })?;
         }
@@ -62,5 +81,17 @@ impl fmt::Display for LostProofs {
             ),
             count => writeln!(f, "{count} verdicts have no proof; the operators have acknowledged that loss"),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn later_verdicts_are_not_acknowledged() {
+        let lost = [10, 20].map(|seconds| Timestamp::from_seconds(seconds).unwrap());
+        let alarms = |count, until| LostProofs::new(&lost, ProofLoss { count, until }).is_alarming();
+        assert_eq!([alarms(2, 20), alarms(100, 19), alarms(1, 20)], [false, true, true]);
     }
 }

@@ -50,7 +50,7 @@ pub(crate) enum Alarm {
         /// How many days the acknowledgement lasts.
         #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3650))]
         days: u64,
-        /// A note for other operators, at most 200 characters.
+        /// A note for other operators, at most 200 characters (130 for proofs-lost).
         #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
         comment: String,
         /// Remove the acknowledgement.
@@ -83,7 +83,10 @@ impl RunCommand for Alarm {
                 let end = operator::now().plus(Span::from_seconds(days.saturating_mul(DAY)));
                 let until = if undo { Timestamp::EPOCH } else { end };
                 let comment = if wanted.kinds.contains(&AlarmKind::ProofsLost) {
-                    format!("{} proofs: {comment}", report.lost_proofs())
+                    // Servers count only so many, and a backup may know of later ones.
+                    let mut lost = report.lost_proofs();
+                    lost.until = lost.until.max(operator::now().seconds());
+                    format!("{lost} {comment}").trim_end().to_owned()
                 } else {
                     comment
                 };

@@ -38,6 +38,7 @@ use tracing::{debug, warn};
 use super::collect_signature_shares::SignatureShareCollector;
 use super::misbehavior;
 use super::own_shares::OwnShares;
+use crate::host::proof_loss::ProofLoss;
 use crate::host::shutdown::halted;
 use crate::host::{background_work, ticker};
 use crate::ledger::MailOutcomeLookup as _;
@@ -68,7 +69,7 @@ struct Inner {
 pub struct MissingProofs {
     pub all: u64,
     /// Those whose quorum certificate the other members have not supplied when asked.
-    pub lost: u64,
+    pub lost: ProofLoss,
 }
 
 /// Looks up tokens, and accepts new ones for replication or verification.

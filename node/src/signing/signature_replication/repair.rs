@@ -15,12 +15,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use fairpost_proto::ids::ExchangeId;
+use fairpost_proto::ids::{ExchangeId, Timestamp};
 use futures::future::join_all;
 use tokio::time::{sleep_until, timeout};
 use tracing::{info, warn};
 
 use super::{Inner, MissingProofs, metrics};
+use crate::host::proof_loss::ProofLoss;
 use crate::host::{background_work, ticker};
 use crate::ledger::MailOutcomeLookup as _;
 use crate::members::PeerRpcClient;
@@ -63,6 +64,7 @@ enum Error {
 struct Lacking {
     /// The entry that decided it.
     sequence: u64,
+    time: Timestamp,
     since: Instant,
     /// When something is done about it.
     due: Instant,
@@ -132,7 +134,9 @@ impl MissingSignatureScanner {
             let missing = || self.lacking.values().filter(|lacking| lacking.lack != Lack::Check);
             let oldest = missing().map(|lacking| lacking.since.elapsed()).max();
             metrics::oldest_missing(oldest.unwrap_or_default());
-            let lost = missing().filter(|lacking| lacking.lack == Lack::Certificate).count() as u64;
+            let lost = missing().filter(|lacking| lacking.lack == Lack::Certificate);
+            let lost =
+                lost.map(|lacking| ProofLoss::one(lacking.time)).fold(ProofLoss::default(), ProofLoss::plus);
             *self.inner.missing.lock() = MissingProofs { all: missing().count() as u64, lost };
         }
     }
@@ -162,14 +166,16 @@ impl MissingSignatureScanner {
             // Without a thread, the next look starts at the same entry.
             let Ok(found) = found else { return Ok(()) };
             let now = Instant::now();
-            let new = |sequence| Lacking {
+            let new = |sequence, time| Lacking {
                 sequence,
+                time,
                 since: now,
                 due: now + EVERY,
                 pause: EVERY,
                 lack: Lack::Token,
             };
-            self.lacking.extend(found?.into_iter().map(|(sequence, exchange)| (exchange, new(sequence))));
+            self.lacking
+                .extend(found?.into_iter().map(|(sequence, time, exchange)| (exchange, new(sequence, time))));
             self.next = end + 1;
             if self.next <= settled {
                 pace.rest().await;
@@ -282,13 +288,13 @@ impl MissingSignatureScanner {
     }
 }
 
-/// The exchanges of these entries that lack anything, and where each was decided.
+/// The exchanges of these entries that lack anything, and where and when each was decided.
 fn lacking(
     inner: &Inner,
     witness: &signing::SigningHandle,
     from: u64,
     to: u64,
-) -> Result<Vec<(u64, ExchangeId)>, Error> {
+) -> Result<Vec<(u64, Timestamp, ExchangeId)>, Error> {
     let (ledger, mut found) = (&inner.ledger, Vec::new());
     let kept = ledger.kept_from()?;
     for sequence in from..=to {
@@ -299,7 +305,7 @@ fn lacking(
                 // A later round may have taken its place: that has its own entry.
                 let last = ledger.standing(&leaf.exchange)?;
                 if last.is_some_and(|last| last.sequence == sequence) {
-                    found.push((sequence, leaf.exchange));
+                    found.push((sequence, leaf.time, leaf.exchange));
                 }
             }
         }

@@ -16,8 +16,9 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 
+use super::StatusResponse;
 use super::alarms::{AlarmKind, Finding};
-use super::{StatusResponse, leading_number};
+use crate::host::proof_loss::ProofLoss;
 
 /// The maximum number of acknowledgements that are read from one member. An honest member reports no more.
 pub const MOST: usize = 256;
@@ -52,8 +53,9 @@ pub(super) fn alarms(found: Vec<Finding>, acknowledged: &[Acknowledgement]) -> V
     let alarm = |(kind, member, text): Finding| {
         let known = acknowledged.iter().find(|known| known.alarm == kind.word() && known.member == member);
         // A further loss alarms again.
-        let lost = if kind == AlarmKind::ProofsLost { leading_number(&text) } else { 0 };
-        let known = known.filter(|known| leading_number(&known.comment) >= lost);
+        let known = known.filter(|known| {
+            kind != AlarmKind::ProofsLost || ProofLoss::parse(&known.comment).covers(ProofLoss::parse(&text))
+        });
         let acknowledged_until = known.map(|known| known.until.clone());
         Alarm { alarm: Some(kind.word()), member, text, page: kind.page(), acknowledged_until }
     };
@@ -203,11 +205,22 @@ mod tests {
     #[test]
     fn a_further_loss_of_proofs_alarms_again() {
         let (member, until, by) = Default::default();
-        let known =
-            [Acknowledgement { alarm: "proofs-lost", member, until, by, comment: "2 proofs: ".into() }];
-        let found = ["2 verdicts", "3 verdicts"].map(|text| (AlarmKind::ProofsLost, None, text.into()));
-        assert!(
-            alarms(found.into(), &known).iter().map(|it| it.acknowledged_until.is_some()).eq([true, false])
-        );
+        let comment = format!("{}: gone", ProofLoss { count: 2, until: 50 });
+        let known = [Acknowledgement { alarm: "proofs-lost", member, until, by, comment }];
+        for (count, until, is_covered) in [(2, 50, true), (3, 50, false), (1, 51, false)] {
+            let found = vec![(AlarmKind::ProofsLost, None, ProofLoss { count, until }.to_string())];
+            assert_eq!(alarms(found, &known)[0].acknowledged_until.is_some(), is_covered);
+        }
+    }
+
+    #[test]
+    fn proofs_on_two_members_are_not_lost() {
+        let (view, mut probes) = (view(), well());
+        for (place, count, lost) in [(0, 1000, 0), (1, 2, 0), (2, 2, 2)] {
+            let text = ProofLoss { count, until: 50 }.to_string();
+            let reported = answer(&mut probes, place).conditions.get_or_insert_default();
+            reported.conditions.push(v1::Condition { kind: "proofs".into(), text });
+            assert_eq!(report(&view, &probes).lost_proofs().count, lost);
+        }
     }
 }

@@ -5,6 +5,7 @@ use serde::Serialize;
 use super::alarms::{AlarmKind, Finding};
 use super::{Report, StatusResponse};
 use crate::host::conditions::ConditionKind;
+use crate::host::proof_loss::ProofLoss;
 
 /// Whether a member has a backup of its key share on record. A missing one raises no alarm, because only the server's
 /// owner can make it, and operators' scripts wait for a healthy cluster after each reconfiguration.
@@ -60,28 +61,28 @@ pub(super) fn advise_on_damage(found: &mut [Finding], can_refresh: bool) {
     }
 }
 
-/// The number of lost proofs with which a condition, an alarm or an acknowledgement's comment begins.
-pub fn leading_number(text: &str) -> u64 {
-    text.split(' ').next().and_then(|number| number.parse().ok()).unwrap_or_default()
-}
-
-/// What more than `faults` members lack, so that a liar can neither raise nor hide the alarm.
+/// What all but `faults` of the answering members lack, and more than `faults`. Liars can't hide that, nor raise it
+/// alone.
 pub(super) fn lost_proofs(answers: &[(&str, &StatusResponse)], faults: usize) -> Option<String> {
-    let count = |(_, answer): &(&str, &StatusResponse)| {
+    let loss = |(_, answer): &(&str, &StatusResponse)| {
         let mut all = answer.conditions.as_ref()?.conditions.iter();
-        all.find(|it| it.kind == ConditionKind::Proofs.word()).map(|it| leading_number(&it.text))
+        all.find(|it| it.kind == ConditionKind::Proofs.word()).map(|it| ProofLoss::parse(&it.text))
     };
-    let mut counts: Vec<u64> = answers.iter().filter_map(count).collect();
+    let (mut counts, mut times): (Vec<u64>, Vec<u64>) =
+        answers.iter().filter_map(loss).map(|loss| (loss.count, loss.until)).unzip();
     counts.sort_unstable();
-    let (lost, members) = (counts.iter().nth_back(faults)?, counts.len());
-    Some(format!("{lost} verdicts have no proof on {members} members: keep all backups and old data"))
+    times.sort_unstable();
+    let lost = ProofLoss { count: *counts.iter().nth_back(faults)?, until: *times.iter().nth_back(faults)? };
+    let members = counts.len();
+    (members + faults >= answers.len())
+        .then(|| format!("{lost} on {members} members: keep all backups and old data"))
 }
 
 impl Report {
-    /// How many verdicts have no proof.
-    pub fn lost_proofs(&self) -> u64 {
+    /// The verdicts that have no proof.
+    pub fn lost_proofs(&self) -> ProofLoss {
         let alarm = self.alarm_details.iter().find(|it| it.alarm == Some(AlarmKind::ProofsLost.word()));
-        alarm.map_or(0, |alarm| leading_number(&alarm.text))
+        alarm.map(|alarm| ProofLoss::parse(&alarm.text)).unwrap_or_default()
     }
 
     /// A sentence that names the members whose backup is in this state, if there are any.

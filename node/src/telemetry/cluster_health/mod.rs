@@ -36,7 +36,7 @@ use serde::Serialize;
 
 pub use alarm_acknowledgement::{Acknowledgement, Alarm, MOST as MOST_ACKNOWLEDGED};
 pub use alarms::{AlarmKind, authority, node_problem};
-pub use conditions::{ShareBackup, leading_number};
+pub use conditions::ShareBackup;
 pub use history::{EpochHandoverStatus, FetchProgress, ReplicationStatus};
 pub use reconfiguration::PendingReconfiguration;
 pub(super) use response::clean;

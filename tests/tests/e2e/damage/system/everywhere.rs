@@ -242,6 +242,9 @@ async fn verdicts_without_proofs_are_never_fine() {
     site.cluster.ctl(&format!("backup save {backup}")).await.unwrap();
     site.stop(0..4).await;
     let _old = site.recover(&ALL, &backup).await;
+    let is_counted =
+        async || site.cluster.report().await.filter(|it| it.to_string().contains("on 4 members"));
+    eventually("the alarm after the recovery", is_counted).await.unwrap();
 
     let save = format!("backup save {fresh}");
     for command in [&save, "audit", "status"] {

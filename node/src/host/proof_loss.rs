@@ -1,0 +1,43 @@
+//! The extent of a loss of proofs. It begins the text of a condition, an alarm, or an acknowledgement's comment.
+
+use std::fmt;
+
+use fairpost_proto::ids::Timestamp;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ProofLoss {
+    pub count: u64,
+    /// None of the verdicts is later than this Unix time, in seconds.
+    pub until: u64,
+}
+
+impl ProofLoss {
+    pub fn one(time: Timestamp) -> Self {
+        Self { count: 1, until: time.seconds() }
+    }
+
+    /// Any other text means no loss.
+    pub fn parse(text: &str) -> Self {
+        let parsed =
+            text.split_once(" verdicts have no proof (up to Unix time ").and_then(|(count, rest)| {
+                Some(Self { count: count.parse().ok()?, until: rest.split_once(')')?.0.parse().ok()? })
+            });
+        parsed.unwrap_or_default()
+    }
+
+    #[must_use]
+    pub fn plus(self, other: Self) -> Self {
+        Self { count: self.count.saturating_add(other.count), until: self.until.max(other.until) }
+    }
+
+    /// The number alone would cover new losses once the old ones have passed their retention period.
+    pub const fn covers(self, other: Self) -> bool {
+        other.count <= self.count && other.until <= self.until
+    }
+}
+
+impl fmt::Display for ProofLoss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} verdicts have no proof (up to Unix time {})", self.count, self.until)
+    }
+}
