@@ -124,7 +124,9 @@ def check_monitoring(trial):
 
     eventually("Prometheus' targets", lambda: answering() == ["g1", "n1", "n2", "n3", "n4"])
     groups = json.loads(request(f"{PROMETHEUS}/api/v1/rules").body)["data"]["groups"]
-    assert {Path(group["file"]).name for group in groups} == {path.name for path in ROOT.glob("ops/alerts/*.yml")}
+    # The trial has no nightly backup to watch.
+    shipped = {path.name for path in ROOT.glob("ops/alerts/*.yml")} - {"backup.rules.yml"}
+    assert {Path(group["file"]).name for group in groups} == shipped
 
     binds = trial.binds("grafana")
 
