@@ -35,6 +35,7 @@
 //!   `a_damaged_or_missing_entry_is_an_error`).
 
 mod reset;
+mod stand_in;
 mod truncation;
 
 use std::fmt;

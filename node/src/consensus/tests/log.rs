@@ -177,3 +177,23 @@ async fn all_that_is_written_is_synced() {
     let mut log = LogStore::open(db, writer, fixed_clock(1), LogRetention::default()).unwrap();
     assert_eq!(log.read_committed().await.unwrap(), Some(last));
 }
+
+#[tokio::test]
+async fn a_returned_log_keeps_what_was_acknowledged() {
+    for (term, last) in [(3, entry(3, 1, 1)), (1, entry(2, 2, 1))] {
+        let [folder, beside] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let mut original = mocks::log(folder.path(), fixed_clock(1)).await;
+        original.save_vote(&Vote::new_committed(2, 1)).await.unwrap();
+        original.blocking_append([entry(1, 0, 1), entry(2, 1, 1), entry(2, 2, 1)]).await.unwrap();
+        let (db, writer) = database(&beside).await;
+        let mut stand_in =
+            LogStore::open(db.clone(), writer, fixed_clock(1), LogRetention::default()).unwrap();
+        stand_in.forget().await.unwrap();
+        stand_in.save_vote(&Vote::new_committed(term, 1)).await.unwrap();
+        stand_in.blocking_append([entry(1, 0, 1), entry(term, 1, 1)]).await.unwrap();
+
+        let mut log = original.absorb(db).await.unwrap();
+        assert_eq!((log.last().unwrap(), log.is_rolled_back()), (Some(last.log_id), false));
+        assert_eq!(log.read_vote().await.unwrap(), Some(Vote::new_committed(term.max(2), 1)));
+    }
+}

@@ -39,7 +39,7 @@ use crate::signing::{
     self, LogDivergenceNotifier, combine_signature_shares, misbehavior, signature_replication, voting_rounds,
 };
 use crate::state_machine::{self, LedgerStateMachine};
-use crate::store::LowDiskWritePolicy;
+use crate::store::{self, LowDiskWritePolicy};
 
 /// How many entries without a certificate the witness keeps in memory: a few kilobytes each.
 const INCOMPLETE: usize = 4096;
@@ -225,12 +225,24 @@ async fn recover(setting: &Setting<'_>, share: &mut dyn KeyShareProvider) -> Res
     let Setting { host, config, trust, disks, .. } = *setting;
     let (view, ledger, identity) = (trust.view(), &disks.ledger, &host.succession.identity);
     let clock = Arc::new(clock::now);
-    let log = consensus::LogStore::open(
+    let mut log = consensus::LogStore::open(
         disks.log.clone(),
         disks.log_writer.clone(),
         clock,
         config.log.keep().within(view.parameters().retention),
     )?;
+    match disks.log.former_stand_in(&host.memory) {
+        Ok(None) => {}
+        Ok(Some(stand_in)) => {
+            log = Box::pin(log.absorb(stand_in)).await?;
+            disks.log.delete_stand_in()?;
+        }
+        Err(error @ store::Error::Corrupt { .. }) => {
+            warn!(%error, "cannot read what this server has acknowledged while its Raft log was damaged");
+            log.mark_rolled_back();
+        }
+        Err(error) => return Err(error.into()),
+    }
     let (witness, signing) =
         signing::store::Store::open(disks.witness.clone(), disks.witness_writer.clone(), share).await?;
     // Where this node alone elects, nobody else can have had a vote that it has forgotten.

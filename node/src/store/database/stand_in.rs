@@ -60,6 +60,21 @@ impl Database {
         Self::open(path, columns, memory)
     }
 
+    /// Opens the stand-in that this database had, if it is still there.
+    pub(crate) fn former_stand_in(&self, memory: &MemoryBudget) -> Result<Option<Self>, Error> {
+        let beside = self.path().with_extension(STAND_IN);
+        let exists = !self.is_stand_in() && damage::exists(&beside)?;
+        exists.then(|| Self::open_original(&beside, &self.0.columns, memory, true)).transpose()
+    }
+
+    /// It is moved first, so that a crash leaves no part of it under its name.
+    pub(crate) fn delete_stand_in(&self) -> Result<(), Error> {
+        let (beside, inside) = (self.path().with_extension(STAND_IN), self.path().join(STAND_IN));
+        let _ = fs::remove_dir_all(&inside);
+        let moved = if fs::rename(&beside, &inside).is_ok() { inside } else { beside };
+        fs::remove_dir_all(&moved).map_err(|error| Error::io(&moved, &error))
+    }
+
     pub fn is_stand_in(&self) -> bool {
         self.path().extension().is_some_and(|extension| extension == STAND_IN)
     }

@@ -133,6 +133,7 @@ async fn deleted_write_ahead_logs_cost_no_verdict() {
     site.cluster.ctl("storage scrub").await.unwrap();
     site.mails.push(last);
     site.has_released_all().await;
+    assert!(!site.path(0, "log.stand-in").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
