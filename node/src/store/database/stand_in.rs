@@ -47,6 +47,9 @@ impl Database {
         must_be_whole: bool,
     ) -> Result<Self, Error> {
         let is_damaged = damage::recall(path)?;
+        if !is_damaged {
+            open_files::note_undamaged(path)?;
+        }
         open_files::check_writes(path)?;
         if is_damaged && must_be_whole {
             // A scrub does not keep it open.
@@ -55,6 +58,21 @@ impl Database {
             damage::clear(path)?;
         }
         Self::open(path, columns, memory)
+    }
+
+    /// Opens the stand-in that this database had, if it is still there.
+    pub(crate) fn former_stand_in(&self, memory: &MemoryBudget) -> Result<Option<Self>, Error> {
+        let beside = self.path().with_extension(STAND_IN);
+        let exists = !self.is_stand_in() && damage::exists(&beside)?;
+        exists.then(|| Self::open_original(&beside, &self.0.columns, memory, true)).transpose()
+    }
+
+    /// It is moved first, so that a crash leaves no part of it under its name.
+    pub(crate) fn delete_stand_in(&self) -> Result<(), Error> {
+        let (beside, inside) = (self.path().with_extension(STAND_IN), self.path().join(STAND_IN));
+        let _ = fs::remove_dir_all(&inside);
+        let moved = if fs::rename(&beside, &inside).is_ok() { inside } else { beside };
+        fs::remove_dir_all(&moved).map_err(|error| Error::io(&moved, &error))
     }
 
     pub fn is_stand_in(&self) -> bool {
@@ -120,6 +138,23 @@ mod tests {
                 ["table", "log"].iter().all(|key| open(&path).get(COLUMN, key) == Ok(Some(vec![1]))),
                 "{kind}"
             );
+        }
+    }
+
+    #[test]
+    fn a_lagging_record_is_no_repair() {
+        for kind in [".log", ".sst", "MANIFEST", "CURRENT"] {
+            let folder = tempfile::tempdir().unwrap();
+            let [path, record, away] =
+                ["witness", "witness/open-files.json", "away"].map(|it| folder.path().join(it));
+            drop(open(&path));
+            let before = fs::read(&record).unwrap();
+            let file = filled(&path, kind).1;
+            fs::write(record, before).unwrap();
+            fs::rename(&file, &away).unwrap();
+            assert!(open(&path).is_stand_in(), "{kind}");
+            fs::rename(away, file).unwrap();
+            assert!(!open(&path).is_stand_in(), "{kind}");
         }
     }
 

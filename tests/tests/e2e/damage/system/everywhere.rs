@@ -8,6 +8,7 @@ use fairpost::client::{Client, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::GetMetricsRequest;
 use fairpost_api::v1::admin_client::AdminClient;
+use fairpost_node::reconfiguration::epoch_files::EpochFilePaths;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::damage::{database_files, largest_table};
 use fairpost_tests::{Cluster, Parties, Settings, eventually, has_proofs, open, prove};
@@ -132,6 +133,7 @@ async fn deleted_write_ahead_logs_cost_no_verdict() {
     site.cluster.ctl("storage scrub").await.unwrap();
     site.mails.push(last);
     site.has_released_all().await;
+    assert!(!site.path(0, "log.stand-in").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -156,6 +158,13 @@ async fn a_returned_file_lets_all_sign_again() {
         site.has_released_all().await;
         site.deliver(pending).await;
     }
+
+    // The ledgers of a frozen epoch wait for their files, too.
+    site.stop(0..4).await;
+    (0..4).for_each(|node| EpochFilePaths::new(&site.cluster.data(node)).put_frozen().unwrap());
+    (0..4).for_each(|node| fs::remove_file(largest_table(&site.path(node, "ledger")).unwrap()).unwrap());
+    site.all_fail_twice("put back what is missing").await;
+    assert!(!site.path(0, "ledger.damaged").exists());
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -183,7 +192,8 @@ async fn a_backup_asks_every_member() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_notices_the_rollback_of_all() {
     let mut site = Site::small().await;
-    let (backup, pending) = (site.file("backup"), site.seal());
+    // The name of its subdirectory means nothing here.
+    let (backup, pending) = (site.file("diverged"), site.seal());
     let (save, image) = (format!("backup save {backup}"), |data: PathBuf| data.with_file_name("image"));
     site.stop(0..4).await;
     (0..4).for_each(|node| copy(&site.cluster.data(node), &image(site.cluster.data(node))));
@@ -209,7 +219,7 @@ async fn a_backup_notices_the_rollback_of_all() {
     has_proofs(&site.cluster, 0, 2).await.unwrap();
     site.stop(1..4).await;
     let said = site.expect(1, &save).await;
-    assert!(said.contains("n1 has another verdict") && said.contains("diverged/0000-"), "{said}");
+    assert!(said.contains("n1 has another verdict") && said.contains("diverged/diverged/0000-"), "{said}");
     assert_eq!(ctl(0, &["backup", "inspect", &backup]).await, before);
     site.verify(0, &[&format!("{backup}/diverged")]).await;
 
@@ -233,6 +243,9 @@ async fn verdicts_without_proofs_are_never_fine() {
     site.cluster.ctl(&format!("backup save {backup}")).await.unwrap();
     site.stop(0..4).await;
     let _old = site.recover(&ALL, &backup).await;
+    let is_counted =
+        async || site.cluster.report().await.filter(|it| it.to_string().contains("on 4 members"));
+    eventually("the alarm after the recovery", is_counted).await.unwrap();
 
     let save = format!("backup save {fresh}");
     for command in [&save, "audit", "status"] {
