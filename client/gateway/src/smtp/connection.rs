@@ -119,6 +119,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(())
     }
 
+    pub(super) async fn quit(mut self) -> io::Result<()> {
+        self.write(b"QUIT\r\n").await?;
+        self.read().await.map(drop)
+    }
+
     /// Reads a reply of the handshake.
     async fn require(&mut self, code: u16) -> io::Result<()> {
         match self.answer().await? {

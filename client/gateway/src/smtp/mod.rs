@@ -118,7 +118,10 @@ impl Relay {
 
     /// Connects and logs in, without sending a mail.
     pub(crate) async fn check(&self, patience: Duration) -> Result<(), Error> {
-        self.server.connect(patience).await.map(drop)
+        let connection = self.server.connect(patience).await?;
+        // Only to keep a lost connection out of the relay's log.
+        drop(connection.quit().await);
+        Ok(())
     }
 
     /// Like `send`, with an envelope exactly as another server wrote it.

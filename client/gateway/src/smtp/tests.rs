@@ -95,6 +95,13 @@ fn ben() -> Address {
 }
 
 #[tokio::test]
+async fn a_probe_ends_with_quit() {
+    let (relay, mut heard) = server(|command| willing(command).filter(|_| command != "QUIT")).await;
+    relay.check(Duration::from_secs(600)).await.unwrap();
+    assert_eq!(std::iter::from_fn(|| heard.try_recv().ok()).last(), Some(Heard::Command("QUIT".to_owned())));
+}
+
+#[tokio::test]
 async fn mails_arrive_line_by_line() {
     let (relay, mut heard) = server(willing).await;
     let text = "Subject: dots\n\n.\r\n..\nno\rend\n.last \u{fc}";
