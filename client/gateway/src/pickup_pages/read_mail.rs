@@ -305,6 +305,9 @@ async fn framed(visit: &MailPageContext) -> Result<Response, ReadError> {
 
 async fn mail_file(visit: &MailPageContext) -> Result<Response, ReadError> {
     let mail = open(visit).await?.content.clone();
+    if let Err(error) = record_display(visit).await {
+        tracing::warn!(%error, "cannot record that an accepted mail was downloaded");
+    }
     let (header, mail) = spawn_blocking(move || (mail.head(MAX_HEADER), mail)).await?;
     let name =
         format!("{}.eml", attachment_names::safe(&mime::subject(&header?)).as_deref().unwrap_or("mail"));

@@ -31,6 +31,10 @@ impl Store {
         let (marker, is_new) = self.identify_files().await?;
         // Not the marker each time: the share may be unmounted at this moment.
         self.files.put(if is_new { &marker } else { WRITE_PROBE }, Vec::new()).await?;
+        if is_new {
+            // A marker that has landed on the mount point must not become the database's.
+            self.expect_own_files().await?;
+        }
         let write = "INSERT INTO file_store (id, marker, probed) VALUES (1, $1, $2) \
                      ON CONFLICT (id) DO UPDATE SET marker = $1, probed = $2";
         let write = sqlx::query(write).bind(marker).bind(millis(fairpost::now()));
