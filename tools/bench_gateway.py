@@ -321,22 +321,23 @@ class Inbox:
     def __init__(self, folder: pathlib.Path) -> None:
         self.folder = folder
         self.seen: set[tuple[str, str]] = set()
+        self.returned: set[tuple[str, str]] = set()
 
     def find(self, pattern: str, count: int) -> list[tuple[str, str]]:
         """Waits until `count` new mails match the pattern, and returns the matched groups."""
-        found: dict[tuple[str, str], tuple[str, str]] = {}
+        found: set[tuple[str, str]] = set()
 
         def look() -> bool:
             for name in os.listdir(self.folder):
-                if (pattern, name) in self.seen or (pattern, name) in found:
-                    continue
-                if match := re.search(pattern, text_of(self.folder / name)):
-                    found[(pattern, name)] = (match[1], match[2])
+                if (pattern, name) not in self.seen and (match := re.search(pattern, text_of(self.folder / name))):
+                    self.seen.add((pattern, name))
+                    # A notice of acceptance repeats its invitation's link.
+                    found.update({(match[1], match[2])} - self.returned)
             return len(found) >= count
 
         until(f"{count} mails with {pattern}", look)
-        self.seen.update(found)
-        return list(found.values())
+        self.returned |= found
+        return list(found)
 
 
 class Reader:
