@@ -15,11 +15,13 @@ mod checked;
 mod confirmed;
 mod customers;
 mod evidence;
+mod full_tmpdir;
 mod gateway;
 mod inbound;
 mod killed;
 mod large;
 mod letters;
+mod mount;
 #[path = "../../../client/gateway/src/testing/postgres.rs"]
 mod postgres;
 mod reloaded;

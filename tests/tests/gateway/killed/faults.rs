@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
+use crate::mount::Mount;
 use crate::postgres;
 use crate::site::Site;
 
@@ -40,24 +41,6 @@ impl Fault {
         Self::Cluster,
         Self::ClusterAndKilled,
     ];
-}
-
-/// An empty file system, until it is dropped.
-pub(super) struct Mount(String);
-
-impl Mount {
-    fn new(path: PathBuf) -> Self {
-        fs::create_dir_all(&path).unwrap();
-        let path = path.display().to_string();
-        command("mount", ["-t", "tmpfs", "-o", "size=64m,mode=700", "none", &path]).unwrap();
-        Self(path)
-    }
-}
-
-impl Drop for Mount {
-    fn drop(&mut self) {
-        drop(command("umount", ["--lazy", &self.0]));
-    }
 }
 
 /// What keeps a fault up.
