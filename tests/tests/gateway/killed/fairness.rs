@@ -17,8 +17,8 @@ use super::faults::{Fault, Provider, curl};
 use super::{SEED, SENDER};
 
 /// For how long further seeds are started, each with every kind of fault.
-const SECONDS: &str = "FAIRPOST_FAULT_SECONDS";
-/// Without a duration or a seed, one fixed seed has these. A fault of relay or cluster takes a minute of probes.
+const SECONDS: &str = "FAIRPOST_FAIRNESS_SECONDS";
+/// Without a duration, one seed has these. A fault of relay or cluster takes a minute of probes.
 const QUICK: [Fault; 2] = [Fault::Unmounted, Fault::Killed];
 const RECIPIENTS_PER_FAULT: usize = 5;
 /// How long a recipient waits for a page or a code.
@@ -29,11 +29,10 @@ const CONTENT: &str = "The lease ends.";
 async fn failures_are_charged_to_neither_party() {
     let number = |name| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
     let (began, duration) = (Instant::now(), number(SECONDS).map(Duration::from_secs));
-    let first = number(SEED).or_else(|| duration.map(|_| u64::from(rand::random::<u32>())));
-    for seed in first.unwrap_or(2).. {
+    for seed in number(SEED).unwrap_or_else(|| rand::random::<u32>().into()).. {
         println!("{SEED}={seed}, on {}", if seed % 2 == 1 { "PostgreSQL" } else { "SQLite" });
         let mut run = Box::pin(Run::start(seed)).await;
-        let mut faults = if first.is_some() { Fault::ALL.to_vec() } else { QUICK.to_vec() };
+        let mut faults = if duration.is_some() { Fault::ALL.to_vec() } else { QUICK.to_vec() };
         faults.shuffle(&mut run.random);
         for (round, fault) in faults.into_iter().enumerate() {
             Box::pin(run.round(round, fault)).await;
