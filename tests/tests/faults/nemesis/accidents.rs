@@ -23,11 +23,14 @@ use fairpost_tests::{Cluster, DEADLINE, Settings, begun, eventually, has_proofs}
 use futures::future::join_all;
 
 use super::clients::{Book, Party, ask};
+use super::number;
 use super::progress::Progress;
-use super::{SECONDS, SEED, number};
 use crate::scenario;
 use plan::{Accident, Lasts, Plan, Procedure, State, short_seed};
 
+/// Not the other fault tests' variables, which CI sets.
+const SECONDS: &str = "FAIRPOST_ACCIDENT_SECONDS";
+const SEED: &str = "FAIRPOST_ACCIDENT_SEED";
 /// Only ends a hang: a seed takes about a minute.
 const LIMIT: Duration = Duration::from_secs(1500);
 /// How long a client tries where the cluster may have stopped.

@@ -93,7 +93,7 @@ impl Site {
         if self.lost.is_none() {
             self.save().await?;
             for node in 0..4 {
-                if self.cluster.process_id(node).is_some() {
+                if self.cluster.has_ended(node)?.is_none() && self.cluster.process_id(node).is_some() {
                     self.cluster.stop(node).await?;
                 }
             }
