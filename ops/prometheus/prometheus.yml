@@ -11,6 +11,8 @@ global:
 rule_files:
   - fairpost.rules.yml
   - gateway.rules.yml
+  # Once you scrape the nightly backup's metric (docs/operating/backup.md). Without it, the alert always fires.
+  # - backup.rules.yml
 
 # Where to send alerts.
 # alerting:
