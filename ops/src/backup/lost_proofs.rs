@@ -39,13 +39,7 @@ impl LostProofs {
         let known = report.and_then(|report| {
             let known =
                 report.acknowledged.iter().find(|known| known.alarm == AlarmKind::ProofsLost.word())?;
-            let known = ProofLoss::parse(&known.comment);
-            // Files can have more such verdicts than the servers count, so the number limits only the servers' loss.
-            Some(if known.covers(report.lost_proofs()) {
-                ProofLoss { count: u64::MAX, ..known }
-            } else {
-                known
-            })
+            Some(ProofLoss::parse(&known.comment))
         });
         Self::new(&lost, known.unwrap_or_default())
     }

@@ -53,6 +53,9 @@ pub(crate) enum Alarm {
         /// A note for other operators, at most 200 characters (130 for proofs-lost).
         #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
         comment: String,
+        /// For proofs-lost: how many proofs are lost, if a backup counts more [default: the servers' count].
+        #[arg(long, value_name = "NUMBER", conflicts_with = "undo")]
+        proofs: Option<u64>,
         /// Remove the acknowledgement.
         #[arg(long, conflicts_with_all = ["days", "comment"])]
         undo: bool,
@@ -72,7 +75,7 @@ impl RunCommand for Alarm {
                     _ => ExitCode::SUCCESS,
                 })
             }
-            Self::Acknowledge { cluster, member, alarm, days, comment, undo } => {
+            Self::Acknowledge { cluster, member, alarm, days, comment, proofs, undo } => {
                 let report = block_on(status::survey(&cluster.glance()?))??;
                 let cluster = cluster.open()?;
                 let wanted =
@@ -85,6 +88,7 @@ impl RunCommand for Alarm {
                 let comment = if wanted.kinds.contains(&AlarmKind::ProofsLost) {
                     // Servers count only so many, and a backup may know of later ones.
                     let mut lost = report.lost_proofs();
+                    lost.count = proofs.unwrap_or(lost.count);
                     lost.until = lost.until.max(operator::now().seconds());
                     format!("{lost} {comment}").trim_end().to_owned()
                 } else {

@@ -61,8 +61,8 @@ pub(super) fn advise_on_damage(found: &mut [Finding], can_refresh: bool) {
     }
 }
 
-/// What all but `faults` of the answering members lack, and more than `faults`. Liars can't hide that, nor raise it
-/// alone.
+/// What all but `faults` of the answering members lack, and more than `faults`. Liars alone can neither raise nor
+/// hide that. A member that is still scanning its history counts as lacking nothing.
 pub(super) fn lost_proofs(answers: &[(&str, &StatusResponse)], faults: usize) -> Option<String> {
     let loss = |(_, answer): &(&str, &StatusResponse)| {
         let mut all = answer.conditions.as_ref()?.conditions.iter();
