@@ -62,8 +62,8 @@ use crate::host::background_work::BackgroundThrottle;
 use crate::keys::{self, KeyShareProvider};
 use crate::ledger::{AppliedEntryRecord, read_time};
 use crate::store::stored_votes::{
-    ACKNOWLEDGEMENTS, CERTIFICATES, HANDED, MalformedVoteRecord, certificate_key, parse_acknowledgements,
-    parse_votes, round_key,
+    ACKNOWLEDGEMENTS, CERTIFICATES, HANDED, HANDED_EVIDENCE, MalformedVoteRecord, certificate_key,
+    parse_acknowledgements, parse_votes, round_key,
 };
 use crate::store::{
     self, ColumnFamilySpec, Database, Durability, ScanOrder, StoredVotes, WriteOps, WriterHandle,
@@ -91,8 +91,6 @@ const LEFT_BLOCKS: ColumnFamilySpec = ColumnFamilySpec::new("left-blocks");
 const LEFT: ColumnFamilySpec = ColumnFamilySpec::new("left");
 /// By exchange and round: the commands that opened later rounds in truncated forks, or in what may be a fork.
 const LEFT_OPENINGS: ColumnFamilySpec = ColumnFamilySpec::new("left-openings");
-/// The evidence that came with the certificates in bundles, by exchange and round.
-const HANDED_EVIDENCE: ColumnFamilySpec = ColumnFamilySpec::new("handed-evidence");
 const META: ColumnFamilySpec = ColumnFamilySpec::new("meta");
 
 const ID: &[u8] = b"id";

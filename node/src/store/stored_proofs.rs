@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use fairpost_proto::cbor::Reader;
 use fairpost_proto::evidence_log::{Entry, VerdictRecord};
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::threshold_signing::Token;
@@ -9,15 +10,15 @@ use fairpost_proto::trust::Trust;
 use fairpost_proto::vote::QuorumCertificate;
 
 use super::ledger::records::{BLOCKS, TOKENS, of_round, parse, token_key};
-use super::stored_votes::{CERTIFICATES, HANDED};
+use super::stored_votes::{CERTIFICATES, HANDED, HANDED_EVIDENCE};
 use super::{DamagedHistory, Database, Error, Ledger, LegacyArchive, MemoryBudget, StoredVotes, damage};
 use crate::ledger::{AppliedEntryRecord, DecidedMailRecord};
 
 /// In a record whose token is not in that directory. Its quorum certificate may still be the only one.
 pub const NO_TOKEN: [u8; Token::SIZE] = [0; Token::SIZE];
 
-/// Passes them to `found`, unverified and perhaps more than once, and each failure to read. A record from a fork comes
-/// without its statements. Returns how many databases there are.
+/// Passes them to `found`, unverified and perhaps more than once, and each failure to read. A record may lack its
+/// token or its quorum certificate. Returns how many databases there are.
 pub fn read_stored_proofs(
     data: &Path,
     trust: &Trust,
@@ -89,6 +90,14 @@ fn token_of(ledger: &Database, leaf: &Leaf) -> Result<[u8; Token::SIZE], Error> 
     Ok(token.and_then(|token| token.try_into().ok()).unwrap_or(NO_TOKEN))
 }
 
+/// The sender's statement and the evidence, which follow the verdict.
+fn statements(bytes: &[u8]) -> Option<(Vec<u8>, Option<Vec<u8>>)> {
+    let mut reader = Reader::new(bytes);
+    reader.array_of("a bundle's evidence", 3, "3").ok()?;
+    reader.uint().ok()?;
+    Some((reader.bytes().ok()?.to_vec(), reader.bytes_or_null().ok()?.map(<[u8]>::to_vec)))
+}
+
 fn read_bundles(
     ledger: &Path,
     witness: &Path,
@@ -100,17 +109,19 @@ fn read_bundles(
         return Ok(());
     }
     let ledger = Database::open_read_only(ledger, Ledger::COLUMNS, memory)?;
-    let bundles = Database::open_read_only(witness, &[HANDED], memory)?;
+    let bundles = Database::open_read_only(witness, &[HANDED, HANDED_EVIDENCE], memory)?;
     for stored in bundles.scan(HANDED, &[])? {
-        let bytes = stored?.1.into_vec();
+        let (key, bytes) = stored?;
+        let (nro, evidence) = bundles.get(HANDED_EVIDENCE, key)?.and_then(|it| statements(&it)).unzip();
         let parsed = QuorumCertificate::parse(&bytes).map_err(|error| failed(witness, &error.to_string()))?;
-        let (epoch, leaf, certificate) = (parsed.epoch().unwrap_or_default(), *parsed.leaf(), Some(bytes));
+        let (epoch, leaf, certificate) =
+            (parsed.epoch().unwrap_or_default(), *parsed.leaf(), Some(bytes.to_vec()));
         let token = token_of(&ledger, &leaf)?;
         found(Ok(VerdictRecord {
             epoch,
             leaf,
-            nro: None,
-            evidence: None,
+            nro,
+            evidence: evidence.flatten(),
             dropped: None,
             certificate,
             token,
@@ -133,7 +144,8 @@ fn read_ledger(
         let block = parse(&ledger, AppliedEntryRecord::parse(&stored?.1))?;
         last = block.sequence;
         let votes = witness.ballots(&block).map_err(|error| found(Err(error))).unwrap_or_default();
-        let Some(epoch) = votes.first().map(|ballot| ballot.vote.payload().epoch) else { continue };
+        // Without votes, the epoch only selects the retention period.
+        let epoch = votes.first().map_or(trust.view().epoch(), |ballot| ballot.vote.payload().epoch);
         let quorum = trust.view_of(epoch).unwrap_or(trust.view()).quorum().q();
         let AppliedEntryRecord { sequence, time, log_size, log_root, leaves, .. } = block;
         let entry = Entry { sequence, time, log_size, log_root, leaves, votes };
@@ -142,9 +154,18 @@ fn read_ledger(
                 let (token, record) =
                     (token_of(&ledger, leaf)?, of_round(&ledger, &leaf.exchange, leaf.round)?);
                 Ok(record.and_then(|(DecidedMailRecord { leaf, nro, evidence, dropped, .. }, _)| {
-                    let certificate = Some(entry.certificate(place, quorum)?.to_bytes());
+                    let certificate = entry.certificate(place, quorum).map(|it| it.to_bytes());
+                    let has_part = certificate.is_some() || token != NO_TOKEN;
                     let nro = dropped.is_none().then_some(nro);
-                    Some(VerdictRecord { epoch, leaf, nro, evidence, dropped, certificate, token })
+                    has_part.then_some(VerdictRecord {
+                        epoch,
+                        leaf,
+                        nro,
+                        evidence,
+                        dropped,
+                        certificate,
+                        token,
+                    })
                 }))
             };
             read().transpose().into_iter().for_each(&mut *found);
@@ -174,7 +195,8 @@ mod tests {
         drop(Database::open(&data.path().join("ledger"), Ledger::COLUMNS, &memory).unwrap());
         assert!(errors().concat().contains("witness database is missing"));
         let mut database =
-            Database::open(&witness, &[CERTIFICATES, ACKNOWLEDGEMENTS, HANDED], &memory).unwrap();
+            Database::open(&witness, &[CERTIFICATES, ACKNOWLEDGEMENTS, HANDED, HANDED_EVIDENCE], &memory)
+                .unwrap();
         assert_eq!(errors().concat(), "");
 
         let mut ops = WriteOps::new();

@@ -22,6 +22,8 @@ pub(crate) const ACKNOWLEDGEMENTS: ColumnFamilySpec = ColumnFamilySpec::new("ack
 const COLUMNS: &[ColumnFamilySpec] = &[CERTIFICATES, ACKNOWLEDGEMENTS];
 /// By exchange and round: certificates received in bundles from other members.
 pub(crate) const HANDED: ColumnFamilySpec = ColumnFamilySpec::new("handed");
+/// The evidence that came with the certificates in bundles, by exchange and round.
+pub(crate) const HANDED_EVIDENCE: ColumnFamilySpec = ColumnFamilySpec::new("handed-evidence");
 
 pub(crate) fn certificate_key(block: &AppliedEntryRecord) -> Vec<u8> {
     [&block.sequence.to_be_bytes()[..], name(block).as_bytes()].concat()

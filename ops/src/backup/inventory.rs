@@ -146,13 +146,13 @@ impl<'t> Inventory<'t> {
         self.trust.view_of(epoch).is_none_or(|view| time.plus(view.parameters().retention) > self.latest)
     }
 
-    pub(super) fn has_token(&self, leaf: &Leaf) -> bool {
-        self.known(&leaf.exchange).token & bit(leaf) != 0
-    }
-
-    /// Whether this verdict is within the retention period, and has no proof here.
-    pub(super) fn misses(&self, epoch: u32, leaf: &Leaf) -> bool {
-        self.known(&leaf.exchange).proved() & bit(leaf) == 0 && self.is_retained(epoch, leaf.time)
+    /// Whether this verdict is within the retention period, and one of these parts of its proof is not here. A quorum
+    /// certificate alone proves nothing once another verdict has its token.
+    pub(super) fn misses(&self, epoch: u32, leaf: &Leaf, token: bool, certificate: bool) -> bool {
+        let (known, verdict) = (self.known(&leaf.exchange), bit(leaf));
+        let needs_certificate = known.certificate & verdict == 0 && known.token & !verdict == 0;
+        (token && known.token & verdict == 0 || certificate && needs_certificate)
+            && self.is_retained(epoch, leaf.time)
     }
 
     /// The times of the verdicts within the retention period that have a token or a quorum certificate, but no proof.
@@ -224,6 +224,17 @@ mod tests {
         );
         inventory.latest = inventory.latest.plus(Span::from_seconds(300));
         assert!(!inventory.unprovable(Timestamp::MAX).is_empty());
+    }
+
+    #[test]
+    fn either_half_of_a_proof_is_missed() {
+        let (trust, whole) = (vectors("evidence_log.json").1, log(|_| ()));
+        let (full, empty) = (Inventory::of(&trust, [&whole]), Inventory::of(&trust, None::<&Path>));
+        let mut leaves = Vec::new();
+        each_verdict(whole.path(), |found| leaves.push(found.leaf));
+        let leaf = leaves.iter().find(|leaf| full.known(&leaf.exchange).proved() == bit(leaf)).unwrap();
+        assert!(empty.misses(0, leaf, true, false) && empty.misses(0, leaf, false, true));
+        assert!(!full.misses(0, leaf, true, true));
     }
 
     #[test]

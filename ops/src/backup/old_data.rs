@@ -18,7 +18,7 @@ const LISTED: usize = 10;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct OldData {
     pub path: PathBuf,
-    /// How many mails have a proof there.
+    /// How many mails have a proof there, or its token or quorum certificate.
     pub proofs: usize,
     /// How many of those proofs exist only there.
     pub missing: usize,
@@ -35,7 +35,7 @@ impl OldData {
         let (mut proofs, mut missing, mut unreadable) = (HashSet::new(), HashSet::new(), BTreeSet::new());
         let mut failure = None;
         let databases = read_stored_proofs(path, trust, &mut |found| match found {
-            Ok(record) if record.certificate.is_some() && record.dropped.is_none() && failure.is_none() => {
+            Ok(record) if record.dropped.is_none() && failure.is_none() => {
                 let exchange = record.leaf.exchange;
                 proofs.insert(exchange);
                 match is_missing(record) {
@@ -56,8 +56,8 @@ impl OldData {
     }
 
     pub(super) fn compare(path: &Path, trust: &Trust, backup: &Inventory<'_>) -> Result<Self, Error> {
-        Self::read(path, trust, |VerdictRecord { epoch, leaf, token, .. }| {
-            Ok((token != NO_TOKEN || backup.has_token(&leaf)) && backup.misses(epoch, &leaf))
+        Self::read(path, trust, |VerdictRecord { epoch, leaf, token, certificate, .. }| {
+            Ok(backup.misses(epoch, &leaf, token != NO_TOKEN, certificate.is_some()))
         })
     }
 
@@ -72,14 +72,17 @@ impl OldData {
             let is_decided = record.token != NO_TOKEN;
             match history.find(trust, &record.leaf.exchange)? {
                 Some(known) if known.leaf.verdict != record.leaf.verdict => return Ok(is_decided),
-                Some(known) if known.certificate.is_some() => return Ok(false),
+                Some(known) if known.certificate.is_some() || record.certificate.is_none() => {
+                    return Ok(false);
+                }
                 Some(known) => {
                     record.token = known.token;
                     if record.nro.is_none() {
                         (record.nro, record.evidence) = (known.nro, known.evidence);
                     }
                 }
-                None if !is_decided => return Ok(false),
+                // Another directory may have the other half.
+                None if !is_decided || record.certificate.is_none() => return Ok(true),
                 None => {}
             }
             let Some(view) =
