@@ -488,6 +488,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         let fail = |error: AnyError| StorageIOError::write_vote(error);
+        // A follower stores its leader's vote before it acknowledges any entry.
+        if vote.committed {
+            self.db.mark_used().map_err(|error| fail(AnyError::new(&error)))?;
+        }
         let value = vote.encode().map_err(|error| fail(AnyError::new(&error)))?;
         let mut ops = WriteOps::new();
         ops.put(META, VOTE, value);

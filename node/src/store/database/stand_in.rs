@@ -7,9 +7,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::{ColumnFamilySpec, Database, open_files};
+use crate::store::data_dir::write_file;
 use crate::store::{Error, MemoryBudget, damage};
 
 const STAND_IN: &str = "stand-in";
+/// Markers in the original's directory: its stand-in has writes that must not be forgotten, or has lost them.
+const USED: &str = "stand-in-used";
+const LOST: &str = "stand-in-lost";
 
 impl Database {
     /// Opens a database that must not forget any write, or its stand-in. With `must_be_whole`, one that was found
@@ -28,6 +32,9 @@ impl Database {
         let beside = path.with_extension(STAND_IN);
         let stand_in = match Self::open_original(&beside, columns, memory, true) {
             Err(Error::Corrupt { .. }) => {
+                if damage::exists(&path.join(USED))? {
+                    write_file(path, LOST, &true)?;
+                }
                 damage::clear(&beside)?;
                 fs::remove_dir_all(&beside).map_err(|error| Error::io(&beside, &error))?;
                 Self::open(&beside, columns, memory)?
@@ -60,16 +67,34 @@ impl Database {
         Self::open(path, columns, memory)
     }
 
-    /// Opens the stand-in that this database had, if it is still there.
+    /// Records that what a stand-in stores from now on must not be forgotten. Does nothing for another database.
+    pub(crate) fn mark_used(&self) -> Result<(), Error> {
+        if !self.is_stand_in() || damage::exists(&self.original_path().join(USED))? {
+            return Ok(());
+        }
+        write_file(&self.original_path(), USED, &true)
+    }
+
+    /// Opens the stand-in that this database had, if it is still there. Its damage counts only if it was used.
     pub(crate) fn former_stand_in(&self, memory: &MemoryBudget) -> Result<Option<Self>, Error> {
         let beside = self.path().with_extension(STAND_IN);
-        let exists = !self.is_stand_in() && damage::exists(&beside)?;
-        exists.then(|| Self::open_original(&beside, &self.0.columns, memory, true)).transpose()
+        if self.is_stand_in() || !damage::exists(&beside)? {
+            return Ok(None);
+        }
+        if damage::exists(&self.path().join(LOST))? {
+            return Err(Error::Corrupt { path: beside, reason: "it has replaced a damaged stand-in".into() });
+        }
+        let is_used = damage::exists(&self.path().join(USED))?;
+        match Self::open_original(&beside, &self.0.columns, memory, true) {
+            Err(Error::Corrupt { .. }) if !is_used => self.delete_stand_in().map(|()| None),
+            opened => opened.map(Some),
+        }
     }
 
     /// It is moved first, so that a crash leaves no part of it under its name.
     pub(crate) fn delete_stand_in(&self) -> Result<(), Error> {
         let (beside, inside) = (self.path().with_extension(STAND_IN), self.path().join(STAND_IN));
+        let _ = fs::remove_file(self.path().join(USED));
         let _ = fs::remove_dir_all(&inside);
         let moved = if fs::rename(&beside, &inside).is_ok() { inside } else { beside };
         fs::remove_dir_all(&moved).map_err(|error| Error::io(&moved, &error))
@@ -155,6 +180,25 @@ mod tests {
             assert!(open(&path).is_stand_in(), "{kind}");
             fs::rename(away, file).unwrap();
             assert!(!open(&path).is_stand_in(), "{kind}");
+        }
+    }
+
+    #[test]
+    fn a_damaged_stand_in_counts_if_used() {
+        for (is_used, is_replaced) in [(false, false), (false, true), (true, false), (true, true)] {
+            let folder = tempfile::tempdir().unwrap();
+            let [path, away] = ["log", "away"].map(|name| folder.path().join(name));
+            let file = filled(&path, ".log").1;
+            fs::rename(&file, &away).unwrap();
+            let stand_in = open(&path);
+            if is_used {
+                stand_in.mark_used().unwrap();
+            }
+            drop(stand_in);
+            fs::remove_file(folder.path().join("log.stand-in/CURRENT")).unwrap();
+            assert!(!is_replaced || open(&path).is_stand_in());
+            fs::rename(away, file).unwrap();
+            assert_eq!(open(&path).former_stand_in(&MemoryBudget::default()).is_err(), is_used);
         }
     }
 
