@@ -9,6 +9,7 @@ use rand::Rng as _;
 
 use super::events::Event;
 use super::fixture::OPERATOR;
+use super::storage::History;
 use super::{Cluster, HONEST};
 use crate::epoch::next_view::{ClusterSignedConfig, start_after_loss};
 use crate::epoch::revocations::RevocationList;
@@ -49,7 +50,7 @@ impl Cluster<'_> {
         // The operators repeat the revocations that their backups lack.
         let seats = (0..new).flat_map(|epoch| HONEST.map(|member| (epoch, member)));
         let revocations: RevocationList = seats.flat_map(|seat| self.revoked_at(seat)).collect();
-        self.histories.clear();
+        self.histories.values_mut().for_each(|history| *history = History::default());
         (self.oldest, self.recovered) = (new, new);
         self.start_epoch(fork, starts.to_vec());
         for member in HONEST {
@@ -61,8 +62,16 @@ impl Cluster<'_> {
             self.run(new).restart(member);
             self.happen(Event::Restore, (new, member), self.focus);
         }
-        self.rush_some();
+        // The parties try for a second verdict.
+        for mail in &self.fixture.mails {
+            if self.verdict(mail).is_some() {
+                self.happen(Event::Rush, (new, (late + 1) % LIAR), mail);
+            }
+        }
         if let Some(mail) = between {
+            // The Byzantine member will mostly join the late one in saying that it does not know the mail's past.
+            let [.., since, _, _] = &mut self.lies;
+            *since = 0.9;
             self.clock += mail.created.millis().saturating_sub(self.now().millis());
             self.happen(Event::Rush, (new, (late + 1) % LIAR), mail);
         }

@@ -40,6 +40,8 @@ use crate::epoch::next_view::ClusterSignedConfig;
 use crate::testing::after;
 
 const HONEST: [usize; 3] = [0, 1, 2];
+/// Disasters are frequent in the seeds that are multiples of this.
+const DISASTROUS: u64 = 10;
 
 /// An epoch, and a member's index in it.
 type Seat = (usize, usize);
@@ -65,6 +67,8 @@ struct Cluster<'f> {
     forged: BTreeMap<ExchangeId, Leaf>,
     /// How likely each part of a Byzantine closing is false.
     lies: [f64; 7],
+    /// How likely a disaster takes the place of a reconfiguration.
+    disasters: f64,
     /// The first epoch after the last disaster.
     recovered: usize,
     /// Some member takes the mails that were created up to this time for older than a disaster.
@@ -97,6 +101,7 @@ impl<'f> Cluster<'f> {
             certificates: BTreeMap::new(),
             forged: BTreeMap::new(),
             lies: [0.0; 7],
+            disasters: if seed.is_multiple_of(DISASTROUS) { 0.5 } else { 0.05 },
             recovered: 0,
             lost_until: Timestamp::EPOCH,
             submitted: BTreeSet::new(),
@@ -121,7 +126,7 @@ impl<'f> Cluster<'f> {
             for is_first in [true, false] {
                 self.phase(if is_hasty { 20 } else { 50 });
                 let fork = self.random.gen_bool(0.4);
-                if self.random.gen_bool(0.05) {
+                if self.random.gen_bool(self.disasters) {
                     self.recover(fork);
                     self.phase(100);
                     continue;

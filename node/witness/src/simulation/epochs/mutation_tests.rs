@@ -1,7 +1,7 @@
 //! Each rule across epochs is removed once, and random runs must show the violation.
 
 use super::fixture::{Fixture, SEEDS};
-use super::play;
+use super::{DISASTROUS, play};
 use crate::simulation::disabled_rules::DisabledSafetyRule;
 
 /// Runs without a rule until a seed fails with this `violation`, and passes with the rule. Returns that seed.
@@ -18,7 +18,10 @@ fn is_found_from(first: u64, mutant: DisabledSafetyRule, violation: &str) -> u64
         }
         play(&fixture, Some(mutant), *seed).is_err_and(|it| it.contains(violation))
     };
-    let seed = (first..first + 3_000).find(fails).expect("no seed shows the violation");
+    let needs_disaster =
+        matches!(mutant, DisabledSafetyRule::StartAfterLoss | DisabledSafetyRule::CertifiedAfterLoss);
+    let seeds = (first..).filter(|seed| !needs_disaster || seed.is_multiple_of(DISASTROUS));
+    let seed = seeds.take(3_000).find(fails).expect("no seed shows the violation");
     assert_eq!(play(&fixture, None, seed).err(), None);
     println!("{mutant:?} is found by seed {seed}");
     seed
@@ -26,7 +29,7 @@ fn is_found_from(first: u64, mutant: DisabledSafetyRule, violation: &str) -> u64
 
 #[test]
 fn the_revocation_gap_is_found() {
-    is_found(DisabledSafetyRule::RevocationGap, "a revoked key has decided");
+    is_found_from(10, DisabledSafetyRule::RevocationGap, "a revoked key has decided");
 }
 
 #[test]
@@ -56,7 +59,7 @@ fn a_second_next_view_is_found() {
 
 #[test]
 fn starts_out_of_order_are_found() {
-    is_found(DisabledSafetyRule::Boundary, "two verdicts");
+    is_found_from(55, DisabledSafetyRule::Boundary, "two verdicts");
 }
 
 #[test]
@@ -76,47 +79,47 @@ fn another_encoding_is_found() {
 
 #[test]
 fn a_truncated_revocation_is_found() {
-    is_found(DisabledSafetyRule::KeptRevocations, "a revoked key has decided");
+    is_found_from(73, DisabledSafetyRule::KeptRevocations, "a revoked key has decided");
 }
 
 #[test]
 fn a_denial_after_a_share_is_found() {
-    is_found(DisabledSafetyRule::CertifiedDenial, "denies what it gave a share for");
+    is_found_from(12, DisabledSafetyRule::CertifiedDenial, "denies what it gave a share for");
 }
 
 #[test]
 fn a_forged_erasure_is_found() {
-    is_found(DisabledSafetyRule::FinalRecord, "a token has no proof");
+    is_found_from(55, DisabledSafetyRule::FinalRecord, "a token has no proof");
 }
 
 #[test]
 fn too_early_a_loss_is_found() {
-    is_found(DisabledSafetyRule::StartAfterLoss, "two verdicts");
+    is_found_from(140, DisabledSafetyRule::StartAfterLoss, "two verdicts");
 }
 
 #[test]
 fn a_proof_lost_between_starts_is_found() {
-    is_found(DisabledSafetyRule::CertifiedAfterLoss, "a token has no proof");
+    is_found_from(50, DisabledSafetyRule::CertifiedAfterLoss, "a token has no proof");
 }
 
 #[test]
 fn a_start_chosen_by_a_member_is_found() {
-    is_found(DisabledSafetyRule::OperatorStart, "blocks a change");
+    is_found_from(17, DisabledSafetyRule::OperatorStart, "blocks a change");
 }
 
 #[test]
 fn too_few_claims_are_found() {
-    is_found(DisabledSafetyRule::ClaimQuorum, "two verdicts");
+    is_found_from(62, DisabledSafetyRule::ClaimQuorum, "two verdicts");
 }
 
 #[test]
 fn too_few_lists_are_found() {
-    is_found(DisabledSafetyRule::ListQuorum, "two verdicts");
+    is_found_from(22, DisabledSafetyRule::ListQuorum, "two verdicts");
 }
 
 #[test]
 fn too_few_confirmations_are_found() {
-    is_found(DisabledSafetyRule::RevocationQuorum, "a revoked key has decided");
+    is_found_from(78, DisabledSafetyRule::RevocationQuorum, "a revoked key has decided");
 }
 
 #[test]
@@ -126,14 +129,14 @@ fn an_unsigned_snapshot_is_found() {
 
 #[test]
 fn an_unconfirmed_snapshot_is_found() {
-    is_found(DisabledSafetyRule::SnapshotHistory, "a snapshot that too few");
+    is_found_from(27, DisabledSafetyRule::SnapshotHistory, "a snapshot that too few");
 }
 
 /// Only a forged certificate has such a leaf, so both runs inherit those, as versions before 0.4.0 did.
 #[test]
 fn an_unprovable_leaf_is_found() {
     let violation = "a vote for what the verifier rejects";
-    let seed = is_found(DisabledSafetyRule::LeafTime, violation);
+    let seed = is_found_from(19, DisabledSafetyRule::LeafTime, violation);
     let with_rule = play(&Fixture::new(seed), Some(DisabledSafetyRule::Corroboration), seed).err();
     assert!(with_rule.is_none_or(|it| !it.contains(violation)));
 }
