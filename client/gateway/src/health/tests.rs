@@ -1,12 +1,11 @@
 use std::fs;
-use std::sync::Arc;
 
 use super::*;
 use crate::Config;
 use crate::testing::{Provider, postgres, send, submit};
 
 async fn is_healthy(gateway: &Gateway) -> bool {
-    Box::pin(probe(gateway)).await;
+    Box::pin(probe(gateway, false)).await;
     !gateway.condition.is_unhealthy.load(Relaxed)
 }
 
@@ -95,4 +94,68 @@ async fn a_postgresql_standby_is_unhealthy() {
     gateway.store.service_works(Service::Gateway, mail.expires).await.unwrap();
     let timeline = gateway.store.timeline(&mail.exchange).await.unwrap();
     assert_eq!(timeline.iter().map(|entry| entry.step.name()).collect::<Vec<_>>(), ["outage", "page_failed"]);
+}
+
+#[tokio::test]
+async fn a_crash_loop_is_one_outage() {
+    let provider = Provider::new();
+    let gateway = provider.gateway().await;
+    let (store, now) = (&gateway.store, fairpost::now());
+    let ago = |seconds: u64| fairpost::Timestamp::from_seconds(now.seconds() - seconds).unwrap();
+    for seconds in [600, 300] {
+        store.service_works(Service::Gateway, ago(seconds)).await.unwrap();
+    }
+    Box::pin(probe(&gateway, true)).await;
+    let outages = store.outages().await.unwrap();
+    assert!(outages.len() == 1 && outages[0].began == ago(600) && outages[0].ended >= now, "{outages:?}");
+
+    store.service_works(Service::Gateway, ago(1)).await.unwrap();
+    for is_new in [true, false] {
+        Box::pin(probe(&gateway, is_new)).await;
+        assert_eq!(store.last_heartbeat().await.unwrap() == Some(ago(1)), is_new);
+    }
+}
+
+#[tokio::test]
+async fn an_unusable_customer_ca_stops_the_heartbeat() {
+    let provider = Provider::new();
+    let (gateway, _) = with_mail(&provider, "api.listen = '127.0.0.1:0'").await;
+    let beat = gateway.store.last_heartbeat().await.unwrap().unwrap();
+    fs::remove_file(provider.folder.path().join("ca/ca.key")).unwrap();
+    assert!(!is_healthy(&gateway).await);
+    assert_eq!(gateway.store.last_heartbeat().await.unwrap(), Some(beat));
+}
+
+#[tokio::test]
+async fn an_empty_mount_point_is_never_adopted() {
+    let archive = "UPDATE mails SET archived = 1; DELETE FROM deliveries";
+    for (statements, new_mails) in [("SELECT 1", 8), ("DELETE FROM mails", 0), (archive, 0)] {
+        let provider = Provider::new();
+        let (gateway, _) = with_mail(&provider, "").await;
+        sqlx::Executor::execute(&*gateway.store.database().pool(), statements).await.unwrap();
+        let (files, away) = (gateway.config.files(), provider.folder.path().join("away"));
+        fs::rename(&files, &away).unwrap();
+        fs::create_dir(&files).unwrap();
+        for number in 0..new_mails {
+            send(&gateway, "anna@example.org", "ben@example.net", &format!("Batch {number}")).await;
+        }
+        assert!(!is_healthy(&gateway).await, "{statements}");
+        fs::remove_dir_all(&files).unwrap();
+        fs::rename(&away, &files).unwrap();
+        assert!(is_healthy(&gateway).await, "{statements}");
+    }
+}
+
+#[tokio::test]
+async fn a_gateway_that_reads_nothing_is_unhealthy() {
+    let provider = Provider::new();
+    let (gateway, first) = with_mail(&provider, "").await;
+    let second = send(&gateway, "anna@example.org", "ben@example.net", "Two").await;
+    for (mail, expected) in [(second, true), (first, false)] {
+        // No mode keeps root from reading.
+        let path = format!("{}/{}", gateway.config.files(), mail.sealed_file());
+        fs::remove_file(&path).unwrap();
+        std::os::unix::fs::symlink(&path, &path).unwrap();
+        assert_eq!(is_healthy(&gateway).await, expected);
+    }
 }

@@ -48,6 +48,7 @@ impl Store {
                     if began.plus(RESTART) < now {
                         tracing::warn!(%began, cluster, reason, "an outage has ended, and will stand on certificates");
                         record(connection, &cluster, &Outage { began, ended: now, reason: reason.to_owned() }).await?;
+                        join_previous(connection, &cluster, reason, began).await?;
                     }
                 }
                 if is_renewed {
@@ -102,6 +103,15 @@ impl Store {
         self.database.fetch_all(as_of_now(&query)).await?.iter().map(from_row).collect()
     }
 
+    /// Whether a certificate that was written at this time may lack one of the mail's outages, or its end.
+    pub(crate) async fn has_outage_since(&self, exchange: &str, since: Timestamp) -> Result<bool> {
+        let Some(last) = self.outages_of(exchange).await?.iter().map(|outage| outage.ended).max() else {
+            return Ok(false);
+        };
+        let recorded = sqlx::query("SELECT 1 FROM outages WHERE recorded >= $1 LIMIT 1").bind(millis(since));
+        Ok(last >= since || self.database.fetch_optional(recorded).await?.is_some())
+    }
+
     /// The outages while a customer's mail was open.
     pub(crate) async fn outages_of(&self, exchange: &str) -> Result<Vec<Outage>> {
         let query = format!(
@@ -129,17 +139,39 @@ async fn record(connection: &mut AnyConnection, cluster: &str, outage: &Outage) 
     let query = |text: &'static str| {
         sqlx::query(text).bind(cluster.to_owned()).bind(millis(outage.began)).bind(millis(outage.ended))
     };
-    let insert =
-        "INSERT INTO outages (cluster, began, ended, reason) VALUES ($1, $2, $3, $4) ON CONFLICT DO NOTHING";
-    if query(insert).bind(outage.reason.clone()).execute(&mut *connection).await?.rows_affected() == 0 {
+    let insert = "INSERT INTO outages (cluster, began, ended, reason, recorded) VALUES ($1, $2, $3, $4, $5) \
+                  ON CONFLICT DO NOTHING";
+    let now = millis(fairpost::now());
+    if query(insert).bind(outage.reason.clone()).bind(now).execute(&mut *connection).await?.rows_affected()
+        == 0
+    {
         return Ok(0);
     }
     // `+ 0` keeps the planner away from the indexes that contain open mails.
     let reissue = "INSERT INTO tasks (name, due, tries) SELECT 'reissue:' || id || $4, $5, 0 FROM mails \
                    WHERE decided > $2 AND expires + 0 > $2 AND created + 0 < $3 AND $1 IN ('', cluster) \
                    ON CONFLICT DO NOTHING";
-    let now = millis(fairpost::now());
     Ok(query(reissue).bind(format!(":{now}")).bind(now).execute(connection).await?.rows_affected())
+}
+
+/// Makes one outage of two that meet at this time, as those of a crash loop do.
+async fn join_previous(
+    connection: &mut AnyConnection,
+    cluster: &str,
+    reason: &str,
+    at: Timestamp,
+) -> Result<()> {
+    let query = |text: &'static str| {
+        sqlx::query(text).bind(cluster.to_owned()).bind(reason.to_owned()).bind(millis(at))
+    };
+    let take = query("DELETE FROM outages WHERE cluster = $1 AND reason = $2 AND ended = $3 RETURNING began");
+    let rows = take.fetch_all(&mut *connection).await?;
+    let starts = rows.iter().map(|row| row.try_get("began")).collect::<Result<Vec<i64>>>()?;
+    if let Some(began) = starts.into_iter().min() {
+        let extend = query("UPDATE outages SET began = $4 WHERE cluster = $1 AND reason = $2 AND began = $3");
+        extend.bind(began).execute(connection).await?;
+    }
+    Ok(())
 }
 
 fn from_row(row: &AnyRow) -> Result<Outage> {

@@ -16,9 +16,10 @@ use tokio::time::{sleep, timeout};
 use super::faults::{Fault, Provider, curl};
 use super::{SEED, SENDER};
 
-/// For how long further seeds are started, each with every kind of fault. Without it, one seed has a few.
-const SECONDS: &str = "FAIRPOST_FAULT_SECONDS";
-const FEW: usize = 2;
+/// For how long further seeds are started, each with every kind of fault.
+const SECONDS: &str = "FAIRPOST_FAIRNESS_SECONDS";
+/// Without a duration, one seed has these. A fault of relay or cluster takes a minute of probes.
+const QUICK: [Fault; 2] = [Fault::Unmounted, Fault::Killed];
 const RECIPIENTS_PER_FAULT: usize = 5;
 /// How long a recipient waits for a page or a code.
 const PATIENCE: Duration = Duration::from_secs(8);
@@ -31,9 +32,9 @@ async fn failures_are_charged_to_neither_party() {
     for seed in number(SEED).unwrap_or_else(|| rand::random::<u32>().into()).. {
         println!("{SEED}={seed}, on {}", if seed % 2 == 1 { "PostgreSQL" } else { "SQLite" });
         let mut run = Box::pin(Run::start(seed)).await;
-        let mut faults = Fault::ALL;
+        let mut faults = if duration.is_some() { Fault::ALL.to_vec() } else { QUICK.to_vec() };
         faults.shuffle(&mut run.random);
-        for (round, fault) in faults.into_iter().enumerate().take(duration.map_or(FEW, |_| usize::MAX)) {
+        for (round, fault) in faults.into_iter().enumerate() {
             Box::pin(run.round(round, fault)).await;
         }
         Box::pin(run.judge()).await;
@@ -97,11 +98,11 @@ impl Run {
         }
         if is_long {
             self.provider.noticed(fault).await;
-            self.provider.advance(100);
+            self.provider.advance(100).await;
             self.outages.push((fault, self.provider.now()));
             // Part of the fault: a gateway that wrongly went on renewing its heartbeat would do so now.
-            sleep(Duration::from_secs(6)).await;
-            self.provider.advance(100);
+            sleep(Duration::from_secs(4)).await;
+            self.provider.advance(100).await;
         }
         self.provider.end(fault, cause).await;
         for ((address, ..), _) in plans.iter().zip(statuses).filter(|(_, status)| *status >= 500) {
@@ -129,7 +130,7 @@ impl Run {
     async fn judge(&mut self) {
         let are_all = async || (self.mails("").await.len() == self.submitted).then_some(());
         eventually("all submissions", are_all).await.unwrap();
-        self.provider.advance(4 * 86_400);
+        self.provider.advance(4 * 86_400).await;
         // Only standing still counts as a failure, however slow the machine is.
         let mut open = usize::MAX;
         while open > 0 {
@@ -190,7 +191,14 @@ impl Run {
         let (status, page) = self.answer(address, &link, None, "accept").await;
         if !String::from_utf8_lossy(&page).contains(CONTENT) {
             println!("{address} can't read his mail: {status}");
-            self.certificate_says(mail, &["kept it from showing the accepted mail".to_owned()]).await;
+            self.certificate_says(mail, &["The accepted mail could not be shown".to_owned()]).await;
+            let has_read = self.timeline(mail).await.iter().any(|entry| entry["type"] == "displayed");
+            let words = if has_read {
+                "The accepted mail was shown"
+            } else {
+                "kept it from showing the accepted mail"
+            };
+            self.certificate_says(mail, &[words.to_owned()]).await;
         }
     }
 

@@ -26,6 +26,7 @@ CREATE TABLE outages (
     reason TEXT NOT NULL,
     began BIGINT NOT NULL,
     ended BIGINT NOT NULL,
+    recorded BIGINT NOT NULL,
     PRIMARY KEY (ended, began, cluster, reason)
 );
 
@@ -38,3 +39,6 @@ CREATE TABLE file_store (
 
 ALTER TABLE tasks ADD COLUMN failing_since BIGINT;
 CREATE INDEX tasks_failing ON tasks (failing_since) WHERE failing_since IS NOT NULL;
+
+-- When the accepted mail was first shown.
+ALTER TABLE deliveries ADD COLUMN shown BIGINT;
