@@ -206,12 +206,17 @@ impl EpochFilePaths {
 
     /// The start of a recovered epoch. A server has none if it got no share, or recovered with a version before 0.4.0.
     pub fn start_after_loss(&self) -> Result<Option<Timestamp>, Error> {
-        let Some((time, digest)) = read(&self.recovered)? else { return Ok(None) };
-        let is_intact = Digest::from_slice(&digest) == Some(Digest::of(&time));
-        let time = time.try_into().ok().map(u64::from_be_bytes).and_then(Timestamp::from_millis);
-        let damaged =
-            || Error::Damaged { path: self.recovered.clone(), problem: "the checksum is wrong".into() };
-        time.filter(|_| is_intact).map(Some).ok_or_else(damaged)
+        let start_in = |path: &Path, place: usize| -> Result<Option<Timestamp>, Error> {
+            let parts = read_parts(path)?.unwrap_or_default();
+            let Some([time, digest]) = parts.get(place..) else { return Ok(None) };
+            let is_intact = Digest::from_slice(digest) == Some(Digest::of(time));
+            let time =
+                time.as_slice().try_into().ok().map(u64::from_be_bytes).and_then(Timestamp::from_millis);
+            let damaged =
+                || Error::Damaged { path: path.to_owned(), problem: "the checksum is wrong".into() };
+            time.filter(|_| is_intact).map(Some).ok_or_else(damaged)
+        };
+        Ok(start_in(&self.recovered, 0)?.max(start_in(&self.begins, 2)?))
     }
 
     pub fn put_start_after_loss(&self, from: Timestamp) -> Result<(), Error> {
@@ -225,7 +230,16 @@ impl EpochFilePaths {
     }
 
     pub fn put_own(&self, own: &ClusterSignedConfig) -> Result<(), Error> {
-        write(&self.begins, &own.trust.to_bytes(), &own.starts)
+        let start = if own.is_after_loss() { self.start_after_loss()? } else { None };
+        self.put_begins(&own.trust.to_bytes(), &own.starts, start)
+    }
+
+    /// A recovered epoch's `start` goes into the same file as the time of loss, so that no lost file brings that back.
+    fn put_begins(&self, trust: &[u8], starts: &[u8], start: Option<Timestamp>) -> Result<(), Error> {
+        let Some(start) = start else { return write(&self.begins, trust, starts) };
+        let (time, mut writer) = (start.millis().to_be_bytes(), Writer::new());
+        writer.array(4).bytes(trust).bytes(starts).bytes(&time).bytes(Digest::of(&time).as_bytes());
+        put(&self.begins, &writer.finish())
     }
 
     /// Whether this epoch's ledger has ever been copied to the history store.
@@ -328,13 +342,23 @@ fn bytes(path: &Path) -> Result<Option<Vec<u8>>, Error> {
 /// What a file consists of.
 type Parts = (Vec<u8>, Vec<u8>);
 
-/// Both parts of a file; none if there is no such file.
+/// The first two parts of a file; none if there is no such file.
 fn read(path: &Path) -> Result<Option<Parts>, Error> {
+    let mut parts = read_parts(path)?.into_iter().flatten();
+    Ok(parts.next().zip(parts.next()))
+}
+
+/// Two parts, or four in the file with which a recovered epoch begins.
+fn read_parts(path: &Path) -> Result<Option<Vec<Vec<u8>>>, Error> {
     let Some(bytes) = bytes(path)? else { return Ok(None) };
     let parts = || {
         let mut reader = Reader::new(&bytes);
-        reader.array_of("the file", 2, "2")?;
-        let parts = (reader.bytes()?.to_vec(), reader.bytes()?.to_vec());
+        let count = if matches!(Reader::new(&bytes).array("the file", 4), Ok(4)) { 4 } else { 2 };
+        reader.array_of("the file", count, "2")?;
+        let mut parts = Vec::new();
+        for _ in 0..count {
+            parts.push(reader.bytes()?.to_vec());
+        }
         reader.finish().map(|()| parts)
     };
     let damaged = |problem: String| Error::Damaged { path: path.to_owned(), problem };
@@ -347,4 +371,20 @@ fn write(path: &Path, one: &[u8], two: &[u8]) -> Result<(), Error> {
 
 fn put(path: &Path, bytes: &[u8]) -> Result<(), Error> {
     atomic_file::write(path, bytes).map_err(|source| Error::Io { path: path.to_owned(), source })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_recovered_start_outlasts_its_own_file() {
+        let data = tempfile::tempdir().unwrap();
+        let files = EpochFilePaths::new(data.path());
+        for start in [None, Timestamp::from_millis(7000)] {
+            files.put_begins(b"trust", b"change", start).unwrap();
+            assert_eq!(files.start_after_loss().unwrap(), start);
+            assert_eq!(read(&files.begins).unwrap(), Some((b"trust".to_vec(), b"change".to_vec())));
+        }
+    }
 }

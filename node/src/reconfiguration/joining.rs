@@ -471,6 +471,13 @@ impl JoiningServer {
             return Err(Error::Locked);
         }
         files.set_awaits_revocations(true)?;
+        // The start may have been lost since the share was made. A later one is safe too.
+        if begun.is_after_loss() && kept.is_some() && files.start_after_loss()?.is_none() {
+            files.put_start_after_loss(start_after_loss(
+                clock::now(),
+                self.0.trust.view().parameters().skew,
+            ))?;
+        }
         files.put_own(begun)?;
         let passphrase = self.0.passphrase.lock();
         // Another change to the same members may have come between this one's shares and its view.

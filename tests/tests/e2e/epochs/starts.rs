@@ -163,7 +163,11 @@ async fn no_start_brings_a_second_verdict() {
     assert!(!Box::pin(verdicts_stand(&recovered, &people, &mut mails)).await);
 
     recovered.kill(3).unwrap();
-    EpochFilePaths::new(&recovered.data(3)).put_start_after_loss(fairpost::now().plus(HOUR)).unwrap();
+    let files = EpochFilePaths::new(&recovered.data(3));
+    let start = files.start_after_loss().unwrap().unwrap();
+    fs::remove_file(recovered.data(3).join("epoch-recovered")).unwrap();
+    assert_eq!(files.own(&recovered.trust).unwrap().unwrap().from, start);
+    files.put_start_after_loss(fairpost::now().plus(HOUR)).unwrap();
     recovered.launch(3).unwrap();
     let waits =
         async || recovered.status(3).await.ok()?.not_ready_because.contains("sealed after").then_some(());
