@@ -57,7 +57,7 @@ impl Documents {
         html! {
             @if self.has_opening && self.is_only_copy && mail.stage != Stage::Accepted {
                 p.warning {
-                    span { (user.say("portal-opening-unmailed")) " " (opening_kept_until(user, mail)) }
+                    span { (user.say("portal-opening-unmailed")) " " (self.opening_kept_until(user, mail)) }
                     (link(user, mail, "opening"))
                 }
             }
@@ -88,7 +88,7 @@ impl Documents {
                         b { (link(user, mail, kind)) }
                         p.hint {
                             (user.say(&format!("portal-evidence-{kind}-hint")))
-                            @if kind == "opening" { " " (opening_kept_until(user, mail)) }
+                            @if kind == "opening" { " " (self.opening_kept_until(user, mail)) }
                         }
                     } }
                 }
@@ -106,15 +106,28 @@ impl Documents {
         }
     }
 
+    /// The earliest possible end, while that depends on the first notification or on the outcome.
+    fn opening_end(&self, user: &User, mail: &Mail) -> Timestamp {
+        let (config, mut mail) = (&user.gateway().config, mail.clone());
+        mail.options.opening.is_unmailed &= self.is_only_copy;
+        mail.decided = mail.decided.or((!mail.stage.is_end()).then_some(user.now));
+        config.opening_kept_until(&mail).unwrap_or_else(|| config.content_kept_until(&mail))
+    }
+
+    fn opening_kept_until(&self, user: &User, mail: &Mail) -> String {
+        let date = future_date(user, Some(self.opening_end(user, mail)));
+        date.map(|date| user.say_with("portal-kept-until", "time", date)).unwrap_or_default()
+    }
+
     /// Until when the letter can be read, and until when the evidence is kept.
     pub(super) fn retention(&self, user: &User, mail: &Mail) -> [(&'static str, String); 2] {
         let config = &user.gateway().config;
         let (content, days) = (config.content_kept_until(mail), config.evidence.keep_days.unwrap_or(0));
         let evidence = content.max(mail.expires.plus(Span::from_seconds(u64::from(days) * 86_400)));
         // Nothing but its opening reveals a mail that was not accepted.
-        let letter = if mail.stage == Stage::Accepted { Some(content) } else { opening_end(user, mail) };
+        let letter = if mail.stage == Stage::Accepted { content } else { self.opening_end(user, mail) };
         [
-            ("portal-content-until", letter.filter(|_| self.has_letter)),
+            ("portal-content-until", self.has_letter.then_some(letter)),
             ("portal-evidence-until", Some(evidence)),
         ]
         .map(|(label, at)| (label, future_date(user, at).unwrap_or_default()))
@@ -140,21 +153,8 @@ fn link(user: &User, mail: &Mail, kind: &str) -> Markup {
     html! { a href={ "/mails/" (mail.exchange) "/evidence/" (kind) } { (label) } }
 }
 
-/// `None` while that may depend on the outcome.
-fn opening_end(user: &User, mail: &Mail) -> Option<Timestamp> {
-    let config = &user.gateway().config;
-    let is_settled =
-        mail.stage.is_end() || mail.options.opening.days.is_none() || config.keeps_content(&mail.sender);
-    config.opening_kept_until(mail).or(is_settled.then(|| config.content_kept_until(mail)))
-}
-
 fn future_date(user: &User, at: Option<Timestamp>) -> Option<String> {
     at.filter(|at| user.now < *at).map(|at| user.texts.date(at))
-}
-
-fn opening_kept_until(user: &User, mail: &Mail) -> String {
-    let date = future_date(user, opening_end(user, mail));
-    date.map(|date| user.say_with("portal-kept-until", "time", date)).unwrap_or_default()
 }
 
 /// With enough of the mail's number that no two of a day's mails share it.

@@ -104,7 +104,7 @@ async fn an_unmailed_or_deleted_opening_is_announced() {
     // As when the relay takes only a notification without the opening.
     let notify = Task::Notify { mail: mail.id.clone(), stage: Stage::Sent };
     store.complete(&notify, &TaskOutcome::Done).await.unwrap();
-    anna.get(&path).await.expect(200, request);
+    anna.get(&path).await.expect(200, request).expect(200, "Available until");
     store.mark_opening_mailed(&mail.id).await.unwrap();
     assert!(!anna.get(&path).await.text.contains(request));
 
