@@ -9,7 +9,15 @@ use crate::host::background_work;
 use crate::host::proof_loss::ProofLoss;
 use crate::store::EpochImportStatus;
 
+/// A shorter scan raises no alarm.
+const GRACE: Duration = Duration::from_secs(10);
+
 impl HistoryReplicator {
+    /// Whether more proofs may be lost than it has counted so far.
+    pub fn is_checking_proofs(&self) -> bool {
+        self.0.unchecked_since.lock().is_some_and(|since| since.elapsed() > GRACE)
+    }
+
     /// Of the running epoch and the history.
     pub fn lost_proofs(&self) -> ProofLoss {
         let running = self.current_engine().map(|engine| engine.copies.missing().lost);
@@ -39,10 +47,12 @@ impl HistoryReplicator {
             if all == 0 {
                 *self.0.lost.lock() = ProofLoss::default();
             } else if all != scanned || again.is_some_and(|again| again <= began) {
+                *self.0.unchecked_since.lock() = (all > scanned).then_some(began);
                 let found = background_work::spawn(move || own.count_lost()).await.ok().and_then(Result::ok);
                 // What can't be read is not known to be harmless.
                 let lost = found.unwrap_or_else(|| ProofLoss { count: all, ..self.lost_in_history() });
                 *self.0.lost.lock() = lost;
+                *self.0.unchecked_since.lock() = None;
                 again = (lost.count > 0).then(|| began + began.elapsed() * 50);
             }
             scanned = all;
