@@ -103,11 +103,11 @@ async fn mistakes_in_the_section_are_named() {
         (".code = true", google, "private Google accounts"),
         ("'bank.example'.", "'example.net'.", "not in `customers`"),
         ("partner@law.example", ANNA, "not an address in that domain"),
-        ("manager@bank.example", ANNA, "has the manager anna@example.org"),
+        ("manager@bank.example", ANNA, "has the manager \"anna@example.org"),
         ("manager@bank.example", "paul,weber@bank.example", "paul,weber"),
-        ("factor = \"sms\"", "senders = ['anna@example.org']", "senders has anna@example.org"),
+        ("factor = \"sms\"", "senders = ['anna@example.org']", "senders has \"anna@example.org"),
         ("factor = \"sms\"", "keep_days = 89", "less than keep_days"),
-        ("cards.ask_providers = false", "provider.senders = []", "[provider] can't have"),
+        ("cards.ask_providers = false", "provider.senders = []", "only a customer domain"),
         (CLERK, BEN, "not a customer's address"),
     ] {
         std::fs::write(&path, text.replace(right, wrong)).unwrap();
