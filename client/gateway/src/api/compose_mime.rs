@@ -119,6 +119,7 @@ impl NewMail {
     /// Moves the options out of the request.
     pub(super) fn requested(&mut self) -> Result<RequestedOptions, Problem> {
         Ok(RequestedOptions {
+            has_added_fields: false,
             days: self.days,
             last_day: self.last_day.take(),
             reminders: self.reminders.take(),

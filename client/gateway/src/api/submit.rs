@@ -114,11 +114,14 @@ fn read(
     let missing = "Specify the recipient: `POST /v1/mails?to=ben@example.net`. The mail's To header is not used for \
         delivery.";
     let recipient = to.ok_or_else(|| Problem::field("to", missing))?;
+    let given_bytes = upload.content.size().map_err(Problem::internal)?;
     let (sender, mail) = raw_message::read(upload.content, attempt)?;
+    let has_added_fields = mail.size().map_err(Problem::internal)? > given_bytes;
     let mut original = SubmittedMail {
         language: in_query,
         ..SubmittedMail::new(own_sender(owner, sender)?, recipient, mail)
     };
+    original.requested.has_added_fields = has_added_fields;
     original.requested.days = wishes.days;
     original.requested.last_day = given(wishes.last_day);
     Ok(original)

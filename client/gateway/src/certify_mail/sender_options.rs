@@ -29,6 +29,8 @@ pub(crate) const NEEDS_NUMBER: &str =
 /// configuration.
 #[derive(Debug, Default)]
 pub struct RequestedOptions {
+    /// Whether the gateway has put a missing Date or Message-ID in front of the mail.
+    pub has_added_fields: bool,
     /// How many days the recipient has to accept.
     pub days: Option<u32>,
     /// In place of `days`: the last day on which the recipient can accept, as it was typed.

@@ -104,6 +104,11 @@ pub(super) fn examine(
         None if header.count("received") > 0 => format!("received {}", header.last("received")),
         None => format!("random {}", random_id()),
     };
+    // An added Date must not make a second mail of a repeated one, whereas an added Message-ID does.
+    if requested.has_added_fields && bytes.starts_with(b"Date: ") {
+        let date = bytes.iter().take_while(|byte| **byte != b'\n').count();
+        io::copy(&mut (&mut draft).take(date as u64), &mut io::sink())?;
+    }
     let fingerprint = fingerprint([sender.as_str(), recipient.as_str(), &distinct], &mut draft)?;
     let said = ["content-language", "accept-language", "x-accept-language"];
     let said = said.into_iter().find_map(|name| texts.accepted(&header.last(name)));
@@ -174,7 +179,7 @@ fn message_id(parsed: &Message<'_>) -> String {
     if is_plain && (1..=LONGEST).contains(&id.len()) { format!("<{id}>") } else { String::new() }
 }
 
-/// What is the same for the same mail. The draft is then where it was.
+/// What is the same for the same mail. It reads the rest of the draft, and rewinds it.
 fn fingerprint(names: [&str; 3], draft: &mut Draft) -> io::Result<String> {
     const CHUNK: usize = 64 << 10;
     let mut hash = Sha256::new();

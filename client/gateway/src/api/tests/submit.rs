@@ -38,6 +38,18 @@ async fn a_whole_mail_is_taken_once() {
     assert_eq!((first.status, first.text("message_id").as_str()), (201, "<1@example.org>"));
     assert_eq!(hand_in("ben@example.net").await.text("id"), first.text("id"));
     assert_ne!(hand_in("carla@example.net").await.text("id"), first.text("id"));
+
+    let [anna, ben] =
+        ["anna@example.org", "ben@example.net"].map(|text| fairpost::Address::parse(text).unwrap());
+    let dated =
+        crate::files::SpooledBuffer::of(format!("Date: 1 Jan 2030 00:00 +0000\r\n{WHOLE}").as_bytes())
+            .unwrap();
+    let mut later = crate::certify_mail::SubmittedMail::new(anna, ben, dated);
+    later.requested.has_added_fields = true;
+    assert_eq!(
+        Box::pin(crate::certify_mail::certify(&site.gateway, later)).await.unwrap().id,
+        first.text("id")
+    );
 }
 
 #[tokio::test]
