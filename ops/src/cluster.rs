@@ -173,10 +173,19 @@ pub async fn latest_trust(trust: Trust) -> Result<Trust, client::Error> {
 
 /// Like `latest_trust`, but for a command that is about to call the members: each call times out after `patience`, and
 /// the slowest `f` members are not awaited.
-pub async fn newest_trust(mut trust: Trust, patience: Duration) -> Trust {
+pub async fn newest_trust(trust: Trust, patience: Duration) -> Trust {
+    newest_trust_from(None, trust, patience).await
+}
+
+/// Like [`newest_trust`], but asks these `servers`, if given, in place of the members.
+pub(crate) async fn newest_trust_from(
+    servers: Option<&[Member]>,
+    mut trust: Trust,
+    patience: Duration,
+) -> Trust {
     loop {
         let (known, bytes, quorum) = (trust.view(), trust.to_bytes(), trust.view().quorum());
-        let asked = known.members().iter().map(|member| async move {
+        let asked = servers.unwrap_or(known.members()).iter().map(|member| async move {
             let mut client = public(member, patience)?.max_decoding_message_size(trust::MAX_BYTES);
             Some(timeout(patience, client.get_trust(GetTrustRequest {})).await.ok()?.ok()?.into_inner().trust)
         });

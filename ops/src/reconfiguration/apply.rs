@@ -173,8 +173,10 @@ async fn applied_before(
     plan: &ApplyOptions<'_>,
     new: &[ServerConnection],
 ) -> Result<Option<ReconfigurationResult>, Error> {
-    let (change, trust) =
-        (plan.change.change(), cluster::newest_trust(plan.trust.clone(), CONNECT_TIMEOUT).await);
+    let change = plan.change.change();
+    // After a loss, only the new servers can tell, and they may have other addresses.
+    let servers = change.loss().map(|_| change.next().members());
+    let trust = cluster::newest_trust_from(servers, plan.trust.clone(), CONNECT_TIMEOUT).await;
     if trust.view().epoch() < change.epoch() {
         return Ok(None);
     }
