@@ -48,7 +48,12 @@ scenario!(no_accident_loses_a_proof, length().unwrap() + LIMIT + super::AROUND, 
         eprintln!("{SEED}={seed}: {plan:?}");
         let mut site = Box::pin(Site::start(plan, seed)).await?;
         match tokio::time::timeout(LIMIT, Box::pin(site.run())).await.context("it hangs").flatten() {
-            Ok(end) => eprintln!("  passed in {} s: {end}", start.elapsed().as_secs()),
+            Ok(end) => {
+                eprintln!("  passed in {} s: {end}", start.elapsed().as_secs());
+                if end != "fine" {
+                    eprintln!("  the logs are in {}", site.keep_logs(seed)?.display());
+                }
+            }
             Err(error) => {
                 eprintln!("  FAILED: {error:#}\n  the logs are in {}", site.keep_logs(seed)?.display());
                 failed.push(seed);

@@ -70,7 +70,7 @@ impl Site {
     async fn change(&mut self, words: &str) -> anyhow::Result<bool> {
         let dir = self.cluster.path().display().to_string();
         let file = format!("{dir}/procedure.change");
-        let seconds = if self.plan.lasts() == Lasts::Briefly { 120 } else { 20 };
+        let seconds = if self.plan.lasts() == Lasts::ThroughTheProcedure { 20 } else { 120 };
         let apply = format!("--timeout {seconds} --dir {dir} {file}");
         if fs::exists(&file)? && self.apply(&apply).await? {
             return Ok(true);
