@@ -174,9 +174,11 @@ async fn applied_before(
     new: &[ServerConnection],
 ) -> Result<Option<ReconfigurationResult>, Error> {
     let change = plan.change.change();
-    // After a loss, only the new servers can tell, and they may have other addresses.
-    let servers = change.loss().map(|_| change.next().members());
-    let trust = cluster::newest_trust_from(servers, plan.trust.clone(), CONNECT_TIMEOUT).await;
+    let mut trust = cluster::newest_trust(plan.trust.clone(), CONNECT_TIMEOUT).await;
+    // After a loss, the new servers may have other addresses.
+    if change.loss().is_some() {
+        trust = cluster::newest_trust_from(Some(change.next().members()), trust, CONNECT_TIMEOUT).await;
+    }
     if trust.view().epoch() < change.epoch() {
         return Ok(None);
     }
