@@ -41,6 +41,8 @@ pub struct ForwardedBatch {
     /// The index of the forwarding member.
     pub from: u16,
     pub commands: Vec<Command>,
+    /// Whether the call has a deadline, at which an honest leader drops the commands from its queue.
+    pub has_deadline: bool,
     /// The channel for the commands' results.
     pub answer: oneshot::Sender<Vec<CommandResult>>,
 }
@@ -75,13 +77,14 @@ pub(super) struct RogueServices {
 impl Peer for RogueServices {
     async fn forward(&self, request: Request<ForwardRequest>) -> Result<Response<ForwardResponse>, Status> {
         let from = self.gate.member(&request)?;
+        let has_deadline = request.metadata().contains_key("grpc-timeout");
         let nobody = || Status::unavailable("it leads nobody");
         let Some(orders) = self.orders.lock().await.clone() else { return Err(nobody()) };
         let commands = self.heard.message(request.into_inner()).commands;
         let commands = commands.iter().map(|bytes| Command::parse(bytes)).collect::<Result<_, _>>();
         let commands = commands.map_err(|error| Status::invalid_argument(error.to_string()))?;
         let (answer, results) = oneshot::channel();
-        orders.send(ForwardedBatch { from, commands, answer }).await.map_err(|_| nobody())?;
+        orders.send(ForwardedBatch { from, commands, has_deadline, answer }).await.map_err(|_| nobody())?;
         match tokio::time::timeout(IGNORED, results).await {
             Ok(Ok(results)) => Ok(Response::new(ForwardResponse { results })),
             _ => Err(nobody()),

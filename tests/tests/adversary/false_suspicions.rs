@@ -16,9 +16,8 @@ use fairpost_tests::rogue::{Censor, ForwardedBatch, decided, scripted};
 use fairpost_tests::rogue_cluster::{RogueCluster, RogueRole, demand};
 use fairpost_tests::{Cluster, Parties, Settings, eventually, member_channel, open, run, within};
 use futures::future::try_join_all;
-use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::mpsc::Receiver;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
 use crate::cell::{Ally, answered, ask, suspicions};
 
@@ -125,18 +124,16 @@ async fn a_leader_with_a_backlog_is_not_suspected() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_probe_waits_in_a_long_queue() {
-    /// Longer than a member waits for an ordinary command, which an honest leader then drops.
-    const QUEUE: Duration = Duration::from_millis(4500);
     Box::pin(is_not_suspected(1, async |mut leader, orders| {
-        let mut queue = FuturesUnordered::new();
+        // Its queue outlasts every deadline.
+        let mut expiring = Vec::new();
         let ForwardedBatch { commands, answer, .. } = loop {
-            tokio::select! {
-                Some(mut batch) = orders.recv() => queue.push(async move {
-                    timeout(QUEUE, batch.answer.closed()).await.is_err().then_some(batch)
-                }),
-                Some(waited) = queue.next() => if let Some(batch) = waited { break batch },
+            match orders.recv().await.unwrap() {
+                batch if batch.has_deadline => expiring.push(batch),
+                batch => break batch,
             }
         };
+        assert!(!expiring.is_empty(), "an ordinary command has a deadline");
         let _ = answer.send(decided(&commands, leader.order(&commands).await.unwrap()));
     }))
     .await;
