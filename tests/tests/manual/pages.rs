@@ -104,7 +104,7 @@ pages! {
     guide: ["docs/developing/rust.md"],
     evidence: ["docs/evidence/certificates.md"],
     gateway: ["docs/gateway/setup.md", "docs/gateway/customers.md"],
-    gateway_operation: ["docs/gateway/operation.md", "docs/gateway/support.md"],
+    gateway_operation: ["docs/gateway/operation.md", "docs/gateway/support.md", "docs/gateway/outages.md"],
 }
 
 const AT_THE_ROOT: [&str; 5] =
