@@ -158,7 +158,8 @@ def reload(name):
     number = process(name)
     if not number:
         sys.exit(f"{full(name)} is not active, cannot reload.")
-    subprocess.run(shlex.split(unit(name)["ExecReload"].replace("$MAINPID", str(number))), check=True)
+    command = unit(name)["ExecReload"].removeprefix("/usr/bin/").replace("$MAINPID", str(number))
+    subprocess.run(shlex.split(command), check=True)
 
 
 def status(name):
