@@ -90,8 +90,8 @@ fn first_named(item: &Item, problem: &str) -> Option<(usize, usize)> {
 }
 
 impl Config {
-    /// The error for a problem in the table with these keys of `gateway.toml`, or in the customer's file that stands for
-    /// that table.
+    /// The error for a problem in the table with these keys of `gateway.toml`, or in the customer's file that stands
+    /// for that table.
     pub(crate) fn error(&self, keys: &[&str], problem: impl fmt::Display) -> Error {
         let problem = format!("{problem:#}");
         let (domain, own): (&str, &[&str]) = match keys {

@@ -1,6 +1,6 @@
 //! Reloads the customers, their settings and their users.
 //!
-//! A [`Gateway`] never changes. A reload makes a successor that shares its store and connections, and each request, LMTP
+//! A [`Gateway`] never changes. A reload makes a successor that shares its store and clients, and each request, LMTP
 //! command and task begins with the [current](Gateway::current) one. So nothing sees half of a reload, and one that
 //! fails leaves no trace (`run::reload_tests`).
 

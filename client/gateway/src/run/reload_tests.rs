@@ -50,7 +50,8 @@ async fn wrong_files_are_named_with_their_line() {
     let provider = Provider::new();
     let gateway = open(&provider).await;
     write(&provider, "good.example.toml", "");
-    let oidc = "[portal.oidc]\nissuer = 'https://id.example'\nlabel = 'ID'\nclient_id = 'x'\nclient_secret_file = 'none'";
+    let oidc = "[portal.oidc]\nissuer = 'https://id.example'\nlabel = 'ID'\nclient_id = 'x'\n\
+                client_secret_file = 'none'";
     for (text, line) in [
         ("days = ", 2),
         ("dayz = 3", 2),
