@@ -192,6 +192,13 @@ async fn parse(mut report: SpooledBuffer, sent: Option<&SentMail>) -> anyhow::Re
             _ => None,
         };
         let next_hop = match &class {
+            // A mail store behind LMTP answers the dot for each recipient, and names the mailbox.
+            Classification::Failed(reason)
+                if cause == Some(Cause::MailboxFull)
+                    && reason.to_lowercase().contains(&addressee.to_lowercase()) =>
+            {
+                None
+            }
             Classification::Failed(reason) => {
                 dsn::refusing_next_hop(&text).map(|host| (host, dsn::cause_at_relay(&text, reason)))
             }

@@ -36,14 +36,16 @@ async fn only_the_recipients_server_reports_full_mailboxes() {
     for (host, command, trace, is_final) in [
         ("smtp.relay.example", "end of DATA", "", false),
         ("mx.example.net", "end of DATA", "", true),
+        ("127.0.0.1", "end of DATA", "", true),
         ("own.example.org", "end of DATA", "", true),
         ("smtp.relay.example", "RCPT\r\n    TO", "", true),
         ("store.example.net", "end of DATA", "Received: from mx.example.net\r\n", true),
     ] {
+        let reply = if host == "127.0.0.1" { "552 5.2.2 <ben@example.net> Quota exceeded\r\n" } else { FULL };
         let bounce = input("smart-host-refuses-bounce")
             .replace("dns; mx.example.net", "dns; own.example.org")
             .replace("See the report.", &format!("(in reply to {command} command)"))
-            .replace("530 5.7.57 Client not authenticated to send mail\r\n", FULL)
+            .replace("530 5.7.57 Client not authenticated to send mail\r\n", reply)
             .replace("Status: 5.7.57", &format!("Status: 5.2.2\r\nRemote-MTA: dns; {host}"));
         let (mail, invitation) = office.invite(json!({})).await;
         assert!(office.report(&invitation, &format!("{trace}{bounce}")).await);
