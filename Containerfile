@@ -3,7 +3,7 @@
 #
 #   docker build -f Containerfile -t localhost/fairpost:0.4.0 .      (or: podman build)
 #
-# tools/image builds the final stage from programs that are already compiled, in place of the stage "build".
+# ops/packaging/image builds the final stage from programs that are already compiled, in place of the stage "build".
 
 ARG BUILDER=docker.io/library/rust:1.95-bookworm
 FROM ${BUILDER} AS build
@@ -12,7 +12,7 @@ RUN apt-get update && apt-get install -y --no-install-recommends \
 WORKDIR /src
 COPY . .
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
-    cargo build --locked --release --workspace --bins && tools/image --files release /image
+    cargo build --locked --release --workspace --bins && ops/packaging/image --files release /image
 
 FROM scratch
 COPY --from=build /image/root/ /

@@ -73,9 +73,9 @@ bench:
 deb:
 	tools/setup deb
 	$(CARGO) build --locked --release --workspace --bins
-	tools/deb release
+	ops/packaging/deb release
 
 dist:
 	tools/setup dist
 	$(CARGO) build --locked --release --workspace --bins
-	tools/dist release
+	ops/packaging/dist release

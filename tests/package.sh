@@ -35,11 +35,11 @@ eventually() {
 
 make_packages() {
     # One at a time: cargo-deb deletes earlier packages.
-    tools/deb debug "$old"
+    ops/packaging/deb debug "$old"
     cp target/debian/fairpost_"$old"_*.deb "$work/old.deb"
     # It does not delete them if CARGO_TARGET_DIR is set.
     rm target/debian/fairpost_*.deb
-    tools/deb debug
+    ops/packaging/deb debug
     cp target/debian/fairpost_*.deb "$work/new.deb"
 }
 

@@ -31,13 +31,13 @@ function bundle(entry: string): string {
 }
 
 function licenses(): string {
-  const copyright = read("../../ops/debian/copyright");
+  const copyright = read("../../ops/packaging/debian/copyright");
   const notices = [...libraries].sort().map((name) => {
     const { version } = JSON.parse(read(`node_modules/${name}/package.json`)) as { version: string };
     const license = read(`node_modules/${name}/LICENSE`).replaceAll("\r", "").trim();
     const holders = [...license.matchAll(/^Copyright \(c\) (.+)$/gm)].map(([, holder]) => holder ?? "");
     const missing = [name, ...holders].find((text) => !copyright.includes(text));
-    if (missing) throw new Error(`ops/debian/copyright does not name ${missing}`);
+    if (missing) throw new Error(`ops/packaging/debian/copyright does not name ${missing}`);
     return `${name} ${version}\n\n${license}`;
   });
   const all = [`Fairpost: MIT or Apache-2.0, at your option\n\n${read("../../LICENSE-MIT").trim()}`, ...notices];

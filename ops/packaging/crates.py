@@ -1,4 +1,4 @@
-"""The crates that are linked into the programs and the Python package, for tools/libraries and tools/sbom."""
+"""The crates that are linked into the programs and the Python package, for `libraries` and `sbom`."""
 
 import json
 import re
@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).resolve().parent.parent
+ROOT = Path(__file__).resolve().parents[2]
 
 # A crate's name and version.
 Key = tuple[str, str]

@@ -1,5 +1,5 @@
-"""Runs the real tools/dist and tools/sbom. The three slow builders are replaced by fakes, since each has its own test:
-tests/package.sh, tests/containers/run and tests/consumers/run."""
+"""Runs the real `dist` and `sbom` of ops/packaging. The three slow builders are replaced by fakes, since each has its
+own test: tests/package.sh, tests/containers/run and tests/consumers/run."""
 
 import json
 import os
@@ -17,9 +17,9 @@ LOCKED = {package["name"]: package for package in tomllib.loads((ROOT / "Cargo.l
 
 FAKES = {
     "target/debug/fairpost": "echo fairpost 1.2.3",
-    "tools/deb": 'echo "$1" > target/debian/fairpost_1.2.3-1_amd64.deb',
+    "ops/packaging/deb": 'echo "$1" > target/debian/fairpost_1.2.3-1_amd64.deb',
     "client/python-sdk/build-wheel": 'echo "$1" > "$2/fairpost-1.2.3.whl"',
-    "tools/image": r"""
+    "ops/packaging/image": r"""
         mkdir -p root/etc root/var/lib/dpkg/status.d
         echo 12.5 > root/etc/debian_version
         printf 'Package: libstdc++6\nVersion: 12.2.0-14+deb12u1\nArchitecture: amd64\n' > root/var/lib/dpkg/status.d/x
@@ -35,14 +35,14 @@ def dist(directory, fakes):
         path.parent.mkdir(parents=True, exist_ok=True)
         path.write_text(f"#!/bin/sh -e\n{script}\n")
         path.chmod(0o755)
-    for name in ("tools/dist", "tools/sbom"):
+    for name in ("ops/packaging/dist", "ops/packaging/sbom"):
         (directory / name).symlink_to(ROOT / name)
     (directory / "target/debian").mkdir()
     (directory / "target/debian/fairpost_0.0.1-1_amd64.deb").write_text("left by an earlier build")
     environment = {
         key: value for key, value in os.environ.items() if key not in ("CARGO_TARGET_DIR", "ROCKSDB_LIB_DIR")
     }
-    command = [directory / "tools/dist", "debug"]
+    command = [directory / "ops/packaging/dist", "debug"]
     return subprocess.run(command, env=environment, capture_output=True, text=True, check=False)
 
 

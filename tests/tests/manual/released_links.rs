@@ -1,5 +1,5 @@
 //! Tests that the pages and headings still exist to which the alerts, dashboards, systemd units and messages of
-//! releases 8b220a6, 2a01ecd, a84b2e03 and 704580e7 link.
+//! releases 8b220a6, 2a01ecd, a84b2e03 and 704580e7 link, and the files that their manuals' commands name.
 
 use crate::page::anchor;
 use crate::pages::read;
@@ -48,4 +48,10 @@ fn released_page_names_lead_on() {
     for page in PAGES.split_whitespace().map(str::to_owned).chain(alerts) {
         assert!(read(&format!("docs/{page}.md")).starts_with("Moved to ["), "{page}");
     }
+}
+
+#[test]
+fn released_commands_find_their_files() {
+    assert_eq!(read("tools/image"), read("ops/packaging/image"));
+    assert_eq!(read("ops/debian/default"), read("ops/packaging/debian/default"));
 }
