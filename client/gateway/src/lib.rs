@@ -38,52 +38,32 @@
 //!   Message-ID and delivery events are not. Its original is kept for `evidence.opening_days`, from the outcome
 //!   if it was not mailed, unless the sender's domain has opted for longer or a notification has bounced.
 
-pub mod api;
-pub mod backup;
-pub mod brand;
-pub mod certify_mail;
-pub mod check;
-mod circuit_breaker;
-pub mod clusters;
+mod admin;
+mod common;
 pub mod config;
-pub mod confirmers;
-pub mod customers;
-pub mod demo;
+mod delivery;
 mod dsn;
-pub mod encryption_at_rest;
-pub mod evidence;
-pub mod export;
-pub mod files;
-pub mod gateway;
-mod health;
-mod http_transfer;
-pub mod i18n;
-mod idn;
-pub mod init;
-pub mod lmtp;
-mod loopback_and_user;
-mod message;
-pub mod metrics;
+mod frontends;
 mod mime;
 pub mod model;
-pub mod monitor;
-pub mod oidc;
-pub mod pdf_seal;
-pub mod pickup_pages;
-pub mod portal;
-pub mod queue;
-pub mod recipient_keys;
-pub mod run;
-pub mod sms;
-pub mod smtp;
-mod ssrf_guard;
-pub mod store;
-pub mod support;
+mod services;
+mod storage;
 #[cfg(test)]
 mod testing;
-pub mod user_certificate_ca;
-pub mod webhooks;
-pub mod well_known;
 
+pub use admin::{backup, check, demo, export, init, run};
+pub use common::{i18n, metrics};
 pub use config::Config;
+pub use delivery::{brand, certify_mail, evidence, gateway, queue, support};
+pub use frontends::{api, lmtp, monitor, pickup_pages, portal, well_known};
+#[doc(no_inline)]
 pub use gateway::Gateway;
+pub use services::{
+    clusters, confirmers, customers, oidc, pdf_seal, recipient_keys, sms, smtp, user_certificate_ca, webhooks,
+};
+pub use storage::{encryption_at_rest, files, store};
+
+use common::{idn, loopback_and_user};
+use delivery::{health, message};
+use frontends::http_transfer;
+use services::{circuit_breaker, ssrf_guard};

@@ -1,0 +1,81 @@
+//! Whether the running Postfix accepts an envelope from this machine. No mail is sent.
+//!
+//! This needs no access to Postfix's configuration, so it also works on the machine of a second gateway.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::time::Duration;
+
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+use tokio::time::timeout;
+
+use crate::Config;
+use crate::check::{Check, Finding, Severity};
+
+/// The most that is read of all replies together.
+const MAX_REPLY_BYTES: u64 = 16 * 1024;
+
+pub(in crate::admin::check) async fn look(config: &Config, limit: Duration) -> Vec<Finding> {
+    let inbound =
+        config.has_unsigned_relay().then_some(("relay.inbound_address", config.relay.inbound_address));
+    let mut checks = Vec::new();
+    let own = config.relay.host.is_none().then_some(("relay.address", config.relay.address));
+    for (subject, relay) in own.into_iter().chain(inbound) {
+        let check = Check { name: "Postfix", subject };
+        checks.push(match timeout(limit, offer(relay, &config.domain)).await {
+            Ok(Ok((client, None))) => {
+                check.ok(format!("{relay} accepts MAIL FROM and RCPT TO from {client}"))
+            }
+            Ok(Ok((_, Some(reply)))) if reply.starts_with('4') => {
+                let advice = "see Postfix's log; usually a milter such as OpenDKIM is down";
+                check.is(Severity::Warning, format!("{relay} defers mail: {reply}"), advice)
+            }
+            Ok(Ok((client, Some(reply)))) => {
+                let advice = format!("add {client} to `-o mynetworks=` of this port in master.cf");
+                check.fails(format!("{relay} refuses mail from {client}: {reply}"), &advice)
+            }
+            // The check of the ports reports this for the main relay.
+            _ if relay == config.relay.address => continue,
+            _ => check
+                .fails(format!("no SMTP server answers at {relay}"), "add master-inbound.cf to master.cf"),
+        });
+    }
+    checks
+}
+
+/// Runs an SMTP session up to RCPT. Returns this machine's address and the first negative reply, if any.
+async fn offer(relay: SocketAddr, domain: &str) -> io::Result<(IpAddr, Option<String>)> {
+    let mut stream = TcpStream::connect(relay).await?;
+    let client = stream.local_addr()?.ip();
+    let (reader, mut writer) = stream.split();
+    let mut lines = BufReader::new(reader.take(MAX_REPLY_BYTES)).lines();
+    let commands = [
+        // The greeting answers no command.
+        String::new(),
+        format!("EHLO {domain}\r\n"),
+        format!("MAIL FROM:<bounce@{domain}>\r\n"),
+        format!("RCPT TO:<bounce@{domain}>\r\n"),
+    ];
+    let mut refusal = None;
+    for command in commands {
+        writer.write_all(command.as_bytes()).await?;
+        let reply = loop {
+            let line = lines.next_line().await?.ok_or(io::ErrorKind::UnexpectedEof)?;
+            if line.as_bytes().get(3) != Some(&b'-') {
+                break line;
+            }
+        };
+        match reply.as_bytes().first() {
+            Some(b'2') => {}
+            Some(b'4' | b'5') => {
+                refusal = Some(reply.replace(char::is_control, " "));
+                break;
+            }
+            _ => return Err(io::ErrorKind::InvalidData.into()),
+        }
+    }
+    // The server may have closed the connection after a refusal.
+    let _ = writer.write_all(b"QUIT\r\n").await;
+    Ok((client, refusal))
+}

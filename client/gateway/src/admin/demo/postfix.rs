@@ -1,0 +1,137 @@
+//! The demo's private Postfix: the packaged configuration without logins, in its own directory, on loopback addresses.
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use anyhow::Context as _;
+use tokio::process::{Child, Command};
+
+use super::GATEWAY;
+use super::servers::run;
+use crate::loopback_and_user;
+
+/// What providers add to their own files.
+const MAIN: &str = include_str!("../../../../../ops/postfix/main.cf");
+const MASTER: &str = include_str!("../../../../../ops/postfix/master.cf");
+/// What belongs to logins and encryption: there are none here.
+const LOGINS: [&str; 3] = ["smtpd_tls_", "smtpd_sasl_", "smtpd_sender_"];
+/// What every Postfix has in its `master.cf`.
+const SERVICES: &str = "
+postlog unix-dgram n - n - 1 postlogd
+cleanup unix n - n - 0 cleanup
+qmgr unix n - n 300 1 qmgr
+rewrite unix - - n - - trivial-rewrite
+bounce unix - - n - 0 bounce
+defer unix - - n - 0 bounce
+trace unix - - n - 0 bounce
+verify unix - - n - 1 verify
+proxymap unix - - n - - proxymap
+smtp unix - - n - - smtp
+relay unix - - n - - smtp
+error unix - - n - - error
+retry unix - - n - - error
+anvil unix - - n - 1 anvil
+scache unix - - n - 1 scache
+tlsmgr unix - - n 1000? 1 tlsmgr
+";
+
+/// The addresses on which Postfix listens, and to which it forwards mail.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Ports {
+    /// The submission port for certified mail.
+    pub(super) certified: SocketAddr,
+    /// The re-injection port.
+    pub(super) back: SocketAddr,
+    pub(super) gateway: SocketAddr,
+    /// The SMTP sink with the demo's mailboxes.
+    pub(super) mailboxes: SocketAddr,
+}
+
+/// A running Postfix. It is killed when this is dropped, and its processes end with it.
+pub(super) struct Postfix {
+    _master: Child,
+}
+
+/// Why Postfix can't be run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PostfixUnavailable {
+    /// It is not installed.
+    Program,
+    /// Postfix starts as root only.
+    Root,
+}
+
+/// Checks whether Postfix can be run on this machine, by this user.
+pub(super) fn is_there() -> Result<(), PostfixUnavailable> {
+    let places = ["/usr/sbin/postfix", "/usr/local/sbin/postfix"];
+    if !places.iter().any(|place| Path::new(place).exists()) {
+        return Err(PostfixUnavailable::Program);
+    }
+    if loopback_and_user::user() == Some(0) { Ok(()) } else { Err(PostfixUnavailable::Root) }
+}
+
+impl Postfix {
+    /// Creates the directory `folder`, and starts a Postfix in it.
+    pub(super) async fn start(folder: &Path, ports: Ports) -> anyhow::Result<Self> {
+        prepare(folder, ports).context("cannot prepare Postfix's directory")?;
+        run(Command::new("/usr/sbin/postfix").arg("-c").arg(folder).arg("check")).await?;
+        let programs =
+            run(Command::new("/usr/sbin/postconf").arg("-c").arg(folder).args(["-h", "daemon_directory"]))
+                .await?;
+        let master = PathBuf::from(programs.trim()).join("master");
+        let mut command = Command::new(&master);
+        command.arg("-c").arg(folder).arg("-s");
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
+        let master = command.spawn().with_context(|| master.display().to_string())?;
+        Ok(Self { _master: master })
+    }
+}
+
+fn prepare(folder: &Path, ports: Ports) -> anyhow::Result<()> {
+    use std::os::unix::fs::PermissionsExt as _;
+    std::fs::create_dir(folder)?;
+    // Postfix's processes run as another user. What is secret of the demo lies elsewhere.
+    for folder in folder.ancestors().take(2) {
+        std::fs::set_permissions(folder, std::fs::Permissions::from_mode(0o711))?;
+    }
+    for name in ["queue", "data"] {
+        std::fs::create_dir(folder.join(name))?;
+    }
+    let passwords = std::fs::read_to_string("/etc/passwd")?;
+    let line = passwords.lines().find_map(|line| line.strip_prefix("postfix:"));
+    let id =
+        line.and_then(|line| line.split(':').nth(1)?.parse().ok()).context("there is no user postfix")?;
+    std::os::unix::fs::chown(folder.join("data"), Some(id), None)?;
+    std::fs::write(folder.join("main.cf"), main(folder, ports))?;
+    Ok(std::fs::write(folder.join("master.cf"), master(ports))?)
+}
+
+fn main(folder: &Path, ports: Ports) -> String {
+    let folder = folder.display();
+    let mailboxes = format!("smtp:[{}]:{}", ports.mailboxes.ip(), ports.mailboxes.port());
+    let gateway = format!("[{}]:{}", ports.gateway.ip(), ports.gateway.port());
+    let shipped = MAIN.replace("certified.example.org", GATEWAY).replace("[127.0.0.1]:10025", &gateway);
+    let shipped = shipped.replace("=fairpost-out", &mailboxes.replace("smtp", "=fairpost-out"));
+    format!(
+        "compatibility_level = 3.6\nqueue_directory = {folder}/queue\ndata_directory = {folder}/data\nmail_owner = postfix\n\
+         setgid_group = postdrop\ninet_interfaces = loopback-only\ninet_protocols = ipv4\nmyhostname = mail.example.org\n\
+         mydestination =\nalias_maps =\nalias_database =\nmynetworks = 127.0.0.0/8\nsmtp_tls_security_level = none\n\
+         maillog_file = {folder}/postfix.log\nmaillog_file_prefixes = {folder}\ndefault_transport = {mailboxes}\n\
+         relay_transport = {mailboxes}\n\n{shipped}"
+    )
+}
+
+/// The services that are in the package, on the demo's ports, for whoever is on this machine.
+fn master(ports: Ports) -> String {
+    let is_kept = |line: &&str| !LOGINS.iter().any(|name| line.contains(&format!("-o {name}")));
+    let kept: Vec<&str> = MASTER.lines().filter(is_kept).collect();
+    let gateway = format!("[{}]:{}", ports.gateway.ip(), ports.gateway.port());
+    let kept = kept.join("\n").replace("\n10587 inet n - y", &format!("\n{} inet n - n", ports.certified));
+    let kept =
+        kept.replace("127.0.0.1:10026", &ports.back.to_string()).replace("[127.0.0.1]:10025", &gateway);
+    let kept = kept.replace("permit_sasl_authenticated", "permit_mynetworks");
+    let kept = kept.replace("certified.example.org", GATEWAY);
+    let kept = kept.replace("smtpd_milters=inet:127.0.0.1:8891", "smtpd_milters=");
+    format!("{}\n{kept}\n", SERVICES.trim_start())
+}

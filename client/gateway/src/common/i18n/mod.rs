@@ -1,0 +1,272 @@
+//! The texts of mails and pages, in [Project Fluent](https://projectfluent.org).
+//!
+//! `texts/CODE.ftl` and `texts/portal/CODE.ftl` are compiled in. A provider's `CODE.ftl` overrides single texts of
+//! both, or adds a language. Missing texts fall back to English.
+
+mod dates;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::{Context as _, anyhow, bail, ensure};
+use fairpost::{armor, delivery_certificate};
+use fluent_bundle::concurrent::FluentBundle;
+use fluent_bundle::resolver::ResolverError;
+use fluent_bundle::resolver::errors::ReferenceKind;
+use fluent_bundle::{FluentArgs, FluentError, FluentResource};
+use jiff::tz::TimeZone;
+
+macro_rules! built_in {
+    ($code:literal) => {
+        concat!(
+            include_str!(concat!("../../../texts/", $code, ".ftl")),
+            "\n",
+            include_str!(concat!("../../../texts/portal/", $code, ".ftl"))
+        )
+    };
+}
+
+const ENGLISH: &str = built_in!("en");
+const BUILT_IN: [(&str, &str); 5] = [
+    ("en", ENGLISH),
+    ("de", built_in!("de")),
+    ("es", built_in!("es")),
+    ("fr", built_in!("fr")),
+    ("it", built_in!("it")),
+];
+/// The ids that the SDK reads from a provider's file, for the delivery certificate.
+const CERTIFICATE_PREFIX: &str = "certificate-";
+const MAX_FILE_BYTES: u64 = 1 << 20;
+
+type Bundle = FluentBundle<FluentResource>;
+
+/// All languages. A clone is cheap.
+#[derive(Clone)]
+pub struct Catalog {
+    languages: Arc<[LocalizedTexts]>,
+    default: LocalizedTexts,
+}
+
+/// The texts of one language, with the time zone in which they show times. A clone is cheap.
+#[derive(Clone)]
+pub struct LocalizedTexts {
+    language: Arc<Language>,
+    zone: TimeZone,
+}
+
+struct Language {
+    code: String,
+    bundle: Bundle,
+    certificate: delivery_certificate::Texts,
+    /// The ids that fall back to English.
+    missing: Vec<String>,
+}
+
+impl Catalog {
+    /// The built-in languages, and the files `CODE.ftl` in `directory`. `default` is for readers without a preference,
+    /// and falls back to English if it is unknown.
+    ///
+    /// # Errors
+    ///
+    /// Names the file, and its syntax error, unknown id or unknown variable.
+    pub fn open(directory: Option<&Path>, default: &str) -> anyhow::Result<Self> {
+        let mut own = directory.map(read_directory).transpose()?.unwrap_or_default();
+        let built_in =
+            BUILT_IN.map(|(code, text)| (code.to_owned(), text, own.remove(code).unwrap_or_default()));
+        let added = own.into_iter().map(|(code, text)| (code, "", text));
+        let languages = built_in.into_iter().chain(added).map(|(code, built_in, own)| {
+            let language = Language::new(&code, built_in, &own).with_context(|| format!("{code}.ftl"))?;
+            Ok(LocalizedTexts { language: Arc::new(language), zone: TimeZone::UTC })
+        });
+        let languages: Arc<[LocalizedTexts]> = languages.collect::<anyhow::Result<_>>()?;
+        let english = languages.first().context("no translation is available in any language")?.clone();
+        let catalog = Self { languages, default: english };
+        Ok(Self { default: catalog.get(default).clone(), ..catalog })
+    }
+
+    /// The language of this code (BCP 47). `de-AT` is German, unless the provider has a file for it.
+    pub fn find(&self, code: &str) -> Option<&LocalizedTexts> {
+        let code = code.trim().replace('_', "-");
+        let exact = |code: &str| self.iter().find(|texts| texts.code().eq_ignore_ascii_case(code));
+        exact(&code).or_else(|| exact(code.split('-').next()?))
+    }
+
+    /// The language of this code, else the default.
+    pub fn get(&self, code: &str) -> &LocalizedTexts {
+        self.find(code).unwrap_or(&self.default)
+    }
+
+    /// The most preferred available language in an `Accept-Language` header (RFC 9110 §12.5.4).
+    pub fn accepted(&self, header: &str) -> Option<&LocalizedTexts> {
+        let weighed = |wanted: &str| {
+            let (code, parameters) = wanted.split_once(';').unwrap_or((wanted, ""));
+            let weight = parameters.trim().strip_prefix("q=").and_then(|weight| weight.parse().ok());
+            Some((self.find(code)?, weight.unwrap_or(1.0_f32)))
+        };
+        let wanted = header.split(',').filter_map(weighed).filter(|(_, weight)| *weight > 0.0);
+        wanted.reduce(|best, next| if next.1 > best.1 { next } else { best }).map(|(texts, _)| texts)
+    }
+
+    /// All languages, English first.
+    pub fn iter(&self) -> impl Iterator<Item = &LocalizedTexts> {
+        self.languages.iter()
+    }
+}
+
+impl LocalizedTexts {
+    /// The language's code, such as `de`.
+    pub fn code(&self) -> &str {
+        &self.language.code
+    }
+
+    /// The same texts with times in this zone.
+    #[must_use]
+    pub fn in_zone(&self, zone: &TimeZone) -> Self {
+        Self { language: Arc::clone(&self.language), zone: zone.clone() }
+    }
+
+    /// The ids that this language lacks.
+    pub fn missing(&self) -> &[String] {
+        &self.language.missing
+    }
+
+    pub(crate) fn certificate(&self) -> &delivery_certificate::Texts {
+        &self.language.certificate
+    }
+
+    /// A text without variables.
+    pub(crate) fn get(&self, id: &str) -> String {
+        self.format(id, &[])
+    }
+
+    /// A text with these variables. The result is plain text: the caller must escape it for HTML.
+    pub(crate) fn format(&self, id: &str, variables: &[(&str, &str)]) -> String {
+        let shown = variables.iter().map(|&(name, value)| match name {
+            "sender" | "recipient" | "address" => (name, crate::idn::readable(value)),
+            _ => (name, value.to_owned()),
+        });
+        self.render(id, &shown.collect())
+    }
+
+    fn render(&self, id: &str, variables: &FluentArgs<'_>) -> String {
+        let (bundle, mut errors) = (&self.language.bundle, Vec::new());
+        let pattern = bundle.get_message(id).and_then(|message| message.value());
+        let text = pattern.map(|pattern| bundle.format_pattern(pattern, Some(variables), &mut errors));
+        let is_complete = text.is_some() && errors.is_empty();
+        #[cfg(test)]
+        assert!(is_complete, "the text {id} is missing or incomplete: {errors:?}");
+        if !is_complete {
+            tracing::error!(
+                id,
+                language = self.code(),
+                ?errors,
+                "a translated text is missing or incomplete"
+            );
+        }
+        text.map_or_else(|| id.to_owned(), |text| text.replace('\n', " "))
+    }
+}
+
+impl Language {
+    fn new(code: &str, built_in: &str, own: &str) -> anyhow::Result<Self> {
+        let bundle = bundle(code, &[ENGLISH, built_in, own])?;
+        if !own.is_empty() {
+            check_texts(&bundle, own)?;
+        }
+        let present: BTreeSet<&str> = ids(built_in).chain(ids(own)).collect();
+        let missing = ids(ENGLISH).filter(|id| !present.contains(id)).map(str::to_owned).collect();
+        Ok(Self {
+            code: code.to_owned(),
+            bundle,
+            certificate: delivery_certificate::Texts::new(code, own)?,
+            missing,
+        })
+    }
+}
+
+/// Later sources override earlier ones.
+fn bundle(code: &str, sources: &[&str]) -> anyhow::Result<Bundle> {
+    let locale =
+        code.parse().map_err(|_| anyhow!("the file name is not a language code, such as nl or pt-BR"))?;
+    let mut bundle = Bundle::new_concurrent(vec![locale]);
+    // Isolation marks would end up in subjects, codes and addresses that people copy.
+    bundle.set_use_isolating(false);
+    for source in sources {
+        let resource = FluentResource::try_new((*source).to_owned()).map_err(|(_, errors)| {
+            let error = errors.first();
+            let before = error.and_then(|error| source.get(..error.pos.start)).unwrap_or_default();
+            anyhow!(
+                "line {}: {}",
+                before.matches('\n').count() + 1,
+                error.map(ToString::to_string).unwrap_or_default()
+            )
+        })?;
+        bundle.add_resource_overriding(resource);
+    }
+    Ok(bundle)
+}
+
+/// The ids of a file's messages.
+fn ids(source: &str) -> impl Iterator<Item = &str> {
+    let lines = source.lines().filter(|line| line.starts_with(|first: char| first.is_ascii_alphabetic()));
+    lines.filter_map(|line| Some(line.split_once('=')?.0.trim_end()))
+}
+
+/// Refuses a provider's text that would never be shown, or only with a gap.
+fn check_texts(own: &Bundle, source: &str) -> anyhow::Result<()> {
+    let english = bundle("en", &[ENGLISH])?;
+    for id in ids(source).filter(|id| !id.starts_with(CERTIFICATE_PREFIX)) {
+        ensure!(
+            english.has_message(id),
+            "the translation has an unknown message ID, {id:?}: `fairpost-gateway texts` lists the valid ones"
+        );
+        let known = variables(&english, id)?;
+        if let Some(unknown) = variables(own, id)?.difference(&known).next() {
+            let known = known.iter().map(|name| format!("${name}")).collect::<Vec<_>>();
+            bail!(
+                "the translated message {id:?} uses the unknown variable ${unknown}; its variables are: {}",
+                known.join(", ")
+            );
+        }
+    }
+    Ok(())
+}
+
+fn variables(bundle: &Bundle, id: &str) -> anyhow::Result<BTreeSet<String>> {
+    let pattern = bundle.get_message(id).and_then(|message| message.value());
+    let mut errors = Vec::new();
+    bundle.format_pattern(
+        pattern.with_context(|| format!("the translated message {id:?} is empty"))?,
+        None,
+        &mut errors,
+    );
+    let name = |error| match error {
+        FluentError::ResolverError(ResolverError::Reference(ReferenceKind::Variable { id })) => Ok(id),
+        other => Err(anyhow!("the text {id:?}: {other}")),
+    };
+    errors.into_iter().map(name).collect()
+}
+
+/// The provider's files, by language code.
+fn read_directory(directory: &Path) -> anyhow::Result<BTreeMap<String, String>> {
+    let mut files = BTreeMap::new();
+    for entry in std::fs::read_dir(directory).with_context(|| directory.display().to_string())? {
+        let path = entry?.path();
+        let name = path.file_name().unwrap_or_default().to_string_lossy().to_ascii_lowercase();
+        let Some(code) = name.strip_suffix(".ftl").filter(|code| !code.starts_with('.')) else { continue };
+        ensure!(path.metadata()?.len() <= MAX_FILE_BYTES, "{name} has more than {MAX_FILE_BYTES} bytes");
+        let bytes = std::fs::read(&path).with_context(|| path.display().to_string())?;
+        let is_marked = [b"\xff\xfe", b"\xfe\xff"].iter().any(|mark| bytes.starts_with(*mark));
+        ensure!(is_marked || std::str::from_utf8(&bytes).is_ok(), "{name} is not UTF-8: save it as UTF-8");
+        files.insert(code.replace('_', "-"), armor::text(&bytes).replace("\r\n", "\n"));
+    }
+    Ok(files)
+}
+
+/// The built-in file of a language, as a template for a provider's own.
+pub fn built_in_file(code: &str) -> Option<&'static str> {
+    BUILT_IN.iter().find(|(known, _)| known.eq_ignore_ascii_case(code)).map(|(_, text)| *text)
+}

@@ -1,0 +1,8 @@
+//! What knows nothing of a mail's path: translations, domain names, metrics and the local machine.
+//!
+//! May use: nothing else.
+
+pub mod i18n;
+pub(crate) mod idn;
+pub(crate) mod loopback_and_user;
+pub mod metrics;

@@ -1,0 +1,12 @@
+//! A mail's path from sealing to its delivery certificate, the gateway's own mails, and the context that all share.
+//!
+//! May use: `services`, `storage`, `config`, `model`, `common`.
+
+pub mod brand;
+pub mod certify_mail;
+pub mod evidence;
+pub mod gateway;
+pub(crate) mod health;
+pub(crate) mod message;
+pub mod queue;
+pub mod support;

@@ -1,0 +1,212 @@
+//! Words delivery reports and obstacles for the sender.
+
+use fairpost::Span;
+
+use super::notification::Notification;
+use crate::dsn::Cause;
+use crate::model::{DeliveryReport, Mail, Obstacle, Outage, Stage, Task, TaskOutcome, TimelineEventKind};
+use crate::queue::deliver::NEVER_SENT;
+use crate::store::delivery_reports::NewReport;
+use crate::{Gateway, evidence};
+
+/// In place of a report's id: earlier versions' name for [`Task::Reissue`].
+const REISSUE: &str = "reissue";
+/// How long a report waits for a mail whose certificate is being written, and may lack it.
+const SETTLING: Span = Span::from_seconds(5);
+
+/// Whether the mail's first certificate is being written.
+async fn is_settling(gateway: &Gateway, mail: &Mail) -> anyhow::Result<bool> {
+    Ok(!mail.stage.is_end() && gateway.store.files().exists(&mail.proof_file()).await?)
+}
+
+/// Brings the certificates of a mail that has ended up to date, and tells its sender of outages that are new to her.
+pub(in crate::delivery::queue) async fn reissue(
+    gateway: &Gateway,
+    mail: Mail,
+) -> anyhow::Result<TaskOutcome> {
+    if is_settling(gateway, &mail).await? {
+        return Ok(TaskOutcome::Again(fairpost::now().plus(SETTLING)));
+    }
+    if mail.stage.is_end() {
+        super::expect_proof(gateway, &mail).await?;
+        evidence::reissue(gateway, &mail).await?;
+        report_outages(gateway, &mail, false).await?;
+    }
+    Ok(TaskOutcome::Done)
+}
+
+/// Makes a report of each outage, once, if the mail has ended unanswered.
+pub(super) async fn report_outages(gateway: &Gateway, mail: &Mail, is_quiet: bool) -> anyhow::Result<()> {
+    if matches!(mail.stage, Stage::Expired | Stage::Withdrawn) && !mail.is_archived {
+        for outage in gateway.store.outages_of(&mail.exchange).await? {
+            // An outage that outlasts the mail is the same one, whenever it ends.
+            let end = mail.decided.unwrap_or(mail.expires).min(mail.expires);
+            let occasion = Outage { ended: outage.ended.min(end), ..outage.clone() }.detail();
+            let report = NewReport::new(
+                DeliveryReport::Blocked(Obstacle::Outage, outage.detail()),
+                occasion.as_bytes(),
+            );
+            gateway.store.file_report(&mail.id, NewReport { is_quiet, ..report }).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Forwards the report with this id to the sender. If it bears on the outcome, the certificate is reissued.
+pub(in crate::delivery::queue) async fn report(
+    gateway: &Gateway,
+    mail: Mail,
+    id: &str,
+) -> anyhow::Result<TaskOutcome> {
+    if id == REISSUE {
+        return Box::pin(reissue(gateway, mail)).await;
+    }
+    if is_settling(gateway, &mail).await? {
+        return Ok(TaskOutcome::Again(fairpost::now().plus(SETTLING)));
+    }
+    let Some((report, original)) = gateway.store.report(&mail.id, id).await? else {
+        return Ok(TaskOutcome::Done);
+    };
+    let is_lost_notification = matches!(report, DeliveryReport::NotificationFailed(_));
+    let is_after_acceptance =
+        matches!(report, DeliveryReport::Blocked(Obstacle::Display | Obstacle::Notice, _));
+    if is_after_acceptance && !mail.stage.is_end() {
+        return Ok(TaskOutcome::Again(fairpost::now().plus(SETTLING)));
+    }
+    let mut is_reissued = is_after_acceptance
+        || matches!(mail.stage, Stage::Expired | Stage::Withdrawn) && !is_lost_notification;
+    if is_reissued && let Err(error) = evidence::reissue(gateway, &mail).await {
+        tracing::warn!(mail = mail.id, "cannot reissue the delivery certificate yet: {error:#}");
+        gateway.store.hurry(&Task::reissue(&mail.id)).await?;
+        is_reissued = false;
+    }
+    if mail.options.is_silent {
+        return Ok(TaskOutcome::Done);
+    }
+    let outcome = match report {
+        DeliveryReport::Accepted { .. } => return Ok(TaskOutcome::Done),
+        DeliveryReport::Delayed(_) | DeliveryReport::Filtered(_) | DeliveryReport::ProviderRefused(_) => {
+            "outcome-delayed"
+        }
+        DeliveryReport::AutoReply => "outcome-reply",
+        _ => "outcome-problem",
+    };
+    let mut notification = Notification::new(gateway, &mail, id, outcome);
+    notification.is_tracked = is_reissued;
+    describe(&mut notification, &report);
+    if is_lost_notification {
+        notification.say(if mail.stage.is_end() { super::end_texts(mail.stage).1 } else { "notify-sent" });
+        notification.show_passphrase_and_warnings();
+    }
+    if !mail.stage.is_end() && report != DeliveryReport::CertificateRejected {
+        notification.say("report-still-open");
+    }
+    if is_reissued && let Some(pdf) = evidence::certificate_without_mail(gateway, &mail).await? {
+        notification.attach_certificate("report-new-certificate", "certificate.pdf", pdf);
+    }
+    let is_unsigned = original.is_some() && gateway.config.has_unsigned_relay();
+    original.into_iter().for_each(|original| notification.attach_mail(original));
+    notification.send(if is_unsigned { &gateway.inbound_relay } else { &gateway.relay }).await??;
+    Ok(TaskOutcome::Done)
+}
+
+fn describe(notification: &mut Notification<'_>, report: &DeliveryReport) {
+    let (text, reason) = match report {
+        DeliveryReport::Accepted { .. } => return,
+        DeliveryReport::Delayed(reason) => ("report-delayed", reason),
+        DeliveryReport::FailedLate(reason) => ("report-failed-late", reason),
+        DeliveryReport::Held(reason) => ("report-held", reason),
+        DeliveryReport::Filtered(reason) => ("report-filtered", reason),
+        DeliveryReport::ProviderRefused(reason) => ("report-provider-refused", reason),
+        DeliveryReport::ReminderFailed(reason) => ("report-reminder-failed", reason),
+        DeliveryReport::NotificationFailed(reason) => ("report-notification-failed", reason),
+        DeliveryReport::AutoReply => return notification.say("report-auto-reply"),
+        DeliveryReport::ConfirmerFailed => return notification.say("report-confirmer-failed"),
+        DeliveryReport::Unknown => return notification.say("report-unknown"),
+        DeliveryReport::CertificateRejected => return notification.say("report-certificate-rejected"),
+        DeliveryReport::BranchFailed { address, reason } => {
+            notification.say_with("report-branch-failed", "address", address);
+            return notification.quote(reason);
+        }
+        DeliveryReport::Blocked(obstacle, reason) => {
+            let text = match obstacle {
+                Obstacle::Code => "report-code-failed",
+                Obstacle::Sms => "report-sms-failed",
+                Obstacle::Login => "report-login-failed",
+                Obstacle::Confirmer => "report-confirmer-failed",
+                Obstacle::Service => "report-answer-failed",
+                Obstacle::LateInvitation => "report-invitation-late",
+                Obstacle::UnsentInvitation => "report-never-arrived",
+                Obstacle::Page => "report-page-failed",
+                Obstacle::File => "report-mail-unavailable",
+                Obstacle::Display => "report-display-failed",
+                Obstacle::Notice => "report-notice-failed",
+                Obstacle::Outage => {
+                    return Outage::from_detail(reason)
+                        .iter()
+                        .for_each(|outage| notification.state_outage(outage));
+                }
+            };
+            notification.say(text);
+            return notification.give_details(reason);
+        }
+    };
+    notification.say(text);
+    notification.quote(reason);
+}
+
+/// Says why a missing answer may not have been the recipient's choice.
+pub(super) async fn explain_silence(
+    gateway: &Gateway,
+    mail: &Mail,
+    notification: &mut Notification<'_>,
+) -> anyhow::Result<()> {
+    let timeline = gateway.store.timeline(&mail.exchange).await?;
+    if let Some(choice) = timeline.iter().rfind(|entry| entry.step.is_choice()) {
+        let accepts = choice.step == TimelineEventKind::ChoseToAccept;
+        notification.say(if accepts { "report-chose-to-accept" } else { "report-chose-to-decline" });
+    }
+    if let Some(entry) = timeline.iter().find(|entry| entry.step == TimelineEventKind::ConfirmationAwaited) {
+        notification.say_with("report-confirmation-awaited", "provider", &entry.detail);
+    }
+    timeline.iter().filter_map(Outage::of_entry).for_each(|outage| notification.state_outage(&outage));
+    let mut reports = gateway.store.reports(&mail.id).await?;
+    reports.dedup_by(|one, other| one.recurs() && one.kind() == other.kind());
+    reports.extend((!mail.detail.is_empty()).then(|| DeliveryReport::FailedLate(mail.detail.clone())));
+    let has_arrived =
+        reports.iter().any(|report| matches!(report, DeliveryReport::Accepted { is_recipients: true, .. }));
+    for report in &reports {
+        match report {
+            DeliveryReport::FailedLate(reason) => {
+                notification.say("report-never-arrived");
+                notification.quote(reason);
+            }
+            DeliveryReport::Delayed(_) | DeliveryReport::ProviderRefused(_) if has_arrived => {}
+            DeliveryReport::Delayed(reason)
+            | DeliveryReport::ProviderRefused(reason)
+            | DeliveryReport::Held(reason)
+            | DeliveryReport::BranchFailed { reason, .. } => {
+                notification.say("report-may-not-have-arrived");
+                notification.quote(reason);
+            }
+            DeliveryReport::Blocked(Obstacle::Outage, _) => {}
+            DeliveryReport::CertificateRejected => notification.say("report-could-not-answer"),
+            DeliveryReport::ConfirmerFailed
+            | DeliveryReport::Blocked(..)
+            | DeliveryReport::ReminderFailed(_) => describe(notification, report),
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// The id of the advice for a mail that is undeliverable for this reason.
+pub(super) fn advice(reason: &str) -> &'static str {
+    match if reason.starts_with(NEVER_SENT) { Cause::Provider } else { Cause::of(reason) } {
+        Cause::Provider => "notify-advice-provider",
+        Cause::Size => "notify-advice-size",
+        Cause::Filter => "notify-advice-filter",
+        Cause::MailboxFull => "notify-advice-full",
+        Cause::Address => "notify-check-address",
+    }
+}

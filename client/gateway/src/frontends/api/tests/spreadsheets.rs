@@ -1,0 +1,58 @@
+//! Runs `bulk.py` on spreadsheets as people keep them.
+
+use super::Site;
+use super::features::values;
+
+/// Whether it succeeded, and all that it printed.
+async fn bulk(site: &Site, rows: impl AsRef<[u8]>, flags: &[&str]) -> (bool, String) {
+    let file = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&file, rows).unwrap();
+    let output = tokio::process::Command::new("python3")
+        .current_dir(env!("CARGO_MANIFEST_DIR"))
+        .args("examples/bulk.py --campaign rent --sender anna@example.org --subject $name".split(' '))
+        .args(flags)
+        .arg(file.path())
+        .arg("src/frontends/api/tests/inputs/letter.txt")
+        .env("FAIRPOST_API", format!("http://{}", site.listen().await))
+        .env("FAIRPOST_KEY", &site.key)
+        .env("no_proxy", "*")
+        .output()
+        .await
+        .unwrap();
+    (output.status.success(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
+}
+
+#[tokio::test]
+async fn one_bad_row_stops_all_letters() {
+    let site = Site::new().await;
+    for (rows, named) in [
+        (include_str!("inputs/first.csv"), "row 3: column `email`"),
+        (include_str!("inputs/gaps.csv"), "row 2: column `amount` is empty"),
+        (include_str!("inputs/gaps.csv"), "row 3: column `amount` has #N/A"),
+        (include_str!("inputs/same-heading.csv"), "one column `email`, and has 2"),
+        ("Name;Email;Amount\nBen;ben@example.net;5\nTotal;;5", "row 3: column `email`"),
+        ("Name,Email,Amount\nBen,ben@example.net,\"5\nIda,ida@example.net,6", "row 2 has a misplaced"),
+    ] {
+        let (is_done, printed) = bulk(&site, rows, &[]).await;
+        assert!(!is_done && printed.contains(named), "{printed}");
+    }
+    let (is_done, printed) = bulk(&site, include_str!("inputs/second.csv"), &["--dry-run"]).await;
+    assert!(is_done && printed.contains("Dear Ida Holm, please pay 980.00 EUR."), "{printed}");
+    assert!(values(&site, "/v1/mails", "mails", "to").await.is_empty());
+}
+
+#[tokio::test]
+async fn edited_spreadsheets_send_each_letter_once() {
+    let site = Site::new().await;
+    let saved_again = "\u{feff}\t\t\r\nAmount\tE-Mail\tName\r\n980\tIDA@example.net\tIda  Holm\r\n";
+    let saved_again: Vec<u8> = saved_again.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    for (rows, total) in [
+        (&b"Name,Email,Amount\nBen Ek,ben@example.net,1250.50"[..], 1),
+        (include_bytes!("inputs/second.csv"), 2),
+        (&saved_again, 2),
+        (b"sep=;\nName;Email;Amount\nIda Holm;ida@example.net;98\nIda Holm;ida@example.net;98", 3),
+    ] {
+        let (is_done, printed) = bulk(&site, rows, &[]).await;
+        assert!(is_done && values(&site, "/v1/mails", "mails", "to").await.len() == total, "{printed}");
+    }
+}

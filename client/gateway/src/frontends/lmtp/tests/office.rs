@@ -1,0 +1,228 @@
+//! Test fixture: a gateway at work with its API and pages, a scripted relay, a resolver and a webhook endpoint.
+
+use axum::routing::post;
+use axum::{Json, Router};
+use mail_parser::{MessageParser, MimeHeaders as _};
+use serde_json::{Value, json};
+use simple_dns::rdata::{MX, RData};
+use simple_dns::{CLASS, Name, Packet, ResourceRecord};
+use tokio::net::UdpSocket;
+use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+
+use super::*;
+use crate::model::{Task, TaskOutcome};
+use crate::{api, pickup_pages, queue};
+
+/// Only a guard against a hang.
+const HANG: Duration = Duration::from_secs(90);
+
+pub(super) struct Office {
+    pub(super) gateway: Arc<Gateway>,
+    pub(super) postfix: Postfix,
+    pub(super) provider: Provider,
+    heard: UnboundedReceiver<Heard>,
+    unread: Vec<Letter>,
+    webhook: UnboundedReceiver<Value>,
+    client: reqwest::Client,
+    api: String,
+    key: String,
+}
+
+/// A mail that the gateway has sent.
+#[derive(Debug)]
+pub(super) struct Letter {
+    pub(super) return_path: String,
+    /// Its commands MAIL and RCPT.
+    pub(super) envelope: String,
+    pub(super) raw: String,
+    pub(super) text: String,
+    pub(super) files: Vec<String>,
+}
+
+pub(super) fn input(name: &str) -> String {
+    let path = format!("{}/src/frontends/lmtp/tests/inputs/{name}.eml", env!("CARGO_MANIFEST_DIR"));
+    std::fs::read_to_string(path).unwrap().lines().flat_map(|line| [line, "\r\n"]).collect()
+}
+
+pub(super) async fn serve_http(router: Router) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}", listener.local_addr().unwrap());
+    tokio::spawn(axum::serve(listener, router).into_future());
+    url
+}
+
+/// Answers that every domain's mail goes to mx.example.net.
+async fn resolver() -> SocketAddr {
+    let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
+    let (address, mut query) = (socket.local_addr().unwrap(), [0; 512]);
+    tokio::spawn(async move {
+        while let Ok((length, client)) = socket.recv_from(&mut query).await {
+            let mut reply = Packet::parse(&query[..length]).unwrap().into_reply();
+            let record = RData::MX(MX { preference: 10, exchange: Name::new_unchecked("MX.example.net") });
+            reply.answers.push(ResourceRecord::new(reply.questions[0].qname.clone(), CLASS::IN, 60, record));
+            socket.send_to(&reply.build_bytes_vec_compressed().unwrap(), client).await.unwrap();
+        }
+    });
+    address
+}
+
+impl Office {
+    pub(super) async fn new(tables: &str) -> Self {
+        Self::with_relay(tables, willing).await
+    }
+
+    pub(super) async fn with_relay(
+        tables: &str,
+        script: impl Fn(&str) -> Option<&'static str> + Send + Sync + 'static,
+    ) -> Self {
+        let script = move |command: &str| {
+            if command.starts_with("EHLO") { Some("250-mx\r\n250 DSN\r\n") } else { script(command) }
+        };
+        let (provider, (relay, heard), (calls, webhook)) =
+            (Provider::new(), serve_relay(script).await, unbounded_channel());
+        let hook = serve_http(
+            Router::new().route("/", post(async move |Json(event): Json<Value>| drop(calls.send(event)))),
+        )
+        .await;
+        let (pages, api) = (
+            TcpListener::bind("127.0.0.1:0").await.unwrap(),
+            TcpListener::bind("127.0.0.1:0").await.unwrap(),
+        );
+        let config = provider.config(&format!(
+            "evidence.posting = false\nsubmission.listen = '127.0.0.1:0'\n\
+             relay = {{ address = '{relay}', connections = 1, resolver = '{}' }}\n\
+             api = {{ listen = '127.0.0.1:0', internal_webhooks = ['{hook}'] }}\n\
+             pickup = {{ listen = '127.0.0.1:0', url = 'http://{}', authority = 'ca' }}\n{tables}",
+            resolver().await,
+            pages.local_addr().unwrap()
+        ));
+        let (gateway, url) =
+            (Gateway::open(config).await.unwrap(), format!("http://{}/v1", api.local_addr().unwrap()));
+        tokio::spawn(queue::work(Arc::clone(&gateway), || {}));
+        tokio::spawn(pickup_pages::serve(Arc::clone(&gateway), pages));
+        tokio::spawn(api::serve(Arc::clone(&gateway), api));
+        let key = api::keys::add(gateway.store.database(), &gateway.config, "example.org", "Tests")
+            .await
+            .unwrap()
+            .1;
+        let postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+        let client = reqwest::Client::builder().no_proxy().build().unwrap();
+        let office =
+            Self { gateway, postfix, provider, heard, unread: Vec::new(), webhook, client, api: url, key };
+        office.post("/webhooks", &json!({"url": hook})).await;
+        office
+    }
+
+    pub(super) async fn post(&self, path: &str, body: &Value) -> Value {
+        let request =
+            self.client.post(format!("{}{path}", self.api)).header("content-type", "application/json");
+        let response = request.bearer_auth(&self.key).body(body.to_string()).send().await.unwrap();
+        serde_json::from_slice(&response.error_for_status().unwrap().bytes().await.unwrap()).unwrap()
+    }
+
+    pub(super) async fn get(&self, path: &str) -> reqwest::Response {
+        self.client.get(format!("{}{path}", self.api)).bearer_auth(&self.key).send().await.unwrap()
+    }
+
+    pub(super) async fn json(&self, path: &str) -> Value {
+        serde_json::from_slice(&self.get(path).await.bytes().await.unwrap()).unwrap()
+    }
+
+    /// Submits a mail with these further fields.
+    pub(super) async fn submit(&self, fields: Value) -> Mail {
+        let mut mail =
+            json!({"from": ANNA, "to": "ben@example.net", "subject": "Notice", "text": "The lease ends."});
+        mail.as_object_mut().unwrap().extend(fields.as_object().unwrap().clone());
+        self.gateway
+            .store
+            .mail(self.post("/mails", &mail).await["id"].as_str().unwrap())
+            .await
+            .unwrap()
+            .unwrap()
+    }
+
+    /// Like `submit`, and waits for the invitation.
+    pub(super) async fn invite(&mut self, fields: Value) -> (Mail, Letter) {
+        let mail = self.submit(fields).await;
+        self.event("mail.sent").await;
+        (mail, self.letter("/m/").await)
+    }
+
+    /// Waits for a mail with these words.
+    pub(super) async fn letter(&mut self, words: &str) -> Letter {
+        let mut envelope = String::new();
+        loop {
+            if let Some(place) = self.unread.iter().position(|letter| letter.text.contains(words)) {
+                return self.unread.remove(place);
+            }
+            let heard = tokio::time::timeout(HANG, self.heard.recv()).await;
+            match heard
+                .unwrap_or_else(|_| {
+                    panic!(
+                        "no {words:?} in {:?}",
+                        self.unread.iter().map(|one| &one.text).collect::<Vec<_>>()
+                    )
+                })
+                .unwrap()
+            {
+                Heard::Command(command) if command.starts_with("MAIL") => envelope = command,
+                Heard::Command(command) => envelope += &format!(" {command}"),
+                Heard::Connection => {}
+                Heard::Mail(raw) => {
+                    let parsed = MessageParser::new().parse(&raw).unwrap();
+                    self.unread.push(Letter {
+                        return_path: envelope.split(['<', '>']).nth(1).unwrap().to_owned(),
+                        envelope: envelope.clone(),
+                        text: parsed.body_text(0).unwrap().into_owned(),
+                        files: parsed
+                            .attachments()
+                            .filter_map(|file| Some(file.attachment_name()?.to_owned()))
+                            .collect(),
+                        raw: raw.clone(),
+                    });
+                }
+            }
+        }
+    }
+
+    /// Waits for a webhook call with this type of event or of report, and skips others.
+    pub(super) async fn event(&mut self, kind: &str) -> Value {
+        loop {
+            let event = tokio::time::timeout(HANG, self.webhook.recv()).await.expect(kind).unwrap();
+            if event["type"] == kind || event["report"]["type"] == kind {
+                return event;
+            }
+        }
+    }
+
+    /// Delivers a report about this mail. Returns whether the gateway acted on it.
+    pub(super) async fn report(&mut self, letter: &Letter, report: &str) -> bool {
+        let answers = self.postfix.send("", &[&letter.return_path], report).await;
+        assert!(answers[0].starts_with("250 "), "{answers:?}");
+        answers[0].ends_with("noted")
+    }
+
+    pub(super) async fn shown(&self, mail: &Mail) -> Value {
+        self.json(&format!("/mails/{}", mail.id)).await
+    }
+
+    /// Submits a form on the mail's page.
+    pub(super) async fn press(&self, mail: &Mail, action: &str, form: &[(&str, &str)]) -> String {
+        let link = self.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
+        let page = crate::smtp::page(&self.gateway.config, &link).unwrap();
+        self.client.post(format!("{page}/{action}")).form(form).send().await.unwrap().text().await.unwrap()
+    }
+
+    /// Ends the mail as the cluster's verdict would.
+    pub(super) async fn end(&self, mail: &Mail, stage: Stage) {
+        let outcome = TaskOutcome::Reached { stage, at: Some(fairpost::now()) };
+        self.gateway.store.complete(&Task::Follow { mail: mail.id.clone() }, &outcome).await.unwrap();
+    }
+
+    pub(super) async fn finished(&self, task: Task) {
+        let mut changes = self.gateway.store.watch_tasks();
+        while self.gateway.store.has_task(&task).await.unwrap() {
+            changes.changed().await.unwrap();
+        }
+    }
+}

@@ -1,0 +1,111 @@
+//! The sender's provider gets the confirmation, or tells the recipient what is missing.
+
+use anyhow::Context as _;
+use axum::http::StatusCode;
+use axum::response::Response;
+use fairpost::confirmation::{self, Confirmation};
+use fairpost::{SealedMail, Verdict};
+use fairpost_proto::cose::unverified_payload;
+use maud::html;
+use tokio::task::spawn_blocking;
+
+use crate::confirmers::Refusal;
+use crate::model::Obstacle;
+use crate::pickup_pages::accept_or_decline::DecisionForm;
+use crate::pickup_pages::cluster_and_smtp_calls::RecipientRequest;
+use crate::pickup_pages::request_context::MailPageContext;
+use crate::pickup_pages::{landing, layout, read_mail};
+use crate::{metrics, user_certificate_ca};
+
+pub(in crate::frontends::pickup_pages) enum Obtained {
+    /// The answer may be signed, with this confirmation if the mail needs one.
+    Ready(Option<Vec<u8>>),
+    /// This page says what the recipient has to do.
+    Pending(Response),
+}
+
+/// Asks the mail's confirming provider, if it has one. The recipient has passed all of this provider's checks.
+pub(in crate::frontends::pickup_pages) async fn check(
+    visit: &MailPageContext,
+    typed: &DecisionForm,
+    request: RecipientRequest,
+) -> anyhow::Result<Obtained> {
+    let Some((mail, name)) = visit.mail.as_ref().zip(visit.confirmer()) else {
+        return Ok(Obtained::Ready(None));
+    };
+    let store = &visit.pickup.gateway.store;
+    // The second provider must not be blamed for it.
+    if store.files().read_usable(&mail.sealed_file()).await?.is_none() {
+        store.add_obstacle(&mail.exchange, Obstacle::File, "").await?;
+        return Ok(Obtained::Pending(read_mail::storage_fault(visit)));
+    }
+    let mut is_declining = request == RecipientRequest::Decline;
+    let fetched = fetch(visit, name, typed.resend == "yes").await;
+    let refusal = fetched.as_ref().err().and_then(|error| Some(error.downcast_ref::<Refusal>()?.0));
+    let is_limited = refusal == Some(StatusCode::TOO_MANY_REQUESTS);
+    metrics::factor_service_called("confirmer", fetched.is_ok() || is_limited);
+    let (status, id) = match fetched {
+        Ok(Some(bytes)) => {
+            let has_declined = unverified_payload::<Confirmation>(&bytes)?.choice == Verdict::Refused;
+            if has_declined == is_declining {
+                return Ok(Obtained::Ready(Some(bytes)));
+            }
+            is_declining = has_declined;
+            (
+                StatusCode::CONFLICT,
+                if has_declined { "confirm-differs-declined" } else { "confirm-differs-accepted" },
+            )
+        }
+        Ok(None) => (StatusCode::OK, "confirm-waiting"),
+        Err(_) if is_limited && typed.resend == "yes" => (StatusCode::TOO_MANY_REQUESTS, "confirm-too-many"),
+        Err(error) => {
+            tracing::warn!(mail = mail.id, confirmer = name, "cannot get a confirmation: {error:#}");
+            let label = visit.pickup.gateway.config.confirmer_label(name);
+            let reason = match refusal {
+                Some(status) => format!("{label} {}", Refusal(status).reason()),
+                None => format!("{label} did not answer, or its confirmation was invalid"),
+            };
+            visit.pickup.gateway.store.add_obstacle(&mail.exchange, Obstacle::Confirmer, &reason).await?;
+            (StatusCode::SERVICE_UNAVAILABLE, "confirm-unavailable")
+        }
+    };
+    let (texts, title) = (&visit.reader.texts, visit.say("confirm-title"));
+    let facts = [
+        ("provider", visit.pickup.gateway.config.confirmer_label(name)),
+        ("recipient", mail.recipient.as_str()),
+        ("sender", mail.sender.as_str()),
+    ];
+    let (action, button) =
+        if is_declining { ("/refuse", "code-decline") } else { ("/accept", "code-accept") };
+    let content = html! {
+        h1 { (title) }
+        p.bad[!status.is_success()] role="status" { (texts.format(id, &facts)) }
+        dl { dt { (texts.get("label-number")) } dd { (super::mail_number(&mail.exchange)) } }
+        form method="post" action=(visit.path(action)) {
+            (landing::hidden(&[("code", &typed.code), ("factor", &typed.factor), ("sure", &typed.sure)]))
+            button { (texts.get(button)) }
+            @if status != StatusCode::CONFLICT {
+                button.second name="resend" value="yes" { (texts.get("confirm-again")) }
+            }
+        }
+    };
+    Ok(Obtained::Pending(layout::page(visit, status, &title, "", &content)))
+}
+
+/// The verified confirmation; `None` while the recipient has not answered the confirming provider.
+async fn fetch(visit: &MailPageContext, name: &str, resend: bool) -> anyhow::Result<Option<Vec<u8>>> {
+    let (gateway, delivery) = (&visit.pickup.gateway, &visit.delivery);
+    // An earlier attempt may have got as far as the certificate.
+    let identity =
+        gateway.vault.decrypt_identity(delivery.identity.as_deref().context("the mail has no key")?)?;
+    if let Some(stored) = identity.chain().ok().and_then(confirmation::embedded_in) {
+        return Ok(Some(stored.to_vec()));
+    }
+    let confirmer = gateway.confirmers.get(name).context("its table in [confirmers] was removed")?;
+    let part =
+        gateway.store.files().read(&delivery.sealed_file()).await?.context("the sealed mail is missing")?;
+    let mail = spawn_blocking(|| SealedMail::read_header(part)).await??;
+    let trust = gateway.clusters.get(&delivery.cluster)?.trust();
+    let recipient_ca = user_certificate_ca::describe(&visit.pickup.settings.authority, trust.view())?;
+    confirmer.ask(mail.nro(), &recipient_ca, trust.view(), visit.reader.texts.code(), resend).await
+}

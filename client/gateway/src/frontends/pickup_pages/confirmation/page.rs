@@ -1,0 +1,151 @@
+//! The confirming provider's page, on which the recipient enters the code and accepts or declines.
+
+use std::sync::Arc;
+
+use axum::Form;
+use axum::extract::rejection::FormRejection;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use axum::response::{IntoResponse as _, Redirect, Response};
+use fairpost::Verdict;
+use fairpost::confirmation::Confirmation;
+use fairpost_proto::cose::{Signed, unverified_payload};
+use fairpost_proto::evidence::Nro;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::signer::Signer;
+use crate::metrics;
+use crate::pickup_pages::one_time_codes::{CodeCheck, OneTimeCodes};
+use crate::pickup_pages::request_context::{LanguageAndBranding, no_mail};
+use crate::pickup_pages::{Pickup, landing, layout};
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(in crate::frontends::pickup_pages) struct Answer {
+    code: String,
+    /// `accept`, `decline`, or `decline-sure` after the question that follows `decline`.
+    choice: String,
+}
+
+/// `GET /c/LINK`, which changes nothing, and `POST /c/LINK`.
+pub(in crate::frontends::pickup_pages) async fn serve(
+    State(pickup): State<Arc<Pickup>>,
+    Path(link): Path<String>,
+    (method, uri, headers): (Method, Uri, HeaderMap),
+    form: Result<Form<Answer>, FormRejection>,
+) -> Response {
+    let reader = LanguageAndBranding::of(&pickup, &uri, &headers, None, None);
+    let answer = (method == Method::POST).then(|| form.map(|Form(answer)| answer).unwrap_or_default());
+    Box::pin(respond(&pickup, &reader, &link, answer))
+        .await
+        .unwrap_or_else(|error| layout::failure(&reader, &error))
+}
+
+async fn respond(
+    pickup: &Pickup,
+    reader: &LanguageAndBranding,
+    link: &str,
+    answer: Option<Answer>,
+) -> anyhow::Result<Response> {
+    let (gateway, texts, now) = (&pickup.gateway, &reader.texts, fairpost::now());
+    let Some(request) = gateway.store.confirmation_request(link, now).await? else {
+        return Ok(no_mail(reader));
+    };
+    let page = Page { reader, nro: Signed::parse(&request.nro)?, path: format!("{}/c/{link}", pickup.base) };
+    if let Some(confirmation) = &request.confirmation {
+        return Ok(page.done(unverified_payload::<Confirmation>(confirmation)?.choice));
+    }
+    let Some(answer) = answer else { return Ok(page.form(None)) };
+    let problem =
+        match OneTimeCodes::of(gateway).check(&super::code_key(&page.nro), &answer.code, now).await? {
+            CodeCheck::Right => None,
+            CodeCheck::Missing => Some(texts.get("code-missing")),
+            CodeCheck::Old => Some(texts.get("confirm-code-old")),
+            CodeCheck::Closed(until) => {
+                Some(texts.format("factor-closed", &[("time", &texts.until(now, until))]))
+            }
+            CodeCheck::Wrong(left) => {
+                metrics::code_wrong();
+                Some(texts.format("code-wrong", &[("left", &left.to_string())]))
+            }
+        };
+    let choice = match (problem, answer.choice.as_str()) {
+        (None, "accept") => Verdict::Released,
+        (None, "decline-sure") => Verdict::Refused,
+        (None, "decline") => return Ok(page.ask_again(&answer.code)),
+        (problem, _) => return Ok(page.form(problem)),
+    };
+    let signer = Signer::choose(gateway, &page.nro, &[])?;
+    let confirmation = Box::pin(signer.sign(Confirmation::new(&page.nro, choice, now))).await?;
+    gateway.store.keep_confirmation(link, &confirmation).await?;
+    tracing::info!(exchange = %page.nro.payload().terms.exchange(), %choice, "confirmed a recipient's answer");
+    Ok(Redirect::to(&page.url()).into_response())
+}
+
+struct Page<'p> {
+    reader: &'p LanguageAndBranding,
+    nro: Signed<Nro>,
+    path: String,
+}
+
+impl Page<'_> {
+    fn url(&self) -> String {
+        format!("{}?lang={}", self.path, self.reader.texts.code())
+    }
+
+    fn say(&self, id: &str) -> String {
+        let sender = self.nro.payload().terms.sender.address.as_str();
+        self.reader.texts.format(id, &[("sender", sender), ("provider", &self.reader.brand.provider.name)])
+    }
+
+    fn render(&self, status: StatusCode, title: &str, content: &Markup) -> Response {
+        let title = self.say(title);
+        let content = html! {
+            h1 { (title) }
+            dl { @for (label, value) in super::facts(&self.nro, &self.reader.texts) { dt { (label) } dd { (value) } } }
+            (content)
+        };
+        layout::document(self.reader, status, &title, &self.path, &content)
+    }
+
+    fn form(&self, problem: Option<String>) -> Response {
+        let content = html! {
+            p { (self.say("confirm-why")) " " (self.say("confirm-final")) }
+            form method="post" action=(self.url()) {
+                label for="code" { (self.say("confirm-code-label")) }
+                @if let Some(problem) = &problem { p.bad #problem role="alert" { (problem) } }
+                input #code name="code" inputmode="numeric" autocomplete="one-time-code" maxlength="20" required
+                    autofocus aria-describedby=[problem.is_some().then_some("problem")];
+                div {
+                    button name="choice" value="accept" { (self.say("confirm-accept")) }
+                    button.second name="choice" value="decline" { (self.say("code-decline")) }
+                }
+            }
+        };
+        self.render(
+            if problem.is_some() { StatusCode::UNPROCESSABLE_ENTITY } else { StatusCode::OK },
+            "confirm-title",
+            &content,
+        )
+    }
+
+    fn ask_again(&self, code: &str) -> Response {
+        let content = html! {
+            p { (self.say("decline-meaning")) }
+            form method="post" action=(self.url()) {
+                (landing::hidden(&[("code", code), ("choice", "decline-sure")]))
+                button.final { (self.say("decline-sure")) }
+                a.button.second href=(self.url()) { (self.say("decline-back")) }
+            }
+        };
+        self.render(StatusCode::OK, "decline-title", &content)
+    }
+
+    fn done(&self, choice: Verdict) -> Response {
+        let answer =
+            if choice == Verdict::Released { "confirm-done-accepted" } else { "confirm-done-declined" };
+        let content = html! { p { (self.say(answer)) } p.note { (self.say("confirm-done-next")) } };
+        self.render(StatusCode::OK, "confirm-done-title", &content)
+    }
+}

@@ -1,0 +1,183 @@
+//! The confirming provider's side of the protocol in [`crate::confirmers`].
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::ensure;
+use axum::extract::{Query, Request, State};
+use axum::http::StatusCode;
+use axum::http::header::{AUTHORIZATION, CONTENT_TYPE};
+use axum::response::{IntoResponse as _, Response};
+use fairpost::Address;
+use fairpost::confirmation::{Confirmation, parse_fingerprint};
+use fairpost::spool::Spool;
+use fairpost_proto::cose::{Payload as _, Signed, unverified_payload};
+use fairpost_proto::evidence::{Nro, check_nro};
+use fairpost_proto::ids::Digest;
+use serde::Deserialize;
+
+use super::signer::{self, Signer};
+use crate::clusters::Cluster;
+use crate::confirmers::Refusal;
+use crate::message::{Message, TextBlock};
+use crate::model::{address_hash, random_id};
+use crate::pickup_pages::Pickup;
+use crate::pickup_pages::cluster_and_smtp_calls::ReinjectionRoute;
+use crate::pickup_pages::one_time_codes::{HOUR, IssueResult, OneTimeCodes};
+use crate::smtp::ReturnPath;
+use crate::store::one_time_codes::CodeRecord;
+use crate::{Gateway, metrics};
+
+/// How many mails one provider can have sent to one recipient in an hour.
+const MAX_MAILS: u32 = 20;
+const TRUST_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(in crate::frontends::pickup_pages) struct Parameters {
+    lang: String,
+    resend: bool,
+    cas: String,
+}
+
+impl Parameters {
+    fn wanted_cas(&self) -> Vec<Digest> {
+        self.cas.split(',').filter_map(|text| parse_fingerprint(text).ok()).collect()
+    }
+}
+
+/// `POST /confirmations`
+pub(in crate::frontends::pickup_pages) async fn answer(
+    State(pickup): State<Arc<Pickup>>,
+    Query(parameters): Query<Parameters>,
+    request: Request,
+) -> Response {
+    let token =
+        request.headers().get(AUTHORIZATION).and_then(|value| value.as_bytes().strip_prefix(b"Bearer "));
+    let Some(provider) = token.and_then(|token| pickup.served_providers.get(&Digest::of(token))) else {
+        return StatusCode::UNAUTHORIZED.into_response();
+    };
+    let nro = match axum::body::to_bytes(request.into_body(), Nro::MAX_BYTES).await {
+        Ok(body) if body.is_empty() => return probe(&pickup.gateway, &parameters).into_response(),
+        Ok(body) => Box::pin(verified(&pickup.gateway, &body)).await,
+        Err(_) => return StatusCode::PAYLOAD_TOO_LARGE.into_response(),
+    };
+    let (status, error) = match nro {
+        Ok(nro) => match Box::pin(advance(&pickup, provider, &nro, &parameters)).await {
+            Ok(response) => return response,
+            Err(error) => (
+                error.downcast_ref::<Refusal>().map_or(StatusCode::INTERNAL_SERVER_ERROR, |one| one.0),
+                error,
+            ),
+        },
+        Err(error) => (StatusCode::UNPROCESSABLE_ENTITY, error),
+    };
+    tracing::warn!(provider, "cannot serve a request for a confirmation: {error:#}");
+    status.into_response()
+}
+
+/// The answer to another gateway's `check`.
+fn probe(gateway: &Gateway, parameters: &Parameters) -> StatusCode {
+    let (wanted, mut trusts) = (parameters.wanted_cas(), gateway.clusters.iter().map(Cluster::trust));
+    let has_ca = trusts.any(|trust| !signer::own_cas(&gateway.config, trust.view(), &wanted).is_empty());
+    if has_ca { StatusCode::NO_CONTENT } else { Refusal::NO_CA.0 }
+}
+
+async fn verified(gateway: &Gateway, bytes: &[u8]) -> anyhow::Result<Signed<Nro>> {
+    let (nro, now) = (unverified_payload::<Nro>(bytes)?, fairpost::now());
+    ensure!(now < nro.terms.expires, "the mail's deadline has passed");
+    let cluster = signer::cluster_of(gateway, &nro)?;
+    let check = || check_nro(cluster.trust().view(), bytes, now);
+    if check().is_err() {
+        // The sender's CA may be new.
+        drop(tokio::time::timeout(TRUST_TIMEOUT, cluster.client.latest_trust()).await);
+    }
+    Ok(check()?)
+}
+
+async fn advance(
+    pickup: &Pickup,
+    provider: &str,
+    nro: &Signed<Nro>,
+    parameters: &Parameters,
+) -> anyhow::Result<Response> {
+    let (gateway, terms, now) = (&pickup.gateway, &nro.payload().terms, fairpost::now());
+    let signer = Signer::choose(gateway, nro, &parameters.wanted_cas())?;
+    let request = gateway.store.request_confirmation(nro.bytes(), terms.expires).await?;
+    if let Some(confirmation) = request.confirmation {
+        let confirmation = Box::pin(signer.adapt(confirmation)).await?;
+        return Ok(([(CONTENT_TYPE, Confirmation::TYP)], confirmation).into_response());
+    }
+    let (codes, key, recipient) = (OneTimeCodes::of(gateway), super::code_key(nro), &terms.recipient.address);
+    if let Some(code) = codes.current(&key, now).await?.filter(|_| !parameters.resend) {
+        return Ok(
+            if code.is_bounced { StatusCode::BAD_GATEWAY } else { StatusCode::ACCEPTED }.into_response()
+        );
+    }
+    if !may_mail(gateway, provider, recipient).await? {
+        return Ok(StatusCode::TOO_MANY_REQUESTS.into_response());
+    }
+    let IssueResult::Code { code, return_id } = codes.issue(&key, now).await? else {
+        return Ok(StatusCode::TOO_MANY_REQUESTS.into_response());
+    };
+    let mail = write_mail(pickup, nro, &parameters.lang, &request.link, code)?;
+    if let Err(error) =
+        pickup.outside.send(ReinjectionRoute::Signed(ReturnPath::Code(return_id)), recipient, mail).await
+    {
+        tracing::warn!(provider, %error, "cannot mail a recipient for a confirmation");
+        codes.take_back(&key).await?;
+        return Ok(StatusCode::BAD_GATEWAY.into_response());
+    }
+    metrics::code_sent();
+    Ok(StatusCode::ACCEPTED.into_response())
+}
+
+/// Counts a mail. Each provider has its own count, so that none can block another's recipients.
+async fn may_mail(gateway: &Gateway, provider: &str, recipient: &Address) -> anyhow::Result<bool> {
+    let now = fairpost::now();
+    let count = move |record: &mut CodeRecord| {
+        if now >= record.counted_from.plus(HOUR) {
+            (record.counted_from, record.sent) = (now, 0);
+        }
+        (record.made, record.sent) = (now, record.sent.saturating_add(1));
+        Ok(record.sent <= MAX_MAILS)
+    };
+    gateway
+        .store
+        .change_code_record(&format!("confirm-to:{provider}:{}", address_hash(recipient)), count)
+        .await
+}
+
+fn write_mail(
+    pickup: &Pickup,
+    nro: &Signed<Nro>,
+    language: &str,
+    link: &str,
+    code: String,
+) -> anyhow::Result<Spool> {
+    let (brand, texts) = pickup.gateway.presentation(None, language);
+    let (terms, domain) = (&nro.payload().terms, &pickup.gateway.config.domain);
+    let say = |id| {
+        texts.format(id, &[("sender", terms.sender.address.as_str()), ("provider", &brand.provider.name)])
+    };
+    let url = format!("{}/c/{link}", pickup.settings.url.trim_end_matches('/'));
+    let message = Message {
+        trace: Vec::new(),
+        from: (brand.provider.name.clone(), format!("no-reply@{domain}")),
+        to: terms.recipient.address.clone(),
+        subject: say("confirm-mail-subject"),
+        date: fairpost::now(),
+        id: format!("{}@{domain}", random_id()),
+        fields: vec![("Auto-Submitted", "auto-generated".to_owned())],
+        title: say("confirm-title"),
+        blocks: vec![
+            TextBlock::Paragraph(say("confirm-why")),
+            TextBlock::Facts(super::facts(nro, &texts)),
+            TextBlock::Code { label: say("code-mail-code"), code },
+            TextBlock::Link { label: say("confirm-title"), introduction: say("confirm-mail-where"), url },
+            TextBlock::Note(say("confirm-mail-warning")),
+        ],
+        attachments: Vec::new(),
+    };
+    Ok(Spool::of(message.write(&brand, &texts)?)?)
+}

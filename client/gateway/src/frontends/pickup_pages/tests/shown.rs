@@ -1,0 +1,103 @@
+//! Test helpers that build mails and collect everything that the recipient can see or download of one.
+
+use std::path::Path;
+
+use axum::http::StatusCode;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+
+use super::{Page, World};
+use crate::i18n::Catalog;
+
+/// Returns the English text `read-{id}` of the page that shows an opened mail.
+pub(super) fn read(id: &str) -> &'static str {
+    Catalog::open(None, "en").unwrap().get("en").get(&format!("read-{id}")).leak()
+}
+
+pub(super) const PDF: &[u8] = b"%PDF-1.4\n% lease\n";
+/// A one-pixel image.
+pub(super) const GIF: &[u8] =
+    b"GIF89a\x01\0\x01\0\x80\0\0\0\0\0\xff\xff\xff,\0\0\0\0\x01\0\x01\0\0\x02\x02D\x01\0;";
+
+pub(super) struct Shown {
+    pub(super) page: String,
+    pub(super) frame: Page,
+    /// The files that the page links to, in page order.
+    pub(super) files: Vec<(String, Vec<u8>)>,
+}
+
+impl World {
+    pub(super) async fn show(&self, mail: impl AsRef<[u8]>) -> Shown {
+        let delivery = self.deliver(mail).await;
+        let mut browser = self.accept(&delivery).await;
+        let address = format!("/m/{}/mail", delivery.link);
+        let page = browser.get(&address).await;
+        assert_eq!(page.status, StatusCode::OK);
+        let mut files = Vec::new();
+        for link in page.text().split("/mail/files/").skip(1) {
+            let fields: Vec<&str> = link.splitn(4, '"').collect();
+            let file = browser.get(&format!("{address}/files/{}", fields[0])).await;
+            assert_eq!(file.status, StatusCode::OK);
+            files.push((fields[2].to_owned(), file.bytes.to_vec()));
+        }
+        Shown { page: page.text().to_owned(), frame: browser.get(&format!("{address}/text")).await, files }
+    }
+}
+
+impl Shown {
+    /// Returns the body of the page's iframe, or of the page itself if it has none.
+    pub(super) fn text(&self) -> &str {
+        let document = if self.page.contains("<iframe") { self.frame.text() } else { &self.page };
+        document.split_once("<body").unwrap().1
+    }
+
+    pub(super) fn names(&self) -> Vec<&str> {
+        self.files.iter().map(|(name, _)| name.as_str()).collect()
+    }
+
+    pub(super) fn file(&self, name: &str) -> &[u8] {
+        let file = self.files.iter().find(|(listed, _)| listed == name);
+        &file.unwrap_or_else(|| panic!("no {name} in {:?}", self.names())).1
+    }
+
+    /// Returns the omissions that the page lists next to the download link.
+    pub(super) fn omissions(&self) -> Vec<&str> {
+        let Some((_, note)) = self.page.split_once(read("incomplete")) else { return Vec::new() };
+        let (note, _) = note.split_once("</div>").unwrap();
+        assert!(note.contains("/mail/whole"), "{note}");
+        note.split("<li>").skip(1).map(|item| item.split_once("</li>").unwrap().0).collect()
+    }
+
+    /// Asserts that the text has these pieces in this order.
+    #[track_caller]
+    pub(super) fn assert_text(&self, pieces: &[&str]) {
+        let mut rest = self.text();
+        for piece in pieces {
+            rest = rest.split_once(piece).unwrap_or_else(|| panic!("no {piece:?} in {}", self.text())).1;
+        }
+    }
+}
+
+/// Reads a sample mail from the `inputs` directory.
+pub(super) fn input(name: &str) -> Vec<u8> {
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/frontends/pickup_pages/tests/inputs");
+    std::fs::read(directory.join(format!("{name}.eml"))).unwrap()
+}
+
+/// `content_type` may be followed by further header fields.
+pub(super) fn part(content_type: &str, body: &str) -> String {
+    format!("Content-Type: {content_type}\r\n\r\n{body}")
+}
+
+pub(super) fn binary(content_type: &str, body: &[u8]) -> String {
+    let body = STANDARD.encode(body);
+    let lines: Vec<&str> = body.as_bytes().chunks(76).map(|line| str::from_utf8(line).unwrap()).collect();
+    part(&format!("{content_type}\r\nContent-Transfer-Encoding: base64"), &lines.join("\r\n"))
+}
+
+pub(super) fn multipart(subtype: &str, parts: &[String]) -> String {
+    // Longer parts enclose shorter ones, so the length is a boundary that none of them has.
+    let boundary = parts.concat().len();
+    let body: String = parts.iter().map(|part| format!("--{boundary}\r\n{part}\r\n")).collect();
+    part(&format!("multipart/{subtype}; boundary={boundary}"), &format!("{body}--{boundary}--\r\n"))
+}

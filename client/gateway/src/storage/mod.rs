@@ -1,0 +1,7 @@
+//! Everything that is stored: all SQL, files in directories and buckets, and their encryption.
+//!
+//! May use: `model`.
+
+pub mod encryption_at_rest;
+pub mod files;
+pub mod store;
