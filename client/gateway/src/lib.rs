@@ -10,25 +10,7 @@
 //! cluster's verdict ─▶ queue ─SMTP▶ Postfix ─▶ Anna's inbox, with the certificate
 //! ```
 //!
-//! The layers, top down. A module imports only from those below it, which `tools/check-layers` enforces.
-//!
-//! | module | its job |
-//! |---|---|
-//! | [`check`], [`demo`], [`init`] | checks the set-up; runs a demo on one machine; writes a first configuration |
-//! | [`run`], [`backup`], [`export`] | starts and stops the parts; backs up and restores; exports evidence |
-//! | [`portal`] | the front end for senders |
-//! | [`lmtp`], [`api`], [`pickup_pages`] | front ends for Postfix, programs and recipients |
-//! | [`well_known`], [`monitor`] | front ends for other providers and Prometheus |
-//! | [`queue`] | runs tasks: deliver, post, remind, poll, withdraw, notify, clean up |
-//! | [`certify_mail`], [`evidence`] | seals and stores a mail; writes its delivery certificates |
-//! | [`support`] | finds a recipient's mails, and has an invitation sent again |
-//! | `health` | probes database, files, keys, relay and clusters |
-//! | [`gateway`] | the shared context |
-//! | [`smtp`], [`webhooks`], [`recipient_keys`], [`customers`], [`clusters`] | outgoing adapters |
-//! | [`user_certificate_ca`], [`pdf_seal`], [`sms`], [`oidc`], [`confirmers`] | more outgoing adapters |
-//! | [`brand`], `message` | names and logos; the layout of the gateway's own mails |
-//! | [`store`], [`files`], [`encryption_at_rest`] | all SQL; directories and buckets; encryption |
-//! | [`config`], [`model`], [`i18n`], [`metrics`], `dsn`, `mime` | the bottom layer |
+//! Each directory's `mod.rs` says what belongs there and what it may use, which `tools/check-layers` enforces.
 //!
 //! # Guarantees
 //!
@@ -62,8 +44,3 @@ pub use services::{
     clusters, confirmers, customers, oidc, pdf_seal, recipient_keys, sms, smtp, user_certificate_ca, webhooks,
 };
 pub use storage::{encryption_at_rest, files, store};
-
-use common::{idn, loopback_and_user};
-use delivery::{health, message};
-use frontends::http_transfer;
-use services::{circuit_breaker, ssrf_guard};

@@ -20,10 +20,10 @@ use anyhow::{Context as _, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 
-use crate::Config;
-use crate::files::Files;
-use crate::store::Database;
-use crate::store::snapshot::FileReference;
+use crate::config::Config;
+use crate::storage::files::Files;
+use crate::storage::store::Database;
+use crate::storage::store::snapshot::FileReference;
 
 const DATABASE: &str = "gateway.db";
 /// How many files are copied concurrently.

@@ -13,11 +13,12 @@ use fairpost::{Timestamp, trust};
 use fairpost_proto::ids::ClusterId;
 use serde::Serialize;
 
-use crate::files::SpooledBuffer;
+use crate::delivery::evidence;
+use crate::delivery::gateway::Gateway;
 use crate::model::{AddressOrDomain, Mail, spreadsheet_cell};
-use crate::store::millis;
-use crate::store::paginated_queries::MailFilter;
-use crate::{Gateway, evidence};
+use crate::storage::files::SpooledBuffer;
+use crate::storage::store::millis;
+use crate::storage::store::paginated_queries::MailFilter;
 
 const PAGE: u32 = 100;
 const POSTING: &str = "posting.cbor";

@@ -23,8 +23,11 @@ use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tracing::{info, warn};
 
-use crate::store::Database;
-use crate::{Config, Gateway, api, health, lmtp, monitor, pickup_pages, portal, queue, well_known};
+use crate::config::Config;
+use crate::delivery::gateway::Gateway;
+use crate::delivery::{health, queue};
+use crate::frontends::{api, lmtp, monitor, pickup_pages, portal, well_known};
+use crate::storage::store::Database;
 pub use reload::request_reload;
 
 /// How long components may take to finish their work at shutdown.
@@ -131,7 +134,7 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
     };
     if config.metrics_listen.is_some() {
         // Before the first probes report to it.
-        crate::metrics::recorder()?;
+        crate::common::metrics::recorder()?;
     }
     if timeout(health::PATIENCE, Box::pin(health::probe(&gateway, true))).await.is_err() {
         gateway.condition.is_unhealthy.store(true, std::sync::atomic::Ordering::Relaxed);

@@ -1,5 +1,7 @@
 //! The gateway's configuration: one TOML file, and optionally one more for each customer.
 //!
+//! May use: `model`.
+//!
 //! Relative paths are relative to the file's own directory. An unknown key is an error, so that a typo can't silently
 //! select a default. Environment variables (`FAIRPOST_GATEWAY_…`, with a double underscore between table and key)
 //! override the file.

@@ -11,8 +11,8 @@ use fairpost::delivery_certificate::{self, Logo};
 use jiff::tz::TimeZone;
 use url::Url;
 
+use crate::common::i18n::LocalizedTexts;
 use crate::config::{BrandingAndMailDefaults, Config};
-use crate::i18n::LocalizedTexts;
 use crate::model::{display_line, domain};
 
 /// Every invitation carries the logo, and must still fit Postfix's limit with the largest mail.

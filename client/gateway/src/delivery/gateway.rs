@@ -10,20 +10,20 @@ use anyhow::Context as _;
 use fairpost::Address;
 use tokio::sync::watch;
 
-use crate::brand::{Brand, Brands};
-use crate::clusters::ClusterPool;
+use crate::common::i18n::{Catalog, LocalizedTexts};
 use crate::config::Config;
-use crate::confirmers::Confirmer;
-use crate::customers::Customers;
-use crate::encryption_at_rest::StorageCipher;
-use crate::i18n::{Catalog, LocalizedTexts};
-use crate::oidc::OpenIdProvider;
-use crate::pdf_seal::PdfSealer;
-use crate::recipient_keys::RecipientKeyLookup;
-use crate::sms::SmsService;
-use crate::smtp::Relay;
-use crate::store::Store;
-use crate::webhooks::Webhooks;
+use crate::delivery::brand::{Brand, Brands};
+use crate::services::clusters::ClusterPool;
+use crate::services::confirmers::Confirmer;
+use crate::services::customers::Customers;
+use crate::services::oidc::OpenIdProvider;
+use crate::services::pdf_seal::PdfSealer;
+use crate::services::recipient_keys::RecipientKeyLookup;
+use crate::services::sms::SmsService;
+use crate::services::smtp::Relay;
+use crate::services::webhooks::Webhooks;
+use crate::storage::encryption_at_rest::StorageCipher;
+use crate::storage::store::Store;
 
 /// A gateway's configuration, store and clients of other services, which all of its parts share.
 #[derive(Clone)]

@@ -5,8 +5,8 @@ use serde::Serialize;
 use utoipa::ToSchema;
 
 use crate::model::{Mail, SecondFactor, Stage, Task, TimelineEventKind};
-use crate::store::staff_actions::{SUPPORT, StaffAction};
-use crate::store::{Result, Store};
+use crate::storage::store::staff_actions::{SUPPORT, StaffAction};
+use crate::storage::store::{Result, Store};
 
 const MAX_LISTED: u32 = 100;
 /// How many invitations a mail may get within an hour.
@@ -71,7 +71,7 @@ pub enum Refusal {
     )]
     TooOften,
     #[error(transparent)]
-    Store(#[from] crate::store::Error),
+    Store(#[from] crate::storage::store::Error),
 }
 
 /// The newest mails to this address.

@@ -3,7 +3,7 @@
 //! May use: `delivery`, `services`, `storage`, `config`, `model`, `common`.
 
 pub mod api;
-pub(crate) mod http_transfer;
+mod http_transfer;
 pub mod lmtp;
 pub mod monitor;
 pub mod pickup_pages;

@@ -1,4 +1,6 @@
 //! The types that all layers share.
+//!
+//! May use: `common`.
 
 mod access_scope;
 pub(crate) mod address_list;

@@ -16,8 +16,8 @@ use futures::future::join_all;
 use rand::Rng as _;
 use tokio::time::{sleep, timeout};
 
-use crate::circuit_breaker::CircuitBreaker;
 use crate::config::Cluster as Settings;
+use crate::services::circuit_breaker::CircuitBreaker;
 
 const DAY: Duration = Duration::from_secs(86_400);
 /// How long a submission waits to hear whether a certificate was revoked.

@@ -2,7 +2,7 @@
 //!
 //! May use: `storage`, `config`, `model`, `common`.
 
-pub(crate) mod circuit_breaker;
+mod circuit_breaker;
 pub mod clusters;
 pub mod confirmers;
 pub mod customers;
@@ -11,6 +11,6 @@ pub mod pdf_seal;
 pub mod recipient_keys;
 pub mod sms;
 pub mod smtp;
-pub(crate) mod ssrf_guard;
+mod ssrf_guard;
 pub mod user_certificate_ca;
 pub mod webhooks;

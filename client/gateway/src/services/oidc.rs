@@ -19,8 +19,9 @@ use sha2::{Digest as _, Sha256};
 use url::{Url, form_urlencoded};
 use zeroize::Zeroizing;
 
+use crate::common::metrics;
+use crate::config;
 use crate::model::{display_line, random_id};
-use crate::{config, metrics};
 use claims::text;
 pub(crate) use claims::{Claims, person_name};
 use endpoints::{Discovery, Reply, SECRET_IN_HEADER, endpoint, is_issuer, secure_url};

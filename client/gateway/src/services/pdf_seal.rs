@@ -5,9 +5,10 @@ use fairpost::pades::{self, Level, PdfSigner, PdfSigningKey, SealedPdf};
 use fairpost::{Timestamp, secret_file};
 use tokio::sync::Mutex;
 
-use crate::circuit_breaker::CircuitBreaker;
+use crate::common::metrics;
+use crate::config;
 use crate::config::SealLevel;
-use crate::{config, metrics};
+use crate::services::circuit_breaker::CircuitBreaker;
 
 /// Seals PDF files.
 pub struct PdfSealer {

@@ -12,7 +12,7 @@ use fairpost::{Address, Identity, Span, Timestamp, Trust};
 use fairpost_proto::cert_chain::{Anchor, Chain};
 use fairpost_proto::cluster_config::View;
 
-use crate::Config;
+use crate::config::Config;
 pub use directory::{HsmToken, create, create_for, read_operator_id};
 pub(crate) use directory::{certificates, copy, hsm_key, issue};
 

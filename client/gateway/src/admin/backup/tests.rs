@@ -1,5 +1,5 @@
 use super::*;
-use crate::Gateway;
+use crate::delivery::gateway::Gateway;
 use crate::testing::{Provider, files_with, postgres, released_gateway, send, stored_file};
 
 const NO_CARDS: &str = "cards.ask_providers = false";

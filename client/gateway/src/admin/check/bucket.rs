@@ -7,8 +7,8 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::{Check, Finding, Severity};
-use crate::Config;
-use crate::files::Files;
+use crate::config::Config;
+use crate::storage::files::Files;
 
 /// The environment file that the systemd units of both the gateway and the cluster's servers read.
 const SHARED_ENVIRONMENT: &str = "/etc/default/fairpost";

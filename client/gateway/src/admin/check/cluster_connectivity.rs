@@ -10,7 +10,7 @@ use tokio::time::timeout;
 
 use super::{Check, Finding, Severity};
 use crate::config::{self, Config};
-use crate::user_certificate_ca::{self, CertifiedUserGroup};
+use crate::services::user_certificate_ca::{self, CertifiedUserGroup};
 
 /// A domain that is nobody's (RFC 2606), and that no CA is bound to.
 const ELSEWHERE: &str = "elsewhere.invalid";

@@ -7,8 +7,9 @@ use fairpost::{Address, Trust};
 use tokio::time::timeout;
 
 use super::{Check, Finding};
-use crate::confirmers::{Confirmer, served_providers};
-use crate::{Config, user_certificate_ca};
+use crate::config::Config;
+use crate::services::confirmers::{Confirmer, served_providers};
+use crate::services::user_certificate_ca;
 
 pub(super) async fn look(config: &Config, clusters: &[Trust], patience: Duration) -> Vec<Finding> {
     let advice = "recipients of mails that need a confirmation can't answer until this is fixed: see \

@@ -9,10 +9,10 @@ use anyhow::Context as _;
 use tokio::time::timeout;
 
 use super::{Check, Finding, Severity};
-use crate::Config;
-use crate::encryption_at_rest::StorageCipher;
-use crate::files::Files;
-use crate::store::{Database, Store, schema};
+use crate::config::Config;
+use crate::storage::encryption_at_rest::StorageCipher;
+use crate::storage::files::Files;
+use crate::storage::store::{Database, Store, schema};
 
 /// How long database and files may take to answer.
 const TIMEOUT: Duration = Duration::from_secs(10);

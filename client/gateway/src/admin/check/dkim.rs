@@ -11,9 +11,9 @@ use tokio::time::timeout;
 
 use super::postfix::Postfix;
 use super::{Check, Finding, Severity};
-use crate::Config;
-use crate::lmtp::dkim_tag;
-use crate::smtp::dns;
+use crate::config::Config;
+use crate::frontends::lmtp::dkim_tag;
+use crate::services::smtp::dns;
 
 /// The milter protocol's version, the changes that a milter may make, and the steps that it may skip.
 const OPTIONS: [u32; 3] = [6, 0x1ff, 0x37f];

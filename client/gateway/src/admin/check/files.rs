@@ -5,8 +5,10 @@ use std::path::Path;
 
 use super::{Check, Finding, Severity, there};
 
-use crate::encryption_at_rest::StorageCipher;
-use crate::{Config, loopback_and_user, user_certificate_ca};
+use crate::common::loopback_and_user;
+use crate::config::Config;
+use crate::services::user_certificate_ca;
+use crate::storage::encryption_at_rest::StorageCipher;
 
 /// A CA whose certificate expires within this many days should be replaced: adding the next one to a cluster takes
 /// time.

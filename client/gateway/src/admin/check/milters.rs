@@ -7,7 +7,7 @@ use tokio::time::timeout;
 
 use super::postfix::{Postfix, list};
 use super::{Check, Finding, Severity};
-use crate::Config;
+use crate::config::Config;
 
 pub(super) async fn look(postfix: &Postfix, config: &Config, patience: Duration) -> Vec<Finding> {
     let mut checks = Vec::new();

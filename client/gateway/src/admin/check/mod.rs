@@ -37,7 +37,7 @@ use std::time::Duration;
 
 pub use fairpost::diagnostic_report::{Finding, Report, Severity};
 
-use crate::Config;
+use crate::config::Config;
 
 /// One thing that is looked at.
 #[derive(Clone, Copy)]

@@ -6,7 +6,8 @@ use fairpost::address;
 use reqwest::Url;
 
 use super::{Check, Finding, Severity};
-use crate::{Config, user_certificate_ca};
+use crate::config::Config;
+use crate::services::user_certificate_ca;
 
 pub(super) fn look(config: &Config) -> Option<Finding> {
     let (check, ids) =

@@ -9,9 +9,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::time::timeout;
 
 use super::{Check, Finding, Severity};
-use crate::Config;
-use crate::run::ListeningService;
-use crate::smtp::Relay;
+use crate::admin::run::ListeningService;
+use crate::config::Config;
+use crate::services::smtp::Relay;
 
 pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
     let mut checks = Vec::new();

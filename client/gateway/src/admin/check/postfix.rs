@@ -25,7 +25,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::{Check, Finding, Severity, milters};
-use crate::Config;
+use crate::config::Config;
 pub(super) use postconf::{Postfix, list};
 
 /// Where Debian, and other distributions, keep OpenDKIM's configuration.

@@ -9,7 +9,7 @@ use x509_cert::Certificate;
 use x509_cert::der::Decode as _;
 
 use super::{Check, Finding, Severity};
-use crate::Config;
+use crate::config::Config;
 
 /// A web server's certificate with fewer days should have been renewed.
 const SOON: u64 = 14;

@@ -7,14 +7,14 @@ use fairpost::pades::Level;
 use tokio::time::timeout;
 
 use super::{Check, Finding, Severity};
-use crate::Config;
-use crate::brand::Brands;
-use crate::clusters::ClusterPool;
-use crate::gateway::check_days;
-use crate::i18n::Catalog;
-use crate::oidc::OpenIdProvider;
-use crate::pdf_seal::PdfSealer;
-use crate::sms::SmsService;
+use crate::common::i18n::Catalog;
+use crate::config::Config;
+use crate::delivery::brand::Brands;
+use crate::delivery::gateway::check_days;
+use crate::services::clusters::ClusterPool;
+use crate::services::oidc::OpenIdProvider;
+use crate::services::pdf_seal::PdfSealer;
+use crate::services::sms::SmsService;
 
 /// The seal's certificate should be renewed if it expires within this many days.
 const SEAL_RENEWAL_DAYS: u64 = 30;
@@ -86,7 +86,7 @@ fn texts(config: &Config) -> Vec<Finding> {
             ];
         }
     };
-    let finding = |texts: &crate::i18n::LocalizedTexts| {
+    let finding = |texts: &crate::common::i18n::LocalizedTexts| {
         let (missing, check) = (texts.missing(), Check { name: "texts", subject: texts.code() });
         let found = format!(
             "{} translations are missing and shown in English, such as {}",

@@ -34,7 +34,8 @@ use fairpost::{interrupt, pades};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
-use crate::{Config, run};
+use crate::admin::run;
+use crate::config::Config;
 use mailboxes::Mailboxes;
 use pages::PageState;
 use postfix::{Ports, Postfix, PostfixUnavailable};

@@ -20,7 +20,10 @@ use maud::{DOCTYPE, Markup, html};
 use super::mailboxes::Mailboxes;
 use super::submit::DemoMailSubmitter;
 use super::{ANNA, BEN};
-use crate::{Config, Gateway, loopback_and_user, portal};
+use crate::common::loopback_and_user;
+use crate::config::Config;
+use crate::delivery::gateway::Gateway;
+use crate::frontends::portal;
 
 /// No script runs, and nothing is loaded.
 const POLICY: (HeaderName, &str) =

@@ -9,7 +9,7 @@ use tokio::process::{Child, Command};
 
 use super::GATEWAY;
 use super::servers::run;
-use crate::loopback_and_user;
+use crate::common::loopback_and_user;
 
 /// What providers add to their own files.
 const MAIN: &str = include_str!("../../../../../ops/postfix/main.cf");

@@ -4,8 +4,8 @@ use anyhow::{Context as _, ensure};
 use fairpost::address;
 use sha2::{Digest as _, Sha256};
 
-use crate::Config;
-use crate::certify_mail::mail_header::CONNECTOR_SECRET;
+use crate::config::Config;
+use crate::delivery::certify_mail::mail_header::CONNECTOR_SECRET;
 use crate::model::{domain, random_id};
 
 /// What the provider and the customer's administrator must enter. `with_connector` generates a new secret.

@@ -18,7 +18,9 @@ mod system {
         let root = tempfile::tempdir().unwrap();
         let write = |name: &str, text: &str| fs::write(root.path().join(name), text).unwrap();
         shell(&root, "mkdir -p postfix dkimkeys gateway/postfix");
-        crate::init::POSTFIX.iter().for_each(|(name, text)| write(&format!("gateway/postfix/{name}"), text));
+        crate::admin::init::POSTFIX
+            .iter()
+            .for_each(|(name, text)| write(&format!("gateway/postfix/{name}"), text));
         write("postfix/main.cf", &format!("compatibility_level = 3.6\nmyhostname = mx.example.org\n{main}"));
         write("postfix/master.cf", "smtp unix - - n - - smtp -o smtp_helo_name=out.example.org");
         write("opendkim.conf", opendkim);

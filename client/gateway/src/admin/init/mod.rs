@@ -16,8 +16,10 @@ use anyhow::{Context as _, bail, ensure};
 use fairpost::identification::{OperatorId, TrustedCa};
 use fairpost::{address, trust};
 
+use crate::delivery::brand;
 use crate::model::domain;
-use crate::{brand, encryption_at_rest, user_certificate_ca};
+use crate::services::user_certificate_ca;
+use crate::storage::encryption_at_rest;
 
 /// The package's templates, which are for `example.org`.
 const POSTFIX: [(&str, &str); 4] = [
@@ -198,8 +200,9 @@ fn create(path: &Path, mode: u32, content: &[u8]) -> anyhow::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::config::Config;
+    use crate::delivery::gateway::Gateway;
     use crate::testing::{Provider, send};
-    use crate::{Config, Gateway};
 
     fn setup(provider: &Provider, ca: &Provider) -> InitOptions {
         let path = |name| provider.folder.path().join(name);

@@ -13,7 +13,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 
-use crate::Gateway;
+use crate::delivery::gateway::Gateway;
 
 /// What the operator is told.
 type Outcome = Result<String, String>;

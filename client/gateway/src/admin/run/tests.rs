@@ -39,7 +39,9 @@ async fn health_and_metrics_are_served_until_the_end() {
     is_ready.await.unwrap();
     let log = provider.folder.path().join("data/gateway.db-wal");
     let gateway = Gateway::open(provider.config("")).await.unwrap();
-    crate::api::keys::add(gateway.store.database(), &gateway.config, "example.org", "billing").await.unwrap();
+    crate::frontends::api::keys::add(gateway.store.database(), &gateway.config, "example.org", "billing")
+        .await
+        .unwrap();
     assert!(std::fs::metadata(&log).unwrap().len() > 0);
     let data = std::fs::metadata(provider.folder.path().join("data")).unwrap();
     assert_eq!(data.permissions().mode() & 0o777, 0o700, "others may look into it");

@@ -145,7 +145,7 @@ impl LocalizedTexts {
     /// A text with these variables. The result is plain text: the caller must escape it for HTML.
     pub(crate) fn format(&self, id: &str, variables: &[(&str, &str)]) -> String {
         let shown = variables.iter().map(|&(name, value)| match name {
-            "sender" | "recipient" | "address" => (name, crate::idn::readable(value)),
+            "sender" | "recipient" | "address" => (name, crate::common::idn::readable(value)),
             _ => (name, value.to_owned()),
         });
         self.render(id, &shown.collect())

@@ -6,8 +6,9 @@ use fairpost::{Address, Identity};
 
 use super::SubmissionRejection;
 use super::sender_options::CONFIRMER;
-use crate::clusters::Cluster;
-use crate::{Gateway, user_certificate_ca};
+use crate::delivery::gateway::Gateway;
+use crate::services::clusters::Cluster;
+use crate::services::user_certificate_ca;
 
 /// The name of a cluster for new mails in which the provider `confirmer` can confirm this mail.
 pub(super) async fn cluster(

@@ -5,8 +5,8 @@ use fairpost_hostile::{Target, run};
 
 use super::SubmittedMail;
 use super::validation::examine;
-use crate::files::SpooledBuffer;
-use crate::i18n::Catalog;
+use crate::common::i18n::Catalog;
+use crate::storage::files::SpooledBuffer;
 use crate::testing::Provider;
 
 const SETTINGS: &str = "[relay]\npickup_url = 'https://pickup.example.org'\n[sms]\nurl = 'https://sms.example'\n\

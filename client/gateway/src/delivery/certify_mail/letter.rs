@@ -12,8 +12,8 @@ use mail_builder::headers::content_type::ContentType;
 use mail_builder::headers::message_id::MessageId;
 use mail_builder::mime::MimePart;
 
-use crate::files::SpooledBuffer;
 use crate::model::{domain, random_id};
+use crate::storage::files::SpooledBuffer;
 
 /// A line of base64 has at most 76 characters, for 57 bytes (RFC 2045 §6.8).
 const LINE_CHARS: usize = 76;

@@ -4,7 +4,7 @@ use std::io::{self, BufRead as _, BufReader, Read as _, Seek as _, SeekFrom, Wri
 
 use mail_parser::{Message, MessageParser};
 
-use crate::files::SpooledBuffer;
+use crate::storage::files::SpooledBuffer;
 
 /// The size limit for a header, in bytes. Postfix accepts no line of more than 100 kB.
 const MAX_HEADER: u64 = 1 << 20;
@@ -101,7 +101,7 @@ impl MailHeader {
     pub(crate) fn options(&self) -> impl Iterator<Item = (&str, String)> {
         self.fields.iter().filter_map(|(name, field)| {
             let option = option_name(name)
-                .filter(|_| !name.eq_ignore_ascii_case(crate::smtp::MARK) && !is_secret(name))?;
+                .filter(|_| !name.eq_ignore_ascii_case(crate::services::smtp::MARK) && !is_secret(name))?;
             let value = field.splitn(2, |byte| *byte == b':').nth(1)?;
             Some((option, crate::mime::subject(&[b"Subject:", value].concat())))
         })

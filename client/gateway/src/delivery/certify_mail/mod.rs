@@ -38,13 +38,13 @@ use fairpost::{Address, Card, Identity, Protocol, Trust};
 use fairpost_proto::ids::KeyId;
 use tokio::task::spawn_blocking;
 
-use crate::Gateway;
-use crate::files::{EncryptingWriter, SpooledBuffer};
+use crate::delivery::gateway::Gateway;
 use crate::mime::FileList;
 pub use crate::model::WaivedAuthFactor;
 use crate::model::{
     Mail, MailForPickup, MailOptions, Stage, Task, domain, opening_file, random_id, sealed_file,
 };
+use crate::storage::files::{EncryptingWriter, SpooledBuffer};
 use deadline::Deadline;
 use header_tap::HeaderTap;
 pub(crate) use letter::{Letter, LetterFile, Mailbox, room_for_files};

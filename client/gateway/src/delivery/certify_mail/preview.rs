@@ -3,8 +3,8 @@
 use fairpost::Timestamp;
 
 use super::{Deadline, SubmissionRejection, SubmittedMail, examine, plan};
-use crate::Gateway;
 use crate::config::MAX_ATTACHED_BYTES;
+use crate::delivery::gateway::Gateway;
 use crate::model::MailOptions;
 
 pub(crate) struct Preview {

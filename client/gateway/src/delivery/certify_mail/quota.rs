@@ -3,7 +3,8 @@
 use anyhow::Context as _;
 
 use super::SubmissionRejection;
-use crate::{Config, Gateway};
+use crate::config::Config;
+use crate::delivery::gateway::Gateway;
 
 /// Smaller mails neither count nor are refused, so a full quota stops no ordinary letter.
 const COUNTED_FROM: u64 = 1_000_000;

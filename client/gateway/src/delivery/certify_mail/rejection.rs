@@ -5,7 +5,7 @@ use std::io;
 use fairpost::{Address, address};
 
 use super::MailOptionName;
-use crate::customers::CaRevokedError;
+use crate::services::customers::CaRevokedError;
 
 /// Why a mail was not certified. Nothing of it was stored.
 #[derive(Debug, thiserror::Error)]

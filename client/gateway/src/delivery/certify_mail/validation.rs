@@ -11,12 +11,11 @@ use unicode_normalization::UnicodeNormalization as _;
 use super::mail_header::{self, MailHeader, one_line};
 use super::sender_options::{RequestedOptions, display_name};
 use super::{SubmissionRejection, SubmittedMail};
-use crate::config::Config;
-use crate::config::MAX_BYTES;
-use crate::files::SpooledBuffer;
-use crate::i18n::Catalog;
+use crate::common::i18n::Catalog;
+use crate::config::{Config, MAX_BYTES};
 use crate::model::{ContentWarning, domain, random_id};
-use crate::smtp::MARK;
+use crate::services::smtp::MARK;
+use crate::storage::files::SpooledBuffer;
 
 /// A mail without the header fields that its recipient must not see.
 pub(super) type Draft = AnyDraft<SpooledBuffer>;

@@ -14,9 +14,9 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::spawn_blocking;
 
 use super::{Origin, statements};
-use crate::Gateway;
-use crate::files::SpooledBuffer;
+use crate::delivery::gateway::Gateway;
 use crate::model::{Mail, MailForPickup, Stage, TimelineEventKind};
+use crate::storage::files::SpooledBuffer;
 
 /// The memory budget, in MiB, for all certificates being generated, since many large mails can be accepted at once.
 const MAX_MIB: u32 = 256;

@@ -12,10 +12,10 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::{mail_sealing, sealed_mail_header};
 
 use super::Origin;
-use crate::Gateway;
-use crate::clusters::Cluster;
-use crate::files::SpooledBuffer;
+use crate::delivery::gateway::Gateway;
 use crate::model::Mail;
+use crate::services::clusters::Cluster;
+use crate::storage::files::SpooledBuffer;
 
 /// What a request to the cluster about one mail needs: the cluster, the sender's identity and the mail's header.
 pub(crate) struct MailOutcomeQuery<'g> {

@@ -25,11 +25,11 @@ use fairpost::client;
 use fairpost::spool::Spool;
 use fairpost::{Identity, PostingProof, Proof, SealedMail};
 
-use crate::Gateway;
-use crate::clusters::Cluster;
-use crate::files::SpooledBuffer;
+use crate::delivery::gateway::Gateway;
 use crate::mime::FileList;
 use crate::model::{Mail, MailForPickup, Stage};
+use crate::services::clusters::Cluster;
+use crate::storage::files::SpooledBuffer;
 use certificate_pdf::{CertifiedMailDetails, DeliveryCertificateInputs};
 pub(crate) use certificate_pdf::{SealUnavailable, method, promptly};
 pub(crate) use cluster_query::{MailOutcomeQuery, proof};

@@ -13,7 +13,7 @@ use fairpost_proto::cose::unverified_payload;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::ClusterId;
 
-use crate::clusters::ClusterPool;
+use crate::services::clusters::ClusterPool;
 
 pub(crate) struct Origin<'p> {
     pub(crate) cluster: ClusterId,

@@ -7,7 +7,7 @@ use fairpost_proto::evidence::{Nro, Nrr, Refusal};
 use fairpost_proto::ids::Digest;
 
 use super::certificate_pdf::DeliveryCertificateInputs;
-use crate::Gateway;
+use crate::delivery::gateway::Gateway;
 use crate::mime::FileList;
 use crate::model::{Mail, Stage, TimelineEventKind};
 

@@ -6,7 +6,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use fairpost::Timestamp;
 
-use crate::store::{self, Store};
+use crate::storage::store::{self, Store};
 
 /// Anybody can make up links while the database is down.
 const MAX_VISITS: usize = 10_000;

@@ -11,8 +11,8 @@ use axum::extract::Request;
 use tower::{ServiceExt as _, service_fn};
 
 use super::{Gateway, check_days, portal_providers};
-use crate::brand::Brands;
 use crate::config::Config;
+use crate::delivery::brand::Brands;
 
 impl Gateway {
     /// This gateway as of the last reload.

@@ -22,12 +22,13 @@ use futures::future::join_all;
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
-use crate::clusters::Cluster;
+use crate::common::metrics;
+use crate::delivery::gateway::Gateway;
 use crate::model::RESTART;
-use crate::store::outages::Service;
-use crate::store::probe::WrongFiles;
-use crate::user_certificate_ca::{self, CertifiedUserGroup};
-use crate::{Gateway, metrics};
+use crate::services::clusters::Cluster;
+use crate::services::user_certificate_ca::{self, CertifiedUserGroup};
+use crate::storage::store::outages::Service;
+use crate::storage::store::probe::WrongFiles;
 
 const PAUSE: Duration = Duration::from_secs(5);
 /// The pause for what is paid by the request or logs each one: a bucket, the relay, a cluster.

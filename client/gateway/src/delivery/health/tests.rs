@@ -1,7 +1,7 @@
 use std::fs;
 
 use super::*;
-use crate::Config;
+use crate::config::Config;
 use crate::testing::{Provider, postgres, send, submit};
 
 async fn is_healthy(gateway: &Gateway) -> bool {
@@ -30,7 +30,7 @@ async fn an_unmounted_share_is_unhealthy_until_mounted() {
 
     fs::rename(&away, &files).unwrap();
     assert!(is_healthy(&gateway).await && !gateway.condition.yields_tasks.load(Relaxed));
-    fs::write(format!("{files}/{}", mail.sealed_file()), crate::encryption_at_rest::MAGIC).unwrap();
+    fs::write(format!("{files}/{}", mail.sealed_file()), crate::storage::encryption_at_rest::MAGIC).unwrap();
     assert!(is_healthy(&*provider.gateway().await).await, "one damaged file");
     gateway.store.files().remove(&mail.sealed_file()).await.unwrap();
     assert!(is_healthy(&gateway).await, "one missing file");
@@ -69,7 +69,7 @@ async fn a_missing_key_is_unhealthy() {
 #[tokio::test]
 async fn relay_and_cluster_fail_without_harming_health() {
     let provider = Provider::new();
-    let (relay, _heard) = crate::smtp::tests::serve(|_| None).await;
+    let (relay, _heard) = crate::services::smtp::tests::serve(|_| None).await;
     let (gateway, mail) = with_mail(&provider, &format!("relay.address = '{relay}'")).await;
     Box::pin(probe_others(&gateway)).await;
     assert!(is_healthy(&gateway).await);

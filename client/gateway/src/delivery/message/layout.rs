@@ -4,8 +4,8 @@
 
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-use crate::brand::Brand;
-use crate::i18n::LocalizedTexts;
+use crate::common::i18n::LocalizedTexts;
+use crate::delivery::brand::Brand;
 
 pub(super) const LOGO_ID: &str = "logo@fairpost";
 const DARK: &str = "@media(prefers-color-scheme:dark){body{background:#101317!important}\

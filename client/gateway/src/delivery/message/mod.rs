@@ -21,10 +21,10 @@ use mail_builder::mime::MimePart;
 use percent_encoding::{CONTROLS, utf8_percent_encode};
 use sha2::{Digest as _, Sha256};
 
-use crate::brand::Brand;
-use crate::files::SpooledBuffer;
-use crate::i18n::LocalizedTexts;
+use crate::common::i18n::LocalizedTexts;
+use crate::delivery::brand::Brand;
 use crate::model::display_line;
+use crate::storage::files::SpooledBuffer;
 pub(crate) use layout::TextBlock;
 pub(crate) use recipient_invitation::{PICKUP_AT_SENDER, RecipientInvitationMail, factor_notice};
 

@@ -3,11 +3,11 @@
 use fairpost::{Address, Timestamp};
 
 use super::{Attachment, Message, TextBlock};
+use crate::common::i18n::LocalizedTexts;
 use crate::config::Config;
-use crate::files::SpooledBuffer;
-use crate::i18n::LocalizedTexts;
 use crate::model::{MailOptions, SecondFactor, sender_label};
-use crate::smtp::MARK;
+use crate::services::smtp::MARK;
+use crate::storage::files::SpooledBuffer;
 
 /// The header field that tells the recipient's own gateway not to replace the link, because only the sender's gateway
 /// has the key.
@@ -95,7 +95,7 @@ impl RecipientInvitationMail<'_> {
         let texts = self.texts;
         let facts = vec![
             (texts.get("label-from"), sender_label(self.sender, self.options)),
-            (texts.get("label-to"), crate::idn::readable(self.recipient.as_str())),
+            (texts.get("label-to"), crate::common::idn::readable(self.recipient.as_str())),
             (texts.get("label-until"), texts.date(self.expires)),
         ];
         let mut blocks = vec![TextBlock::Paragraph(self.with_sender(first)), TextBlock::Facts(facts)];

@@ -1,7 +1,7 @@
 use mail_parser::{MessageParser, MimeHeaders as _};
 
 use super::*;
-use crate::Gateway;
+use crate::delivery::gateway::Gateway;
 use crate::model::MailOptions;
 use crate::testing::{PNG, Provider};
 

@@ -14,14 +14,16 @@ use fairpost::{Proof, SealedMail, Timestamp, Verdict};
 use sha2::{Digest as _, Sha256};
 
 use super::schedule::{self, PollSchedule};
-use crate::files::SpooledBuffer;
-use crate::message::{Message, TextBlock};
+use crate::delivery::evidence;
+use crate::delivery::gateway::Gateway;
+use crate::delivery::message::{Message, TextBlock};
 use crate::model::{
     DeliveryReport, Mail, MailForPickup, Obstacle, Purpose, TaskOutcome, TimelineEventKind, random_id,
     without_secrets,
 };
-use crate::smtp::{self, ReturnPath};
-use crate::{Gateway, evidence, user_certificate_ca};
+use crate::services::smtp::{self, ReturnPath};
+use crate::services::user_certificate_ca;
+use crate::storage::files::SpooledBuffer;
 
 /// Says that the acceptance counts, and since when.
 pub(super) async fn acceptance(gateway: &Gateway, exchange: &str) -> anyhow::Result<TaskOutcome> {

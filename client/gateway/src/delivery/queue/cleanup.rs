@@ -8,8 +8,9 @@ use anyhow::ensure;
 use fairpost::{Span, Timestamp};
 use tokio::time::sleep;
 
+use crate::delivery::evidence;
+use crate::delivery::gateway::Gateway;
 use crate::model::Mail;
-use crate::{Gateway, evidence};
 
 const PAUSE: Duration = Duration::from_secs(3600);
 

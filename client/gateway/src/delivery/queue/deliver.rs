@@ -9,17 +9,18 @@
 use fairpost::Span;
 use tokio::task::spawn_blocking;
 
+use crate::common::i18n::LocalizedTexts;
+use crate::common::metrics;
 use crate::config::MAX_ATTACHED_BYTES;
+use crate::delivery::gateway::Gateway;
+use crate::delivery::message::{Message, RecipientInvitationMail};
 use crate::dsn::Cause;
-use crate::i18n::LocalizedTexts;
-use crate::message::{Message, RecipientInvitationMail};
 use crate::model::{
     Attempt, DeliveryReport, Mail, Obstacle, Purpose, RESTART, Stage, Task, TaskOutcome, TimelineEventKind,
     random_id,
 };
-use crate::smtp::{Error, OutgoingMail, ReturnPath, message_id, page};
-use crate::store::delivery_reports::NewReport;
-use crate::{Gateway, metrics};
+use crate::services::smtp::{Error, OutgoingMail, ReturnPath, message_id, page};
+use crate::storage::store::delivery_reports::NewReport;
 
 /// The reason for a mail that the relay never took.
 pub(super) const NEVER_SENT: &str = "the mail could not be sent before its deadline";

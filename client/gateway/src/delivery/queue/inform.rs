@@ -6,13 +6,14 @@ use fairpost::Address;
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 
-use crate::files::SpooledBuffer;
-use crate::i18n::LocalizedTexts;
-use crate::idn::readable;
-use crate::message::{Attachment, Message, TextBlock};
+use crate::common::i18n::LocalizedTexts;
+use crate::common::idn::readable;
+use crate::delivery::evidence;
+use crate::delivery::gateway::Gateway;
+use crate::delivery::message::{Attachment, Message, TextBlock};
 use crate::model::{Mail, Stage, TaskOutcome, TimelineEventKind, sender_label};
-use crate::smtp::{self, MARK, ReturnPath};
-use crate::{Gateway, evidence};
+use crate::services::smtp::{self, MARK, ReturnPath};
+use crate::storage::files::SpooledBuffer;
 
 pub(super) async fn copy(gateway: &Gateway, mail: Mail, number: usize) -> anyhow::Result<TaskOutcome> {
     let Some(to) = mail.options.copy_to.get(number) else { return Ok(TaskOutcome::Done) };

@@ -11,7 +11,7 @@
 //! | `answer_notices` | tells the recipient that his acceptance counts, or that his answer is incomplete |
 //! | `cleanup` | each hour: encrypts what an earlier version stored, and archives or removes what is past retention |
 //!
-//! Events for programs go to [`webhooks`](crate::webhooks).
+//! Events for programs go to [`webhooks`](crate::services::webhooks).
 //!
 //! # Guarantees
 //!
@@ -45,9 +45,10 @@ use fairpost::{Span, Timestamp};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 
+use crate::common::metrics;
+use crate::delivery::gateway::Gateway;
 use crate::model::{Attempt, EventTopic, Mail, Task, TaskOutcome};
-use crate::store::tasks::{LEASE, LeasedTask};
-use crate::{Gateway, metrics};
+use crate::storage::store::tasks::{LEASE, LeasedTask};
 
 /// The limit on concurrently running tasks.
 const AT_ONCE: usize = 40;

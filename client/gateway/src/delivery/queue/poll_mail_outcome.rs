@@ -5,12 +5,14 @@ use std::time::Instant;
 use fairpost::{Protocol, Timestamp, Verdict};
 
 use super::schedule::{self, PollSchedule};
-pub(super) use crate::evidence::MailOutcomeQuery;
+use crate::common::metrics;
+use crate::delivery::evidence;
+pub(super) use crate::delivery::evidence::MailOutcomeQuery;
+use crate::delivery::gateway::Gateway;
 use crate::model::{
     DeliveryReport, Mail, MailForPickup, Obstacle, Stage, Task, TaskOutcome, TimelineEventKind,
 };
-use crate::store::delivery_reports::NewReport;
-use crate::{Gateway, evidence, metrics};
+use crate::storage::store::delivery_reports::NewReport;
 
 /// Polls the mail's cluster. If there is a verdict, returns the mail's final stage.
 ///

@@ -1,8 +1,9 @@
 //! Fetches a mail's proof of posting. It is a task, so that submission needs no quorum.
 
 use super::poll_mail_outcome::MailOutcomeQuery;
+use crate::delivery::evidence;
+use crate::delivery::gateway::Gateway;
 use crate::model::{Mail, TaskOutcome};
-use crate::{Gateway, evidence};
 
 pub(super) async fn post(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
     // A mail that has ended had its last try just before its certificate was written.

@@ -6,7 +6,7 @@ use fairpost::Span;
 
 use super::deliver::{invitation, submit_reminder};
 use super::poll_mail_outcome::MailOutcomeQuery;
-use crate::Gateway;
+use crate::delivery::gateway::Gateway;
 use crate::model::{Mail, Stage, TaskOutcome, TimelineEventKind};
 
 /// How long a reminder waits for an invitation that Postfix does not have yet.

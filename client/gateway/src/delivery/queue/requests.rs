@@ -3,7 +3,7 @@
 use fairpost::{Span, Timestamp};
 
 use crate::model::{MAX_REMINDERS, Mail, Task, TimelineEventKind, display_line};
-use crate::store::{Result, Store};
+use crate::storage::store::{Result, Store};
 
 /// The minimum time between the last reminder and one on request.
 const REMINDER_PAUSE: Span = Span::from_seconds(3600);

@@ -3,7 +3,7 @@
 use fairpost::client::Error;
 
 use super::poll_mail_outcome::{MailOutcomeQuery, poll};
-use crate::Gateway;
+use crate::delivery::gateway::Gateway;
 use crate::model::{Mail, TaskOutcome};
 
 /// Withdraws the mail if it is still undecided, and returns the final stage of whichever verdict applies.

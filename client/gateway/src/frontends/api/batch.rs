@@ -17,9 +17,9 @@ use super::idempotency::{ApiResponse, StoredRandomSeedAndTime, once};
 use super::submit::{from_fields, idempotency_key, refused};
 use super::upload::{self, FORM, Upload};
 use super::{Shared, body};
-use crate::certify_mail::{self, LetterFile, SubmittedMail};
-use crate::files::SpooledBuffer;
+use crate::delivery::certify_mail::{self, LetterFile, SubmittedMail};
 use crate::model::{ApiKey, MailObject, is_same};
+use crate::storage::files::SpooledBuffer;
 
 pub(super) const MAX_RECIPIENTS: usize = 100;
 

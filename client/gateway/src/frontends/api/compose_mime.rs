@@ -18,7 +18,7 @@ use super::error_response::Problem;
 use super::idempotency::StoredRandomSeedAndTime;
 use super::large_json::{Base64Decoder, Contents};
 use super::mail_options::SecondFactorRequest;
-use crate::certify_mail::{Letter, LetterFile, Mailbox, RequestedOptions, WaivedAuthFactor};
+use crate::delivery::certify_mail::{Letter, LetterFile, Mailbox, RequestedOptions, WaivedAuthFactor};
 use crate::model::DelayAfterSubmission;
 
 /// The longest subject, name or file name in bytes: mail programs show no more, and some refuse longer lines.

@@ -224,8 +224,8 @@ impl Problem {
     }
 }
 
-impl From<crate::store::Error> for Problem {
-    fn from(error: crate::store::Error) -> Self {
+impl From<crate::storage::store::Error> for Problem {
+    fn from(error: crate::storage::store::Error) -> Self {
         Self::internal(error)
     }
 }

@@ -10,7 +10,7 @@ use super::error_response::{Code, Problem};
 use super::paging::PageRequest;
 use super::{Shared, parameters, webhooks};
 use crate::model::{ApiKey, Event, EventTopic, Task};
-use crate::store::paginated_queries::EventRecord;
+use crate::storage::store::paginated_queries::EventRecord;
 
 /// A list of events.
 #[derive(Serialize, ToSchema)]

@@ -8,9 +8,10 @@ use axum::response::Response;
 use super::Shared;
 use super::error_response::{Code, Problem};
 use super::mails::own;
-use crate::files::SpooledBuffer;
+use crate::delivery::evidence;
+use crate::frontends::http_transfer;
 use crate::model::{ApiKey, Mail, Task};
-use crate::{evidence, http_transfer};
+use crate::storage::files::SpooledBuffer;
 
 const PDF: &str = "application/pdf";
 const CBOR: &str = "application/cbor";

@@ -28,7 +28,7 @@ use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
 use super::error_response::{Code, Problem};
-use crate::Gateway;
+use crate::delivery::gateway::Gateway;
 use crate::model::AddressOrDomain;
 
 /// How long a request may be in progress. After that its gateway is presumed dead.

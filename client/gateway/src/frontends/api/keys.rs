@@ -11,9 +11,9 @@ use rand::RngCore as _;
 use rand::rngs::OsRng;
 use sha2::{Digest as _, Sha256};
 
-use crate::Config;
+use crate::config::Config;
 use crate::model::{AddressOrDomain, ApiKey, domain};
-use crate::store::{self, Database};
+use crate::storage::store::{self, Database};
 
 /// What the secret of a key begins with, so that scanners for leaked secrets know it.
 const PREFIX: &str = "fp_";

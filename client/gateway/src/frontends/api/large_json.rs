@@ -8,7 +8,7 @@ use base64::alphabet::STANDARD;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 
 use super::error_response::{Code, Problem};
-use crate::files::SpooledBuffer;
+use crate::storage::files::SpooledBuffer;
 
 /// The limit for what is parsed in memory.
 pub(super) const MAX_REST: usize = 64 << 20;

@@ -10,11 +10,11 @@ use utoipa::ToSchema;
 use super::error_response::{Code, Problem};
 use super::paging::PageRequest;
 use super::{Shared, parameters};
+use crate::delivery::queue::requests::{self, MAX_ALL_REMINDERS, MAX_REASON_CHARS, Reminder};
 use crate::model::{ApiKey, Mail, MailObject, Stage, parse_time};
-use crate::queue::requests::{self, MAX_ALL_REMINDERS, MAX_REASON_CHARS, Reminder};
-use crate::store::millis;
-use crate::store::paginated_queries::MailFilter;
-use crate::store::staff_actions::StaffAction;
+use crate::storage::store::millis;
+use crate::storage::store::paginated_queries::MailFilter;
+use crate::storage::store::staff_actions::StaffAction;
 
 const MAX_WITHDRAWAL_BYTES: usize = 1 << 20;
 

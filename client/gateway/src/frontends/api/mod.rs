@@ -16,7 +16,7 @@
 //!
 //! # Guarantees
 //!
-//! - A mail goes through [`certify`](crate::certify_mail::certify) like one from a mail program, and is stored before
+//! - A mail goes through [`certify`](crate::delivery::certify_mail::certify) like one from a mail program, and is stored before
 //!   the response is sent.
 //! - A key sees its owner's mails. It does not learn that others exist (`others_mails_are_not_found`).
 
@@ -61,8 +61,8 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tracing::Instrument as _;
 
-use crate::Gateway;
 use crate::config::{Api as Settings, MAX_BYTES};
+use crate::delivery::gateway::Gateway;
 use error_response::{Code, Problem};
 use rate_limit::RateLimiter;
 use strict_input::{query_pairs, refuse_query, refuse_query_and_body};
@@ -77,7 +77,7 @@ const COMPOSING: usize = 4;
 /// When the port can't be served any more, or the database can't be written.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
     let router = router(Arc::clone(&gateway))?
-        .layer(axum::middleware::map_response_with_state("api", crate::metrics::count_server_error));
+        .layer(axum::middleware::map_response_with_state("api", crate::common::metrics::count_server_error));
     Ok(axum::serve(listener, router).with_graceful_shutdown(gateway.stopping()).await?)
 }
 
@@ -123,7 +123,7 @@ fn router_for(api: Shared) -> Router {
     let router = open.merge(closed).fallback(unknown_path).method_not_allowed_fallback(unknown_method);
     router
         .layer(middleware::from_fn(finish))
-        .layer(middleware::map_request(crate::http_transfer::drain_unread_body))
+        .layer(middleware::map_request(crate::frontends::http_transfer::drain_unread_body))
         .with_state(api)
 }
 

@@ -1,7 +1,7 @@
 //! Cursor pagination: the `limit` and `cursor` parameters of all lists.
 
 use super::error_response::Problem;
-use crate::store::paginated_queries::Cursor;
+use crate::storage::store::paginated_queries::Cursor;
 
 const MAX_LIMIT: u32 = 100;
 const DEFAULT_LIMIT: u32 = 20;

@@ -10,8 +10,8 @@ use mail_parser::MessageParser;
 
 use super::error_response::{Code, Problem};
 use super::idempotency::StoredRandomSeedAndTime;
-use crate::files::SpooledBuffer;
 use crate::model::domain;
+use crate::storage::files::SpooledBuffer;
 
 /// The longest header that is read, in bytes.
 const LONGEST_HEADER: u64 = 1 << 20;

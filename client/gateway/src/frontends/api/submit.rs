@@ -14,10 +14,10 @@ use super::error_response::{Code, Problem};
 use super::idempotency::{ApiResponse, HEADER, StoredRandomSeedAndTime, once};
 use super::upload::{self, FORM, Upload};
 use super::{Shared, body, parameters, raw_message};
-use crate::certify_mail::{LetterFile, SubmissionRejection, SubmittedMail, certify};
-use crate::files::SpooledBuffer;
-use crate::i18n::Catalog;
+use crate::common::i18n::Catalog;
+use crate::delivery::certify_mail::{LetterFile, SubmissionRejection, SubmittedMail, certify};
 use crate::model::{AddressOrDomain, ApiKey, MailObject, is_same};
+use crate::storage::files::SpooledBuffer;
 
 /// The media type of a whole mail.
 const WHOLE_MAIL: &str = "message/rfc822";

@@ -12,7 +12,7 @@ use utoipa::ToSchema;
 
 use super::error_response::{Code, Problem};
 use super::{Api, Settings, Shared, bearer, parameters};
-use crate::support::{self, Refusal, SupportMail};
+use crate::delivery::support::{self, Refusal, SupportMail};
 
 const MIN_TOKEN_CHARS: usize = 32;
 

@@ -14,10 +14,10 @@ use super::error_response::{Code, Problem};
 use super::large_json::{self, Contents, MAX_REST};
 use super::submit::{idempotency_key, refused};
 use super::{Api, body};
-use crate::certify_mail::{LetterFile, check_quota, room_for_files};
-use crate::files::SpooledBuffer;
+use crate::delivery::certify_mail::{LetterFile, check_quota, room_for_files};
 use crate::mime::{Encoding, Entity, TransferDecoder};
 use crate::model::{AddressOrDomain, ApiKey, domain};
+use crate::storage::files::SpooledBuffer;
 
 pub(super) const FORM: &str = "multipart/form-data";
 

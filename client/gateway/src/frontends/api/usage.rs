@@ -9,7 +9,7 @@ use utoipa::ToSchema;
 use super::error_response::Problem;
 use super::{Shared, parameters};
 use crate::model::ApiKey;
-use crate::store::usage::{Usage, is_month};
+use crate::storage::store::usage::{Usage, is_month};
 
 /// Counts by month and sender.
 #[derive(Serialize, ToSchema)]

@@ -15,8 +15,8 @@ use super::error_response::{Code, Problem};
 use super::idempotency::{ApiResponse, once};
 use super::{Shared, body};
 use crate::model::{ApiKey, Event};
-use crate::store::webhooks::Endpoint;
-use crate::webhooks::signature;
+use crate::services::webhooks::signature;
+use crate::storage::store::webhooks::Endpoint;
 
 /// The most endpoints of one owner.
 const MOST: i64 = 16;

@@ -11,7 +11,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 
-use crate::files::SpooledBuffer;
+use crate::storage::files::SpooledBuffer;
 
 /// How much of a file is read in one go.
 const PIECE: u64 = 256 << 10;

@@ -11,7 +11,7 @@ use jiff::civil::DateTime;
 use tokio::sync::mpsc;
 use tokio::task::spawn_blocking;
 
-use crate::files::SpooledBuffer;
+use crate::storage::files::SpooledBuffer;
 
 const PIECE: u64 = 256 << 10;
 /// A field with this value is in a ZIP64 record.

@@ -16,15 +16,17 @@ use fairpost::{Span, Timestamp};
 use tokio::task::spawn_blocking;
 
 use super::reply::Reply;
+use crate::common::metrics;
 use crate::config::Config;
+use crate::delivery::gateway::Gateway;
+use crate::delivery::queue::deliver;
+use crate::dsn;
 use crate::dsn::{Acceptance, Cause, Classification};
-use crate::files::SpooledBuffer;
 use crate::model::{DeliveryReport, Mail, Obstacle, Purpose, Stage, domain, without_secrets};
-use crate::queue::deliver;
-use crate::smtp::{ReturnPath, dns};
-use crate::store::delivery_reports::NewReport;
-use crate::store::return_paths::SentMail;
-use crate::{Gateway, dsn, metrics};
+use crate::services::smtp::{ReturnPath, dns};
+use crate::storage::files::SpooledBuffer;
+use crate::storage::store::delivery_reports::NewReport;
+use crate::storage::store::return_paths::SentMail;
 
 /// A report that took longer has waited in Postfix's queue, so its own, coarser time is the better one.
 const PROMPT: Span = Span::from_seconds(5);

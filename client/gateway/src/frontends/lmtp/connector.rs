@@ -16,14 +16,14 @@ use sha2::{Digest as _, Sha256};
 
 use super::reply::Reply;
 use super::{bounce, submission};
-use crate::Gateway;
-use crate::certify_mail::mail_header::{self, MailHeader};
-use crate::certify_mail::{SubmissionRejection, SubmittedMail, certify};
 use crate::config::Config;
-use crate::files::SpooledBuffer;
-use crate::message::{Message, TextBlock};
+use crate::delivery::certify_mail::mail_header::{self, MailHeader};
+use crate::delivery::certify_mail::{SubmissionRejection, SubmittedMail, certify};
+use crate::delivery::gateway::Gateway;
+use crate::delivery::message::{Message, TextBlock};
 use crate::model::{display_line, domain};
-use crate::smtp::{self, ReturnPath};
+use crate::services::smtp::{self, ReturnPath};
+use crate::storage::files::SpooledBuffer;
 
 /// The selector of this provider's own signatures, which prove nothing about who is submitting.
 const OWN_SELECTOR: &str = "header.s=fairpost";

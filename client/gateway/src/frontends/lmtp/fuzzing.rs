@@ -6,7 +6,7 @@ use fairpost_hostile::{Target, run};
 use tokio::io::AsyncReadExt as _;
 
 use super::{ListenerKind, Session};
-use crate::Gateway;
+use crate::delivery::gateway::Gateway;
 use crate::testing::Provider;
 
 const SETTINGS: &str = "[cards]\nask_providers = false\n[relay]\npickup_url = 'https://pickup.example.org'\n\
@@ -59,7 +59,8 @@ fn lmtp() {
 #[test]
 fn connector_headers() {
     let target = Target::lenient("connector-header", |input| {
-        let header = crate::certify_mail::mail_header::MailHeader::read(&mut input.to_vec().into()).unwrap();
+        let header =
+            crate::delivery::certify_mail::mail_header::MailHeader::read(&mut input.to_vec().into()).unwrap();
         if header.is_some_and(|header| super::connector::check_origin(&header, "example.org").is_ok()) {
             assert!(crate::mime::find(input, b"dkim-signature").is_some());
         }

@@ -13,12 +13,12 @@ use tokio::task::spawn_blocking;
 
 use super::reply::Reply;
 use super::session::Envelope;
-use crate::Gateway;
-use crate::certify_mail::mail_header::{self, MailHeader};
-use crate::files::SpooledBuffer;
-use crate::message::{Message, PICKUP_AT_SENDER, RecipientInvitationMail};
+use crate::delivery::certify_mail::mail_header::{self, MailHeader};
+use crate::delivery::gateway::Gateway;
+use crate::delivery::message::{Message, PICKUP_AT_SENDER, RecipientInvitationMail};
 use crate::model::{MailForPickup, MailOptions, random_id, sealed_file};
-use crate::smtp::{self, MARK, OutgoingMail};
+use crate::services::smtp::{self, MARK, OutgoingMail};
+use crate::storage::files::SpooledBuffer;
 
 /// Handles an incoming mail for one recipient, and re-injects it into Postfix.
 pub(super) async fn take(gateway: &Gateway, envelope: &Envelope, to: &str, mail: SpooledBuffer) -> Reply {

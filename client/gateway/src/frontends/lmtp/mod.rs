@@ -7,7 +7,7 @@
 //!
 //! | recipient, at `listen` | what is done |
 //! |---|---|
-//! | a [return path](crate::smtp::ReturnPath) | `bounce`: the report is recorded, and its remedy applied |
+//! | a [return path](crate::services::smtp::ReturnPath) | `bounce`: the report is recorded, and its remedy applied |
 //! | any other address of the gateway's own domain | refused, unless it has the null sender |
 //! | anybody else | `submission`: sealed, and sent from there on by the gateway's tasks |
 //!
@@ -42,8 +42,8 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 use tokio::task::JoinSet;
 
-use crate::Gateway;
 use crate::config::Submission as Settings;
+use crate::delivery::gateway::Gateway;
 pub(crate) use connector::dkim_tag;
 use reply::Reply;
 use session::{ListenerKind, Session};

@@ -21,9 +21,10 @@ use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 
 use super::reply::Reply;
 use super::{Settings, bounce, connector, inbound, submission};
-use crate::certify_mail::SubmissionRejection;
-use crate::files::SpooledBuffer;
-use crate::{Gateway, metrics};
+use crate::common::metrics;
+use crate::delivery::certify_mail::SubmissionRejection;
+use crate::delivery::gateway::Gateway;
+use crate::storage::files::SpooledBuffer;
 
 /// The longest command, in bytes: all extensions together allow about 2000.
 const MAX_LINE: usize = 4096;

@@ -3,12 +3,12 @@
 use fairpost::{Address, address};
 
 use super::reply::Reply;
-use crate::Gateway;
-use crate::certify_mail::mail_header::{self, MailHeader};
-use crate::certify_mail::{NEEDS_NUMBER, SmtpStatus, SubmissionRejection, SubmittedMail, certify};
 use crate::config::Config;
-use crate::files::SpooledBuffer;
+use crate::delivery::certify_mail::mail_header::{self, MailHeader};
+use crate::delivery::certify_mail::{NEEDS_NUMBER, SmtpStatus, SubmissionRejection, SubmittedMail, certify};
+use crate::delivery::gateway::Gateway;
 use crate::model::is_same;
+use crate::storage::files::SpooledBuffer;
 
 /// Certifies a mail for one recipient, and returns the reply to Postfix.
 pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mut mail: SpooledBuffer) -> Reply {

@@ -22,8 +22,11 @@ use metrics_exporter_prometheus::PrometheusHandle;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 
-use crate::metrics::{recorder, seconds};
-use crate::{Gateway, loopback_and_user, store, user_certificate_ca};
+use crate::common::loopback_and_user;
+use crate::common::metrics::{recorder, seconds};
+use crate::delivery::gateway::Gateway;
+use crate::services::user_certificate_ca;
+use crate::storage::store;
 
 /// The pause between two looks at the database.
 const PAUSE: Duration = Duration::from_secs(5);

@@ -2,7 +2,7 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use super::*;
-use crate::metrics::*;
+use crate::common::metrics::*;
 use crate::testing::Provider;
 
 /// Whatever can be counted, once.

@@ -18,9 +18,9 @@ use super::request_context::{MailPageContext, MailState};
 use super::second_factor::{self, SecondFactorResult};
 use super::sign_receipt_or_refusal::{self, AcceptOrDeclineResult, Credentials};
 use super::{layout, one_time_code_mail, sessions};
-use crate::metrics;
+use crate::common::metrics;
 use crate::model::{Obstacle, Purpose, SecondFactor, TimelineEventKind};
-use crate::smtp::{self, ReturnPath};
+use crate::services::smtp::{self, ReturnPath};
 
 /// The fields of the forms.
 #[derive(Default, Deserialize)]

@@ -8,8 +8,9 @@ use fairpost::spool::Spool;
 use fairpost::{Address, Identity, Proof, SealedMail};
 use futures::future::BoxFuture;
 
-use crate::smtp::{self, ReturnPath};
-use crate::{Gateway, metrics};
+use crate::common::metrics;
+use crate::delivery::gateway::Gateway;
+use crate::services::smtp::{self, ReturnPath};
 
 /// A recipient's request to a cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -7,9 +7,9 @@ use maud::{Markup, html};
 use super::read_mail::{ReadError, answer, note};
 use super::request_context::{MailPageContext, MailState};
 use super::sign_receipt_or_refusal;
-use crate::evidence;
-use crate::files::SpooledBuffer;
-use crate::http_transfer::download;
+use crate::delivery::evidence;
+use crate::frontends::http_transfer::download;
+use crate::storage::files::SpooledBuffer;
 
 /// `GET /m/LINK/certificate`. The certificate of an accepted mail embeds the mail, and so requires the one-time code.
 /// Any other reveals only what the link does, and the timeline.

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 use super::read_mail::{self, ReadError, answer, open};
 use super::request_context::MailPageContext;
 use super::sign_receipt_or_refusal::{self, DecryptMailError};
-use crate::http_transfer::download;
+use crate::frontends::http_transfer::download;
 
 const PROOF: &str = "proof.cbor";
 const SEALED_MAIL: &str = "message.fairpost";

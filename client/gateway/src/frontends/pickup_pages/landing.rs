@@ -8,8 +8,8 @@ use maud::{Markup, html};
 use super::one_time_codes::{LIFETIME, OneTimeCodes};
 use super::request_context::{MailPageContext, MailState};
 use super::{delivery_certificate, layout, second_factor};
-use crate::idn::readable;
-use crate::metrics::{self, RecipientPageEvent};
+use crate::common::idn::readable;
+use crate::common::metrics::{self, RecipientPageEvent};
 use crate::model::Stage;
 
 /// `GET /m/LINK`. Changes nothing.

@@ -12,7 +12,7 @@ use sha2::{Digest as _, Sha256};
 
 use super::mail_viewer::render::Document;
 use super::request_context::{LanguageAndBranding, MailPageContext};
-use crate::i18n::LocalizedTexts;
+use crate::common::i18n::LocalizedTexts;
 
 const STYLE: &str = include_str!("style.css");
 const TEXT_STYLE: &str = include_str!("text.css");

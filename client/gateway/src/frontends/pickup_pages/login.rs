@@ -20,7 +20,7 @@ use super::request_context::{LanguageAndBranding, MailPageContext};
 use super::{Pickup, landing, layout, second_factor};
 
 use crate::model::{Obstacle, SecondFactor, random_id};
-use crate::oidc::{Callback, LoginError, LoginSecrets, OpenIdProvider, person_name};
+use crate::services::oidc::{Callback, LoginError, LoginSecrets, OpenIdProvider, person_name};
 
 pub(super) const CALLBACK: &str = "/oidc/callback";
 
@@ -138,7 +138,10 @@ async fn finish(
     let (ticket, title) = (random_id(), visit.say("factor-title"));
     let signed_in = visit.reader.texts.format(
         "factor-login-done",
-        &[("name", name.as_deref().unwrap_or(&crate::idn::readable(visit.delivery.recipient.as_str())))],
+        &[(
+            "name",
+            name.as_deref().unwrap_or(&crate::common::idn::readable(visit.delivery.recipient.as_str())),
+        )],
     );
     save(&visit, &ticket, &Login::Finished { name }).await?;
     let content = html! {

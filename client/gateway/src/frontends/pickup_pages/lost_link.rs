@@ -19,10 +19,10 @@ use super::cluster_and_smtp_calls::ReinjectionRoute;
 use super::one_time_codes::HOUR;
 use super::request_context::LanguageAndBranding;
 use super::{Pickup, layout};
-use crate::message::{Message, TextBlock};
+use crate::delivery::message::{Message, TextBlock};
 use crate::model::{MailForPickup, address_hash, random_id};
-use crate::smtp::ReturnPath;
-use crate::store::one_time_codes::CodeRecord;
+use crate::services::smtp::ReturnPath;
+use crate::storage::store::one_time_codes::CodeRecord;
 
 /// How many requests are worked on at a time.
 pub(super) const AT_ONCE: usize = 64;

@@ -36,8 +36,8 @@ pub(super) fn around(router: Router<Arc<Pickup>>, pickup: Arc<Pickup>) -> Router
     router
         .layer(DefaultBodyLimit::max(LARGEST))
         .layer(middleware::from_fn_with_state(pickup, guard))
-        .layer(middleware::map_response_with_state("pickup", crate::metrics::count_server_error))
-        .layer(middleware::map_request(crate::http_transfer::drain_unread_body))
+        .layer(middleware::map_response_with_state("pickup", crate::common::metrics::count_server_error))
+        .layer(middleware::map_request(crate::frontends::http_transfer::drain_unread_body))
 }
 
 async fn guard(State(pickup): State<Arc<Pickup>>, request: Request, next: Next) -> Response {

@@ -59,7 +59,8 @@ use tokio::net::TcpListener;
 use tokio::sync::Semaphore;
 
 use crate::config::PickupPagesConfig as Settings;
-use crate::{Gateway, confirmers};
+use crate::delivery::gateway::Gateway;
+use crate::services::confirmers;
 use cluster_and_smtp_calls::ClusterAndSmtpClient;
 
 /// Serves the pages until the gateway shuts down.

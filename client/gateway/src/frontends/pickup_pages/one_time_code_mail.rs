@@ -3,7 +3,7 @@
 use fairpost::spool::Spool;
 
 use super::request_context::MailPageContext;
-use crate::message::{Message, TextBlock};
+use crate::delivery::message::{Message, TextBlock};
 use crate::model::random_id;
 
 /// Composes the mail, in the language of the page that requested the code.

@@ -19,10 +19,10 @@ use rand::rngs::OsRng;
 use subtle::ConstantTimeEq as _;
 use unicode_normalization::UnicodeNormalization as _;
 
-use crate::Gateway;
-use crate::encryption_at_rest::StorageCipher;
-use crate::store::Store;
-use crate::store::one_time_codes::CodeRecord as Record;
+use crate::delivery::gateway::Gateway;
+use crate::storage::encryption_at_rest::StorageCipher;
+use crate::storage::store::Store;
+use crate::storage::store::one_time_codes::CodeRecord as Record;
 
 pub(crate) const HOUR: Span = Span::from_seconds(3600);
 /// How long a code is valid.

@@ -14,7 +14,7 @@ use super::Pickup;
 use super::mail_viewer::{MailStructure, TempFileRange};
 use super::request_context::MailPageContext;
 use super::sign_receipt_or_refusal::{self, DecryptMailError};
-use crate::i18n::LocalizedTexts;
+use crate::common::i18n::LocalizedTexts;
 use crate::model::MailForPickup;
 
 /// A smaller mail is decrypted for each request.

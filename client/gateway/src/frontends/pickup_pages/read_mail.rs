@@ -17,7 +17,7 @@ use super::opened_mails::{self, OpenedMail};
 use super::request_context::{MailPageContext, MailState, no_mail};
 use super::sign_receipt_or_refusal::{self, DecryptMailError};
 use super::{delivery_certificate, fraud_evidence, layout, sessions};
-use crate::http_transfer::{Download, download};
+use crate::frontends::http_transfer::{Download, download};
 use crate::mime;
 use crate::model::{Task, TimelineEventKind};
 
@@ -116,7 +116,7 @@ pub(super) fn storage_fault(visit: &MailPageContext) -> Response {
 }
 
 /// A failure must not stand alone on the sender's certificate once the recipient has got the mail.
-async fn record_display(visit: &MailPageContext) -> crate::store::Result<()> {
+async fn record_display(visit: &MailPageContext) -> crate::storage::store::Result<()> {
     let (store, exchange) = (&visit.pickup.gateway.store, &visit.delivery.exchange);
     store.mark_shown(exchange).await?;
     if store.has_display_failed(exchange).await? {

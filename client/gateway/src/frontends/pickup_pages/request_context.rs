@@ -11,10 +11,10 @@ use fairpost::{Address, Protocol, Timestamp, Verdict};
 
 use super::cluster_and_smtp_calls::ReinjectionRoute;
 use super::{Pickup, layout, sessions};
-use crate::brand::Brand;
-use crate::i18n::{Catalog, LocalizedTexts};
+use crate::common::i18n::{Catalog, LocalizedTexts};
+use crate::delivery::brand::Brand;
 use crate::model::{Mail, MailForPickup, SecondFactor, Stage};
-use crate::smtp::ReturnPath;
+use crate::services::smtp::ReturnPath;
 
 /// The language and brand in which a page is shown.
 #[derive(Clone)]

@@ -15,10 +15,11 @@ use super::accept_or_decline::DecisionForm;
 use super::one_time_codes::{CodeCheck, IssueResult, OneTimeCodes};
 use super::request_context::{MailPageContext, MailState};
 use super::{landing, layout, login};
-use crate::message::factor_notice;
+use crate::common::metrics;
+use crate::delivery::evidence;
+use crate::delivery::message::factor_notice;
 use crate::model::{Obstacle, SecondFactor, TimelineEventKind, is_same_passphrase};
-use crate::sms::SmsFailure;
-use crate::{evidence, metrics};
+use crate::services::sms::SmsFailure;
 
 /// Whether the recipient has passed the second factor.
 pub(super) enum SecondFactorResult {

@@ -8,7 +8,7 @@ use rand::rngs::OsRng;
 use sha2::{Digest as _, Sha256};
 
 use super::one_time_codes::HOUR;
-use crate::store::{self, Store};
+use crate::storage::store::{self, Store};
 
 const COOKIE: &str = "fairpost-mail";
 

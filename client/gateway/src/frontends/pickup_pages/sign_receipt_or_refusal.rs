@@ -27,11 +27,10 @@ use tokio::task::spawn_blocking;
 
 use super::Pickup;
 use super::cluster_and_smtp_calls::{ClusterRequestError, RecipientRequest};
-use crate::files::SpooledBuffer;
-use crate::metrics::{self, RecipientPageEvent};
-use crate::model::DeliveryReport;
-use crate::model::MailForPickup;
-use crate::user_certificate_ca;
+use crate::common::metrics::{self, RecipientPageEvent};
+use crate::model::{DeliveryReport, MailForPickup};
+use crate::services::user_certificate_ca;
+use crate::storage::files::SpooledBuffer;
 
 /// How long a recipient's certificate outlasts the deadline: time to ask the cluster again after a failure, and more
 /// than any grace.

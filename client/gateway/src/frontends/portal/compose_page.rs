@@ -9,7 +9,7 @@ use super::form::{FormView, Problem};
 use super::upload::Room;
 use super::visit::User;
 use super::{deadline, drafts, layout, letter, send, send_again};
-use crate::store::portal_drafts::{Draft, DraftFile};
+use crate::storage::store::portal_drafts::{Draft, DraftFile};
 
 /// Works without the database too, since this page may hold the only copy of the text.
 pub(super) async fn render(

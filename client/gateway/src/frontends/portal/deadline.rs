@@ -4,7 +4,7 @@ use fairpost::{Address, Span, seal};
 
 use super::visit::User;
 use crate::model::{DelayAfterSubmission, spelling};
-use crate::store::portal_drafts::Fields;
+use crate::storage::store::portal_drafts::Fields;
 
 const DAY_MILLIS: u64 = 86_400_000;
 

@@ -8,8 +8,9 @@ use maud::{Markup, html};
 use super::mail;
 use super::visit::{Answer, Failure, User};
 use crate::config::{MAX_ATTACHED_BYTES, MAX_BYTES};
+use crate::delivery::evidence;
+use crate::frontends::http_transfer;
 use crate::model::{Mail, Stage, Task, TimelineEntry, TimelineEventKind, reference};
-use crate::{evidence, http_transfer};
 
 const PDF: &str = "application/pdf";
 const BINARY: &str = "application/octet-stream";

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use super::letter::Letter;
 use super::visit::{Failure, User};
 use super::{deadline, send_again};
-use crate::idn::readable;
+use crate::common::idn::readable;
 use crate::model::address_list::ambiguous_words;
 use crate::model::{AddressOrDomain, Stage, display_line, domain};
-use crate::store::paginated_queries::MailFilter;
-use crate::store::portal_drafts::Fields;
+use crate::storage::store::paginated_queries::MailFilter;
+use crate::storage::store::portal_drafts::Fields;
 
 const MAX_QUOTED_CHARS: usize = 500;
 

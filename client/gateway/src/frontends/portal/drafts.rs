@@ -14,7 +14,7 @@ use super::upload::Upload;
 use super::visit::{Answer, Failure, User, redirect};
 use super::{compose_page, layout, letter, send, session};
 use crate::model::{display_line, random_id};
-use crate::store::portal_drafts::{Draft, Progress, draft_file_name};
+use crate::storage::store::portal_drafts::{Draft, Progress, draft_file_name};
 
 pub(super) const MAX_DRAFTS: i64 = 50;
 
@@ -196,7 +196,13 @@ pub(super) async fn download(
     let files = user.store().draft_files(&own(&user, &id).await?.id).await?;
     let file = files.into_iter().find(|known| known.id == file).ok_or(Failure::NotFound)?;
     let content = user.store().files().read(&draft_file_name(&file.id)).await?.ok_or(Failure::NotFound)?;
-    Ok(crate::http_transfer::download(&user.headers, &file.name, "application/octet-stream", content).await?)
+    Ok(crate::frontends::http_transfer::download(
+        &user.headers,
+        &file.name,
+        "application/octet-stream",
+        content,
+    )
+    .await?)
 }
 
 pub(super) async fn list(Extension(user): Extension<User>) -> Answer {

@@ -16,12 +16,12 @@ use futures::{StreamExt as _, stream};
 use super::search::{self, Search};
 use super::visit::{Answer, Failure, User};
 use super::{documents, layout, timeline};
-use crate::evidence;
-use crate::files::SpooledBuffer;
-use crate::http_transfer::zip::{ZipEntry, ZipStream};
-use crate::idn::readable;
+use crate::common::idn::readable;
+use crate::delivery::evidence;
+use crate::frontends::http_transfer::zip::{ZipEntry, ZipStream};
 use crate::model::{Mail, Stage, spreadsheet_cell};
-use crate::store::paginated_queries::Cursor;
+use crate::storage::files::SpooledBuffer;
+use crate::storage::store::paginated_queries::Cursor;
 
 const BATCH: u32 = 100;
 const COLUMNS: [&str; 10] = [

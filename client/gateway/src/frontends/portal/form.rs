@@ -8,7 +8,7 @@ use url::form_urlencoded;
 
 use super::upload::Upload;
 use super::visit::{Failure, Visit};
-use crate::store::portal_drafts::Fields;
+use crate::storage::store::portal_drafts::Fields;
 
 /// The limits on a form without its files.
 pub(super) const MAX_BYTES: usize = 2_000_000;

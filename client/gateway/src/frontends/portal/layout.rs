@@ -9,7 +9,7 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use sha2::{Digest as _, Sha256};
 
 use super::visit::{Visit, local_path};
-use crate::brand::Brand;
+use crate::delivery::brand::Brand;
 use crate::model::{Mail, Stage};
 
 const STYLE: &str = include_str!("style.css");

@@ -9,16 +9,16 @@ use tokio::task::spawn_blocking;
 use super::form::Problem;
 use super::visit::{Failure, User};
 use super::{deadline, send};
-use crate::certify_mail::{
+use crate::delivery::certify_mail::{
     self, LetterFile, Mailbox, Preview, RequestedOptions, SubmissionRejection, SubmittedMail,
 };
-use crate::files::SpooledBuffer;
 use crate::model::address_list::AddressListError;
 use crate::model::reference::SENT_BY;
 use crate::model::{
     DelayAfterSubmission, SecondFactor, WaivedAuthFactor, display_line, domain, is_same, read_address_list,
 };
-use crate::store::portal_drafts::{Draft, DraftFile, Fields, draft_file_name};
+use crate::storage::files::SpooledBuffer;
+use crate::storage::store::portal_drafts::{Draft, DraftFile, Fields, draft_file_name};
 
 const MAX_RECIPIENTS: usize = 100;
 const MAX_COPIES: usize = 10;

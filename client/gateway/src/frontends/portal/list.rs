@@ -10,9 +10,9 @@ use super::form::{FormView, Problem};
 use super::layout;
 use super::search::{self, FILTERS, Found, Search};
 use super::visit::{Answer, Failure, User, link};
-use crate::idn::readable;
+use crate::common::idn::readable;
 use crate::model::{AddressOrDomain, Mail, Stage, is_same};
-use crate::store::paginated_queries::MailFilter;
+use crate::storage::store::paginated_queries::MailFilter;
 
 const PAGE: u32 = 25;
 /// How many of each mailbox's mails that need attention head the first page.

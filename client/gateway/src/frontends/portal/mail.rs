@@ -12,13 +12,13 @@ use super::documents::Documents;
 use super::form::{self, FormView, Problem};
 use super::visit::{Answer, Failure, User, link, redirect};
 use super::{layout, send_again, timeline};
-use crate::idn::readable;
+use crate::common::idn::readable;
+use crate::delivery::queue::requests::{self, MAX_REASON_CHARS, Reminder};
 use crate::model::{
     Mail, MailOptions, SecondFactor, Stage, Task, TimelineEntry, TimelineEventKind, display_line,
 };
-use crate::queue::requests::{self, MAX_REASON_CHARS, Reminder};
-use crate::store::portal_drafts::Fields;
-use crate::store::staff_actions::StaffAction;
+use crate::storage::store::portal_drafts::Fields;
+use crate::storage::store::staff_actions::StaffAction;
 
 /// The mail of this exchange, if the user may see and handle it.
 pub(super) async fn visible(user: &User, exchange: &str) -> Result<Mail, Failure> {

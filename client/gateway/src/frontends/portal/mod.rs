@@ -51,9 +51,9 @@ use axum::routing::{MethodRouter, get, post};
 use axum::{Router, middleware};
 use tokio::net::TcpListener;
 
-use crate::Gateway;
 use crate::config::PortalConfig;
-use crate::pickup_pages::idle_timeout::IdleTimeoutListener;
+use crate::delivery::gateway::Gateway;
+use crate::frontends::pickup_pages::idle_timeout::IdleTimeoutListener;
 pub(crate) use session::open_for_demo;
 
 /// Serves the portal until the gateway shuts down.
@@ -62,7 +62,8 @@ pub(crate) use session::open_for_demo;
 ///
 /// When `[portal]` is missing.
 pub async fn serve(gateway: Arc<Gateway>, listener: TcpListener) -> anyhow::Result<()> {
-    let counter = axum::middleware::map_response_with_state("portal", crate::metrics::count_server_error);
+    let counter =
+        axum::middleware::map_response_with_state("portal", crate::common::metrics::count_server_error);
     let server = axum::serve(IdleTimeoutListener(listener), router(Arc::clone(&gateway))?.layer(counter));
     Ok(server.with_graceful_shutdown(gateway.stopping()).await?)
 }
@@ -93,7 +94,7 @@ fn routes(portal: Arc<Portal>) -> Router {
         .fallback(async || visit::Failure::NotFound)
         .method_not_allowed_fallback(async || visit::Failure::NotFound)
         .layer(middleware::from_fn_with_state(portal, visit::guard))
-        .layer(middleware::map_request(crate::http_transfer::drain_unread_body))
+        .layer(middleware::map_request(crate::frontends::http_transfer::drain_unread_body))
 }
 
 /// The routes that need a session.

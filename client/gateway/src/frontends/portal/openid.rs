@@ -20,9 +20,9 @@ use serde::{Deserialize, Serialize};
 use super::visit::{Answer, Failure, Visit, local_path, redirect};
 use super::{form, session, sign_in};
 use crate::model::{domain, random_id};
-use crate::oidc::{Callback, Claims, LoginError, LoginSecrets, person_name};
-use crate::store::portal_drafts::Fields;
-use crate::store::portal_sessions::PortalSession;
+use crate::services::oidc::{Callback, Claims, LoginError, LoginSecrets, person_name};
+use crate::storage::store::portal_drafts::Fields;
+use crate::storage::store::portal_sessions::PortalSession;
 
 pub(super) const CALLBACK: &str = "/oidc/callback/{domain}";
 const COOKIE: &str = "login";

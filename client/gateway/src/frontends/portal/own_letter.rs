@@ -11,10 +11,10 @@ use tokio::task::spawn_blocking;
 use super::stored_letter::{Outline, StoredLetter};
 use super::visit::{Answer, Failure, User};
 use super::{documents, layout, mail, send_again};
-use crate::files::SpooledBuffer;
-use crate::http_transfer::{self, Download};
-use crate::idn::readable;
+use crate::common::idn::readable;
+use crate::frontends::http_transfer::{self, Download};
 use crate::model::{Mail, sender_label};
+use crate::storage::files::SpooledBuffer;
 
 async fn open(user: &User, mail: &Mail) -> Result<StoredLetter, Failure> {
     Box::pin(StoredLetter::open(user.gateway(), mail)).await?.ok_or(Failure::NotFound)

@@ -10,9 +10,9 @@ use super::drafts::Version;
 use super::letter::Letter;
 use super::visit::{Answer, User, redirect};
 use super::{compose_page, deadline, doubts, drafts, layout, mail, send};
-use crate::certify_mail::Preview;
-use crate::files::SpooledBuffer;
-use crate::message::{RecipientInvitationMail, TextBlock};
+use crate::delivery::certify_mail::Preview;
+use crate::delivery::message::{RecipientInvitationMail, TextBlock};
+use crate::storage::files::SpooledBuffer;
 
 pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
     let (draft, path) = (drafts::own(&user, &id).await?, format!("/drafts/{id}"));
@@ -34,7 +34,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     };
     let (sent, title) = (send::sent_mails(&user, &draft).await?, user.say("portal-review"));
     let recipients: Vec<_> =
-        letter.recipients.iter().map(|(address, _)| crate::idn::readable(address.as_str())).collect();
+        letter.recipients.iter().map(|(address, _)| crate::common::idn::readable(address.as_str())).collect();
     let mut facts = vec![("label-from", letter.sender.to_string()), ("label-to", recipients.join("\n"))];
     if let Some((_, preview)) = letter.recipients.first() {
         facts.extend(mail::option_facts(&user, user.now, preview.expires, &preview.options));
@@ -88,7 +88,7 @@ fn invitation(user: &User, letter: &Letter, recipient: &Address, preview: &Previ
         options: &preview.options,
         created: user.now,
         expires: preview.expires,
-        page: crate::smtp::page(config, "…").filter(|_| preview.opens_here),
+        page: crate::services::smtp::page(config, "…").filter(|_| preview.opens_here),
         id: String::new(),
     };
     let message =

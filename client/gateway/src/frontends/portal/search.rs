@@ -9,8 +9,8 @@ use jiff::civil::Date;
 use super::form::Problem;
 use super::visit::{Failure, User};
 use crate::model::{AddressOrDomain, Mail, Stage, domain};
-use crate::store::paginated_queries::{Cursor, MailFilter};
-use crate::store::{self, millis};
+use crate::storage::store::paginated_queries::{Cursor, MailFilter};
+use crate::storage::store::{self, millis};
 
 pub(super) const FILTERS: [&str; 6] = ["from", "to", "reference", "status", "since", "until"];
 

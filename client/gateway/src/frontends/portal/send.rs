@@ -21,9 +21,9 @@ use super::form::{self, Problem};
 use super::letter::Letter;
 use super::visit::{Answer, Failure, User, redirect};
 use super::{deadline, drafts, layout, list};
-use crate::certify_mail::certify;
+use crate::delivery::certify_mail::certify;
 use crate::model::Mail;
-use crate::store::portal_drafts::Draft;
+use crate::storage::store::portal_drafts::Draft;
 
 const LEASE: Span = Span::from_seconds(60);
 const RETRY_WINDOW: Span = Span::from_seconds(3600);

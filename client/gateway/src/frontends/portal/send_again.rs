@@ -16,9 +16,9 @@ use super::stored_letter::{Outline, Part, StoredLetter};
 use super::upload::{MAX_FILES, Room};
 use super::visit::{Answer, Failure, User, redirect};
 use super::{deadline, layout, letter, mail, own_letter};
-use crate::idn::readable;
+use crate::common::idn::readable;
 use crate::model::{Mail, SecondFactor, random_id, reference};
-use crate::store::portal_drafts::{Draft, Fields};
+use crate::storage::store::portal_drafts::{Draft, Fields};
 
 /// The hidden fields that say what a copy lacks, each with its text.
 pub(super) const LOSSES: [(&str, &str); 3] = [

@@ -15,8 +15,8 @@ use super::visit::{self, Answer, Failure, User, Visit, link, local_path, redirec
 use super::{form, layout};
 use crate::config::PortalConfig;
 use crate::model::random_id;
-use crate::store::portal_sessions::PortalSession;
-use crate::store::{self, Store};
+use crate::storage::store::portal_sessions::PortalSession;
+use crate::storage::store::{self, Store};
 
 const COOKIE: &str = "session";
 

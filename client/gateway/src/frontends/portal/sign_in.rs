@@ -16,11 +16,11 @@ use rand::Rng as _;
 use super::form::{self, FormView};
 use super::visit::{Answer, Failure, Visit};
 use super::{layout, openid, session};
-use crate::message::{Message, TextBlock};
+use crate::delivery::message::{Message, TextBlock};
+use crate::frontends::pickup_pages::one_time_codes::{CodeCheck, IssueResult, LIFETIME, OneTimeCodes};
 use crate::model::{address_hash, domain, random_id};
-use crate::pickup_pages::one_time_codes::{CodeCheck, IssueResult, LIFETIME, OneTimeCodes};
-use crate::smtp::ReturnPath;
-use crate::store::portal_drafts::Fields;
+use crate::services::smtp::ReturnPath;
+use crate::storage::store::portal_drafts::Fields;
 
 const BROWSER_COOKIE: &str = "browser";
 /// How long a used code still leads to its session. After a double click the browser drops the first response.

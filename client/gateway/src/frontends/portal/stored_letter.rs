@@ -13,10 +13,10 @@ use tokio::task::spawn_blocking;
 
 use super::form::MAX_BYTES;
 use super::upload::file_name;
-use crate::Gateway;
-use crate::files::SpooledBuffer;
+use crate::delivery::gateway::Gateway;
 use crate::mime::{Encoding, Entity, Header, TransferDecoder, charset, flowed};
 use crate::model::{Mail, Stage};
+use crate::storage::files::SpooledBuffer;
 
 /// Bounds the threads and temporary files of the mails that are being decrypted.
 static TURNS: Semaphore = Semaphore::const_new(2);

@@ -4,9 +4,9 @@ use maud::{Markup, html};
 
 use super::layout;
 use super::visit::User;
-use crate::idn::readable;
+use crate::common::idn::readable;
 use crate::model::{Mail, Outage, Stage, TimelineEntry, reference};
-use crate::store::staff_actions::{SUPPORT, StaffAction, StaffEntry};
+use crate::storage::store::staff_actions::{SUPPORT, StaffAction, StaffEntry};
 
 pub(super) fn render(user: &User, mail: &Mail, entries: &[TimelineEntry], actions: &[StaffEntry]) -> Markup {
     // Archiving may have erased who it was.

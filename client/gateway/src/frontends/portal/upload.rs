@@ -15,9 +15,9 @@ use tokio::task::spawn_blocking;
 
 use super::form::{MAX_BYTES, MAX_FIELDS};
 use super::visit::{Failure, User};
-use crate::certify_mail::{quota_left, room_for_files};
+use crate::delivery::certify_mail::{quota_left, room_for_files};
 use crate::model::{display_line, domain};
-use crate::store::portal_drafts::{Draft, DraftFile, Fields};
+use crate::storage::store::portal_drafts::{Draft, DraftFile, Fields};
 
 pub(super) const MAX_FILES: usize = 100;
 const MAX_NAME_CHARS: usize = 220;

@@ -12,14 +12,14 @@ use fairpost::{Address, Timestamp};
 use url::form_urlencoded;
 
 use super::{Portal, form, layout, session};
-use crate::Gateway;
-use crate::brand::Brand;
-use crate::i18n::LocalizedTexts;
+use crate::common::i18n::LocalizedTexts;
+use crate::delivery::brand::Brand;
+use crate::delivery::gateway::Gateway;
+use crate::frontends::pickup_pages::middleware::{HEADERS, is_foreign};
 use crate::model::{AddressOrDomain, domain, is_same};
-use crate::pickup_pages::middleware::{HEADERS, is_foreign};
-use crate::store::Store;
-use crate::store::portal_drafts::Fields;
-use crate::store::portal_sessions::PortalSession;
+use crate::storage::store::Store;
+use crate::storage::store::portal_drafts::Fields;
+use crate::storage::store::portal_sessions::PortalSession;
 
 const LANGUAGE_COOKIE: &str = "language";
 const YEAR_SECONDS: u64 = 365 * 86_400;
@@ -112,12 +112,13 @@ impl Visit {
     }
 
     pub(super) fn size(&self, bytes: u64) -> String {
-        crate::pickup_pages::layout::size(bytes, &self.texts)
+        crate::frontends::pickup_pages::layout::size(bytes, &self.texts)
     }
 
     /// The time in the zone of the user's domain.
     pub(super) fn local(&self, at: Timestamp) -> jiff::ZonedDateTime {
-        let at = jiff::Timestamp::from_millisecond(crate::store::millis(at)).unwrap_or(jiff::Timestamp::MAX);
+        let at = jiff::Timestamp::from_millisecond(crate::storage::store::millis(at))
+            .unwrap_or(jiff::Timestamp::MAX);
         at.to_zoned_datetime(self.brand.zone.clone())
     }
 

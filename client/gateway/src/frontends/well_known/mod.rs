@@ -17,9 +17,9 @@ use serde::Deserialize;
 use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 
-use crate::Gateway;
+use crate::delivery::gateway::Gateway;
 use crate::model::address_hash;
-use crate::recipient_keys::PATH;
+use crate::services::recipient_keys::PATH;
 use local_recipients_file::LocalRecipients;
 
 /// Serves the directory until the gateway shuts down.

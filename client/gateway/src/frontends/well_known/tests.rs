@@ -9,8 +9,8 @@ use tokio::net::TcpListener;
 use tower::ServiceExt as _;
 
 use super::*;
-use crate::Config;
-use crate::certify_mail::find_card;
+use crate::config::Config;
+use crate::delivery::certify_mail::find_card;
 use crate::testing::Provider;
 
 fn address(text: &str) -> Address {

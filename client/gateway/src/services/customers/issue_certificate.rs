@@ -7,10 +7,10 @@ use fairpost::certificates::CertificateBundle;
 use fairpost::{Address, Identity, Span, Timestamp, address, ca};
 use fairpost_proto::cert_chain::{Anchor, Chain};
 
-use crate::clusters::ClusterPool;
 use crate::config::{Config, CustomerDomains};
-use crate::encryption_at_rest::StorageCipher;
-use crate::user_certificate_ca;
+use crate::services::clusters::ClusterPool;
+use crate::services::user_certificate_ca;
+use crate::storage::encryption_at_rest::StorageCipher;
 
 const DAY: Span = Span::from_seconds(86_400);
 /// A certificate is valid for this many days beyond the longest deadline of a mail.

@@ -25,11 +25,11 @@ use futures::future::join_all;
 use hashlink::LruCache;
 use tokio::task::spawn_blocking;
 
-use crate::clusters::ClusterPool;
 use crate::config::{Config, CustomerDomains};
-use crate::encryption_at_rest::StorageCipher;
-use crate::store::Store;
-use crate::store::customers::Customer;
+use crate::services::clusters::ClusterPool;
+use crate::storage::encryption_at_rest::StorageCipher;
+use crate::storage::store::Store;
+use crate::storage::store::customers::Customer;
 use issue_certificate::IdentityIssuer;
 
 /// How many identities are cached: a few kilobytes each.

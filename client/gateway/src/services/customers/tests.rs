@@ -103,7 +103,7 @@ async fn new_ca_waits_for_the_clusters() {
         let mut config = Config { authority: ca.config("").authority, ..old.config("") };
         config.clusters = clusters.iter().flat_map(|provider| provider.config("").clusters).collect();
         config.clusters[0].name = "first".to_owned();
-        let gateway = crate::Gateway::open(config).await.unwrap();
+        let gateway = crate::delivery::gateway::Gateway::open(config).await.unwrap();
         let issuer = &gateway.customers.registrar;
         assert!(issuer.has_other_ca(&before));
         assert_eq!(issuer.can_take_over(&before, &gateway.clusters, fairpost::now()), is_trusted);

@@ -40,7 +40,7 @@ mod remote;
 use fairpost::{Address, Card};
 
 use crate::config::RecipientKeySources as Sources;
-use crate::store::Store;
+use crate::storage::store::Store;
 use local::LocalPublicKeyDirectory;
 use remote::RemoteKeyDirectories;
 

@@ -12,8 +12,8 @@ use reqwest::{Client, ClientBuilder, StatusCode, Url};
 
 use super::{PATH, Sources};
 use crate::model::{address_hash, is_same};
-use crate::ssrf_guard::{ANY_ADDRESS, AddressFilter, PublicOnlyResolver, is_public, proxy};
-use crate::store::Store;
+use crate::services::ssrf_guard::{ANY_ADDRESS, AddressFilter, PublicOnlyResolver, is_public, proxy};
+use crate::storage::store::Store;
 
 /// The timeout of a lookup. Postfix is waiting meanwhile.
 const TIMEOUT: Duration = Duration::from_secs(5);

@@ -18,8 +18,8 @@ use tokio::time::timeout;
 use super::Error;
 use super::server::Stream;
 use crate::dsn::Cause;
-use crate::files::SpooledBuffer;
 use crate::model::display_line;
+use crate::storage::files::SpooledBuffer;
 
 /// How many bytes of a mail are sent at a time.
 const CHUNK: usize = 64 << 10;
@@ -256,7 +256,7 @@ impl From<SmtpFailure> for Error {
                 Self::Permanent(shown(&answer))
             }
             SmtpFailure::Refused(_, answer) => {
-                crate::metrics::relay_refused();
+                crate::common::metrics::relay_refused();
                 Self::Temporary(shown(&answer))
             }
             SmtpFailure::Early(error) | SmtpFailure::Late(error) => Self::Temporary(error.to_string()),

@@ -21,10 +21,10 @@ use fairpost::Address;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Semaphore;
 
+use crate::common::metrics;
 use crate::config::{Config, Relay as Settings};
-use crate::files::SpooledBuffer;
-use crate::metrics;
 use crate::model::Mail;
+use crate::storage::files::SpooledBuffer;
 pub(crate) use connection::OutgoingMail;
 use connection::{Connection, SmtpFailure};
 pub use return_path::ReturnPath;

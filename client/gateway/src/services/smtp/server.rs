@@ -84,7 +84,7 @@ impl Server {
         Box::pin(self.handshake(patience)).await.map_err(|error| {
             // A refused login or a bad certificate lasts until the operator acts.
             if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData) {
-                crate::metrics::relay_refused();
+                crate::common::metrics::relay_refused();
             }
             Error::Temporary(format!("the relay at {}: {error}", self.address))
         })

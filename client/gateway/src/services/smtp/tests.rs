@@ -9,10 +9,10 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::*;
-use crate::Gateway;
-use crate::certify_mail::{SubmittedMail, certify};
+use crate::delivery::certify_mail::{SubmittedMail, certify};
+use crate::delivery::gateway::Gateway;
+use crate::delivery::queue;
 use crate::model::Stage;
-use crate::queue;
 use crate::testing::Provider;
 
 /// An event that the scripted server recorded.
@@ -213,7 +213,7 @@ async fn deliver(address: SocketAddr, is_done: impl Fn(&Mail) -> bool) -> (Provi
         recipient: ben(),
         mail: mail("From: anna@example.org\r\nSubject: Secret\r\n\r\nHello\r\n"),
         language: Some("de".to_owned()),
-        requested: crate::certify_mail::RequestedOptions::default(),
+        requested: crate::delivery::certify_mail::RequestedOptions::default(),
         key: None,
         max_bytes: None,
     };

@@ -1,4 +1,4 @@
-//! HTTPS requests through the environment's proxy, for URLs that the [SSRF guard](crate::ssrf_guard) has to check.
+//! HTTPS requests through the environment's proxy, for URLs that the [SSRF guard](crate::services::ssrf_guard) has to check.
 //!
 //! A proxy that got the host's name would resolve it again, perhaps to an internal address. So the name is resolved and
 //! checked here, the proxy gets `CONNECT ADDRESS:PORT`, and TLS inside the tunnel verifies the name (test
@@ -114,7 +114,7 @@ mod tests {
     use tokio_rustls::rustls::ServerConfig;
 
     use super::*;
-    use crate::ssrf_guard::{NOT_PUBLIC, is_public};
+    use crate::services::ssrf_guard::{NOT_PUBLIC, is_public};
 
     async fn read_until(stream: &mut (impl AsyncRead + Unpin), end: &str) -> io::Result<String> {
         let mut text = String::new();

@@ -2,7 +2,7 @@
 //!
 //! # Guarantees
 //!
-//! - HTTPS only, and only to public IP addresses ([`ssrf_guard`](crate::ssrf_guard)). Redirects are not followed.
+//! - HTTPS only, and only to public IP addresses ([`ssrf_guard`](crate::services::ssrf_guard)). Redirects are not followed.
 //! - Other URLs are called only if the configuration names them (`api.internal_webhooks`), with scheme, host and port.
 
 use std::sync::Arc;
@@ -12,7 +12,9 @@ use anyhow::Context as _;
 use reqwest::redirect::Policy;
 use reqwest::{Client, ClientBuilder, Url};
 
-use crate::ssrf_guard::{ANY_ADDRESS, AddressFilter, NOT_PUBLIC, PublicOnlyResolver, is_public, proxy};
+use crate::services::ssrf_guard::{
+    ANY_ADDRESS, AddressFilter, NOT_PUBLIC, PublicOnlyResolver, is_public, proxy,
+};
 
 /// The timeout of a webhook request.
 pub(super) const PATIENCE: Duration = Duration::from_secs(20);

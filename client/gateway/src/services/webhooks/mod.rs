@@ -27,12 +27,13 @@ use reqwest::StatusCode;
 use reqwest::header::{CONTENT_TYPE, RETRY_AFTER};
 use tokio::time::timeout;
 
-use crate::encryption_at_rest::StorageCipher;
+use crate::common::metrics;
+use crate::config;
 use crate::model::{EventTopic, Mail, TaskOutcome};
-use crate::ssrf_guard::proxy;
-use crate::store::Store;
-use crate::store::webhooks::{Endpoint, PendingDelivery, WebhookStore};
-use crate::{config, metrics};
+use crate::services::ssrf_guard::proxy;
+use crate::storage::encryption_at_rest::StorageCipher;
+use crate::storage::store::Store;
+use crate::storage::store::webhooks::{Endpoint, PendingDelivery, WebhookStore};
 use client::{PATIENCE, WebhookClient};
 
 /// The delay after each attempt, in seconds, as in the Standard Webhooks specification. The event is abandoned after

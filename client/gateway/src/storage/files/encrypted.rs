@@ -8,7 +8,7 @@ use rustix::io::Errno;
 use tokio::task::spawn_blocking;
 
 use super::{Files, SpooledBuffer};
-use crate::encryption_at_rest::{self, StorageCipher};
+use crate::storage::encryption_at_rest::{self, StorageCipher};
 
 /// No certificate is larger. Of a larger file only both ends are checked for damage.
 const MAX_SCANNED: u64 = 96 << 20;

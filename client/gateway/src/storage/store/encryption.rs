@@ -5,8 +5,8 @@ use futures::{StreamExt as _, stream};
 
 use super::Store;
 use super::retention::BATCH;
-use crate::encryption_at_rest;
 use crate::model::{Mail, MailForPickup};
+use crate::storage::encryption_at_rest;
 
 /// How many mails are encrypted concurrently, since each waits for the disk or the bucket.
 const CONCURRENCY: usize = 4;

@@ -11,7 +11,7 @@ use serde::Serialize;
 use sqlx::Row as _;
 
 use super::Store;
-use crate::files::SpooledBuffer;
+use crate::storage::files::SpooledBuffer;
 
 /// Those whose files say most about their mail come first.
 const DIRECTORIES: [&str; 6] = ["sealed", "headers", "proofs", "evidence", "certificates", "openings"];

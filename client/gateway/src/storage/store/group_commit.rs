@@ -126,7 +126,7 @@ mod tests {
 
     use super::*;
     use crate::model::Task;
-    use crate::store::{Database, tasks, time};
+    use crate::storage::store::{Database, tasks, time};
 
     async fn store() -> (Database, tempfile::TempDir) {
         let folder = tempfile::tempdir().unwrap();

@@ -6,8 +6,8 @@ use sqlx::{AnyConnection, Row as _};
 
 use super::database::Query;
 use super::{Store, address, millis, protocol, tasks, time};
-use crate::encryption_at_rest;
 use crate::model::{MailForPickup, Task};
+use crate::storage::encryption_at_rest;
 
 /// The head start of the recipient, who is waiting for the opened mail, over the sender's delivery certificate, which
 /// is expensive to compute.

@@ -76,8 +76,8 @@ use sqlx::any::AnyRow;
 pub use sqlx::{Error, Result};
 use tokio::sync::watch;
 
-use crate::encryption_at_rest::StorageCipher;
-use crate::files::{EncryptedFiles, Files};
+use crate::storage::encryption_at_rest::StorageCipher;
+use crate::storage::files::{EncryptedFiles, Files};
 pub use database::Database;
 
 /// The gateway's database and files, with the key that decrypts them. A clone is cheap.

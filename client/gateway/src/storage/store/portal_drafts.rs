@@ -14,8 +14,8 @@ use sqlx::any::AnyRow;
 
 use super::database::Query;
 use super::{Database, Result, Store, address, millis, number, time};
-use crate::files::EncryptingWriter;
 use crate::model::{domain, random_id};
+use crate::storage::files::EncryptingWriter;
 
 const KEPT: Span = Span::from_seconds(30 * 86_400);
 /// No file takes longer to be stored.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 use super::{Check, Finding, Severity};
-use crate::store::Store;
+use crate::storage::store::Store;
 
 /// For each of the two searches, which take long in a large store.
 const TIMEOUT: Duration = Duration::from_secs(10);

@@ -1,8 +1,8 @@
 //! Whether aliases are expanded exactly once, although filtered mail passes through Postfix twice.
 
 use super::Postfix;
-use crate::Config;
-use crate::check::{Check, Finding, Severity};
+use crate::admin::check::{Check, Finding, Severity};
+use crate::config::Config;
 
 const OPTION: &str = "no_address_mappings";
 

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::Postfix;
-use crate::Config;
-use crate::check::{Check, Finding};
+use crate::admin::check::{Check, Finding};
+use crate::config::Config;
 
 const ADVICE: &str = "configure the port as in /usr/share/fairpost/postfix/master-connector.cf";
 

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use super::{Postfix, leads_to, list};
-use crate::check::{Check, Finding, Severity};
+use crate::admin::check::{Check, Finding, Severity};
 
 /// A sample of the ids in return paths.
 const ID: &str = "0123456789abcdef0123456789abcdef";

@@ -10,8 +10,8 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
-use crate::Config;
-use crate::check::{Check, Finding, Severity};
+use crate::admin::check::{Check, Finding, Severity};
+use crate::config::Config;
 
 /// The most that is read of all replies together.
 const MAX_REPLY_BYTES: u64 = 16 * 1024;

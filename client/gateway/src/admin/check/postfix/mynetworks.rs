@@ -5,8 +5,8 @@ use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::Path;
 
 use super::{Postfix, list, networks};
-use crate::Config;
-use crate::check::{Check, Finding, Severity};
+use crate::admin::check::{Check, Finding, Severity};
+use crate::config::Config;
 
 pub(in crate::admin::check) fn look(postfix: &Postfix, config: &Config, opendkim: &Path) -> Vec<Finding> {
     let Some(submission) = &config.submission else { return Vec::new() };

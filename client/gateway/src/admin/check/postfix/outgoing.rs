@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use super::{Postfix, list};
-use crate::Config;
-use crate::check::{Check, Finding, Severity};
+use crate::admin::check::{Check, Finding, Severity};
+use crate::config::Config;
 
 const TRANSPORTS: &str = "sender_dependent_default_transport_maps";
 

@@ -15,9 +15,11 @@ mod reports;
 use fairpost::{Span, content_proof};
 
 use crate::config::{MAX_ATTACHED_BYTES, MAX_BYTES};
-use crate::files::SpooledBuffer;
+use crate::delivery::evidence;
+use crate::delivery::gateway::Gateway;
 use crate::model::{Mail, Stage, Task, TaskOutcome, TimelineEventKind};
-use crate::{Gateway, evidence, smtp};
+use crate::services::smtp;
+use crate::storage::files::SpooledBuffer;
 use notification::Notification;
 pub(super) use reports::{reissue, report};
 

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
 
-use crate::Gateway;
-use crate::brand::Brand;
-use crate::files::SpooledBuffer;
-use crate::i18n::LocalizedTexts;
-use crate::message::{Attachment, Message, TextBlock};
+use crate::common::i18n::LocalizedTexts;
+use crate::delivery::brand::Brand;
+use crate::delivery::gateway::Gateway;
+use crate::delivery::message::{Attachment, Message, TextBlock};
 use crate::model::{Mail, Purpose, SecondFactor, display_line, random_id, reference};
-use crate::smtp::{self, Relay, ReturnPath};
+use crate::services::smtp::{self, Relay, ReturnPath};
+use crate::storage::files::SpooledBuffer;
 
 /// The most characters that are quoted of a mail server's words.
 const MAX_QUOTE_CHARS: usize = 400;

@@ -3,11 +3,12 @@
 use fairpost::Span;
 
 use super::notification::Notification;
+use crate::delivery::evidence;
+use crate::delivery::gateway::Gateway;
+use crate::delivery::queue::deliver::NEVER_SENT;
 use crate::dsn::Cause;
 use crate::model::{DeliveryReport, Mail, Obstacle, Outage, Stage, Task, TaskOutcome, TimelineEventKind};
-use crate::queue::deliver::NEVER_SENT;
-use crate::store::delivery_reports::NewReport;
-use crate::{Gateway, evidence};
+use crate::storage::store::delivery_reports::NewReport;
 
 /// In place of a report's id: earlier versions' name for [`Task::Reissue`].
 const REISSUE: &str = "reissue";

@@ -45,7 +45,7 @@ impl Post {
     pub(super) async fn accept(&mut self, mail: &Mail) -> String {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let page = format!("http://{}/m/{}", listener.local_addr().unwrap(), self.delivery(mail).await.link);
-        tokio::spawn(crate::pickup_pages::serve(self.gateway.clone(), listener));
+        tokio::spawn(crate::frontends::pickup_pages::serve(self.gateway.clone(), listener));
         let browser = reqwest::Client::builder()
             .no_proxy()
             .redirect(reqwest::redirect::Policy::none())

@@ -13,11 +13,14 @@ use mail_parser::{MessageParser, MimeHeaders as _};
 
 use super::verdicts::Post;
 use super::verdicts::support::Behaviour::{Dead, Honest};
+use crate::admin::{backup, export};
+use crate::config::Config;
+use crate::delivery::evidence;
+use crate::delivery::gateway::Gateway;
+use crate::delivery::queue::{attempt, cleanup, perform, take};
 use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome, TimelineEventKind};
-use crate::queue::{attempt, cleanup, perform, take};
-use crate::store::paginated_queries::MailFilter;
+use crate::storage::store::paginated_queries::MailFilter;
 use crate::testing::{Provider, stored_file, submit, write_seal};
-use crate::{Config, Gateway, backup, evidence, export};
 
 const MAIL: &str = "From: anna@example.org\r\nSubject: =1+1;@SUM(A1)\r\nMessage-ID: <two@example.org>\r\n\r\nThe lease ends.\r\n";
 

@@ -4,9 +4,9 @@ use std::fs;
 
 use super::evidence::{contents, days_later};
 use super::verdicts::Post;
-use crate::evidence;
+use crate::delivery::evidence;
+use crate::delivery::queue::{cleanup, perform};
 use crate::model::{Mail, Stage, Task};
-use crate::queue::{cleanup, perform};
 use crate::testing::{send, stored_file};
 
 /// Removes these files, or else cuts so many bytes off them.

@@ -2,10 +2,11 @@
 
 use super::evidence::days_later;
 use super::verdicts::Post;
+use crate::config::Config;
+use crate::delivery::gateway::Gateway;
+use crate::delivery::queue::cleanup;
 use crate::model::Task;
-use crate::queue::cleanup;
 use crate::testing::stored_file;
-use crate::{Config, Gateway};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn later_settings_delete_no_only_copy() {

@@ -3,11 +3,11 @@
 use fairpost::{Span, Timestamp};
 
 use super::verdicts::Post;
-use crate::Gateway;
+use crate::delivery::gateway::Gateway;
+use crate::delivery::queue::perform;
 use crate::model::{Mail, Outage, Task};
-use crate::queue::perform;
-use crate::smtp::tests::{serve as serve_relay, willing};
-use crate::store::outages::Service;
+use crate::services::smtp::tests::{serve as serve_relay, willing};
+use crate::storage::store::outages::Service;
 use crate::testing::{Provider, send, stored_file};
 
 fn minutes_ago(minutes: u64) -> Timestamp {

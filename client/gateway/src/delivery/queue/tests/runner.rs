@@ -1,6 +1,6 @@
 //! Tests of the task runner's leases and backoff.
 
-use crate::queue::*;
+use crate::delivery::queue::*;
 use crate::testing::Provider;
 
 #[test]

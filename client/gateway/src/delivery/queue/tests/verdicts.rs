@@ -19,10 +19,12 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc::{UnboundedReceiver, UnboundedSender, unbounded_channel};
 use tokio::task::JoinSet;
 
-use crate::model::{Mail, Stage};
-use crate::model::{Task, TaskOutcome};
-use crate::queue::{notify, poll_mail_outcome::poll, withdraw::withdraw};
-use crate::{Config, Gateway};
+use crate::config::Config;
+use crate::delivery::gateway::Gateway;
+use crate::delivery::queue::notify;
+use crate::delivery::queue::poll_mail_outcome::poll;
+use crate::delivery::queue::withdraw::withdraw;
+use crate::model::{Mail, Stage, Task, TaskOutcome};
 use support::Behaviour::{Dead, Honest};
 use support::{Behaviour, MAIL, World};
 

@@ -9,7 +9,7 @@ use mail_parser::{MessageParser, MimeHeaders as _};
 use serde_json::{Value, json};
 
 use super::*;
-use crate::api::error_response::Code;
+use crate::frontends::api::error_response::Code;
 
 const ATTEMPT: StoredRandomSeedAndTime = StoredRandomSeedAndTime { seed: [7; 16], time: Timestamp::EPOCH };
 
@@ -24,7 +24,7 @@ fn with(fields: Value) -> Vec<u8> {
 
 fn compose(fields: Value) -> Result<String, Problem> {
     let mut text = String::new();
-    let (json, large) = crate::api::large_json::split(with(fields).as_slice(), 41)?;
+    let (json, large) = crate::frontends::api::large_json::split(with(fields).as_slice(), 41)?;
     let mut new: NewMail = serde_json::from_slice(&json).unwrap();
     let mut files = new.files(large, Vec::new())?;
     new.compose(&mut files, &ATTEMPT)?.mail.read_to_string(&mut text).unwrap();

@@ -6,8 +6,8 @@ use axum::http::Method;
 use serde_json::Value;
 
 use super::{ApiResponse, Site};
-use crate::api::error_response::{self, Code};
-use crate::api::{openapi, routes};
+use crate::frontends::api::error_response::{self, Code};
+use crate::frontends::api::{openapi, routes};
 
 const METHODS: [&str; 3] = ["get", "post", "delete"];
 

@@ -12,9 +12,8 @@ use tokio::process::Command;
 
 use super::Site;
 use super::webhooks::Receiver;
-use crate::Gateway;
-use crate::model::Stage;
-use crate::model::{Task, TaskOutcome};
+use crate::delivery::gateway::Gateway;
+use crate::model::{Stage, Task, TaskOutcome};
 
 const CERTIFICATE: &[u8] = b"%PDF-1.7 certificate";
 

@@ -134,7 +134,7 @@ async fn webhooks_are_tested_rolled_and_resent() {
     let (headers, body) = called.recv().await.unwrap();
     let header = |name: &str| headers[name].to_str().unwrap();
     let sign = |secret: String| {
-        crate::webhooks::signature::sign(
+        crate::services::webhooks::signature::sign(
             &secret,
             header("webhook-id"),
             header("webhook-timestamp").parse().unwrap(),

@@ -5,7 +5,7 @@ use fairpost::Timestamp;
 use serde_json::{Value, json};
 
 use super::{ApiResponse, Site};
-use crate::store::millis;
+use crate::storage::store::millis;
 
 pub(super) fn new_mail() -> Value {
     let file = json!({"name": "a.pdf", "type": "application/pdf", "content": "JVBERi0xLjcK"});

@@ -11,7 +11,7 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::features::mail;
 use super::{ApiResponse, Site};
-use crate::certify_mail::room_for_files;
+use crate::delivery::certify_mail::room_for_files;
 use crate::model::{Stage, sealed_file};
 use crate::testing::stored_file;
 

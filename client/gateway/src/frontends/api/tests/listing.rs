@@ -4,7 +4,7 @@ use axum::http::Method;
 use serde_json::Value;
 
 use super::Site;
-use crate::api::keys;
+use crate::frontends::api::keys;
 use crate::model::Stage;
 
 fn ids(list: &Value) -> Vec<String> {

@@ -10,12 +10,12 @@ use serde_json::Value;
 use tower::ServiceExt as _;
 
 use super::conformance;
-use crate::api::error_response::{self, Problem};
-use crate::api::keys;
-use crate::api::openapi;
+use crate::delivery::gateway::Gateway;
+use crate::frontends::api;
+use crate::frontends::api::error_response::{self, Problem};
+use crate::frontends::api::{keys, openapi};
 use crate::model::{Mail, Stage};
 use crate::testing::Provider;
-use crate::{Gateway, api};
 
 /// The description with which all answers are compared.
 static DOCUMENT: LazyLock<Value> = LazyLock::new(openapi::document);

@@ -41,13 +41,14 @@ async fn a_whole_mail_is_taken_once() {
 
     let [anna, ben] =
         ["anna@example.org", "ben@example.net"].map(|text| fairpost::Address::parse(text).unwrap());
-    let dated =
-        crate::files::SpooledBuffer::of(format!("Date: 1 Jan 2030 00:00 +0000\r\n{WHOLE}").as_bytes())
-            .unwrap();
-    let mut later = crate::certify_mail::SubmittedMail::new(anna, ben, dated);
+    let dated = crate::storage::files::SpooledBuffer::of(
+        format!("Date: 1 Jan 2030 00:00 +0000\r\n{WHOLE}").as_bytes(),
+    )
+    .unwrap();
+    let mut later = crate::delivery::certify_mail::SubmittedMail::new(anna, ben, dated);
     later.requested.has_added_fields = true;
     assert_eq!(
-        Box::pin(crate::certify_mail::certify(&site.gateway, later)).await.unwrap().id,
+        Box::pin(crate::delivery::certify_mail::certify(&site.gateway, later)).await.unwrap().id,
         first.text("id")
     );
 }

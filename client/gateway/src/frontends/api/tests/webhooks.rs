@@ -19,9 +19,8 @@ use tokio::sync::{Mutex, mpsc};
 use tokio::time::sleep;
 
 use super::{Site, conformance};
-use crate::api::openapi;
-use crate::model::TaskOutcome;
-use crate::model::{Mail, Stage};
+use crate::frontends::api::openapi;
+use crate::model::{Mail, Stage, TaskOutcome};
 
 /// An HTTP server that receives webhook calls.
 pub(super) struct Receiver {

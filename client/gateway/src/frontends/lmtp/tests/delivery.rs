@@ -6,8 +6,8 @@ use serde_json::json;
 
 use super::office::{Office, input};
 use super::*;
+use crate::delivery::queue::cleanup;
 use crate::model::{Attempt, Task};
-use crate::queue::cleanup;
 use crate::testing::files_with;
 
 #[tokio::test]
@@ -152,7 +152,7 @@ async fn openings_are_mailed_up_to_the_smtp_limit() {
 
 #[tokio::test]
 async fn refusals_of_the_provider_alert_and_are_retried() {
-    let recorder = crate::metrics::recorder().unwrap();
+    let recorder = crate::common::metrics::recorder().unwrap();
     let refusals = || {
         let text = recorder.render();
         text.lines()
@@ -174,7 +174,7 @@ async fn refusals_of_the_provider_alert_and_are_retried() {
         Mail { created: fairpost::Timestamp::EPOCH, ..mail.clone() },
         Attempt { number: 12, is_link_only: false },
     );
-    crate::queue::deliver::refused(
+    crate::delivery::queue::deliver::refused(
         &office.gateway,
         &late,
         last,

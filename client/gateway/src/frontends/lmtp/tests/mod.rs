@@ -18,9 +18,9 @@ use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, Buf
 use tokio::net::TcpStream;
 
 use super::*;
-use crate::certify_mail;
+use crate::delivery::certify_mail;
 use crate::model::{AddressOrDomain, Mail, Stage};
-use crate::smtp::tests::{Heard, no_cards, serve as serve_relay, willing};
+use crate::services::smtp::tests::{Heard, no_cards, serve as serve_relay, willing};
 
 use crate::testing::Provider;
 

@@ -100,9 +100,11 @@ async fn the_twilio_adapter_passes_refusals_on() {
     let url = BufReader::new(adapter.stdout.take().unwrap()).lines().next_line().await.unwrap().unwrap();
     let token = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&token, "token").unwrap();
-    let service =
-        crate::sms::SmsService::open(&crate::config::Sms { url, token_file: Some(token.path().into()) })
-            .unwrap();
+    let service = crate::services::sms::SmsService::open(&crate::config::Sms {
+        url,
+        token_file: Some(token.path().into()),
+    })
+    .unwrap();
     service.send("+1", "a&b").await.unwrap();
     let failure = service.send("+2", "a&b").await.unwrap_err();
     assert!(failure.is_refusal && failure.reason.contains("no mobile"), "{failure:?}");

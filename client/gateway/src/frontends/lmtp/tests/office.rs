@@ -10,8 +10,9 @@ use tokio::net::UdpSocket;
 use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
 
 use super::*;
+use crate::delivery::queue;
+use crate::frontends::{api, pickup_pages};
 use crate::model::{Task, TaskOutcome};
-use crate::{api, pickup_pages, queue};
 
 /// Only a guard against a hang.
 const HANG: Duration = Duration::from_secs(90);
@@ -209,7 +210,7 @@ impl Office {
     /// Submits a form on the mail's page.
     pub(super) async fn press(&self, mail: &Mail, action: &str, form: &[(&str, &str)]) -> String {
         let link = self.gateway.store.delivery_by_exchange(&mail.exchange).await.unwrap().unwrap().link;
-        let page = crate::smtp::page(&self.gateway.config, &link).unwrap();
+        let page = crate::services::smtp::page(&self.gateway.config, &link).unwrap();
         self.client.post(format!("{page}/{action}")).form(form).send().await.unwrap().text().await.unwrap()
     }
 

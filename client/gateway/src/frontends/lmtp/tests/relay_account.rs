@@ -58,9 +58,15 @@ async fn the_last_refusal_still_names_the_provider() {
     let mut office = Office::new("").await;
     let (mail, _) = office.invite(json!({})).await;
     let (late, reason) = (Mail { expires: fairpost::now(), ..mail.clone() }, FULL.trim().to_owned());
-    crate::queue::deliver::refused(&office.gateway, &late, Attempt::default(), Cause::Provider, reason)
-        .await
-        .unwrap();
+    crate::delivery::queue::deliver::refused(
+        &office.gateway,
+        &late,
+        Attempt::default(),
+        Cause::Provider,
+        reason,
+    )
+    .await
+    .unwrap();
     office.end(&mail, Stage::Undeliverable).await;
     let advice = office.gateway.texts.get("en").get("notify-advice-provider");
     assert!(office.letter("mailbox full").await.text.contains(&advice[..30]));

@@ -4,9 +4,9 @@ use mail_parser::MessageParser;
 use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::*;
+use crate::delivery::queue;
 use crate::model::{Task, TaskOutcome};
-use crate::queue;
-use crate::smtp::ReturnPath;
+use crate::services::smtp::ReturnPath;
 
 /// A mail from Anna to Ben whose invitation is on its way, and a gateway at work.
 struct Sent {

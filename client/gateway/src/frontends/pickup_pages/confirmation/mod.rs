@@ -24,7 +24,7 @@ mod signer;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 
-use crate::i18n::LocalizedTexts;
+use crate::common::i18n::LocalizedTexts;
 
 /// The key of a request's one-time code.
 fn code_key(nro: &Signed<Nro>) -> String {
@@ -40,8 +40,8 @@ fn mail_number(exchange: &str) -> &str {
 fn facts(nro: &Signed<Nro>, texts: &LocalizedTexts) -> Vec<(String, String)> {
     let terms = &nro.payload().terms;
     vec![
-        (texts.get("label-from"), crate::idn::readable(terms.sender.address.as_str())),
-        (texts.get("label-to"), crate::idn::readable(terms.recipient.address.as_str())),
+        (texts.get("label-from"), crate::common::idn::readable(terms.sender.address.as_str())),
+        (texts.get("label-to"), crate::common::idn::readable(terms.recipient.address.as_str())),
         (texts.get("label-number"), mail_number(&terms.exchange().to_string()).to_owned()),
         (texts.get("label-until"), texts.date(terms.expires)),
     ]

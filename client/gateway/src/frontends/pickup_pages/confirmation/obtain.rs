@@ -9,13 +9,14 @@ use fairpost_proto::cose::unverified_payload;
 use maud::html;
 use tokio::task::spawn_blocking;
 
-use crate::confirmers::Refusal;
+use crate::common::metrics;
+use crate::frontends::pickup_pages::accept_or_decline::DecisionForm;
+use crate::frontends::pickup_pages::cluster_and_smtp_calls::RecipientRequest;
+use crate::frontends::pickup_pages::request_context::MailPageContext;
+use crate::frontends::pickup_pages::{landing, layout, read_mail};
 use crate::model::Obstacle;
-use crate::pickup_pages::accept_or_decline::DecisionForm;
-use crate::pickup_pages::cluster_and_smtp_calls::RecipientRequest;
-use crate::pickup_pages::request_context::MailPageContext;
-use crate::pickup_pages::{landing, layout, read_mail};
-use crate::{metrics, user_certificate_ca};
+use crate::services::confirmers::Refusal;
+use crate::services::user_certificate_ca;
 
 pub(in crate::frontends::pickup_pages) enum Obtained {
     /// The answer may be signed, with this confirmation if the mail needs one.

@@ -15,10 +15,10 @@ use maud::{Markup, html};
 use serde::Deserialize;
 
 use super::signer::Signer;
-use crate::metrics;
-use crate::pickup_pages::one_time_codes::{CodeCheck, OneTimeCodes};
-use crate::pickup_pages::request_context::{LanguageAndBranding, no_mail};
-use crate::pickup_pages::{Pickup, landing, layout};
+use crate::common::metrics;
+use crate::frontends::pickup_pages::one_time_codes::{CodeCheck, OneTimeCodes};
+use crate::frontends::pickup_pages::request_context::{LanguageAndBranding, no_mail};
+use crate::frontends::pickup_pages::{Pickup, landing, layout};
 
 #[derive(Default, Deserialize)]
 #[serde(default)]

@@ -1,4 +1,4 @@
-//! The confirming provider's side of the protocol in [`crate::confirmers`].
+//! The confirming provider's side of the protocol in [`crate::services::confirmers`].
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,16 +17,17 @@ use fairpost_proto::ids::Digest;
 use serde::Deserialize;
 
 use super::signer::{self, Signer};
-use crate::clusters::Cluster;
-use crate::confirmers::Refusal;
-use crate::message::{Message, TextBlock};
+use crate::common::metrics;
+use crate::delivery::gateway::Gateway;
+use crate::delivery::message::{Message, TextBlock};
+use crate::frontends::pickup_pages::Pickup;
+use crate::frontends::pickup_pages::cluster_and_smtp_calls::ReinjectionRoute;
+use crate::frontends::pickup_pages::one_time_codes::{HOUR, IssueResult, OneTimeCodes};
 use crate::model::{address_hash, random_id};
-use crate::pickup_pages::Pickup;
-use crate::pickup_pages::cluster_and_smtp_calls::ReinjectionRoute;
-use crate::pickup_pages::one_time_codes::{HOUR, IssueResult, OneTimeCodes};
-use crate::smtp::ReturnPath;
-use crate::store::one_time_codes::CodeRecord;
-use crate::{Gateway, metrics};
+use crate::services::clusters::Cluster;
+use crate::services::confirmers::Refusal;
+use crate::services::smtp::ReturnPath;
+use crate::storage::store::one_time_codes::CodeRecord;
 
 /// How many mails one provider can have sent to one recipient in an hour.
 const MAX_MAILS: u32 = 20;

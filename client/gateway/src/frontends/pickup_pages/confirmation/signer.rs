@@ -14,9 +14,11 @@ use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::Digest;
 use tokio::task::spawn_blocking;
 
-use crate::clusters::Cluster;
-use crate::confirmers::Refusal;
-use crate::{Config, Gateway, user_certificate_ca};
+use crate::config::Config;
+use crate::delivery::gateway::Gateway;
+use crate::services::clusters::Cluster;
+use crate::services::confirmers::Refusal;
+use crate::services::user_certificate_ca;
 
 /// How many days the signer's certificate outlasts the mail's deadline: more than any grace.
 const MARGIN_DAYS: u32 = 30;

@@ -5,7 +5,7 @@ use time::macros::format_description;
 use time::{Date, Duration, PrimitiveDateTime, Time};
 
 use super::plain_text::linked;
-use crate::i18n::LocalizedTexts;
+use crate::common::i18n::LocalizedTexts;
 use crate::mime::charset;
 
 #[derive(Default, PartialEq)]

@@ -6,7 +6,7 @@ use fairpost::spool::Spool;
 use fairpost_hostile::{Target, run};
 
 use super::{MailStructure, rtf};
-use crate::i18n::Catalog;
+use crate::common::i18n::Catalog;
 
 /// Text is escaped, so that these can only occur as markup.
 const ACTIVE: [&str; 10] =

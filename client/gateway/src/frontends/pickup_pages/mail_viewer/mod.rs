@@ -37,7 +37,7 @@ use std::sync::{Arc, OnceLock};
 
 use fairpost::Timestamp;
 
-use crate::i18n::LocalizedTexts;
+use crate::common::i18n::LocalizedTexts;
 use crate::mime::{DecodingIndex, Encoding, Entity};
 use calendar::Event;
 pub(super) use spooled_content::TempFileRange;

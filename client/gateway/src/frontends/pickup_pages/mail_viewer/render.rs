@@ -8,7 +8,7 @@ use super::html::{self, ParseLimits};
 use super::images_and_links::ImageAndLinkResolver;
 use super::plain_text::{directed, linked};
 use super::{Attachment, AttachmentRole, Block, DisplayedHeaders, MailStructure, OmittedContent};
-use crate::i18n::LocalizedTexts;
+use crate::common::i18n::LocalizedTexts;
 
 /// The rendered text of a mail, with its omissions and link targets.
 pub(crate) struct RenderedMail {

@@ -7,9 +7,8 @@ use axum::http::{Method, StatusCode};
 use fairpost::{Protocol, Span, Verdict};
 
 use super::{Browser, CUSTOMER, MAIL, RECIPIENT, State, World};
-use crate::model::Task;
-use crate::model::{Mail, Stage};
-use crate::pickup_pages::cluster_and_smtp_calls::RecipientRequest;
+use crate::frontends::pickup_pages::cluster_and_smtp_calls::RecipientRequest;
+use crate::model::{Mail, Stage, Task};
 
 #[tokio::test]
 async fn looking_signs_nothing_and_shows_no_content() {

@@ -15,9 +15,10 @@ use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
 use super::{Browser, Page, RECIPIENT, World};
-use crate::pickup_pages::one_time_codes::{CodeCheck, OneTimeCodes};
+use crate::config::Config;
+use crate::delivery::gateway::Gateway;
+use crate::frontends::pickup_pages::one_time_codes::{CodeCheck, OneTimeCodes};
 use crate::testing::submit;
-use crate::{Config, Gateway};
 
 /// A recipient who has typed the code from his mailbox.
 pub(super) struct Recipient {

@@ -269,7 +269,7 @@ mod system {
             );
         }
         std::fs::write(world.folder.path().join("secret"), "wrong").unwrap();
-        let wrong = crate::oidc::OpenIdProvider::open(&world.gateway.config.oidc["eid"]).unwrap();
+        let wrong = crate::services::oidc::OpenIdProvider::open(&world.gateway.config.oidc["eid"]).unwrap();
         assert!(wrong.check().await.unwrap_err().to_string().contains("invalid_client"));
     }
 }

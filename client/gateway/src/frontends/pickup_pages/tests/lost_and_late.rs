@@ -5,9 +5,9 @@ use fairpost::Verdict;
 use mail_parser::MessageParser;
 
 use super::{Browser, MAIL, RECIPIENT, State, World};
-use crate::Gateway;
+use crate::delivery::gateway::Gateway;
+use crate::frontends::pickup_pages::{Pickup, lost_link, router};
 use crate::model::sender_label;
-use crate::pickup_pages::{Pickup, lost_link, router};
 
 #[tokio::test]
 async fn the_first_of_several_codes_still_works() {

@@ -43,8 +43,10 @@ use super::cluster_and_smtp_calls::{
     ClusterAndSmtpClient, ClusterRequestError, RecipientRequest, ReinjectionRoute,
 };
 use super::{Pickup, router};
+use crate::config::Config;
+use crate::delivery::gateway::Gateway;
 use crate::model::MailForPickup;
-use crate::{Config, Gateway, smtp};
+use crate::services::smtp;
 
 pub(super) const SENDER: &str = "o'neil&anna@example.org";
 pub(super) const RECIPIENT: &str = "ben@example.net";

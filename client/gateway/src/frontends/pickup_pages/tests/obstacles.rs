@@ -4,9 +4,9 @@ use axum::http::StatusCode;
 use fairpost::Verdict;
 
 use super::{CUSTOMER, MAIL, RECIPIENT, World, address};
+use crate::frontends::pickup_pages::cluster_and_smtp_calls::ReinjectionRoute;
 use crate::model::{Mail, MailForPickup, Stage, Task, TaskOutcome};
-use crate::pickup_pages::cluster_and_smtp_calls::ReinjectionRoute;
-use crate::smtp::ReturnPath;
+use crate::services::smtp::ReturnPath;
 use crate::testing::send;
 
 /// A mail that a customer sends to another address of the provider.

@@ -3,7 +3,7 @@
 use axum::http::{Method, StatusCode};
 
 use super::{MAIL, World};
-use crate::pickup_pages::middleware::LARGEST_FORM;
+use crate::frontends::pickup_pages::middleware::LARGEST_FORM;
 
 #[tokio::test]
 async fn every_answer_has_its_security_headers() {

@@ -4,7 +4,7 @@ use axum::http::StatusCode;
 use fairpost::Timestamp;
 
 use super::{MAIL, RECIPIENT, State, World};
-use crate::store::millis;
+use crate::storage::store::millis;
 
 /// A mail with HTML, its own picture, and files with odd names.
 const RICH: &str = "From: Anna <anna@example.org>\r\nTo: ben@example.net\r\nSubject: =?utf-8?q?Gr=C3=BC=C3=9Fe?=\r\nMIME-Version: 1.0\r\n\

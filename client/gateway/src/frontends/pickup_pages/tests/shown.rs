@@ -7,7 +7,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 use super::{Page, World};
-use crate::i18n::Catalog;
+use crate::common::i18n::Catalog;
 
 /// Returns the English text `read-{id}` of the page that shows an opened mail.
 pub(super) fn read(id: &str) -> &'static str {

@@ -1,7 +1,7 @@
 use axum::body::Body;
 
 use super::site::{ANNA, BEN, CLERK, LETTER, MANAGER, PARTNER, Site, address};
-use crate::portal::private_routes;
+use crate::frontends::portal::private_routes;
 
 const EVIDENCE: [&str; 6] = ["certificate", "posting-certificate", "opening", "proof", "posting", "sealed"];
 

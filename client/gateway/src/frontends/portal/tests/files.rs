@@ -5,9 +5,9 @@ use fairpost::Span;
 use futures::{StreamExt as _, stream};
 
 use super::site::{ANNA, CLERK, LETTER, MAX_BYTES, MULTIPART, Site, address, multipart};
-use crate::backup;
+use crate::admin::backup;
 use crate::model::AddressOrDomain;
-use crate::store::personal_data_erasure::PersonalData;
+use crate::storage::store::personal_data_erasure::PersonalData;
 use crate::testing::{files_with, postgres};
 
 /// The start of a form, up to this many bytes of its file.
@@ -76,7 +76,9 @@ async fn check_life_cycle(site: Site) {
     let restored = anna.at(&gateway);
     assert_eq!(restored.get("/").await.path, "/sign-in", "a restore must not revive a session");
     let settings = gateway.config.portal.as_ref().unwrap();
-    restored.keep(&crate::portal::open_for_demo(&gateway.store, settings, address(ANNA)).await.unwrap());
+    restored.keep(
+        &crate::frontends::portal::open_for_demo(&gateway.store, settings, address(ANNA)).await.unwrap(),
+    );
     let id = preview.between("/files/", "\"");
     restored.get(&format!("{draft}/files/{id}")).await.expect(200, "confidential");
 
@@ -100,7 +102,7 @@ async fn check_life_cycle(site: Site) {
 
     for (days, files) in [(29, 1), (31, 0)] {
         let later = fairpost::now().plus(Span::from_seconds(days * 86_400));
-        Box::pin(crate::queue::cleanup::remove_old(&site.gateway, later)).await.unwrap();
+        Box::pin(crate::delivery::queue::cleanup::remove_old(&site.gateway, later)).await.unwrap();
         assert_eq!(site.stored_draft_files(), files);
     }
     assert_eq!(store.personal_data(&address(CLERK)).await.unwrap().portal_records, 0);

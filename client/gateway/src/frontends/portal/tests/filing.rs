@@ -6,11 +6,12 @@ use fairpost::Span;
 use mail_parser::{MessageParser, MimeHeaders as _};
 
 use super::site::{ANNA, BEN, CLERK, MANAGER, PARTNER, Site, address};
-use crate::http_transfer::zip::tests::unpack;
+use crate::delivery::evidence;
+use crate::delivery::gateway::Gateway;
+use crate::frontends::http_transfer::zip::tests::unpack;
 use crate::model::{AddressOrDomain, Mail, Stage};
-use crate::store::paginated_queries::MailFilter;
+use crate::storage::store::paginated_queries::MailFilter;
 use crate::testing::{files_with, postgres, vault};
-use crate::{Gateway, evidence};
 
 const KEPT: &str = "evidence = { keep_days = 3653, keep_references = true }";
 const REFERENCE: &str = "KP-2026/114 Müller";
@@ -18,7 +19,7 @@ const REFERENCE: &str = "KP-2026/114 Müller";
 /// Runs the cleanup so many days after the mail's deadline, and returns what is left of the mail. All sessions end.
 async fn after(gateway: &Gateway, mail: &Mail, days: u64) -> Option<Mail> {
     let then = mail.expires.plus(Span::from_seconds(days * 86_400));
-    Box::pin(crate::queue::cleanup::remove_old(gateway, then)).await.unwrap();
+    Box::pin(crate::delivery::queue::cleanup::remove_old(gateway, then)).await.unwrap();
     gateway.store.mail(&mail.id).await.unwrap()
 }
 

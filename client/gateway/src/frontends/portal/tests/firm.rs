@@ -27,7 +27,7 @@ async fn a_manager_handles_mail_under_her_name() {
     let mail = site.mails_of(ANNA).await.remove(0);
     assert!(site.gateway.store.timeline(&mail.exchange).await.unwrap().is_empty(), "certificates show these");
     super::notices::call(&site, &format!("/mails/{}/withdraw", mail.id), &serde_json::json!({})).await;
-    crate::support::withdraw(&site.gateway.store, &mail.id).await.unwrap();
+    crate::delivery::support::withdraw(&site.gateway.store, &mail.id).await.unwrap();
     site.end(&mail, Stage::Withdrawn).await;
     anna.get(&path)
         .await

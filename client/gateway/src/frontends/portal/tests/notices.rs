@@ -5,7 +5,7 @@ use mail_parser::MimeHeaders as _;
 use serde_json::{Value, json};
 
 use super::site::{ANNA, BEN, Site};
-use crate::api::keys;
+use crate::frontends::api::keys;
 use crate::model::Task;
 use crate::testing::submit;
 

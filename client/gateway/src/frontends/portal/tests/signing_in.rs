@@ -1,10 +1,10 @@
 use fairpost::Timestamp;
 
 use super::site::{ANNA, BEN, Browser, CLERK, LETTER, Site, address, code_in};
-use crate::Config;
+use crate::config::Config;
+use crate::frontends::portal::session;
+use crate::frontends::portal::visit::local_path;
 use crate::model::AddressOrDomain;
-use crate::portal::session;
-use crate::portal::visit::local_path;
 
 async fn is_signed_in(browser: &Browser) -> bool {
     browser.get("/").await.path == "/"

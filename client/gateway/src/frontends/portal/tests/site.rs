@@ -16,10 +16,13 @@ use tokio::net::TcpListener;
 use tokio::task::JoinSet;
 use tower::ServiceExt as _;
 
-use crate::demo::mailboxes::Mailboxes;
+use crate::admin::demo::mailboxes::Mailboxes;
+use crate::config::Config;
+use crate::delivery::gateway::Gateway;
+use crate::delivery::queue;
+use crate::delivery::queue::tests::verdicts::support::{Behaviour, World};
+use crate::frontends::{api, pickup_pages, portal};
 use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome};
-use crate::queue::tests::verdicts::support::{Behaviour, World};
-use crate::{Config, Gateway, api, pickup_pages, portal, queue};
 
 pub(super) const ANNA: &str = "anna@example.org";
 pub(super) const BEN: &str = "ben@example.net";

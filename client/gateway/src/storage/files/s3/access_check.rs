@@ -4,7 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{ABSENT, Bucket, Keys, credentials};
-use crate::files::Files;
+use crate::storage::files::Files;
 
 impl Files {
     /// The file with the S3 credentials, or `None` if they are in the environment. Fails if there are none.

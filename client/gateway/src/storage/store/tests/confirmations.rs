@@ -2,7 +2,7 @@
 
 use fairpost::Span;
 
-use crate::Gateway;
+use crate::delivery::gateway::Gateway;
 use crate::testing::{Provider, postgres};
 
 #[tokio::test]

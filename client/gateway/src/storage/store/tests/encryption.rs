@@ -4,10 +4,11 @@ use std::io::{Read as _, Seek as _, SeekFrom};
 
 use sqlx::Row as _;
 
-use crate::files::{EncryptedFiles, Files};
-use crate::store::{Database, schema, snapshot};
+use crate::config::Config;
+use crate::delivery::gateway::Gateway;
+use crate::storage::files::{EncryptedFiles, Files};
+use crate::storage::store::{Database, schema, snapshot};
 use crate::testing::{Provider, files_with, postgres, released_gateway, send, stored_file, vault};
-use crate::{Config, Gateway};
 
 #[tokio::test]
 async fn new_mails_are_unreadable_on_disk() {

@@ -2,10 +2,10 @@
 
 use fairpost::Address;
 
-use crate::Gateway;
-use crate::api::keys;
+use crate::delivery::gateway::Gateway;
+use crate::frontends::api::keys;
 use crate::model::DeliveryReport;
-use crate::store::personal_data_erasure::PersonalData;
+use crate::storage::store::personal_data_erasure::PersonalData;
 use crate::testing::{Provider, files_with, postgres, send, stored_file};
 
 const ANNA: &str = "anna@example.org";

@@ -2,9 +2,9 @@
 
 use fairpost::Span;
 
-use crate::Gateway;
+use crate::delivery::gateway::Gateway;
 use crate::model::{AddressOrDomain, Stage, Task, TaskOutcome, TimelineEventKind};
-use crate::store::paginated_queries::MailFilter;
+use crate::storage::store::paginated_queries::MailFilter;
 use crate::testing::{Provider, postgres, submit};
 
 #[tokio::test]

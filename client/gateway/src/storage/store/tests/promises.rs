@@ -7,8 +7,8 @@ use fairpost::{Address, Protocol, Span, Timestamp};
 use futures::future::{join_all, try_join_all};
 
 use crate::model::{DeliveryReport, Mail, MailForPickup, Stage, Task, TaskOutcome};
-use crate::store::Store;
-use crate::store::tasks::{LEASE, LeasedTask};
+use crate::storage::store::Store;
+use crate::storage::store::tasks::{LEASE, LeasedTask};
 use crate::testing::{postgres, vault};
 
 /// Two gateways with one database.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use sqlx::Executor as _;
 
-use crate::store::{Database, schema};
+use crate::storage::store::{Database, schema};
 use crate::testing::{Provider, postgres};
 
 #[tokio::test]

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use fairpost::Span;
 
-use crate::Config;
-use crate::encryption_at_rest::StorageCipher;
-use crate::store::{Database, Store, schema};
+use crate::config::Config;
+use crate::storage::encryption_at_rest::StorageCipher;
+use crate::storage::store::{Database, Store, schema};
 
 #[tokio::test]
 async fn openings_of_earlier_versions_stay() {
@@ -34,7 +34,7 @@ async fn openings_of_earlier_versions_stay() {
 #[tokio::test]
 async fn unencrypted_files_do_not_count_as_damaged() {
     let ((_directory, config), mut found) = (crate::testing::released_gateway(), Vec::new());
-    let gateway = crate::Gateway::open(config).await.unwrap();
+    let gateway = crate::delivery::gateway::Gateway::open(config).await.unwrap();
     gateway.store.find_unreadable_files(&mut found).await.unwrap();
     assert_eq!(found, [""; 0]);
 }

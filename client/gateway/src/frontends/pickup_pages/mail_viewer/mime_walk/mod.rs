@@ -9,7 +9,7 @@ use super::{
     Attachment, AttachmentRole, Block, DisplayedHeaders, MailStructure, OmittedContent, attachment_names,
     calendar, data_urls, html, plain_text, tnef,
 };
-use crate::i18n::LocalizedTexts;
+use crate::common::i18n::LocalizedTexts;
 use crate::mime::{Encoding, Entity, TransferDecoder, charset, flowed};
 
 /// How many bytes are shown of a plain text, of an HTML text without its pictures, and of all texts together.

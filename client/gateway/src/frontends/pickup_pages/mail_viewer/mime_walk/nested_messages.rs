@@ -5,11 +5,11 @@ use std::io;
 use mail_parser::decoders::html::html_to_text;
 
 use super::{Context, MAX_HTML, Part, Walk};
-use crate::mime::{Encoding, Entity};
-use crate::pickup_pages::mail_viewer::spooled_content::is_malformed;
-use crate::pickup_pages::mail_viewer::{
+use crate::frontends::pickup_pages::mail_viewer::spooled_content::is_malformed;
+use crate::frontends::pickup_pages::mail_viewer::{
     AttachmentRole, Block, DisplayedHeaders, OmittedContent, attachment_names, rtf, smime, tnef,
 };
+use crate::mime::{Encoding, Entity};
 
 /// Limits on wrappers: how deep they nest, how many there are, and their total size.
 const MAX_WRAPPER_DEPTH: usize = 5;
