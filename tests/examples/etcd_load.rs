@@ -5,19 +5,17 @@
 //! the gRPC library, and going through etcd's JSON gateway would measure the gateway.
 //!
 //! ```text
-//! etcd_load CLIENTS|RATE/s SECONDS ADDRESS...        addresses are host:port; HTTP/2 without TLS
+//! etcd_load CLIENTS SECONDS ADDRESS...        addresses are host:port; HTTP/2 without TLS
 //! ```
 //!
-//! As in `fairpostctl bench`, the load is either a closed loop (clients on one thread, two connections to each member,
-//! round-robin over the members, two seconds of warm-up) or an open loop with a timeout of 20 s per put. Every put
-//! writes a new 32-byte key with a 1 KiB value. The result is one JSON object on standard output.
+//! As in `fairpostctl bench`, the load is a closed loop: clients on one thread, two connections to each member,
+//! round-robin over the members, two seconds of warm-up. Every put writes a new 32-byte key with a 1 KiB value. The
+//! result is one JSON object on standard output.
 
 use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use anyhow::Context as _;
-use fairpost_ops::bench::latency;
-use futures::stream::{FuturesUnordered, StreamExt as _};
 use rand::RngCore as _;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -27,7 +25,6 @@ use tonic_prost::ProstCodec;
 const CONNECTIONS: usize = 2;
 const WARM_UP: Duration = Duration::from_secs(2);
 const VALUE: usize = 1024;
-const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// etcd's `etcdserverpb.PutRequest`, as far as it is used here.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -75,29 +72,9 @@ impl Load {
         }
         Ok(all)
     }
-
-    /// The same for an open loop, without the puts that fail or are still under way at its end.
-    async fn offer(&self, rate: f64) -> Vec<(Instant, Duration)> {
-        let (began, mut tick) = (Instant::now(), tokio::time::interval(Duration::from_millis(1)));
-        let (mut under_way, mut all, mut sent) = (FuturesUnordered::new(), Vec::new(), 0);
-        while !self.stop.get() {
-            tokio::select! {
-                Some(put) = under_way.next() => all.extend(put),
-                _ = tick.tick() => while f64::from(sent) < began.elapsed().as_secs_f64() * rate {
-                    let (turn, started) = (sent as usize, Instant::now());
-                    under_way.push(async move {
-                        tokio::time::timeout(TIMEOUT, self.put(turn)).await.ok()?.ok()?;
-                        Some((Instant::now(), started.elapsed()))
-                    });
-                    sent += 1_u32;
-                },
-            }
-        }
-        all
-    }
 }
 
-async fn run(clients: usize, rate: Option<f64>, seconds: u64, addresses: Vec<String>) -> anyhow::Result<()> {
+async fn run(clients: usize, seconds: u64, addresses: Vec<String>) -> anyhow::Result<()> {
     anyhow::ensure!(!addresses.is_empty(), "no address");
     let connect = |address: &String| -> anyhow::Result<Vec<Grpc<Channel>>> {
         let endpoint = Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true);
@@ -112,20 +89,17 @@ async fn run(clients: usize, rate: Option<f64>, seconds: u64, addresses: Vec<Str
         load.stop.set(true);
         Ok((started, Instant::now()))
     };
-    let clients_done = async {
-        match rate {
-            Some(rate) => Ok(vec![load.offer(rate).await]),
-            None => futures::future::try_join_all((0..clients).map(|client| load.client(client))).await,
-        }
-    };
+    let clients_done = futures::future::try_join_all((0..clients).map(|client| load.client(client)));
     let (done, (started, stopped)) = futures::future::try_join(clients_done, clock).await?;
     let all = done.iter().map(Vec::len).sum::<usize>();
-    let counted: Vec<Duration> = done
+    let mut counted: Vec<Duration> = done
         .into_iter()
         .flatten()
         .filter(|(at, _)| (started..=stopped).contains(at))
         .map(|(_, took)| took)
         .collect();
+    counted.sort();
+    let percentile = |percent: usize| counted.get(counted.len() * percent / 100).map(Duration::as_secs_f64);
     let seconds = (stopped - started).as_secs_f64();
     let report = serde_json::json!({
         "clients": clients,
@@ -133,7 +107,7 @@ async fn run(clients: usize, rate: Option<f64>, seconds: u64, addresses: Vec<Str
         "puts": counted.len(),
         "answered": all,
         "puts_per_second": counted.len() as f64 / seconds,
-        "latency_seconds": latency(counted.into_iter()),
+        "latency_seconds": { "p50": percentile(50), "p99": percentile(99) },
     });
     println!("{report:#}");
     Ok(())
@@ -141,10 +115,8 @@ async fn run(clients: usize, rate: Option<f64>, seconds: u64, addresses: Vec<Str
 
 fn main() -> anyhow::Result<()> {
     let mut arguments = std::env::args().skip(1);
-    let load = arguments.next().context("CLIENTS is missing")?;
-    let rate = load.strip_suffix("/s").map(str::parse).transpose()?;
-    let clients = if rate.is_some() { 0 } else { load.parse()? };
+    let clients = arguments.next().context("CLIENTS is missing")?.parse()?;
     let seconds = arguments.next().context("SECONDS is missing")?.parse()?;
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    runtime.block_on(run(clients, rate, seconds, arguments.collect()))
+    runtime.block_on(run(clients, seconds, arguments.collect()))
 }
