@@ -31,7 +31,7 @@ use crate::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
 use crate::spool::Spool;
 
 /// The first bytes of an opening.
-pub const MAGIC: &[u8] = b"FPOPEN1\n";
+pub const MAGIC: &[u8] = crate::file_import::OPENING_MAGIC;
 /// The usual file name.
 pub const FILE_NAME: &str = "message.opening";
 /// The media type, for attachments.

@@ -20,6 +20,7 @@ use ed25519_dalek::VerifyingKey;
 
 use crate::bootstrap_proposal::ProposedClusterConfig;
 use crate::cbor::{self, Map, Reader, Writer};
+use crate::cbor_fields;
 use crate::cert_chain::{self, Anchor};
 use crate::feature_level::FeatureLevel;
 use crate::ids::{ClusterId, Digest, KeyId, Span};
@@ -299,7 +300,7 @@ impl View {
         let mut map = reader.map()?;
         map.tagged(&mut reader, VIEW)?;
         map.key(&mut reader, 1)?;
-        let epoch = match crate::vote::read_epoch(&mut reader)? {
+        let epoch = match cbor_fields::read_epoch(&mut reader)? {
             0 => return Err(value("the epoch of a cluster configuration", "1 or more", 0).into()),
             epoch => epoch,
         };

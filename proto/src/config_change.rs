@@ -40,6 +40,7 @@ use ed25519_dalek::SigningKey;
 
 use crate::bootstrap_proposal::{self, Proposal, ProposedClusterConfig};
 use crate::cbor::{self, Map, Reader, Writer};
+use crate::cbor_fields;
 use crate::cert_chain::key_id;
 use crate::cluster_config::{self, View};
 use crate::cose::{self, Payload, Signed};
@@ -47,7 +48,7 @@ use crate::feature_level::FeatureLevel;
 use crate::ids::{ClusterId, Digest, KeyId, Timestamp};
 use crate::threshold_signing::{PolynomialCommitment, PublicKey};
 use crate::trust::Trust;
-use crate::{delivery_terms, merkle, upgrade, vote};
+use crate::{merkle, upgrade};
 
 const TAG: &str = "fairpost/change/v1";
 const APPROVED: &str = "fairpost/approved-change/v1";
@@ -269,7 +270,7 @@ impl Change {
         map.key(&mut reader, 2)?;
         let view = Digest::new(reader.bytes32("the view's digest")?);
         map.key(&mut reader, 3)?;
-        let epoch = match vote::read_epoch(&mut reader)? {
+        let epoch = match cbor_fields::read_epoch(&mut reader)? {
             0 => {
                 let (what, expected, found) = ("the next epoch", "1 or more", 0.to_string());
                 return Err(cbor::Error::Value { what, expected, found }.into());
@@ -277,14 +278,14 @@ impl Change {
             epoch => epoch,
         };
         map.key(&mut reader, 4)?;
-        let until = delivery_terms::read_seconds(&mut reader, "the end of the change")?;
+        let until = cbor_fields::read_seconds(&mut reader, "the end of the change")?;
         map.key(&mut reader, 5)?;
         let next = Proposal::parse(reader.bytes()?)?;
         map.key(&mut reader, 6)?;
         let loss = if reader.null() {
             None
         } else {
-            Some(delivery_terms::read_seconds(&mut reader, "the time of the loss")?)
+            Some(cbor_fields::read_seconds(&mut reader, "the time of the loss")?)
         };
         map.finish(&reader)?;
         reader.finish()?;

@@ -10,6 +10,7 @@
 use core::fmt;
 
 use crate::cbor::{self, Reader, Writer};
+use crate::cbor_fields;
 use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Protocol, Timestamp};
 
 // The released name, which programs may use.
@@ -243,9 +244,9 @@ fn read(reader: &mut Reader<'_>) -> Result<UncheckedTerms, Error> {
     map.key(reader, 6)?;
     let content = Digest::new(reader.bytes32("the content's digest")?);
     map.key(reader, 7)?;
-    let created = read_seconds(reader, "created")?;
+    let created = cbor_fields::read_seconds(reader, "created")?;
     map.key(reader, 8)?;
-    let expires = read_seconds(reader, "expires")?;
+    let expires = cbor_fields::read_seconds(reader, "expires")?;
     map.finish(reader)?;
     let recipient = Recipient { address, key };
     Ok(UncheckedTerms { protocol, cluster, nonce, sender, recipient, content, created, expires })
@@ -253,26 +254,6 @@ fn read(reader: &mut Reader<'_>) -> Result<UncheckedTerms, Error> {
 
 pub(crate) fn read_address(reader: &mut Reader<'_>) -> Result<Address, Error> {
     Ok(Address::parse(reader.text("an address", Address::MAX_BYTES)?)?)
-}
-
-/// Reads a timestamp in seconds.
-pub(crate) fn read_seconds(reader: &mut Reader<'_>, what: &'static str) -> Result<Timestamp, cbor::Error> {
-    let seconds = reader.uint()?;
-    Timestamp::from_seconds(seconds).ok_or(cbor::Error::Value {
-        what,
-        expected: "a time before the year 10000",
-        found: seconds.to_string(),
-    })
-}
-
-/// Reads a timestamp in milliseconds.
-pub(crate) fn read_millis(reader: &mut Reader<'_>, what: &'static str) -> Result<Timestamp, cbor::Error> {
-    let millis = reader.uint()?;
-    Timestamp::from_millis(millis).ok_or(cbor::Error::Value {
-        what,
-        expected: "a time before the year 10000",
-        found: millis.to_string(),
-    })
 }
 
 #[cfg(test)]

@@ -14,9 +14,9 @@
 use ed25519_dalek::VerifyingKey;
 
 use crate::cbor::{Map, Reader, Writer};
+use crate::cbor_fields;
 use crate::cose::{self, Payload, Signed};
 use crate::ids::{ClusterId, KeyId};
-use crate::vote;
 
 // The released name, which programs may use.
 #[doc(hidden)]
@@ -64,7 +64,7 @@ impl Payload for VoteGrant {
         map.key(reader, 1)?;
         let cluster = ClusterId::new(reader.bytes32("the cluster id")?);
         map.key(reader, 2)?;
-        let epoch = vote::read_epoch(reader)?;
+        let epoch = cbor_fields::read_epoch(reader)?;
         map.key(reader, 3)?;
         let term = reader.uint()?;
         map.key(reader, 4)?;

@@ -22,13 +22,13 @@
 use std::collections::BTreeMap;
 
 use crate::cbor::{self, Map, Reader, Writer};
+use crate::cbor_fields;
 use crate::cluster_config::View;
 use crate::config_change::{self, ApprovedChange};
 use crate::cose::{self, Payload, Signed};
 use crate::ids::{ClusterId, Digest, KeyId, Timestamp};
 use crate::quorum::Quorum;
 use crate::trust::Trust;
-use crate::vote;
 
 /// Why the start of an epoch can't be established.
 #[derive(Debug, thiserror::Error)]
@@ -120,7 +120,7 @@ impl Payload for EpochStart {
         map.key(reader, 1)?;
         let cluster = ClusterId::new(reader.bytes32("the cluster id")?);
         map.key(reader, 2)?;
-        let epoch = vote::read_epoch(reader)?;
+        let epoch = cbor_fields::read_epoch(reader)?;
         map.key(reader, 3)?;
         let view = Digest::new(reader.bytes32("the view's digest")?);
         map.key(reader, 4)?;

@@ -9,8 +9,9 @@ use core::fmt;
 use core::num::NonZeroU32;
 
 use crate::cbor::{self, Reader, Writer};
+use crate::cbor_fields;
 use crate::ids::{Digest, ExchangeId, Timestamp, Verdict};
-use crate::{delivery_terms, merkle};
+use crate::merkle;
 
 // The released names, which programs may use.
 #[doc(hidden)]
@@ -99,7 +100,7 @@ impl Leaf {
         map.key(&mut reader, 3)?;
         let verdict = read_verdict(&mut reader)?;
         map.key(&mut reader, 4)?;
-        let time = delivery_terms::read_millis(&mut reader, "the leaf's time")?;
+        let time = cbor_fields::read_millis(&mut reader, "the leaf's time")?;
         map.key(&mut reader, 5)?;
         let nro = Digest::new(reader.bytes32("the NRO's digest")?);
         map.key(&mut reader, 6)?;

@@ -8,6 +8,7 @@
 pub mod armor;
 pub mod bootstrap_proposal;
 pub mod cbor;
+mod cbor_fields;
 pub mod cert_chain;
 pub mod cluster_config;
 pub mod config_change;

@@ -12,10 +12,10 @@
 //! vectors `entry.json`; test `no_flipped_bit_of_an_entry_is_its_leaders`).
 
 use crate::cbor::{self, Map, Reader, Writer};
+use crate::cbor_fields;
 use crate::cose::{self, Payload, Signed};
 use crate::ids::{ClusterId, Digest, KeyId, Timestamp, Verdict};
 use crate::quorum::Quorum;
-use crate::{delivery_terms, vote};
 
 // The released names, which programs may use.
 #[doc(hidden)]
@@ -91,7 +91,7 @@ impl Payload for EntryHeader {
         map.key(reader, 1)?;
         let cluster = ClusterId::new(reader.bytes32("the cluster id")?);
         map.key(reader, 2)?;
-        let epoch = vote::read_epoch(reader)?;
+        let epoch = cbor_fields::read_epoch(reader)?;
         map.key(reader, 3)?;
         let term = reader.uint()?;
         map.key(reader, 4)?;
@@ -99,7 +99,7 @@ impl Payload for EntryHeader {
         map.key(reader, 5)?;
         let previous = Digest::new(reader.bytes32("the previous head's digest")?);
         map.key(reader, 6)?;
-        let time = delivery_terms::read_millis(reader, "the entry's time")?;
+        let time = cbor_fields::read_millis(reader, "the entry's time")?;
         map.key(reader, 7)?;
         let batch = Digest::new(reader.bytes32("the batch's digest")?);
         Ok(Self { cluster, epoch, term, sequence, previous, time, batch })

@@ -19,15 +19,15 @@
 use std::io::{Read, Seek};
 
 use crate::cbor::{self, Map, Reader, Writer};
+use crate::cbor_fields;
 use crate::cluster_config::View;
 use crate::cose::{self, Payload, Signed};
-use crate::delivery_terms::{self, DeliveryTerms};
+use crate::delivery_terms::DeliveryTerms;
 use crate::evidence;
 use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Timestamp};
 use crate::quorum::Quorum;
 use crate::trust::{self, Trust};
 use crate::verify;
-use crate::vote;
 
 // The released name, which programs may use.
 #[doc(hidden)]
@@ -144,11 +144,11 @@ impl Payload for PostingConfirmation {
         map.key(reader, 1)?;
         let cluster = ClusterId::new(reader.bytes32("the cluster id")?);
         map.key(reader, 2)?;
-        let epoch = vote::read_epoch(reader)?;
+        let epoch = cbor_fields::read_epoch(reader)?;
         map.key(reader, 3)?;
         let nro = Digest::new(reader.bytes32("the NRO's digest")?);
         map.key(reader, 4)?;
-        Ok(Self { cluster, epoch, nro, time: delivery_terms::read_millis(reader, "the time of posting")? })
+        Ok(Self { cluster, epoch, nro, time: cbor_fields::read_millis(reader, "the time of posting")? })
     }
 
     fn write(&self, writer: &mut Writer) {

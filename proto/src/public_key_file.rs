@@ -6,6 +6,7 @@
 //! is canonical and not of low order (vectors `card.json`).
 
 use crate::cbor::{Map, Reader, Writer};
+use crate::cbor_fields;
 use crate::cert_chain::{self, Anchor, Chain};
 use crate::cose::{self, Payload, Signed};
 use crate::delivery_terms::{self, Address};
@@ -57,7 +58,7 @@ impl Payload for PublicKeyCard {
         let sealing_key = SealingPublicKey::from_bytes(reader.bytes32("the sealing key")?)
             .map_err(|error| invalid(&error))?;
         map.key(reader, 3)?;
-        Ok(Self { address, sealing_key, created: delivery_terms::read_seconds(reader, "created")? })
+        Ok(Self { address, sealing_key, created: cbor_fields::read_seconds(reader, "created")? })
     }
 
     fn write(&self, writer: &mut Writer) {

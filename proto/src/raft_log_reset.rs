@@ -18,11 +18,11 @@
 //! `era.json`).
 
 use crate::cbor::{self, Map, Reader, Writer};
+use crate::cbor_fields;
 use crate::cluster_config::View;
 use crate::cose::{self, Payload, Signed};
 use crate::ids::{ClusterId, Digest, KeyId, Timestamp};
 use crate::quorum::Quorum;
-use crate::vote;
 
 // The released names, which programs may use.
 #[doc(hidden)]
@@ -137,7 +137,7 @@ impl EraId {
         map.key(reader, 1)?;
         let cluster = ClusterId::new(reader.bytes32("the cluster id")?);
         map.key(reader, 2)?;
-        let epoch = vote::read_epoch(reader)?;
+        let epoch = cbor_fields::read_epoch(reader)?;
         map.key(reader, 3)?;
         let found = reader.uint()?;
         let number = u32::try_from(found).ok().filter(|number| (1..=LAST).contains(number));

@@ -18,10 +18,10 @@
 //! request can be replayed by whoever saw it: all methods are idempotent.
 
 use crate::cbor::{self, Map, Reader, Writer};
+use crate::cbor_fields;
 use crate::cert_chain::{self, Chain};
 use crate::cluster_config::View;
 use crate::cose::{self, Payload, Signed};
-use crate::delivery_terms;
 use crate::evidence::Nro;
 use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Span, Timestamp};
 
@@ -247,7 +247,7 @@ impl Payload for Request {
         map.key(reader, 4)?;
         let body = Digest::new(reader.bytes32("the body's digest")?);
         map.key(reader, 5)?;
-        let time = delivery_terms::read_millis(reader, "the request's time")?;
+        let time = cbor_fields::read_millis(reader, "the request's time")?;
         map.key(reader, 6)?;
         let nonce = reader.fixed("the nonce", "16 bytes")?;
         Ok(Self { cluster, method, exchange, body, time, nonce })

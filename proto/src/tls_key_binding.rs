@@ -9,8 +9,8 @@
 use ed25519_dalek::VerifyingKey;
 
 use crate::cbor::{Map, Reader, Writer};
+use crate::cbor_fields;
 use crate::cose::{self, Payload, Signed};
-use crate::delivery_terms;
 use crate::ids::{KeyId, Timestamp};
 
 // The released names, which programs may use.
@@ -59,7 +59,7 @@ impl Payload for TlsKeyBinding {
         map.key(reader, 1)?;
         let tls_key = KeyId::new(reader.bytes32("the TLS key's digest")?);
         map.key(reader, 2)?;
-        Ok(Self { tls_key, created: delivery_terms::read_seconds(reader, "created")? })
+        Ok(Self { tls_key, created: cbor_fields::read_seconds(reader, "created")? })
     }
 
     fn write(&self, writer: &mut Writer) {

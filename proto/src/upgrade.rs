@@ -16,12 +16,12 @@ use std::collections::BTreeMap;
 use ed25519_dalek::{SigningKey, VerifyingKey};
 
 use crate::cbor::{self, Map, Reader, Writer};
+use crate::cbor_fields;
 use crate::cert_chain::key_id;
 use crate::cluster_config::View;
 use crate::cose::{self, Payload, Signed};
 use crate::feature_level::FeatureLevel;
 use crate::ids::{ClusterId, KeyId};
-use crate::vote;
 
 /// At least as many as a view has operators, or members.
 const MOST: u64 = 64;
@@ -109,7 +109,7 @@ impl Payload for Upgrade {
         map.key(reader, 1)?;
         let cluster = ClusterId::new(reader.bytes32("the cluster id")?);
         map.key(reader, 2)?;
-        let epoch = vote::read_epoch(reader)?;
+        let epoch = cbor_fields::read_epoch(reader)?;
         map.key(reader, 3)?;
         let number = reader.uint()?;
         let level = u16::try_from(number).map_err(|_| cbor::Error::Value {

@@ -27,6 +27,8 @@ use crate::ids::{ClusterId, Digest, KeyId};
 use crate::merkle::{self, InclusionProof};
 use crate::quorum::Quorum;
 
+pub use crate::cbor_fields::read_epoch;
+
 // The released name, which programs may use.
 #[doc(hidden)]
 pub use self::QuorumCertificate as Certificate;
@@ -161,16 +163,6 @@ impl Payload for Vote {
             .bytes(self.log_root.as_bytes());
         writer.uint(6).bytes(self.ballot.as_bytes()).uint(7).uint(self.number);
     }
-}
-
-/// Reads an epoch, which must fit in 32 bits.
-pub fn read_epoch(reader: &mut Reader<'_>) -> Result<u32, cbor::Error> {
-    let epoch = reader.uint()?;
-    u32::try_from(epoch).map_err(|_| cbor::Error::Value {
-        what: "the epoch",
-        expected: "0 to 4294967295",
-        found: epoch.to_string(),
-    })
 }
 
 /// Well-formed votes for a leaf. [`QuorumCertificate::check`] verifies that they form a quorum.

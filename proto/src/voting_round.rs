@@ -18,8 +18,8 @@
 //! (vectors `statement.json`, `acknowledgement.json`).
 
 use crate::cbor::{self, Map, Reader, Writer};
+use crate::cbor_fields;
 use crate::cose::{self, Payload};
-use crate::delivery_terms;
 use crate::evidence_log_leaf::{self, VotingRound};
 use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Timestamp};
 use crate::quorum::Quorum;
@@ -91,10 +91,10 @@ impl Payload for RoundChangeStatement {
         let receipt = if reader.null() {
             None
         } else {
-            Some(delivery_terms::read_millis(reader, "the time of the first receipt")?)
+            Some(cbor_fields::read_millis(reader, "the time of the first receipt")?)
         };
         map.key(reader, 7)?;
-        let clock = delivery_terms::read_millis(reader, "the time of the statement")?;
+        let clock = cbor_fields::read_millis(reader, "the time of the statement")?;
         map.key(reader, 8)?;
         let number = reader.uint()?;
         Ok(Self { cluster, epoch, exchange, round, certificate, receipt, clock, number })
@@ -159,7 +159,7 @@ fn read_place(
     map.key(reader, 1)?;
     let cluster = ClusterId::new(reader.bytes32("the cluster id")?);
     map.key(reader, 2)?;
-    let epoch = vote::read_epoch(reader)?;
+    let epoch = cbor_fields::read_epoch(reader)?;
     map.key(reader, 3)?;
     let exchange = ExchangeId::new(reader.bytes32("the exchange id")?);
     map.key(reader, 4)?;

@@ -62,7 +62,7 @@ impl FileType {
             return Some(Self::Pdf);
         } else if head.starts_with(MAGIC) {
             return Some(Self::Sealed);
-        } else if head.starts_with(crate::content_proof::MAGIC) {
+        } else if head.starts_with(super::OPENING_MAGIC) {
             return Some(Self::Opening);
         } else if PROOFS.iter().any(is_proof) {
             return Some(Self::Proof);

@@ -28,6 +28,9 @@ pub use file_type::FileType;
 #[doc(hidden)]
 pub use self::{DecodedPart as Piece, FileType as Kind};
 
+/// The first bytes of an opening.
+pub(crate) const OPENING_MAGIC: &[u8] = b"FPOPEN1\n";
+
 /// The maximum size of a piece, in bytes. Everything that [`pieces`] is meant to find fits.
 pub const MAX_PIECE: usize = armor::MAX_BYTES;
 

@@ -2,6 +2,7 @@
 
 use super::{MAX_RECORD, Problem, TAG};
 use crate::cbor::{self, Reader, Writer};
+use crate::cbor_fields;
 use crate::cose::{self, Signed};
 use crate::evidence_log_leaf::Leaf;
 use crate::ids::{ClusterId, Digest, Timestamp};
@@ -9,9 +10,9 @@ use crate::log_entry::MAX_COMMANDS;
 use crate::merkle::MerkleFrontier;
 use crate::quorum::Quorum;
 use crate::threshold_signing::Token;
-use crate::vote::{self, QuorumCertificate, Vote};
+use crate::vote::{QuorumCertificate, Vote};
 use crate::voting_round::QuorumCertificateAck;
-use crate::{delivery_terms, merkle, threshold_signing};
+use crate::{merkle, threshold_signing};
 
 const ENTRY: u64 = 1;
 const KEPT: u64 = 2;
@@ -166,7 +167,7 @@ impl Header {
         map.key(&mut reader, 1)?;
         let cluster = ClusterId::new(reader.bytes32("the cluster id")?);
         map.key(&mut reader, 2)?;
-        let epoch = vote::read_epoch(&mut reader)?;
+        let epoch = cbor_fields::read_epoch(&mut reader)?;
         map.key(&mut reader, 3)?;
         let view = Digest::new(reader.bytes32("the view's digest")?);
         map.key(&mut reader, 4)?;
@@ -235,7 +236,7 @@ impl Entry {
         map.key(reader, 1)?;
         let sequence = reader.uint()?;
         map.key(reader, 2)?;
-        let time = delivery_terms::read_millis(reader, "the entry's time")?;
+        let time = cbor_fields::read_millis(reader, "the entry's time")?;
         map.key(reader, 3)?;
         let log_size = reader.uint()?;
         map.key(reader, 4)?;
@@ -315,7 +316,7 @@ impl VerdictEvidence<EncodedToken> {
         let dropped = if reader.null() {
             None
         } else {
-            Some(delivery_terms::read_millis(reader, "the time of the evidence's deletion")?)
+            Some(cbor_fields::read_millis(reader, "the time of the evidence's deletion")?)
         };
         let found = match (&nro, &evidence, dropped) {
             (Some(_), _, None) | (None, None, Some(_)) => None,

@@ -2,12 +2,13 @@
 
 use super::{MAX_RECORD, Problem};
 use crate::cbor::{Reader, Writer};
+use crate::cbor_fields;
 use crate::cluster_config::View;
 use crate::evidence_log_leaf::Leaf;
 use crate::ids::{Digest, Timestamp};
 use crate::threshold_signing::{Message, Token};
-use crate::vote::{self, QuorumCertificate};
-use crate::{delivery_terms, evidence, verify};
+use crate::vote::QuorumCertificate;
+use crate::{evidence, verify};
 
 const TAG: &str = "fairpost/verdict-record/v1";
 
@@ -57,7 +58,7 @@ impl VerdictRecord {
         let mut map = reader.map()?;
         map.tagged(&mut reader, TAG)?;
         map.key(&mut reader, 1)?;
-        let epoch = vote::read_epoch(&mut reader)?;
+        let epoch = cbor_fields::read_epoch(&mut reader)?;
         map.key(&mut reader, 2)?;
         let leaf = Leaf::parse(reader.bytes()?)?;
         map.key(&mut reader, 3)?;
@@ -68,7 +69,7 @@ impl VerdictRecord {
         let dropped = if reader.null() {
             None
         } else {
-            Some(delivery_terms::read_millis(&mut reader, "the time of the evidence's deletion")?)
+            Some(cbor_fields::read_millis(&mut reader, "the time of the evidence's deletion")?)
         };
         map.key(&mut reader, 6)?;
         let certificate = reader.bytes_or_null()?.map(<[u8]>::to_vec);
