@@ -5,52 +5,31 @@
 
 #![deny(missing_docs)]
 
-pub mod armor;
-pub mod bootstrap_proposal;
-pub mod cbor;
-mod cbor_fields;
-pub mod cert_chain;
-pub mod cluster_config;
-pub mod config_change;
-pub mod cose;
-pub mod delivery_terms;
-pub mod election_vote;
-pub mod epoch;
-mod escaped_excerpt;
-pub mod evidence;
-pub mod evidence_log;
-pub mod evidence_log_leaf;
-pub mod feature_level;
-pub mod ids;
-pub mod key_ceremony;
-pub mod key_encryption;
-pub mod key_share_escrow;
-pub mod leader_suspicion;
-pub mod leader_transfer;
-pub mod log_entry;
-pub mod mail_sealing;
-pub mod merkle;
-pub mod misconduct;
-pub mod proof;
-pub mod proof_of_posting;
-pub mod proposal_approval;
-pub mod public_key_file;
-pub mod quorum;
-pub mod raft_log_reset;
-pub mod request;
-pub mod revocation;
-pub mod sealed_mail_header;
-pub mod server_identity_file;
+mod cluster;
+mod consensus;
+mod crypto;
+mod encoding;
+mod mail;
+mod proofs;
 #[cfg(test)]
 mod test_vectors;
-pub mod threshold_signing;
-pub mod tls_key_binding;
-pub mod trust;
-pub mod upgrade;
-pub mod verify;
-mod verify_cache;
-pub mod vote;
-pub mod voting_round;
+
+pub use self::cluster::{
+    bootstrap_proposal, cluster_config, config_change, epoch, key_ceremony, key_share_escrow,
+    proposal_approval, revocation, server_identity_file, trust, upgrade,
+};
+pub use self::consensus::{
+    election_vote, evidence_log_leaf, leader_suspicion, leader_transfer, log_entry, misconduct,
+    raft_log_reset, vote, voting_round,
+};
+use self::crypto::verify_cache;
+pub use self::crypto::{
+    cert_chain, cose, key_encryption, mail_sealing, merkle, threshold_signing, tls_key_binding,
+};
+pub use self::encoding::{armor, cbor, feature_level, ids, quorum};
+use self::encoding::{cbor_fields, escaped_excerpt};
+pub use self::mail::{delivery_terms, evidence, public_key_file, request, sealed_mail_header};
+pub use self::proofs::{evidence_log, proof, proof_of_posting, verify};
 
 // The released names, which programs may use.
 #[doc(hidden)]

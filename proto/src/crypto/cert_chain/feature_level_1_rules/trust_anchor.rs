@@ -10,14 +10,14 @@ use super::{ALGORITHMS, Certificate, Error};
 
 /// What level 1 reads of an anchor.
 #[derive(Clone)]
-pub(in crate::cert_chain) struct Anchor {
+pub(in crate::crypto::cert_chain) struct Anchor {
     certificate: Certificate,
     trusted: TrustAnchor<'static>,
 }
 
 impl Anchor {
     /// Parses an anchor's certificate. In errors, its place is 0.
-    pub(in crate::cert_chain) fn parse(der: &[u8]) -> Result<Self, Error> {
+    pub(in crate::crypto::cert_chain) fn parse(der: &[u8]) -> Result<Self, Error> {
         let certificate = Certificate::parse(der, 0)?;
         check_algorithm(&certificate)?;
         if certificate.subject == certificate.issuer {

@@ -23,7 +23,7 @@ const READ: [ObjectIdentifier; 4] =
 
 /// A certificate that both parsers accept, reduced to the fields that only level 1 reads this way.
 #[derive(Clone)]
-pub(in crate::cert_chain) struct Certificate {
+pub(in crate::crypto::cert_chain) struct Certificate {
     pub(super) subject: Name,
     pub(super) issuer: Name,
     pub(super) spki: SubjectPublicKeyInfoOwned,
