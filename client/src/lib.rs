@@ -56,47 +56,31 @@
 
 #![deny(missing_docs)]
 
-pub mod address;
-pub mod authentication;
-pub mod ca;
-pub mod certificates;
 pub mod client;
-pub mod confirmation;
-pub mod content_proof;
-#[cfg(feature = "pdf")]
-pub mod delivery_certificate;
-mod der;
-#[doc(hidden)]
-pub mod diagnostic_report;
-pub mod draft;
-mod escape_control_characters;
-#[cfg(feature = "pdf")]
-pub mod evidence_bundle;
-pub mod file_import;
+mod commands;
+mod evidence;
+mod files;
 #[cfg(test)]
 mod fuzzing;
-pub mod identification;
-pub mod identity;
-pub mod interrupt;
-#[doc(hidden)]
-pub mod local_cluster;
-pub mod mail;
-#[cfg(feature = "pdf")]
-pub mod pades;
-#[doc(hidden)]
-pub mod path_args;
-pub mod pem;
-mod pkcs11;
-mod proof_head;
-pub mod public_key_file;
+mod messages;
+mod pki;
 pub mod seal;
-pub mod sealed_mail;
-pub mod secret_file;
-pub mod spool;
-pub mod trust;
-pub mod x509;
 
 use std::time::{SystemTime, UNIX_EPOCH};
+
+pub use self::commands::interrupt;
+#[doc(hidden)]
+pub use self::commands::{diagnostic_report, local_cluster, path_args};
+pub use self::evidence::content_proof;
+#[cfg(feature = "pdf")]
+pub use self::evidence::{delivery_certificate, evidence_bundle, pades};
+use self::files::{der, escape_control_characters, proof_head};
+pub use self::files::{pem, secret_file, spool};
+pub use self::messages::{address, draft, file_import, mail, sealed_mail};
+use self::pki::pkcs11;
+pub use self::pki::{
+    authentication, ca, certificates, confirmation, identification, identity, public_key_file, trust, x509,
+};
 
 pub use client::Client;
 pub use fairpost_proto::delivery_terms::Address;

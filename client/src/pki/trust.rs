@@ -93,7 +93,7 @@ mod tests {
 
     #[test]
     fn what_is_kept_only_leads_further() {
-        let vectors = include_str!("../../proto/vectors/trust.json");
+        let vectors = include_str!("../../../proto/vectors/trust.json");
         let vectors: Vec<serde_json::Value> = serde_json::from_str(vectors).unwrap();
         let trust = |name: &str| {
             let vector = vectors.iter().find(|vector| vector["name"] == name).unwrap();

@@ -12,9 +12,9 @@ use super::{PdfSigningKey, Status, TrustedCas, generate, revocation, timestamp, 
 use crate::delivery_certificate::{self, pdf_loader};
 
 const MESSAGE: &[u8] = b"message";
-const SIGNATURE: &[u8] = include_bytes!("../../../tests/corpus/cms/valid-openssl");
-const REPLY: &[u8] = include_bytes!("../../../tests/corpus/timestamp-reply/valid-openssl");
-const SEALED_PDF: &[u8] = include_bytes!("../../verify-page/test/inputs/sealed.pdf");
+const SIGNATURE: &[u8] = include_bytes!("../../../../tests/corpus/cms/valid-openssl");
+const REPLY: &[u8] = include_bytes!("../../../../tests/corpus/timestamp-reply/valid-openssl");
+const SEALED_PDF: &[u8] = include_bytes!("../../../verify-page/test/inputs/sealed.pdf");
 
 #[test]
 fn cms_signatures() {
@@ -108,7 +108,7 @@ fn pdf() {
 /// Only what follows the seal is mutated.
 #[test]
 fn later_revisions() {
-    const FILE: &[u8] = include_bytes!("../../verify-page/test/inputs/seals/ltv.pdf");
+    const FILE: &[u8] = include_bytes!("../../../verify-page/test/inputs/seals/ltv.pdf");
     pdf_loader::ON_THIS_THREAD.set(true);
     let length = super::verify(FILE, &TrustedCas::default()).sealed_revision.unwrap().end;
     let (sealed, added) = FILE.split_at(length);

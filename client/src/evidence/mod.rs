@@ -1,0 +1,11 @@
+//! What a judge is given besides a proof: the opening, the delivery certificate (PDF), and its seal.
+//!
+//! May use: `pki`, `messages`, `files`.
+
+pub mod content_proof;
+#[cfg(feature = "pdf")]
+pub mod delivery_certificate;
+#[cfg(feature = "pdf")]
+pub mod evidence_bundle;
+#[cfg(feature = "pdf")]
+pub mod pades;

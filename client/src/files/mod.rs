@@ -1,0 +1,10 @@
+//! Temporary and secret files, and the small encodings that the other directories share.
+//!
+//! May use: nothing else.
+
+pub(crate) mod der;
+pub(crate) mod escape_control_characters;
+pub mod pem;
+pub(crate) mod proof_head;
+pub mod secret_file;
+pub mod spool;
