@@ -5,8 +5,10 @@ use std::io::{self, Cursor};
 use fairpost_hostile::{Target, run};
 use fairpost_proto::ids::ExchangeId;
 
-use crate::draft::Draft;
-use crate::{address, certificates, content_proof, file_import};
+use crate::evidence::content_proof;
+use crate::messages::draft::Draft;
+use crate::messages::{address, file_import};
+use crate::pki::certificates;
 
 const SMIME: &[u8] = include_bytes!("../../tests/corpus/smime/valid-der");
 

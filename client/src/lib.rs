@@ -74,10 +74,8 @@ pub use self::commands::{diagnostic_report, local_cluster, path_args};
 pub use self::evidence::content_proof;
 #[cfg(feature = "pdf")]
 pub use self::evidence::{delivery_certificate, evidence_bundle, pades};
-use self::files::{der, escape_control_characters, proof_head};
 pub use self::files::{pem, secret_file, spool};
 pub use self::messages::{address, draft, file_import, mail, sealed_mail};
-use self::pki::pkcs11;
 pub use self::pki::{
     authentication, ca, certificates, confirmation, identification, identity, public_key_file, trust, x509,
 };
@@ -88,16 +86,22 @@ pub use fairpost_proto::ids::{Protocol, Span, Timestamp, Verdict};
 pub use fairpost_proto::proof::Proof;
 pub use fairpost_proto::proof_of_posting::PostingProof;
 pub use fairpost_proto::{armor, verify};
+#[doc(no_inline)]
 pub use identity::Identity;
+#[doc(no_inline)]
 pub use public_key_file::Card;
+#[doc(no_inline)]
 pub use sealed_mail::SealedMail;
+#[doc(no_inline)]
 pub use trust::Trust;
 
 // The released names, which programs may use.
 #[cfg(feature = "pdf")]
 #[doc(hidden)]
+#[doc(no_inline)]
 pub use self::delivery_certificate as certificate;
 #[doc(hidden)]
+#[doc(no_inline)]
 pub use self::{file_import as saved, public_key_file as card};
 
 /// The current time, from the system clock.

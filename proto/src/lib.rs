@@ -22,17 +22,16 @@ pub use self::consensus::{
     election_vote, evidence_log_leaf, leader_suspicion, leader_transfer, log_entry, misconduct,
     raft_log_reset, vote, voting_round,
 };
-use self::crypto::verify_cache;
 pub use self::crypto::{
     cert_chain, cose, key_encryption, mail_sealing, merkle, threshold_signing, tls_key_binding,
 };
 pub use self::encoding::{armor, cbor, feature_level, ids, quorum};
-use self::encoding::{cbor_fields, escaped_excerpt};
 pub use self::mail::{delivery_terms, evidence, public_key_file, request, sealed_mail_header};
 pub use self::proofs::{evidence_log, proof, proof_of_posting, verify};
 
 // The released names, which programs may use.
 #[doc(hidden)]
+#[doc(no_inline)]
 pub use self::{
     bootstrap_proposal as proposal, cert_chain as chain, cluster_config as view, config_change as change,
     delivery_terms as terms, election_vote as grant, evidence_log_leaf as leaf, feature_level as level,

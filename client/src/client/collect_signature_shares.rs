@@ -31,8 +31,8 @@ use super::hedging_schedule::HedgingSchedule;
 use super::response_quorum::UnverifiableResponse;
 use super::retrying_call::{self, LONGEST_PAUSE};
 use super::signature_shares::{CombinedSignature, ReceivedSignatureShares};
-use crate::identity::Identity;
-use crate::sealed_mail::SealedMail;
+use crate::messages::sealed_mail::SealedMail;
+use crate::pki::identity::Identity;
 
 /// The result of a share request: the share, an error status, or the timeout that elapsed.
 pub(super) type SignatureShareResponse = Result<Result<ShareParts, Status>, Duration>;

@@ -13,7 +13,7 @@ use fairpost_proto::proof::Proof;
 use tonic::Code;
 
 use super::rejection_reason::Reason;
-use crate::identity::{self, Identity};
+use crate::pki::identity::{self, Identity};
 
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]

@@ -27,7 +27,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::nodes::{Node, NodeList};
 use super::{Client, Error};
-use crate::sealed_mail::SealedMail;
+use crate::messages::sealed_mail::SealedMail;
 
 /// How long a view is used without asking for a newer one.
 pub(crate) const FRESH: Duration = Duration::from_secs(60);

@@ -48,6 +48,8 @@
 //!   `calls_and_clones_share_one_connection_to_each_node`), and one more for all watches, so that they never starve the
 //!   calls (test `whoever_watches_many_mails_can_still_ask`).
 
+// May use: `pki`, `messages`, `files`.
+
 mod collect_signature_shares;
 mod error;
 mod hedging_schedule;
@@ -86,9 +88,9 @@ pub use retrying_call::retry_delay;
 pub use revocation::CertificateRevocation;
 pub use watch::{Event, Watch};
 
-use crate::identity::Identity;
-use crate::sealed_mail::SealedMail;
-use crate::spool::Spool;
+use crate::files::spool::Spool;
+use crate::messages::sealed_mail::SealedMail;
+use crate::pki::identity::Identity;
 use membership_refresh::LatestClusterConfig;
 use nodes::NodeList;
 use response::CheckedResponse;

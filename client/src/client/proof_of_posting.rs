@@ -20,8 +20,8 @@ use super::error::{Error, FailureKind, Party};
 use super::response_quorum::{AgreedResponse, UnverifiableResponse};
 use super::retrying_call::{self, FIRST_PAUSE, LONGEST_PAUSE};
 use super::{Client, check_party};
-use crate::identity::Identity;
-use crate::sealed_mail::SealedMail;
+use crate::messages::sealed_mail::SealedMail;
+use crate::pki::identity::Identity;
 
 impl Client {
     /// Obtains, for the sender, a proof that the signed mail existed by now, which a verdict such as Expired does not

@@ -29,8 +29,8 @@ use super::response::{CheckedResponse, check_erasure};
 use super::response_quorum::{AgreedResponse, ResponseTally, UnverifiableResponse};
 use super::signature_shares::FromCombinedSignature;
 use super::{Client, FRESH, collect_signature_shares};
-use crate::identity::Identity;
-use crate::sealed_mail::SealedMail;
+use crate::messages::sealed_mail::SealedMail;
+use crate::pki::identity::Identity;
 
 /// The initial backoff after a server fails. It doubles with each failure.
 pub(super) const FIRST_PAUSE: Duration = Duration::from_millis(100);

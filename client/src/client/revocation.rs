@@ -13,8 +13,8 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, timeout};
 
 use super::{Client, Error, FRESH, Reason, Rejection, retrying_call};
-use crate::identity::Identity;
-use crate::sealed_mail::SealedMail;
+use crate::messages::sealed_mail::SealedMail;
+use crate::pki::identity::Identity;
 
 /// The revocation of a user's certificate, or of a CA certificate in its chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -63,8 +63,8 @@ use super::response_quorum::{AgreedResponse, ResponseTally, UnverifiableResponse
 use super::retrying_call;
 use super::signature_shares::FromCombinedSignature as _;
 use super::{Client, FRESH, Outcome, Party, check_party};
-use crate::identity::Identity;
-use crate::sealed_mail::SealedMail;
+use crate::messages::sealed_mail::SealedMail;
+use crate::pki::identity::Identity;
 
 /// A stream that lasts this long resets the backoff.
 const GOOD: Duration = Duration::from_secs(5);

@@ -112,7 +112,10 @@ impl Server {
                     // It is not listening yet.
                     Some(ConnectError::Tcp { .. }) => {}
                     Some(other) => bail!("{}: {other}", self.name),
-                    None => tracing::debug!(node = self.name, %status, "health check failed"),
+                    None => tracing::debug!(
+                        target: "fairpost::local_cluster",
+                        node = self.name, %status, "health check failed"
+                    ),
                 },
             }
             sleep(RETRY).await;

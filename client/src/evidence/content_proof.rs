@@ -26,12 +26,12 @@ use fairpost_proto::ids::{Digest, ExchangeId};
 use fairpost_proto::mail_sealing::Salt;
 use ring::digest::{Context, SHA256};
 
-use crate::mail;
-use crate::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
-use crate::spool::Spool;
+use crate::files::spool::Spool;
+use crate::messages::mail;
+use crate::messages::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
 
 /// The first bytes of an opening.
-pub const MAGIC: &[u8] = crate::file_import::OPENING_MAGIC;
+pub const MAGIC: &[u8] = crate::messages::file_import::OPENING_MAGIC;
 /// The usual file name.
 pub const FILE_NAME: &str = "message.opening";
 /// The media type, for attachments.
@@ -72,7 +72,7 @@ pub enum Error {
     /// The delivery certificate that should embed the opening can't be read.
     #[error(transparent)]
     #[cfg(feature = "pdf")]
-    Certificate(#[from] crate::delivery_certificate::ReadError),
+    Certificate(#[from] crate::evidence::delivery_certificate::ReadError),
 }
 
 pub(crate) fn write_header(
@@ -138,7 +138,7 @@ pub fn find(input: impl Read, exchange: ExchangeId) -> Result<Spool, Error> {
     #[cfg(feature = "pdf")]
     {
         file.rewind()?;
-        let openings = crate::delivery_certificate::read_all(file)?
+        let openings = crate::evidence::delivery_certificate::read_all(file)?
             .into_iter()
             .filter_map(|(contents, _)| contents.opening);
         if let Some(embedded) = openings.max_by_key(|opening| opening.starts_with(&search.wanted)) {

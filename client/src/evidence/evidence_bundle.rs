@@ -8,11 +8,12 @@ use std::io::{Read, Seek as _};
 
 use fairpost_proto::proof;
 
-use crate::delivery_certificate::{self, Contents, ReadError, SELF_DESCRIBED};
-use crate::file_import::{self, FileType};
-use crate::proof_head::ProofHead;
-use crate::spool::Spool;
-use crate::{PostingProof, Proof, Trust, verify};
+use crate::evidence::delivery_certificate::{self, Contents, ReadError, SELF_DESCRIBED};
+use crate::files::proof_head::ProofHead;
+use crate::files::spool::Spool;
+use crate::messages::file_import::{self, FileType};
+use crate::pki::trust::Trust;
+use crate::{PostingProof, Proof, verify};
 
 /// The most proofs and certificates that are verified together.
 pub const MAX_FILES: usize = 16;

@@ -38,8 +38,8 @@ use fairpost_proto::sealed_mail_header;
 use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 
-use crate::mail;
-use crate::spool::Spool;
+use crate::files::spool::Spool;
+use crate::messages::mail;
 use age_encryption_header::AgeHeader;
 
 /// Why a mail without its sealed part does not open.

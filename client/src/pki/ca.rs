@@ -28,11 +28,12 @@ use rcgen::{
 };
 use zeroize::Zeroizing;
 
-use crate::authentication::Authentication;
-use crate::certificates::fields;
-use crate::der;
-use crate::identification::OperatorId;
-use crate::{confirmation, pem, secret_file, x509};
+use crate::files::der;
+use crate::files::{pem, secret_file};
+use crate::pki::authentication::Authentication;
+use crate::pki::certificates::fields;
+use crate::pki::identification::OperatorId;
+use crate::pki::{confirmation, x509};
 
 pub use hsm::Pkcs11Key;
 
@@ -386,8 +387,8 @@ mod tests {
     use fairpost_proto::cert_chain::Anchor;
 
     use super::*;
-    use crate::identity::Identity;
-    use crate::x509::parse_chain;
+    use crate::pki::identity::Identity;
+    use crate::pki::x509::parse_chain;
 
     fn address(text: &str) -> Address {
         Address::parse(text).unwrap()

@@ -17,7 +17,8 @@ pub(crate) use asn1::{addresses, is_signed_with_rsa};
 use file_type_detection::FileContents;
 pub use file_type_detection::UnexpectedContent;
 
-use crate::{file_import, pem};
+use crate::files::pem;
+use crate::messages::file_import;
 
 // The released name, which programs may use.
 #[doc(hidden)]

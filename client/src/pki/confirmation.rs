@@ -22,8 +22,8 @@ use fairpost_proto::cose::{self, Payload, Signed};
 use fairpost_proto::evidence::{MailReference, Nro};
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId};
 
-use crate::certificates::fields;
-use crate::identification::TrustedCa;
+use crate::pki::certificates::fields;
+use crate::pki::identification::TrustedCa;
 use crate::{Address, Timestamp, Verdict};
 
 /// The extended key usage of a confirming provider.
@@ -163,8 +163,9 @@ pub fn verify(
     anchors: &[Anchor],
     at: Timestamp,
 ) -> Result<Confirmed, Error> {
-    let invalid =
-        |error: cose::Error| Error::Invalid(crate::escape_control_characters::printable(&error.to_string()));
+    let invalid = |error: cose::Error| {
+        Error::Invalid(crate::files::escape_control_characters::printable(&error.to_string()))
+    };
     let signed = Signed::<Confirmation>::parse(bytes).map_err(invalid)?;
     signed.verify_by_chain().map_err(invalid)?;
     let Confirmation { choice, time, .. } = *signed.payload();

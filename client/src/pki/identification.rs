@@ -18,11 +18,12 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{Nro, Nrr, Refusal};
 use fairpost_proto::ids::Digest;
 
-use crate::certificates::fields;
-use crate::confirmation::{self, Confirmed};
-use crate::escape_control_characters::printable;
-use crate::proof_head::ProofHead;
-use crate::{Address, PostingProof, Proof, Timestamp, Trust, Verdict};
+use crate::files::escape_control_characters::printable;
+use crate::files::proof_head::ProofHead;
+use crate::pki::certificates::fields;
+use crate::pki::confirmation::{self, Confirmed};
+use crate::pki::trust::Trust;
+use crate::{Address, PostingProof, Proof, Timestamp, Verdict};
 
 pub use operator_id::OperatorId;
 

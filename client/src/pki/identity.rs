@@ -42,8 +42,9 @@ use zeroize::Zeroizing;
 pub use install_certificate::{CertifyError, InstallResult};
 pub use validity::{CertificateSummary, Validity, ValidityProblem};
 
-use crate::certificates::{self, CertificateBundle};
-use crate::{pem, secret_file, x509};
+use crate::files::{pem, secret_file};
+use crate::pki::certificates::{self, CertificateBundle};
+use crate::pki::x509;
 
 // The released names, which programs may use.
 #[doc(hidden)]
@@ -351,8 +352,8 @@ mod tests {
     use std::os::unix::fs::PermissionsExt as _;
 
     use super::*;
-    use crate::ca;
-    use crate::public_key_file::Card;
+    use crate::pki::ca;
+    use crate::pki::public_key_file::Card;
 
     fn identity(address: &str) -> Identity {
         Identity::generate(Address::parse(address).unwrap())

@@ -8,7 +8,7 @@ use fairpost_proto::mail_sealing::SealingPublicKey;
 use fairpost_proto::public_key_file as proto;
 use fairpost_proto::trust::Trust;
 
-use crate::pem;
+use crate::files::pem;
 
 /// Why a card is rejected.
 #[derive(Debug, thiserror::Error)]

@@ -12,7 +12,8 @@ use fairpost_proto::trust as proto;
 
 pub use fairpost_proto::trust::Trust;
 
-use crate::{file_import, pem};
+use crate::files::pem;
+use crate::messages::file_import;
 
 /// Why a trust file can't be loaded.
 #[derive(Debug, thiserror::Error)]

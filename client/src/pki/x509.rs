@@ -8,7 +8,7 @@ use rcgen::{PKCS_ED25519, PublicKeyData, SignatureAlgorithm};
 use time::OffsetDateTime;
 use zeroize::{Zeroize as _, Zeroizing};
 
-use crate::pem;
+use crate::files::pem;
 
 /// Why a certificate chain can't be read from a text.
 #[derive(Debug, thiserror::Error)]

@@ -28,7 +28,7 @@ use std::io::{Read, Write};
 use mail_builder::headers::Header as _;
 use mail_builder::headers::text::Text;
 
-use crate::mail::{self, CoverMail};
+use crate::messages::mail::{self, CoverMail};
 
 // The released name, which programs may use.
 #[doc(hidden)]

@@ -6,6 +6,8 @@
 //! collects warnings for the sender; [`clock_skew`] tells whether this machine has the right time, and [`cover_text`]
 //! customizes the text of the cover mail.
 
+// May use: `client`, `evidence`, `pki`, `messages`, `files`.
+
 pub mod clock_skew;
 pub mod cover_text;
 
@@ -22,9 +24,9 @@ use rand::RngCore as _;
 use rand::rngs::OsRng;
 use zeroize::Zeroizing;
 
-use crate::identity::{self, Identity};
-use crate::public_key_file::{self, Card};
-use crate::spool::Spool;
+use crate::files::spool::Spool;
+use crate::pki::identity::{self, Identity};
+use crate::pki::public_key_file::{self, Card};
 
 // The released names, which programs may use.
 #[doc(hidden)]
@@ -169,9 +171,9 @@ pub fn seal_with_opening(
     let begin = mail.stream_position()?;
     let (sealed, salt) = seal_for(identity, to, trust, options, &mut mail, out)?;
     mail.seek(io::SeekFrom::Start(begin))?;
-    crate::content_proof::write_header(sealed.exchange, &salt, &mut opening)?;
+    crate::evidence::content_proof::write_header(sealed.exchange, &salt, &mut opening)?;
     let (first, (second, _)) =
-        (sealed.terms.content, crate::content_proof::copy_committed(&*salt, mail, opening)?);
+        (sealed.terms.content, crate::evidence::content_proof::copy_committed(&*salt, mail, opening)?);
     if first != second {
         return Err(Error::Changed { first, second });
     }

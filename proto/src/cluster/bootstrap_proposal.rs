@@ -12,12 +12,12 @@
 
 use ed25519_dalek::VerifyingKey;
 
-use crate::cbor::{self, Reader, Writer};
-use crate::cert_chain::{Anchor, key_id};
-use crate::cluster_config::{self, ClusterConfig, Member, Parameters, View};
-use crate::ids::{Digest, KeyId};
-use crate::quorum::Quorum;
-use crate::threshold_signing::PolynomialCommitment;
+use crate::cluster::cluster_config::{self, ClusterConfig, Member, Parameters, View};
+use crate::crypto::cert_chain::{Anchor, key_id};
+use crate::crypto::threshold_signing::PolynomialCommitment;
+use crate::encoding::cbor::{self, Reader, Writer};
+use crate::encoding::ids::{Digest, KeyId};
+use crate::encoding::quorum::Quorum;
 
 // The released names, which programs may use.
 #[doc(hidden)]

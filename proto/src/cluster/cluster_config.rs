@@ -18,15 +18,15 @@ use std::sync::{Arc, OnceLock};
 
 use ed25519_dalek::VerifyingKey;
 
-use crate::bootstrap_proposal::ProposedClusterConfig;
-use crate::cbor::{self, Map, Reader, Writer};
-use crate::cbor_fields;
-use crate::cert_chain::{self, Anchor};
-use crate::feature_level::FeatureLevel;
-use crate::ids::{ClusterId, Digest, KeyId, Span};
-use crate::quorum::{self, Quorum};
-use crate::threshold_signing::{self, PolynomialCommitment, PublicKey, SharePublicKey};
-use crate::verify_cache::VerifyCache;
+use crate::cluster::bootstrap_proposal::ProposedClusterConfig;
+use crate::crypto::cert_chain::{self, Anchor};
+use crate::crypto::threshold_signing::{self, PolynomialCommitment, PublicKey, SharePublicKey};
+use crate::crypto::verify_cache::VerifyCache;
+use crate::encoding::cbor::{self, Map, Reader, Writer};
+use crate::encoding::cbor_fields;
+use crate::encoding::feature_level::FeatureLevel;
+use crate::encoding::ids::{ClusterId, Digest, KeyId, Span};
+use crate::encoding::quorum::{self, Quorum};
 
 // The released names, which programs may use.
 #[doc(hidden)]
@@ -675,8 +675,8 @@ fn read_parameters(reader: &mut Reader<'_>) -> Result<Parameters, cbor::Error> {
 
 #[cfg(test)]
 mod tests {
+    use crate::cluster::trust::Trust;
     use crate::test_vectors::load;
-    use crate::trust::Trust;
 
     #[test]
     fn share_keys_are_computed_for_who_asks_for_them_and_once() {

@@ -38,17 +38,18 @@ use std::collections::BTreeMap;
 
 use ed25519_dalek::SigningKey;
 
-use crate::bootstrap_proposal::{self, Proposal, ProposedClusterConfig};
-use crate::cbor::{self, Map, Reader, Writer};
-use crate::cbor_fields;
-use crate::cert_chain::key_id;
-use crate::cluster_config::{self, View};
-use crate::cose::{self, Payload, Signed};
-use crate::feature_level::FeatureLevel;
-use crate::ids::{ClusterId, Digest, KeyId, Timestamp};
-use crate::threshold_signing::{PolynomialCommitment, PublicKey};
-use crate::trust::Trust;
-use crate::{merkle, upgrade};
+use crate::cluster::bootstrap_proposal::{self, Proposal, ProposedClusterConfig};
+use crate::cluster::cluster_config::{self, View};
+use crate::cluster::trust::Trust;
+use crate::cluster::upgrade;
+use crate::crypto::cert_chain::key_id;
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::crypto::merkle;
+use crate::crypto::threshold_signing::{PolynomialCommitment, PublicKey};
+use crate::encoding::cbor::{self, Map, Reader, Writer};
+use crate::encoding::cbor_fields;
+use crate::encoding::feature_level::FeatureLevel;
+use crate::encoding::ids::{ClusterId, Digest, KeyId, Timestamp};
 
 const TAG: &str = "fairpost/change/v1";
 const APPROVED: &str = "fairpost/approved-change/v1";

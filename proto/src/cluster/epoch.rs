@@ -21,14 +21,14 @@
 
 use std::collections::BTreeMap;
 
-use crate::cbor::{self, Map, Reader, Writer};
-use crate::cbor_fields;
-use crate::cluster_config::View;
-use crate::config_change::{self, ApprovedChange};
-use crate::cose::{self, Payload, Signed};
-use crate::ids::{ClusterId, Digest, KeyId, Timestamp};
-use crate::quorum::Quorum;
-use crate::trust::Trust;
+use crate::cluster::cluster_config::View;
+use crate::cluster::config_change::{self, ApprovedChange};
+use crate::cluster::trust::Trust;
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::encoding::cbor::{self, Map, Reader, Writer};
+use crate::encoding::cbor_fields;
+use crate::encoding::ids::{ClusterId, Digest, KeyId, Timestamp};
+use crate::encoding::quorum::Quorum;
 
 /// Why the start of an epoch can't be established.
 #[derive(Debug, thiserror::Error)]

@@ -18,13 +18,13 @@ use ed25519_dalek::SigningKey;
 use rand::{CryptoRng, RngCore};
 use zeroize::Zeroizing;
 
-use crate::cbor::{self, Reader, Writer};
-use crate::cert_chain::key_id;
-use crate::cluster_config::View;
-use crate::ids::{Digest, KeyId};
-use crate::mail_sealing::{self, SealingKey, SealingPublicKey};
-use crate::quorum::Quorum;
-use crate::threshold_signing::{self, KeyShare, PolynomialCommitment, PublicKey};
+use crate::cluster::cluster_config::View;
+use crate::crypto::cert_chain::key_id;
+use crate::crypto::mail_sealing::{self, SealingKey, SealingPublicKey};
+use crate::crypto::threshold_signing::{self, KeyShare, PolynomialCommitment, PublicKey};
+use crate::encoding::cbor::{self, Reader, Writer};
+use crate::encoding::ids::{Digest, KeyId};
+use crate::encoding::quorum::Quorum;
 
 // The released names, which programs may use.
 #[doc(hidden)]

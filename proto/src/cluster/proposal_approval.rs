@@ -13,11 +13,11 @@
 //! - An approval names the proposal's digest, and so is invalid for any other proposal (test
 //!   `an_approval_of_another_proposal_counts_for_nothing`).
 
-use crate::bootstrap_proposal::{self, Proposal};
-use crate::cbor::{self, Map, Reader, Writer};
-use crate::cert_chain::key_id;
-use crate::cose::{self, Payload, Signed};
-use crate::ids::{Digest, KeyId};
+use crate::cluster::bootstrap_proposal::{self, Proposal};
+use crate::crypto::cert_chain::key_id;
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::encoding::cbor::{self, Map, Reader, Writer};
+use crate::encoding::ids::{Digest, KeyId};
 
 const TAG: &str = "fairpost/approved-proposal/v1";
 /// At least as many as a proposal has operators.
@@ -212,8 +212,8 @@ mod tests {
     use ed25519_dalek::SigningKey;
 
     use super::*;
-    use crate::bootstrap_proposal::ProposedClusterConfig;
-    use crate::cluster_config::{Member, Parameters};
+    use crate::cluster::bootstrap_proposal::ProposedClusterConfig;
+    use crate::cluster::cluster_config::{Member, Parameters};
 
     fn key(seed: u8) -> SigningKey {
         SigningKey::from_bytes(&[seed; 32])

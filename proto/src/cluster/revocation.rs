@@ -18,12 +18,12 @@ use std::collections::BTreeMap;
 
 use ed25519_dalek::{SigningKey, VerifyingKey};
 
-use crate::cbor::{self, Map, Reader, Writer};
-use crate::cert_chain::{self, Chain, CrlError, key_id};
-use crate::cluster_config::View;
-use crate::cose::{self, Payload, Signed};
-use crate::ids::{ClusterId, Digest, KeyId};
-use crate::upgrade;
+use crate::cluster::cluster_config::View;
+use crate::cluster::upgrade;
+use crate::crypto::cert_chain::{self, Chain, CrlError, key_id};
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::encoding::cbor::{self, Map, Reader, Writer};
+use crate::encoding::ids::{ClusterId, Digest, KeyId};
 
 /// At least as many as a view has operators, or members, and a CA.
 const MOST: u64 = 65;

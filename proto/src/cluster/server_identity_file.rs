@@ -6,10 +6,10 @@
 //! into a proposal under their own name (vectors `node_card.json`). The card does not show that it is from the intended
 //! server: operators compare the key's id.
 
-use crate::cbor::{Map, Reader, Writer};
-use crate::cluster_config::{self, Member};
-use crate::cose::{self, Payload, Signed};
-use crate::ids::KeyId;
+use crate::cluster::cluster_config::{self, Member};
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::encoding::cbor::{Map, Reader, Writer};
+use crate::encoding::ids::KeyId;
 
 /// Why a card is not trusted.
 #[derive(Debug, thiserror::Error)]

@@ -7,10 +7,10 @@
 //! The content cannot show that this is the *intended* cluster: the file must come from a trusted source, or match a
 //! cluster id that does.
 
-use crate::cbor::{self, Reader, Writer};
-use crate::cluster_config::{self, View};
-use crate::ids::{ClusterId, Digest};
-use crate::threshold_signing::{self, PublicKey, Token};
+use crate::cluster::cluster_config::{self, View};
+use crate::crypto::threshold_signing::{self, PublicKey, Token};
+use crate::encoding::cbor::{self, Reader, Writer};
+use crate::encoding::ids::{ClusterId, Digest};
 
 const TAG: &str = "fairpost/trust/v1";
 const MAX_VIEWS: u64 = 4096;

@@ -15,13 +15,13 @@ use std::collections::BTreeMap;
 
 use ed25519_dalek::{SigningKey, VerifyingKey};
 
-use crate::cbor::{self, Map, Reader, Writer};
-use crate::cbor_fields;
-use crate::cert_chain::key_id;
-use crate::cluster_config::View;
-use crate::cose::{self, Payload, Signed};
-use crate::feature_level::FeatureLevel;
-use crate::ids::{ClusterId, KeyId};
+use crate::cluster::cluster_config::View;
+use crate::crypto::cert_chain::key_id;
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::encoding::cbor::{self, Map, Reader, Writer};
+use crate::encoding::cbor_fields;
+use crate::encoding::feature_level::FeatureLevel;
+use crate::encoding::ids::{ClusterId, KeyId};
 
 /// At least as many as a view has operators, or members.
 const MOST: u64 = 64;

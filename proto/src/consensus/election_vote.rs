@@ -13,10 +13,10 @@
 
 use ed25519_dalek::VerifyingKey;
 
-use crate::cbor::{Map, Reader, Writer};
-use crate::cbor_fields;
-use crate::cose::{self, Payload, Signed};
-use crate::ids::{ClusterId, KeyId};
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::encoding::cbor::{Map, Reader, Writer};
+use crate::encoding::cbor_fields;
+use crate::encoding::ids::{ClusterId, KeyId};
 
 // The released name, which programs may use.
 #[doc(hidden)]

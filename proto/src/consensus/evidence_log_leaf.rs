@@ -8,10 +8,10 @@
 use core::fmt;
 use core::num::NonZeroU32;
 
-use crate::cbor::{self, Reader, Writer};
-use crate::cbor_fields;
-use crate::ids::{Digest, ExchangeId, Timestamp, Verdict};
-use crate::merkle;
+use crate::crypto::merkle;
+use crate::encoding::cbor::{self, Reader, Writer};
+use crate::encoding::cbor_fields;
+use crate::encoding::ids::{Digest, ExchangeId, Timestamp, Verdict};
 
 // The released names, which programs may use.
 #[doc(hidden)]

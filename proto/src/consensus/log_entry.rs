@@ -11,11 +11,11 @@
 //! An [`Entry`] holds the batch that its head was signed for, of 1 to [`MAX_COMMANDS`] commands ([`Entry::parse`];
 //! vectors `entry.json`; test `no_flipped_bit_of_an_entry_is_its_leaders`).
 
-use crate::cbor::{self, Map, Reader, Writer};
-use crate::cbor_fields;
-use crate::cose::{self, Payload, Signed};
-use crate::ids::{ClusterId, Digest, KeyId, Timestamp, Verdict};
-use crate::quorum::Quorum;
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::encoding::cbor::{self, Map, Reader, Writer};
+use crate::encoding::cbor_fields;
+use crate::encoding::ids::{ClusterId, Digest, KeyId, Timestamp, Verdict};
+use crate::encoding::quorum::Quorum;
 
 // The released names, which programs may use.
 #[doc(hidden)]

@@ -19,16 +19,16 @@
 
 use core::fmt;
 
-use crate::cbor::{self, Reader, Writer};
-use crate::cluster_config::Member;
-use crate::cose::{self, Payload, Signed};
-use crate::evidence_log_leaf::{self, Leaf};
-use crate::ids::{ClusterId, ExchangeId, KeyId, Verdict};
-use crate::log_entry::EntryHeader;
-use crate::merkle::{self, InclusionProof};
-use crate::threshold_signing::{self, Message, Token};
-use crate::trust::{self, Trust};
-use crate::vote::{self, Vote};
+use crate::cluster::cluster_config::Member;
+use crate::cluster::trust::{self, Trust};
+use crate::consensus::evidence_log_leaf::{self, Leaf};
+use crate::consensus::log_entry::EntryHeader;
+use crate::consensus::vote::{self, Vote};
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::crypto::merkle::{self, InclusionProof};
+use crate::crypto::threshold_signing::{self, Message, Token};
+use crate::encoding::cbor::{self, Reader, Writer};
+use crate::encoding::ids::{ClusterId, ExchangeId, KeyId, Verdict};
 
 // The released names, which programs may use.
 #[doc(hidden)]

@@ -17,12 +17,12 @@
 //! members for this era, and with a starting point that is not earlier than any checkpoint in those calls (vectors
 //! `era.json`).
 
-use crate::cbor::{self, Map, Reader, Writer};
-use crate::cbor_fields;
-use crate::cluster_config::View;
-use crate::cose::{self, Payload, Signed};
-use crate::ids::{ClusterId, Digest, KeyId, Timestamp};
-use crate::quorum::Quorum;
+use crate::cluster::cluster_config::View;
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::encoding::cbor::{self, Map, Reader, Writer};
+use crate::encoding::cbor_fields;
+use crate::encoding::ids::{ClusterId, Digest, KeyId, Timestamp};
+use crate::encoding::quorum::Quorum;
 
 // The released names, which programs may use.
 #[doc(hidden)]

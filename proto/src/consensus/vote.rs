@@ -19,15 +19,15 @@
 //! shows that a quorum voted, but only the token shows that the mail was released: votes without a token prove nothing
 //! (test `step_5_votes_without_the_token_prove_nothing`).
 
-use crate::cbor::{self, Map, Reader, Writer};
-use crate::cluster_config::View;
-use crate::cose::{self, Payload, Signed};
-use crate::evidence_log_leaf::Leaf;
-use crate::ids::{ClusterId, Digest, KeyId};
-use crate::merkle::{self, InclusionProof};
-use crate::quorum::Quorum;
+use crate::cluster::cluster_config::View;
+use crate::consensus::evidence_log_leaf::Leaf;
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::crypto::merkle::{self, InclusionProof};
+use crate::encoding::cbor::{self, Map, Reader, Writer};
+use crate::encoding::ids::{ClusterId, Digest, KeyId};
+use crate::encoding::quorum::Quorum;
 
-pub use crate::cbor_fields::read_epoch;
+pub use crate::encoding::cbor_fields::read_epoch;
 
 // The released name, which programs may use.
 #[doc(hidden)]

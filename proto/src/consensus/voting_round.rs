@@ -17,13 +17,13 @@
 //! exchange, and from a lower round or an earlier epoch. [`QuorumCertificate::check`] verifies that certificate's votes
 //! (vectors `statement.json`, `acknowledgement.json`).
 
-use crate::cbor::{self, Map, Reader, Writer};
-use crate::cbor_fields;
-use crate::cose::{self, Payload};
-use crate::evidence_log_leaf::{self, VotingRound};
-use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Timestamp};
-use crate::quorum::Quorum;
-use crate::vote::{self, QuorumCertificate};
+use crate::consensus::evidence_log_leaf::{self, VotingRound};
+use crate::consensus::vote::{self, QuorumCertificate};
+use crate::crypto::cose::{self, Payload};
+use crate::encoding::cbor::{self, Map, Reader, Writer};
+use crate::encoding::cbor_fields;
+use crate::encoding::ids::{ClusterId, Digest, ExchangeId, KeyId, Timestamp};
+use crate::encoding::quorum::Quorum;
 
 // The released names, which programs may use.
 #[doc(hidden)]

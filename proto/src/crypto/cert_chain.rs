@@ -78,9 +78,9 @@ use hashlink::LruCache;
 pub use key::{Ed25519PublicKey, key_id};
 pub use trust_anchor::Anchor;
 
-use crate::feature_level::FeatureLevel;
-use crate::ids::{Digest, Timestamp};
-use crate::verify_cache::{self, VerifiedCertificatePath, VerifyCache};
+use crate::crypto::verify_cache::{self, VerifiedCertificatePath, VerifyCache};
+use crate::encoding::feature_level::FeatureLevel;
+use crate::encoding::ids::{Digest, Timestamp};
 use certificate::{Certificate, Role};
 use fields::CertificateFields;
 

@@ -23,10 +23,10 @@ use std::sync::OnceLock;
 
 use ed25519_dalek::{Signature, Signer as _, SigningKey, VerifyingKey};
 
-use crate::cbor::{self, Map, Reader, Writer};
-use crate::cert_chain::{self, Chain};
-use crate::ids::{Digest, KeyId};
-use crate::verify_cache::VerifyCache;
+use crate::crypto::cert_chain::{self, Chain};
+use crate::crypto::verify_cache::VerifyCache;
+use crate::encoding::cbor::{self, Map, Reader, Writer};
+use crate::encoding::ids::{Digest, KeyId};
 
 const ALG: i64 = 1;
 const KID: i64 = 4;

@@ -47,8 +47,8 @@ use sha2::{Digest as _, Sha256};
 use threshold_crypto::{G1Affine, G2Affine};
 use zeroize::Zeroizing;
 
-use crate::ids::Digest;
-use crate::threshold_signing::{self, Message, PublicKey, SUITE, Token, parse_g1};
+use crate::crypto::threshold_signing::{self, Message, PublicKey, SUITE, Token, parse_g1};
+use crate::encoding::ids::Digest;
 
 // The released names, which programs may use.
 #[doc(hidden)]

@@ -33,7 +33,7 @@ mod tests;
 pub use proof::{ConsistencyProof, InclusionProof};
 pub use right_edge::MerkleFrontier;
 
-use crate::ids::Digest;
+use crate::encoding::ids::Digest;
 
 // The released names, which programs may use.
 #[doc(hidden)]

@@ -8,10 +8,10 @@
 
 use ed25519_dalek::VerifyingKey;
 
-use crate::cbor::{Map, Reader, Writer};
-use crate::cbor_fields;
-use crate::cose::{self, Payload, Signed};
-use crate::ids::{KeyId, Timestamp};
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::encoding::cbor::{Map, Reader, Writer};
+use crate::encoding::cbor_fields;
+use crate::encoding::ids::{KeyId, Timestamp};
 
 // The released names, which programs may use.
 #[doc(hidden)]

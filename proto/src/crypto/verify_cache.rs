@@ -21,8 +21,8 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use hashlink::LruCache;
 
-use crate::feature_level::FeatureLevel;
-use crate::ids::Digest;
+use crate::encoding::feature_level::FeatureLevel;
+use crate::encoding::ids::Digest;
 
 /// How many signatures are cached: those of several thousand exchanges, about 1 MiB.
 const SIGNATURES: usize = 16_384;

@@ -85,7 +85,7 @@ pub fn decode(label: &'static str, text: &str) -> Result<Vec<u8>, Error> {
     }
     Err(problem.unwrap_or_else(|| {
         let other = text.lines().find(|line| line.contains("-----BEGIN "));
-        let found = other.map_or("no PEM block".to_owned(), crate::escaped_excerpt::plain);
+        let found = other.map_or("no PEM block".to_owned(), crate::encoding::escaped_excerpt::plain);
         Error::Missing { expected: label, found }
     }))
 }

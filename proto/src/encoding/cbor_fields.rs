@@ -1,7 +1,7 @@
 //! Readers of the fields that many formats have.
 
-use crate::cbor::{self, Reader};
-use crate::ids::Timestamp;
+use crate::encoding::cbor::{self, Reader};
+use crate::encoding::ids::Timestamp;
 
 /// Reads an epoch, which must fit in 32 bits.
 pub fn read_epoch(reader: &mut Reader<'_>) -> Result<u32, cbor::Error> {

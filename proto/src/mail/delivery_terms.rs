@@ -9,9 +9,9 @@
 
 use core::fmt;
 
-use crate::cbor::{self, Reader, Writer};
-use crate::cbor_fields;
-use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Protocol, Timestamp};
+use crate::encoding::cbor::{self, Reader, Writer};
+use crate::encoding::cbor_fields;
+use crate::encoding::ids::{ClusterId, Digest, ExchangeId, KeyId, Protocol, Timestamp};
 
 // The released name, which programs may use.
 #[doc(hidden)]
@@ -68,7 +68,7 @@ impl Address {
         if is_address(text) {
             Ok(Self(text.to_owned()))
         } else {
-            Err(AddressError { found: crate::escaped_excerpt::text(text) })
+            Err(AddressError { found: crate::encoding::escaped_excerpt::text(text) })
         }
     }
 

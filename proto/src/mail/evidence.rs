@@ -24,13 +24,13 @@
 //! of [`Error`], a vector in `evidence.json`, and a test in `tests/promises/evidence.rs`; test
 //! `no_flipped_bit_of_evidence_counts`).
 
-use crate::cbor::{Map, Reader, Writer};
-use crate::cert_chain::{self, Chain};
-use crate::cluster_config::View;
-use crate::cose::{self, Payload, Signed};
-use crate::delivery_terms::{self, Address, DeliveryTerms};
-use crate::feature_level::FeatureLevel;
-use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
+use crate::cluster::cluster_config::View;
+use crate::crypto::cert_chain::{self, Chain};
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::encoding::cbor::{Map, Reader, Writer};
+use crate::encoding::feature_level::FeatureLevel;
+use crate::encoding::ids::{ClusterId, Digest, ExchangeId, KeyId, Span, Timestamp, Verdict};
+use crate::mail::delivery_terms::{self, Address, DeliveryTerms};
 
 // The released names, which programs may use.
 #[doc(hidden)]

@@ -5,13 +5,13 @@
 //! A card that passed [`check`] is signed by a key that a trust anchor certifies for its address, and its sealing key
 //! is canonical and not of low order (vectors `card.json`).
 
-use crate::cbor::{Map, Reader, Writer};
-use crate::cbor_fields;
-use crate::cert_chain::{self, Anchor, Chain};
-use crate::cose::{self, Payload, Signed};
-use crate::delivery_terms::{self, Address};
-use crate::ids::Timestamp;
-use crate::mail_sealing::SealingPublicKey;
+use crate::crypto::cert_chain::{self, Anchor, Chain};
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::crypto::mail_sealing::SealingPublicKey;
+use crate::encoding::cbor::{Map, Reader, Writer};
+use crate::encoding::cbor_fields;
+use crate::encoding::ids::Timestamp;
+use crate::mail::delivery_terms::{self, Address};
 
 // The released names, which programs may use.
 #[doc(hidden)]

@@ -17,13 +17,13 @@
 //! minutes (vectors `request.json`; `tests/promises/request.rs` reaches each variant of [`Error`]). Within its window a
 //! request can be replayed by whoever saw it: all methods are idempotent.
 
-use crate::cbor::{self, Map, Reader, Writer};
-use crate::cbor_fields;
-use crate::cert_chain::{self, Chain};
-use crate::cluster_config::View;
-use crate::cose::{self, Payload, Signed};
-use crate::evidence::Nro;
-use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Span, Timestamp};
+use crate::cluster::cluster_config::View;
+use crate::crypto::cert_chain::{self, Chain};
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::encoding::cbor::{self, Map, Reader, Writer};
+use crate::encoding::cbor_fields;
+use crate::encoding::ids::{ClusterId, Digest, ExchangeId, KeyId, Span, Timestamp};
+use crate::mail::evidence::Nro;
 
 /// How far a request's time may lie from the server's clock, either way.
 pub const WINDOW: Span = Span::from_seconds(300);
@@ -240,7 +240,7 @@ impl Payload for Request {
             Method::ALL.into_iter().find(|method| method.name() == name).ok_or(cbor::Error::Value {
                 what: "the method",
                 expected: "redeem, withdraw, refuse, status or proof",
-                found: crate::escaped_excerpt::plain(name),
+                found: crate::encoding::escaped_excerpt::plain(name),
             })?;
         map.key(reader, 3)?;
         let exchange = ExchangeId::new(reader.bytes32("the exchange id")?);

@@ -4,9 +4,9 @@
 //!
 //! A canonical encoding, and nothing in it but a well-formed NRO ([`parse_header`]; vectors `letter.json`).
 
-use crate::cbor::{self, Reader, Writer};
-use crate::cose::{self, Signed};
-use crate::evidence::Nro;
+use crate::crypto::cose::{self, Signed};
+use crate::encoding::cbor::{self, Reader, Writer};
+use crate::mail::evidence::Nro;
 
 const TAG: &str = "fairpost/sealed/v1";
 

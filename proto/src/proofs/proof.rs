@@ -8,12 +8,12 @@
 //! A [`Proof`] is well-formed: its trust file is consistent, and its curve points are valid ([`Proof::parse`]; vectors
 //! `proof.json`; test `no_flipped_bit_of_a_proof_convinces`).
 
-use crate::cbor::{self, Reader, Writer};
-use crate::ids::ClusterId;
-use crate::key_encryption::{self, EncryptedFileKey};
-use crate::threshold_signing::{self, Token};
-use crate::trust::{self, Trust};
-use crate::vote::{self, QuorumCertificate};
+use crate::cluster::trust::{self, Trust};
+use crate::consensus::vote::{self, QuorumCertificate};
+use crate::crypto::key_encryption::{self, EncryptedFileKey};
+use crate::crypto::threshold_signing::{self, Token};
+use crate::encoding::cbor::{self, Reader, Writer};
+use crate::encoding::ids::ClusterId;
 
 /// The largest proof that is accepted.
 pub const MAX_BYTES: usize = trust::MAX_BYTES + 1024 * 1024;

@@ -18,16 +18,16 @@
 
 use std::io::{Read, Seek};
 
-use crate::cbor::{self, Map, Reader, Writer};
-use crate::cbor_fields;
-use crate::cluster_config::View;
-use crate::cose::{self, Payload, Signed};
-use crate::delivery_terms::DeliveryTerms;
-use crate::evidence;
-use crate::ids::{ClusterId, Digest, ExchangeId, KeyId, Timestamp};
-use crate::quorum::Quorum;
-use crate::trust::{self, Trust};
-use crate::verify;
+use crate::cluster::cluster_config::View;
+use crate::cluster::trust::{self, Trust};
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::encoding::cbor::{self, Map, Reader, Writer};
+use crate::encoding::cbor_fields;
+use crate::encoding::ids::{ClusterId, Digest, ExchangeId, KeyId, Timestamp};
+use crate::encoding::quorum::Quorum;
+use crate::mail::delivery_terms::DeliveryTerms;
+use crate::mail::evidence;
+use crate::proofs::verify;
 
 // The released name, which programs may use.
 #[doc(hidden)]

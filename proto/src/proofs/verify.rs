@@ -27,17 +27,17 @@
 
 use std::io::{Read, Seek, SeekFrom, Write};
 
-use crate::cluster_config::View;
-use crate::delivery_terms::DeliveryTerms;
-use crate::evidence::{self, VerifiedEvidence};
-use crate::evidence_log_leaf::Leaf;
-use crate::ids::{ClusterId, Digest, ExchangeId, Protocol, Timestamp, Verdict};
-use crate::key_encryption::EncryptedFileKey;
-use crate::mail_sealing::{self, MalformedContent};
-use crate::proof::{Claim, Proof};
-use crate::threshold_signing::{self, Message, PublicKey, Token};
-use crate::trust::Trust;
-use crate::vote;
+use crate::cluster::cluster_config::View;
+use crate::cluster::trust::Trust;
+use crate::consensus::evidence_log_leaf::Leaf;
+use crate::consensus::vote;
+use crate::crypto::key_encryption::EncryptedFileKey;
+use crate::crypto::mail_sealing::{self, MalformedContent};
+use crate::crypto::threshold_signing::{self, Message, PublicKey, Token};
+use crate::encoding::ids::{ClusterId, Digest, ExchangeId, Protocol, Timestamp, Verdict};
+use crate::mail::delivery_terms::DeliveryTerms;
+use crate::mail::evidence::{self, VerifiedEvidence};
+use crate::proofs::proof::{Claim, Proof};
 
 // The released name, which programs may use.
 #[doc(hidden)]

@@ -241,9 +241,10 @@ impl<'f> Pen<'f> {
         self.right = RIGHT;
         if let Some((code, url)) = code {
             let marks = self.place(RIGHT - QR_SIDE, top, DrawingElement::QrCode { code, side: QR_SIDE });
-            self.layout
-                .parts
-                .push(AccessibilityTag::Figure(marks, crate::escape_control_characters::printable(url)));
+            self.layout.parts.push(AccessibilityTag::Figure(
+                marks,
+                crate::files::escape_control_characters::printable(url),
+            ));
             self.y = self.y.max(top + QR_SIDE);
         }
     }

@@ -60,8 +60,8 @@ pub use summary::{Attachment, Summary};
 pub use texts::{Language, Texts};
 pub use timeline::{Event, EventKind};
 
-use crate::authentication::Method;
-use crate::content_proof;
+use crate::evidence::content_proof;
+use crate::pki::authentication::Method;
 use proved_content::VerifiedFacts;
 
 /// The maximum combined size of the sealed part and the opening in a certificate, in bytes.

@@ -12,10 +12,11 @@ use fairpost_proto::verify::{self, ContentCheck};
 
 use super::summary::Summary;
 use super::{Basis, Certificate, Error, MAX_SEALED, SELF_DESCRIBED};
-use crate::authentication::Authentication;
-use crate::identification::Parties;
-use crate::proof_head::ProofHead;
-use crate::{content_proof, mail};
+use crate::evidence::content_proof;
+use crate::files::proof_head::ProofHead;
+use crate::messages::mail;
+use crate::pki::authentication::Authentication;
+use crate::pki::identification::Parties;
 
 /// The verified data for a certificate, independent of its language.
 pub(super) struct VerifiedFacts {

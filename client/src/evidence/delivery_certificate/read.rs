@@ -11,11 +11,11 @@ use lopdf::{Dictionary, Document, Object, ObjectId, Stream};
 
 use super::SELF_DESCRIBED;
 use super::pdf_loader::{CpuTimeBudget, MAX_BYTES, MAX_OBJECTS, is_too_large};
-use crate::file_import::FileType;
-use crate::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
-use crate::mail::smime_opaque_signed::{self, SignedContentReader};
-use crate::mail::{self, MAGIC};
-use crate::{content_proof, pades};
+use crate::evidence::{content_proof, pades};
+use crate::messages::file_import::FileType;
+use crate::messages::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
+use crate::messages::mail::smime_opaque_signed::{self, SignedContentReader};
+use crate::messages::mail::{self, MAGIC};
 
 /// Why a certificate can't be read from a PDF.
 #[derive(Debug, thiserror::Error)]

@@ -1,7 +1,7 @@
 //! The parts of the page that say who identified the parties, and who confirmed the recipient's answer.
 
 use super::page::{LayoutBlock, PageContentBuilder, Row};
-use crate::identification::{Identification, TrustedCa};
+use crate::pki::identification::{Identification, TrustedCa};
 
 impl PageContentBuilder<'_> {
     /// The sentence below the verdict, with any reason for caution.

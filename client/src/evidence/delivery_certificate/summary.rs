@@ -9,7 +9,7 @@ use mail_parser::decoders::quoted_printable::quoted_printable_decode;
 use mail_parser::{Encoding, MessageParser, MessagePart, MimeHeaders as _, PartType};
 
 use super::MAX_SEALED;
-use crate::spool::Spool;
+use crate::files::spool::Spool;
 
 /// What identifies a mail's content. All texts are the sender's, and may contain control characters.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -27,7 +27,7 @@ use super::layout::{
 use super::page::PageContentBuilder;
 use super::proved_content::{CBOR, VerifiedFacts};
 use super::{Certificate, Error, Texts};
-use crate::escape_control_characters::printable;
+use crate::files::escape_control_characters::printable;
 
 /// The background of what only the provider states.
 const TINT: [u8; 3] = [0xf3, 0xf0, 0xe8];
@@ -39,7 +39,10 @@ pub(super) fn document(options: &Certificate<'_>, mut facts: VerifiedFacts) -> R
     match render(options, &facts, &files) {
         // A glyph that PDF/A does not allow must not cost the certificate.
         Err(error) if !options.fonts.is_empty() => {
-            tracing::warn!("a fallback font failed, so the certificate has code points instead: {error}");
+            tracing::warn!(
+                target: "fairpost::delivery_certificate::write",
+                "a fallback font failed, so the certificate has code points instead: {error}"
+            );
             render(&options.fallback_fonts(&[]), &facts, &files)
         }
         rendered => rendered,

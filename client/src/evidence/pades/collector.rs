@@ -13,7 +13,7 @@ use super::http::{self, HttpClient};
 use super::revocation::{self, Answer, ValidationData};
 use super::x509::{self, Service};
 use super::{Error, path};
-use crate::certificates::CertificateBundle;
+use crate::pki::certificates::CertificateBundle;
 
 /// How long a result is reused, unless its data expires earlier.
 const CACHE_TIME: Span = Span::from_seconds(600);

@@ -8,8 +8,8 @@ use fairpost_proto::ids::Timestamp;
 use jiff::civil::DateTime;
 use jiff::tz::Offset;
 
-pub(super) use crate::certificates::asn1::{Element, elements};
-pub(super) use crate::der::{NULL, integer, octets, sequence, value};
+pub(super) use crate::files::der::{NULL, integer, octets, sequence, value};
+pub(super) use crate::pki::certificates::asn1::{Element, elements};
 
 /// Object identifiers, each with its tag and length.
 pub(super) mod oid {

@@ -9,7 +9,7 @@ use lopdf::{Document, Object, Stream, dictionary};
 use super::algorithm::Algorithm;
 use super::cms::{self, SignedContent, SignedDataBuilder};
 use super::{PdfSigningKey, Status, TrustedCas, generate, revocation, timestamp, x509};
-use crate::delivery_certificate::{self, pdf_loader};
+use crate::evidence::delivery_certificate::{self, pdf_loader};
 
 const MESSAGE: &[u8] = b"message";
 const SIGNATURE: &[u8] = include_bytes!("../../../../tests/corpus/cms/valid-openssl");

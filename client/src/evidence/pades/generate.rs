@@ -61,8 +61,8 @@ fn with_extensions(name: &str, extensions: Vec<CustomExtension>) -> Result<TestC
 fn parameters(name: &str, usages: &[KeyUsagePurpose]) -> CertificateParams {
     let (mut parameters, now) = (CertificateParams::default(), crate::now());
     parameters.not_before =
-        crate::x509::date(Timestamp::from_seconds(now.seconds().saturating_sub(DAY)).unwrap_or(now));
-    parameters.not_after = crate::x509::date(now.plus(Span::from_seconds(3650 * DAY)));
+        crate::pki::x509::date(Timestamp::from_seconds(now.seconds().saturating_sub(DAY)).unwrap_or(now));
+    parameters.not_after = crate::pki::x509::date(now.plus(Span::from_seconds(3650 * DAY)));
     parameters.distinguished_name = DistinguishedName::new();
     parameters.distinguished_name.push(DnType::CommonName, name);
     parameters.key_usages = usages.to_vec();

@@ -42,7 +42,7 @@ pub use signer::{PdfSigner, SealedPdf};
 pub use signing_key::PdfSigningKey;
 pub use verify::{Report, Status, TrustedCas, verify, verify_sealed_revision};
 
-use crate::pkcs11;
+use crate::pki::pkcs11;
 
 /// Why a document was not sealed.
 #[derive(Clone, Debug, thiserror::Error)]

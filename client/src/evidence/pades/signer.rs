@@ -18,7 +18,7 @@ use super::http::{self, HttpClient};
 use super::pdf::{self, UnsignedPdf};
 use super::timestamp::{self, TimestampToken};
 use super::{Error, Level, PdfSigningKey, Status, TrustedCas, cms, der, x509};
-use crate::certificates::CertificateBundle;
+use crate::pki::certificates::CertificateBundle;
 
 /// Room for a time stamp with its certificates, in bytes.
 const TIMESTAMP_ROOM: usize = 16 << 10;

@@ -14,8 +14,9 @@ use tokio::task::spawn_blocking;
 use super::algorithm::{self, Algorithm, UNSUPPORTED_KEY};
 use super::http::TIMEOUT;
 use super::{Error, x509};
-use crate::pkcs11::HsmKey;
-use crate::{armor, pem};
+use crate::armor;
+use crate::files::pem;
+use crate::pki::pkcs11::HsmKey;
 
 /// A private key for PAdES seals.
 #[derive(Clone)]

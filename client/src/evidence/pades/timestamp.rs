@@ -9,8 +9,8 @@ use super::cms::{self, VerifiedSignature, VerifyError};
 use super::der::{self, Element, NULL, elements, sequence};
 use super::http::{self, HttpClient};
 use super::{Error, algorithm, x509};
-use crate::escape_control_characters::printable;
-use crate::pkcs11::Hash;
+use crate::files::escape_control_characters::printable;
+use crate::pki::pkcs11::Hash;
 
 const SERVICE: &str = "the time-stamp service";
 /// How far the service's clock may be from this machine's, in seconds.

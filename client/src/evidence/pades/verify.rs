@@ -12,8 +12,8 @@ use super::path::{self, PathError};
 use super::revocation::ValidationData;
 use super::timestamp::{self, TokenError, VerifiedTimestamp};
 use super::{Error, Level, x509};
-use crate::delivery_certificate::ReadError;
-use crate::delivery_certificate::pdf_loader::{CpuTimeBudget, PdfLoader};
+use crate::evidence::delivery_certificate::ReadError;
+use crate::evidence::delivery_certificate::pdf_loader::{CpuTimeBudget, PdfLoader};
 
 /// How far a time stamp may be from the signing time that the seal states, in seconds.
 const MAX_DELAY: u64 = 3600;

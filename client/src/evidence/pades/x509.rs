@@ -8,7 +8,7 @@ use x509_parser::oid_registry::{OID_PKIX_ACCESS_DESCRIPTOR_CA_ISSUERS, OID_PKIX_
 use x509_parser::prelude::{ASN1Time, FromDer as _, X509Certificate, X509Name};
 
 use super::{algorithm, der, http};
-use crate::pem;
+use crate::files::pem;
 
 pub(super) const OCSP_NO_CHECK: &str = "1.3.6.1.5.5.7.48.1.5";
 /// The most URLs that are tried for one service of one certificate.
@@ -36,7 +36,7 @@ pub(super) fn read_pem(text: &str) -> Result<Vec<Vec<u8>>, String> {
 
 /// A name that is safe to print.
 pub(super) fn name(name: &X509Name<'_>) -> String {
-    crate::escape_control_characters::printable(&name.to_string()).chars().take(300).collect()
+    crate::files::escape_control_characters::printable(&name.to_string()).chars().take(300).collect()
 }
 
 pub(super) fn timestamp(time: ASN1Time) -> Timestamp {

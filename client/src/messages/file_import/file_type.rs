@@ -4,7 +4,7 @@ use std::fmt;
 
 use fairpost_proto::armor;
 
-use crate::mail::MAGIC;
+use crate::messages::mail::MAGIC;
 
 /// How Outlook's `.msg` files begin, and all others in Microsoft's compound file format (MS-CFB §2.2).
 const COMPOUND: &[u8] = b"\xD0\xCF\x11\xE0\xA1\xB1\x1A\xE1";

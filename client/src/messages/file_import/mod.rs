@@ -19,8 +19,8 @@ use fairpost_proto::armor;
 use fairpost_proto::ids::Digest;
 use mail_parser::decoders::html::html_to_text;
 
-use crate::mail;
-use crate::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
+use crate::messages::mail;
+use crate::messages::mail::mime_walk::{self, MimeLeafPart, PartVisitResult, Visitor};
 
 pub use file_type::FileType;
 

@@ -9,8 +9,8 @@ use fairpost_proto::mail_sealing;
 use super::mime_walk::{MimeLeafPart, PartVisitResult, Visitor, walk};
 use super::normalize::peek;
 use super::{Error, MAGIC, MEDIA_TYPE};
-use crate::file_import::FileType;
-use crate::spool::Spool;
+use crate::files::spool::Spool;
+use crate::messages::file_import::FileType;
 
 /// How a sealed part was recognized. The first variant is the strongest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -208,7 +208,7 @@ fn encoded_word(text: &[u8]) -> Option<(Vec<u8>, &[u8])> {
 
 /// `text` made safe to show on a terminal, and truncated.
 fn printable(text: &str) -> String {
-    crate::escape_control_characters::printable(text).chars().take(100).collect()
+    crate::files::escape_control_characters::printable(text).chars().take(100).collect()
 }
 
 /// A field's value and its parameters: `value; name=value; name="value"`.

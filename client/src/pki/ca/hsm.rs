@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use rcgen::{PublicKeyData, SignatureAlgorithm};
 
-use crate::pkcs11::{Hash, HsmKey, Scheme};
+use crate::pki::pkcs11::{Hash, HsmKey, Scheme};
 
 const TIMEOUT: Duration = Duration::from_secs(10);
 /// A call into a PKCS #11 module can't be cancelled, so an HSM that hangs keeps up to this many threads.

@@ -3,7 +3,7 @@
 //! A cluster accepts certificates whose other fields are malformed, which a complete parser would reject.
 
 use super::asn1::{Element, elements};
-use crate::escape_control_characters::printable;
+use crate::files::escape_control_characters::printable;
 
 /// The tags of the two lists in NameConstraints.
 pub(crate) const PERMITTED: u8 = 0xA0;

@@ -2,9 +2,10 @@
 
 use std::fmt;
 
-use crate::certificates::asn1::elements;
-use crate::certificates::fields;
-use crate::{confirmation, der};
+use crate::files::der;
+use crate::pki::certificates::asn1::elements;
+use crate::pki::certificates::fields;
+use crate::pki::confirmation;
 
 const IA5_STRING: u8 = 0x16;
 

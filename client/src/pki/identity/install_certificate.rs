@@ -9,8 +9,8 @@ use fairpost_proto::ids::{KeyId, Timestamp};
 use fairpost_proto::trust::Trust;
 
 use super::{Identity, untrusted_cert_advice};
-use crate::certificates::path::{self, CertificatePath, Failure, ValidationContext};
-use crate::certificates::{self, CertificateBundle};
+use crate::pki::certificates::path::{self, CertificatePath, Failure, ValidationContext};
+use crate::pki::certificates::{self, CertificateBundle};
 
 /// Why a certificate is rejected. The identity is unchanged.
 #[derive(Debug, thiserror::Error)]

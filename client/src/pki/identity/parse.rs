@@ -7,7 +7,7 @@ use std::path::Path;
 use fairpost_proto::armor;
 use zeroize::Zeroizing;
 
-use crate::secret_file::{self, Error};
+use crate::files::secret_file::{self, Error};
 
 /// The largest text that is looked at, as in [`secret_file`].
 const MAX_BYTES: u64 = 64 * 1024;

@@ -6,7 +6,7 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::trust::Trust;
 
 use super::{Identity, untrusted_cert_advice};
-use crate::certificates::{is_signed_with_rsa, path};
+use crate::pki::certificates::{is_signed_with_rsa, path};
 
 /// Whether an identity is valid and trusted, and if not, how its owner can fix that.
 #[derive(Clone, Debug)]

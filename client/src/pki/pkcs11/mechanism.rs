@@ -10,7 +10,7 @@ use cryptoki::types::AuthPin;
 use ring::digest::{self, Context, Digest};
 
 use super::{Error, classify};
-use crate::der;
+use crate::files::der;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 #[cfg_attr(not(feature = "pdf"), allow(dead_code, reason = "only seals use RSA-PSS"))]

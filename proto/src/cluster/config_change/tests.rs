@@ -1,9 +1,9 @@
 //! Tests which reconfigurations a cluster accepts, and whose approval they require.
 
 use super::*;
-use crate::cluster_config::{Member, Parameters};
-use crate::epoch;
-use crate::threshold_signing::{KeyShare, combine, deal};
+use crate::cluster::cluster_config::{Member, Parameters};
+use crate::cluster::epoch;
+use crate::crypto::threshold_signing::{KeyShare, combine, deal};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 
@@ -41,7 +41,7 @@ struct Cluster {
 
 impl Cluster {
     fn new(name: &str, draft: ProposedClusterConfig) -> Self {
-        let quorum = crate::quorum::Quorum::new(draft.members.len(), draft.faults).unwrap();
+        let quorum = crate::encoding::quorum::Quorum::new(draft.members.len(), draft.faults).unwrap();
         let (commitment, shares) = deal(quorum.q(), quorum.n(), &mut ChaCha20Rng::seed_from_u64(1)).unwrap();
         let genesis = View::genesis(name, draft.with(commitment)).unwrap();
         let token = sign(&shares, &genesis);
@@ -67,7 +67,7 @@ impl Cluster {
     }
 }
 
-fn sign(shares: &[KeyShare], view: &View) -> crate::threshold_signing::Token {
+fn sign(shares: &[KeyShare], view: &View) -> crate::crypto::threshold_signing::Token {
     let shares: Vec<_> =
         (0..).zip(shares).map(|(index, share)| (index, share.sign(&view.message()))).collect();
     combine(view.quorum().q(), &shares).unwrap()

@@ -9,9 +9,9 @@ use super::{
     DisputedShareReveal, JoinAttempt, KeyShareDealing, KeyShareProof, Kind, MessageRejection,
     MisbehaviorKind, ShareCheckReport, Step,
 };
-use crate::cose::{Payload, Signed};
-use crate::ids::{Digest, KeyId};
-use crate::threshold_signing::{self, PolynomialRow, SignatureShare, Token, combine};
+use crate::crypto::cose::{Payload, Signed};
+use crate::crypto::threshold_signing::{self, PolynomialRow, SignatureShare, Token, combine};
+use crate::encoding::ids::{Digest, KeyId};
 
 /// A dealing that is in the log.
 #[derive(Clone)]

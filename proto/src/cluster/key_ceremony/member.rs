@@ -12,10 +12,10 @@ use super::{
     AcceptedDealersVote, Ceremony, DisputedShareReveal, JoinAttempt, KeyShareDealing, KeyShareProof, Kind,
     MemberSecrets, ShareCheckReport,
 };
-use crate::cert_chain::key_id;
-use crate::cose::{Payload, Signed};
-use crate::ids::{Digest, KeyId};
-use crate::threshold_signing::{self, KeyShare, Polynomial, PolynomialRow};
+use crate::crypto::cert_chain::key_id;
+use crate::crypto::cose::{Payload, Signed};
+use crate::crypto::threshold_signing::{self, KeyShare, Polynomial, PolynomialRow};
+use crate::encoding::ids::{Digest, KeyId};
 
 const INFO: &[u8] = b"fairpost/ceremony-row/v1";
 

@@ -2,12 +2,12 @@
 
 use core::fmt;
 
-use crate::cbor::{self, Map, Reader, Writer};
-use crate::cose::{self, Payload, Signed};
-use crate::ids::{Digest, KeyId};
-use crate::mail_sealing::SealingPublicKey;
-use crate::quorum::Quorum;
-use crate::threshold_signing::{self, BivariateCommitment, PolynomialRow, SignatureShare};
+use crate::crypto::cose::{self, Payload, Signed};
+use crate::crypto::mail_sealing::SealingPublicKey;
+use crate::crypto::threshold_signing::{self, BivariateCommitment, PolynomialRow, SignatureShare};
+use crate::encoding::cbor::{self, Map, Reader, Writer};
+use crate::encoding::ids::{Digest, KeyId};
+use crate::encoding::quorum::Quorum;
 
 const MOST: u64 = Quorum::MAX_SERVERS as u64;
 /// What HPKE adds to a row: the encapsulated key and the tag.

@@ -92,11 +92,11 @@ pub use resharing::{NewShares, NewSharesError, Resharing, ResharingTranscript};
 pub use secrets::{Error, MemberSecrets};
 pub use transcript::{Error as TranscriptError, Transcript};
 
-use crate::bootstrap_proposal::Proposal;
-use crate::cluster_config::View;
-use crate::cose::{Payload, Signed};
-use crate::ids::KeyId;
-use crate::threshold_signing::Token;
+use crate::cluster::bootstrap_proposal::Proposal;
+use crate::cluster::cluster_config::View;
+use crate::crypto::cose::{Payload, Signed};
+use crate::crypto::threshold_signing::Token;
+use crate::encoding::ids::KeyId;
 
 // The released names, which programs may use.
 #[doc(hidden)]

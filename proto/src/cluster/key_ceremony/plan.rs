@@ -4,16 +4,16 @@ use ed25519_dalek::VerifyingKey;
 
 use super::attempt::LoggedKeyContribution;
 use super::{Kind, MessageRejection, MisbehaviorKind};
-use crate::bootstrap_proposal::Proposal;
-use crate::cluster_config::View;
-use crate::config_change::{self, Change};
-use crate::ids::{Digest, KeyId};
-use crate::threshold_signing::{
+use crate::cluster::bootstrap_proposal::Proposal;
+use crate::cluster::cluster_config::View;
+use crate::cluster::config_change::{self, Change};
+use crate::cluster::trust::Trust;
+use crate::cluster::upgrade;
+use crate::crypto::threshold_signing::{
     self, BivariateCommitment, KeyShare, Message, PolynomialCommitment, PolynomialRow, PublicKey,
     SharePublicKey, reshared_commitment, reshared_share, sum_of_commitments, sum_of_rows,
 };
-use crate::trust::Trust;
-use crate::upgrade;
+use crate::encoding::ids::{Digest, KeyId};
 
 /// The participants and the goal of a ceremony.
 #[derive(Clone)]
@@ -96,7 +96,7 @@ impl KeyGenerationPlan {
     pub(super) fn beginner(&self, found: KeyId) -> Result<VerifyingKey, MessageRejection> {
         if let Some(old) = &self.old {
             let (signers, _) = upgrade::signers(&old.view);
-            let signer = signers.into_iter().find(|key| crate::cert_chain::key_id(key) == found);
+            let signer = signers.into_iter().find(|key| crate::crypto::cert_chain::key_id(key) == found);
             return signer.ok_or(MessageRejection::Beginner { found });
         }
         let operators = self.proposal.draft().operators.len();

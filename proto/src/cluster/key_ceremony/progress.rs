@@ -3,7 +3,7 @@
 use core::fmt;
 
 use super::Kind;
-use crate::ids::Digest;
+use crate::encoding::ids::Digest;
 
 /// The current step of an attempt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -1,8 +1,8 @@
 //! Why a ceremony message is rejected.
 
 use super::{Kind, Step};
-use crate::cose;
-use crate::ids::{Digest, KeyId};
+use crate::crypto::cose;
+use crate::encoding::ids::{Digest, KeyId};
 
 /// Why a message is rejected. A rejected message changes no state.
 #[derive(Debug, thiserror::Error)]

@@ -45,11 +45,11 @@ use super::{
     Action, BeginAttempt, Ceremony, KeyGenerationProgress, MemberError, MemberSecrets, Message,
     MessageRejection,
 };
-use crate::cbor::{self, Reader, Writer};
-use crate::config_change::{self, ApprovedChange, Change};
-use crate::quorum::Quorum;
-use crate::threshold_signing::{self, KeyShare, PolynomialCommitment, PublicKey, SignatureShare};
-use crate::trust::Trust;
+use crate::cluster::config_change::{self, ApprovedChange, Change};
+use crate::cluster::trust::Trust;
+use crate::crypto::threshold_signing::{self, KeyShare, PolynomialCommitment, PublicKey, SignatureShare};
+use crate::encoding::cbor::{self, Reader, Writer};
+use crate::encoding::quorum::Quorum;
 
 const TRANSCRIPT: &str = "fairpost/resharing-transcript/v1";
 const NEW_SHARES: &str = "fairpost/new-shares/v1";

@@ -9,13 +9,13 @@ use zeroize::Zeroizing;
 
 use super::message::{AttemptContext, read_attempt};
 use super::{JoinAttempt, Kind, NewShares};
-use crate::cbor::{self, Map, Reader, Writer};
-use crate::config_change::Change;
-use crate::cose::Signed;
-use crate::ids::Digest;
-use crate::mail_sealing::SealingKey;
-use crate::threshold_signing::{self, KeyShare, Polynomial, SignatureShare};
-use crate::trust::Trust;
+use crate::cluster::config_change::Change;
+use crate::cluster::trust::Trust;
+use crate::crypto::cose::Signed;
+use crate::crypto::mail_sealing::SealingKey;
+use crate::crypto::threshold_signing::{self, KeyShare, Polynomial, SignatureShare};
+use crate::encoding::cbor::{self, Map, Reader, Writer};
+use crate::encoding::ids::Digest;
 
 const TAG: &str = "fairpost/ceremony-kept/v1";
 const RESHARING: &str = "fairpost/resharing-kept/v1";

@@ -13,10 +13,11 @@
 //! destroyed.
 
 use super::{Ceremony, Message, MessageRejection};
-use crate::cbor::{self, Reader, Writer};
-use crate::proposal_approval::{self, ApprovedProposal};
-use crate::trust::{self, Trust};
-use crate::{config_change, cose};
+use crate::cluster::config_change;
+use crate::cluster::proposal_approval::{self, ApprovedProposal};
+use crate::cluster::trust::{self, Trust};
+use crate::crypto::cose;
+use crate::encoding::cbor::{self, Reader, Writer};
 
 const TAG: &str = "fairpost/ceremony-transcript/v1";
 /// More than an attempt of 64 members has, with begins to spare.

@@ -11,9 +11,9 @@ use super::constraints::{ADDRESS, DNS, URI, X400};
 use super::der::{self, OBJECT_IDENTIFIER, sequence};
 use super::fields::{BASIC_CONSTRAINTS, CertificateFields, KEY_USAGE, PURPOSES};
 use super::{Chain, Error, names};
-use crate::escaped_excerpt;
-use crate::feature_level::FeatureLevel;
-use crate::ids::Timestamp;
+use crate::encoding::escaped_excerpt;
+use crate::encoding::feature_level::FeatureLevel;
+use crate::encoding::ids::Timestamp;
 
 /// id-kp-emailProtection (RFC 5280 §4.2.1.12), as the content of an OBJECT IDENTIFIER.
 const EMAIL_PROTECTION: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x04];

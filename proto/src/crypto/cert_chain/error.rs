@@ -1,6 +1,6 @@
 //! Why a certificate chain is rejected.
 
-use crate::ids::Timestamp;
+use crate::encoding::ids::Timestamp;
 
 /// Why a chain or an anchor is malformed, or why a chain fails validation.
 ///

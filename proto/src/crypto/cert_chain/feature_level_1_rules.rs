@@ -31,8 +31,8 @@ pub(super) use certificate::Certificate;
 pub(super) use trust_anchor::Anchor;
 
 use super::Error;
-use crate::ids::Timestamp;
-use crate::verify_cache::VerifiedCertificatePath;
+use crate::crypto::verify_cache::VerifiedCertificatePath;
+use crate::encoding::ids::Timestamp;
 
 /// id-kp-emailProtection (RFC 5280 §4.2.1.12), as the content of a DER OBJECT IDENTIFIER.
 const EMAIL_PROTECTION: &[u8] = &[0x2b, 0x06, 0x01, 0x05, 0x05, 0x07, 0x03, 0x04];

@@ -7,7 +7,7 @@ use x509_cert::der::Decode as _;
 use x509_cert::spki::{ObjectIdentifier, SubjectPublicKeyInfoRef};
 
 use super::Error;
-use crate::ids::{Digest, KeyId};
+use crate::encoding::ids::{Digest, KeyId};
 
 const ED25519: ObjectIdentifier = ObjectIdentifier::new_unwrap("1.3.101.112");
 

@@ -8,7 +8,7 @@ use x509_cert::spki::ObjectIdentifier;
 
 use super::der::{Error, OBJECT_IDENTIFIER, Reader, SET, Value, sequence};
 use super::feature_level_1_rules::{der_length_check, der_set_sorting};
-use crate::escaped_excerpt;
+use crate::encoding::escaped_excerpt;
 
 /// Formats a name as text (RFC 4514), truncated if it is long.
 pub(super) fn text(name: &[u8]) -> String {
@@ -126,7 +126,7 @@ fn shown_bytes(bytes: &[u8]) -> &[u8] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cert_chain::der::SEQUENCE;
+    use crate::crypto::cert_chain::der::SEQUENCE;
 
     fn value(tag: u8, content: &[u8]) -> Vec<u8> {
         [&[tag, content.len() as u8], content].concat()

@@ -3,8 +3,8 @@
 use super::certificate::Certificate;
 use super::fields::CertificateFields;
 use super::{Anchor, Error, constraints, signature};
-use crate::ids::Timestamp;
-use crate::verify_cache::VerifiedCertificatePath;
+use crate::crypto::verify_cache::VerifiedCertificatePath;
+use crate::encoding::ids::Timestamp;
 
 /// Finds the first anchor to which the whole chain leads, in order. `parsed` holds the parsed `certificates`.
 pub(super) fn find(

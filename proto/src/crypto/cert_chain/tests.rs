@@ -6,7 +6,7 @@ use fairpost_hostile::growth::assert_within;
 use proptest::prelude::*;
 
 use super::*;
-use crate::ids::{Digest, KeyId};
+use crate::encoding::ids::{Digest, KeyId};
 use crate::test_vectors::{Vector, load};
 
 static CHAINS: LazyLock<Vec<Vector>> = LazyLock::new(|| load("chain/chains.json"));

@@ -6,8 +6,8 @@ use std::sync::OnceLock;
 use super::certificate::{Certificate, Role};
 use super::fields::CertificateFields;
 use super::{Ed25519PublicKey, Error, feature_level_1_rules, signature};
-use crate::feature_level::FeatureLevel;
-use crate::ids::Timestamp;
+use crate::encoding::feature_level::FeatureLevel;
+use crate::encoding::ids::Timestamp;
 
 /// The certificate of a CA that is trusted because a view names it.
 ///

@@ -5,9 +5,9 @@ use rand_chacha::ChaCha20Rng;
 use std::io::Read;
 
 use super::*;
-use crate::ids::{ClusterId, ExchangeId, Verdict};
+use crate::crypto::threshold_signing::{KeyShare, combine, deal};
+use crate::encoding::ids::{ClusterId, ExchangeId, Verdict};
 use crate::test_vectors;
-use crate::threshold_signing::{KeyShare, combine, deal};
 
 struct Known([u8; KEY]);
 

@@ -8,9 +8,9 @@ use base64::prelude::BASE64_URL_SAFE_NO_PAD;
 use super::header::{self, Header};
 use super::key::COPY;
 use super::{Error, SealingKey};
-use crate::escaped_excerpt;
-use crate::ids::{Digest, ExchangeId, Protocol};
-use crate::key_encryption::EncryptedFileKey;
+use crate::crypto::key_encryption::EncryptedFileKey;
+use crate::encoding::escaped_excerpt;
+use crate::encoding::ids::{Digest, ExchangeId, Protocol};
 
 /// A valid stanza: of a Fairpost type, canonical, with parts of the right length, and in CMP1 with a valid lock.
 #[derive(Clone, Debug, PartialEq, Eq)]

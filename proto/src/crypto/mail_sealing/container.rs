@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use sha2::{Digest as _, Sha256};
 
 use super::{Error, each_piece};
-use crate::ids::Digest;
+use crate::encoding::ids::Digest;
 
 /// The magic bytes at the start of a container.
 pub const MAGIC: [u8; 8] = *b"FPSEAL1\n";

@@ -16,7 +16,7 @@ use sha2::Sha256;
 use zeroize::Zeroizing;
 
 use super::Error;
-use crate::escaped_excerpt;
+use crate::encoding::escaped_excerpt;
 
 /// The greatest length of an age header, in bytes.
 pub const MAX_AGE_HEADER: u64 = 64 * 1024;

@@ -11,8 +11,8 @@ use x25519_dalek::{PublicKey, StaticSecret};
 use zeroize::Zeroizing;
 
 use super::Error;
-use crate::ids::ExchangeId;
-use crate::key_encryption::EncryptedFileKey;
+use crate::crypto::key_encryption::EncryptedFileKey;
+use crate::encoding::ids::ExchangeId;
 
 /// The length of a copy: encapsulated key, lock, and tag.
 pub(super) const COPY: usize = 32 + EncryptedFileKey::SIZE + 16;

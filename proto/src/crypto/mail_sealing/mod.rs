@@ -64,8 +64,8 @@ pub use key::{SealingKey, SealingPublicKey};
 pub use open::{DecryptedMail, open};
 pub use seal::{DecryptionPolicy, Salt, SealParameters, Sealed, content_commitment, seal};
 
-use crate::ids::{Digest, ExchangeId};
-use crate::key_encryption;
+use crate::crypto::key_encryption;
+use crate::encoding::ids::{Digest, ExchangeId};
 
 // The released names, which programs may use.
 #[doc(hidden)]

@@ -10,9 +10,9 @@ use zeroize::Zeroizing;
 
 use super::header::{self, Header};
 use super::{Error, MalformedContent, Salt, Stanza, each_piece};
-use crate::ids::Digest;
-use crate::key_encryption::EncryptedFileKey;
-use crate::threshold_signing::Token;
+use crate::crypto::key_encryption::EncryptedFileKey;
+use crate::crypto::threshold_signing::Token;
+use crate::encoding::ids::Digest;
 
 /// A decrypted mail that matches the terms' content commitment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

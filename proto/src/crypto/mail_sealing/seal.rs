@@ -14,9 +14,9 @@ use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
 
 use super::{Error, SealingPublicKey, age_stanza, each_piece};
-use crate::ids::{ClusterId, Digest, ExchangeId};
-use crate::key_encryption;
-use crate::threshold_signing::{Message, PublicKey};
+use crate::crypto::key_encryption;
+use crate::crypto::threshold_signing::{Message, PublicKey};
+use crate::encoding::ids::{ClusterId, Digest, ExchangeId};
 
 /// 32 random bytes that are sealed together with the mail, so that the commitment does not reveal a guessable mail.
 /// Wiped from memory when dropped.

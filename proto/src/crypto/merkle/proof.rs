@@ -1,7 +1,7 @@
 //! Proofs and their verification: of the inclusion of a leaf, and of the consistency of two trees.
 
 use super::{Error, check_size, check_sizes, node_hash};
-use crate::ids::Digest;
+use crate::encoding::ids::Digest;
 
 /// A proof that a leaf is in a tree: the path from the leaf to the root.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -1,7 +1,7 @@
 //! The frontier (right edge) of a growing Merkle tree.
 
 use super::{Error, MerkleNodeSource, check_size, empty_root, node_hash};
-use crate::ids::Digest;
+use crate::encoding::ids::Digest;
 
 /// The state needed to append to a tree: the roots of its perfect subtrees, the largest (leftmost) first.
 ///

@@ -125,7 +125,7 @@ mod tests {
 
     use super::super::{combine, deal};
     use super::*;
-    use crate::ids::{ClusterId, ExchangeId};
+    use crate::encoding::ids::{ClusterId, ExchangeId};
 
     fn signed(count: u8, rng: &mut ChaCha20Rng) -> (PublicKey, Vec<(Message, Token)>) {
         let (commitment, shares) = deal(1, 1, rng).unwrap();

@@ -2,7 +2,7 @@
 
 use core::fmt;
 
-use crate::ids::{ClusterId, Digest, ExchangeId, Verdict};
+use crate::encoding::ids::{ClusterId, Digest, ExchangeId, Verdict};
 
 /// A message for the threshold key: the only four kinds that a share ever signs.
 ///

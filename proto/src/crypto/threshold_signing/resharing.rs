@@ -102,8 +102,8 @@ mod tests {
 
     use super::super::{Message, Polynomial, SignatureShare, combine, deal};
     use super::*;
-    use crate::ids::{ClusterId, ExchangeId};
-    use crate::quorum::Quorum;
+    use crate::encoding::ids::{ClusterId, ExchangeId};
+    use crate::encoding::quorum::Quorum;
 
     fn message() -> Message {
         Message::released(ClusterId::new([1; 32]), ExchangeId::new([2; 32]))

@@ -28,7 +28,7 @@ use threshold_crypto::{Fr, G1Affine, G1Projective};
 use zeroize::Zeroizing;
 
 use super::{Error, KeyShare, PolynomialCommitment, PublicKey, SharePublicKey, parse_g1};
-use crate::quorum::Quorum;
+use crate::encoding::quorum::Quorum;
 
 const SCALAR: usize = 32;
 
@@ -248,7 +248,7 @@ mod tests {
 
     use super::super::{Message, combine};
     use super::*;
-    use crate::ids::Digest;
+    use crate::encoding::ids::Digest;
 
     fn rng() -> ChaCha20Rng {
         ChaCha20Rng::seed_from_u64(5)

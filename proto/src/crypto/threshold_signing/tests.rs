@@ -7,7 +7,7 @@ use subtle::ConstantTimeEq;
 use threshold_crypto::{PublicKeySet, SecretKeySet};
 
 use super::*;
-use crate::ids::{ClusterId, Digest, ExchangeId, Verdict};
+use crate::encoding::ids::{ClusterId, Digest, ExchangeId, Verdict};
 use crate::test_vectors;
 
 fn rng() -> ChaCha20Rng {

@@ -4,8 +4,8 @@ use std::collections::HashMap;
 
 use rand::{CryptoRng, RngCore};
 
-use crate::ids::{ClusterId, ExchangeId, Verdict};
-use crate::threshold_signing::{Message, PublicKey, Token};
+use crate::crypto::threshold_signing::{Message, PublicKey, Token};
+use crate::encoding::ids::{ClusterId, ExchangeId, Verdict};
 
 /// The batch size.
 const TOGETHER: usize = 128;

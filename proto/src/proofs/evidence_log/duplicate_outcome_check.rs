@@ -2,8 +2,8 @@
 
 use super::verifier::Verifier;
 use super::{CheckKind, PositionInLog};
-use crate::evidence_log_leaf::VotingRound;
-use crate::ids::{ExchangeId, Verdict};
+use crate::consensus::evidence_log_leaf::VotingRound;
+use crate::encoding::ids::{ExchangeId, Verdict};
 
 /// The part of a leaf that is kept for the checks that need the whole log.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,7 +1,8 @@
 //! Why an evidence log is rejected.
 
-use crate::ids::Digest;
-use crate::{cbor, cose, merkle, threshold_signing};
+use crate::crypto::{cose, merkle, threshold_signing};
+use crate::encoding::cbor;
+use crate::encoding::ids::Digest;
 
 /// Why a file is not a valid evidence log.
 #[derive(Debug, thiserror::Error)]

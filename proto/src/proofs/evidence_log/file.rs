@@ -5,9 +5,9 @@ use std::io::{self, Read, Write};
 use sha2::{Digest as _, Sha256};
 
 use super::{EncodedToken, Error, FileTrailer, Header, MAX_RECORD, Problem, Record};
-use crate::cbor;
-use crate::ids::Digest;
-use crate::merkle::MerkleFrontier;
+use crate::crypto::merkle::MerkleFrontier;
+use crate::encoding::cbor;
+use crate::encoding::ids::Digest;
 
 /// A position in a file, after a record.
 #[derive(Clone)]

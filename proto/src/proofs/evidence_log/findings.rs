@@ -1,8 +1,8 @@
 //! The result of verifying a log.
 
 use super::Header;
-use crate::ids::{Digest, ExchangeId, Timestamp};
-use crate::merkle::MerkleFrontier;
+use crate::crypto::merkle::MerkleFrontier;
+use crate::encoding::ids::{Digest, ExchangeId, Timestamp};
 
 /// How many findings are kept; the others are counted.
 const SHOWN: usize = 100;

@@ -1,18 +1,18 @@
 //! The record types and their encoding.
 
 use super::{MAX_RECORD, Problem, TAG};
-use crate::cbor::{self, Reader, Writer};
-use crate::cbor_fields;
-use crate::cose::{self, Signed};
-use crate::evidence_log_leaf::Leaf;
-use crate::ids::{ClusterId, Digest, Timestamp};
-use crate::log_entry::MAX_COMMANDS;
-use crate::merkle::MerkleFrontier;
-use crate::quorum::Quorum;
-use crate::threshold_signing::Token;
-use crate::vote::{QuorumCertificate, Vote};
-use crate::voting_round::QuorumCertificateAck;
-use crate::{merkle, threshold_signing};
+use crate::consensus::evidence_log_leaf::Leaf;
+use crate::consensus::log_entry::MAX_COMMANDS;
+use crate::consensus::vote::{QuorumCertificate, Vote};
+use crate::consensus::voting_round::QuorumCertificateAck;
+use crate::crypto::cose::{self, Signed};
+use crate::crypto::merkle::MerkleFrontier;
+use crate::crypto::threshold_signing::Token;
+use crate::crypto::{merkle, threshold_signing};
+use crate::encoding::cbor::{self, Reader, Writer};
+use crate::encoding::cbor_fields;
+use crate::encoding::ids::{ClusterId, Digest, Timestamp};
+use crate::encoding::quorum::Quorum;
 
 const ENTRY: u64 = 1;
 const KEPT: u64 = 2;

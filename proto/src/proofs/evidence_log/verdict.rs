@@ -1,14 +1,15 @@
 //! A verdict with its evidence, outside any evidence log. Version 0.1.0-2 archived epochs as such records.
 
 use super::{MAX_RECORD, Problem};
-use crate::cbor::{Reader, Writer};
-use crate::cbor_fields;
-use crate::cluster_config::View;
-use crate::evidence_log_leaf::Leaf;
-use crate::ids::{Digest, Timestamp};
-use crate::threshold_signing::{Message, Token};
-use crate::vote::QuorumCertificate;
-use crate::{evidence, verify};
+use crate::cluster::cluster_config::View;
+use crate::consensus::evidence_log_leaf::Leaf;
+use crate::consensus::vote::QuorumCertificate;
+use crate::crypto::threshold_signing::{Message, Token};
+use crate::encoding::cbor::{Reader, Writer};
+use crate::encoding::cbor_fields;
+use crate::encoding::ids::{Digest, Timestamp};
+use crate::mail::evidence;
+use crate::proofs::verify;
 
 const TAG: &str = "fairpost/verdict-record/v1";
 

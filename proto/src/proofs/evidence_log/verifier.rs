@@ -32,15 +32,15 @@ use super::{
     CheckKind, Entry, FileTrailer, Findings, Header, InvalidThresholdSignature, PendingSignatures,
     PositionInLog, Record, RecordCounts, SignedRoot, VerdictEvidence, VerificationResult,
 };
-use crate::cluster_config::View;
-use crate::cose::{Payload, Signed};
-use crate::evidence;
-use crate::evidence_log_leaf::{Leaf, VotingRound};
-use crate::ids::{ClusterId, Digest, KeyId, Timestamp};
-use crate::merkle;
-use crate::trust::Trust;
-use crate::verify;
-use crate::voting_round::QuorumCertificateAck;
+use crate::cluster::cluster_config::View;
+use crate::cluster::trust::Trust;
+use crate::consensus::evidence_log_leaf::{Leaf, VotingRound};
+use crate::consensus::voting_round::QuorumCertificateAck;
+use crate::crypto::cose::{Payload, Signed};
+use crate::crypto::merkle;
+use crate::encoding::ids::{ClusterId, Digest, KeyId, Timestamp};
+use crate::mail::evidence;
+use crate::proofs::verify;
 
 /// The entry whose leaves' records come.
 struct Open {

@@ -2,7 +2,7 @@
 
 use super::super::message::OVERHEAD;
 use super::*;
-use crate::threshold_signing::PolynomialRow;
+use crate::crypto::threshold_signing::PolynomialRow;
 
 #[test]
 fn a_second_dealing_takes_the_first_one_out() {

@@ -12,12 +12,12 @@ use super::super::attempt::Attempt;
 use super::super::*;
 use super::resharing::OldKey;
 use super::rogues::Rogue;
-use crate::bootstrap_proposal::{Proposal, ProposedClusterConfig};
-use crate::cert_chain::key_id;
-use crate::cluster_config::{Member, Parameters};
-use crate::cose::{Payload, Signed};
-use crate::threshold_signing::{KeyShare, combine};
-use crate::trust::Trust;
+use crate::cluster::bootstrap_proposal::{Proposal, ProposedClusterConfig};
+use crate::cluster::cluster_config::{Member, Parameters};
+use crate::cluster::trust::Trust;
+use crate::crypto::cert_chain::key_id;
+use crate::crypto::cose::{Payload, Signed};
+use crate::crypto::threshold_signing::{KeyShare, combine};
 
 pub(super) fn identity(member: u16) -> SigningKey {
     SigningKey::from_bytes(&[member as u8 + 1; 32])
@@ -52,7 +52,10 @@ pub(super) fn proposal(n: u16, f: usize) -> Proposal {
     Proposal::new("test", draft(n, f)).unwrap()
 }
 
-pub(super) fn sign<P: Payload<Signer = crate::ids::KeyId>>(payload: P, key: &SigningKey) -> Vec<u8> {
+pub(super) fn sign<P: Payload<Signer = crate::encoding::ids::KeyId>>(
+    payload: P,
+    key: &SigningKey,
+) -> Vec<u8> {
     Signed::sign(payload, key_id(&key.verifying_key()), key).bytes().to_vec()
 }
 
@@ -352,9 +355,9 @@ impl Harness {
             shares.push((member, share));
         }
         assert!(shares.len() >= self.q(), "only {} honest members have shares", shares.len());
-        let message = crate::threshold_signing::Message::released(
+        let message = crate::crypto::threshold_signing::Message::released(
             genesis.cluster(),
-            crate::ids::ExchangeId::new([3; 32]),
+            crate::encoding::ids::ExchangeId::new([3; 32]),
         );
         let mut rng = self.rng.clone();
         for _ in 0..3 {

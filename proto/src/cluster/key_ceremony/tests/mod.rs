@@ -14,8 +14,8 @@ use rand_chacha::ChaCha20Rng;
 use rogues::Rogue;
 
 use super::*;
-use crate::ids::Digest;
-use crate::threshold_signing::Polynomial;
+use crate::crypto::threshold_signing::Polynomial;
+use crate::encoding::ids::Digest;
 
 /// Runs a ceremony of honest members to completion.
 fn honest(n: u16, f: usize, seed: u64, weather: harness::Weather) -> Harness {
@@ -192,7 +192,7 @@ fn only_operators_let_attempts_begin_and_with_enough_members() {
     // A forged signature.
     let forged = Signed::sign(
         BeginAttempt { attempt: 2, ..good },
-        crate::cert_chain::key_id(&operator().verifying_key()),
+        crate::crypto::cert_chain::key_id(&operator().verifying_key()),
         &identity(1),
     );
     assert!(matches!(ceremony.apply(&Message::Begin(forged)), Err(MessageRejection::Signature(_))));

@@ -7,11 +7,11 @@ use rand::seq::SliceRandom as _;
 use super::harness::{Weather, draft_of};
 use super::rogues::all_rogues;
 use super::*;
-use crate::cluster_config::View;
-use crate::config_change::{ApprovedChange, Change};
-use crate::ids::{ExchangeId, Timestamp};
-use crate::threshold_signing::{self, KeyShare, combine, deal};
-use crate::trust::Trust;
+use crate::cluster::cluster_config::View;
+use crate::cluster::config_change::{ApprovedChange, Change};
+use crate::cluster::trust::Trust;
+use crate::crypto::threshold_signing::{self, KeyShare, combine, deal};
+use crate::encoding::ids::{ExchangeId, Timestamp};
 
 /// A cluster and its key before a reconfiguration.
 pub(super) struct OldKey {
@@ -32,7 +32,7 @@ impl OldKey {
     fn new(before: Size, after: Size, staying: u16) -> Self {
         let first = after.0 - staying;
         let members = draft_of(first..first + before.0, before.1);
-        let quorum = crate::quorum::Quorum::new(members.members.len(), before.1).unwrap();
+        let quorum = crate::encoding::quorum::Quorum::new(members.members.len(), before.1).unwrap();
         let mut rng = ChaCha20Rng::seed_from_u64(u64::from(before.0));
         let (commitment, all) = deal(quorum.q(), quorum.n(), &mut rng).unwrap();
         let genesis = View::genesis("test", members.with(commitment)).unwrap();
@@ -435,7 +435,10 @@ fn a_resharings_transcript_gives_the_late_their_share() {
         read
     };
     let error = transcript(&approved).check(&old.trust).err().unwrap();
-    assert!(matches!(error, TranscriptError::Change(crate::config_change::Error::TooFew { .. })), "{error}");
+    assert!(
+        matches!(error, TranscriptError::Change(crate::cluster::config_change::Error::TooFew { .. })),
+        "{error}"
+    );
     approved.approve(&old.trust, &operator()).unwrap();
     let (state, made) = transcript(&approved).check(&old.trust).unwrap();
     assert_eq!(made, outcome(&harness).unwrap());

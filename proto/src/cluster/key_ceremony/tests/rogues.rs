@@ -8,9 +8,9 @@ use rand_chacha::ChaCha20Rng;
 use super::super::message::OVERHEAD;
 use super::super::*;
 use super::harness::{CALM, Harness, ROUGH, identity, operator, parse, sign};
-use crate::cose::Signed;
-use crate::ids::Digest;
-use crate::threshold_signing::{KeyShare, Polynomial, PolynomialRow};
+use crate::crypto::cose::Signed;
+use crate::crypto::threshold_signing::{KeyShare, Polynomial, PolynomialRow};
+use crate::encoding::ids::Digest;
 
 /// Which members receive an invalid row in a dealing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -195,7 +195,7 @@ fn contrary(harness: &Harness, me: u16, message: &Message) -> Vec<u8> {
     let mut rng = ChaCha20Rng::seed_from_u64(77);
     match message {
         Message::Join(signed) => {
-            let one_time = crate::mail_sealing::SealingKey::generate(&mut rng).public();
+            let one_time = crate::crypto::mail_sealing::SealingKey::generate(&mut rng).public();
             sign(JoinAttempt { one_time, ..signed.payload().clone() }, &key)
         }
         Message::Dealing(signed) => {

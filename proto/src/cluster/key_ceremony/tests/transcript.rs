@@ -1,7 +1,7 @@
 //! Tests key ceremony transcripts: which messages of the log they retain, and what a reader can verify from them.
 
 use super::*;
-use crate::proposal_approval::{self, ApprovedProposal};
+use crate::cluster::proposal_approval::{self, ApprovedProposal};
 
 /// The transcript of this log, as a member writes it down that takes part in it.
 fn transcript(approved: &ApprovedProposal, log: &[Vec<u8>]) -> Transcript {

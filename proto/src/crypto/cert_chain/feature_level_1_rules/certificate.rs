@@ -13,9 +13,9 @@ use x509_cert::name::Name;
 use x509_cert::spki::{ObjectIdentifier, SubjectPublicKeyInfoOwned};
 
 use super::{Error, der_length_check, der_set_sorting};
-use crate::cert_chain::Chain;
-use crate::cert_chain::certificate::time;
-use crate::escaped_excerpt;
+use crate::crypto::cert_chain::Chain;
+use crate::crypto::cert_chain::certificate::time;
+use crate::encoding::escaped_excerpt;
 
 /// The extensions that are read.
 const READ: [ObjectIdentifier; 4] =

@@ -6,10 +6,10 @@ use rand_chacha::ChaCha20Rng;
 use super::header::{self, Header};
 use super::seal::seal_plaintext;
 use super::*;
-use crate::ids::{ClusterId, Protocol, Verdict};
-use crate::key_encryption::EncryptedFileKey;
+use crate::crypto::key_encryption::EncryptedFileKey;
+use crate::crypto::threshold_signing::{Message, PublicKey, Token, combine, deal};
+use crate::encoding::ids::{ClusterId, Protocol, Verdict};
 use crate::test_vectors;
-use crate::threshold_signing::{Message, PublicKey, Token, combine, deal};
 
 mod hostile;
 mod streams;
