@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::{Args, CommandFactory as _};
+use fairpost_api::completions_and_man::{Shell, completions, man_pages};
 
 use crate::Arguments;
 
@@ -13,14 +14,12 @@ use crate::Arguments;
 #[command(after_help = "Example:\n  fairpostd completions bash > /etc/bash_completion.d/fairpostd")]
 pub(crate) struct Completions {
     /// The shell to print completions for.
-    shell: clap_complete::Shell,
+    shell: Shell,
 }
 
 impl Completions {
     pub(crate) fn run(self) -> anyhow::Result<()> {
-        let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut Arguments::command(), "fairpostd", &mut script);
-        match std::io::stdout().write_all(&script) {
+        match std::io::stdout().write_all(completions(self.shell, Arguments::command()).as_bytes()) {
             // Whoever closed it has seen enough.
             Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
             written => Ok(written?),
@@ -40,7 +39,6 @@ pub(crate) struct Man {
 impl Man {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         anyhow::ensure!(self.out.as_os_str() != "-", "--out can't be standard output: give a directory");
-        clap_mangen::generate_to(Arguments::command(), &self.out)
-            .with_context(|| self.out.display().to_string())
+        man_pages(Arguments::command(), None, &self.out).with_context(|| self.out.display().to_string())
     }
 }

@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use clap_complete::{Shell, generate};
+use fairpost_api::completions_and_man::{Shell, completions};
 
 use crate::cli::print;
 use crate::{RunCommand, command};
@@ -18,9 +18,7 @@ pub(crate) struct Completions {
 
 impl RunCommand for Completions {
     fn run(self) -> anyhow::Result<ExitCode> {
-        let mut script = Vec::new();
-        generate(self.shell, &mut command(), "fairpostctl", &mut script);
-        print(&String::from_utf8(script)?)?;
+        print(&completions(self.shell, command()))?;
         Ok(ExitCode::SUCCESS)
     }
 }

@@ -5,8 +5,9 @@ use std::process::ExitCode;
 
 use anyhow::Context as _;
 use clap::Parser;
+use fairpost_api::completions_and_man::man_pages;
 
-use crate::{HEALTH_EXIT_CODES, RunCommand, command};
+use crate::{RunCommand, command};
 
 /// What the manual says of variables that belong to no option.
 const ENVIRONMENT: &str = "TMPDIR is the directory for logs that `audit` fetches without --keep [default: /tmp]. \
@@ -23,8 +24,7 @@ pub(crate) struct Man {
 
 impl RunCommand for Man {
     fn run(self) -> anyhow::Result<ExitCode> {
-        let command = command().after_help(format!("{HEALTH_EXIT_CODES}\n\n{ENVIRONMENT}"));
-        clap_mangen::generate_to(command, &self.out).with_context(|| self.out.display().to_string())?;
+        man_pages(command(), Some(ENVIRONMENT), &self.out).with_context(|| self.out.display().to_string())?;
         Ok(ExitCode::SUCCESS)
     }
 }

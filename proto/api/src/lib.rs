@@ -6,6 +6,8 @@
 //! - [`limits`]: the largest messages, to be set on clients and servers.
 //! - [`secret_files`] and [`container_environment`]: secret files, and what all programs must tolerate in a container.
 
+#[doc(hidden)]
+pub mod completions_and_man;
 pub mod container_environment;
 pub mod limits;
 pub mod secret_files;

@@ -154,7 +154,8 @@ fn every_link_between_pages_leads_somewhere() {
 #[test]
 fn the_packaged_manual_has_no_dead_link() {
     let directory = tempfile::tempdir().unwrap();
-    let copied = std::process::Command::new(root().join("ops/packaging/package-docs")).arg(directory.path()).status();
+    let copied =
+        std::process::Command::new(root().join("ops/packaging/package-docs")).arg(directory.path()).status();
     assert!(copied.unwrap().success());
     let mut pages = BTreeSet::new();
     pages_in(directory.path().to_str().unwrap(), &mut pages);

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::{Args, CommandFactory as _};
+use fairpost_api::completions_and_man::{Shell, completions, man_pages};
 
 use super::output::print;
 use super::{Arguments, Exit};
@@ -20,14 +21,12 @@ const ENVIRONMENT: &str = "Variables FAIRPOST_GATEWAY_… set keys of the config
 )]
 pub(super) struct Completions {
     /// Which shell.
-    shell: clap_complete::Shell,
+    shell: Shell,
 }
 
 impl Completions {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut Arguments::command(), "fairpost-gateway", &mut script);
-        print(&String::from_utf8(script)?)?;
+        print(&completions(self.shell, Arguments::command()))?;
         Ok(Exit::Done)
     }
 }
@@ -43,9 +42,7 @@ pub(super) struct Man {
 
 impl Man {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        let command = Arguments::command();
-        let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-        clap_mangen::generate_to(command.after_help(format!("{help}\n\n{ENVIRONMENT}")), &self.out)
+        man_pages(Arguments::command(), Some(ENVIRONMENT), &self.out)
             .with_context(|| self.out.display().to_string())?;
         Ok(Exit::Done)
     }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use anyhow::Context as _;
 use clap::{Args, CommandFactory as _};
+use fairpost_api::completions_and_man::{Shell, completions, man_pages};
 
 use crate::Arguments;
 use crate::exit::Exit;
@@ -18,14 +19,12 @@ const ENVIRONMENT: &str = "TMPDIR names the directory where large mails are buff
 #[command(after_help = "Example:\n  fairpost completions bash > /etc/bash_completion.d/fairpost")]
 pub(crate) struct Completions {
     /// Which shell.
-    shell: clap_complete::Shell,
+    shell: Shell,
 }
 
 impl Completions {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
-        let mut script = Vec::new();
-        clap_complete::generate(self.shell, &mut Arguments::command(), "fairpost", &mut script);
-        print(&String::from_utf8(script)?)?;
+        print(&completions(self.shell, Arguments::command()))?;
         Ok(Exit::Yes)
     }
 }
@@ -41,9 +40,7 @@ pub(crate) struct Man {
 
 impl Man {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
-        let command = Arguments::command();
-        let help = command.get_after_help().map(ToString::to_string).unwrap_or_default();
-        clap_mangen::generate_to(command.after_help(format!("{help}\n\n{ENVIRONMENT}")), &self.out)
+        man_pages(Arguments::command(), Some(ENVIRONMENT), &self.out)
             .with_context(|| self.out.display().to_string())?;
         Ok(Exit::Yes)
     }
