@@ -59,7 +59,7 @@ test("lists the true attachment of edited pages", async () => {
 
 test("agrees on the attachments of sample mails", () => {
   for (const { name, fields } of vectors("attachments", "client/tests")) {
-    const found = attachmentsOf(read(`client/gateway/src/pickup_pages/tests/inputs/${name}`));
+    const found = attachmentsOf(read(`client/mime/samples/${name}`));
     assert.deepEqual({ name, attachments: found?.map((one) => ({ ...one, name: one.name ?? null })) }, fields);
   }
 });

@@ -5,12 +5,12 @@ use std::fmt;
 use std::str::FromStr;
 
 use fairpost::Span;
+use fairpost_mime::mime::FileList;
 use rand::seq::SliceRandom as _;
 use serde::{Deserialize, Serialize};
 use subtle::ConstantTimeEq as _;
 
 use super::spelling::fold;
-use crate::mime::FileList;
 
 /// The maximum number of scheduled reminders per mail.
 pub const MAX_REMINDERS: usize = 5;

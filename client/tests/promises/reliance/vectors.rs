@@ -54,7 +54,7 @@ fn check(name: &str, cases: fn() -> Cases) {
 #[test]
 fn attachments_of_sample_mails_stay_the_same() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/vectors/attachments.json");
-    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("gateway/src/pickup_pages/tests/inputs");
+    let samples = Path::new(env!("CARGO_MANIFEST_DIR")).join("mime/samples");
     let vector = |name: &str| {
         let all = Summary::of(&fs::read(samples.join(name)).unwrap()).unwrap().attachments.into_iter();
         let all =

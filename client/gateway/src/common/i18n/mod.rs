@@ -116,6 +116,20 @@ impl Catalog {
     }
 }
 
+impl fairpost_mime::mail_viewer::Texts for LocalizedTexts {
+    fn format(&self, id: &str, variables: &[(&str, &str)]) -> String {
+        Self::format(self, id, variables)
+    }
+
+    fn date(&self, at: fairpost::Timestamp) -> String {
+        Self::date(self, at)
+    }
+
+    fn day(&self, date: time::Date) -> String {
+        Self::day(self, date)
+    }
+}
+
 impl LocalizedTexts {
     /// The language's code, such as `de`.
     pub fn code(&self) -> &str {

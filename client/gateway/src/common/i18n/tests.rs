@@ -45,6 +45,7 @@ fn every_id_in_the_sources_has_a_text() {
         "delivery/queue",
         "frontends/pickup_pages",
         "frontends/portal",
+        "../../mime/src/mail_viewer",
     ]
     .map(|name| sources(&root.join(name)))
     .concat();

@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 use std::io::{self, BufReader, Read, Seek, SeekFrom};
 
-use crate::mime::{Encoding, Entity, TransferDecoder};
+use fairpost_mime::mime::{Encoding, Entity, TransferDecoder};
+
 use crate::model::ContentWarning;
 
 /// How much of a mail's texts is searched.

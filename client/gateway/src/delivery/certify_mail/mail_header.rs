@@ -103,7 +103,7 @@ impl MailHeader {
             let option = option_name(name)
                 .filter(|_| !name.eq_ignore_ascii_case(crate::services::smtp::MARK) && !is_secret(name))?;
             let value = field.splitn(2, |byte| *byte == b':').nth(1)?;
-            Some((option, crate::mime::subject(&[b"Subject:", value].concat())))
+            Some((option, fairpost_mime::mime::subject(&[b"Subject:", value].concat())))
         })
     }
 

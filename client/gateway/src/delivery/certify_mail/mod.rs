@@ -35,11 +35,11 @@ use anyhow::Context as _;
 use fairpost::seal::{self, Addressee, Options, Sealed};
 use fairpost::spool::Spool;
 use fairpost::{Address, Card, Identity, Protocol, Trust};
+use fairpost_mime::mime::FileList;
 use fairpost_proto::ids::KeyId;
 use tokio::task::spawn_blocking;
 
 use crate::delivery::gateway::Gateway;
-use crate::mime::FileList;
 pub use crate::model::WaivedAuthFactor;
 use crate::model::{
     Mail, MailForPickup, MailOptions, Stage, Task, domain, opening_file, random_id, sealed_file,

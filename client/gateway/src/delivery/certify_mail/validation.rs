@@ -74,7 +74,7 @@ pub(super) fn examine(
     }
     check_from(&header, &parsed, &sender)?;
     let mut requested = requested.with_header(&header)?;
-    if let Some(number) = number_in_subject(&crate::mime::subject(&bytes)) {
+    if let Some(number) = number_in_subject(&fairpost_mime::mime::subject(&bytes)) {
         // A number is one person's. Without it the mail is refused, with advice.
         let number = if is_only_addressee(&parsed, &recipient) { number } else { String::new() };
         requested.add_number(number, config.setting(&sender, |profile| profile.factor.as_deref()))?;
@@ -119,7 +119,7 @@ pub(super) fn examine(
         sender_name: display_name(name, &sender),
         reply_to,
         warnings,
-        subject: one_line(&crate::mime::subject(&bytes)),
+        subject: one_line(&fairpost_mime::mime::subject(&bytes)),
         sender,
         sent_by,
         recipient,

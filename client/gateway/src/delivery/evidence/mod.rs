@@ -24,9 +24,9 @@ use anyhow::Context as _;
 use fairpost::client;
 use fairpost::spool::Spool;
 use fairpost::{Identity, PostingProof, Proof, SealedMail};
+use fairpost_mime::mime::FileList;
 
 use crate::delivery::gateway::Gateway;
-use crate::mime::FileList;
 use crate::model::{Mail, MailForPickup, Stage};
 use crate::services::clusters::Cluster;
 use crate::storage::files::SpooledBuffer;
@@ -205,7 +205,7 @@ pub(crate) async fn inbound_certificate(
         let describe = move || {
             let (files, mut header) = (FileList::read(&mut mail)?, Vec::new());
             mail.take(1 << 20).read_to_end(&mut header)?;
-            anyhow::Ok((Some(crate::mime::subject(&header)), statements::attachments(&files)))
+            anyhow::Ok((Some(fairpost_mime::mime::subject(&header)), statements::attachments(&files)))
         };
         (parts.subject, parts.stated) = tokio::task::spawn_blocking(describe).await??;
     }

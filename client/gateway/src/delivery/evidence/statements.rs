@@ -2,13 +2,13 @@
 
 use fairpost::delivery_certificate::Statement;
 use fairpost::{Proof, Trust};
+use fairpost_mime::mime::FileList;
 use fairpost_proto::cose::{Signed, unverified_payload};
 use fairpost_proto::evidence::{Nro, Nrr, Refusal};
 use fairpost_proto::ids::Digest;
 
 use super::certificate_pdf::DeliveryCertificateInputs;
 use crate::delivery::gateway::Gateway;
-use crate::mime::FileList;
 use crate::model::{Mail, Stage, TimelineEventKind};
 
 /// Identifies the letter and its files, unless the certificate shows them from the mail itself.

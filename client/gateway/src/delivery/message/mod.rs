@@ -168,7 +168,8 @@ impl Attachment {
                 header(&name, media_type, "base64").map(|()| content)?
             }
             Self::Mail(mail)
-                if is_7bit(&mail) && crate::mime::find(&mail, BOUNDARY_PREFIX.as_bytes()).is_none() =>
+                if is_7bit(&mail)
+                    && fairpost_mime::mime::find(&mail, BOUNDARY_PREFIX.as_bytes()).is_none() =>
             {
                 header("report.eml", "message/rfc822", "7bit")?;
                 return out.write_all(&mail);

@@ -164,7 +164,7 @@ async fn send(
     }
     match gateway.relay.send(Some(&from), &delivery.recipient, written).await {
         Err(smtp::Error::Permanent(reason))
-            if crate::dsn::Cause::of(&reason) != crate::dsn::Cause::Provider =>
+            if fairpost_mime::dsn::Cause::of(&reason) != fairpost_mime::dsn::Cause::Provider =>
         {
             tracing::warn!(exchange = delivery.exchange, reason, "the relay refused a notice to a recipient");
             Ok(Some(reason))

@@ -7,6 +7,7 @@
 //! | anything else, or the link alone | the mail is withdrawn as undeliverable |
 
 use fairpost::Span;
+use fairpost_mime::dsn::Cause;
 use tokio::task::spawn_blocking;
 
 use crate::common::i18n::LocalizedTexts;
@@ -14,7 +15,6 @@ use crate::common::metrics;
 use crate::config::MAX_ATTACHED_BYTES;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, RecipientInvitationMail};
-use crate::dsn::Cause;
 use crate::model::{
     Attempt, DeliveryReport, Mail, Obstacle, Purpose, RESTART, Stage, Task, TaskOutcome, TimelineEventKind,
     random_id,

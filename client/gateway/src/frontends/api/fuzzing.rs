@@ -3,10 +3,10 @@
 use std::io::Cursor;
 
 use fairpost_hostile::{Target, run};
+use fairpost_mime::mime::FileList;
 use serde_json::Value;
 
 use super::{large_json, upload};
-use crate::mime::FileList;
 
 const JSON: &str =
     r#"{"text": "\"content\": \\", "attachments": [{"content": "QUJD\/\u002BJD\r\nQQ==", "name": "a"}]}"#;

@@ -5,6 +5,7 @@ use std::io::{self, BufReader, Read, Seek, SeekFrom};
 use axum::body::Body;
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, Uri};
+use fairpost_mime::mime::{Encoding, Entity, TransferDecoder};
 use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
 use tokio::task::spawn_blocking;
@@ -15,7 +16,6 @@ use super::large_json::{self, Contents, MAX_REST};
 use super::submit::{idempotency_key, refused};
 use super::{Api, body};
 use crate::delivery::certify_mail::{LetterFile, check_quota, room_for_files};
-use crate::mime::{Encoding, Entity, TransferDecoder};
 use crate::model::{AddressOrDomain, ApiKey, domain};
 use crate::storage::files::SpooledBuffer;
 

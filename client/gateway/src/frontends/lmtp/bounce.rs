@@ -13,6 +13,8 @@
 use std::io::{Read as _, Seek as _};
 
 use fairpost::{Span, Timestamp};
+use fairpost_mime::dsn;
+use fairpost_mime::dsn::{Acceptance, Cause, Classification};
 use tokio::task::spawn_blocking;
 
 use super::reply::Reply;
@@ -20,8 +22,6 @@ use crate::common::metrics;
 use crate::config::Config;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::deliver;
-use crate::dsn;
-use crate::dsn::{Acceptance, Cause, Classification};
 use crate::model::{DeliveryReport, Mail, Obstacle, Purpose, Stage, domain, without_secrets};
 use crate::services::smtp::{ReturnPath, dns};
 use crate::storage::files::SpooledBuffer;

@@ -165,7 +165,7 @@ async fn notify(
         introduction: texts.get("notify-send-in-portal"),
         url: format!("{url}/new"),
     }));
-    let subject = mail_header::one_line(&crate::mime::subject(&bytes));
+    let subject = mail_header::one_line(&fairpost_mime::mime::subject(&bytes));
     let subject =
         texts.format("notify-subject", &[("outcome", &texts.get("outcome-not-sent")), ("subject", &subject)]);
     let mut message = Message {

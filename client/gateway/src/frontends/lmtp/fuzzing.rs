@@ -62,7 +62,7 @@ fn connector_headers() {
         let header =
             crate::delivery::certify_mail::mail_header::MailHeader::read(&mut input.to_vec().into()).unwrap();
         if header.is_some_and(|header| super::connector::check_origin(&header, "example.org").is_ok()) {
-            assert!(crate::mime::find(input, b"dkim-signature").is_some());
+            assert!(fairpost_mime::mime::find(input, b"dkim-signature").is_some());
         }
     });
     run(vec![

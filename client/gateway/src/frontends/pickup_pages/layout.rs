@@ -7,10 +7,10 @@ use axum::http::header::{CONTENT_LANGUAGE, CONTENT_TYPE, HeaderValue};
 use axum::response::{IntoResponse as _, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use fairpost_mime::mail_viewer::render::Document;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use sha2::{Digest as _, Sha256};
 
-use super::mail_viewer::render::Document;
 use super::request_context::{LanguageAndBranding, MailPageContext};
 use crate::common::i18n::LocalizedTexts;
 

@@ -22,7 +22,7 @@
 //!   (`tests::accepting`).
 //! - Nothing of the mail is shown before it was accepted, nor to anybody without a code (`tests::accepting`).
 //! - The pages of a mail need no script, and allow none. Senders' content is escaped or sanitized
-//!   (`mail_viewer::html`).
+//!   (`fairpost_mime::mail_viewer`).
 
 mod accept_or_decline;
 mod cluster_and_smtp_calls;
@@ -34,7 +34,6 @@ mod landing;
 pub(crate) mod layout;
 mod login;
 mod lost_link;
-mod mail_viewer;
 pub(crate) mod middleware;
 mod one_time_code_mail;
 pub(crate) mod one_time_codes;

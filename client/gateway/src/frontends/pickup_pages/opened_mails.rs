@@ -4,6 +4,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
 
+use fairpost_mime::mail_viewer::{MailStructure, TempFileRange};
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use hashlink::LinkedHashMap;
@@ -11,7 +12,6 @@ use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
 use super::Pickup;
-use super::mail_viewer::{MailStructure, TempFileRange};
 use super::request_context::MailPageContext;
 use super::sign_receipt_or_refusal::{self, DecryptMailError};
 use crate::common::i18n::LocalizedTexts;

@@ -8,17 +8,19 @@ use axum::http::StatusCode;
 use axum::http::header::{HeaderValue, REFRESH, RETRY_AFTER, SET_COOKIE};
 use axum::response::{IntoResponse as _, Response};
 use fairpost::spool::Spool;
+use fairpost_mime::mail_viewer::render::{Body as Text, RenderedMail};
+use fairpost_mime::mail_viewer::{
+    Attachment, AttachmentRole, MailStructure, OmittedContent, attachment_names,
+};
+use fairpost_mime::mime;
 use maud::{Markup, html};
 use tokio::task::spawn_blocking;
 
-use super::mail_viewer::render::{Body as Text, RenderedMail};
-use super::mail_viewer::{Attachment, AttachmentRole, MailStructure, OmittedContent, attachment_names};
 use super::opened_mails::{self, OpenedMail};
 use super::request_context::{MailPageContext, MailState, no_mail};
 use super::sign_receipt_or_refusal::{self, DecryptMailError};
 use super::{delivery_certificate, fraud_evidence, layout, sessions};
 use crate::frontends::http_transfer::{Download, download};
-use crate::mime;
 use crate::model::{Task, TimelineEventKind};
 
 /// How long a request waits for a large mail to be decrypted.

@@ -7,6 +7,7 @@ use std::ops::Range;
 
 use anyhow::Context as _;
 use fairpost::{Proof, SealedMail, content_proof};
+use fairpost_mime::mime::{Encoding, Entity, Header, TransferDecoder, charset, flowed};
 use mail_parser::decoders::html::html_to_text;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
@@ -14,7 +15,6 @@ use tokio::task::spawn_blocking;
 use super::form::MAX_BYTES;
 use super::upload::file_name;
 use crate::delivery::gateway::Gateway;
-use crate::mime::{Encoding, Entity, Header, TransferDecoder, charset, flowed};
 use crate::model::{Mail, Stage};
 use crate::storage::files::SpooledBuffer;
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use fairpost_mime::dsn::Cause;
 use smtp_proto::response::parser::ResponseReceiver;
 use smtp_proto::{
     AUTH_LOGIN, AUTH_PLAIN, EXT_8BIT_MIME, EXT_DSN, EXT_PIPELINING, EXT_SIZE, EXT_SMTP_UTF8, EXT_START_TLS,
@@ -17,7 +18,6 @@ use tokio::time::timeout;
 
 use super::Error;
 use super::server::Stream;
-use crate::dsn::Cause;
 use crate::model::display_line;
 use crate::storage::files::SpooledBuffer;
 

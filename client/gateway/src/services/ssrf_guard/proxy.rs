@@ -1,4 +1,4 @@
-//! HTTPS requests through the environment's proxy, for URLs that the [SSRF guard](crate::services::ssrf_guard) has to check.
+//! HTTPS requests through the environment's proxy, for URLs that the [SSRF guard](super) has to check.
 //!
 //! A proxy that got the host's name would resolve it again, perhaps to an internal address. So the name is resolved and
 //! checked here, the proxy gets `CONNECT ADDRESS:PORT`, and TLS inside the tunnel verifies the name (test

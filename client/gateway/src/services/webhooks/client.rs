@@ -2,7 +2,8 @@
 //!
 //! # Guarantees
 //!
-//! - HTTPS only, and only to public IP addresses ([`ssrf_guard`](crate::services::ssrf_guard)). Redirects are not followed.
+//! - HTTPS only, and only to public IP addresses ([`ssrf_guard`](crate::services::ssrf_guard)).
+//!   Redirects are not followed.
 //! - Other URLs are called only if the configuration names them (`api.internal_webhooks`), with scheme, host and port.
 
 use std::sync::Arc;

@@ -1,12 +1,12 @@
 //! Words delivery reports and obstacles for the sender.
 
 use fairpost::Span;
+use fairpost_mime::dsn::Cause;
 
 use super::notification::Notification;
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::deliver::NEVER_SENT;
-use crate::dsn::Cause;
 use crate::model::{DeliveryReport, Mail, Obstacle, Outage, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::storage::store::delivery_reports::NewReport;
 

@@ -178,7 +178,7 @@ async fn refusals_of_the_provider_alert_and_are_retried() {
         &office.gateway,
         &late,
         last,
-        crate::dsn::Cause::Provider,
+        fairpost_mime::dsn::Cause::Provider,
         "530".to_owned(),
     )
     .await

@@ -1,10 +1,10 @@
 //! Tests that a problem of the provider's account at its relay is not blamed on an address.
 
+use fairpost_mime::dsn::Cause;
 use serde_json::json;
 
 use super::office::{Office, input};
 use super::*;
-use crate::dsn::Cause;
 use crate::model::Attempt;
 
 const FULL: &str = "554 5.2.2 mailbox full; STOREDRV.Submission.Exception:QuotaExceededException\r\n";

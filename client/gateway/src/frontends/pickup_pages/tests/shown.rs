@@ -78,9 +78,9 @@ impl Shown {
     }
 }
 
-/// Reads a sample mail from the `inputs` directory.
+/// Reads a sample mail from `client/mime/samples`.
 pub(super) fn input(name: &str) -> Vec<u8> {
-    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/frontends/pickup_pages/tests/inputs");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../mime/samples");
     std::fs::read(directory.join(format!("{name}.eml"))).unwrap()
 }
 

@@ -7,9 +7,9 @@ use percent_encoding::percent_decode;
 use super::{charset, encoded_words};
 
 /// A value and its parameters.
-pub(crate) struct Parameters {
+pub struct Parameters {
     /// In lower case, without comments: `text/plain`, `attachment`.
-    pub(crate) value: String,
+    pub value: String,
     /// Names in lower case, and values without their quotes.
     parameters: Vec<(String, Vec<u8>)>,
 }
@@ -31,7 +31,7 @@ impl Parameters {
     }
 
     /// A parameter as text. `hint` is the likely charset of raw 8-bit text.
-    pub(crate) fn text(&self, name: &str, hint: Option<&str>) -> Option<String> {
+    pub fn text(&self, name: &str, hint: Option<&str>) -> Option<String> {
         let text = match self.bytes(name)? {
             (bytes, Some(label)) => charset::decode(&bytes, Some(&label)),
             // Encoded words are not allowed here, but most clients write them.
@@ -41,12 +41,12 @@ impl Parameters {
     }
 
     /// A parameter that is a single token, in lower case.
-    pub(crate) fn token(&self, name: &str) -> Option<String> {
+    pub fn token(&self, name: &str) -> Option<String> {
         let text = self.text(name, None)?;
         Some(text.split([' ', '(']).next()?.trim_matches('\'').to_ascii_lowercase())
     }
 
-    pub(crate) fn charset(&self) -> Option<String> {
+    pub fn charset(&self) -> Option<String> {
         self.token("charset")
     }
 

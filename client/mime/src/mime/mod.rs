@@ -1,31 +1,30 @@
 //! MIME decoding: structure, header fields, transfer encodings and character sets.
 //!
-//! This is a bottom layer that imports nothing else of the gateway. Malformed input is never an error: it is decoded as
-//! far as a mail client would decode it.
+//! Malformed input is never an error: it is decoded as far as a mail client would decode it.
 
-pub(crate) mod charset;
+pub mod charset;
 mod encoded_words;
 mod file_list;
-pub(crate) mod flowed;
+pub mod flowed;
 mod header;
 mod parameters;
 mod structure;
 mod transfer;
 
-pub(crate) use file_list::FileList;
-pub(crate) use header::Header;
-pub(crate) use parameters::Parameters;
-pub(crate) use structure::Entity;
-pub(crate) use transfer::{DecodingIndex, Encoding, TransferDecoder};
+pub use file_list::{FileList, ListedFile};
+pub use header::Header;
+pub use parameters::Parameters;
+pub use structure::Entity;
+pub use transfer::{DecodingIndex, Encoding, TransferDecoder};
 
 /// The decoded Subject of a raw header block, or an empty string. Anything after the first empty line is ignored.
-pub(crate) fn subject(header: &[u8]) -> String {
+pub fn subject(header: &[u8]) -> String {
     let header = Header::parse(header);
     header.text("subject", header.content_type().charset().as_deref())
 }
 
 /// The position of the first `needle` in `haystack`, ignoring ASCII case.
-pub(crate) fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
+pub fn find(haystack: &[u8], needle: &[u8]) -> Option<usize> {
     haystack.windows(needle.len()).position(|window| window.eq_ignore_ascii_case(needle))
 }
 

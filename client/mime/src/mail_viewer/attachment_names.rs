@@ -67,7 +67,7 @@ pub(super) fn sniff(head: &[u8]) -> Option<&'static str> {
 }
 
 /// Sanitizes a file name: no path components, no disguised extension, no control characters. `None` if nothing is left.
-pub(crate) fn safe(name: &str) -> Option<String> {
+pub fn safe(name: &str) -> Option<String> {
     // Some clients send the whole Windows path. Any other slash is part of the name, as in "Invoice 12/2026".
     let is_path = name.get(1..3) == Some(":\\");
     let name = if is_path { name.rsplit('\\').next().unwrap_or_default() } else { name };
@@ -95,7 +95,7 @@ fn is_hidden(letter: char) -> bool {
 }
 
 /// The media type to serve a file with: the declared one, unless it is malformed or a browser could execute it.
-pub(crate) fn media_type(declared: &str) -> &str {
+pub fn media_type(declared: &str) -> &str {
     let is_token = |part: &str| {
         !part.is_empty()
             && part.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"!#$&-^_.+".contains(&byte))

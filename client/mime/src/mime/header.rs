@@ -19,9 +19,9 @@ const FIELDS: [&str; 10] = [
 /// Longer field values are truncated.
 const MAX_FIELD: usize = 16 << 10;
 
-/// The first occurrence of each of [`FIELDS`], unfolded.
+/// The first occurrence of each of `FIELDS`, unfolded.
 #[derive(Default)]
-pub(crate) struct Header {
+pub struct Header {
     fields: Vec<(&'static str, Vec<u8>)>,
     /// Whether a continuation line belongs to the last of `fields`. None before the first line.
     is_kept: Option<bool>,
@@ -76,12 +76,12 @@ impl Header {
     }
 
     /// An unstructured field; empty if it is missing. `hint` is the likely charset of raw 8-bit text.
-    pub(crate) fn text(&self, name: &str, hint: Option<&str>) -> String {
+    pub fn text(&self, name: &str, hint: Option<&str>) -> String {
         encoded_words::decode(self.raw(name), hint)
     }
 
     /// Each mailbox of an address field, as `Name <address>` or a bare address.
-    pub(crate) fn mailboxes(&self, name: &str, hint: Option<&str>) -> Vec<String> {
+    pub fn mailboxes(&self, name: &str, hint: Option<&str>) -> Vec<String> {
         let (mut mailboxes, mut current, mut rest) = (Vec::new(), Vec::new(), self.raw(name));
         let (mut is_quoted, mut is_comment) = (false, false);
         while let Some((byte, mut tail)) = rest.split_first() {
@@ -109,31 +109,31 @@ impl Header {
     }
 
     /// The Date, in seconds since the Unix epoch.
-    pub(crate) fn date(&self) -> Option<u64> {
+    pub fn date(&self) -> Option<u64> {
         let date = mail_parser::DateTime::parse_rfc822(&format!("{}\n", self.text("date", None)))?;
         u64::try_from(date.to_timestamp()).ok()
     }
 
-    pub(crate) fn content_type(&self) -> Parameters {
+    pub fn content_type(&self) -> Parameters {
         Parameters::parse(self.raw("content-type"))
     }
 
-    pub(crate) fn disposition(&self) -> Parameters {
+    pub fn disposition(&self) -> Parameters {
         Parameters::parse(self.raw("content-disposition"))
     }
 
     /// The Content-ID without its angle brackets.
-    pub(crate) fn content_id(&self) -> Option<String> {
+    pub fn content_id(&self) -> Option<String> {
         Some(without_brackets(self.text("content-id", None))).filter(|id| !id.is_empty())
     }
 
     /// None if the transfer encoding is unknown.
-    pub(crate) fn encoding(&self) -> Option<Encoding> {
+    pub fn encoding(&self) -> Option<Encoding> {
         Encoding::of(Parameters::parse(self.raw("content-transfer-encoding")).value.trim_matches('"'))
     }
 
     /// The file name as the sender wrote it, which is not safe to use as one.
-    pub(crate) fn file_name(&self, hint: Option<&str>) -> Option<String> {
+    pub fn file_name(&self, hint: Option<&str>) -> Option<String> {
         self.disposition().text("filename", hint).or_else(|| self.content_type().text("name", hint))
     }
 }

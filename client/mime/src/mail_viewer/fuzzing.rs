@@ -2,22 +2,35 @@
 
 use std::{fs, io};
 
-use fairpost::spool::Spool;
 use fairpost_hostile::{Target, run};
 
-use super::{MailStructure, rtf};
-use crate::common::i18n::Catalog;
+use super::{MailStructure, Texts, Timestamp, rtf};
 
 /// Text is escaped, so that these can only occur as markup.
 const ACTIVE: [&str; 10] =
     ["<script", "<iframe", "<object", "<embed", "<svg", "<math", "<form", "<link", "<meta", "<base "];
 
+struct Untranslated;
+
+impl Texts for Untranslated {
+    fn format(&self, id: &str, variables: &[(&str, &str)]) -> String {
+        variables.iter().fold(id.to_owned(), |text, (_, value)| format!("{text} {value}"))
+    }
+
+    fn date(&self, at: Timestamp) -> String {
+        at.seconds().to_string()
+    }
+
+    fn day(&self, date: time::Date) -> String {
+        date.to_string()
+    }
+}
+
 /// A target for what follows `start` in a mail. Malformed content is no error: the page says what it leaves out.
 fn viewer(name: &'static str, start: &'static str) -> Target {
-    let catalog = Catalog::open(None, "en").unwrap();
     let target = Target::lenient(name, move |content| {
-        let (mail, texts) =
-            (Spool::of(io::Read::chain(start.as_bytes(), content)).unwrap(), catalog.get("en"));
+        let (mut mail, texts) = (tempfile::tempfile().unwrap(), &Untranslated);
+        io::copy(&mut io::Read::chain(start.as_bytes(), content), &mut mail).unwrap();
         let Some(mail) = MailStructure::read(&super::TempFileRange::new(mail).unwrap(), texts).unwrap()
         else {
             return;
@@ -49,7 +62,7 @@ fn viewer(name: &'static str, start: &'static str) -> Target {
 
 #[test]
 fn mime() {
-    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/src/frontends/pickup_pages/tests/inputs");
+    let directory = concat!(env!("CARGO_MANIFEST_DIR"), "/samples");
     let mut paths: Vec<_> = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     let target =

@@ -1,7 +1,7 @@
 //! `text/plain; format=flowed` (RFC 3676).
 
 /// Joins soft line breaks and removes space-stuffing. `delete_space` is the parameter `delsp=yes`.
-pub(crate) fn unflow(text: &str, delete_space: bool) -> String {
+pub fn unflow(text: &str, delete_space: bool) -> String {
     let mut joined = String::with_capacity(text.len());
     // The quote depth of the paragraph that the previous line left open.
     let mut open = None;

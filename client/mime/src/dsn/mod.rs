@@ -29,9 +29,9 @@ mod status;
 #[cfg(test)]
 mod tests;
 
-pub(crate) use acceptance::{Acceptance, acceptance, refusing_next_hop};
+pub use acceptance::{Acceptance, acceptance, refusing_next_hop};
 use bounce_parts::ReportParts;
-pub(crate) use cause::Cause;
+pub use cause::Cause;
 use free_text_classifier::BounceText;
 use mailer_daemon_detection::SenderKind;
 use status::PerRecipientFields;
@@ -40,7 +40,7 @@ const MAX_REASON_CHARS: usize = 500;
 
 /// What a mail to the return path says. Every string is one non-empty line of at most 500 characters.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Classification {
+pub enum Classification {
     /// Delivery to the recipient failed permanently, or the report names nobody else. Holds the server's reason.
     Failed(String),
     /// Delivery failed for another address only: a branch of an alias, list or forward. Others may have arrived.
@@ -66,7 +66,7 @@ enum Outcome {
 }
 
 /// Classifies `mail`, which may be truncated, as a response to a mail that was sent to `recipient`.
-pub(crate) fn classify(mail: &[u8], recipient: &str) -> Classification {
+pub fn classify(mail: &[u8], recipient: &str) -> Classification {
     let recipient = address::normalize(recipient);
     let parts = ReportParts::split(mail);
     let origin = SenderKind::of(&parts, &recipient);
@@ -89,12 +89,12 @@ pub(crate) fn classify(mail: &[u8], recipient: &str) -> Classification {
 }
 
 /// What the failure that `mail` reports with this reason is about.
-pub(crate) fn cause(mail: &[u8], reason: &str) -> Cause {
+pub fn cause(mail: &[u8], reason: &str) -> Cause {
     Cause::of(&with_status(mail, reason))
 }
 
 /// The same, if the provider's relay gave that reason.
-pub(crate) fn cause_at_relay(mail: &[u8], reason: &str) -> Cause {
+pub fn cause_at_relay(mail: &[u8], reason: &str) -> Cause {
     Cause::at_relay(&with_status(mail, reason))
 }
 

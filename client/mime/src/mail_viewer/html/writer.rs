@@ -10,8 +10,8 @@ use super::allowlist::element_name;
 use super::css::{BACKDROP, Css};
 use super::dark_background::DarkBackgroundDetector;
 use super::dom::{Dom, Element, NodeData};
-use crate::frontends::pickup_pages::mail_viewer::OmittedContent;
-use crate::frontends::pickup_pages::mail_viewer::images_and_links::ImageAndLinkResolver;
+use crate::mail_viewer::OmittedContent;
+use crate::mail_viewer::images_and_links::ImageAndLinkResolver;
 
 const VOID_ELEMENTS: [&str; 5] = ["br", "col", "hr", "img", "wbr"];
 /// Elements that a mail client does not show either.

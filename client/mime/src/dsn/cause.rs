@@ -27,7 +27,7 @@ pub(super) const UNKNOWN_USER: &[&str] = &[
 ];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Cause {
+pub enum Cause {
     /// The provider's login, address, reputation or signature.
     Provider,
     Size,
@@ -40,18 +40,18 @@ pub(crate) enum Cause {
 
 impl Cause {
     /// Reads the reply of a server that may be the recipient's.
-    pub(crate) fn of(reply: &str) -> Self {
+    pub fn of(reply: &str) -> Self {
         Self::read(reply, false).unwrap_or(Self::Address)
     }
 
     /// Reads the reply of the provider's relay to a mail's end. It has not spoken to the recipient's server yet, so a
     /// quota or a policy is that of the provider's account.
-    pub(crate) fn at_relay(reply: &str) -> Self {
+    pub fn at_relay(reply: &str) -> Self {
         Self::read(reply, true).filter(|cause| *cause != Self::MailboxFull).unwrap_or(Self::Provider)
     }
 
     /// A relay that refuses the size or the content of a bare link refuses all of the provider's mail.
-    pub(crate) const fn for_link_at_relay(self) -> Self {
+    pub const fn for_link_at_relay(self) -> Self {
         if matches!(self, Self::Address) { self } else { Self::Provider }
     }
 

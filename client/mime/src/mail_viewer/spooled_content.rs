@@ -1,34 +1,42 @@
 //! Content that stays on disk: ranges of the opened mail's temporary file, to which unwrapped content is appended.
 
-use std::io::{self, BufReader, Read, Seek as _, SeekFrom, Write as _};
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
 use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-
-use fairpost::spool::Spool;
 
 use crate::mime::{Encoding, TransferDecoder};
 
 /// How much is copied at a time.
 const PIECE: u64 = 64 << 10;
 
+trait TempFile: Read + Write + Seek + Send {}
+
+impl<F: Read + Write + Seek + Send> TempFile for F {}
+
 /// A range of the file. Reading consumes it from the front; clones read independently.
 #[derive(Clone)]
-pub(crate) struct TempFileRange {
-    file: Arc<Mutex<Spool>>,
+pub struct TempFileRange {
+    file: Arc<Mutex<Box<dyn TempFile>>>,
     range: Range<u64>,
 }
 
 impl TempFileRange {
-    pub(crate) fn new(file: Spool) -> io::Result<Self> {
-        Ok(Self { range: 0..file.size()?, file: Arc::new(Mutex::new(file)) })
+    pub fn new(mut file: impl Read + Write + Seek + Send + 'static) -> io::Result<Self> {
+        let range = 0..file.seek(SeekFrom::End(0))?;
+        let file: Box<dyn TempFile> = Box::new(file);
+        Ok(Self { range, file: Arc::new(Mutex::new(file)) })
     }
 
-    pub(crate) fn len(&self) -> u64 {
+    pub fn len(&self) -> u64 {
         self.range.end - self.range.start
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.range.is_empty()
+    }
+
     /// A range relative to its start, clamped to its end.
-    pub(crate) fn slice(&self, range: Range<u64>) -> Self {
+    pub fn slice(&self, range: Range<u64>) -> Self {
         let end = self.range.start.saturating_add(range.end).min(self.range.end);
         Self { file: self.file.clone(), range: self.range.start.saturating_add(range.start).min(end)..end }
     }
@@ -43,7 +51,7 @@ impl TempFileRange {
     }
 
     /// Its first bytes.
-    pub(crate) fn head(&self, limit: u64) -> io::Result<Vec<u8>> {
+    pub fn head(&self, limit: u64) -> io::Result<Vec<u8>> {
         let mut bytes = Vec::new();
         self.slice(0..limit).read_to_end(&mut bytes)?;
         Ok(bytes)
@@ -51,7 +59,7 @@ impl TempFileRange {
 
     /// Appends `content`, which may itself be read from the file, to the file.
     pub(super) fn store(&self, mut content: impl Read) -> io::Result<Self> {
-        let start = self.lock().size()?;
+        let start = self.lock().seek(SeekFrom::End(0))?;
         let (mut end, mut piece) = (start, Vec::new());
         while content.by_ref().take(PIECE).read_to_end(&mut piece)? > 0 {
             let mut file = self.lock();
@@ -63,7 +71,7 @@ impl TempFileRange {
         Ok(Self { file: self.file.clone(), range: start..end })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Spool> {
+    fn lock(&self) -> MutexGuard<'_, Box<dyn TempFile>> {
         // Every access seeks first, so a panic leaves no state behind.
         self.file.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -5,11 +5,11 @@ use time::macros::format_description;
 use time::{Date, Duration, PrimitiveDateTime, Time};
 
 use super::plain_text::linked;
-use crate::common::i18n::LocalizedTexts;
+use crate::mail_viewer::Texts;
 use crate::mime::charset;
 
 #[derive(Default, PartialEq)]
-pub(crate) struct Event {
+pub struct Event {
     summary: String,
     start: Option<Moment>,
     end: Option<Moment>,
@@ -124,7 +124,7 @@ impl Event {
         Some(last).filter(|last| Some(last) != self.start.as_ref())
     }
 
-    pub(crate) fn render(&self, texts: &LocalizedTexts) -> Markup {
+    pub fn render(&self, texts: &dyn Texts) -> Markup {
         let moment = |moment: Option<Moment>| moment.map(|moment| moment.text(texts));
         let rows = [
             (texts.get("read-event-start"), moment(self.start.clone()).unwrap_or_default()),
@@ -174,7 +174,7 @@ impl Moment {
         }
     }
 
-    fn text(&self, texts: &LocalizedTexts) -> String {
+    fn text(&self, texts: &dyn Texts) -> String {
         let day = |date| texts.day(date);
         match self {
             Self::Day(date) => day(*date),

@@ -13,22 +13,22 @@ const MAX_NAME_CHARS: usize = 255;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FileList {
-    pub(crate) files: Vec<ListedFile>,
+    pub files: Vec<ListedFile>,
     /// How many more the mail has.
-    pub(crate) omitted: usize,
+    pub omitted: usize,
 }
 
 /// An attachment, as a mail program saves it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ListedFile {
-    pub(crate) name: Option<String>,
-    pub(crate) bytes: u64,
-    pub(crate) sha256: [u8; 32],
+pub struct ListedFile {
+    pub name: Option<String>,
+    pub bytes: u64,
+    pub sha256: [u8; 32],
 }
 
 impl FileList {
     /// Leaves the mail at its start. The list is empty if the mail has too many parts to be parsed.
-    pub(crate) fn read(mail: &mut (impl Read + Seek)) -> io::Result<Self> {
+    pub fn read(mail: &mut (impl Read + Seek)) -> io::Result<Self> {
         mail.rewind()?;
         let root = Entity::read(BufReader::with_capacity(64 << 10, &mut *mail))?;
         let charset = root.as_ref().and_then(Entity::charset);

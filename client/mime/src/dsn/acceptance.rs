@@ -13,13 +13,13 @@ use mail_parser::{MessageParser, MimeHeaders as _};
 use super::one_line;
 
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Acceptance {
-    pub(crate) host: String,
-    pub(crate) reply: String,
+pub struct Acceptance {
+    pub host: String,
+    pub reply: String,
     /// Whether Postfix itself has delivered the mail to the mailbox.
-    pub(crate) is_delivered: bool,
+    pub is_delivered: bool,
     /// When Postfix wrote the report, in Unix seconds.
-    pub(crate) time: Option<u64>,
+    pub time: Option<u64>,
 }
 
 /// The status fields and the time of a report that Postfix wrote itself.
@@ -48,7 +48,7 @@ fn field<'f>(fields: &'f str, wanted: &str) -> Option<&'f str> {
 }
 
 /// The server that refused a mail from Postfix, unless it refused the recipient or is Postfix's own mail store.
-pub(crate) fn refusing_next_hop(mail: &[u8]) -> Option<String> {
+pub fn refusing_next_hop(mail: &[u8]) -> Option<String> {
     let (fields, _) = own_report(mail)?;
     let host = field(&fields, "Remote-MTA").filter(|host| Some(*host) != field(&fields, "Reporting-MTA"))?;
     // Only the text for people names the command, and Postfix wraps it anywhere.
@@ -56,7 +56,7 @@ pub(crate) fn refusing_next_hop(mail: &[u8]) -> Option<String> {
     (!text.contains("(inreplytoRCPTTOcommand)")).then(|| one_line(host.trim_end_matches('.')))
 }
 
-pub(crate) fn acceptance(mail: &[u8], envelope_id: &str) -> Option<Acceptance> {
+pub fn acceptance(mail: &[u8], envelope_id: &str) -> Option<Acceptance> {
     let (fields, time) = own_report(mail)?;
     let field = |wanted| field(&fields, wanted);
     let (action, status) = (field("Action")?, field("Status")?);

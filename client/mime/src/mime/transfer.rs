@@ -15,7 +15,7 @@ use mail_parser::decoders::quoted_printable::quoted_printable_decode;
 const PIECE: u64 = 48 << 10;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Encoding {
+pub enum Encoding {
     /// The bytes are the content.
     Plain,
     Base64,
@@ -37,7 +37,7 @@ impl Encoding {
 }
 
 /// The content of a part.
-pub(crate) struct TransferDecoder<R> {
+pub struct TransferDecoder<R> {
     input: BufReader<R>,
     encoding: Encoding,
     /// What was read and not decoded yet.
@@ -49,7 +49,7 @@ pub(crate) struct TransferDecoder<R> {
 
 impl<R: Read> TransferDecoder<R> {
     /// Decodes all of `input`.
-    pub(crate) fn new(input: R, encoding: Encoding) -> Self {
+    pub fn new(input: R, encoding: Encoding) -> Self {
         Self { input: BufReader::new(input), encoding, carried: Vec::new(), ready: Vec::new(), taken: 0 }
     }
 
@@ -103,8 +103,8 @@ impl<R: Read> Read for TransferDecoder<R> {
 }
 
 /// A part's decoded size, and places from which its decoding can be resumed.
-pub(crate) struct DecodingIndex {
-    pub(crate) size: u64,
+pub struct DecodingIndex {
+    pub size: u64,
     encoding: Encoding,
     marks: Vec<Mark>,
 }
@@ -121,7 +121,7 @@ impl DecodingIndex {
     /// The decoded bytes between two marks.
     const SPACING: u64 = 1 << 20;
 
-    pub(crate) fn read(input: impl Read, encoding: Encoding) -> io::Result<Self> {
+    pub fn read(input: impl Read, encoding: Encoding) -> io::Result<Self> {
         let (mut decoder, mut size, mut marks) =
             (TransferDecoder::new(input.take(u64::MAX), encoding), 0, Vec::new());
         while decoder.advance()? {
@@ -136,7 +136,7 @@ impl DecodingIndex {
     }
 
     /// The decoded content from `start` on. `input_from` opens the encoded content at an offset.
-    pub(crate) fn resume<R: Read>(
+    pub fn resume<R: Read>(
         &self,
         start: u64,
         input_from: impl FnOnce(u64) -> R,

@@ -5,8 +5,8 @@ use std::io;
 use mail_parser::decoders::html::html_to_text;
 
 use super::{Context, MAX_HTML, Part, Walk};
-use crate::frontends::pickup_pages::mail_viewer::spooled_content::is_malformed;
-use crate::frontends::pickup_pages::mail_viewer::{
+use crate::mail_viewer::spooled_content::is_malformed;
+use crate::mail_viewer::{
     AttachmentRole, Block, DisplayedHeaders, OmittedContent, attachment_names, rtf, smime, tnef,
 };
 use crate::mime::{Encoding, Entity};

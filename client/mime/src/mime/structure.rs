@@ -14,17 +14,17 @@ const MAX_DEPTH: usize = 40;
 const MAX_LINE: u64 = 64 << 10;
 
 /// A message or one of its parts.
-pub(crate) struct Entity {
-    pub(crate) header: Header,
+pub struct Entity {
+    pub header: Header,
     /// Where its body lies in the input, still transfer-encoded.
-    pub(crate) body: Range<u64>,
+    pub body: Range<u64>,
     /// The parts of a multipart. An enclosed message is not split.
-    pub(crate) parts: Vec<Entity>,
+    pub parts: Vec<Entity>,
 }
 
 impl Entity {
     /// Reads a message to its end. None if it has too many parts.
-    pub(crate) fn read(input: impl BufRead) -> io::Result<Option<Self>> {
+    pub fn read(input: impl BufRead) -> io::Result<Option<Self>> {
         let mut scanner = Scanner {
             input,
             line: Vec::new(),
@@ -43,7 +43,7 @@ impl Entity {
     }
 
     /// The first charset that it or one of its parts declares.
-    pub(crate) fn charset(&self) -> Option<String> {
+    pub fn charset(&self) -> Option<String> {
         self.header.content_type().charset().or_else(|| self.parts.iter().find_map(Self::charset))
     }
 }

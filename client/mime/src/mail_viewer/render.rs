@@ -8,18 +8,18 @@ use super::html::{self, ParseLimits};
 use super::images_and_links::ImageAndLinkResolver;
 use super::plain_text::{directed, linked};
 use super::{Attachment, AttachmentRole, Block, DisplayedHeaders, MailStructure, OmittedContent};
-use crate::common::i18n::LocalizedTexts;
+use crate::mail_viewer::Texts;
 
 /// The rendered text of a mail, with its omissions and link targets.
-pub(crate) struct RenderedMail {
-    pub(crate) body: Body,
-    pub(crate) omissions: BTreeSet<OmittedContent>,
+pub struct RenderedMail {
+    pub body: Body,
+    pub omissions: BTreeSet<OmittedContent>,
     /// Where links lead. The frame labels each link, but the mail's styles can cover a label.
-    pub(crate) links: Vec<String>,
+    pub links: Vec<String>,
     drawn: BTreeSet<usize>,
 }
 
-pub(crate) enum Body {
+pub enum Body {
     Empty,
     /// The text has HTML, so the page embeds [`MailStructure::frame`].
     Framed,
@@ -27,13 +27,13 @@ pub(crate) enum Body {
 }
 
 /// Sanitized HTML, in the pieces that go around the frame's own head.
-pub(crate) struct Document {
+pub struct Document {
     /// As in the original, because it decides how browsers lay the text out.
-    pub(crate) doctype: &'static str,
+    pub doctype: &'static str,
     /// The start tag of the root element.
-    pub(crate) root: Markup,
-    pub(crate) styles: Markup,
-    pub(crate) body: Markup,
+    pub root: Markup,
+    pub styles: Markup,
+    pub body: Markup,
 }
 
 impl Document {
@@ -48,14 +48,14 @@ impl Document {
 
 impl RenderedMail {
     /// Whether a file is a picture that belongs to the text and is drawn in it.
-    pub(crate) fn is_in_text(&self, file: &Attachment) -> bool {
+    pub fn is_in_text(&self, file: &Attachment) -> bool {
         file.role == AttachmentRole::Inline && self.drawn.contains(&file.key)
     }
 }
 
 impl MailStructure {
     /// The text for the mail's page. HTML is sanitized only to learn what the frame draws and omits.
-    pub(crate) fn page(&self, texts: &LocalizedTexts) -> RenderedMail {
+    pub fn page(&self, texts: &dyn Texts) -> RenderedMail {
         let has_html = self.blocks.iter().any(|block| matches!(block, Block::Html { .. }));
         let mut resources = ImageAndLinkResolver::new(&self.files, !has_html);
         let body = if self.blocks.is_empty() {
@@ -72,11 +72,11 @@ impl MailStructure {
     }
 
     /// The text for the sandboxed frame.
-    pub(crate) fn frame(&self, texts: &LocalizedTexts) -> Document {
+    pub fn frame(&self, texts: &dyn Texts) -> Document {
         self.document(&mut ImageAndLinkResolver::new(&self.files, true), texts)
     }
 
-    fn document(&self, resources: &mut ImageAndLinkResolver<'_>, texts: &LocalizedTexts) -> Document {
+    fn document(&self, resources: &mut ImageAndLinkResolver<'_>, texts: &dyn Texts) -> Document {
         let [Block::Html { source, message }] = self.blocks.as_slice() else {
             return Document::with(&self.sections(resources, texts));
         };
@@ -84,7 +84,7 @@ impl MailStructure {
         html::document(source, resources, &mut ParseLimits::default())
     }
 
-    fn sections(&self, resources: &mut ImageAndLinkResolver<'_>, texts: &LocalizedTexts) -> Markup {
+    fn sections(&self, resources: &mut ImageAndLinkResolver<'_>, texts: &dyn Texts) -> Markup {
         let mut budget = ParseLimits::default();
         html! {
             @for (number, block) in self.blocks.iter().enumerate() {
@@ -100,7 +100,7 @@ impl MailStructure {
         number: usize,
         resources: &mut ImageAndLinkResolver<'_>,
         budget: &mut ParseLimits,
-        texts: &LocalizedTexts,
+        texts: &dyn Texts,
     ) -> Markup {
         match block {
             Block::Plain(text) => html! { div.plain dir="auto" { (linked(&directed(text))) } },
@@ -129,7 +129,7 @@ impl MailStructure {
 
 impl DisplayedHeaders {
     /// Sender, recipients and date.
-    pub(crate) fn render(&self, texts: &LocalizedTexts) -> Markup {
+    pub fn render(&self, texts: &dyn Texts) -> Markup {
         html! {
             dl {
                 @for (name, mailboxes) in [(texts.get("label-from"), &self.from), (texts.get("label-to"), &self.to), (texts.get("label-copy"), &self.copy)] {

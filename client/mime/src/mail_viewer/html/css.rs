@@ -5,8 +5,8 @@ use cssparser::{Delimiter, ParseError, Parser, ToCss as _, Token, serialize_iden
 
 use super::allowlist::{ElementPolicy, element_name, is_allowed_function, support};
 use super::dark_background::DarkBackgroundDetector;
-use crate::frontends::pickup_pages::mail_viewer::OmittedContent;
-use crate::frontends::pickup_pages::mail_viewer::images_and_links::ImageAndLinkResolver;
+use crate::mail_viewer::OmittedContent;
+use crate::mail_viewer::images_and_links::ImageAndLinkResolver;
 
 /// Replaces a background picture that is not shown. `text.css` then gives the element and all within it a background
 /// that contrasts with their own text.

@@ -2,22 +2,22 @@
 //!
 //! | module | job |
 //! |---|---|
-//! | [`mime_walk`] | decides for each part whether it is shown, listed or unwrapped |
-//! | [`tnef`], [`rtf`], [`smime`], [`plain_text`], [`data_urls`], [`calendar`] | read one format each |
-//! | [`render`], [`html`], [`images_and_links`] | turn the text into sanitized markup |
-//! | [`spooled_content`], [`attachment_names`] | content on disk; file names and media types |
+//! | `mime_walk` | decides for each part whether it is shown, listed or unwrapped |
+//! | `tnef`, `rtf`, `smime`, `plain_text`, `data_urls`, [`calendar`] | read one format each |
+//! | [`render`], `html`, `images_and_links` | turn the text into sanitized markup |
+//! | `spooled_content`, [`attachment_names`] | content on disk; file names and media types |
 //!
 //! # Guarantees
 //!
 //! - Every part is shown or listed for download, and whatever the text lacks is an [`OmittedContent`]
-//!   (`tests::display`).
+//!   (the pickup pages' `tests::display`).
 //! - Memory does not grow with the mail: content stays on disk, and text, pictures, parts and wrappers have limits
-//!   (`tests::limits`).
-//! - Nothing of a mail becomes markup unless [`html`] has sanitized it.
-//! - HTML reads as it does in the original (`tests::chromium`).
+//!   (the pickup pages' `tests::limits`).
+//! - Nothing of a mail becomes markup unless `html` has sanitized it.
+//! - HTML reads as it does in the original (the pickup pages' `tests::chromium`).
 
-pub(super) mod attachment_names;
-pub(super) mod calendar;
+pub mod attachment_names;
+pub mod calendar;
 mod data_urls;
 #[cfg(test)]
 mod fuzzing;
@@ -25,7 +25,7 @@ mod html;
 mod images_and_links;
 mod mime_walk;
 mod plain_text;
-pub(super) mod render;
+pub mod render;
 mod rtf;
 mod smime;
 mod spooled_content;
@@ -35,30 +35,46 @@ use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::sync::{Arc, OnceLock};
 
-use fairpost::Timestamp;
+use fairpost_proto::ids::Timestamp;
 
-use crate::common::i18n::LocalizedTexts;
 use crate::mime::{DecodingIndex, Encoding, Entity};
 use calendar::Event;
-pub(super) use spooled_content::TempFileRange;
+pub use spooled_content::TempFileRange;
 
 /// How many mailboxes of an address field are shown.
 const MAX_MAILBOXES: usize = 50;
 
+/// The viewer's own words, in the reader's language. All results are plain text.
+pub trait Texts {
+    /// The text with this id and these variables.
+    fn format(&self, id: &str, variables: &[(&str, &str)]) -> String;
+
+    /// A date and time.
+    fn date(&self, at: Timestamp) -> String;
+
+    /// A calendar day.
+    fn day(&self, date: time::Date) -> String;
+
+    /// A text without variables.
+    fn get(&self, id: &str) -> String {
+        self.format(id, &[])
+    }
+}
+
 /// A mail's structure.
 #[derive(Default)]
-pub(super) struct MailStructure {
-    pub(super) heading: DisplayedHeaders,
+pub struct MailStructure {
+    pub heading: DisplayedHeaders,
     blocks: Vec<Block>,
-    pub(super) events: Vec<Event>,
-    pub(super) files: Vec<Attachment>,
+    pub events: Vec<Event>,
+    pub files: Vec<Attachment>,
     omissions: BTreeSet<OmittedContent>,
 }
 
 /// The header fields that are shown of a message.
 #[derive(Default)]
-pub(super) struct DisplayedHeaders {
-    pub(super) subject: String,
+pub struct DisplayedHeaders {
+    pub subject: String,
     from: Vec<String>,
     to: Vec<String>,
     copy: Vec<String>,
@@ -81,7 +97,7 @@ enum Block {
 
 /// Something that the page leaves out, and tells the reader about.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum OmittedContent {
+pub enum OmittedContent {
     Encrypted,
     /// A container or an encoding that could not be opened.
     Wrapper,
@@ -98,12 +114,12 @@ pub(super) enum OmittedContent {
 
 /// A part of the mail that can be downloaded.
 #[derive(Clone)]
-pub(super) struct Attachment {
+pub struct Attachment {
     /// Safe to use as a file name.
-    pub(super) name: String,
+    pub name: String,
     /// Safe to send to a browser.
-    pub(super) media_type: String,
-    pub(super) role: AttachmentRole,
+    pub media_type: String,
+    pub role: AttachmentRole,
     /// Identifies it while the files are still being reordered.
     key: usize,
     /// Counts the mail and the messages that are forwarded in it.
@@ -118,7 +134,7 @@ pub(super) struct Attachment {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum AttachmentRole {
+pub enum AttachmentRole {
     /// The sender attached it.
     Attached,
     /// It belongs to the text, which may or may not draw it.
@@ -129,7 +145,7 @@ pub(super) enum AttachmentRole {
 
 impl MailStructure {
     /// Reads a mail. None if it has too many parts to be shown.
-    pub(super) fn read(mail: &TempFileRange, texts: &LocalizedTexts) -> io::Result<Option<Self>> {
+    pub fn read(mail: &TempFileRange, texts: &dyn Texts) -> io::Result<Option<Self>> {
         let Some(entity) = Entity::read(mail.reader())? else { return Ok(None) };
         mime_walk::outline(&entity, mail, texts).map(Some)
     }
@@ -158,7 +174,7 @@ impl DisplayedHeaders {
 
 impl Attachment {
     /// Its approximate decoded size in bytes.
-    pub(super) fn size(&self) -> u64 {
+    pub fn size(&self) -> u64 {
         match self.encoding {
             // A line of 78 bytes holds 57.
             Encoding::Base64 | Encoding::Uuencode => self.content.len() * 57 / 78,
@@ -167,7 +183,7 @@ impl Attachment {
     }
 
     /// The first call decodes all of it.
-    pub(super) fn index(&self) -> io::Result<&DecodingIndex> {
+    pub fn index(&self) -> io::Result<&DecodingIndex> {
         if let Some(index) = self.index.get() {
             return Ok(index);
         }
@@ -175,7 +191,7 @@ impl Attachment {
         Ok(self.index.get_or_init(|| index))
     }
 
-    pub(super) fn read_from(&self, start: u64) -> io::Result<impl Read + Send + use<>> {
+    pub fn read_from(&self, start: u64) -> io::Result<impl Read + Send + use<>> {
         self.index()?.resume(start, |offset| self.content.slice(offset..u64::MAX))
     }
 }

@@ -9,7 +9,7 @@ use super::{
     Attachment, AttachmentRole, Block, DisplayedHeaders, MailStructure, OmittedContent, attachment_names,
     calendar, data_urls, html, plain_text, tnef,
 };
-use crate::common::i18n::LocalizedTexts;
+use crate::mail_viewer::Texts;
 use crate::mime::{Encoding, Entity, TransferDecoder, charset, flowed};
 
 /// How many bytes are shown of a plain text, of an HTML text without its pictures, and of all texts together.
@@ -23,7 +23,7 @@ const MAX_EVENTS: usize = 20;
 pub(super) fn outline(
     mail: &Entity,
     content: &TempFileRange,
-    texts: &LocalizedTexts,
+    texts: &dyn Texts,
 ) -> io::Result<MailStructure> {
     let mut walk = Walk {
         outline: MailStructure { heading: DisplayedHeaders::of(mail), ..MailStructure::default() },
@@ -50,7 +50,7 @@ pub(super) fn outline(
 
 struct Walk<'a> {
     outline: MailStructure,
-    texts: &'a LocalizedTexts,
+    texts: &'a dyn Texts,
     /// The likely charset of raw 8-bit file names.
     charset: Option<String>,
     text_room: usize,

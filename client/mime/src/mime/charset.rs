@@ -10,7 +10,7 @@ use super::find;
 const META_RANGE: usize = 16 << 10;
 
 /// Decodes text in its declared charset, or detects it if the label is missing, unknown, or wrongly ASCII or UTF-8.
-pub(crate) fn decode(bytes: &[u8], label: Option<&str>) -> String {
+pub fn decode(bytes: &[u8], label: Option<&str>) -> String {
     let Some(label) = label.filter(|label| !is_ascii_label(label)) else {
         return decode_as(bytes, detect(bytes));
     };
@@ -23,7 +23,7 @@ pub(crate) fn decode(bytes: &[u8], label: Option<&str>) -> String {
 }
 
 /// Decodes text that declares no charset itself. `hint` is tried after UTF-8 and before detection.
-pub(crate) fn decode_undeclared(bytes: &[u8], hint: Option<&str>) -> String {
+pub fn decode_undeclared(bytes: &[u8], hint: Option<&str>) -> String {
     let hinted = hint
         .filter(|hint| !is_ascii_label(hint) && str::from_utf8(bytes).is_err())
         .and_then(encoding)
@@ -33,7 +33,7 @@ pub(crate) fn decode_undeclared(bytes: &[u8], hint: Option<&str>) -> String {
 }
 
 /// Decodes HTML, whose `<meta>` charset applies if the MIME header declares none.
-pub(crate) fn decode_html(bytes: &[u8], label: Option<&str>) -> String {
+pub fn decode_html(bytes: &[u8], label: Option<&str>) -> String {
     match label.filter(|label| !is_ascii_label(label) && !label.contains("unknown")) {
         Some(label) => decode(bytes, Some(label)),
         None => decode_undeclared(bytes, meta_charset(bytes)),
@@ -41,7 +41,7 @@ pub(crate) fn decode_html(bytes: &[u8], label: Option<&str>) -> String {
 }
 
 /// The label of a Windows code page.
-pub(crate) fn code_page(number: u32) -> String {
+pub fn code_page(number: u32) -> String {
     match number {
         850 | 866 => format!("ibm{number}"),
         932 => "shift_jis".into(),
