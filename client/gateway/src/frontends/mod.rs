@@ -6,6 +6,7 @@ pub mod api;
 mod http_transfer;
 pub mod lmtp;
 pub mod monitor;
+mod pages;
 pub mod pickup_pages;
 pub mod portal;
 pub mod well_known;

@@ -12,13 +12,13 @@ use serde::Deserialize;
 use super::cluster_and_smtp_calls::{RecipientRequest, ReinjectionRoute};
 use super::confirmation::obtain::{self, Obtained};
 use super::landing::{self, FormError};
-use super::one_time_codes::{CodeCheck, IssueResult, OneTimeCodes};
 use super::read_mail::{note, storage_fault};
 use super::request_context::{MailPageContext, MailState};
 use super::second_factor::{self, SecondFactorResult};
 use super::sign_receipt_or_refusal::{self, AcceptOrDeclineResult, Credentials};
 use super::{layout, one_time_code_mail, sessions};
 use crate::common::metrics;
+use crate::frontends::pages::one_time_codes::{CodeCheck, IssueResult, OneTimeCodes};
 use crate::model::{Obstacle, Purpose, SecondFactor, TimelineEventKind};
 use crate::services::smtp::{self, ReturnPath};
 

@@ -5,11 +5,11 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use fairpost::{Timestamp, Verdict};
 use maud::{Markup, html};
 
-use super::one_time_codes::{LIFETIME, OneTimeCodes};
 use super::request_context::{MailPageContext, MailState};
 use super::{delivery_certificate, layout, second_factor};
 use crate::common::idn::readable;
 use crate::common::metrics::{self, RecipientPageEvent};
+use crate::frontends::pages::one_time_codes::{LIFETIME, OneTimeCodes};
 use crate::model::Stage;
 
 /// `GET /m/LINK`. Changes nothing.

@@ -12,7 +12,6 @@ use maud::{DOCTYPE, Markup, PreEscaped, html};
 use sha2::{Digest as _, Sha256};
 
 use super::request_context::{LanguageAndBranding, MailPageContext};
-use crate::common::i18n::LocalizedTexts;
 
 const STYLE: &str = include_str!("style.css");
 const TEXT_STYLE: &str = include_str!("text.css");
@@ -155,14 +154,4 @@ fn respond(reader: &LanguageAndBranding, status: StatusCode, page: Markup) -> Re
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/html; charset=utf-8"));
     headers.extend(HeaderValue::try_from(reader.texts.code()).ok().map(|code| (CONTENT_LANGUAGE, code)));
     response
-}
-
-/// A size for people: `640 kB`, `1.2 MB`.
-pub(crate) fn size(bytes: u64, texts: &LocalizedTexts) -> String {
-    let (tenths, point) = (bytes / 100_000, if texts.code() == "en" { '.' } else { ',' });
-    match tenths {
-        0..10 => format!("{} kB", bytes.div_ceil(1000)),
-        10..100 => format!("{}{point}{} MB", tenths / 10, tenths % 10),
-        _ => format!("{} MB", tenths / 10),
-    }
 }

@@ -15,9 +15,9 @@ use maud::html;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::one_time_codes::LIFETIME;
 use super::request_context::{LanguageAndBranding, MailPageContext};
 use super::{Pickup, landing, layout, second_factor};
+use crate::frontends::pages::one_time_codes::LIFETIME;
 
 use crate::model::{Obstacle, SecondFactor, random_id};
 use crate::services::oidc::{Callback, LoginError, LoginSecrets, OpenIdProvider, person_name};

@@ -16,10 +16,10 @@ use maud::html;
 use serde::Deserialize;
 
 use super::cluster_and_smtp_calls::ReinjectionRoute;
-use super::one_time_codes::HOUR;
 use super::request_context::LanguageAndBranding;
 use super::{Pickup, layout};
 use crate::delivery::message::{Message, TextBlock};
+use crate::frontends::pages::one_time_codes::HOUR;
 use crate::model::{MailForPickup, address_hash, random_id};
 use crate::services::smtp::ReturnPath;
 use crate::storage::store::one_time_codes::CodeRecord;

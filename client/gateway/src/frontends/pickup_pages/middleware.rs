@@ -6,30 +6,18 @@ use std::time::Duration;
 
 use axum::Router;
 use axum::extract::{DefaultBodyLimit, Request, State};
-use axum::http::header::{self, HeaderMap, HeaderName, HeaderValue};
-use axum::http::{Method, StatusCode};
+use axum::http::StatusCode;
+use axum::http::header::{self, HeaderValue};
 use axum::middleware::{self, Next};
 use axum::response::Response;
 
 use super::{Pickup, layout, request_context};
+use crate::frontends::pages::browser_security::{HEADERS, is_foreign};
 
 /// How long an answer may take to begin: longer than a client waits for a cluster.
 const LONGEST: Duration = Duration::from_secs(45);
 /// The largest form, in bytes. A code has six digits.
 const LARGEST: usize = 4096;
-
-/// Headers of every response that has no stricter ones of its own.
-pub(crate) const HEADERS: [(HeaderName, &str); 8] = [
-    (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
-    // Other sites don't learn the link, and this one learns that its own forms are its own.
-    (header::REFERRER_POLICY, "same-origin"),
-    (header::X_FRAME_OPTIONS, "DENY"),
-    (header::CACHE_CONTROL, "no-store"),
-    (HeaderName::from_static("cross-origin-opener-policy"), "same-origin"),
-    (HeaderName::from_static("cross-origin-resource-policy"), "same-origin"),
-    (HeaderName::from_static("permissions-policy"), "camera=(), geolocation=(), microphone=(), payment=()"),
-    (HeaderName::from_static("x-robots-tag"), "noindex, nofollow"),
-];
 
 /// Wraps all routes in this middleware.
 pub(super) fn around(router: Router<Arc<Pickup>>, pickup: Arc<Pickup>) -> Router<Arc<Pickup>> {
@@ -83,23 +71,6 @@ fn visit(path: &str) -> Option<(String, bool)> {
     let (link, page) = path.rsplit_once("/m/")?.1.split_at_checked(32)?;
     let is_link = link.bytes().all(|byte| byte.is_ascii_hexdigit());
     is_link.then(|| (link.to_owned(), page == "/accept" || page.starts_with("/mail")))
-}
-
-/// Whether another website had the browser send this. Browsers say so in `Sec-Fetch-Site`, older ones in `Origin`; what
-/// has neither is no browser, and has nobody's cookies.
-pub(crate) fn is_foreign(own_url: &str, method: &Method, headers: &HeaderMap) -> bool {
-    let header = |name: &str| headers.get(name).and_then(|value| value.to_str().ok());
-    if matches!(*method, Method::GET | Method::HEAD) {
-        return false;
-    }
-    if let Some(site) = header("sec-fetch-site") {
-        return !matches!(site, "same-origin" | "none");
-    }
-    let Some(origin) = header("origin") else { return false };
-    let host =
-        |url: &str| url.split_once("://").map(|(_, rest)| rest.split('/').next().unwrap_or(rest).to_owned());
-    let own = [host(own_url), header("host").map(str::to_owned)];
-    !own.contains(&host(origin)) || host(origin).is_none()
 }
 
 #[cfg(test)]

@@ -29,14 +29,12 @@ mod cluster_and_smtp_calls;
 mod confirmation;
 mod delivery_certificate;
 mod fraud_evidence;
-pub(crate) mod idle_timeout;
 mod landing;
-pub(crate) mod layout;
+mod layout;
 mod login;
 mod lost_link;
-pub(crate) mod middleware;
+mod middleware;
 mod one_time_code_mail;
-pub(crate) mod one_time_codes;
 mod opened_mails;
 mod read_mail;
 mod request_context;
@@ -59,6 +57,7 @@ use tokio::sync::Semaphore;
 
 use crate::config::PickupPagesConfig as Settings;
 use crate::delivery::gateway::Gateway;
+use crate::frontends::pages::idle_timeout;
 use crate::services::confirmers;
 use cluster_and_smtp_calls::ClusterAndSmtpClient;
 

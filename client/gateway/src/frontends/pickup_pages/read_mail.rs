@@ -21,6 +21,7 @@ use super::request_context::{MailPageContext, MailState, no_mail};
 use super::sign_receipt_or_refusal::{self, DecryptMailError};
 use super::{delivery_certificate, fraud_evidence, layout, sessions};
 use crate::frontends::http_transfer::{Download, download};
+use crate::frontends::pages;
 use crate::model::{Task, TimelineEventKind};
 
 /// How long a request waits for a large mail to be decrypted.
@@ -232,7 +233,7 @@ fn files(visit: &MailPageContext, files: &[Attachment], rendered: &RenderedMail)
             // A style sheet can hide a picture, so those in the text are offered too.
             pictures.push(link);
         } else {
-            attachments.push(html! { (link) span.soft { (layout::size(file.size(), &visit.reader.texts)) } });
+            attachments.push(html! { (link) span.soft { (pages::size(file.size(), &visit.reader.texts)) } });
         }
     }
     html! {

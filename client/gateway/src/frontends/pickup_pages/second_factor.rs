@@ -12,12 +12,12 @@ use fairpost::authentication::Authentication;
 use maud::{Markup, html};
 
 use super::accept_or_decline::DecisionForm;
-use super::one_time_codes::{CodeCheck, IssueResult, OneTimeCodes};
 use super::request_context::{MailPageContext, MailState};
 use super::{landing, layout, login};
 use crate::common::metrics;
 use crate::delivery::evidence;
 use crate::delivery::message::factor_notice;
+use crate::frontends::pages::one_time_codes::{CodeCheck, IssueResult, OneTimeCodes};
 use crate::model::{Obstacle, SecondFactor, TimelineEventKind, is_same_passphrase};
 use crate::services::sms::SmsFailure;
 

@@ -7,7 +7,7 @@ use rand::RngCore as _;
 use rand::rngs::OsRng;
 use sha2::{Digest as _, Sha256};
 
-use super::one_time_codes::HOUR;
+use crate::frontends::pages::one_time_codes::HOUR;
 use crate::storage::store::{self, Store};
 
 const COOKIE: &str = "fairpost-mail";

@@ -53,7 +53,7 @@ use tokio::net::TcpListener;
 
 use crate::config::PortalConfig;
 use crate::delivery::gateway::Gateway;
-use crate::frontends::pickup_pages::idle_timeout::IdleTimeoutListener;
+use crate::frontends::pages::idle_timeout::IdleTimeoutListener;
 pub(crate) use session::open_for_demo;
 
 /// Serves the portal until the gateway shuts down.

@@ -17,7 +17,7 @@ use super::form::{self, FormView};
 use super::visit::{Answer, Failure, Visit};
 use super::{layout, openid, session};
 use crate::delivery::message::{Message, TextBlock};
-use crate::frontends::pickup_pages::one_time_codes::{CodeCheck, IssueResult, LIFETIME, OneTimeCodes};
+use crate::frontends::pages::one_time_codes::{CodeCheck, IssueResult, LIFETIME, OneTimeCodes};
 use crate::model::{address_hash, domain, random_id};
 use crate::services::smtp::ReturnPath;
 use crate::storage::store::portal_drafts::Fields;

@@ -15,7 +15,7 @@ use super::{Portal, form, layout, session};
 use crate::common::i18n::LocalizedTexts;
 use crate::delivery::brand::Brand;
 use crate::delivery::gateway::Gateway;
-use crate::frontends::pickup_pages::middleware::{HEADERS, is_foreign};
+use crate::frontends::pages::browser_security::{HEADERS, is_foreign};
 use crate::model::{AddressOrDomain, domain, is_same};
 use crate::storage::store::Store;
 use crate::storage::store::portal_drafts::Fields;
@@ -112,7 +112,7 @@ impl Visit {
     }
 
     pub(super) fn size(&self, bytes: u64) -> String {
-        crate::frontends::pickup_pages::layout::size(bytes, &self.texts)
+        crate::frontends::pages::size(bytes, &self.texts)
     }
 
     /// The time in the zone of the user's domain.

@@ -16,7 +16,7 @@ use serde::Deserialize;
 
 use super::signer::Signer;
 use crate::common::metrics;
-use crate::frontends::pickup_pages::one_time_codes::{CodeCheck, OneTimeCodes};
+use crate::frontends::pages::one_time_codes::{CodeCheck, OneTimeCodes};
 use crate::frontends::pickup_pages::request_context::{LanguageAndBranding, no_mail};
 use crate::frontends::pickup_pages::{Pickup, landing, layout};
 

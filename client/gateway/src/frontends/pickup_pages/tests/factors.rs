@@ -17,7 +17,7 @@ use tokio::net::TcpListener;
 use super::{Browser, Page, RECIPIENT, World};
 use crate::config::Config;
 use crate::delivery::gateway::Gateway;
-use crate::frontends::pickup_pages::one_time_codes::{CodeCheck, OneTimeCodes};
+use crate::frontends::pages::one_time_codes::{CodeCheck, OneTimeCodes};
 use crate::testing::submit;
 
 /// A recipient who has typed the code from his mailbox.
