@@ -7,12 +7,12 @@ use axum::http::header::{HeaderValue, RETRY_AFTER, SET_COOKIE};
 use axum::response::Response;
 use fairpost::Verdict;
 use maud::html;
-use serde::Deserialize;
 
 use super::cluster_and_smtp_calls::{RecipientRequest, ReinjectionRoute};
 use super::confirmation::obtain::{self, Obtained};
+use super::forms::{self, DecisionForm};
 use super::landing::{self, FormError};
-use super::read_mail::{note, storage_fault};
+use super::parts::{self, note, storage_fault};
 use super::request_context::{MailPageContext, MailState};
 use super::second_factor::{self, SecondFactorResult};
 use super::sign_receipt_or_refusal::{self, AcceptOrDeclineResult, Credentials};
@@ -21,19 +21,6 @@ use crate::common::metrics;
 use crate::frontends::pages::one_time_codes::{CodeCheck, IssueResult, OneTimeCodes};
 use crate::model::{Obstacle, Purpose, SecondFactor, TimelineEventKind};
 use crate::services::smtp::{self, ReturnPath};
-
-/// The fields of the forms.
-#[derive(Default, Deserialize)]
-#[serde(default)]
-pub(super) struct DecisionForm {
-    pub(super) code: String,
-    /// The passphrase, the code from the SMS, or the ticket of a login.
-    pub(super) factor: String,
-    /// `yes` if the recipient wants a new SMS, or a new mail from the confirming provider.
-    pub(super) resend: String,
-    /// `yes` once the recipient has confirmed declining.
-    pub(super) sure: String,
-}
 
 type Typed = Result<Form<DecisionForm>, FormRejection>;
 
@@ -45,7 +32,7 @@ pub(super) async fn send_code(visit: MailPageContext) -> Response {
 
 async fn send(visit: &MailPageContext) -> anyhow::Result<Response> {
     if let MailState::Ended(_) = visit.standing() {
-        return Ok(landing::go(visit, ""));
+        return Ok(parts::go(visit, ""));
     }
     let (gateway, link, texts) = (&visit.pickup.gateway, &visit.delivery.link, &visit.reader.texts);
     let codes = OneTimeCodes::of(gateway);
@@ -69,7 +56,7 @@ async fn send(visit: &MailPageContext) -> anyhow::Result<Response> {
                             .record(&visit.delivery.exchange, TimelineEventKind::CodeSent, "")
                             .await?;
                     }
-                    return Ok(landing::go(visit, ""));
+                    return Ok(parts::go(visit, ""));
                 }
                 Err(smtp::Error::Permanent(reason)) => {
                     tracing::warn!(reason, "cannot mail a one-time code to a recipient");
@@ -120,7 +107,7 @@ async fn decide(
 ) -> anyhow::Result<Response> {
     let standing = visit.standing();
     if let MailState::Ended(_) = standing {
-        return Ok(landing::go(visit, ""));
+        return Ok(parts::go(visit, ""));
     }
     if let Some(response) = refuse_code(visit, &typed.code).await? {
         return Ok(response);
@@ -162,7 +149,7 @@ async fn decide(
     let dead_end = |id| Ok(note(visit, StatusCode::CONFLICT, id, &html! {}));
     let (status, id) = match answered? {
         AcceptOrDeclineResult::Verdict(Verdict::Released) => return begin_reading(visit).await,
-        AcceptOrDeclineResult::Verdict(_) => return Ok(landing::go(visit, "")),
+        AcceptOrDeclineResult::Verdict(_) => return Ok(parts::go(visit, "")),
         AcceptOrDeclineResult::Gone => return Ok(storage_fault(visit)),
         AcceptOrDeclineResult::CertificateRejected => return dead_end("fault-certificate-rejected"),
         AcceptOrDeclineResult::ForeignKey => return dead_end("fault-foreign-key"),
@@ -170,7 +157,7 @@ async fn decide(
         AcceptOrDeclineResult::Unreachable => (StatusCode::SERVICE_UNAVAILABLE, "fault-later"),
     };
     let below = if request == RecipientRequest::Decline { "/refuse" } else { "/accept" };
-    let retry = landing::again(
+    let retry = forms::again(
         visit,
         below,
         &[("code", &typed.code), ("factor", &typed.factor), ("sure", &typed.sure)],
@@ -237,7 +224,7 @@ async fn refuse_code(visit: &MailPageContext, typed: &str) -> anyhow::Result<Opt
 async fn begin_reading(visit: &MailPageContext) -> anyhow::Result<Response> {
     let secret = sessions::begin(&visit.pickup.gateway.store, &visit.delivery.link, visit.now).await?;
     let cookie = sessions::cookie(Some(&secret), &visit.root(), visit.pickup.is_https());
-    let mut response = landing::go(visit, "/mail");
+    let mut response = parts::go(visit, "/mail");
     response.headers_mut().insert(SET_COOKIE, HeaderValue::try_from(cookie)?);
     Ok(response)
 }
@@ -248,10 +235,10 @@ fn ask_again(visit: &MailPageContext, typed: &DecisionForm) -> Response {
         h1 { (title) }
         p { (visit.say("decline-meaning")) }
         form method="post" action=(visit.path("/refuse")) {
-            (landing::hidden(&[("code", &typed.code), ("factor", &typed.factor), ("sure", "yes")]))
+            (forms::hidden(&[("code", &typed.code), ("factor", &typed.factor), ("sure", "yes")]))
             button.final { (visit.say("decline-sure")) }
             a.button.second href=(visit.path("")) { (visit.say("decline-back")) }
         }
     };
-    layout::page(visit, StatusCode::OK, &title, "", &content)
+    parts::page(visit, StatusCode::OK, &title, "", &content)
 }

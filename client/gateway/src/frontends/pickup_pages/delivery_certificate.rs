@@ -4,7 +4,8 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use maud::{Markup, html};
 
-use super::read_mail::{ReadError, answer, note};
+use super::mail_access::{ReadError, answer};
+use super::parts::note;
 use super::request_context::{MailPageContext, MailState};
 use super::sign_receipt_or_refusal;
 use crate::delivery::evidence;

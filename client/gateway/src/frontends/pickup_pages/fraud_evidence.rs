@@ -2,28 +2,10 @@
 
 use axum::response::Response;
 
-use maud::{Markup, html};
-
-use super::read_mail::{self, ReadError, answer, open};
+use super::mail_access::{self, PROOF, ReadError, answer, open};
 use super::request_context::MailPageContext;
 use super::sign_receipt_or_refusal::{self, DecryptMailError};
 use crate::frontends::http_transfer::download;
-
-const PROOF: &str = "proof.cbor";
-const SEALED_MAIL: &str = "message.fairpost";
-
-/// Download links for both files and the command that verifies them, for the page that reports the fraud.
-pub(super) fn keep(visit: &MailPageContext) -> Markup {
-    html! {
-        h2 { (visit.say("fault-fraud-proof-title")) }
-        p { (visit.say("fault-fraud-proof")) }
-        p { code { "fairpost verify --cluster cluster.trust --mail " (SEALED_MAIL) " " (PROOF) } }
-        ul.files {
-            li { a href=(visit.path("/mail/proof")) download=(PROOF) { (PROOF) } }
-            li { a href=(visit.path("/mail/sealed")) download=(SEALED_MAIL) { (SEALED_MAIL) } }
-        }
-    }
-}
 
 /// `GET /m/LINK/mail/proof`
 pub(super) async fn proof(visit: MailPageContext) -> Response {
@@ -45,7 +27,7 @@ async fn proof_file(visit: &MailPageContext) -> Result<Response, ReadError> {
 
 async fn sealed_file(visit: &MailPageContext) -> Result<Response, ReadError> {
     expect_fraud(visit).await?;
-    read_mail::sealed_file(visit).await
+    mail_access::sealed_file(visit).await
 }
 
 /// There is nothing to keep of a mail that opens.

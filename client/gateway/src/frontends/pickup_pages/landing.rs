@@ -5,9 +5,10 @@ use axum::response::{IntoResponse as _, Redirect, Response};
 use fairpost::{Timestamp, Verdict};
 use maud::{Markup, html};
 
+use super::forms::{self, buttons};
+use super::parts::{self, go, summary};
 use super::request_context::{MailPageContext, MailState};
-use super::{delivery_certificate, layout, second_factor};
-use crate::common::idn::readable;
+use super::{delivery_certificate, layout};
 use crate::common::metrics::{self, RecipientPageEvent};
 use crate::frontends::pages::one_time_codes::{LIFETIME, OneTimeCodes};
 use crate::model::Stage;
@@ -44,7 +45,7 @@ pub(super) async fn answer(
     problem: Option<FormError>,
 ) -> Response {
     match content(visit, problem).await {
-        Ok((title, content)) => layout::page(visit, status, &title, "", &content),
+        Ok((title, content)) => parts::page(visit, status, &title, "", &content),
         Err(error) => layout::failure(&visit.reader, &error),
     }
 }
@@ -66,7 +67,7 @@ async fn content(visit: &MailPageContext, problem: Option<FormError>) -> anyhow:
         (summary(visit))
         @if standing == MailState::Open { p { (visit.say("look-nothing-yet")) } }
         (steps(visit, standing, code.map(|code| code.made), problem.or(bounced)))
-        @if standing == MailState::Open { (super::read_mail::sealed_link(visit)) }
+        @if standing == MailState::Open { (parts::sealed_link(visit)) }
     };
     Ok((title, content))
 }
@@ -83,40 +84,6 @@ fn ended(visit: &MailPageContext, verdict: Verdict) -> (String, Markup) {
     let title = visit.say(&format!("{id}-title"));
     let content = html! { h1 { (title) } p { (visit.say(id)) } (delivery_certificate::link(visit)) };
     (title, content)
-}
-
-/// Sender, recipient and deadline, and an explanation of what accepting means.
-pub(super) fn summary(visit: &MailPageContext) -> Markup {
-    let (texts, delivery, standing) = (&visit.reader.texts, &visit.delivery, visit.standing());
-    let name = visit.mail.as_ref().map_or("", |mail| &mail.options.sender_name);
-    let remaining = texts.remaining(visit.now, delivery.expires);
-    html! {
-        dl {
-            dt { (texts.get("label-from")) }
-            dd {
-                @if !name.is_empty() { bdi { (name) } br; }
-                (readable(delivery.sender.as_str())) " " small { "(" (texts.get("label-verified")) ")" }
-            }
-            dt { (texts.get("label-to")) } dd { (readable(delivery.recipient.as_str())) }
-            dt { (texts.get("label-sent")) } dd { (texts.date(delivery.created)) }
-            @if standing == MailState::Open {
-                dt { (texts.get("label-until")) }
-                dd { (texts.date(delivery.expires)) @if !remaining.is_empty() { " (" (remaining) ")" } }
-            }
-        }
-        @match standing {
-            MailState::Accepted => p { (visit.say("look-read-again")) },
-            MailState::Late => p { (visit.say("look-late-help")) },
-            MailState::Ended(_) => {},
-            MailState::Open => {
-                h2 { (visit.say("look-meaning")) }
-                ul { @for id in ["look-you-read", "look-sender-proves", "look-otherwise"] { li { (visit.say(id)) } } }
-                @if let Some(name) = visit.confirmer().map(|name| visit.pickup.gateway.config.confirmer_label(name)) {
-                    p { (texts.format("confirm-notice", &[("provider", name)])) }
-                }
-            }
-        }
-    }
 }
 
 /// The two steps with the code: before one was sent, and after.
@@ -136,7 +103,7 @@ fn steps(
             h2 { (visit.say("code-first")) }
             @if let Some(problem) = code_problem.or(sending_problem) { p.bad role="alert" { (problem) } }
             p { (visit.say("code-why")) }
-            (second_factor::notice(visit))
+            (forms::notice(visit))
             form method="post" action=(visit.path("/code")) { button { (visit.say("code-send")) } }
         };
     };
@@ -157,39 +124,4 @@ fn steps(
         p.soft { (texts.get("code-missed")) }
         form method="post" action=(visit.path("/code")) { button.second { (texts.get("code-again")) } }
     }
-}
-
-/// The buttons that accept or decline the mail, for a form whose action is `/accept`.
-pub(super) fn buttons(visit: &MailPageContext, standing: MailState) -> Markup {
-    let accept = match standing {
-        MailState::Accepted => "code-read",
-        MailState::Late => "code-ask",
-        _ => "code-accept",
-    };
-    html! {
-        div {
-            button { (visit.say(accept)) }
-            @if standing == MailState::Open { button.second formaction=(visit.path("/refuse")) { (visit.say("code-decline")) } }
-        }
-    }
-}
-
-pub(super) fn hidden(fields: &[(&str, &str)]) -> Markup {
-    html! { @for (name, value) in fields { @if !value.is_empty() { input type="hidden" name=(name) value=(value); } } }
-}
-
-/// A form that retries the same request with the same input.
-pub(super) fn again(visit: &MailPageContext, below: &str, fields: &[(&str, &str)]) -> Markup {
-    html! {
-        form method="post" action=(visit.path(below)) {
-            (hidden(fields))
-            button { (visit.say("fault-try-again")) }
-            a.button.second href=(visit.path("")) { (visit.say("fault-back")) }
-        }
-    }
-}
-
-/// Redirects to another page of this mail.
-pub(super) fn go(visit: &MailPageContext, below: &str) -> Response {
-    Redirect::to(&visit.path(below)).into_response()
 }

@@ -11,7 +11,7 @@ use fairpost_mime::mail_viewer::render::Document;
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 use sha2::{Digest as _, Sha256};
 
-use super::request_context::{LanguageAndBranding, MailPageContext};
+use super::language_and_branding::LanguageAndBranding;
 
 const STYLE: &str = include_str!("style.css");
 const TEXT_STYLE: &str = include_str!("text.css");
@@ -39,17 +39,6 @@ pub(super) static TEXT_POLICY: LazyLock<HeaderValue> = LazyLock::new(|| {
 fn policy(allowed: &str) -> HeaderValue {
     let policy = format!("default-src 'none'; base-uri 'none'; {allowed}");
     HeaderValue::try_from(policy).unwrap_or(HeaderValue::from_static("default-src 'none'"))
-}
-
-/// Renders a page of one mail. `below` is the path under the mail's link to which the language links point.
-pub(super) fn page(
-    visit: &MailPageContext,
-    status: StatusCode,
-    title: &str,
-    below: &str,
-    content: &Markup,
-) -> Response {
-    document(&visit.reader, status, title, &format!("{}{below}", visit.root()), content)
 }
 
 /// An error page that says what is wrong and what to do, and is not about a particular mail.

@@ -15,10 +15,10 @@ use maud::html;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
-use super::request_context::{LanguageAndBranding, MailPageContext};
-use super::{Pickup, landing, layout, second_factor};
+use super::language_and_branding::LanguageAndBranding;
+use super::request_context::MailPageContext;
+use super::{Pickup, forms, layout, parts};
 use crate::frontends::pages::one_time_codes::LIFETIME;
-
 use crate::model::{Obstacle, SecondFactor, random_id};
 use crate::services::oidc::{Callback, LoginError, LoginSecrets, OpenIdProvider, person_name};
 
@@ -66,8 +66,8 @@ pub(super) async fn ask(
         (status, texts.format(id, &facts))
     });
     let Ok(url) = url else {
-        let retry = landing::again(visit, "/accept", &[("code", code)]);
-        return Ok(second_factor::step(visit, problem, &retry));
+        let retry = forms::again(visit, "/accept", &[("code", code)]);
+        return Ok(forms::step(visit, problem, &retry));
     };
     save(
         visit,
@@ -76,7 +76,7 @@ pub(super) async fn ask(
     )
     .await?;
     // A link, since the page's policy lets no form lead to another site.
-    Ok(second_factor::step(
+    Ok(forms::step(
         visit,
         problem,
         &html! { a.button href=(url) { (texts.format("factor-login-button", &facts)) } },
@@ -147,14 +147,14 @@ async fn finish(
     let content = html! {
         h1 { (title) }
         p.note { (signed_in) }
-        (landing::summary(&visit))
+        (parts::summary(&visit))
         form method="post" action=(visit.path("/accept")) {
             input type="hidden" name="code" value=(code);
             input type="hidden" name="factor" value=(ticket);
-            (landing::buttons(&visit, visit.standing()))
+            (forms::buttons(&visit, visit.standing()))
         }
     };
-    Ok(Some(layout::page(&visit, StatusCode::OK, &title, "", &content)))
+    Ok(Some(parts::page(&visit, StatusCode::OK, &title, "", &content)))
 }
 
 /// Returns `Some` if this ticket is that of a completed login for this mail, with the name from the provider, if any.

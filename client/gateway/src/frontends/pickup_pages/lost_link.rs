@@ -16,7 +16,7 @@ use maud::html;
 use serde::Deserialize;
 
 use super::cluster_and_smtp_calls::ReinjectionRoute;
-use super::request_context::LanguageAndBranding;
+use super::language_and_branding::LanguageAndBranding;
 use super::{Pickup, layout};
 use crate::delivery::message::{Message, TextBlock};
 use crate::frontends::pages::one_time_codes::HOUR;

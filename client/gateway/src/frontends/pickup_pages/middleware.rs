@@ -11,7 +11,7 @@ use axum::http::header::{self, HeaderValue};
 use axum::middleware::{self, Next};
 use axum::response::Response;
 
-use super::{Pickup, layout, request_context};
+use super::{Pickup, language_and_branding, layout};
 use crate::frontends::pages::browser_security::{HEADERS, is_foreign};
 
 /// How long an answer may take to begin: longer than a client waits for a cluster.
@@ -30,7 +30,7 @@ pub(super) fn around(router: Router<Arc<Pickup>>, pickup: Arc<Pickup>) -> Router
 
 async fn guard(State(pickup): State<Arc<Pickup>>, request: Request, next: Next) -> Response {
     let reader =
-        request_context::LanguageAndBranding::of(&pickup, request.uri(), request.headers(), None, None);
+        language_and_branding::LanguageAndBranding::of(&pickup, request.uri(), request.headers(), None, None);
     let mut response = if is_foreign(&pickup.settings.url, request.method(), request.headers()) {
         layout::fault(&reader, StatusCode::FORBIDDEN, "fault-elsewhere")
     } else {

@@ -1,11 +1,10 @@
 //! The opened mail: read on the page, downloaded, or delivered to the recipient's mailbox.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use axum::extract::Path;
 use axum::http::StatusCode;
-use axum::http::header::{HeaderValue, REFRESH, RETRY_AFTER, SET_COOKIE};
+use axum::http::header::{HeaderValue, SET_COOKIE};
 use axum::response::{IntoResponse as _, Response};
 use fairpost::spool::Spool;
 use fairpost_mime::mail_viewer::render::{Body as Text, RenderedMail};
@@ -16,16 +15,15 @@ use fairpost_mime::mime;
 use maud::{Markup, html};
 use tokio::task::spawn_blocking;
 
-use super::opened_mails::{self, OpenedMail};
-use super::request_context::{MailPageContext, MailState, no_mail};
-use super::sign_receipt_or_refusal::{self, DecryptMailError};
-use super::{delivery_certificate, fraud_evidence, layout, sessions};
-use crate::frontends::http_transfer::{Download, download};
+use super::mail_access::{ReadError, answer, open, sealed_file};
+use super::opened_mails::OpenedMail;
+use super::parts::{self, note, sealed_link};
+use super::request_context::{MailPageContext, no_mail};
+use super::{delivery_certificate, layout, sessions};
+use crate::frontends::http_transfer::Download;
 use crate::frontends::pages;
 use crate::model::{Task, TimelineEventKind};
 
-/// How long a request waits for a large mail to be decrypted.
-const PATIENCE: Duration = Duration::from_secs(30);
 /// How far into a mail its subject is looked for, to name the download.
 const MAX_HEADER: u64 = 256 << 10;
 
@@ -76,48 +74,6 @@ pub(super) async fn leave(visit: MailPageContext) -> Response {
     response
 }
 
-/// Why there is no mail to show.
-pub(super) enum ReadError {
-    /// The browser has no session.
-    Stranger,
-    /// It is still being decrypted.
-    Preparing,
-    Mail(DecryptMailError),
-}
-
-impl<E: Into<anyhow::Error>> From<E> for ReadError {
-    fn from(error: E) -> Self {
-        Self::Mail(DecryptMailError::Other(error.into()))
-    }
-}
-
-pub(super) fn answer(visit: &MailPageContext, result: Result<Response, ReadError>) -> Response {
-    match result {
-        Ok(response) => response,
-        Err(ReadError::Stranger) => {
-            let form = html! { form method="post" action=(visit.path("/code")) { button { (visit.say("code-send")) } } };
-            note(visit, StatusCode::FORBIDDEN, "fault-identify", &form)
-        }
-        Err(ReadError::Preparing) => {
-            let page = note(visit, StatusCode::SERVICE_UNAVAILABLE, "read-preparing", &html! {});
-            ([(REFRESH, "2"), (RETRY_AFTER, "2")], page).into_response()
-        }
-        Err(ReadError::Mail(DecryptMailError::Gone)) => storage_fault(visit),
-        Err(ReadError::Mail(DecryptMailError::Fraud)) => {
-            tracing::warn!(
-                exchange = visit.delivery.exchange,
-                "sender fraud: the decrypted content differs from what the sender signed"
-            );
-            note(visit, StatusCode::OK, "fault-fraud", &fraud_evidence::keep(visit))
-        }
-        Err(ReadError::Mail(DecryptMailError::Other(error))) => layout::failure(&visit.reader, &error),
-    }
-}
-
-pub(super) fn storage_fault(visit: &MailPageContext) -> Response {
-    note(visit, StatusCode::INTERNAL_SERVER_ERROR, "fault-storage", &html! {})
-}
-
 /// A failure must not stand alone on the sender's certificate once the recipient has got the mail.
 async fn record_display(visit: &MailPageContext) -> crate::storage::store::Result<()> {
     let (store, exchange) = (&visit.pickup.gateway.store, &visit.delivery.exchange);
@@ -129,21 +85,6 @@ async fn record_display(visit: &MailPageContext) -> crate::storage::store::Resul
         }
     }
     Ok(())
-}
-
-/// A page with a single message.
-pub(super) fn note(visit: &MailPageContext, status: StatusCode, id: &str, more: &Markup) -> Response {
-    let title = visit.say(&format!("{id}-title"));
-    layout::page(visit, status, &title, "", &html! { h1 { (title) } p { (visit.say(id)) } (more) })
-}
-
-/// The decrypted mail, if the browser has a session.
-pub(super) async fn open(visit: &MailPageContext) -> Result<Arc<OpenedMail>, ReadError> {
-    if !visit.may_read().await? {
-        return Err(ReadError::Stranger);
-    }
-    let opened = tokio::time::timeout(PATIENCE, opened_mails::open(visit)).await;
-    opened.map_err(|_| ReadError::Preparing)?.map_err(ReadError::Mail)
 }
 
 /// Applies `work` to the structure of the opened mail, on a thread that may block. None if the mail can't be shown.
@@ -165,7 +106,7 @@ async fn whole_page(visit: &MailPageContext) -> Result<Response, ReadError> {
     let (Some(rendered), Some(outline)) = (rendered, &mail.structure) else {
         let content =
             html! { h1 { (&no_subject) } p.note { (visit.say("read-unreadable")) } (keep(visit, &mail)) };
-        return Ok(layout::page(visit, StatusCode::OK, &no_subject, "/mail", &content));
+        return Ok(parts::page(visit, StatusCode::OK, &no_subject, "/mail", &content));
     };
     let subject = &outline.heading.subject;
     let subject = if subject.is_empty() { &no_subject } else { subject };
@@ -178,7 +119,7 @@ async fn whole_page(visit: &MailPageContext) -> Result<Response, ReadError> {
         (files(visit, &outline.files, &rendered))
         (keep(visit, &mail))
     };
-    Ok(layout::page(visit, StatusCode::OK, subject, "/mail", &content))
+    Ok(parts::page(visit, StatusCode::OK, subject, "/mail", &content))
 }
 
 fn body(visit: &MailPageContext, outline: &MailStructure, rendered: &RenderedMail) -> Markup {
@@ -281,23 +222,6 @@ fn can_be_mailed(visit: &MailPageContext, mail: &OpenedMail) -> bool {
     visit.mail.is_none() || mail.content.len() <= visit.pickup.gateway.config.max_bytes_by_mail()
 }
 
-pub(super) fn sealed_link(visit: &MailPageContext) -> Markup {
-    html! {
-        p.soft { a href=(visit.path("/sealed")) { (visit.say("look-sealed")) } br; (visit.say("look-sealed-help")) }
-    }
-}
-
-pub(super) async fn sealed_file(visit: &MailPageContext) -> Result<Response, ReadError> {
-    // Once it is accepted, the key exists that opens it.
-    if visit.standing() != MailState::Open && !visit.may_read().await? {
-        return Err(ReadError::Stranger);
-    }
-    let file = sign_receipt_or_refusal::sealed_file(&visit.pickup, &visit.delivery)
-        .await
-        .map_err(ReadError::Mail)?;
-    Ok(download(&visit.headers, "message.fairpost", "application/octet-stream", file).await?)
-}
-
 async fn framed(visit: &MailPageContext) -> Result<Response, ReadError> {
     let texts = visit.reader.texts.clone();
     Ok(match with_outline(open(visit).await?, move |outline| outline.frame(&texts)).await? {
@@ -340,7 +264,7 @@ async fn attachment(visit: &MailPageContext, number: &str) -> Result<Response, R
 async fn send(visit: &MailPageContext) -> Result<Response, ReadError> {
     let mail = open(visit).await?;
     if !can_be_mailed(visit, &mail) {
-        return Ok(super::landing::go(visit, "/mail"));
+        return Ok(parts::go(visit, "/mail"));
     }
     let mail = spawn_blocking(move || Spool::of(mail.content.clone())).await??;
     let (status, message) = match visit

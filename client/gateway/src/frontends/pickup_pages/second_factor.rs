@@ -9,14 +9,13 @@
 use axum::http::StatusCode;
 use axum::response::Response;
 use fairpost::authentication::Authentication;
-use maud::{Markup, html};
+use maud::html;
 
-use super::accept_or_decline::DecisionForm;
+use super::forms::{self, DecisionForm, step};
+use super::login;
 use super::request_context::{MailPageContext, MailState};
-use super::{landing, layout, login};
 use crate::common::metrics;
 use crate::delivery::evidence;
-use crate::delivery::message::factor_notice;
 use crate::frontends::pages::one_time_codes::{CodeCheck, IssueResult, OneTimeCodes};
 use crate::model::{Obstacle, SecondFactor, TimelineEventKind, is_same_passphrase};
 use crate::services::sms::SmsFailure;
@@ -131,7 +130,7 @@ fn ask(
             input #factor .phrase[!is_sms] name="factor" maxlength="300" required autofocus autocapitalize="none" spellcheck="false"
                 inputmode=[is_sms.then_some("numeric")] autocomplete=(if is_sms { "one-time-code" } else { "off" })
                 aria-describedby=[problem.as_ref().map(|_| "problem")];
-            (landing::buttons(visit, standing))
+            (forms::buttons(visit, standing))
         }
         @if is_sms {
             form method="post" action=(visit.path("/accept")) {
@@ -141,26 +140,4 @@ fn ask(
         }
     };
     step(visit, problem, &content)
-}
-
-/// The page of the second factor, around `content`.
-pub(super) fn step(
-    visit: &MailPageContext,
-    problem: Option<(StatusCode, String)>,
-    content: &Markup,
-) -> Response {
-    let (title, (status, problem)) = (visit.say("factor-title"), problem.unzip());
-    let content = html! {
-        h1 { (title) }
-        (notice(visit))
-        @if let Some(problem) = problem { p.bad #problem role="alert" { (problem) } }
-        (content)
-    };
-    layout::page(visit, status.unwrap_or(StatusCode::OK), &title, "", &content)
-}
-
-/// Says which factor the mail needs.
-pub(super) fn notice(visit: &MailPageContext) -> Markup {
-    let (config, texts) = (&visit.pickup.gateway.config, &visit.reader.texts);
-    html! { @if let Some(factor) = visit.factor() { p { (factor_notice(config, texts, &visit.delivery.sender, factor)) } } }
 }

@@ -4,11 +4,11 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use maud::{Markup, PreEscaped, html};
 
-use super::drafts::Version;
+use super::draft_state::{self, Version};
 use super::form::{FormView, Problem};
 use super::upload::Room;
 use super::visit::User;
-use super::{deadline, drafts, layout, letter, send, send_again};
+use super::{deadline, layout, letter, send_again};
 use crate::storage::store::portal_drafts::{Draft, DraftFile};
 
 /// Works without the database too, since this page may hold the only copy of the text.
@@ -19,12 +19,12 @@ pub(super) async fn render(
     version: &Version,
     problems: &[Problem],
 ) -> Response {
-    let files = match drafts::own(user, &draft.id).await {
+    let files = match draft_state::own(user, &draft.id).await {
         Ok(own) => user.store().draft_files(&own.id).await.unwrap_or_default(),
         Err(_) => Vec::new(),
     };
     let room = Room::of(user, &files).await.unwrap_or_else(|_| Room::in_mail(user, &files));
-    let sent = send::sent_mails(user, draft).await.unwrap_or_default();
+    let sent = draft_state::sent_mails(user, draft).await.unwrap_or_default();
     let form = FormView { visit: user, fields: &draft.fields, problems };
     let (title, path) = (user.say("portal-new"), format!("/drafts/{}", draft.id));
     let senders: Vec<_> =
@@ -32,7 +32,7 @@ pub(super) async fn render(
     let content = html! {
         .heading { h1 { (title) } }
         (form.summary())
-        (send::partly_sent(user, &sent))
+        (draft_state::partly_sent(user, &sent))
         @for warning in send_again::warnings(user, &draft.fields) { p.warning { (warning) } }
         // The Enter key presses a form's first button.
         button.default form="compose" tabindex="-1" aria-hidden="true" {}

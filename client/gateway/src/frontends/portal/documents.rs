@@ -5,7 +5,7 @@ use axum::extract::Path;
 use fairpost::{Span, Timestamp};
 use maud::{Markup, html};
 
-use super::mail;
+use super::search;
 use super::visit::{Answer, Failure, User};
 use crate::config::{MAX_ATTACHED_BYTES, MAX_BYTES};
 use crate::delivery::evidence;
@@ -173,7 +173,7 @@ pub(super) async fn download(
     Extension(user): Extension<User>,
     Path((id, kind)): Path<(String, String)>,
 ) -> Answer {
-    let (mail, gateway, files) = (mail::visible(&user, &id).await?, user.gateway(), user.store().files());
+    let (mail, gateway, files) = (search::visible(&user, &id).await?, user.gateway(), user.store().files());
     let delayed = |error: anyhow::Error| {
         tracing::warn!("cannot create a delivery certificate now: {error:#}");
         Failure::NotReady

@@ -9,65 +9,18 @@ use axum::http::StatusCode;
 use fairpost::Timestamp;
 use maud::html;
 
+use super::draft_state::{MAX_DRAFTS, Version, find, is_editable, own};
 use super::form::{self, Problem};
+use super::letter::blank;
 use super::upload::Upload;
 use super::visit::{Answer, Failure, User, redirect};
-use super::{compose_page, layout, letter, send, session};
+use super::{compose_page, layout, send};
 use crate::model::{display_line, random_id};
-use crate::storage::store::portal_drafts::{Draft, Progress, draft_file_name};
-
-pub(super) const MAX_DRAFTS: i64 = 50;
-
-/// The stored fields that a form stands on.
-pub(super) struct Version {
-    /// Their digest. Unlike the draft's revision it ignores the files, which no form replaces.
-    pub(super) base: String,
-    /// The digest of the fields that were saved since.
-    pub(super) newer: Option<String>,
-}
-
-impl Version {
-    pub(super) fn of(draft: &Draft) -> Self {
-        let fields = draft.fields.0.iter().filter(|(_, value)| !value.is_empty());
-        let parts: Vec<&str> = fields.flat_map(|(name, value)| [name.as_str(), value.as_str()]).collect();
-        Self { base: session::digest(&parts), newer: None }
-    }
-}
+use crate::storage::store::portal_drafts::{Draft, draft_file_name};
 
 pub(super) async fn new(Extension(user): Extension<User>) -> Answer {
     user.require_sender()?;
     Ok(redirect(&user.link_with(&format!("/drafts/{}", random_id()), &[])))
-}
-
-/// The user's draft with this id; `None` if the id is still free.
-async fn find(user: &User, id: &str) -> Result<Option<Draft>, Failure> {
-    if id.len() != 32 || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Err(Failure::NotFound);
-    }
-    match user.store().draft(id).await? {
-        Some(draft) if draft.author != user.address => Err(Failure::NotFound),
-        draft => Ok(draft),
-    }
-}
-
-pub(super) async fn own(user: &User, id: &str) -> Result<Draft, Failure> {
-    find(user, id).await?.ok_or(Failure::NotFound)
-}
-
-pub(super) fn is_editable(user: &User, draft: &Draft) -> bool {
-    !draft.is_sent && draft.lease < user.now
-}
-
-pub(super) fn blank(user: &User, id: String) -> Draft {
-    Draft {
-        id,
-        author: user.address.clone(),
-        changed: Timestamp::EPOCH,
-        lease: Timestamp::EPOCH,
-        is_sent: false,
-        fields: letter::defaults(user, user.mailbox(user.query.get("mailbox")).unwrap_or(&user.address)),
-        progress: Progress::default(),
-    }
 }
 
 pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {

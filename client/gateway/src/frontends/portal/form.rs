@@ -6,13 +6,9 @@ use axum::http::header::CONTENT_TYPE;
 use maud::{Markup, html};
 use url::form_urlencoded;
 
-use super::upload::Upload;
+use super::upload::{MAX_BYTES, MAX_FIELDS, Upload};
 use super::visit::{Failure, Visit};
 use crate::storage::store::portal_drafts::Fields;
-
-/// The limits on a form without its files.
-pub(super) const MAX_BYTES: usize = 2_000_000;
-pub(super) const MAX_FIELDS: usize = 40;
 
 /// A field's name, which is empty for the whole form, and what is wrong with it.
 pub(super) type Problem = (String, String);

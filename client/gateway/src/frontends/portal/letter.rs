@@ -8,7 +8,7 @@ use tokio::task::spawn_blocking;
 
 use super::form::Problem;
 use super::visit::{Failure, User};
-use super::{deadline, send};
+use super::{deadline, draft_state};
 use crate::delivery::certify_mail::{
     self, LetterFile, Mailbox, Preview, RequestedOptions, SubmissionRejection, SubmittedMail,
 };
@@ -18,7 +18,7 @@ use crate::model::{
     DelayAfterSubmission, SecondFactor, WaivedAuthFactor, display_line, domain, is_same, read_address_list,
 };
 use crate::storage::files::SpooledBuffer;
-use crate::storage::store::portal_drafts::{Draft, DraftFile, Fields, draft_file_name};
+use crate::storage::store::portal_drafts::{Draft, DraftFile, Fields, Progress, draft_file_name};
 
 const MAX_RECIPIENTS: usize = 100;
 const MAX_COPIES: usize = 10;
@@ -64,7 +64,7 @@ impl Letter {
             Ok(people) => people,
             Err(problems) => return Ok(Err(problems)),
         };
-        let sent = send::sent_mails(user, draft).await?;
+        let sent = draft_state::sent_mails(user, draft).await?;
         recipients.retain(|recipient| !sent.iter().any(|mail| is_same(&mail.recipient, recipient)));
         let (subject, language) =
             (line(fields, "subject"), user.gateway().texts.get(fields.get("language")).code().to_owned());
@@ -262,4 +262,16 @@ pub(super) fn explain(user: &User, recipient: &Address, rejection: &SubmissionRe
     let variables =
         [("recipient", recipient.as_str()), ("limit", &days), ("size", &size), ("reason", &reason)];
     (field.to_owned(), user.texts.format(id, &variables))
+}
+
+pub(super) fn blank(user: &User, id: String) -> Draft {
+    Draft {
+        id,
+        author: user.address.clone(),
+        changed: Timestamp::EPOCH,
+        lease: Timestamp::EPOCH,
+        is_sent: false,
+        fields: defaults(user, user.mailbox(user.query.get("mailbox")).unwrap_or(&user.address)),
+        progress: Progress::default(),
+    }
 }

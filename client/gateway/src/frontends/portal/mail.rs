@@ -10,6 +10,7 @@ use maud::{Markup, html};
 
 use super::documents::Documents;
 use super::form::{self, FormView, Problem};
+use super::search::visible;
 use super::visit::{Answer, Failure, User, link, redirect};
 use super::{layout, send_again, timeline};
 use crate::common::idn::readable;
@@ -19,18 +20,6 @@ use crate::model::{
 };
 use crate::storage::store::portal_drafts::Fields;
 use crate::storage::store::staff_actions::StaffAction;
-
-/// The mail of this exchange, if the user may see and handle it.
-pub(super) async fn visible(user: &User, exchange: &str) -> Result<Mail, Failure> {
-    if !exchange.bytes().all(|byte| byte.is_ascii_hexdigit()) {
-        return Err(Failure::NotFound);
-    }
-    user.store()
-        .mail_by_exchange(exchange)
-        .await?
-        .filter(|mail| user.scopes().iter().any(|scope| scope.owns(&mail.sender)))
-        .ok_or(Failure::NotFound)
-}
 
 fn back_to(mail: &Mail, done: &str) -> Response {
     redirect(&link(&format!("/mails/{}", mail.exchange), &[("done", done)]))

@@ -3,7 +3,7 @@
 //! | module | its job |
 //! |---|---|
 //! | `sign_in`, `openid`, `session` | signs users in by a mailed code or OpenID Connect, and recognizes them |
-//! | `drafts`, `compose_page`, `upload` | saves what is typed and attached |
+//! | `drafts`, `draft_state`, `compose_page`, `upload` | saves what is typed and attached |
 //! | `letter`, `deadline`, `send` | turns a draft into submissions, and certifies them once |
 //! | `preview`, `doubts` | shows them before that, with warnings |
 //! | `search`, `list`, `export` | the sent mails, also as CSV and as a ZIP file of certificates |
@@ -22,6 +22,7 @@ mod compose_page;
 mod deadline;
 mod documents;
 mod doubts;
+mod draft_state;
 mod drafts;
 mod export;
 mod form;
@@ -32,11 +33,13 @@ mod mail;
 mod openid;
 mod own_letter;
 mod preview;
+mod request_guard;
 mod search;
 mod send;
 mod send_again;
 mod session;
 mod sign_in;
+mod sign_in_page;
 mod stored_letter;
 #[cfg(test)]
 mod tests;
@@ -93,7 +96,7 @@ fn routes(portal: Arc<Portal>) -> Router {
         .route("/oidc/logout/{domain}", post(openid::back_channel_logout))
         .fallback(async || visit::Failure::NotFound)
         .method_not_allowed_fallback(async || visit::Failure::NotFound)
-        .layer(middleware::from_fn_with_state(portal, visit::guard))
+        .layer(middleware::from_fn_with_state(portal, request_guard::guard))
         .layer(middleware::map_request(crate::frontends::http_transfer::drain_unread_body))
 }
 

@@ -18,7 +18,7 @@ use fairpost::Address;
 use serde::{Deserialize, Serialize};
 
 use super::visit::{Answer, Failure, Visit, local_path, redirect};
-use super::{form, session, sign_in};
+use super::{form, session, sign_in_page};
 use crate::model::{domain, random_id};
 use crate::services::oidc::{Callback, Claims, LoginError, LoginSecrets, person_name};
 use crate::storage::store::portal_drafts::Fields;
@@ -63,7 +63,7 @@ fn failed(visit: &Visit, domain: &str, fields: &Fields, error: &LoginError) -> R
         LoginError::OtherPerson(_) => (StatusCode::FORBIDDEN, "portal-login-refused"),
         _ => (StatusCode::SERVICE_UNAVAILABLE, "portal-login-unavailable"),
     };
-    sign_in::page(visit, status, fields, Some(visit.say(id)))
+    sign_in_page::page(visit, status, fields, Some(visit.say(id)))
 }
 
 pub(super) async fn callback(Extension(visit): Extension<Arc<Visit>>, Path(domain): Path<String>) -> Answer {
@@ -73,7 +73,7 @@ pub(super) async fn callback(Extension(visit): Extension<Arc<Visit>>, Path(domai
     let login = login.and_then(|json| serde_json::from_slice::<Login>(&json).ok());
     let login = login.filter(|login| login.domain == domain && login.state == visit.query.get("state"));
     let fields = Fields(login.iter().map(|login| ("next".to_owned(), login.next.clone())).collect());
-    let refuse = |id| Ok(sign_in::page(&visit, StatusCode::FORBIDDEN, &fields, Some(visit.say(id))));
+    let refuse = |id| Ok(sign_in_page::page(&visit, StatusCode::FORBIDDEN, &fields, Some(visit.say(id))));
     let (Some(login), Ok(Query(answer))) = (login, Query::<Callback>::try_from_uri(&visit.uri)) else {
         return refuse("portal-login-invalid");
     };
@@ -104,7 +104,7 @@ pub(super) async fn callback(Extension(visit): Extension<Arc<Visit>>, Path(domai
 }
 
 fn user_of(claims: &Claims, own_domain: &str) -> Result<Address, LoginError> {
-    let user = text(claims, "email").filter(|text| !text.contains('<')).and_then(sign_in::user_address);
+    let user = text(claims, "email").filter(|text| !text.contains('<')).and_then(sign_in_page::user_address);
     user.filter(|user| domain(user) == own_domain).ok_or_else(|| LoginError::OtherPerson("email".to_owned()))
 }
 

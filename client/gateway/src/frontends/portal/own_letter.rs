@@ -8,25 +8,16 @@ use axum::http::StatusCode;
 use maud::html;
 use tokio::task::spawn_blocking;
 
-use super::stored_letter::{Outline, StoredLetter};
+use super::stored_letter::{StoredLetter, open, read};
 use super::visit::{Answer, Failure, User};
-use super::{documents, layout, mail, send_again};
+use super::{documents, layout, search, send_again};
 use crate::common::idn::readable;
 use crate::frontends::http_transfer::{self, Download};
-use crate::model::{Mail, sender_label};
+use crate::model::sender_label;
 use crate::storage::files::SpooledBuffer;
 
-async fn open(user: &User, mail: &Mail) -> Result<StoredLetter, Failure> {
-    Box::pin(StoredLetter::open(user.gateway(), mail)).await?.ok_or(Failure::NotFound)
-}
-
-pub(super) async fn read(user: &User, mail: &Mail) -> Result<(StoredLetter, Outline), Failure> {
-    let mut letter = open(user, mail).await?;
-    Ok(spawn_blocking(move || letter.outline().map(|outline| (letter, outline))).await??)
-}
-
 pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
-    let (mail, path) = (mail::visible(&user, &id).await?, format!("/mails/{id}"));
+    let (mail, path) = (search::visible(&user, &id).await?, format!("/mails/{id}"));
     let ((_, outline), title) = (read(&user, &mail).await?, layout::title(&user, &mail));
     let facts = [
         ("label-from", sender_label(&mail.sender, &mail.options)),
@@ -60,7 +51,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
 }
 
 pub(super) async fn whole(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
-    let mail = mail::visible(&user, &id).await?;
+    let mail = search::visible(&user, &id).await?;
     let StoredLetter { mut content, start } = open(&user, &mail).await?;
     let (name, size) =
         (documents::file_name(&user, &mail, "letter", "eml"), content.size()?.saturating_sub(start));
@@ -73,7 +64,7 @@ pub(super) async fn file(
     Extension(user): Extension<User>,
     Path((id, number)): Path<(String, String)>,
 ) -> Answer {
-    let (mut letter, outline) = read(&user, &mail::visible(&user, &id).await?).await?;
+    let (mut letter, outline) = read(&user, &search::visible(&user, &id).await?).await?;
     let part = number.parse().ok().and_then(|number| outline.files.into_iter().nth(number));
     let part = part.ok_or(Failure::NotFound)?;
     let decode = move || io::Result::Ok((SpooledBuffer::of(letter.decode(&part)?)?, part.name));

@@ -6,17 +6,17 @@ use axum::http::StatusCode;
 use fairpost::Address;
 use maud::{Markup, html};
 
-use super::drafts::Version;
+use super::draft_state::{self, Version};
 use super::letter::Letter;
 use super::visit::{Answer, User, redirect};
-use super::{compose_page, deadline, doubts, drafts, layout, mail, send};
+use super::{compose_page, deadline, doubts, layout, mail};
 use crate::delivery::certify_mail::Preview;
 use crate::delivery::message::{RecipientInvitationMail, TextBlock};
 use crate::storage::files::SpooledBuffer;
 
 pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
-    let (draft, path) = (drafts::own(&user, &id).await?, format!("/drafts/{id}"));
-    if !drafts::is_editable(&user, &draft) {
+    let (draft, path) = (draft_state::own(&user, &id).await?, format!("/drafts/{id}"));
+    if !draft_state::is_editable(&user, &draft) {
         return Ok(redirect(&path));
     }
     let letter = match Box::pin(Letter::read(&user, &draft)).await? {
@@ -32,7 +32,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
             .await);
         }
     };
-    let (sent, title) = (send::sent_mails(&user, &draft).await?, user.say("portal-review"));
+    let (sent, title) = (draft_state::sent_mails(&user, &draft).await?, user.say("portal-review"));
     let recipients: Vec<_> =
         letter.recipients.iter().map(|(address, _)| crate::common::idn::readable(address.as_str())).collect();
     let mut facts = vec![("label-from", letter.sender.to_string()), ("label-to", recipients.join("\n"))];
@@ -43,7 +43,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     let content = html! {
         .heading { h1 { (title) } }
         @if user.query.filled("changed").is_some() { p.alert role="alert" { (user.say("portal-changed")) } }
-        (send::partly_sent(&user, &sent))
+        (draft_state::partly_sent(&user, &sent))
         @for doubt in &doubts { p.warning { (doubt) } }
         .columns {
             div {

@@ -79,3 +79,15 @@ impl Search {
         Ok(Found { marked: user.store().needing_attention(&mails).await?, mails, next })
     }
 }
+
+/// The mail of this exchange, if the user may see and handle it.
+pub(super) async fn visible(user: &User, exchange: &str) -> Result<Mail, Failure> {
+    if !exchange.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Err(Failure::NotFound);
+    }
+    user.store()
+        .mail_by_exchange(exchange)
+        .await?
+        .filter(|mail| user.scopes().iter().any(|scope| scope.owns(&mail.sender)))
+        .ok_or(Failure::NotFound)
+}

@@ -14,15 +14,15 @@ use axum::extract::{Path, Request};
 use axum::http::header::REFRESH;
 use axum::http::{HeaderValue, StatusCode};
 use fairpost::Span;
-use maud::{Markup, html};
+use maud::html;
 use tokio::time::{sleep, timeout};
 
+use super::draft_state::{self, sent_mails};
 use super::form::{self, Problem};
 use super::letter::Letter;
 use super::visit::{Answer, Failure, User, redirect};
-use super::{deadline, drafts, layout, list};
+use super::{deadline, layout, list};
 use crate::delivery::certify_mail::certify;
-use crate::model::Mail;
 use crate::storage::store::portal_drafts::Draft;
 
 const LEASE: Span = Span::from_seconds(60);
@@ -37,7 +37,7 @@ pub(super) async fn send(
     request: Request,
 ) -> Answer {
     let (fields, _) = form::read(request).await?;
-    let (draft, lease) = (drafts::own(&user, &id).await?, fairpost::now().plus(LEASE));
+    let (draft, lease) = (draft_state::own(&user, &id).await?, fairpost::now().plus(LEASE));
     if fields.get("revision") != draft.changed.millis().to_string() {
         return Ok(redirect(&format!("/drafts/{id}/preview?changed=1")));
     }
@@ -45,7 +45,7 @@ pub(super) async fn send(
     if deadline::is_short(&user, &draft.fields) && fields.filled("short").is_none() {
         return Ok(redirect(&format!("/drafts/{id}/preview")));
     }
-    if drafts::is_editable(&user, &draft) && user.store().lease_draft(&draft, lease).await? {
+    if draft_state::is_editable(&user, &draft) && user.store().lease_draft(&draft, lease).await? {
         // The outcome is stored with the draft.
         let _ = timeout(WAIT, tokio::spawn(run(user, Draft { lease, ..draft }))).await;
     }
@@ -111,20 +111,6 @@ async fn certify_all(user: &User, draft: &mut Draft) -> Result<Vec<Problem>, Fai
         user.store().save_draft_progress(draft).await?;
     }
     Ok(Vec::new())
-}
-
-/// The mails that were made of this draft, as far as the user may still see them.
-pub(super) async fn sent_mails(user: &User, draft: &Draft) -> Result<Vec<Mail>, Failure> {
-    let ids: Vec<&str> = draft.progress.mails.iter().map(String::as_str).collect();
-    let mut mails = user.store().mails_by_id(&ids).await?;
-    mails.retain(|mail| user.owns(&mail.sender));
-    mails.sort_by_key(|mail| mail.created);
-    Ok(mails)
-}
-
-pub(super) fn partly_sent(user: &User, sent: &[Mail]) -> Markup {
-    let recipients = sent.iter().map(|mail| mail.recipient.as_str()).collect::<Vec<_>>().join(", ");
-    html! { @if !sent.is_empty() { p.note { (user.say_with("portal-partly-sent", "recipients", recipients)) } } }
 }
 
 /// The page of a draft that is being sent, or was.

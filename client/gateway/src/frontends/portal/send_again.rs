@@ -11,11 +11,11 @@ use axum::http::StatusCode;
 use maud::{Markup, html};
 use tokio::task::spawn_blocking;
 
-use super::drafts::{self, MAX_DRAFTS};
-use super::stored_letter::{Outline, Part, StoredLetter};
+use super::draft_state::{self, MAX_DRAFTS};
+use super::stored_letter::{self, Outline, Part, StoredLetter};
 use super::upload::{MAX_FILES, Room};
 use super::visit::{Answer, Failure, User, redirect};
-use super::{deadline, layout, letter, mail, own_letter};
+use super::{deadline, layout, letter, search};
 use crate::common::idn::readable;
 use crate::model::{Mail, SecondFactor, random_id, reference};
 use crate::storage::store::portal_drafts::{Draft, Fields};
@@ -42,10 +42,10 @@ pub(super) fn warnings(user: &User, fields: &Fields) -> Vec<String> {
 }
 
 pub(super) async fn create(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
-    let mail = mail::visible(&user, &id).await?;
+    let mail = search::visible(&user, &id).await?;
     user.require_sender()?;
-    let (letter, outline) = own_letter::read(&user, &mail).await?;
-    let (draft, fields) = (drafts::blank(&user, random_id()), fields(&user, &mail, &outline));
+    let (letter, outline) = stored_letter::read(&user, &mail).await?;
+    let (draft, fields) = (letter::blank(&user, random_id()), fields(&user, &mail, &outline));
     let outcome = Box::pin(fill(&user, &draft, fields, letter, outline.files)).await;
     if outcome != Ok(None) {
         user.store().discard_draft(&draft).await?;
@@ -90,7 +90,7 @@ async fn fill(
             return Err(Failure::NotFound);
         }
     }
-    let filled = Draft { fields, ..drafts::own(user, &draft.id).await? };
+    let filled = Draft { fields, ..draft_state::own(user, &draft.id).await? };
     store.save_draft(&filled, MAX_DRAFTS).await?.then_some(None).ok_or(Failure::NotFound)
 }
 

@@ -1,4 +1,4 @@
-//! The sign-in page, and signing in with a mailed code.
+//! The routes for signing in, and the mailed code.
 //!
 //! The limits on sent and wrong codes are those of the pickup pages. Since this code opens all of a sender's mails, and
 //! anybody can ask for one, it has nine digits, and starts one session, in the browser that asked.
@@ -9,11 +9,12 @@ use axum::Extension;
 use axum::extract::Request;
 use axum::http::StatusCode;
 use axum::response::Response;
-use fairpost::{Address, Span, address};
+use fairpost::{Address, Span};
 use maud::html;
 use rand::Rng as _;
 
 use super::form::{self, FormView};
+use super::sign_in_page::{page, user_address};
 use super::visit::{Answer, Failure, Visit};
 use super::{layout, openid, session};
 use crate::delivery::message::{Message, TextBlock};
@@ -28,29 +29,6 @@ const REPEAT: Span = Span::from_seconds(60);
 
 pub(super) async fn show(Extension(visit): Extension<Arc<Visit>>) -> Response {
     page(&visit, StatusCode::OK, &visit.query, None)
-}
-
-pub(super) fn page(visit: &Visit, status: StatusCode, fields: &Fields, problem: Option<String>) -> Response {
-    let problems = Vec::from_iter(problem.map(|problem| ("address".to_owned(), problem)));
-    let form = FormView { visit, fields, problems: &problems };
-    let has_choice = visit.gateway().config.portal.as_ref().is_some_and(|portal| portal.has_choice());
-    let content = html! {
-        p.soft { (visit.say("portal-sign-in-intro")) }
-        form method="post" action="/sign-in" {
-            (form.hidden("next"))
-            (form.input("address", "email", "portal-address", None))
-            .actions {
-                button { (visit.say("portal-continue")) }
-                @if has_choice { button.second name="method" value="code" { (visit.say("portal-use-code")) } }
-            }
-        }
-    };
-    layout::dialog(visit, status, "portal-sign-in", &content)
-}
-
-/// An address in the form in which the portal's tables have it.
-pub(super) fn user_address(typed: &str) -> Option<Address> {
-    address::read(&typed.to_ascii_lowercase()).ok()
 }
 
 pub(super) async fn begin(Extension(visit): Extension<Arc<Visit>>, request: Request) -> Answer {

@@ -12,8 +12,8 @@ use mail_parser::decoders::html::html_to_text;
 use tokio::sync::Semaphore;
 use tokio::task::spawn_blocking;
 
-use super::form::MAX_BYTES;
-use super::upload::file_name;
+use super::upload::{MAX_BYTES, file_name};
+use super::visit::{Failure, User};
 use crate::delivery::gateway::Gateway;
 use crate::model::{Mail, Stage};
 use crate::storage::files::SpooledBuffer;
@@ -142,4 +142,13 @@ fn unnamed(media_type: &str, number: usize) -> String {
         other => mime_guess::get_mime_extensions_str(other).and_then(|known| known.first()),
     };
     format!("attachment-{number}.{}", extension.unwrap_or(&"bin"))
+}
+
+pub(super) async fn open(user: &User, mail: &Mail) -> Result<StoredLetter, Failure> {
+    Box::pin(StoredLetter::open(user.gateway(), mail)).await?.ok_or(Failure::NotFound)
+}
+
+pub(super) async fn read(user: &User, mail: &Mail) -> Result<(StoredLetter, Outline), Failure> {
+    let mut letter = open(user, mail).await?;
+    Ok(spawn_blocking(move || letter.outline().map(|outline| (letter, outline))).await??)
 }

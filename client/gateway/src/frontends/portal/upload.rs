@@ -13,12 +13,14 @@ use futures::{StreamExt as _, stream};
 use multer::{Field, Multipart};
 use tokio::task::spawn_blocking;
 
-use super::form::{MAX_BYTES, MAX_FIELDS};
 use super::visit::{Failure, User};
 use crate::delivery::certify_mail::{quota_left, room_for_files};
 use crate::model::{display_line, domain};
 use crate::storage::store::portal_drafts::{Draft, DraftFile, Fields};
 
+/// The limits on a form without its files.
+pub(super) const MAX_BYTES: usize = 2_000_000;
+pub(super) const MAX_FIELDS: usize = 40;
 pub(super) const MAX_FILES: usize = 100;
 const MAX_NAME_CHARS: usize = 220;
 /// The files of a mail that is too small to count towards the quota.

@@ -1,28 +1,22 @@
-//! The context of a request, and the middleware that builds it and secures the response.
+//! The context of a request.
 
 use std::ops::Deref;
 use std::sync::Arc;
 
-use axum::extract::{Request, State};
-use axum::http::header::{self, HeaderMap, HeaderValue};
-use axum::http::{StatusCode, Uri};
-use axum::middleware::Next;
+use axum::http::Uri;
+use axum::http::header::{self, HeaderMap};
 use axum::response::{IntoResponse, Redirect, Response};
 use fairpost::{Address, Timestamp};
 use url::form_urlencoded;
 
-use super::{Portal, form, layout, session};
+use super::Portal;
 use crate::common::i18n::LocalizedTexts;
 use crate::delivery::brand::Brand;
 use crate::delivery::gateway::Gateway;
-use crate::frontends::pages::browser_security::{HEADERS, is_foreign};
 use crate::model::{AddressOrDomain, domain, is_same};
 use crate::storage::store::Store;
 use crate::storage::store::portal_drafts::Fields;
 use crate::storage::store::portal_sessions::PortalSession;
-
-const LANGUAGE_COOKIE: &str = "language";
-const YEAR_SECONDS: u64 = 365 * 86_400;
 
 /// A request by anybody.
 #[derive(Clone)]
@@ -48,7 +42,7 @@ pub(super) struct User {
     pub(super) is_manager: bool,
 }
 
-/// Why a request gets an error page, which [`guard`] renders.
+/// Why a request gets an error page, which `request_guard` renders.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
     NotFound,
@@ -72,21 +66,6 @@ impl<E: Into<anyhow::Error>> From<E> for Failure {
 impl IntoResponse for Failure {
     fn into_response(self) -> Response {
         axum::Extension(self).into_response()
-    }
-}
-
-impl Failure {
-    fn page(self, visit: &Visit) -> Response {
-        let (status, id) = match self {
-            Self::NotFound => (StatusCode::NOT_FOUND, "portal-not-found"),
-            Self::NotSender => (StatusCode::FORBIDDEN, "portal-bad-sender"),
-            Self::NotReady => (StatusCode::SERVICE_UNAVAILABLE, "portal-not-ready"),
-            Self::BadForm => (StatusCode::BAD_REQUEST, "portal-bad-form"),
-            Self::TooLarge => (StatusCode::PAYLOAD_TOO_LARGE, "portal-form-too-large"),
-            Self::CrossSite => (StatusCode::FORBIDDEN, "portal-cross-site"),
-            Self::Internal => (StatusCode::INTERNAL_SERVER_ERROR, "portal-unavailable"),
-        };
-        layout::notice(visit, status, "portal-error-title", id)
     }
 }
 
@@ -201,7 +180,7 @@ pub(super) fn local_path(path: &str) -> &str {
     if is_plain && path.starts_with('/') && !path.starts_with("//") { path } else { "/" }
 }
 
-fn is_https(url: &str) -> bool {
+pub(super) fn is_https(url: &str) -> bool {
     url.to_ascii_lowercase().starts_with("https:")
 }
 
@@ -213,43 +192,4 @@ fn cookie_name(url: &str, name: &str) -> String {
 pub(super) fn cookie(url: &str, name: &str, value: &str, seconds: u64) -> String {
     let (name, secure) = (cookie_name(url, name), if is_https(url) { "; Secure" } else { "" });
     format!("{name}={value}; Path=/; Max-Age={seconds}; HttpOnly; SameSite=Lax{secure}")
-}
-
-pub(super) async fn guard(State(portal): State<Arc<Portal>>, mut request: Request, next: Next) -> Response {
-    let (gateway, uri, headers) =
-        (Arc::clone(&portal.gateway), request.uri().clone(), request.headers().clone());
-    let (brand, texts) = gateway.presentation(None, "");
-    let query = form::decode(uri.query().unwrap_or_default().as_bytes());
-    let mut visit = Visit { portal, texts, brand, now: fairpost::now(), uri, query, headers, session: None };
-    // Without the database the user counts as signed out, whose form is kept for another try.
-    visit.session = session::find(&visit).await.unwrap_or_default().map(Arc::new);
-
-    let chosen = gateway.texts.find(visit.query.get("lang"));
-    let language = chosen
-        .or_else(|| gateway.texts.find(visit.cookie(LANGUAGE_COOKIE)?))
-        .or_else(|| gateway.texts.accepted(visit.headers.get(header::ACCEPT_LANGUAGE)?.to_str().ok()?));
-    let customer = visit.session.as_ref().map(|session| &session.address);
-    (visit.brand, visit.texts) = gateway.presentation(customer, language.map_or("", LocalizedTexts::code));
-
-    let visit = Arc::new(visit);
-    let mut response = if is_foreign(&visit.portal.settings.url, request.method(), request.headers()) {
-        Failure::CrossSite.into_response()
-    } else {
-        request.extensions_mut().insert(Arc::clone(&visit));
-        // A browser that leaves must not interrupt a change halfway.
-        tokio::spawn(next.run(request)).await.unwrap_or_else(|error| Failure::from(error).into_response())
-    };
-    if let Some(failure) = response.extensions().get::<Failure>() {
-        response = failure.page(&visit);
-    }
-    if let Some(chosen) = chosen {
-        response = visit.set_cookie(response, LANGUAGE_COOKIE, chosen.code(), YEAR_SECONDS);
-    }
-    let policy = (header::CONTENT_SECURITY_POLICY, "default-src 'none'; frame-ancestors 'none'");
-    let hsts = is_https(&visit.portal.settings.url)
-        .then_some((header::STRICT_TRANSPORT_SECURITY, "max-age=31536000"));
-    for (name, value) in HEADERS.into_iter().chain([policy]).chain(hsts) {
-        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
-    }
-    response
 }

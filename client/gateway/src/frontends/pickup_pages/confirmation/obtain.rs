@@ -10,10 +10,10 @@ use maud::html;
 use tokio::task::spawn_blocking;
 
 use crate::common::metrics;
-use crate::frontends::pickup_pages::accept_or_decline::DecisionForm;
 use crate::frontends::pickup_pages::cluster_and_smtp_calls::RecipientRequest;
+use crate::frontends::pickup_pages::forms::{self, DecisionForm};
+use crate::frontends::pickup_pages::parts;
 use crate::frontends::pickup_pages::request_context::MailPageContext;
-use crate::frontends::pickup_pages::{landing, layout, read_mail};
 use crate::model::Obstacle;
 use crate::services::confirmers::Refusal;
 use crate::services::user_certificate_ca;
@@ -38,7 +38,7 @@ pub(in crate::frontends::pickup_pages) async fn check(
     // The second provider must not be blamed for it.
     if store.files().read_usable(&mail.sealed_file()).await?.is_none() {
         store.add_obstacle(&mail.exchange, Obstacle::File, "").await?;
-        return Ok(Obtained::Pending(read_mail::storage_fault(visit)));
+        return Ok(Obtained::Pending(parts::storage_fault(visit)));
     }
     let mut is_declining = request == RecipientRequest::Decline;
     let fetched = fetch(visit, name, typed.resend == "yes").await;
@@ -83,14 +83,14 @@ pub(in crate::frontends::pickup_pages) async fn check(
         p.bad[!status.is_success()] role="status" { (texts.format(id, &facts)) }
         dl { dt { (texts.get("label-number")) } dd { (super::mail_number(&mail.exchange)) } }
         form method="post" action=(visit.path(action)) {
-            (landing::hidden(&[("code", &typed.code), ("factor", &typed.factor), ("sure", &typed.sure)]))
+            (forms::hidden(&[("code", &typed.code), ("factor", &typed.factor), ("sure", &typed.sure)]))
             button { (texts.get(button)) }
             @if status != StatusCode::CONFLICT {
                 button.second name="resend" value="yes" { (texts.get("confirm-again")) }
             }
         }
     };
-    Ok(Obtained::Pending(layout::page(visit, status, &title, "", &content)))
+    Ok(Obtained::Pending(parts::page(visit, status, &title, "", &content)))
 }
 
 /// The verified confirmation; `None` while the recipient has not answered the confirming provider.

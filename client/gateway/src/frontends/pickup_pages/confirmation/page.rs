@@ -17,8 +17,9 @@ use serde::Deserialize;
 use super::signer::Signer;
 use crate::common::metrics;
 use crate::frontends::pages::one_time_codes::{CodeCheck, OneTimeCodes};
-use crate::frontends::pickup_pages::request_context::{LanguageAndBranding, no_mail};
-use crate::frontends::pickup_pages::{Pickup, landing, layout};
+use crate::frontends::pickup_pages::language_and_branding::LanguageAndBranding;
+use crate::frontends::pickup_pages::request_context::no_mail;
+use crate::frontends::pickup_pages::{Pickup, forms, layout};
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
@@ -134,7 +135,7 @@ impl Page<'_> {
         let content = html! {
             p { (self.say("decline-meaning")) }
             form method="post" action=(self.url()) {
-                (landing::hidden(&[("code", code), ("choice", "decline-sure")]))
+                (forms::hidden(&[("code", code), ("choice", "decline-sure")]))
                 button.final { (self.say("decline-sure")) }
                 a.button.second href=(self.url()) { (self.say("decline-back")) }
             }

@@ -1,0 +1,75 @@
+//! The form for accepting or declining, which each step passes on to the next.
+
+use axum::http::StatusCode;
+use axum::response::Response;
+use maud::{Markup, html};
+use serde::Deserialize;
+
+use super::parts;
+use super::request_context::{MailPageContext, MailState};
+use crate::delivery::message::factor_notice;
+
+/// The fields of the forms.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+pub(super) struct DecisionForm {
+    pub(super) code: String,
+    /// The passphrase, the code from the SMS, or the ticket of a login.
+    pub(super) factor: String,
+    /// `yes` if the recipient wants a new SMS, or a new mail from the confirming provider.
+    pub(super) resend: String,
+    /// `yes` once the recipient has confirmed declining.
+    pub(super) sure: String,
+}
+
+/// The buttons that accept or decline the mail, for a form whose action is `/accept`.
+pub(super) fn buttons(visit: &MailPageContext, standing: MailState) -> Markup {
+    let accept = match standing {
+        MailState::Accepted => "code-read",
+        MailState::Late => "code-ask",
+        _ => "code-accept",
+    };
+    html! {
+        div {
+            button { (visit.say(accept)) }
+            @if standing == MailState::Open { button.second formaction=(visit.path("/refuse")) { (visit.say("code-decline")) } }
+        }
+    }
+}
+
+pub(super) fn hidden(fields: &[(&str, &str)]) -> Markup {
+    html! { @for (name, value) in fields { @if !value.is_empty() { input type="hidden" name=(name) value=(value); } } }
+}
+
+/// A form that retries the same request with the same input.
+pub(super) fn again(visit: &MailPageContext, below: &str, fields: &[(&str, &str)]) -> Markup {
+    html! {
+        form method="post" action=(visit.path(below)) {
+            (hidden(fields))
+            button { (visit.say("fault-try-again")) }
+            a.button.second href=(visit.path("")) { (visit.say("fault-back")) }
+        }
+    }
+}
+
+/// The page of the second factor, around `content`.
+pub(super) fn step(
+    visit: &MailPageContext,
+    problem: Option<(StatusCode, String)>,
+    content: &Markup,
+) -> Response {
+    let (title, (status, problem)) = (visit.say("factor-title"), problem.unzip());
+    let content = html! {
+        h1 { (title) }
+        (notice(visit))
+        @if let Some(problem) = problem { p.bad #problem role="alert" { (problem) } }
+        (content)
+    };
+    parts::page(visit, status.unwrap_or(StatusCode::OK), &title, "", &content)
+}
+
+/// Says which factor the mail needs.
+pub(super) fn notice(visit: &MailPageContext) -> Markup {
+    let (config, texts) = (&visit.pickup.gateway.config, &visit.reader.texts);
+    html! { @if let Some(factor) = visit.factor() { p { (factor_notice(config, texts, &visit.delivery.sender, factor)) } } }
+}

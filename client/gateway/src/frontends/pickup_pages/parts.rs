@@ -1,0 +1,75 @@
+//! What several pages of a mail share: the frame, notes, the summary and links.
+
+use axum::http::StatusCode;
+use axum::response::{IntoResponse as _, Redirect, Response};
+use maud::{Markup, html};
+
+use super::layout::document;
+use super::request_context::{MailPageContext, MailState};
+use crate::common::idn::readable;
+
+/// Renders a page of one mail. `below` is the path under the mail's link to which the language links point.
+pub(super) fn page(
+    visit: &MailPageContext,
+    status: StatusCode,
+    title: &str,
+    below: &str,
+    content: &Markup,
+) -> Response {
+    document(&visit.reader, status, title, &format!("{}{below}", visit.root()), content)
+}
+
+/// Redirects to another page of this mail.
+pub(super) fn go(visit: &MailPageContext, below: &str) -> Response {
+    Redirect::to(&visit.path(below)).into_response()
+}
+
+/// Sender, recipient and deadline, and an explanation of what accepting means.
+pub(super) fn summary(visit: &MailPageContext) -> Markup {
+    let (texts, delivery, standing) = (&visit.reader.texts, &visit.delivery, visit.standing());
+    let name = visit.mail.as_ref().map_or("", |mail| &mail.options.sender_name);
+    let remaining = texts.remaining(visit.now, delivery.expires);
+    html! {
+        dl {
+            dt { (texts.get("label-from")) }
+            dd {
+                @if !name.is_empty() { bdi { (name) } br; }
+                (readable(delivery.sender.as_str())) " " small { "(" (texts.get("label-verified")) ")" }
+            }
+            dt { (texts.get("label-to")) } dd { (readable(delivery.recipient.as_str())) }
+            dt { (texts.get("label-sent")) } dd { (texts.date(delivery.created)) }
+            @if standing == MailState::Open {
+                dt { (texts.get("label-until")) }
+                dd { (texts.date(delivery.expires)) @if !remaining.is_empty() { " (" (remaining) ")" } }
+            }
+        }
+        @match standing {
+            MailState::Accepted => p { (visit.say("look-read-again")) },
+            MailState::Late => p { (visit.say("look-late-help")) },
+            MailState::Ended(_) => {},
+            MailState::Open => {
+                h2 { (visit.say("look-meaning")) }
+                ul { @for id in ["look-you-read", "look-sender-proves", "look-otherwise"] { li { (visit.say(id)) } } }
+                @if let Some(name) = visit.confirmer().map(|name| visit.pickup.gateway.config.confirmer_label(name)) {
+                    p { (texts.format("confirm-notice", &[("provider", name)])) }
+                }
+            }
+        }
+    }
+}
+
+/// A page with a single message.
+pub(super) fn note(visit: &MailPageContext, status: StatusCode, id: &str, more: &Markup) -> Response {
+    let title = visit.say(&format!("{id}-title"));
+    page(visit, status, &title, "", &html! { h1 { (title) } p { (visit.say(id)) } (more) })
+}
+
+pub(super) fn storage_fault(visit: &MailPageContext) -> Response {
+    note(visit, StatusCode::INTERNAL_SERVER_ERROR, "fault-storage", &html! {})
+}
+
+pub(super) fn sealed_link(visit: &MailPageContext) -> Markup {
+    html! {
+        p.soft { a href=(visit.path("/sealed")) { (visit.say("look-sealed")) } br; (visit.say("look-sealed-help")) }
+    }
+}

@@ -1,0 +1,59 @@
+//! Finds a user's draft, and says how far it has been saved and sent.
+
+use maud::{Markup, html};
+
+use super::session;
+use super::visit::{Failure, User};
+use crate::model::Mail;
+use crate::storage::store::portal_drafts::Draft;
+
+pub(super) const MAX_DRAFTS: i64 = 50;
+
+/// The stored fields that a form stands on.
+pub(super) struct Version {
+    /// Their digest. Unlike the draft's revision it ignores the files, which no form replaces.
+    pub(super) base: String,
+    /// The digest of the fields that were saved since.
+    pub(super) newer: Option<String>,
+}
+
+impl Version {
+    pub(super) fn of(draft: &Draft) -> Self {
+        let fields = draft.fields.0.iter().filter(|(_, value)| !value.is_empty());
+        let parts: Vec<&str> = fields.flat_map(|(name, value)| [name.as_str(), value.as_str()]).collect();
+        Self { base: session::digest(&parts), newer: None }
+    }
+}
+
+/// The user's draft with this id; `None` if the id is still free.
+pub(super) async fn find(user: &User, id: &str) -> Result<Option<Draft>, Failure> {
+    if id.len() != 32 || !id.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+        return Err(Failure::NotFound);
+    }
+    match user.store().draft(id).await? {
+        Some(draft) if draft.author != user.address => Err(Failure::NotFound),
+        draft => Ok(draft),
+    }
+}
+
+pub(super) async fn own(user: &User, id: &str) -> Result<Draft, Failure> {
+    find(user, id).await?.ok_or(Failure::NotFound)
+}
+
+pub(super) fn is_editable(user: &User, draft: &Draft) -> bool {
+    !draft.is_sent && draft.lease < user.now
+}
+
+/// The mails that were made of this draft, as far as the user may still see them.
+pub(super) async fn sent_mails(user: &User, draft: &Draft) -> Result<Vec<Mail>, Failure> {
+    let ids: Vec<&str> = draft.progress.mails.iter().map(String::as_str).collect();
+    let mut mails = user.store().mails_by_id(&ids).await?;
+    mails.retain(|mail| user.owns(&mail.sender));
+    mails.sort_by_key(|mail| mail.created);
+    Ok(mails)
+}
+
+pub(super) fn partly_sent(user: &User, sent: &[Mail]) -> Markup {
+    let recipients = sent.iter().map(|mail| mail.recipient.as_str()).collect::<Vec<_>>().join(", ");
+    html! { @if !sent.is_empty() { p.note { (user.say_with("portal-partly-sent", "recipients", recipients)) } } }
+}
