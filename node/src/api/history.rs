@@ -83,15 +83,10 @@ impl History for HistoryService {
         let (ListVerdictRecordsRequest { epoch, cursor }, history) =
             (request.into_inner(), self.history.clone());
         if cursor.is_empty() {
-            info!(%caller, epoch, "exporting the mail delivery records of a past epoch (an earlier cluster \
-                configuration)");
+            info!(%caller, epoch, "exporting the mail delivery records that are not in the evidence log");
         }
-        let page = off_thread(place, move || {
-            let page = history.store().map(|store| store.records(epoch, &cursor, PIECE)).transpose();
-            page.inspect_err(|error| history.note_failure(error))
-        });
-        let (records, cursor) =
-            page.await.map_err(error::internal)?.map_err(error::internal)?.unwrap_or_default();
+        let page = off_thread(place, move || history.records(epoch, &cursor, PIECE));
+        let (records, cursor) = page.await.map_err(error::internal)?.map_err(error::internal)?;
         Ok(Response::new(ListVerdictRecordsResponse { records, cursor }))
     }
 }

@@ -57,6 +57,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::host::proof_loss::ProofLoss;
+use crate::signing::unlogged_proofs;
 use crate::store::{self, DamagedHistory, EpochImportStatus, LegacyArchive, MemoryBudget, damage};
 pub use archive_own_databases::OpenDatabases;
 pub(crate) use archive_own_databases::{entry_of, kept_of};
@@ -212,6 +213,18 @@ impl HistoryReplicator {
     /// Stores a verdict that was verified.
     pub fn put(&self, view: &View, record: VerdictRecord) -> Result<(), store::Error> {
         self.store_or_create()?.put_records(view, vec![record])
+    }
+
+    /// A page of the verdicts that an export of this epoch's log lacks, and the next cursor. Members replicate only
+    /// from holdings in other states than these two, so none takes a running epoch's list for a history.
+    pub fn records(&self, epoch: u32, cursor: &[u8], bytes: usize) -> Result<(Vec<Vec<u8>>, Vec<u8>), Error> {
+        if let Some(engine) = self.engine(epoch)
+            && matches!(self.holding(epoch).state(), HoldingState::HandingOver | HoldingState::InLedger)
+        {
+            return Ok(unlogged_proofs::page(&engine.witness, &engine.ledger, cursor, bytes)?);
+        }
+        let page = self.store().map(|store| store.records(epoch, cursor, bytes)).transpose();
+        Ok(page.inspect_err(|error| self.note_failure(error))?.unwrap_or_default())
     }
 
     /// How many verdicts of the epochs before this one are stored; none if the store is damaged.

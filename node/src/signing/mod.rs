@@ -17,6 +17,7 @@ pub mod signature_replication;
 pub mod store;
 #[cfg(test)]
 pub(crate) mod tests;
+pub(crate) mod unlogged_proofs;
 mod voting_round_validation;
 pub mod voting_rounds;
 mod wait_for_vote_quorum;

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 use super::false_erasures::FalseErasures;
 use super::inventory::Inventory;
 use super::segments::{LogSegment, file_name, name, parts};
-use super::summary::RecordCounts;
+use super::summary::{CachedEpochSummary, RecordCounts};
 use super::{Error, mail_outcomes_file};
 use crate::cluster::{Cluster, in_epoch};
 use crate::evidence::Error::{Lacks, Other, Refused, Room, Unreached};
@@ -101,6 +101,14 @@ impl<'a, 't> EpochFiles<'a, 't> {
                 (amount.records.max(records), amount.record_proofs.max(proofs));
         }
         Ok(amount)
+    }
+
+    /// Counts the verdict records if this run has added any, so that `backup verify` notices their loss.
+    pub(super) fn note_records(&self, summary: &mut CachedEpochSummary) -> Result<(), Error> {
+        if self.new.iter().any(|file| file.leaves.is_none()) {
+            summary.saved = self.count()?;
+        }
+        Ok(())
     }
 
     /// Adds what this member's log has beyond the backup. `size` is the size that it reports, if it does.

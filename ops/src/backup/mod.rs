@@ -9,7 +9,7 @@
 //! |---|---|
 //! | `EPOCH-FROM.evidence` | part of the evidence log as [`evidence`] exports it, starting at leaf `FROM` |
 //! | `EPOCH.verdicts` | the verdicts that are not in the log, if any |
-//! | `EPOCH.json` | once the epoch has ended: how much of it is saved |
+//! | `EPOCH.json` | once the epoch has ended, or has such verdicts: how much of it is saved |
 //!
 //! A part starts at the first leaf that lacked its token or votes, so parts overlap, and the longest need not be the
 //! last. If a file name is in use, a number is appended.

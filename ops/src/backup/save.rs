@@ -119,6 +119,7 @@ impl<'a> BackupWriter<'a> {
         let mut problems = Vec::new();
         let is_stored = Box::pin(self.save_stored(&mut files, &mut summary, &mut problems)).await?;
         let is_reached = Box::pin(self.save_running(&mut files, &summary, is_stored, &mut problems)).await?;
+        files.note_records(&mut summary)?;
         summary.write(self.folder, epoch)?;
         let mut gap = files.extent(summary.final_size)?.gap(&self.cluster.trust, epoch);
         if !is_reached {
@@ -143,7 +144,8 @@ impl<'a> BackupWriter<'a> {
         let (mut skipped, mut claimed, mut is_lasting) = (Vec::new(), None, false);
         for &(member, size) in &members {
             let wanted = usual.saturating_sub(files.inventory.proved_size(view.epoch()));
-            if let Err(error) = self.in_turn(member, wanted, Box::pin(files.continue_log(member, size))).await
+            if let Err(error) =
+                self.in_turn(member, wanted, Box::pin(self.take_running(&mut files, member, size))).await
             {
                 is_lasting |= !matches!(&error, Error::Export(error) if error.exit_code() == 75);
                 claimed = claimed.max(size);
@@ -165,7 +167,29 @@ impl<'a> BackupWriter<'a> {
             epoch: view.epoch(),
             reason: "a member that was skipped has a longer log, or may have missing proofs".into(),
         });
-        Ok(SavedEpoch { size: files.size().unwrap_or_default(), records: 0, new: files.new, gap, skipped })
+        let mut summary = CachedEpochSummary::read(self.folder, files.epoch);
+        files.note_records(&mut summary)?;
+        summary.write(self.folder, files.epoch)?;
+        let records = summary.saved.records;
+        Ok(SavedEpoch { size: files.size().unwrap_or_default(), records, new: files.new, gap, skipped })
+    }
+
+    /// Downloads the log of a running epoch, and the proofs outside it. A damaged member may supply only one of them.
+    async fn take_running(
+        &self,
+        files: &mut EpochFiles<'_, '_>,
+        member: &Member,
+        size: Option<u64>,
+    ) -> Result<(), Error> {
+        let log = Box::pin(files.continue_log(member, size)).await;
+        let is_back = log.is_ok() && self.holders.silent().any(|(name, _)| name == member.name);
+        if !is_back && !self.holders.has_history(&member.name) {
+            return log;
+        }
+        match Box::pin(files.add_records(member, false)).await {
+            Err(error @ Error::RolledBack { .. }) => Err(error),
+            records => log.and(records),
+        }
     }
 
     /// A size that an honest member reaches, if enough have answered; otherwise the smallest.
@@ -269,7 +293,7 @@ impl<'a> BackupWriter<'a> {
         }
         let size = trust.view_of(epoch + 1).and_then(|next| next.previous()).map_or(0, |it| it.log_size);
         for member in self.chosen(members, |member| member) {
-            match self.in_turn(member, size, Box::pin(files.continue_log(member, None))).await {
+            match self.in_turn(member, size, Box::pin(self.take_running(files, member, None))).await {
                 Ok(()) => is_reached = true,
                 Err(error) => problems.push(of_one_server(error)?),
             }

@@ -1,4 +1,4 @@
-//! `EPOCH.json`: a cached summary of an ended epoch, so that a nightly backup need not fetch it again. It is not
+//! `EPOCH.json`: a cached summary of an epoch, so that a nightly backup need not fetch it again. It is not
 //! evidence: if it is missing, the next run recounts.
 
 use std::collections::BTreeMap;

@@ -9,8 +9,9 @@ use super::*;
 use crate::api::peer;
 use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, SnapshotStager as _};
 use crate::ledger::{LedgerState, MailOutcomeLookup as _};
-use crate::signing::collect_signature_shares;
+use crate::messages::QuorumCertificateBundle;
 use crate::signing::store::{ForkedLogEntry, ReceiptArrivalRecord};
+use crate::signing::{collect_signature_shares, unlogged_proofs};
 
 impl Cluster {
     /// These members' logs get an entry of their own with this command, in one place of the log: each group its own.
@@ -406,4 +407,33 @@ async fn a_truncated_verdict_is_proved_without_the_ledger() {
     let (record, certificate, _) = collector.received_bundle(&exchange).await.unwrap().unwrap();
     assert_eq!(record.command(), cluster.world.command(1, Verdict::Released));
     certificate.check(&cluster.world.view).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn proofs_outside_the_log_come_in_pages() {
+    let cluster = Cluster::start().await;
+    let Member { ledger, witness, store, .. } = &cluster.members[0];
+    cluster.fork(&[(&[0, 1, 2, 3], (1, Verdict::Released))]).await;
+    cluster.certified(&[0], &cluster.world.exchange(1)).await;
+    for (number, time) in [(1, 10), (2, 12), (3, 11)] {
+        let (world, exchange) = (&cluster.world, cluster.world.exchange(number));
+        let ClientCommand { verdict, nro, evidence } = world.command(number, Verdict::Released);
+        let mut leaf = world.leaf(1, verdict, after(time));
+        (leaf.exchange, leaf.nro, leaf.evidence) =
+            (exchange, Digest::of(&nro), evidence.as_deref().map(Digest::of));
+        let certificate = world.certificate(leaf, &[1, 2, 3]);
+        let bundle = QuorumCertificateBundle::new(&world.view, certificate, nro, evidence, Vec::new());
+        store.take_over(&[bundle.unwrap()]).await.unwrap();
+        ledger.put_token(&exchange, verdict, &world.token(&exchange, verdict)).await.unwrap();
+    }
+    let mut cursor = Vec::new();
+    for number in [3, 2] {
+        let (page, next) = unlogged_proofs::page(witness, ledger, &cursor, 1).unwrap();
+        assert_eq!(
+            page,
+            [witness.verdict_record(&cluster.world.exchange(number)).unwrap().unwrap().to_bytes()]
+        );
+        cursor = next;
+    }
+    assert!(cursor.is_empty());
 }
