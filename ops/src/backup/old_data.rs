@@ -1,11 +1,13 @@
 //! The proofs in a data directory that a server no longer uses: whether a backup has them all, and their rescue.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use fairpost_node::store::{NO_TOKEN, PastEpochStore, read_stored_proofs};
 use fairpost_proto::evidence_log::VerdictRecord;
+use fairpost_proto::ids::{ExchangeId, Verdict};
+use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
@@ -68,7 +70,26 @@ impl OldData {
         epoch: u32,
         history: &PastEpochStore,
     ) -> Result<Self, Error> {
+        let mut tokens = HashMap::new();
+        let first = Self::restore_once(path, trust, epoch, history, &mut tokens)?;
+        if first.missing == 0 || tokens.is_empty() {
+            return Ok(first);
+        }
+        // The halves of a proof come in any order. So the second pass joins them, and the third counts what is left.
+        Self::restore_once(path, trust, epoch, history, &mut tokens)?;
+        Self::restore_once(path, trust, epoch, history, &mut tokens)
+    }
+
+    /// `tokens` collects those that were found without a quorum certificate.
+    fn restore_once(
+        path: &Path,
+        trust: &Trust,
+        epoch: u32,
+        history: &PastEpochStore,
+        tokens: &mut HashMap<(ExchangeId, Verdict), [u8; Token::SIZE]>,
+    ) -> Result<Self, Error> {
         Self::read(path, trust, |mut record| {
+            let key = (record.leaf.exchange, record.leaf.verdict);
             let is_decided = record.token != NO_TOKEN;
             match history.find(trust, &record.leaf.exchange)? {
                 Some(known) if known.leaf.verdict != record.leaf.verdict => return Ok(is_decided),
@@ -81,8 +102,14 @@ impl OldData {
                         (record.nro, record.evidence) = (known.nro, known.evidence);
                     }
                 }
-                // Another directory may have the other half.
-                None if !is_decided || record.certificate.is_none() => return Ok(true),
+                None if record.certificate.is_none() => {
+                    tokens.extend(is_decided.then_some((key, record.token)));
+                    return Ok(true);
+                }
+                None if !is_decided => {
+                    let Some(token) = tokens.get(&key) else { return Ok(true) };
+                    record.token = *token;
+                }
                 None => {}
             }
             let Some(view) =

@@ -66,13 +66,13 @@ pub(crate) enum Backup {
         after_help = "Example:\n  fairpostctl backup restore --config /etc/fairpost/n1/fairpostd.toml /backup/post\n\n\
             Run it on the server's machine, as the owner of its data directory, while the server is stopped. The \
             backup is verified first, and replaces the damaged parts of the server's history.\n\n\
-            Exit codes: 0 restored, 1 error, 64 wrong usage."
+            Exit codes: 0 restored, 1 error, 2 all but a part of --data was restored, 64 wrong usage."
     )]
     Restore {
         /// The server's configuration.
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
-        /// Also restore the proofs in this old data directory of a server.
+        /// Also restore the proofs in this old data directory of a server, or in all that it contains.
         #[arg(long, value_name = "DIR")]
         data: Option<PathBuf>,
         /// The backup directory.
@@ -127,6 +127,9 @@ impl RunCommand for Backup {
                     None => tell(
                         "this backup has no list of revocations: after a disaster recovery, repeat them all",
                     ),
+                }
+                if old.is_some_and(|old| old.is_needed()) {
+                    return Ok(DEGRADED.into());
                 }
             }
         }

@@ -1,5 +1,7 @@
 //! Tests accidents on several or all servers at once, where peers can't help.
 
+mod outside_logs;
+
 use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;

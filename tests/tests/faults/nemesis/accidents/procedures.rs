@@ -107,7 +107,8 @@ impl Site {
                 "backup restore --config {new}/{name}/fairpostd.toml --data {old}/{name}/data {backup}"
             );
             if self.cluster.process_id(node).is_none() {
-                if !self.succeeds(&restore).await? {
+                // With 2, the operator keeps the old data and goes on.
+                if !matches!(Box::pin(self.operate(&restore)).await?.status.code(), Some(0 | 2)) {
                     return Ok(false);
                 }
                 self.cluster.launch(node)?;

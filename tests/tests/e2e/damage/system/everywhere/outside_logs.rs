@@ -1,0 +1,133 @@
+//! Tests the rescue of proofs that are in no member's log, as after a fork.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use fairpost_node::config::Config;
+use fairpost_node::keys::KeyShareFile;
+use fairpost_node::messages::QuorumCertificateBundle;
+use fairpost_node::signing::store::Store;
+use fairpost_node::store::{
+    DataDir, Database, DatabaseKind, Ledger, LedgerOpenOptions, MemberAndClusterId, MemoryBudget, Writer,
+    read_stored_proofs,
+};
+use fairpost_proto::threshold_signing::Token;
+use fairpost_proto::vote::QuorumCertificate;
+
+use super::{ALL, Site};
+use crate::loss::ctl;
+use crate::rollback::copy;
+
+impl Site {
+    /// Works on the databases of a stopped server.
+    async fn with_databases<T>(&self, node: usize, work: impl AsyncFnOnce(&Store, &Ledger) -> T) -> T {
+        let (config, view) =
+            (Config::load(&self.cluster.nodes[node].config).unwrap(), self.cluster.trust.view());
+        let owner = MemberAndClusterId { node: config.name.clone(), cluster: view.cluster() };
+        let (folder, memory) =
+            (Arc::new(DataDir::open(&config.data, &owner).unwrap()), MemoryBudget::default());
+        let database = Database::open(&self.path(node, "witness"), Store::COLUMNS, &memory).unwrap();
+        let ledger = Ledger::open(LedgerOpenOptions::new(folder, memory, |error| panic!("{error}"))).unwrap();
+        let (writer, thread) =
+            Writer::start(database.clone(), DatabaseKind::Witness, |error| panic!("{error}")).unwrap();
+        let mut share = KeyShareFile::open(&config.share, view, &config.name).unwrap();
+        let (store, _) = Store::open(database, writer.clone(), &mut share).await.unwrap();
+        let result = work(&store, &ledger).await;
+        ledger.close().await.unwrap();
+        writer.close().await;
+        thread.join().unwrap().unwrap();
+        result
+    }
+
+    /// The proofs of all mails, from the stopped n1.
+    async fn bundles(&self) -> Vec<(QuorumCertificateBundle, Token)> {
+        let (trust, mut records) = (&self.cluster.trust, BTreeMap::new());
+        read_stored_proofs(&self.cluster.data(0), trust, &mut |found| {
+            let record = found.unwrap();
+            if record.certificate.is_some() {
+                records.insert(record.leaf.exchange, record);
+            }
+        });
+        let read = async |store: &Store, _: &Ledger| {
+            let mut all = Vec::new();
+            for mail in &self.mails {
+                let record = records[&mail.exchange()].clone();
+                let certificate = QuorumCertificate::parse(&record.certificate.unwrap()).unwrap();
+                let acks = store.acknowledgements(&mail.exchange(), record.leaf.round).unwrap();
+                let bundle = QuorumCertificateBundle::new(
+                    trust.view(),
+                    certificate,
+                    record.nro.unwrap(),
+                    record.evidence,
+                    acks,
+                );
+                all.push((bundle.unwrap(), Token::parse(&record.token).unwrap()));
+            }
+            all
+        };
+        Box::pin(self.with_databases(0, read)).await
+    }
+
+    /// Takes three further mails out of all logs, and stops the cluster. n2 and n3 each keep the proof of one as a
+    /// bundle. The last one's token is only in `halves/tokens`, and its bundle in `halves/votes`.
+    async fn scatter_proofs(&mut self, halves: &Path) {
+        self.stop(0..4).await;
+        let all = [0, 1, 2, 3].map(|node| self.cluster.data(node));
+        all.iter().for_each(|data| copy(data, &data.with_file_name("image")));
+        self.start(0..4).await;
+        for _ in 0..3 {
+            self.deliver(self.seal()).await;
+        }
+        self.stop(0..4).await;
+        let bundles = Box::pin(self.bundles()).await;
+        copy(&self.path(0, "ledger"), &halves.join("tokens/ledger"));
+        for data in &all {
+            fs::remove_dir_all(data).unwrap();
+            fs::rename(data.with_file_name("image"), data).unwrap();
+        }
+        for (node, (bundle, token)) in bundles.iter().enumerate().skip(1) {
+            let plant = async |store: &Store, ledger: &Ledger| {
+                store.take_over(std::slice::from_ref(bundle)).await.unwrap();
+                if node < 3 {
+                    ledger.put_token(&bundle.leaf().exchange, bundle.leaf().verdict, token).await.unwrap();
+                }
+            };
+            Box::pin(self.with_databases(node, plant)).await;
+        }
+        copy(&self.path(0, "witness"), &halves.join("tokens/witness"));
+        copy(&all[3], &halves.join("votes"));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn proofs_outside_all_logs_survive_a_recovery() {
+    let mut site = Site::small().await;
+    let [backup, halves, tokens, votes, saved, unsaved] =
+        ["backup", "halves", "halves/tokens", "halves/votes", "n2/data", "n3/data"]
+            .map(|name| site.file(name));
+    Box::pin(site.scatter_proofs(Path::new(&halves))).await;
+
+    site.start(0..2).await;
+    let save = format!("backup save {backup}");
+    let said = site.expect(0, &save).await;
+    assert!(said.contains("1 verdict records of epoch 0 from n2"), "{said}");
+    assert!(site.expect(0, &save).await.contains("and 1 verdict records of epoch 0 are already saved"));
+    site.stop(0..2).await;
+    site.verify(0, &["--data", &saved, &backup]).await;
+    assert!(site.verify(2, &["--data", &unsaved, &backup]).await.contains("1 of them exist only there"));
+    let put_back = site.quarantine(vec![Path::new(&backup).join("0000.verdicts")]);
+    assert!(site.verify(2, &[&backup]).await.contains("only 0 of 1 verdict records"));
+    put_back();
+
+    let _old = site.recover(&ALL, &backup).await;
+    site.stop(0..1).await;
+    for (code, data) in [(0, &unsaved), (2, &tokens), (2, &votes), (0, &halves)] {
+        let said =
+            ctl(code, &["backup", "restore", "--config", &site.config(0), "--data", data, &backup]).await;
+        assert_eq!(said.contains("1 of them exist only there: KEEP"), code == 2, "{said}");
+    }
+    site.start(0..1).await;
+    site.has_released_all().await;
+}
