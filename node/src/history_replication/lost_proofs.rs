@@ -6,16 +6,24 @@ use tokio::time::sleep;
 
 use super::{Error, HistoryReplicator};
 use crate::host::background_work;
+use crate::host::conditions::ConditionKind;
 use crate::host::proof_loss::ProofLoss;
 use crate::store::EpochImportStatus;
 
-/// A shorter scan raises no alarm.
-const GRACE: Duration = Duration::from_secs(10);
+const CHECKING: &str = "it is still checking whether the verdicts of past epochs have their proofs: wait";
 
 impl HistoryReplicator {
-    /// Whether more proofs may be lost than it has counted so far.
-    pub fn is_checking_proofs(&self) -> bool {
-        self.0.unchecked_since.lock().is_some_and(|since| since.elapsed() > GRACE)
+    /// The losses that it has counted, and whether there may be more.
+    pub(crate) fn proof_conditions(&self) -> Vec<(ConditionKind, String)> {
+        // First, so that a scan that ends meanwhile shows in one of the two.
+        let scanned = *self.0.scanned.lock();
+        let checking = (self.uncertified() > scanned).then(|| (ConditionKind::Epoch, CHECKING.to_owned()));
+        let lost = self.lost_proofs();
+        (lost.count > 0)
+            .then(|| (ConditionKind::Proofs, lost.to_string()))
+            .into_iter()
+            .chain(checking)
+            .collect()
     }
 
     /// Of the running epoch and the history.
@@ -41,21 +49,20 @@ impl HistoryReplicator {
     /// Leaves out the uncertified verdicts that are erased, or certified in another epoch. It never returns.
     pub(super) async fn scan_for_lost_proofs(&self) {
         // A loss can also end without a change of the number, so it is checked again.
-        let (mut scanned, mut again) = (0, None::<Instant>);
+        let mut again = None::<Instant>;
         loop {
+            let scanned = *self.0.scanned.lock();
             let (began, all, own) = (Instant::now(), self.uncertified(), self.clone());
             if all == 0 {
                 *self.0.lost.lock() = ProofLoss::default();
             } else if all != scanned || again.is_some_and(|again| again <= began) {
-                *self.0.unchecked_since.lock() = (all > scanned).then_some(began);
                 let found = background_work::spawn(move || own.count_lost()).await.ok().and_then(Result::ok);
                 // What can't be read is not known to be harmless.
                 let lost = found.unwrap_or_else(|| ProofLoss { count: all, ..self.lost_in_history() });
                 *self.0.lost.lock() = lost;
-                *self.0.unchecked_since.lock() = None;
                 again = (lost.count > 0).then(|| began + began.elapsed() * 50);
             }
-            scanned = all;
+            *self.0.scanned.lock() = all;
             sleep(Duration::from_secs(1).max(began.elapsed())).await;
         }
     }
@@ -74,5 +81,50 @@ impl HistoryReplicator {
             }
         }
         Ok(lost)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use fairpost_api::tls::Credentials;
+    use fairpost_proto::evidence_log::VerdictRecord;
+    use fairpost_proto::ids::Verdict;
+    use tokio::sync::watch;
+
+    use super::*;
+    use crate::history_replication::Options;
+    use crate::store::MemoryBudget;
+    use crate::testing::{World, after, until};
+
+    #[tokio::test]
+    async fn unchecked_verdicts_raise_an_alarm_at_once() {
+        let (world, data) = (World::new(), tempfile::tempdir().unwrap());
+        let options = Options {
+            name: "n1".into(),
+            data: data.path().to_owned(),
+            memory: MemoryBudget::new(8 << 20),
+            key: world.key(0),
+            credentials: Credentials::generate(&world.identities[0], &[], after(0)).unwrap(),
+            newest: watch::Sender::new(Arc::new(world.trust_after_a_change())),
+        };
+        let history = HistoryReplicator::open(options).unwrap();
+        assert!(history.proof_conditions().is_empty());
+
+        let (leaf, command) =
+            (world.leaf(1, Verdict::Released, after(10)), world.command(1, Verdict::Released));
+        let (nro, evidence) = (Some(command.nro), command.evidence);
+        let token = world.token(&leaf.exchange, leaf.verdict).to_bytes();
+        let record = VerdictRecord { epoch: 0, leaf, nro, evidence, dropped: None, certificate: None, token };
+        history.put(&world.view, record).unwrap();
+        history.store().unwrap().finish(0, EpochImportStatus::Complete).unwrap();
+        assert_eq!(history.proof_conditions(), [(ConditionKind::Epoch, CHECKING.to_owned())]);
+
+        let lost = [(ConditionKind::Proofs, ProofLoss::one(leaf.time).to_string())];
+        tokio::select! {
+            () = history.scan_for_lost_proofs() => panic!("the scan has ended"),
+            () = until("only the loss", || history.proof_conditions() == lost) => {}
+        }
     }
 }

@@ -115,8 +115,8 @@ struct Inner {
     copied_last: Mutex<BTreeSet<u32>>,
     /// What the last scan of the store has found.
     lost: Mutex<ProofLoss>,
-    /// The start of a running scan, if it has verdicts that no earlier one has seen.
-    unchecked_since: Mutex<Option<Instant>>,
+    /// How many verdicts without a quorum certificate that scan has covered.
+    scanned: Mutex<u64>,
 }
 
 /// A fetch that is under way.
@@ -151,7 +151,7 @@ impl HistoryReplicator {
             fetching: Mutex::default(),
             copied_last: Mutex::default(),
             lost: Mutex::default(),
-            unchecked_since: Mutex::default(),
+            scanned: Mutex::default(),
         })))
     }
 

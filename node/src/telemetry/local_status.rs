@@ -10,7 +10,7 @@ use fairpost_proto::ids::Timestamp;
 use super::Acknowledgements;
 use super::cluster_health::SHARE_WAITS;
 use crate::coordinator::RequestCoordinator;
-use crate::host::conditions::{ConditionKind, Conditions};
+use crate::host::conditions::Conditions;
 use crate::host::{clock, resource_usage};
 use crate::keys::{TlsFile, backup_record};
 use crate::reconfiguration::handover::EpochHandover;
@@ -43,11 +43,7 @@ impl LocalStatus {
     }
 
     pub fn node_conditions(&self) -> NodeConditions {
-        let lost = self.history.lost_proofs();
-        let lost = (lost.count > 0).then(|| (ConditionKind::Proofs, lost.to_string()));
-        let checking = "it is still checking whether the verdicts of past epochs have their proofs: wait";
-        let checking = self.history.is_checking_proofs().then(|| (ConditionKind::Epoch, checking.to_owned()));
-        let all = lost.into_iter().chain(checking).chain(self.conditions.all());
+        let all = self.history.proof_conditions().into_iter().chain(self.conditions.all());
         let conditions = all.map(|(kind, text)| Condition { kind: kind.word().into(), text }).collect();
         let members = (0..).zip(self.contact.view.members());
         let silent = members.filter(|(index, _)| self.contact.peers.is_unreachable(*index));

@@ -259,6 +259,12 @@ async fn verdicts_without_proofs_are_never_fine() {
     let refused = Box::pin(prove(&site.impatient(), &site.people, &mut site.mails[0])).await.unwrap_err();
     assert!(refused.to_string().starts_with("the mail is decided"), "{refused}");
 
+    for (proofs, code) in [(2, 0), (0, 2)] {
+        site.expect(0, &format!("alarm acknowledge --alarm proofs-lost --proofs {proofs}")).await;
+        let known = site.cluster.report().await.unwrap()["acknowledged"].to_string();
+        assert!(known.contains(&format!("{proofs} verdicts have no proof")), "{known}");
+        site.expect(code, &save).await;
+    }
     site.expect(0, "alarm acknowledge --alarm proofs-lost").await;
     site.has_metrics(&["fairpost_conditions{kind=\"proofs\"} 0"]).await;
     site.expect(0, &save).await;
