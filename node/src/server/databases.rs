@@ -84,8 +84,7 @@ impl Databases {
         };
         let mut threads = Vec::new();
         let mut open = |store: DatabaseKind, columns| -> Result<_, Error> {
-            let (path, must_be_whole) =
-                (config.data.join(store.name()), is_replaceable && store != DatabaseKind::Log);
+            let (path, must_be_whole) = (config.data.join(store.name()), store != DatabaseKind::Log);
             let database = store::Database::open_or_stand_in(&path, columns, memory, must_be_whole)?;
             let (writer, thread) = Writer::start(database.clone(), store, on_fatal.clone())?;
             threads.push(thread);

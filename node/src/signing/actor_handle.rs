@@ -97,12 +97,8 @@ impl SigningHandle {
         });
     }
 
-    /// A cluster that tolerates no fault needs this server for the refresh that heals it. What it can't read, it does
-    /// not sign.
     fn damage(&self) -> Option<String> {
-        let database = self.stored_votes().0;
-        let suspends = database.is_stand_in() || self.member().view.quorum().f() > 0;
-        let reason = damage::reason(&database.original_path()).filter(|_| suspends)?;
+        let reason = damage::reason(&self.stored_votes().0.original_path())?;
         Some(format!(
             "it signs again when its witness database reads whole, or with a new key share \
              (docs/operating/runbooks-storage.md#data-is-damaged): {reason}"

@@ -24,7 +24,11 @@ const ALL: [&str; 4] = ["n1", "n2", "n3", "n4"];
 impl Site {
     /// A cluster in epoch 0 that has delivered a mail.
     async fn small() -> Self {
-        let cluster = Cluster::start(Settings { skew_millis: 4000, ..Settings::default() }).await.unwrap();
+        Box::pin(Self::with(Settings::default())).await
+    }
+
+    async fn with(settings: Settings) -> Self {
+        let cluster = Cluster::start(Settings { skew_millis: 4000, ..settings }).await.unwrap();
         let mut site = Self { people: Parties::new(&cluster).unwrap(), cluster, mails: Vec::new() };
         site.deliver(site.seal()).await;
         site
@@ -35,9 +39,11 @@ impl Site {
     }
 
     async fn deliver(&mut self, mut mail: SealedMail) {
-        Box::pin(open(&self.cluster.client(1).unwrap(), &self.people, &mut mail)).await.unwrap();
+        Box::pin(open(&self.cluster.client(1 % self.cluster.nodes.len()).unwrap(), &self.people, &mut mail))
+            .await
+            .unwrap();
         self.mails.push(mail);
-        for node in (0..4).filter(|node| self.cluster.process_id(*node).is_some()) {
+        for node in (0..self.cluster.nodes.len()).filter(|node| self.cluster.process_id(*node).is_some()) {
             has_proofs(&self.cluster, node, self.mails.len()).await.unwrap();
         }
     }
@@ -66,7 +72,7 @@ impl Site {
     /// Recovers the stopped cluster, and returns the old one.
     async fn recover(&mut self, names: &[&str], backup: &str) -> Cluster {
         let mut next = Box::pin(self.cluster.recovered(names)).await.unwrap();
-        for node in 0..4 {
+        for node in 0..names.len() {
             ctl(
                 0,
                 &["backup", "restore", "--config", &next.nodes[node].config.display().to_string(), backup],
@@ -167,6 +173,29 @@ async fn a_returned_file_lets_all_sign_again() {
     (0..4).for_each(|node| fs::remove_file(largest_table(&site.path(node, "ledger")).unwrap()).unwrap());
     site.all_fail_twice("put back what is missing").await;
     assert!(!site.path(0, "ledger.damaged").exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_single_server_stops_and_recovers() {
+    let mut site = Site::with(Settings { nodes: 1, ..Settings::default() }).await;
+    let backup = site.file("backup");
+    for is_permanent in [false, true] {
+        site.expect(0, "storage scrub").await;
+        let put_back = site.quarantine(vec![largest_table(&site.path(0, "witness")).unwrap()]);
+        site.expect(2, "storage scrub").await;
+        let said = site.expect(3, "status").await;
+        assert!(said.contains("witness is damaged") && !said.contains("key refresh"), "{said}");
+        if !is_permanent {
+            put_back();
+            site.cluster.ctl("storage scrub").await.unwrap();
+            site.has_released_all().await;
+            site.deliver(site.seal()).await;
+        }
+    }
+    site.expect(0, &format!("backup save {backup}")).await;
+    site.stop(0..1).await;
+    let _old = site.recover(&["n1"], &backup).await;
+    site.has_released_all().await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
