@@ -124,7 +124,12 @@ impl Site {
             let _ = tokio::time::timeout(patience, self.cluster.healthy()).await;
         }
         Box::pin(self.ask_all(BRIEFLY)).await?;
-        Box::pin(self.judge(plan.lasts() != Lasts::ForGood)).await.context("in the end")
+        let end = Box::pin(self.judge(plan.lasts() != Lasts::ForGood)).await.context("in the end")?;
+        // An alarm about the past does not excuse a recovered cluster.
+        if end == "fine" || is_done && plan.procedure == Procedure::Recovery {
+            Box::pin(self.deliver()).await.context("a new mail")?;
+        }
+        Ok(end)
     }
 
     /// Leaves verdicts in the history, in tables and in write-ahead logs, and a mail pending.
