@@ -8,4 +8,6 @@ pub mod delivery_certificate;
 #[cfg(feature = "pdf")]
 pub mod evidence_bundle;
 #[cfg(feature = "pdf")]
+mod memo;
+#[cfg(feature = "pdf")]
 pub mod pades;

@@ -1,23 +1,24 @@
 //! The fonts of certificates: Noto Sans for Latin, Greek and Cyrillic letters, then the provider's fallback fonts. A
 //! character that all of them lack is printed as its code point, such as `[U+5951]`.
 
-use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::HashMap;
+use std::cell::{Cell, OnceCell};
 use std::fmt;
-use std::sync::{Arc, LazyLock};
+use std::sync::{Arc, LazyLock, OnceLock};
 
 use krilla::text::{Font, GlyphId, KrillaGlyph};
 use rustybuzz::{Direction, Face, Script, ShapePlan, UnicodeBuffer};
 use unicode_bidi::{Level, ParagraphBidiInfo};
 
 use super::{Error, SettingError};
+use crate::evidence::memo::Memo;
 use crate::files::escape_control_characters::printable;
 
 static REGULAR: &[u8] = include_bytes!("fonts/NotoSans-Regular.ttf");
 static BOLD: &[u8] = include_bytes!("fonts/NotoSans-Bold.ttf");
-/// Making a `Font` hashes its whole file.
-static BUILT_IN: LazyLock<[(Option<Font>, &[u8]); 2]> =
-    LazyLock::new(|| [REGULAR, BOLD].map(|bytes| (Font::new(bytes.into(), 0), bytes)));
+/// Making a `Font` hashes its whole file, and making a `Face` reads all its substitutions.
+static BUILT_IN: LazyLock<[Option<Typeface<'static>>; 2]> = LazyLock::new(|| {
+    [REGULAR, BOLD].map(|bytes| Typeface::new(Font::new(bytes.into(), 0), bytes, Arc::default()))
+});
 
 /// A text with code points gets this many times its lines, as long as their font sizes add up to no more than fits on
 /// a page.
@@ -30,6 +31,7 @@ const PAGE_OF_LINES: f32 = 500.0;
 pub struct FallbackFont {
     bytes: Arc<Vec<u8>>,
     font: Font,
+    caches: Arc<Caches>,
 }
 
 impl fmt::Debug for FallbackFont {
@@ -56,33 +58,45 @@ impl FallbackFont {
             return Err(refused(&format!("the file is larger than {} MiB", Self::MAX_BYTES >> 20)));
         }
         let bytes = Arc::new(bytes);
-        let typeface = Typeface::new(Font::new(Arc::clone(&bytes).into(), 0), &bytes)
+        let typeface = Typeface::new(Font::new(Arc::clone(&bytes).into(), 0), &bytes, Arc::default())
             .ok_or_else(|| refused("the file is damaged, or not TrueType or OpenType (.ttf, .otf, .ttc)"))?;
         let sample: String = ('!'..='\u{3FFFF}').filter(|one| typeface.has(*one)).take(1).collect();
         if sample.is_empty() || !super::write::can_embed_font(&typeface.font, &sample) {
             return Err(refused("it is damaged, or its licence does not allow embedding"));
         }
-        Ok(Self { font: typeface.font, bytes: Arc::clone(&bytes) })
+        Ok(Self { font: typeface.font, caches: typeface.caches, bytes: Arc::clone(&bytes) })
     }
 }
 
+/// What all certificates share of one font.
+struct Caches {
+    /// Which of the first characters of Unicode it has.
+    covered: [OnceLock<bool>; 256],
+    /// A plan takes longer to make than a line takes to shape.
+    plans: Memo<(Direction, Script), Arc<ShapePlan>>,
+    /// Most lines are the same in every certificate.
+    runs: Memo<(Direction, String), Arc<[KrillaGlyph]>>,
+}
+
+/// The longest run that is cached, in bytes. Any number of accents fit on a line.
+const MAX_CACHED_RUN: usize = 256;
+
+impl Default for Caches {
+    fn default() -> Self {
+        Self { covered: [const { OnceLock::new() }; 256], plans: Memo::new(32), runs: Memo::new(512) }
+    }
+}
+
+#[derive(Clone)]
 struct Typeface<'f> {
     font: Font,
-    face: Face<'f>,
-    /// Which of the first characters of Unicode it has.
-    covered: [OnceCell<bool>; 256],
-    /// A plan takes longer to make than a line takes to shape.
-    plans: RefCell<HashMap<(Direction, Script), ShapePlan>>,
+    face: Arc<Face<'f>>,
+    caches: Arc<Caches>,
 }
 
 impl<'f> Typeface<'f> {
-    fn new(font: Option<Font>, bytes: &'f [u8]) -> Option<Self> {
-        Some(Self {
-            font: font?,
-            face: Face::from_slice(bytes, 0)?,
-            covered: [const { OnceCell::new() }; 256],
-            plans: RefCell::default(),
-        })
+    fn new(font: Option<Font>, bytes: &'f [u8], caches: Arc<Caches>) -> Option<Self> {
+        Some(Self { font: font?, face: Arc::new(Face::from_slice(bytes, 0)?), caches })
     }
 
     fn has(&self, character: char) -> bool {
@@ -90,6 +104,7 @@ impl<'f> Typeface<'f> {
         // PDF/A forbids private characters and byte order marks.
         !matches!(character, '\u{E000}'..='\u{F8FF}' | '\u{FEFF}' | '\u{FFFE}' | '\u{F0000}'..)
             && self
+                .caches
                 .covered
                 .get(character as usize)
                 .map_or_else(has_glyph, |known| *known.get_or_init(has_glyph))
@@ -115,23 +130,25 @@ impl Run<'_> {
     }
 
     /// Its glyphs from left to right, at size 1. krilla's `draw_text` would parse the font again for each run.
-    pub(super) fn glyphs(&self) -> Vec<KrillaGlyph> {
-        let (mut buffer, Typeface { face, plans, .. }) = (UnicodeBuffer::new(), self.typeface);
+    pub(super) fn glyphs(&self) -> Arc<[KrillaGlyph]> {
         let direction = if self.is_right_to_left { Direction::RightToLeft } else { Direction::LeftToRight };
+        if self.text.len() > MAX_CACHED_RUN {
+            return self.shape(direction);
+        }
+        self.typeface.caches.runs.get(&(direction, self.text.clone()), || self.shape(direction))
+    }
+
+    fn shape(&self, direction: Direction) -> Arc<[KrillaGlyph]> {
+        let (mut buffer, Typeface { face, caches, .. }) = (UnicodeBuffer::new(), self.typeface);
         buffer.push_str(&self.text);
         buffer.set_direction(direction);
         buffer.guess_segment_properties();
-        let (script, mut plans) = (buffer.script(), plans.borrow_mut());
-        let plan = plans.entry((direction, script)).or_insert_with(|| {
-            ShapePlan::new(
-                face,
-                direction,
-                Some(script).filter(|it| *it != rustybuzz::script::UNKNOWN),
-                None,
-                &[],
-            )
+        let script = buffer.script();
+        let plan = caches.plans.get(&(direction, script), || {
+            let script = Some(script).filter(|it| *it != rustybuzz::script::UNKNOWN);
+            Arc::new(ShapePlan::new(face, direction, script, None, &[]))
         });
-        let shaped = rustybuzz::shape_with_plan(face, plan, buffer);
+        let shaped = rustybuzz::shape_with_plan(face, &plan, buffer);
         // A glyph stands for the text up to the next cluster.
         let mut clusters: Vec<u32> = shaped.glyph_infos().iter().map(|glyph| glyph.cluster).collect();
         clusters.sort_unstable();
@@ -161,8 +178,7 @@ pub(super) struct Fonts<'f> {
 
 impl<'f> Fonts<'f> {
     pub(super) fn load(fallbacks: &'f [FallbackFont]) -> Result<Self, Error> {
-        let [regular, bold] =
-            BUILT_IN.clone().map(|(font, bytes)| Weight::load(Typeface::new(font, bytes), fallbacks));
+        let [regular, bold] = BUILT_IN.clone().map(|typeface| Weight::load(typeface, fallbacks));
         Ok(Self { regular: regular?, bold: bold? })
     }
 
@@ -178,7 +194,9 @@ impl<'f> Fonts<'f> {
 
 impl<'f> Weight<'f> {
     fn load(built_in: Option<Typeface<'f>>, fallbacks: &'f [FallbackFont]) -> Result<Self, Error> {
-        let fallbacks = fallbacks.iter().map(|one| Typeface::new(Some(one.font.clone()), &one.bytes));
+        let fallbacks = fallbacks
+            .iter()
+            .map(|one| Typeface::new(Some(one.font.clone()), &one.bytes, Arc::clone(&one.caches)));
         let all = std::iter::once(built_in).chain(fallbacks);
         let typefaces =
             all.collect::<Option<_>>().ok_or_else(|| Error::Document("a font is damaged".to_owned()))?;
@@ -195,15 +213,18 @@ impl<'f> Weight<'f> {
 
     /// The width of `text` as it is printed, without kerning and ligatures.
     fn width(&self, text: &str, size: f32) -> f32 {
-        let width = |character: char| match self.typeface(character) {
+        text.chars().map(|character| self.advance(character)).sum::<f32>() * size
+    }
+
+    /// At size 1.
+    fn advance(&self, character: char) -> f32 {
+        let width = || match self.typeface(character) {
             Some(typeface) => typeface.advance(character).unwrap_or(0.0),
-            None => code_point(character).chars().filter_map(|one| self.typeface(one)?.advance(one)).sum(),
+            None => {
+                code_point(character).chars().filter_map(|one| self.typeface(one)?.advance(one)).sum::<f32>()
+            }
         };
-        let cached = |character: char| match self.widths.get(character as usize) {
-            Some(known) => *known.get_or_init(|| width(character)),
-            None => width(character),
-        };
-        text.chars().map(cached).sum::<f32>() * size
+        self.widths.get(character as usize).map_or_else(width, |known| *known.get_or_init(width))
     }
 
     /// Wraps `text` into at most `most` lines no wider than `width`, and marks truncation with `…`. Overlong words,
@@ -216,26 +237,30 @@ impl<'f> Weight<'f> {
             most = (most * CODE_POINT_FACTOR).min((PAGE_OF_LINES / size) as usize);
         }
         let (mut lines, mut line) = (Vec::new(), String::new());
+        // The width of `line` at size 1.
+        let mut used = 0.0_f32;
         for word in text.split_whitespace() {
             if !line.is_empty() {
-                let fits = self.width(&format!("{line} {word}"), size) <= width;
                 line.push(' ');
-                if !fits {
+                used += self.advance(' ');
+                if word.chars().fold(used, |sum, character| sum + self.advance(character)) * size > width {
                     lines.push(std::mem::take(&mut line));
+                    used = 0.0;
                 }
             }
-            let mut room = width - self.width(&line, size);
+            let mut room = width - used * size;
             for character in word.chars() {
-                let needed = self.width(character.encode_utf8(&mut [0; 4]), size);
-                if needed > room && !line.is_empty() {
+                let advance = self.advance(character);
+                if advance * size > room && !line.is_empty() {
                     lines.push(std::mem::take(&mut line));
-                    room = width;
+                    (room, used) = (width, 0.0);
                 }
                 if lines.len() > most {
                     break;
                 }
                 line.push(character);
-                room -= needed;
+                room -= advance * size;
+                used += advance;
             }
             if lines.len() > most {
                 break;
@@ -335,6 +360,16 @@ mod tests {
                 );
             }
         }
-        assert_eq!(typeface.plans.borrow().len(), 8, "one for each script and direction");
+    }
+
+    #[test]
+    fn certificates_share_short_runs_of_one_font() {
+        let glyphs = |text: &str, is_bold| Fonts::load(&[]).unwrap().weight(is_bold).runs(text)[0].glyphs();
+        assert!(glyphs("m", false)[0].x_advance < glyphs("m", true)[0].x_advance);
+        let typeface = &Typeface::new(Font::new(REGULAR.into(), 0), REGULAR, Arc::default()).unwrap();
+        for (length, is_shared) in [(MAX_CACHED_RUN, true), (MAX_CACHED_RUN + 1, false)] {
+            let run = Run { typeface, text: "m".repeat(length), is_right_to_left: false };
+            assert_eq!(Arc::ptr_eq(&run.glyphs(), &run.glyphs()), is_shared);
+        }
     }
 }

@@ -1,12 +1,14 @@
 //! Page layout. A part that slightly exceeds its page is set smaller; more flows onto further pages.
 
 use std::ops::Range;
+use std::sync::LazyLock;
 
 use krilla::image::Image;
 use qrcodegen::{QrCode, QrCodeEcc};
 
 use super::fonts::Fonts;
 use super::page::{LayoutBlock, Row};
+use crate::evidence::memo::Memo;
 
 /// A4, in points.
 pub(super) const PAGE: (f32, f32) = (595.28, 841.89);
@@ -122,6 +124,12 @@ fn shrink<'f>(blocks: &[LayoutBlock], fonts: &'f Fonts<'f>) -> Pen<'f> {
     SCALES.into_iter().skip(1).map(set).find(|pen| pen.layout.last_page == 0).unwrap_or(usual)
 }
 
+/// Encoding tries eight masks, and all of a provider's certificates have the same URL.
+fn qr_code(url: &str) -> Option<QrCode> {
+    static CODES: LazyLock<Memo<String, Option<QrCode>>> = LazyLock::new(|| Memo::new(16));
+    CODES.get(url, || QrCode::encode_text(url, QrCodeEcc::Medium).ok())
+}
+
 /// How a text is set.
 #[derive(Clone, Copy)]
 struct Style {
@@ -231,7 +239,7 @@ impl<'f> Pen<'f> {
 
     fn together(&mut self, url: Option<&str>, blocks: &[LayoutBlock]) {
         // A URL too long for a QR code is still printed.
-        let code = url.and_then(|url| Some((QrCode::encode_text(url, QrCodeEcc::Medium).ok()?, url)));
+        let code = url.and_then(|url| Some((qr_code(url)?, url)));
         self.right = if code.is_some() { RIGHT - QR_SIDE - 14.0 } else { RIGHT };
         let mut trial = Self { right: self.right, ..Self::new(self.fonts, self.scale) };
         blocks.iter().for_each(|block| trial.set(block));

@@ -1,5 +1,7 @@
 //! X.509 helpers for sealing PDFs.
 
+use std::sync::LazyLock;
+
 use fairpost_proto::ids::Timestamp;
 use openssl::pkey::{PKey, Public};
 use reqwest::Url;
@@ -8,6 +10,7 @@ use x509_parser::oid_registry::{OID_PKIX_ACCESS_DESCRIPTOR_CA_ISSUERS, OID_PKIX_
 use x509_parser::prelude::{ASN1Time, FromDer as _, X509Certificate, X509Name};
 
 use super::{algorithm, der, http};
+use crate::evidence::memo::Memo;
 use crate::files::pem;
 
 pub(super) const OCSP_NO_CHECK: &str = "1.3.6.1.5.5.7.48.1.5";
@@ -67,7 +70,15 @@ pub(super) fn describe(certificate: &[u8]) -> String {
 }
 
 pub(super) fn public_key(certificate: &[u8]) -> Option<PKey<Public>> {
-    PKey::public_key_from_der(parse(certificate)?.public_key().raw).ok()
+    type Decoded = Option<PKey<Public>>;
+    /// Twice the size of the largest key that can seal.
+    const MAX_CACHED: usize = 2 << 10;
+    // OpenSSL 3.0 takes longer to decode a key than to verify a signature.
+    static KEYS: LazyLock<Memo<Vec<u8>, Decoded>> = LazyLock::new(|| Memo::new(64));
+    let certificate = parse(certificate)?;
+    let der = certificate.public_key().raw;
+    let decode = || PKey::public_key_from_der(der).ok();
+    if der.len() > MAX_CACHED { decode() } else { KEYS.get(der, decode) }
 }
 
 /// Letter case and string types don't matter (RFC 5280 §7.1).
