@@ -52,12 +52,12 @@ impl Default for VerifyCache {
 }
 
 impl VerifyCache {
-    /// Whether the object with this digest is known to be signed by its own first certificate's key.
+    /// Whether the object with this digest is known to be signed by the key that it names.
     pub(crate) fn is_signed(&self, object: &Digest) -> bool {
         locked(&self.signatures).get(object).is_some()
     }
 
-    /// Records that the object with this digest is signed by its own first certificate's key.
+    /// Records that the object with this digest is signed by the key that it names.
     pub(crate) fn signed(&self, object: Digest) {
         locked(&self.signatures).insert(object, ());
     }
