@@ -29,7 +29,7 @@ use crate::store::{
     self, ColumnFamilySpec, DataDir, Database, DatabaseKind, Durability, MemberAndClusterId, MemoryBudget,
     WriteOps, Writer, WriterHandle,
 };
-use crate::testing::{Memory as LedgerMemory, World, after};
+use crate::testing::{LedgerMessages, Memory as LedgerMemory, OpenLedger, World, after};
 
 /// How errors of records name the place.
 const RECORDS: &[&str] = &[

@@ -1,25 +1,26 @@
-//! Fixtures for this crate's tests, in addition to those of the witness.
+//! Fixtures for this crate's tests, in addition to the shared ones.
 
-// A feature of the witness instead would compile the server twice: with it for tests, and without it for programs.
-#[path = "../witness/src/testing.rs"]
-#[allow(dead_code, reason = "some fixtures are for the witness's tests")]
-mod shared;
+mod ledger {
+    fairpost_fixtures::ledger_fixtures!(fairpost_witness);
+}
 
 use std::path::Path;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bytes::Bytes;
-use fairpost_proto::cert_chain::Anchor;
-use fairpost_proto::ids::Timestamp;
-use fairpost_proto::trust::Trust;
-use rcgen::DnType;
+pub(crate) use fairpost_fixtures::members::{CREATED, LIFETIME, World, after, anchor};
+pub(crate) use fairpost_fixtures::people::Person;
 
-use self::shared::authority;
-pub(crate) use self::shared::{CREATED, LIFETIME, Memory, Person, World, after};
-use crate::store::{DataDir, Ledger, LedgerOpenOptions, MemberAndClusterId, MemoryBudget};
+pub(crate) use self::ledger::{LedgerMessages, Memory};
+use crate::keys::KeyShareFile;
+use crate::signing::store::{SigningState, Store};
+use crate::store::{
+    self, DataDir, Database, Ledger, LedgerOpenOptions, MemberAndClusterId, MemoryBudget, Writer,
+};
 
 /// The timeout for events that a test expects.
 pub(crate) const WAIT: Duration = Duration::from_secs(120);
@@ -34,37 +35,56 @@ pub(crate) async fn until(what: &str, mut holds: impl FnMut() -> bool) {
     tokio::time::timeout(WAIT, waiting).await.expect(what);
 }
 
-/// Returns a CA called `name` whose certificate expires at `until`.
-pub(crate) fn anchor(name: &str, until: Timestamp) -> Anchor {
-    let (anchor, _) = authority(|params| {
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.not_after = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(until.seconds());
-    });
-    anchor
+pub(crate) trait OpenLedger {
+    /// Opens the first member's ledger in `folder`.
+    fn ledger(&self, folder: &Path) -> Ledger;
 }
 
-impl World {
-    /// Opens the first member's ledger in `folder`.
-    pub(crate) fn ledger(&self, folder: &Path) -> Ledger {
+impl OpenLedger for World {
+    fn ledger(&self, folder: &Path) -> Ledger {
         let owner = MemberAndClusterId { node: "n1".into(), cluster: self.view.cluster() };
         let folder = Arc::new(DataDir::open(folder, &owner).unwrap());
         Ledger::open(LedgerOpenOptions::new(folder, MemoryBudget::new(8 << 20), |error| panic!("{error}")))
             .unwrap()
     }
+}
 
-    /// Like [`Self::trust`], after a reconfiguration to an identical configuration.
-    pub(crate) fn trust_after_a_change(&self) -> Trust {
-        let root = fairpost_proto::merkle::empty_root();
-        let view = self.view.successor(self.view.constitution().clone(), 0, root).unwrap();
-        let shares: Vec<_> = (0..)
-            .zip(&self.shares)
-            .take(3)
-            .map(|(index, share)| (index, share.sign(&view.message())))
-            .collect();
-        let mut trust = self.trust();
-        trust.extend(view, fairpost_proto::threshold_signing::combine(3, &shares).unwrap()).unwrap();
-        trust
+/// A member's witness store, and the key share that it is bound to.
+pub(crate) struct Opened {
+    pub(crate) store: Store,
+    pub(crate) share: KeyShareFile,
+    pub(crate) state: SigningState,
+    pub(crate) files: Files,
+}
+
+/// The writer and writer thread of an open store.
+pub(crate) struct Files {
+    writer: store::WriterHandle,
+    thread: JoinHandle<Result<(), store::Error>>,
+}
+
+impl Files {
+    /// Flushes and closes the store, so that it can be reopened. All other handles must have been dropped.
+    pub(crate) async fn close(self) {
+        let Self { writer, thread } = self;
+        drop(writer);
+        tokio::task::spawn_blocking(|| thread.join()).await.unwrap().unwrap().unwrap();
     }
+}
+
+/// Opens `member`'s store in `folder`.
+pub(crate) async fn open(folder: &Path, world: &World, member: usize) -> Opened {
+    let database =
+        Database::open(&folder.join("witness"), Store::COLUMNS, &MemoryBudget::new(8 << 20)).unwrap();
+    let (writer, thread) =
+        Writer::start(database.clone(), store::DatabaseKind::Witness, |error| panic!("{error}")).unwrap();
+    let (path, name) = (folder.join("share.toml"), format!("n{}", member + 1));
+    if !path.exists() {
+        KeyShareFile::create(&path, &world.view, &name, &world.shares[member]).unwrap();
+    }
+    let mut share = KeyShareFile::open(&path, &world.view, &name).unwrap();
+    let (store, state) = Store::open(database, writer.clone(), &mut share).await.unwrap();
+    Opened { store, share, state, files: Files { writer, thread } }
 }
 
 /// A message body that never ends.

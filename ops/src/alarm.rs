@@ -190,10 +190,10 @@ pub fn counts<T>(view: &View, said: &[MemberResponse<T>]) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use fairpost_fixtures::cluster::trust;
     use fairpost_node::telemetry::cluster_health::StatusQuery;
 
     use super::*;
-    use crate::misbehavior::tests::trust;
 
     #[test]
     fn a_name_stands_for_a_whole_member() {

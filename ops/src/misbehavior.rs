@@ -297,5 +297,4 @@ fn time(millis: u64) -> String {
 }
 
 #[cfg(test)]
-#[path = "misbehavior/tests.rs"]
-pub(crate) mod tests;
+mod tests;

@@ -323,8 +323,9 @@ fn to_be_made_in(trust: &Path) -> Option<PathBuf> {
 
 #[cfg(test)]
 mod tests {
+    use fairpost_fixtures::cluster::trust;
+
     use super::*;
-    use crate::misbehavior::tests::trust;
 
     const FILE: &str = "name = 'n1'\nlisten = '127.0.0.1:7401'\n[raft]\nheartbeat_millis = 90\n";
 

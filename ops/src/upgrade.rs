@@ -224,8 +224,9 @@ pub async fn finish(
 
 #[cfg(test)]
 mod tests {
+    use fairpost_fixtures::cluster::trust;
+
     use super::*;
-    use crate::misbehavior::tests::trust;
 
     /// Members that say so much of their programs, and of the cluster; none says nothing.
     fn report(said: [Option<(u16, u16)>; 4]) -> Report {

@@ -1,6 +1,14 @@
 //! Drives a headless Chromium over WebDriver with chromedriver. Both are Debian packages, which `tools/setup test`
 //! installs.
 
+#![allow(
+    clippy::unwrap_used,
+    clippy::expect_used,
+    clippy::panic,
+    clippy::indexing_slicing,
+    reason = "it fails as a test does: by a panic that names the line"
+)]
+
 use std::io::{Read as _, Write as _};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -9,15 +17,16 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use fairpost_tests::{eventually, within};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::TcpStream;
 use tokio::process::{Child, Command};
 
+use crate::{eventually, within};
+
 /// A browser with one tab and a temporary profile. Dropping it closes the browser and deletes the profile.
-pub(super) struct Browser {
+pub struct Browser {
     driver: Child,
     address: SocketAddr,
     session: String,
@@ -26,13 +35,13 @@ pub(super) struct Browser {
 
 /// Whether a browser runs scripts.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Scripts {
+pub enum Scripts {
     On,
     Off,
 }
 
 impl Browser {
-    pub(super) async fn start(scripts: Scripts) -> Self {
+    pub async fn start(scripts: Scripts) -> Self {
         let profile = tempfile::tempdir().unwrap();
         let mut driver = Command::new("chromedriver")
             .arg("--port=0")
@@ -121,27 +130,27 @@ impl Browser {
     }
 
     /// Sends a Chrome DevTools Protocol command.
-    pub(super) async fn devtools(&self, command: &str, parameters: Value) -> Value {
+    pub async fn devtools(&self, command: &str, parameters: Value) -> Value {
         self.command("/goog/cdp/execute", json!({"cmd": command, "params": parameters})).await
     }
 
     /// Loads a page.
-    pub(super) async fn go(&self, address: &str) {
+    pub async fn go(&self, address: &str) {
         self.command("/url", json!({"url": address})).await;
     }
 
     /// Runs `script` in the page as the body of a function, and returns its result.
-    pub(super) async fn run(&self, script: &str) -> Value {
+    pub async fn run(&self, script: &str) -> Value {
         self.command("/execute/sync", json!({"script": script, "args": []})).await
     }
 
     /// Returns the page's visible text.
-    pub(super) async fn text(&self) -> String {
+    pub async fn text(&self) -> String {
         self.run("return document.body.innerText").await.as_str().unwrap().to_owned()
     }
 
     /// Waits until the visible text contains all of `words`.
-    pub(super) async fn shows(&self, words: &[&str]) {
+    pub async fn shows(&self, words: &[&str]) {
         let seen = async || {
             let text = self.text().await;
             words.iter().all(|word| text.contains(word)).then_some(())
@@ -152,7 +161,7 @@ impl Browser {
     }
 
     /// Returns the page's HTML without running a script, or `None` while the page is being reloaded.
-    pub(super) async fn html(&self) -> Option<String> {
+    pub async fn html(&self) -> Option<String> {
         let document = self.devtools("DOM.getDocument", json!({"depth": 0})).await;
         let asked = json!({"cmd": "DOM.getOuterHTML", "params": {"nodeId": document["root"]["nodeId"]}});
         let path = format!("/session/{}/goog/cdp/execute", self.session);
@@ -161,7 +170,7 @@ impl Browser {
     }
 
     /// Sets the viewport size and the colour scheme (`light` or `dark`).
-    pub(super) async fn screen(&self, width: u32, height: u32, scheme: &str) {
+    pub async fn screen(&self, width: u32, height: u32, scheme: &str) {
         let metrics =
             json!({"width": width, "height": height, "deviceScaleFactor": 1, "mobile": width < 600});
         self.devtools("Emulation.setDeviceMetricsOverride", metrics).await;
@@ -170,7 +179,7 @@ impl Browser {
     }
 
     /// Saves a screenshot of the whole page, if `FAIRPOST_SCREENSHOTS` is set.
-    pub(super) async fn picture(&self, name: &str) {
+    pub async fn picture(&self, name: &str) {
         let Some(folder) = std::env::var_os("FAIRPOST_SCREENSHOTS") else { return };
         let taken = self.devtools("Page.captureScreenshot", json!({"captureBeyondViewport": true})).await;
         std::fs::create_dir_all(&folder).unwrap();
@@ -179,7 +188,7 @@ impl Browser {
     }
 
     /// Returns the console messages since the last call.
-    pub(super) async fn console(&self) -> Vec<String> {
+    pub async fn console(&self) -> Vec<String> {
         let entries = self.command("/se/log", json!({"type": "browser"})).await;
         entries.as_array().unwrap().iter().map(Value::to_string).collect()
     }

@@ -4,6 +4,7 @@
 //! The binaries come from the test's build directory (`target/<profile>/`); `make test` builds them first. Dropping a
 //! [`Cluster`] kills, by process ID, everything that it started.
 
+pub mod browser;
 pub mod chaos;
 mod cluster;
 mod command;

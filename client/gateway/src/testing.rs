@@ -1,26 +1,28 @@
 //! Test fixtures: a mail provider's files, and a cluster that has a known key but no running servers.
 #![allow(dead_code, reason = "each part's tests use what they need")]
 
-pub(crate) mod postgres;
+pub(crate) mod smtp;
 
-use std::os::unix::fs::PermissionsExt as _;
+use std::collections::BTreeMap;
+use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use age::secrecy::ExposeSecret as _;
 use fairpost::{Address, Identity, Trust, ca, trust};
+use fairpost_fixtures::cluster::{offline, token_of};
+use fairpost_fixtures::mock_cluster::certified;
+pub(crate) use fairpost_fixtures::postgres;
 use fairpost_proto::cert_chain::Anchor;
-use fairpost_proto::cluster_config::{ClusterConfig, Member, Parameters, View};
-use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
-use sqlx::any::install_default_drivers;
-use sqlx::{AnyConnection, Connection as _};
+use fairpost_proto::cluster_config::Parameters;
+use fairpost_proto::threshold_signing::{KeyShare, Message, Token};
 
-use crate::certify_mail::{SubmissionRejection, SubmittedMail, certify};
-use crate::encryption_at_rest::StorageCipher;
+use crate::delivery::certify_mail::{SubmissionRejection, SubmittedMail, certify};
 use crate::model::Mail;
+use crate::storage::encryption_at_rest::StorageCipher;
 use crate::{Config, Gateway};
 
-pub(crate) const PNG: &[u8] = include_bytes!("demo/logo.png");
+pub(crate) const PNG: &[u8] = include_bytes!("admin/demo/logo.png");
 
 /// Writes a seal's key and certificate into this directory, and returns the table `[seal]` for them.
 pub(crate) fn write_seal(directory: &Path, timestamp_url: &str) -> String {
@@ -29,17 +31,6 @@ pub(crate) fn write_seal(directory: &Path, timestamp_url: &str) -> String {
     std::fs::write(directory.join("seal.key"), &seal.key_pem).unwrap();
     std::fs::set_permissions(directory.join("seal.key"), std::fs::Permissions::from_mode(0o600)).unwrap();
     format!("[seal]\ncertificate = 'seal.crt'\nkey = 'seal.key'\ntimestamp_url = '{timestamp_url}'\n")
-}
-
-impl postgres::Server {
-    /// Creates an empty database and returns its URL.
-    pub(crate) async fn database(&self, name: &str) -> String {
-        install_default_drivers();
-        let mut connection = AnyConnection::connect(&self.address("postgres")).await.unwrap();
-        sqlx::query(&format!("CREATE DATABASE {name}")).execute(&mut connection).await.unwrap();
-        connection.close().await.unwrap();
-        self.address(name)
-    }
 }
 
 /// The provider of `example.org` and `example.com`. Its temporary directory contains `gateway.toml`, `gateway.key`,
@@ -62,7 +53,7 @@ impl Provider {
         let domains: Vec<_> = domains.iter().map(ToString::to_string).collect();
         let authority =
             ca::init_for_domains(&folder.path().join("ca"), "Test CA", &domains, fairpost::now()).unwrap();
-        let (trust, shares) = cluster(authority);
+        let (trust, shares) = offline(vec![Anchor::parse(authority).unwrap()], Parameters::default());
         let provider = Self { folder, trust, shares };
         trust::save(&provider.trust_file(), &provider.trust).unwrap();
         let key = provider.folder.path().join("gateway.key");
@@ -96,44 +87,13 @@ impl Provider {
 
     /// Creates an identity for `address`, with a certificate from the provider's CA.
     pub(crate) fn certified(&self, address: &str) -> Identity {
-        let (mut identity, now) = (Identity::generate(Address::parse(address).unwrap()), fairpost::now());
-        let (ca, key) = (self.folder.path().join("ca"), identity.verifying_key());
-        let certificate = ca::issue_for_key(&ca, identity.address(), &key, 365, now).unwrap();
-        identity.install(&certificate, now).unwrap();
-        identity
+        certified(&self.folder.path().join("ca"), address, 365, fairpost::now())
     }
 
     /// Returns the cluster's threshold signature on `message`.
     pub(crate) fn token(&self, message: &Message) -> Token {
-        combine(&self.shares, message)
+        token_of(&self.shares, message)
     }
-}
-
-fn cluster(authority: Vec<u8>) -> (Trust, Vec<KeyShare>) {
-    let (commitment, shares) = threshold_signing::deal(3, 4, &mut rand::rngs::OsRng).unwrap();
-    let members = (1..=4).map(|number| Member {
-        name: format!("n{number}"),
-        address: format!("127.0.0.1:{number}"),
-        identity: Identity::generate(Address::parse("n@example.org").unwrap()).verifying_key(),
-    });
-    let constitution = ClusterConfig {
-        members: members.collect(),
-        faults: 1,
-        commitment,
-        operators: vec![],
-        agreeing: 0,
-        anchors: vec![Anchor::parse(authority).unwrap()],
-        auditors: vec![],
-        parameters: Parameters::default(),
-    };
-    let genesis = View::genesis("test", constitution).unwrap();
-    let token = combine(&shares, &genesis.message());
-    (Trust::new(genesis, token).unwrap(), shares)
-}
-
-fn combine(shares: &[KeyShare], message: &Message) -> Token {
-    let signed: Vec<_> = (0..).zip(shares).map(|(index, share)| (index, share.sign(message))).collect();
-    threshold_signing::combine(3, &signed).unwrap()
 }
 
 /// Returns a storage cipher with a new key.
@@ -198,4 +158,15 @@ pub(crate) fn released_gateway() -> (tempfile::TempDir, Config) {
     );
     let config = Config::read(&directory.path().join("gateway/gateway.toml")).unwrap();
     (directory, config)
+}
+
+/// Has Python read an archive that begins at this offset of a sparse file.
+pub(crate) fn unpack(zip: &[u8], offset: u64) -> BTreeMap<String, Vec<u8>> {
+    let (file, directory) = (tempfile::NamedTempFile::new().unwrap(), tempfile::tempdir().unwrap());
+    file.as_file().write_all_at(zip, offset).unwrap();
+    let mut python = std::process::Command::new("python3");
+    python.args(["-m", "zipfile", "-e"]).args([file.path(), directory.path()]);
+    assert!(python.status().unwrap().success());
+    let files = std::fs::read_dir(&directory).unwrap().map(Result::unwrap);
+    files.map(|file| (file.file_name().into_string().unwrap(), std::fs::read(file.path()).unwrap())).collect()
 }

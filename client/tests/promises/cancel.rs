@@ -5,14 +5,13 @@ use std::io::Read as _;
 use std::time::{Duration, Instant};
 
 use fairpost::client::{Client, ContentDisclosure, Event, OpenOutcome, Options};
+use fairpost_fixtures::mock_cluster::Behaviour::Honest;
+use fairpost_fixtures::mock_cluster::{MAIL, World};
 use fairpost_proto::ids::{Protocol, Verdict};
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use tokio::runtime::{Builder, Handle};
 use tokio::time::timeout;
-
-use crate::support::Behaviour::Honest;
-use crate::support::{MAIL, World};
 
 /// Set this to run again what failed.
 const SEED: &str = "FAIRPOST_TEST_SEED";

@@ -12,15 +12,14 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use fairpost::delivery_certificate::{self, Certificate, Contents, Language, ReadError};
 use fairpost::sealed_mail::SealedMail;
+use fairpost_fixtures::mock_cluster::Behaviour::Honest;
+use fairpost_fixtures::mock_cluster::{MAIL, World};
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::proof::{Claim, Proof};
 use lopdf::{
     Document, EncryptionState, EncryptionVersion, IncrementalDocument, Object, Permissions, SaveOptions,
     Stream, dictionary,
 };
-
-use crate::support::Behaviour::Honest;
-use crate::support::{MAIL, World};
 
 /// What a test says that misses one of its programs.
 const POPPLER: &str = "this needs poppler-utils, which tools/setup installs";

@@ -4,11 +4,10 @@
 use std::time::Duration;
 
 use fairpost::client::{Client, Error, Options};
+use fairpost_fixtures::mock_cluster::Behaviour::{Dead, Hanging};
+use fairpost_fixtures::mock_cluster::World;
 use fairpost_proto::ids::Protocol;
 use tokio::runtime::Builder;
-
-use crate::support::Behaviour::{Dead, Hanging};
-use crate::support::World;
 
 /// Long enough to see that nobody is there any more.
 fn options() -> Options {

@@ -11,11 +11,10 @@ use std::process::{Command, Output, Stdio};
 use fairpost::client::{Client, ContentDisclosure, Error, Event, Options};
 use fairpost::mail::{self, CoverMail};
 use fairpost::sealed_mail::{self, SealedMail};
+use fairpost_fixtures::mock_cluster::Behaviour::Honest;
+use fairpost_fixtures::mock_cluster::{MAIL, World};
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::verify::{self, ContentCheck};
-
-use crate::support::Behaviour::Honest;
-use crate::support::{MAIL, World};
 
 /// A sealed part so long that a cut can be far from header and end.
 fn sealed(world: &World, protocol: Protocol) -> Vec<u8> {

@@ -7,11 +7,10 @@ use std::path::Path;
 
 use fairpost::mail::{self, CoverMail, MAGIC};
 use fairpost::{Card, Identity, SealedMail, ca, trust};
+use fairpost_fixtures::mock_cluster::World;
 use fairpost_hostile::{Target, run};
 use fairpost_proto::delivery_terms::Address;
 use fairpost_proto::ids::{ExchangeId, Protocol, Timestamp};
-
-use crate::support::World;
 
 fn packed(sealed: &[u8]) -> Vec<u8> {
     let (from, to) = (Address::parse("a@example.org").unwrap(), Address::parse("b@example.net").unwrap());

@@ -7,10 +7,10 @@ use std::io::{self, BufReader, BufWriter, Read, Seek, SeekFrom, Write};
 
 use fairpost::spool::Spool;
 use fairpost::{SealedMail, mail, seal};
+use fairpost_fixtures::mock_cluster::World;
 use fairpost_proto::ids::{Protocol, Verdict};
 
 use crate::own_process::{in_own_process, peak_memory};
-use crate::support::World;
 
 /// All that the process may ever hold, its own code included.
 const MEMORY: u64 = 64 << 20;

@@ -12,10 +12,9 @@ use fairpost::certificates::{self, CertificateBundle, UnexpectedContent, read_re
 use fairpost::identity::{CertifyError, Identity};
 use fairpost::trust::{self, Trust};
 use fairpost::{Address, armor};
+use fairpost_fixtures::cluster::offline;
 use fairpost_proto::cert_chain::{Anchor, Chain};
-use fairpost_proto::cluster_config::{ClusterConfig, Member, Parameters, View};
-use fairpost_proto::threshold_signing;
-use rand::rngs::OsRng;
+use fairpost_proto::cluster_config::Parameters;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, CertifiedIssuer, DistinguishedName,
     DnType, ExtendedKeyUsagePurpose, IsCa, KeyPair, KeyUsagePurpose,
@@ -83,23 +82,8 @@ impl Office {
 
     /// A cluster that believes this authority.
     fn cluster(anchor: &Authority) -> Trust {
-        let (commitment, shares) = threshold_signing::deal(1, 1, &mut OsRng).unwrap();
-        let identity = identity("node@example.org").verifying_key();
-        let member = Member { name: "n1".to_owned(), address: "127.0.0.1:1".to_owned(), identity };
-        let constitution = ClusterConfig {
-            members: vec![member],
-            faults: 0,
-            commitment,
-            operators: vec![],
-            agreeing: 0,
-            anchors: vec![Anchor::parse(der(anchor)).unwrap()],
-            auditors: vec![],
-            parameters: Parameters { feature_level: 2, ..Parameters::default() },
-        };
-        let genesis = View::genesis("test", constitution).unwrap();
-        let shares: Vec<_> =
-            (0..).zip(&shares).map(|(place, share)| (place, share.sign(&genesis.message()))).collect();
-        Trust::new(genesis, threshold_signing::combine(1, &shares).unwrap()).unwrap()
+        let parameters = Parameters { feature_level: 2, ..Parameters::default() };
+        offline(vec![Anchor::parse(der(anchor)).unwrap()], parameters).0
     }
 }
 

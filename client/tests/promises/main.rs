@@ -1,5 +1,5 @@
 //! Integration tests of the library and of the `fairpost` command. They run against the in-process mock nodes of
-//! [`support`], and use files in the forms in which users have them.
+//! [`fairpost_fixtures::mock_cluster`], and use files in the forms in which users have them.
 //!
 //! All tests are in one binary, so that it is linked only once. A test that measures its whole process uses
 //! [`own_process`].
@@ -56,7 +56,5 @@ mod seal_command;
 mod sealing;
 #[cfg(test)]
 mod shares;
-#[cfg(test)]
-mod support;
 #[cfg(test)]
 mod watching;

@@ -3,14 +3,14 @@
 
 use fairpost::SealedMail;
 use fairpost::client::{Client, Error, Options};
+use fairpost_fixtures::mock_cluster::Behaviour::Honest;
+use fairpost_fixtures::mock_cluster::World;
 use fairpost_proto::ids::Protocol;
 use fairpost_proto::request::Method;
 use futures::future::join_all;
 use tokio::runtime::Builder;
 
 use crate::own_process::in_own_process;
-use crate::support::Behaviour::Honest;
-use crate::support::World;
 
 const MAILS: usize = 40;
 

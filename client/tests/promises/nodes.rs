@@ -6,6 +6,11 @@ use std::time::Duration;
 
 use fairpost::client::{Client, ContentDisclosure, Error, FailureKind, OpenOutcome, Options, Reason};
 use fairpost::sealed_mail::SealedMail;
+use fairpost_fixtures::mock_cluster::Behaviour::{
+    Dead, ForgedEvidence, Hanging, Honest, Impostor, InventedNro, LiesOnce, Rejecting, Silent,
+    SwappedVerdict, Unavailable, Undecided, Withholding, WrongToken,
+};
+use fairpost_fixtures::mock_cluster::{Behaviour, MAIL, World};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::proof::Claim;
 use fairpost_proto::request::Method;
@@ -13,12 +18,6 @@ use fairpost_proto::verify::{self, ContentCheck as Seen};
 use futures::future::join_all;
 use std::io::Read as _;
 use tokio::task::JoinSet;
-
-use crate::support::Behaviour::{
-    Dead, ForgedEvidence, Hanging, Honest, Impostor, InventedNro, LiesOnce, Rejecting, Silent,
-    SwappedVerdict, Unavailable, Undecided, Withholding, WrongToken,
-};
-use crate::support::{Behaviour, MAIL, World};
 
 /// So long that no test waits for it: one node is asked at a time.
 const PATIENCE: Duration = Duration::from_secs(60);

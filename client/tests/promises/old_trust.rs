@@ -6,11 +6,10 @@ use std::time::Duration;
 
 use fairpost::client::{Client, ContentDisclosure, Event, Options};
 use fairpost::{Protocol, Trust, Verdict, trust, verify};
+use fairpost_fixtures::mock_cluster::Behaviour::{self, Dead, Honest, Silent, Unavailable};
+use fairpost_fixtures::mock_cluster::{MAIL, World};
 use tokio::process::Command;
 use tokio::task::JoinSet;
-
-use crate::support::Behaviour::{self, Dead, Honest, Silent, Unavailable};
-use crate::support::{MAIL, World};
 
 /// Of the first members one answers, and only that it has left.
 const ONE_LEFT: [Behaviour; 4] = [Dead, Silent, Unavailable, Dead];

@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 
 use fairpost::client::{Client, ContentDisclosure, Error, Event, FailureKind, Options};
 use fairpost::sealed_mail::SealedMail;
+use fairpost_fixtures::mock_cluster::Behaviour::{
+    Cut, Dead, Far, Forever, Hanging, Honest, Overloaded, Unavailable,
+};
+use fairpost_fixtures::mock_cluster::{BUSY, FAR, World};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{sleep, timeout};
-
-use crate::support::Behaviour::{Cut, Dead, Far, Forever, Hanging, Honest, Overloaded, Unavailable};
-use crate::support::{BUSY, FAR, World};
 
 /// So long that a call that waits for it fails: its own time, [`ENOUGH`], is over before.
 const ATTEMPT: Duration = Duration::from_secs(3600);

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use fairpost::client::{self, Client, Options};
 use fairpost::{PostingProof, Protocol};
-
-use crate::support::Behaviour::{Dead, Honest, WrongToken};
-use crate::support::World;
+use fairpost_fixtures::mock_cluster::Behaviour::{Dead, Honest, WrongToken};
+use fairpost_fixtures::mock_cluster::World;
 
 #[tokio::test]
 async fn a_quorum_proves_when_a_mail_was_posted() {

@@ -12,10 +12,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use fairpost::sealed_mail::SealedMail;
 use fairpost::{Card, ca, file_import, mail, trust};
+use fairpost_fixtures::mock_cluster::World;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::proof::Claim;
-
-use crate::support::World;
 
 /// In lines of 76 characters.
 fn base64(bytes: &[u8]) -> String {
@@ -260,7 +259,7 @@ impl Desk {
     fn new() -> Self {
         let world = World::new();
         let folder = world.write_files();
-        fs::write(folder.join("mail.eml"), crate::support::MAIL).unwrap();
+        fs::write(folder.join("mail.eml"), fairpost_fixtures::mock_cluster::MAIL).unwrap();
         Self { world, folder }
     }
 

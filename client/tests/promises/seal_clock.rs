@@ -18,9 +18,9 @@ use fairpost::{Address, Timestamp, Trust};
 use fairpost_api::tls::{Credentials, Incoming, IncomingOptions, server_config};
 use fairpost_api::v1::cluster_server::{Cluster, ClusterServer};
 use fairpost_api::v1::{GetNodeRequest, GetNodeResponse, GetTrustRequest, GetTrustResponse};
+use fairpost_fixtures::cluster::dealt;
 use fairpost_proto::cert_chain::Anchor;
-use fairpost_proto::cluster_config::{ClusterConfig, Member, Parameters, View};
-use fairpost_proto::threshold_signing;
+use fairpost_proto::cluster_config::Member;
 use rand::rngs::OsRng;
 use tokio::task::JoinSet;
 use tonic::{Request, Response, Status};
@@ -71,25 +71,8 @@ impl Scene {
             let address = serve(node, &key, &mut nodes);
             Member { name: format!("n{}", place + 1), address, identity: key.verifying_key() }
         });
-        let members = members.collect();
-        let (commitment, shares) = threshold_signing::deal(3, 4, &mut OsRng).unwrap();
-        let genesis = View::genesis(
-            "test",
-            ClusterConfig {
-                members,
-                faults: 1,
-                commitment,
-                operators: vec![],
-                agreeing: 0,
-                anchors: vec![anchor],
-                auditors: vec![],
-                parameters: Parameters::default(),
-            },
-        )
-        .unwrap();
-        let message = genesis.message();
-        let shares: Vec<_> = (0..).zip(&shares).map(|(place, share)| (place, share.sign(&message))).collect();
-        let trust = Trust::new(genesis, threshold_signing::combine(3, &shares).unwrap()).unwrap();
+        let members: Vec<_> = members.collect();
+        let (trust, _) = dealt("test", |config| (config.members, config.anchors) = (members, vec![anchor]));
         fairpost::trust::save(&folder.path().join("cluster.trust"), &trust).unwrap();
         Self { folder, trust, asked, _nodes: nodes }
     }
@@ -179,6 +162,6 @@ async fn a_right_clock_needs_no_word() {
 #[tokio::test]
 async fn silent_nodes_cost_the_limit() {
     // Its nodes take connections, and never say anything.
-    let silent = crate::support::World::new();
+    let silent = fairpost_fixtures::mock_cluster::World::new();
     assert_eq!(ClockSkew::compare(&silent.trust, Duration::from_millis(50)).await, ClockSkew::Unknown);
 }

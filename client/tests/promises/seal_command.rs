@@ -8,9 +8,8 @@ use std::sync::Arc;
 
 use fairpost::identity::Identity;
 use fairpost::sealed_mail::SealedMail;
+use fairpost_fixtures::mock_cluster::World;
 use fairpost_proto::ids::{Protocol, Verdict};
-
-use crate::support::World;
 
 const CLEAN: &str =
     "From: sender@example.org\nTo: recipient@example.org\nSubject: Notice\n\nThe lease ends in June.\n";

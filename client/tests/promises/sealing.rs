@@ -5,10 +5,9 @@ use std::time::Duration;
 
 use fairpost::sealed_mail::{self, SealedMail};
 use fairpost::{Address, Identity, seal};
+use fairpost_fixtures::mock_cluster::{MAIL, World};
 use fairpost_proto::evidence;
 use fairpost_proto::ids::{Protocol, Span, Timestamp, Verdict};
-
-use crate::support::{MAIL, World};
 
 #[test]
 fn what_is_sealed_is_read_back_and_opens_with_the_release_token_alone() {

@@ -7,16 +7,15 @@ use std::time::{Duration, Instant};
 
 use fairpost::client::{Client, ContentDisclosure, Error, Event, Failure, FailureKind, OpenOutcome, Options};
 use fairpost::sealed_mail::SealedMail;
+use fairpost_fixtures::mock_cluster::Behaviour::{
+    Cut, Dead, FewVotes, ForgedEvidence, Hanging, Honest, Late, Rejecting, Silent, Stuck, SwappedVerdict,
+    Undecided, WrongShare, WrongToken,
+};
+use fairpost_fixtures::mock_cluster::{LATE, MAIL, World};
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::request::Method;
 use futures::future::{join, join_all};
 use tokio::time::sleep;
-
-use crate::support::Behaviour::{
-    Cut, Dead, FewVotes, ForgedEvidence, Hanging, Honest, Late, Rejecting, Silent, Stuck, SwappedVerdict,
-    Undecided, WrongShare, WrongToken,
-};
-use crate::support::{LATE, MAIL, World};
 
 /// So long that a call that waits for it fails: its own time, [`ENOUGH`], is over before.
 const LONG: Duration = Duration::from_secs(3600);

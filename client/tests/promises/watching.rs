@@ -9,16 +9,15 @@ use std::time::{Duration, Instant};
 
 use fairpost::client::{Client, Error, Event, Options, Outcome, Reason, Watch};
 use fairpost::sealed_mail::SealedMail;
+use fairpost_fixtures::mock_cluster::Behaviour::{
+    Babbling, Behind, Cut, Dead, Dropping, Forever, ForgedEvidence, Full, Hanging, Honest, Rejecting, Silent,
+    Stuck, SwappedVerdict, Unavailable, Undecided, WrongToken,
+};
+use fairpost_fixtures::mock_cluster::World;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use futures::FutureExt as _;
 use tokio::time::{sleep, timeout};
-
-use crate::support::Behaviour::{
-    Babbling, Behind, Cut, Dead, Dropping, Forever, ForgedEvidence, Full, Hanging, Honest, Rejecting, Silent,
-    Stuck, SwappedVerdict, Unavailable, Undecided, WrongToken,
-};
-use crate::support::World;
 
 /// How long anything may take, however slow the machine is.
 const ENOUGH: Duration = Duration::from_secs(180);

@@ -61,7 +61,7 @@ mod tests {
     use super::*;
     use crate::ledger::LedgerState;
     use crate::store::{DatabaseKind, Writer};
-    use crate::testing::{World, after};
+    use crate::testing::{LedgerMessages, World, after};
 
     #[tokio::test]
     async fn only_two_heads_of_one_signer_for_one_place_are_told() {

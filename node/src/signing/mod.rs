@@ -16,7 +16,7 @@ pub mod refusals;
 pub mod signature_replication;
 pub mod store;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 pub(crate) mod unlogged_proofs;
 mod voting_round_validation;
 pub mod voting_rounds;

@@ -105,7 +105,7 @@ mod tests {
     use super::*;
     use crate::ledger::DecidedMailRecord;
     use crate::store::{Durability, WriteOps, compact_mail_record};
-    use crate::testing::{World, after};
+    use crate::testing::{OpenLedger, World, after};
 
     fn id(number: usize) -> ExchangeId {
         let mut bytes = [0; 32];

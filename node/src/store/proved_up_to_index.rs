@@ -58,7 +58,7 @@ mod tests {
     use super::*;
     use crate::ledger::apply;
     use crate::store::{DataDir, LedgerOpenOptions, MemberAndClusterId, MemoryBudget};
-    use crate::testing::{World, after};
+    use crate::testing::{LedgerMessages, World, after};
 
     /// The ledger gets an entry that decides this exchange.
     async fn order(ledger: &Ledger, world: &World, number: u8) {

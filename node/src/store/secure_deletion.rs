@@ -179,7 +179,7 @@ mod tests {
     use crate::ledger::apply;
     use crate::store::ledger::records;
     use crate::store::{DataDir, LedgerOpenOptions, MemberAndClusterId, MemoryBudget, without_caching};
-    use crate::testing::{World, after};
+    use crate::testing::{LedgerMessages, World, after};
 
     fn open(world: &World, folder: &tempfile::TempDir) -> Ledger {
         let identity = MemberAndClusterId { node: "alpha".into(), cluster: world.view.cluster() };

@@ -6,7 +6,7 @@
 //!
 //! At most [`CONNECTIONS`] are open at once; others wait in the listen backlog. A request's head must arrive within
 //! [`HEAD`] and have at most [`HEAD_BYTES`]; bodies are not read. A connection is always closed after [`WHOLE`] (tests
-//! in tests/tests/page/hostile.rs).
+//! in tests/tests/status_page/hostile.rs).
 
 use std::convert::Infallible;
 use std::future::poll_fn;

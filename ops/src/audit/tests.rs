@@ -6,6 +6,8 @@ use std::thread;
 use std::time::Duration;
 
 use ed25519_dalek::SigningKey;
+use fairpost_fixtures::cluster::{dealt, token_of, trust};
+use fairpost_fixtures::people::signing_key;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::{Entry, Header, VerdictEvidence, VerdictRecord, VoteRecord, Writer};
@@ -16,7 +18,6 @@ use fairpost_proto::threshold_signing::{Message, Token};
 use fairpost_proto::vote::Vote;
 
 use super::*;
-use crate::misbehavior::tests::{dealt, identity, token, trust};
 
 /// A log's history, and the sizes where its file begins and ends.
 type Range = (u8, u8, u8);
@@ -122,7 +123,7 @@ fn vote(trust: &Trust, entry: &Entry) -> Vote {
 fn with(entry: &Entry, vote: Vote, key: &SigningKey) -> Entry {
     let mut leaves = vec![0_u8; entry.leaves.len().div_ceil(8)];
     (0..entry.leaves.len()).for_each(|place| leaves[place / 8] |= 1 << (place % 8));
-    let vote = Signed::sign(vote, key_id(&identity(1).verifying_key()), key);
+    let vote = Signed::sign(vote, key_id(&signing_key(1).verifying_key()), key);
     Entry { votes: vec![VoteRecord { vote, leaves }], ..entry.clone() }
 }
 
@@ -180,7 +181,7 @@ fn a_file_that_cannot_be_read_is_no_finding() {
 
 #[test]
 fn no_log_hides_whom_others_convict() {
-    let (trust, key) = (trust("post"), identity(1));
+    let (trust, key) = (trust("post"), signing_key(1));
     // n1 has told two nodes of two histories.
     let [one, other, third] =
         [0, 1, 2].map(|history| entry(&mut MerkleFrontier::new(), 1, vec![leaf(history, 0)]));
@@ -194,7 +195,10 @@ fn no_log_hides_whom_others_convict() {
     });
     let own: [(&str, Vec<Entry>); 6] = [
         ("nothing", vec![]),
-        ("a vote that nobody signed", vec![with(&one, Vote { log_root: elsewhere, ..truth }, &identity(9))]),
+        (
+            "a vote that nobody signed",
+            vec![with(&one, Vote { log_root: elsewhere, ..truth }, &signing_key(9))],
+        ),
         (
             "a vote in another cluster",
             vec![with(&one, Vote { cluster: ClusterId::new([9; 32]), log_root: elsewhere, ..truth }, &key)],
@@ -213,7 +217,7 @@ fn no_log_hides_whom_others_convict() {
 
 #[test]
 fn tokens_that_nobody_made_hide_no_two_that_a_quorum_made() {
-    let (trust, shares) = dealt("post");
+    let (trust, shares) = dealt("post", |_| {});
     let decided = |index: u8, verdict: Verdict| {
         let evidence = (verdict != Verdict::Expired).then(|| Digest::of(b"evidence"));
         Leaf { verdict, evidence, ..leaf(0, index) }
@@ -224,12 +228,12 @@ fn tokens_that_nobody_made_hide_no_two_that_a_quorum_made() {
     };
     let verdicts = [Verdict::Expired, Verdict::Refused];
     // The cluster's word on something else, for either verdict on many exchanges: the last one is that which has two.
-    let other = token(&shares, &trust.view().message());
+    let other = token_of(&shares, &trust.view().message());
     let both = (0..30).flat_map(|index| verdicts.map(|verdict| decided(index, verdict)));
     let liar = log(both.collect(), &|_| other);
     let made = |leaf: &Leaf| {
         let (cluster, verdict, exchange) = (trust.cluster(), leaf.verdict, leaf.exchange);
-        token(&shares, &Message::Verdict { cluster, verdict, exchange })
+        token_of(&shares, &Message::Verdict { cluster, verdict, exchange })
     };
     let [one, two] = verdicts.map(|verdict| log(vec![decided(29, verdict)], &made));
     let report = audited_files(&trust, [liar, one, two]);
@@ -239,10 +243,10 @@ fn tokens_that_nobody_made_hide_no_two_that_a_quorum_made() {
 
 #[test]
 fn two_tokens_are_found_across_kinds_of_files() {
-    let ((trust, shares), folder) = (dealt("post"), tempfile::tempdir().unwrap());
+    let ((trust, shares), folder) = (dealt("post", |_| {}), tempfile::tempdir().unwrap());
     let made = |leaf: &Leaf| {
         let (cluster, verdict, exchange) = (trust.cluster(), leaf.verdict, leaf.exchange);
-        token(&shares, &Message::Verdict { cluster, verdict, exchange })
+        token_of(&shares, &Message::Verdict { cluster, verdict, exchange })
     };
     let entries = [entry(&mut MerkleFrontier::new(), 1, vec![leaf(0, 7)])];
     let log = written_with(&trust, MerkleFrontier::new(), &entries, |leaf| Some(made(leaf)));
@@ -272,7 +276,7 @@ fn many_leaves_for_one_exchange_hold_no_audit_up() {
         let time = |place: u64| Timestamp::from_millis(sequence * 1000 + place).unwrap();
         let leaves = (0..1000).map(|place| Leaf { time: time(place), ..leaf(0, 7) }).collect();
         let entry = entry(&mut log, sequence, leaves);
-        with(&entry, vote(&trust, &entry), &identity(1))
+        with(&entry, vote(&trust, &entry), &signing_key(1))
     });
     let entries: Vec<Entry> = entries.collect();
     let files = [written(&trust, MerkleFrontier::new(), &entries), file(&trust, (0, 0, 10))];

@@ -174,12 +174,12 @@ impl<'t> Inventory<'t> {
 
 #[cfg(test)]
 mod tests {
+    use fairpost_fixtures::vectors::{bytes, vectors};
     use fairpost_proto::evidence_log::{Reader, Record, Writer};
     use fairpost_proto::ids::{Span, Verdict};
     use tempfile::NamedTempFile;
 
     use super::*;
-    use crate::evidence::tests::{bytes, vectors};
 
     fn log(change: impl Fn(&mut Record)) -> NamedTempFile {
         let log = bytes(&vectors("evidence_log.json").0[0]["log"]);

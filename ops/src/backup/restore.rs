@@ -213,10 +213,10 @@ fn put_records(
 
 #[cfg(test)]
 mod tests {
+    use fairpost_fixtures::vectors::{bytes, vectors};
     use fairpost_proto::evidence_log::{Header, Reader, Writer};
 
     use super::*;
-    use crate::evidence::tests::{bytes, vectors};
 
     #[test]
     fn parts_continue_across_entries_without_leaves() {

@@ -115,6 +115,7 @@ pub(super) fn proof(
 mod tests {
     use std::time::{Duration, Instant};
 
+    use fairpost_fixtures::cluster::token_of;
     use rand::rngs::OsRng;
 
     use super::super::prepare::prepare;
@@ -137,10 +138,7 @@ mod tests {
         let approved = bootstrap_proposal::read(&folder.path().join(init::PROPOSAL)).unwrap();
         let (commitment, keys) = threshold_signing::deal(3, 4, &mut OsRng).unwrap();
         let genesis = approved.agreed().unwrap().genesis(commitment).unwrap();
-        let sign = |message: Message| {
-            let shares: Vec<_> = (0..).zip(&keys).map(|(index, key)| (index, key.sign(&message))).collect();
-            threshold_signing::combine(3, &shares).unwrap()
-        };
+        let sign = |message: Message| token_of(&keys, &message);
         let token = sign(genesis.message());
         let trust = Trust::new(genesis, token).unwrap();
         let people = TestUsers::new(&folder.path().join("ca"), 3, now).unwrap();

@@ -1,7 +1,7 @@
 use fairpost_api::v1::NodeStatus;
+use fairpost_fixtures::cluster::trust;
 
 use super::*;
-use crate::misbehavior::tests::trust;
 use crate::status::{Report as Status, StatusQuery, StatusResponse};
 
 fn check(level: Severity) -> Finding {

@@ -338,13 +338,13 @@ fn fits(begun: &Begun, trust: &Trust, options: &Options, part: &Path) -> Result<
 
 #[cfg(test)]
 mod tests {
+    use fairpost_fixtures::cluster::trust;
     use fairpost_proto::evidence_log::Entry;
     use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
     use fairpost_proto::ids::{Digest, ExchangeId, Timestamp, Verdict};
     use fairpost_proto::merkle::MerkleFrontier;
 
     use super::*;
-    use crate::misbehavior::tests::trust;
 
     /// A file for the log of n1, which is to have three entries and no leaf.
     fn target(folder: &Path, room: Option<u64>) -> ExportFile {

@@ -28,7 +28,5 @@ pub use report::{Checkpoint, PerCheckStatistics, ReportedProblem, VerificationRe
 pub use time_args::parse_time;
 pub use trust_file::newer_trust;
 pub(crate) use trust_file::{TRUST, keep as keep_trust};
-#[cfg(test)]
-pub(crate) use verify::tests;
 pub(crate) use verify::{MemoryLimits, verify_observed};
 pub use verify::{open, verify};

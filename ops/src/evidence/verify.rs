@@ -190,24 +190,11 @@ impl<R: Read> Iterator for Sections<'_, R> {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
+    use fairpost_fixtures::vectors::{bytes, vectors};
     use fairpost_proto::evidence_log::Writer;
-    use serde_json::Value;
 
     use super::*;
-
-    /// The vectors of this file, and the trust in their cluster.
-    pub(crate) fn vectors(file: &str) -> (Vec<Value>, Trust) {
-        let load = |file: &str| -> Vec<Value> {
-            let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../proto/vectors").join(file);
-            serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()
-        };
-        (load(file), Trust::parse(&bytes(&load("trust.json")[0]["trust"])).unwrap())
-    }
-
-    pub(crate) fn bytes(field: &Value) -> Vec<u8> {
-        hex::decode(field.as_str().unwrap()).unwrap()
-    }
 
     /// What one verifier says that takes all records itself.
     fn sequential(log: &[u8], trust: &Trust) -> VerificationReport {

@@ -1,33 +1,11 @@
 //! Tests of the outcome, differences and explanation that given server responses produce.
 
-use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{ExchangeDetails, ExchangeRound, ExchangeStage};
-use fairpost_proto::cluster_config::{ClusterConfig, Member, Parameters, View};
+use fairpost_fixtures::cluster::trust;
 use fairpost_proto::ids::ExchangeId;
-use fairpost_proto::threshold_signing;
-use rand::rngs::OsRng;
 
 use super::super::show_table;
 use super::*;
-
-fn view() -> View {
-    let (commitment, _) = threshold_signing::deal(3, 4, &mut OsRng).unwrap();
-    let members = (1..=4)
-        .map(|number| Member {
-            name: format!("n{number}"),
-            address: format!("127.0.0.1:740{number}"),
-            identity: SigningKey::from_bytes(&[number; 32]).verifying_key(),
-        })
-        .collect();
-    let parameters = Parameters::default();
-    let (operators, anchors, auditors) = (vec![], vec![], vec![]);
-    let faults = 1;
-    View::genesis(
-        "test",
-        ClusterConfig { members, faults, commitment, operators, agreeing: 0, anchors, auditors, parameters },
-    )
-    .unwrap()
-}
 
 fn names(numbers: &[u8]) -> Vec<String> {
     numbers.iter().map(|number| format!("n{number}")).collect()
@@ -59,7 +37,7 @@ fn shown(answers: [Option<ExchangeDetails>; 4]) -> MailStatusReport {
     let said = answers.into_iter().zip(1..).map(|(answer, number)| {
         (format!("n{number}"), answer.ok_or_else(|| "connection refused".to_owned()))
     });
-    MailStatusReport::new(&view(), &ExchangeId::new([7; 32]), &said.collect::<Vec<_>>())
+    MailStatusReport::new(trust("test").view(), &ExchangeId::new([7; 32]), &said.collect::<Vec<_>>())
 }
 
 #[test]
@@ -136,7 +114,7 @@ fn what_a_node_says_steers_no_terminal() {
 fn epochs_that_nobody_could_search_are_named() {
     let show = |answers: [ExchangeDetails; 2]| {
         let said: Vec<_> = names(&[1, 2]).into_iter().zip(answers.map(Ok)).collect();
-        MailStatusReport::new(&view(), &ExchangeId::new([7; 32]), &said)
+        MailStatusReport::new(trust("test").view(), &ExchangeId::new([7; 32]), &said)
     };
     let lacking =
         |epochs: &[u32]| ExchangeDetails { missing_epochs: epochs.to_vec(), ..ExchangeDetails::default() };

@@ -1,55 +1,14 @@
 //! Tests of the reports that given server responses produce.
 
-use ed25519_dalek::SigningKey;
 use fairpost_api::v1::{Blame as BlameMessage, BlameKind, Clearing as ClearingMessage};
+use fairpost_fixtures::cluster::trust;
+use fairpost_fixtures::people::signing_key;
 use fairpost_proto::cert_chain;
-use fairpost_proto::cluster_config::{ClusterConfig, Member, Parameters};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::misconduct::Equivocation;
-use fairpost_proto::threshold_signing::{self, KeyShare, Message, Token};
 use fairpost_proto::vote::Vote;
-use rand::rngs::OsRng;
 
 use super::*;
-
-pub(crate) fn identity(number: u8) -> SigningKey {
-    SigningKey::from_bytes(&[number; 32])
-}
-
-/// Returns the trust file of a four-node cluster that is not running.
-pub(crate) fn trust(name: &str) -> Trust {
-    dealt(name).0
-}
-
-/// Like [`trust`], but also returns the cluster's key shares.
-pub(crate) fn dealt(name: &str) -> (Trust, Vec<KeyShare>) {
-    let (commitment, shares) = threshold_signing::deal(3, 4, &mut OsRng).unwrap();
-    let members = (1..=4).map(|number| Member {
-        name: format!("n{number}"),
-        address: format!("127.0.0.1:740{number}"),
-        identity: identity(number).verifying_key(),
-    });
-    let (operators, anchors, auditors) = (vec![], vec![], vec![]);
-    let (members, parameters) = (members.collect(), Parameters::default());
-    let body = ClusterConfig {
-        members,
-        faults: 1,
-        commitment,
-        operators,
-        agreeing: 0,
-        anchors,
-        auditors,
-        parameters,
-    };
-    let view = View::genesis(name, body).unwrap();
-    let token = token(&shares, &view.message());
-    (Trust::new(view, token).unwrap(), shares)
-}
-
-pub(crate) fn token(shares: &[KeyShare], message: &Message) -> Token {
-    let signed: Vec<_> = shares.iter().zip(0..3).map(|(share, index)| (index, share.sign(message))).collect();
-    threshold_signing::combine(3, &signed).unwrap()
-}
 
 fn proof(trust: &Trust, number: u8) -> Vec<u8> {
     let vote = |root: &[u8]| {
@@ -62,7 +21,7 @@ fn proof(trust: &Trust, number: u8) -> Vec<u8> {
             ballot: Digest::of(b"ballot"),
             number: 1,
         };
-        Signed::sign(vote, cert_chain::key_id(&identity(number).verifying_key()), &identity(number))
+        Signed::sign(vote, cert_chain::key_id(&signing_key(number).verifying_key()), &signing_key(number))
     };
     Misconduct::new(trust.clone(), Equivocation::Roots(Box::new([vote(b"one"), vote(b"two")]))).to_bytes()
 }

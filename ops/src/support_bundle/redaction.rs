@@ -164,11 +164,11 @@ fn without_addresses(line: &str) -> String {
 mod tests {
     use std::fs;
 
+    use fairpost_fixtures::cluster::trust;
     use fairpost_proto::armor;
 
     use super::*;
     use crate::doctor;
-    use crate::misbehavior::tests::trust;
 
     #[test]
     fn addresses_and_secrets_are_replaced_wherever_they_stand() {

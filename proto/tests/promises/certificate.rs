@@ -1,5 +1,6 @@
 //! Tests that a quorum certificate verifies only if a quorum voted for its leaf.
 
+use fairpost_fixtures::vectors::{after, signing_key, world};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
@@ -8,7 +9,6 @@ use fairpost_proto::merkle;
 use fairpost_proto::vote::{Error, QuorumCertificate, Vote};
 
 use crate::vectors::second_view;
-use crate::world::{after, signing_key, world};
 
 fn leaf() -> Leaf {
     world().leaf(Verdict::Released)

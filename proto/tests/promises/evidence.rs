@@ -1,6 +1,10 @@
 //! Tests the validation of the parties' signed evidence: every defect is detected, and the error states the expected
 //! and the actual value.
 
+use fairpost_fixtures::people::Person;
+use fairpost_fixtures::vectors::{
+    CREATED, RECIPIENT, SENDER, after, expires, genesis_with_an_anchor_until, now, world,
+};
 use fairpost_proto::cert_chain;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::delivery_terms::Address;
@@ -10,9 +14,6 @@ use fairpost_proto::evidence::{
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Protocol, Span, Timestamp, Verdict};
 use rcgen::CustomExtension;
-
-use crate::people::Person;
-use crate::world::{CREATED, RECIPIENT, SENDER, after, expires, genesis_with_an_anchor_until, now, world};
 
 fn released(nro: &Signed<Nro>, receipt: &Signed<Nrr>) -> Result<VerifiedEvidence, Error> {
     check(&world().genesis, Verdict::Released, nro.bytes(), Some(receipt.bytes()), now())

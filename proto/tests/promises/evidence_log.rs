@@ -2,6 +2,7 @@
 
 use std::io::Cursor;
 
+use fairpost_fixtures::vectors::{after, now, signing_key, world};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log::{
@@ -15,7 +16,6 @@ use crate::item::Item;
 use crate::logbook::{
     Line, Logbook, acknowledge, due, file, file_ending, found, line, logbook, nro, verified, verified_at,
 };
-use crate::world::{after, now, signing_key, world};
 
 fn entry(records: &mut [Record], number: usize) -> &mut Entry {
     let mut entries = records.iter_mut().filter_map(|record| match record {

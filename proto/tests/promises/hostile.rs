@@ -5,6 +5,7 @@ mod targets;
 
 use std::sync::LazyLock;
 
+use fairpost_fixtures::vectors::{Person, now, signing_key, world};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::config_change::{ApprovedChange, ChangeApproval};
 use fairpost_proto::cose::{self, Payload, Signed};
@@ -35,7 +36,6 @@ use crate::vectors::{
     self, a_node_card, a_transcript, acknowledgement, approved, call, opening, proposal, request, sealed,
     second_view, start, statement, two_votes,
 };
-use crate::world::{Person, now, signing_key, world};
 
 /// Gives `bytes` to every parser. Tells how many took them.
 fn parse_all(bytes: &[u8]) -> usize {

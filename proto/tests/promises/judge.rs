@@ -2,6 +2,7 @@
 
 use std::io::{self, Cursor};
 
+use fairpost_fixtures::vectors::{Exchange, MAIL, after, expires, now, token_of, world};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence::{self, MailReference, Nro, Nrr};
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
@@ -17,7 +18,6 @@ use fairpost_proto::{cert_chain, cose, threshold_signing};
 
 use crate::item::{Item, bytes};
 use crate::vectors::{foreign_trust, sealed as under_token, second_view, two_votes};
-use crate::world::{Exchange, MAIL, after, expires, now, token_of, world};
 
 const YES: Verdict = Verdict::Released;
 
@@ -281,7 +281,7 @@ fn step_4_a_quorum_voted() {
 #[test]
 fn step_5_votes_without_the_token_prove_nothing() {
     let world = world();
-    let foreign = crate::world::foreign_deal().1;
+    let foreign = fairpost_fixtures::vectors::foreign_deal().1;
     let message = Message::released(world.cluster(), world.cmp2.id());
     let tokens = [
         world.token(Verdict::Withdrawn, world.cmp2.id()),

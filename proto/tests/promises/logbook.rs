@@ -2,6 +2,7 @@
 
 use std::io::Cursor;
 
+use fairpost_fixtures::vectors::{after, expires, now, world};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
@@ -16,8 +17,6 @@ use fairpost_proto::vote::Vote;
 use fairpost_proto::voting_round::QuorumCertificateAck;
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
-
-use crate::world::{after, expires, now, world};
 
 /// A leaf to record, with its NRO and evidence.
 pub(crate) struct Line {

@@ -1,9 +1,8 @@
 //! Integration tests of the formats, the rules for evidence, and the proof verifier.
 //!
-//! All tests share one small [`world`] with fixed keys: a four-node cluster, a CA, a sender, a recipient, and third
-//! parties. `vectors` generates the format vectors under `proto/vectors`, checks that the committed files match, and
-//! checks that each vector is accepted or rejected as it specifies. The other modules test the rules by breaking one
-//! thing at a time.
+//! All tests share the cluster and the users of [`fairpost_fixtures::vectors`]. `vectors` generates the format vectors
+//! under `proto/vectors`, checks that the committed files match, and checks that each vector is accepted or rejected as
+//! it specifies. The other modules test the rules by breaking one thing at a time.
 
 #[cfg(test)]
 mod certificate;
@@ -20,14 +19,8 @@ mod judge;
 #[cfg(test)]
 mod logbook;
 #[cfg(test)]
-mod mails;
-#[cfg(test)]
-mod people;
-#[cfg(test)]
 mod request;
 #[cfg(test)]
 mod trust;
 #[cfg(test)]
 mod vectors;
-#[cfg(test)]
-mod world;

@@ -1,12 +1,11 @@
 //! Tests the authorization of signed requests: who may call which method, and when.
 
+use fairpost_fixtures::vectors::{Person, after, now, world};
 use fairpost_proto::cert_chain;
 use fairpost_proto::cose::{self, Signed};
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{ClusterId, Digest, Protocol, Timestamp, Verdict};
 use fairpost_proto::request::{Error, Method, Request, body_digest, check, is_certified};
-
-use crate::world::{Person, after, now, world};
 
 /// A request for `method` about this NRO, by this person, as it should be but for `change`.
 fn ask(method: Method, nro: &Signed<Nro>, by: &Person, change: impl FnOnce(&mut Request)) -> Signed<Request> {

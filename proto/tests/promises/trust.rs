@@ -1,12 +1,12 @@
 //! Tests that a trust file is accepted only if its genesis and later views form a valid chain.
 
+use fairpost_fixtures::vectors::{foreign_deal, token_of, world};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::{Digest, Span};
 use fairpost_proto::threshold_signing::{self, Message};
 use fairpost_proto::trust::{Error, Trust};
 
 use crate::vectors::{foreign_trust, sealed, second_view, successor, trust_file};
-use crate::world::{foreign_deal, token_of, world};
 
 fn extended(view: View) -> Result<(), Error> {
     let mut trust = world().trust.clone();

@@ -5,10 +5,8 @@ mod endless;
 mod forged;
 mod rogue;
 
-use std::ffi::OsString;
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -18,89 +16,18 @@ use fairpost_node::config::Config;
 use fairpost_proto::ids::{ExchangeId, Protocol, Span, Verdict};
 use fairpost_proto::threshold_signing::Token;
 use fairpost_tests::{
-    Cluster, CommandOutput, DEADLINE, Parties, Settings, binary, ended, eventually, get_proof, has_proofs,
-    open_ledger, run, within,
+    Cluster, DEADLINE, Parties, Settings, binary, ended, eventually, get_proof, has_proofs, open_ledger,
+    within,
 };
 use serde_json::Value;
 
+use crate::helpers::{Desk, level};
+
 const HOUR: Span = Span::from_seconds(3600);
-
-/// An auditor's temporary working directory, and the directory of the audited cluster.
-pub(crate) struct Desk {
-    pub(crate) folder: tempfile::TempDir,
-    pub(crate) cluster: PathBuf,
-}
-
-impl Desk {
-    pub(crate) fn new(cluster: &Cluster) -> Self {
-        Self { folder: tempfile::tempdir().unwrap(), cluster: cluster.path() }
-    }
-
-    pub(crate) fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
-    }
-
-    fn words(&self, line: &str) -> Vec<OsString> {
-        let words = line.split_whitespace().map(|word| match word.split_at(1) {
-            ("@", file) => self.path(file).into_os_string(),
-            ("%", file) => self.cluster.join(file).into_os_string(),
-            _ => OsString::from(word),
-        });
-        words.collect()
-    }
-
-    /// Runs `fairpostctl`. An argument `@file` is a path in the working directory, and `%file` a path in the cluster's
-    /// directory. Commands that contact members get a longer timeout than the default, because on a busy machine a
-    /// healthy member may be silent for several seconds.
-    pub(crate) async fn run(&self, line: &str) -> CommandOutput {
-        let asks = line.contains("--dir %") || line.contains("--operator");
-        let patience = if asks && !line.contains("--timeout") { " --timeout 10" } else { "" };
-        run("fairpostctl", self.words(&format!("{line}{patience}")), b"").await.unwrap()
-    }
-
-    /// Like [`Self::run`], but asserts the exit code and returns standard output.
-    pub(crate) async fn expect(&self, code: i32, line: &str) -> String {
-        let ended = self.run(line).await;
-        let out = String::from_utf8(ended.out).unwrap();
-        assert_eq!(ended.code, Some(code), "fairpostctl {line}: {}{out}", ended.err);
-        out
-    }
-
-    pub(crate) async fn json(&self, code: i32, line: &str) -> Value {
-        let out = self.expect(code, &format!("{line} -o json")).await;
-        let value: Value = serde_json::from_str(&out).unwrap();
-        assert_eq!(value["version"], 1, "{line}");
-        value
-    }
-
-    /// Runs a command that must fail with this exit code, and returns standard error.
-    pub(crate) async fn fails(&self, code: i32, line: &str) -> String {
-        let ended = self.run(line).await;
-        assert_eq!(ended.code, Some(code), "fairpostctl {line}: {}", ended.err);
-        assert!(ended.err.starts_with("fairpostctl: ") || code == 64, "{}", ended.err);
-        ended.err
-    }
-}
 
 pub(crate) fn client(cluster: &Cluster) -> Client {
     let options = Options { attempt: Duration::from_secs(10), deadline: DEADLINE, ..Options::default() };
     Client::new(cluster.trust.clone(), options).unwrap()
-}
-
-/// Waits until each of these nodes has at least `size` leaves, has voted on all entries, and has a quorum certificate
-/// for every leaf.
-pub(crate) async fn level(cluster: &Cluster, nodes: &[usize], size: u64) {
-    let probe = async || {
-        for node in nodes {
-            let status = cluster.status(*node).await.ok()?;
-            let voted = status.voted_sequence == status.sequence;
-            if status.evidence_log_size < size || status.uncertified > 0 || !voted {
-                return None;
-            }
-        }
-        Some(())
-    };
-    eventually("the nodes' catching up", probe).await.unwrap();
 }
 
 /// A mail for each verdict, whose token some node has.

@@ -9,7 +9,7 @@ use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::{Cluster, Parties, Settings, open};
 use serde_json::Value;
 
-use crate::loss::ctl;
+use crate::helpers::{copy, ctl};
 
 const HOUR: Span = Span::from_seconds(3600);
 
@@ -34,14 +34,6 @@ fn parts(folder: &Path) -> Vec<PathBuf> {
         files.filter(|path| path.extension().is_some_and(|is| is == "evidence")).collect();
     parts.sort();
     parts
-}
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir(to).unwrap();
-    for file in fs::read_dir(from).unwrap() {
-        let file = file.unwrap();
-        fs::copy(file.path(), to.join(file.file_name())).unwrap();
-    }
 }
 
 #[tokio::test]

@@ -11,7 +11,7 @@ use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::damage::{flip_bit, largest_table};
 use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, get_proof, has_proofs, open};
 
-use crate::loss::ctl;
+use crate::helpers::ctl;
 
 const ARCHIVED: &str = "history/epoch-0/ledger";
 const SET_ASIDE: &str = "history-epoch-0.damaged";

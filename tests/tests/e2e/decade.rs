@@ -17,8 +17,7 @@ use fairpost_tests::{Cluster, DEADLINE, Parties, Settings, begun, mail, open, pr
 use rand::Rng as _;
 use rand::seq::SliceRandom as _;
 
-use crate::epochs::approved;
-use crate::loss::ctl;
+use crate::helpers::{approved, ctl};
 
 const HOUR: Span = Span::from_seconds(3600);
 

@@ -24,7 +24,7 @@ use fairpost_proto::ids::{Digest, Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::key_ceremony::NewShares;
 use fairpost_tests::{Cluster, Parties, Settings, beginning, begun, eventually, mail, open, prove, run};
 
-use crate::loss::ctl;
+use crate::helpers::{approved, ctl};
 
 const HOUR: Span = Span::from_seconds(3600);
 
@@ -408,17 +408,6 @@ async fn waits_for(reason: &str, dir: &str, change: &str) {
 /// Proposes a refresh of all key shares, and approves it as the operator.
 async fn approved_refresh(cluster: &Cluster) -> ApprovedChange {
     approved(cluster, &["key", "refresh"]).await
-}
-
-/// Proposes a reconfiguration by running `fairpostctl` with these arguments, approves it as the operator, and leaves it
-/// in `cluster.change`.
-pub(crate) async fn approved(cluster: &Cluster, words: &[&str]) -> ApprovedChange {
-    let (dir, file) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
-    let words = [words, &["--dir", &dir]].concat();
-    let made = run("fairpostctl", words, b"").await.unwrap();
-    std::fs::write(&file, made.out).unwrap();
-    ctl(0, &["change", "approve", "--dir", &dir, &file.display().to_string()]).await;
-    reconfiguration::read(&file).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -30,8 +30,7 @@ use tonic::transport::{Channel, Server};
 use tonic::{Code, Request, Response, Status};
 use tonic_types::StatusExt as _;
 
-use crate::epochs::approved;
-use crate::loss::ctl;
+use crate::helpers::{approved, ctl};
 
 const HOUR: Span = Span::from_seconds(3600);
 /// Pieces of 256 KiB: more than one batch that a member stores, and less than two.

@@ -1,13 +1,5 @@
 //! Tests that any one surviving server still serves every proof, without a quorum or a leader.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test that fails panics; clippy excuses only the functions marked as tests themselves"
-)]
-
 use std::time::Duration;
 
 use fairpost::client::{Client, ContentDisclosure, Options};

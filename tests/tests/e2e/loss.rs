@@ -6,16 +6,11 @@ use std::path::{Path, PathBuf};
 
 use fairpost::client::{Error, Reason};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
-use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, mail, open, prove, run};
+use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, mail, open, prove};
+
+use crate::helpers::ctl;
 
 const HOUR: Span = Span::from_seconds(3600);
-
-/// Runs `fairpostctl` and asserts its exit code. Returns standard output followed by standard error.
-pub(crate) async fn ctl(code: i32, arguments: &[&str]) -> String {
-    let ended = run("fairpostctl", arguments, b"").await.unwrap();
-    assert_eq!(ended.code, Some(code), "fairpostctl {}: {ended:?}", arguments.join(" "));
-    String::from_utf8(ended.out).unwrap() + &ended.err
-}
 
 fn text(path: &Path) -> String {
     path.display().to_string()

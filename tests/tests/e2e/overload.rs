@@ -10,7 +10,7 @@ use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
-    Cluster, Parties, Settings, call, certified, envelope, eventually, get_proof, has_proofs, open, request,
+    Cluster, Parties, Settings, call, envelope, eventually, get_proof, has_proofs, open, request,
 };
 use futures::future::join_all;
 use futures::stream::{FuturesUnordered, StreamExt as _};
@@ -19,18 +19,9 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
-const HOUR: Span = Span::from_seconds(3600);
+use crate::helpers::crowd;
 
-/// Creates this many sender-recipient pairs. Load tests need many, because each party may have only a few requests in
-/// flight.
-pub(crate) fn crowd(cluster: &Cluster, pairs: usize) -> Vec<Parties> {
-    let person = |name: String| certified(&cluster.ca(), &name, 365, fairpost::now()).unwrap();
-    let pair = |n| Parties {
-        sender: person(format!("s{n}@example.org")),
-        recipient: person(format!("r{n}@example.org")),
-    };
-    (0..pairs).map(pair).collect()
-}
+const HOUR: Span = Span::from_seconds(3600);
 
 /// The sum of the samples that begin so; none while the node does not answer.
 async fn metric(cluster: &Cluster, node: usize, name: &str) -> Option<f64> {

@@ -12,7 +12,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, IsCa, Issuer, KeyPair, SanType,
 };
 
-use crate::loss::ctl;
+use crate::helpers::ctl;
 
 /// A CA with a P-256 key, and two certificates for `person` that differ only in their signatures. All are PEM.
 fn certify_twice(person: &Identity) -> (String, [String; 2]) {

@@ -2,7 +2,6 @@
 //! Also tests nodes that have lost their Raft log or all their data.
 
 use std::fs;
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use fairpost::sealed_mail::SealedMail;
@@ -11,7 +10,7 @@ use fairpost_node::config::Config;
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::{Cluster, Parties, Settings, eventually, get_proof, mail, open, prove};
 
-use crate::audit::Desk;
+use crate::helpers::{Desk, copy};
 
 /// The node that is set back.
 const NODE: usize = 3;
@@ -21,14 +20,6 @@ async fn opened(cluster: &Cluster, people: &Parties, node: usize) -> SealedMail 
     let mut sealed = people.seal(cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
     assert_eq!(open(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap(), mail());
     sealed
-}
-
-pub(crate) fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let (path, to) = (entry.as_ref().unwrap().path(), to.join(entry.unwrap().file_name()));
-        if path.is_dir() { copy(&path, &to) } else { fs::copy(&path, &to).map(drop).unwrap() }
-    }
 }
 
 /// Waits until the node has voted on all that another has decided.

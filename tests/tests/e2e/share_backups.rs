@@ -7,7 +7,7 @@ use fairpost_node::keys::write_private;
 use fairpost_tests::{Cluster, Settings, eventually};
 
 async fn ctl(code: i32, words: String) -> String {
-    crate::loss::ctl(code, &words.split(' ').collect::<Vec<_>>()).await
+    crate::helpers::ctl(code, &words.split(' ').collect::<Vec<_>>()).await
 }
 
 async fn backups_become(cluster: &Cluster, expected: [&str; 4]) {

@@ -1,6 +1,6 @@
 //! Tests that verified snapshots restore a lagging or lost ledger after the Raft log has been purged.
 
-pub(crate) mod hostile;
+mod hostile;
 mod retention;
 
 use std::fs;

@@ -9,7 +9,7 @@ use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::{Cluster, Parties, Settings, about, eventually, mail, open};
 use futures::StreamExt as _;
 
-use super::snapshots::hostile::{granted, in_the_name_of};
+use crate::helpers::{granted, in_the_name_of};
 
 const LIAR: usize = 3;
 /// The first term in which it was elected.

@@ -22,12 +22,8 @@ mod killed;
 mod large;
 mod letters;
 mod mount;
-#[path = "../../../client/gateway/src/testing/postgres.rs"]
-mod postgres;
 mod reloaded;
 mod restored;
-#[path = "../../../client/gateway/src/files/tests/seaweed.rs"]
-mod seaweed;
 mod second;
 mod sent;
 mod signed;

@@ -6,12 +6,12 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
 
 use fairpost::SealedMail;
+use fairpost_fixtures::{postgres, seaweed};
 use fairpost_tests::{Cluster, Settings};
 
 use super::browser::Browser;
 use super::letters::header;
 use super::site::Site;
-use super::{postgres, seaweed};
 
 const RECIPIENTS: [&str; 4] = ["a@example.net", "b@example.net", "c@example.net", "d@example.net"];
 const SENDER: &str = "anna@example.org";

@@ -1,8 +1,7 @@
 //! Checks the status page's layout, contrast and accessibility in the browser.
 
+use fairpost_tests::browser::Browser;
 use serde_json::Value;
-
-use super::browser::Browser;
 
 /// Texts that stand out from their background by less than 4.5 to 1, with the ratio.
 const FAINT: &str = r#"

@@ -11,7 +11,6 @@
     reason = "a test that fails panics; clippy excuses only the functions marked as tests themselves"
 )]
 
-mod browser;
 mod double;
 mod hostile;
 mod http;

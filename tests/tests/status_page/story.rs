@@ -8,9 +8,9 @@ use fairpost::client::{Client, Options};
 use fairpost_api::v1::{NodeStatus, ShareState};
 use fairpost_node::config::Config;
 use fairpost_proto::ids::{Protocol, Span};
+use fairpost_tests::browser::{Browser, Scripts};
 use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open};
 
-use super::browser::{Browser, Scripts};
 use super::double::Double;
 use super::http::{address, get};
 use super::looks;

@@ -12,6 +12,7 @@
 
 mod desk;
 mod epochs;
+mod oldest;
 mod scenarios;
 mod site;
 

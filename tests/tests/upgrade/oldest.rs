@@ -1,26 +1,11 @@
 //! Tests the rolling upgrade from version 0.1.0, and the downgrade to it. It has to compile one more version, so
 //! only `make test-long` runs this.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::indexing_slicing,
-    reason = "a test that fails panics; clippy excuses only the functions marked as tests themselves"
-)]
-
-#[allow(dead_code, reason = "shared with the other upgrade tests")]
-#[path = "upgrade/desk.rs"]
-mod desk;
-#[path = "upgrade/scenarios.rs"]
-mod scenarios;
-#[path = "upgrade/site.rs"]
-mod site;
-
 use fairpost_tests::eventually;
 use fairpost_tests::release::{OLDEST, Release};
 
-use site::{Site, ctl, validate};
+use crate::scenarios;
+use crate::site::{Site, ctl, validate};
 
 impl Site {
     /// Today's `fairpostctl` has a leader of the released version make room, and says what that one can't do.

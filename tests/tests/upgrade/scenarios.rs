@@ -1,4 +1,4 @@
-//! The scenarios that apply to any release. `upgrade_oldest` runs them too.
+//! The scenarios that apply to any release.
 
 use std::sync::Arc;
 

@@ -4,11 +4,11 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 
+use fairpost_fixtures::mock_cluster::Behaviour::Honest;
+use fairpost_fixtures::mock_cluster::MAIL;
 use fairpost_proto::delivery_terms::Address;
 
 use super::{Desk, served};
-use crate::support::Behaviour::Honest;
-use crate::support::MAIL;
 
 #[test]
 fn an_identity_is_certified_and_has_a_card() {

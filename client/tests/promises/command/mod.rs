@@ -18,11 +18,10 @@ use std::{fs, thread};
 
 use fairpost::identity::Identity;
 use fairpost::sealed_mail::SealedMail;
+use fairpost_fixtures::mock_cluster::{Behaviour, MAIL, World};
 use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::proof::Claim;
 use serde_json::Value;
-
-use crate::support::{Behaviour, MAIL, World};
 
 /// An upper bound on the run time of any command.
 const ENOUGH: Duration = Duration::from_secs(180);

@@ -5,12 +5,12 @@ use std::io::{BufRead as _, BufReader, Read as _};
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::process::{Command, Stdio};
 
+use fairpost_fixtures::mock_cluster::Behaviour::{Dead, Honest};
+use fairpost_fixtures::mock_cluster::MAIL;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::proof::Claim;
 
 use super::{Desk, RECIPIENT, SENDER, limit, served};
-use crate::support::Behaviour::{Dead, Honest};
-use crate::support::MAIL;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mail_opens_unchanged_and_is_proven() {

@@ -3,10 +3,10 @@
 use std::process::{Command, Stdio};
 
 use fairpost::sealed_mail::SealedMail;
+use fairpost_fixtures::mock_cluster::MAIL;
 use serde_json::Value;
 
 use super::{Desk, limit};
-use crate::support::MAIL;
 
 #[test]
 fn a_mail_is_sealed_from_standard_input_and_shown_before_anything_is_signed() {

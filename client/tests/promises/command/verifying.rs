@@ -3,13 +3,13 @@
 use std::fs;
 use std::process::{Command, Stdio};
 
+use fairpost_fixtures::mock_cluster::MAIL;
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::misconduct::{Equivocation, Misconduct};
 use fairpost_proto::proof::Claim;
 use serde_json::Value;
 
 use super::Desk;
-use crate::support::MAIL;
 
 #[test]
 fn verify_is_0_with_the_mail_5_without_and_4_for_what_does_not_hold() {

@@ -6,11 +6,11 @@ use std::os::fd::OwnedFd;
 use std::os::unix::net::UnixStream;
 use std::process::{Command, Stdio};
 
+use fairpost_fixtures::mock_cluster::Behaviour::{Behind, Dead, Honest, Unavailable};
+use fairpost_fixtures::mock_cluster::World;
 use serde_json::Value;
 
 use super::{Desk, RECIPIENT, SENDER, SOON, in_vain, limit, served};
-use crate::support::Behaviour::{Behind, Dead, Honest, Unavailable};
-use crate::support::World;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_says_undecided_and_then_the_verdict_one_line_each() {

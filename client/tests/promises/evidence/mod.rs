@@ -22,12 +22,11 @@ use fairpost::client::{Client, Options};
 use fairpost::delivery_certificate::Certificate;
 use fairpost::seal::{Addressee, seal_with_opening};
 use fairpost::{PostingProof, Proof, SealedMail, Verdict};
+use fairpost_fixtures::mock_cluster::Behaviour::Honest;
+use fairpost_fixtures::mock_cluster::World;
 use fairpost_proto::proof::Claim;
 use serde_json::Value;
 use tokio::task::JoinSet;
-
-use crate::support::Behaviour::Honest;
-use crate::support::World;
 
 /// The second attachment is in Latin-1, and its name has markup and a right-to-left override.
 const LETTER: &[u8] = b"From: sender@example.org\r\nMessage-ID: <notice-17@example.org>\r\n\

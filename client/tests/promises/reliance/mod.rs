@@ -20,6 +20,7 @@ use fairpost::ca::{self, Ca, Role};
 use fairpost::identification::Parties;
 use fairpost::seal::{self, Addressee};
 use fairpost::{Address, Identity, Proof, Protocol, SealedMail, Verdict, verify};
+use fairpost_fixtures::mock_cluster::{MAIL, World};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{MailReference, Nro, Nrr, Refusal};
 use fairpost_proto::evidence_log_leaf::Leaf;
@@ -27,8 +28,6 @@ use fairpost_proto::ids::Digest;
 use fairpost_proto::proof::Claim;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair, PKCS_ED25519};
 use tempfile::TempDir;
-
-use crate::support::{MAIL, World};
 
 const FIRST: &str = "First Post";
 const SECOND: &str = "Second Post";

@@ -30,11 +30,11 @@ use crate::members::StubPeerRpcClient;
 use crate::recovery::evidence_retention;
 use crate::recovery::log_fork::equivocation::LogHeaderLookup;
 use crate::recovery::log_fork::{self, CommandResubmitter, DivergentLogTruncation};
+use crate::signing::misbehavior;
 use crate::signing::store::{ReceiptArrivalRecord, Store as WitnessStore};
-use crate::signing::{self, misbehavior};
 use crate::state_machine::{LedgerStateMachine, SnapshotEndIndexPolicy};
 use crate::store::{self, DatabaseKind, Durability, Ledger, Writer};
-use crate::testing::{LIFETIME, World, after};
+use crate::testing::{LIFETIME, LedgerMessages, OpenLedger, World, after};
 
 pub(super) struct Node {
     pub(super) world: World,
@@ -54,7 +54,7 @@ impl Node {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let ledger = world.ledger(folder.path());
         let mut log = mocks::log(folder.path(), fixed_clock(7_000)).await;
-        let witness = signing::tests::open(folder.path(), &world, 0).await.store;
+        let witness = crate::testing::open(folder.path(), &world, 0).await.store;
         let machine = LedgerStateMachine::new(
             Arc::new(world.view.clone()),
             ledger.clone(),

@@ -7,10 +7,9 @@ use fairpost_proto::misconduct::VerdictVote;
 
 use super::*;
 use crate::ledger::LedgerState;
-use crate::signing::tests::{Files, Opened, open};
 use crate::signing::voting_round_validation;
 use crate::store::{Database, MemoryBudget};
-use crate::testing::{World, after};
+use crate::testing::{Files, LedgerMessages, Opened, World, after, open};
 
 /// A member's store, and who it blames; dropped, and opened again, it is a node that was started again.
 struct Node {

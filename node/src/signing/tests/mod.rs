@@ -13,7 +13,6 @@ mod token_replication;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::Duration;
 
 use fairpost_proto::cose::Signed;
@@ -28,46 +27,8 @@ use super::store::{SigningState, Store};
 use super::{Error, LocalRaftLog, LogDivergenceNotifier, SigningHandle, misbehavior};
 use crate::keys::KeyShareFile;
 use crate::members::PeerRpcClient;
-use crate::store::{self, Database, Ledger, MemoryBudget, Writer};
-use crate::testing::{WAIT, World, after, until};
-
-/// A member's witness store, and the key share that it is bound to.
-pub(crate) struct Opened {
-    pub(crate) store: Store,
-    pub(crate) share: KeyShareFile,
-    pub(crate) state: SigningState,
-    pub(crate) files: Files,
-}
-
-/// The writer and writer thread of an open store.
-pub(crate) struct Files {
-    writer: store::WriterHandle,
-    thread: JoinHandle<Result<(), store::Error>>,
-}
-
-impl Files {
-    /// Flushes and closes the store, so that it can be reopened. All other handles must have been dropped.
-    pub(crate) async fn close(self) {
-        let Self { writer, thread } = self;
-        drop(writer);
-        tokio::task::spawn_blocking(|| thread.join()).await.unwrap().unwrap().unwrap();
-    }
-}
-
-/// Opens `member`'s store in `folder`.
-pub(crate) async fn open(folder: &Path, world: &World, member: usize) -> Opened {
-    let database =
-        Database::open(&folder.join("witness"), Store::COLUMNS, &MemoryBudget::new(8 << 20)).unwrap();
-    let (writer, thread) =
-        Writer::start(database.clone(), store::DatabaseKind::Witness, |error| panic!("{error}")).unwrap();
-    let (path, name) = (folder.join("share.toml"), format!("n{}", member + 1));
-    if !path.exists() {
-        KeyShareFile::create(&path, &world.view, &name, &world.shares[member]).unwrap();
-    }
-    let mut share = KeyShareFile::open(&path, &world.view, &name).unwrap();
-    let (store, state) = Store::open(database, writer.clone(), &mut share).await.unwrap();
-    Opened { store, share, state, files: Files { writer, thread } }
-}
+use crate::store::{self, Database, Ledger, MemoryBudget};
+use crate::testing::{Files, LedgerMessages, OpenLedger, Opened, WAIT, World, after, open, until};
 
 /// Does this with the store that member 0 has in this folder, while nobody else has it open.
 async fn with_store<T>(folder: &Path, world: &World, act: impl AsyncFnOnce(&Store) -> T) -> T {

@@ -10,7 +10,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::messages::signer::SignerError;
-use crate::testing::{LIFETIME, Memory, World, after};
+use crate::testing::{LIFETIME, LedgerMessages, Memory, World, after};
 
 fn decided(outcome: &CommandOutcome) -> Option<Verdict> {
     match outcome {

@@ -14,6 +14,7 @@ use crate::ledger::MerkleRootAtEntry;
 use crate::quorums::{check_snapshot_history, check_snapshot_log};
 use crate::signing::engine::Storage as _;
 use crate::signing::vote_tally::VoteBitmap;
+use crate::testing::LedgerMessages;
 
 impl Run<'_> {
     /// Any time at all. Most are as far from now as a skew, a hand-over or a deadline.

@@ -15,7 +15,7 @@ use crate::ledger::{AppliedEntryRecord, DecidedMailRecord};
 use crate::messages::ReceivedVote;
 use crate::records::is_erasable;
 use crate::signing::vote_tally::{self, VoteBitmap};
-use crate::testing::{Memory, World};
+use crate::testing::{LedgerMessages, Memory, World};
 
 /// How many entries of each log the liar lies about at a time.
 const NEWEST: usize = 8;

@@ -48,7 +48,7 @@ use crate::messages::NewVotingRoundReply;
 use crate::signing::engine::Storage as _;
 use crate::signing::round_opening::{self, CollectedPaxosPromises};
 use crate::signing::vote_tally::VoteBitmap;
-use crate::testing::{LIFETIME, World, after};
+use crate::testing::{LIFETIME, LedgerMessages, World, after};
 
 const MEMBERS: usize = 4;
 /// The member that lies, where one does.

@@ -105,9 +105,10 @@ pub(crate) fn check(view: &View, batch: Vec<VerdictRecord>) -> Result<Vec<Verdic
 
 #[cfg(test)]
 mod tests {
+    use fairpost_fixtures::vectors::{bytes, vectors};
+
     use super::super::{Writer, read};
     use super::*;
-    use crate::evidence::tests::{bytes, vectors};
 
     #[test]
     fn files_are_judged_as_the_vectors_say() {

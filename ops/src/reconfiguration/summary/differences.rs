@@ -102,15 +102,13 @@ mod tests {
     use std::collections::BTreeSet;
 
     use ed25519_dalek::SigningKey;
+    use fairpost_fixtures::cluster::dealt;
     use fairpost_proto::cert_chain::Anchor;
-    use fairpost_proto::cluster_config::ClusterConfig;
     use fairpost_proto::config_change::ApprovedChange;
     use fairpost_proto::ids::{Span, Timestamp};
-    use fairpost_proto::threshold_signing;
     use fairpost_proto::trust::Trust;
 
     use super::*;
-    use crate::misbehavior::tests::dealt;
     use crate::reconfiguration::ReconfigurationSummary;
 
     fn key(number: u8) -> VerifyingKey {
@@ -124,18 +122,11 @@ mod tests {
     }
 
     fn trust() -> Trust {
-        let (plain, shares) = dealt("demo");
-        let body = ClusterConfig {
-            operators: vec![key(101), key(102), key(103)],
-            agreeing: 2,
-            anchors: vec![authority(), authority()],
-            auditors: vec![key(111)],
-            ..plain.view().constitution().clone()
-        };
-        let view = View::genesis("demo", body).unwrap();
-        let shares: Vec<_> =
-            (0..).zip(&shares).map(|(index, share)| (index, share.sign(&view.message()))).collect();
-        Trust::new(view, threshold_signing::combine(3, &shares).unwrap()).unwrap()
+        let (trust, _) = dealt("demo", |config| {
+            (config.operators, config.agreeing) = (vec![key(101), key(102), key(103)], 2);
+            (config.anchors, config.auditors) = (vec![authority(), authority()], vec![key(111)]);
+        });
+        trust
     }
 
     fn longer(span: &mut Span) {

@@ -1,5 +1,6 @@
 //! Fuzz targets whose seeds are the valid test vectors.
 
+use fairpost_fixtures::vectors::world;
 use fairpost_hostile::{Target, run};
 use fairpost_proto::cert_chain::Anchor;
 use fairpost_proto::epoch::read_starts;
@@ -7,8 +8,6 @@ use fairpost_proto::proof_of_posting::PostingProof;
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::upgrade::ApprovedUpgrade;
 use serde_json::Value;
-
-use crate::world::world;
 
 fn valid(file: &str, field: &str) -> Vec<Vec<u8>> {
     let path = format!("{}/vectors/{file}.json", env!("CARGO_MANIFEST_DIR"));

@@ -1,6 +1,7 @@
 //! Fuzzes every decoder of the formats with [`fairpost_hostile`], which documents the properties that a target must
 //! satisfy.
 
+use fairpost_fixtures::vectors::{judge, now, signing_key, world};
 use fairpost_hostile::{Target, run};
 use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::cert_chain::{Anchor, Chain, key_id};
@@ -44,7 +45,6 @@ use crate::logbook::{file, found, logbook};
 use crate::vectors::{
     self, acknowledgement, opening, request, second_view, statement, two_tokens, two_votes,
 };
-use crate::world::{judge, now, signing_key, world};
 
 /// How an error of a signed object names the place: the object, or the part of it.
 const SIGNED: &[&str] = &[
@@ -577,13 +577,13 @@ fn what_a_sealed_mail_is_made_of() {
         "the encrypted mail key",
         "what its sender signed",
     ];
-    let inspected = |name, exchange: &crate::world::Exchange, protocol| {
+    let inspected = |name, exchange: &fairpost_fixtures::vectors::Exchange, protocol| {
         let id = exchange.nro.payload().terms.exchange();
         Target::new(name, move |bytes| mail_sealing::inspect(bytes, protocol, id))
             .seed(body(&exchange.container))
             .places(places)
     };
-    let opened = |name, exchange: &'static crate::world::Exchange, protocol| {
+    let opened = |name, exchange: &'static fairpost_fixtures::vectors::Exchange, protocol| {
         let terms = &exchange.nro.payload().terms;
         let stanza =
             mail_sealing::inspect(&body(&exchange.container)[..], protocol, terms.exchange()).unwrap();

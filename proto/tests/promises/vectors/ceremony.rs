@@ -1,6 +1,7 @@
 //! Test vectors for the key ceremony (DKG) that generates a proposed cluster's key.
 
 use ed25519_dalek::SigningKey;
+use fairpost_fixtures::vectors::{signing_key, world};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::ids::KeyId;
@@ -17,7 +18,6 @@ use super::envelope::Envelope;
 use super::faults::{Fault, fault};
 use super::{Made, bytes as field, proposal, same, show};
 use crate::item::{Item, bytes};
-use crate::world::{signing_key, world};
 
 pub(super) fn sign<P: Payload<Signer = KeyId>>(payload: P, key: &SigningKey) -> Vec<u8> {
     Signed::sign(payload, key_id(&key.verifying_key()), key).bytes().to_vec()

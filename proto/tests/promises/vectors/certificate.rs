@@ -1,5 +1,6 @@
 //! Test vectors for leaves and their quorum certificates.
 
+use fairpost_fixtures::vectors::{World, after, signing_key, world};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
@@ -11,7 +12,6 @@ use super::envelope::Envelope;
 use super::faults::{self, Fault, fault};
 use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes, text};
-use crate::world::{World, after, signing_key, world};
 
 #[test]
 fn leaves_are_taken_as_in_the_vectors() {

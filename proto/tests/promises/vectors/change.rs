@@ -1,6 +1,7 @@
 //! Test vectors for reconfigurations and the operators' approvals of them.
 
 use ed25519_dalek::SigningKey;
+use fairpost_fixtures::vectors::{after, expires, signing_key, world};
 use fairpost_proto::bootstrap_proposal::ProposedClusterConfig;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::config_change::{ApprovedChange, Change, ChangeApproval};
@@ -12,7 +13,6 @@ use super::envelope::Envelope;
 use super::faults::{self, Fault, fault};
 use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes};
-use crate::world::{after, expires, signing_key, world};
 
 /// The seeds of the operators' keys.
 const OPERATORS: [u8; 2] = [0x41, 0x42];

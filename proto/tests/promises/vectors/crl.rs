@@ -1,5 +1,7 @@
 //! Test vectors for certificate revocation lists (CRLs).
 
+use fairpost_fixtures::people::Authority;
+use fairpost_fixtures::vectors::world;
 use fairpost_proto::cert_chain::Anchor;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::revocation::ApprovedRevocation;
@@ -11,8 +13,6 @@ use rcgen::{
 use serde_json::json;
 
 use super::{Made, bytes as field, show};
-use crate::people::Authority;
-use crate::world::world;
 
 /// A list with these serial numbers, and why they are in it.
 fn list(revoked: &[(u64, Option<RevocationReason>)]) -> CertificateRevocationListParams {

@@ -1,5 +1,6 @@
 //! Test vectors for log entries, election vote grants, leader suspicions and TLS key bindings, all signed by servers.
 
+use fairpost_fixtures::vectors::{World, after, now, signing_key, world};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::election_vote::{self, VoteGrant};
@@ -15,7 +16,6 @@ use super::revocation::revocation;
 use super::upgrade::upgrade;
 use super::{Made, bytes as field, opening, show};
 use crate::item::{Item, bytes, text};
-use crate::world::{World, after, now, signing_key, world};
 
 /// A head over this batch, by the first member.
 fn head(world: &World, batch: &[u8]) -> Signed<EntryHeader> {

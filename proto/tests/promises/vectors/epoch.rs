@@ -1,5 +1,6 @@
 //! Test vectors for the start of an epoch: the time at which the new members take over after a reconfiguration.
 
+use fairpost_fixtures::vectors::{after, signing_key, world};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch::{self, EpochStart};
@@ -11,7 +12,6 @@ use super::faults::{self, Fault, fault};
 use super::trust::second_view;
 use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes};
-use crate::world::{after, signing_key, world};
 
 /// Returns `member`'s signed statement that the second epoch begins at `from`.
 pub(crate) fn epoch_start(member: usize, from: Timestamp) -> Signed<EpochStart> {

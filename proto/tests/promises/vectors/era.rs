@@ -1,5 +1,6 @@
 //! Test vectors for the messages with which members reset their Raft log and start a new era.
 
+use fairpost_fixtures::vectors::{after, world};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::Digest;
@@ -10,7 +11,6 @@ use super::envelope::Envelope;
 use super::faults;
 use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes};
-use crate::world::{after, world};
 
 /// How far each member's ledger is vouched for.
 const FURTHEST: [u64; 4] = [7, 9, 9, 8];

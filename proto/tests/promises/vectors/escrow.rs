@@ -1,12 +1,12 @@
 //! Test vectors for the escrow of a member's secret, which the operators decrypt together.
 
+use fairpost_fixtures::vectors::{signing_key, world};
 use fairpost_proto::key_share_escrow::{Escrow, OperatorKeyShare};
 use rand::SeedableRng as _;
 use rand_chacha::ChaCha20Rng;
 use serde_json::json;
 
 use super::{Made, bytes as field, same, show};
-use crate::world::{signing_key, world};
 
 const SECRET: &[u8] = b"what a member keeps elsewhere";
 

@@ -1,5 +1,6 @@
 //! Test vectors for the parties' signed messages: NRO, NRR, withdrawal and refusal.
 
+use fairpost_fixtures::vectors::{CREATED, SENDER, World, after, genesis_with_an_anchor_until, now, world};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::{self, MailReference, Nro, Nrr, Refusal, Withdrawal};
@@ -10,7 +11,6 @@ use super::envelope::Envelope;
 use super::terms::terms_values;
 use super::{Made, bytes as field, bytes_or_null, faults, hex_or_null, show, time};
 use crate::item::{Item, bytes, text};
-use crate::world::{CREATED, SENDER, World, after, genesis_with_an_anchor_until, now, world};
 
 /// The genesis with this name in `genesis.json`.
 fn view(name: &str) -> View {

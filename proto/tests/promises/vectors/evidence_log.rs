@@ -1,12 +1,12 @@
 //! Test vectors for evidence logs: a valid one, and the defects that an auditor must detect.
 
+use fairpost_fixtures::vectors::now;
 use fairpost_proto::evidence_log::Record;
 use fairpost_proto::ids::{Digest, Verdict};
 use serde_json::json;
 
 use super::{Made, bytes as field, same, show};
 use crate::logbook::{Logbook, due, file, file_ending, found, line, logbook, verified};
-use crate::world::now;
 
 #[test]
 fn evidence_logs() {
@@ -71,7 +71,7 @@ fn evidence_logs() {
                 && let Record::Kept(kept) = &mut rest[0]
             {
                 let exchange = entry.leaves[0].exchange;
-                kept.token = Some(crate::world::world().token(Verdict::Expired, exchange));
+                kept.token = Some(fairpost_fixtures::vectors::world().token(Verdict::Expired, exchange));
             }
         },
     );

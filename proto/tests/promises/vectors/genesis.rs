@@ -1,12 +1,12 @@
 //! Test vectors for the genesis, a cluster's first view.
 
+use fairpost_fixtures::vectors::{genesis_with_an_anchor_until, world};
 use fairpost_proto::cluster_config::{ClusterConfig, Parameters, View};
 use serde_json::json;
 
 use super::faults::{self, Fault, fault};
 use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes, text};
-use crate::world::{genesis_with_an_anchor_until, world};
 
 /// This and the next constants encode invalid G1 points (`threshold/points.json` has the full list).
 pub(super) const IDENTITY: &str =

@@ -1,5 +1,6 @@
 //! Test vectors for proofs of misconduct: those that prove that a server equivocated, and those that prove nothing.
 
+use fairpost_fixtures::vectors::{World, after, constitution, now, signing_key, world};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::cose::Signed;
@@ -17,7 +18,6 @@ use serde_json::json;
 use super::faults;
 use super::{Made, bytes as field, foreign_trust, same, sealed, second_view, show, trust_file};
 use crate::item::{Item, bytes};
-use crate::world::{World, after, constitution, now, signing_key, world};
 
 fn voted(world: &World, member: usize, leaf: Leaf, change: impl FnOnce(&mut Vote)) -> VerdictVote {
     let (vote, proof) = world.vote(member, &leaf, change);

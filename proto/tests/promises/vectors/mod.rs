@@ -37,6 +37,7 @@ pub(crate) use change::{approved_change, change};
 pub(crate) use epoch::epoch_start;
 pub(crate) use era::{call, start};
 pub(crate) use escrow::escrow;
+use fairpost_fixtures::vectors::{updating, vector_file};
 use fairpost_proto::ids::Timestamp;
 pub(crate) use misconduct::{two_tokens, two_votes};
 pub(crate) use proof::foreign_trust;
@@ -47,8 +48,6 @@ pub(crate) use round::{acknowledgement, opening, statement};
 use serde_json::{Map, Value, json};
 pub(crate) use transcript::a_transcript;
 pub(crate) use trust::{file as trust_file, sealed, second_view, successor};
-
-use crate::world::{updating, vector_file};
 
 /// The vectors of one file.
 #[derive(Default)]

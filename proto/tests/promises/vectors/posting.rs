@@ -1,5 +1,6 @@
 //! Test vectors for proofs of posting.
 
+use fairpost_fixtures::vectors::{World, after, world};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Timestamp};
@@ -10,7 +11,6 @@ use super::envelope::Envelope;
 use super::faults::{self, Fault};
 use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes};
-use crate::world::{World, after, world};
 
 /// What the member at `place` signs so many seconds after the mail was made, unless it is changed.
 fn posting(

@@ -1,5 +1,8 @@
 //! Test vectors for proof files and the verifier's results, with and without the sealed mail.
 
+use fairpost_fixtures::vectors::{
+    Exchange, MAIL, World, after, expires, genesis_with_an_anchor_until, judge, now, token_of, world,
+};
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{Digest, Verdict};
 use fairpost_proto::mail_sealing;
@@ -14,9 +17,6 @@ use super::faults;
 use super::trust::off_subgroup_g2;
 use super::{Made, bytes as field, bytes_or_null, hex_or_null, same};
 use crate::item::{Item, bytes, text};
-use crate::world::{
-    Exchange, MAIL, World, after, expires, genesis_with_an_anchor_until, judge, now, token_of, world,
-};
 
 fn fields(proof: &[u8], container: Option<&[u8]>) -> Value {
     json!({ "trust": "genesis", "proof": hex::encode(proof), "mail": hex_or_null(container) })
@@ -355,10 +355,10 @@ fn before_certificates() -> fairpost_proto::ids::Timestamp {
 
 /// Returns the trust file of a cluster with the same servers but a different key.
 pub(crate) fn foreign_trust(world: &World) -> Trust {
-    let (commitment, shares) = crate::world::foreign_deal();
-    let body = crate::world::constitution(&world.members, &commitment, &world.ca);
+    let (commitment, shares) = fairpost_fixtures::vectors::foreign_deal();
+    let body = fairpost_fixtures::vectors::constitution(&world.members, &commitment, &world.ca);
     let genesis = fairpost_proto::cluster_config::View::genesis("vectors", body).unwrap();
-    let token = crate::world::token_of(&shares, &genesis.message());
+    let token = fairpost_fixtures::vectors::token_of(&shares, &genesis.message());
     Trust::new(genesis, token).unwrap()
 }
 

@@ -1,6 +1,7 @@
 //! Test vectors for the inputs of a key ceremony: node cards, proposals and the operators' approvals.
 
 use ed25519_dalek::SigningKey;
+use fairpost_fixtures::vectors::{signing_key, world};
 use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cluster_config::Member;
@@ -14,7 +15,6 @@ use super::envelope::Envelope;
 use super::faults::{self, Fault, fault};
 use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes, raw, text};
-use crate::world::{signing_key, world};
 
 /// Returns the proposal of the four-node cluster.
 pub(crate) fn proposal() -> Proposal {

@@ -1,5 +1,6 @@
 //! Test vectors for requests and cards, both signed by people.
 
+use fairpost_fixtures::vectors::{World, after, now, world};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::ids::{Timestamp, Verdict};
@@ -10,7 +11,6 @@ use serde_json::json;
 use super::envelope::Envelope;
 use super::{Made, bytes as field, bytes_or_null, faults, hex_or_null, show, time};
 use crate::item::{Item, bytes, text};
-use crate::world::{World, after, now, world};
 
 /// Returns the recipient's `Redeem` request for `nro`.
 pub(crate) fn request(world: &World, nro: &Signed<Nro>, evidence: Option<&[u8]>) -> Request {

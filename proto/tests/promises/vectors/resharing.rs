@@ -3,6 +3,7 @@
 use std::sync::LazyLock;
 
 use ed25519_dalek::SigningKey;
+use fairpost_fixtures::vectors::{signing_key, world};
 use fairpost_proto::key_ceremony::{
     Action, KeyShareDealing, KeyShareProof, Kind, MemberSecrets, Message, NewShares, Resharing,
     ResharingTranscript,
@@ -16,7 +17,6 @@ use super::ceremony::sign;
 use super::faults::{self, fault};
 use super::{Made, approved_change, bytes as field, ceremony, change, same, show};
 use crate::item::{Item, bytes};
-use crate::world::{signing_key, world};
 
 /// The members after the change, by index: three old ones and a new one.
 fn members() -> Vec<SigningKey> {
@@ -233,7 +233,7 @@ fn new_shares_are_taken_as_in_the_vectors() {
     let by_old_share = bytes(world().shares[0].sign(&ready()).to_bytes());
     let old = world().commitment.to_bytes();
     let old = Item::Array(old.chunks(48).map(bytes).collect());
-    let foreign = crate::world::foreign_deal().0.to_bytes();
+    let foreign = fairpost_fixtures::vectors::foreign_deal().0.to_bytes();
     let foreign = Item::Array(foreign.chunks(48).map(bytes).collect());
     let short = Item::Array(item.clone().at(1).items()[..2].to_vec());
     made.faults(

@@ -1,5 +1,6 @@
 //! Test vectors for the statements and acknowledgements that servers sign in rounds after the first.
 
+use fairpost_fixtures::vectors::{World, after, now, world};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::{Payload, Signed};
 use fairpost_proto::evidence::Nro;
@@ -13,7 +14,6 @@ use super::envelope::Envelope;
 use super::faults;
 use super::{Made, bytes as field, show};
 use crate::item::{Item, bytes};
-use crate::world::{World, after, now, world};
 
 fn second() -> VotingRound {
     VotingRound::new(2).unwrap()

@@ -1,5 +1,6 @@
 //! Test vectors for terms and for the header of a sealed mail.
 
+use fairpost_fixtures::vectors::{CREATED, world};
 use fairpost_proto::delivery_terms::{DeliveryTerms, UncheckedTerms};
 use fairpost_proto::ids::{Protocol, Timestamp, Verdict};
 use fairpost_proto::sealed_mail_header;
@@ -8,7 +9,6 @@ use serde_json::json;
 use super::faults::{self, Fault, fault};
 use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes, raw, text};
-use crate::world::{CREATED, world};
 
 fn terms_of(change: impl FnOnce(&mut UncheckedTerms)) -> DeliveryTerms {
     let mut fields = world().fields();

@@ -1,6 +1,7 @@
 //! Test vectors for the transcripts of completed key ceremonies.
 
 use ed25519_dalek::SigningKey;
+use fairpost_fixtures::vectors::{signing_key, world};
 use fairpost_proto::bootstrap_proposal::Proposal;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::key_ceremony::{Action, Ceremony, Kind, MemberSecrets, Message, Transcript};
@@ -13,7 +14,6 @@ use super::ceremony::sign;
 use super::faults::{self, fault};
 use super::{Made, approved, bytes as field, ceremony, proposal, same, show};
 use crate::item::{Item, bytes};
-use crate::world::{signing_key, world};
 
 const OPERATORS: [u8; 2] = [0x41, 0x42];
 

@@ -1,5 +1,6 @@
 //! Test vectors for leadership transfer, in which a leader names its successor.
 
+use fairpost_fixtures::vectors::world;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::election_vote::VoteGrant;
@@ -10,7 +11,6 @@ use serde_json::json;
 use super::envelope::Envelope;
 use super::{Made, bytes as field, faults, show};
 use crate::item::{Item, bytes};
-use crate::world::world;
 
 #[test]
 fn transfers_count_as_in_the_vectors() {

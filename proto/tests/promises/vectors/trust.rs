@@ -1,5 +1,6 @@
 //! Test vectors for views and trust files.
 
+use fairpost_fixtures::vectors::{foreign_deal, signing_key, token_of, world};
 use fairpost_proto::cluster_config::{ClusterConfig, View};
 use fairpost_proto::ids::Digest;
 use fairpost_proto::threshold_signing::{Message, Token};
@@ -10,7 +11,6 @@ use super::faults::{self, Fault, fault};
 use super::genesis::{IDENTITY, constitution_faults, unhex};
 use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes};
-use crate::world::{foreign_deal, signing_key, token_of, world};
 
 /// Returns the view that follows `view`, with `change` applied to the configuration.
 pub(crate) fn successor(view: &View, change: impl FnOnce(&mut ClusterConfig)) -> View {
@@ -233,7 +233,8 @@ fn view_values(view: &Item) -> Vec<Fault> {
 
 /// A point of G2's curve outside the prime-order subgroup.
 pub(crate) fn off_subgroup_g2() -> Vec<u8> {
-    let points = std::fs::read_to_string(crate::world::vector_file("threshold/points.json")).unwrap();
+    let points =
+        std::fs::read_to_string(fairpost_fixtures::vectors::vector_file("threshold/points.json")).unwrap();
     let points: Vec<serde_json::Value> = serde_json::from_str(&points).unwrap();
     let point = points.iter().find(|point| point["name"] == "g2-off-subgroup").unwrap();
     field(point, "bytes")

@@ -1,5 +1,6 @@
 //! Test vectors for upgrades, which raise a cluster's feature level.
 
+use fairpost_fixtures::vectors::{World, signing_key, world};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::feature_level::FeatureLevel;
@@ -10,7 +11,6 @@ use super::envelope::Envelope;
 use super::faults::{self, Fault, fault};
 use super::{Made, bytes as field, same, show};
 use crate::item::{Item, bytes};
-use crate::world::{World, signing_key, world};
 
 /// The seeds of the operators' keys.
 const OPERATORS: [u8; 2] = [0x41, 0x42];

@@ -1,5 +1,6 @@
 //! Test vectors for verdict records, and for the file that stores them in a backup.
 
+use fairpost_fixtures::vectors::{now, world};
 use fairpost_proto::cbor::Writer;
 use fairpost_proto::evidence_log::{Record, VerdictRecord, frame};
 use fairpost_proto::ids::{Digest, Verdict};
@@ -7,7 +8,6 @@ use serde_json::json;
 
 use super::{Made, bytes as field, show};
 use crate::logbook::{Logbook, due, line};
-use crate::world::{now, world};
 
 fn record(number: u8, verdict: Verdict) -> VerdictRecord {
     let mut book = Logbook::new();

@@ -11,7 +11,7 @@ use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, has_archived
 use serde_json::{Value, json};
 
 use super::{HOUR, copy};
-use crate::audit::Desk;
+use crate::helpers::Desk;
 
 /// The trust file of the first day.
 const FIRST: &str = "--cluster @first.trust";

@@ -41,7 +41,7 @@ use tonic::{Code, Request, Response, Status};
 use tonic_prost::ProstCodec;
 
 use super::{prepared, progress, waits, works};
-use crate::snapshots::hostile::connect;
+use crate::helpers::connect;
 
 const ROGUE: usize = 3;
 const VICTIM: u16 = 0;

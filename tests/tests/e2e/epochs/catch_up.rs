@@ -7,7 +7,7 @@ use super::hand_over::client;
 use super::healing::text;
 use super::revocations::{is_rejected, revoke_sender};
 use super::{HOUR, approved, new_shares};
-use crate::loss::ctl;
+use crate::helpers::ctl;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_member_needs_no_old_quorum() {

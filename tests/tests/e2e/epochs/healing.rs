@@ -12,8 +12,7 @@ use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, mail, open, 
 
 use super::hand_over::{client, share_file};
 use super::{HOUR, approved_refresh, fine, waits_for};
-use crate::loss::ctl;
-use crate::rollback::copy;
+use crate::helpers::{copy, ctl};
 
 pub(super) fn text(path: &Path) -> String {
     path.display().to_string()

@@ -9,7 +9,7 @@ use fairpost_proto::ids::Span;
 use fairpost_tests::{Cluster, Settings, begun, eventually};
 
 use super::{approved, approved_refresh, ends_by, fine, new_shares};
-use crate::loss::ctl;
+use crate::helpers::ctl;
 
 const MINUTE: Span = Span::from_seconds(60);
 

@@ -14,7 +14,7 @@ use fairpost_tests::rogue_cluster::patient;
 use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, mail, open, prove, run};
 
 use super::HOUR;
-use crate::loss::ctl;
+use crate::helpers::ctl;
 
 fn text(path: &Path) -> String {
     path.display().to_string()

@@ -18,7 +18,7 @@ use tonic::Code;
 
 use super::HOUR;
 use super::healing::{passphrase_file, text};
-use crate::loss::ctl;
+use crate::helpers::ctl;
 
 fn certificate(person: &Identity) -> Vec<u8> {
     person.chain().unwrap().certificates()[0].clone()

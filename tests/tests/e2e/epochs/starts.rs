@@ -20,7 +20,7 @@ use fairpost_tests::{Cluster, Parties, Settings, beginning, eventually, mail, op
 use tonic::Code;
 
 use super::{HOUR, approved_refresh, end_request, new_shares_logged};
-use crate::loss::ctl;
+use crate::helpers::ctl;
 
 fn text(path: &Path) -> String {
     path.display().to_string()

@@ -27,7 +27,7 @@ use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::requests::HOUR;
-use crate::snapshots::hostile::{self, identity};
+use crate::helpers::{self, identity};
 
 /// How every method that is not for everybody answers.
 struct Answers {
@@ -129,7 +129,7 @@ const NONSENSE: (u64, usize) = (1000, 50);
 /// another member for ever higher terms.
 pub(super) async fn a_members_nonsense_fills_no_log(cluster: &Cluster) {
     let (member, node, (messages, most)) = (2, 0, NONSENSE);
-    let (channel, group) = (hostile::connect(cluster, member, node), cluster.trust.cluster());
+    let (channel, group) = (helpers::connect(cluster, member, node), cluster.trust.cluster());
     let before = cluster.log(node).len();
     let mut consensus = ConsensusClient::new(channel.clone());
     for _ in 0..messages {

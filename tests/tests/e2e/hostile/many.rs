@@ -15,7 +15,7 @@ use tonic::{Code, Request};
 use tonic_types::StatusExt as _;
 
 use super::requests::HOUR;
-use crate::audit::level as voted;
+use crate::helpers::level as voted;
 
 fn nodes(cluster: &Cluster) -> Vec<Channel> {
     (0..4).map(|node| cluster.channel(node).unwrap()).collect()

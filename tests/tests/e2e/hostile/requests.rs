@@ -42,7 +42,7 @@ pub(super) async fn bad_input_is_refused_and_the_exchange_stays_undecided(
     let nodes = (0..4).map(|node| cluster.channel(node).unwrap()).collect();
     let mut scene = Scene { cluster, people, nodes, sealed, receipt, stranger, foreign_ca };
     // Whoever is behind still has to decide what came before, and to vote for it.
-    crate::audit::level(cluster, &[0, 1, 2, 3], 0).await;
+    crate::helpers::level(cluster, &[0, 1, 2, 3], 0).await;
     level(cluster, &[0, 1, 2, 3]).await.unwrap();
     let before = cluster.status(0).await.unwrap();
 

@@ -14,7 +14,7 @@ use futures::future::{join_all, try_join_all};
 use tokio::sync::mpsc;
 
 use super::{Stage, told};
-use crate::overload::crowd;
+use crate::helpers::crowd;
 
 fn is_about(command: &Command, exchange: ExchangeId) -> bool {
     let Command::Party(demand) = command else { return false };

@@ -1,23 +1,17 @@
 //! Tests that nodes reject invalid snapshots from a Byzantine member.
 
-use ed25519_dalek::SigningKey;
-use ed25519_dalek::pkcs8::DecodePrivateKey as _;
-use fairpost_api::v1::consensus_client::ConsensusClient;
 use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_api::v1::{GetVotesRequest, RaftMessage};
 use fairpost_node::config::Config;
 use fairpost_node::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState};
 use fairpost_node::store::{self, SnapshotRecord};
-use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::cose::Signed;
-use fairpost_proto::election_vote::VoteGrant;
 use fairpost_proto::merkle::MerkleFrontier;
-use fairpost_tests::{Cluster, Settings, about, eventually, member_channel, open_ledger, rogue_cluster};
+use fairpost_tests::{Cluster, Settings, about, eventually, open_ledger, rogue_cluster};
 use sha2::{Digest as _, Sha256};
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use super::{forgetful, has_proof, level, lose_ledger, opened, order_nothing, purged};
+use crate::helpers::{connect, granted, in_the_name_of};
 
 const BLOCK: u8 = 1;
 const EXCHANGE: u8 = 2;
@@ -128,38 +122,6 @@ fn head_of(cluster: &Cluster, granting: &[usize], term: u64, last: &[u8], voters
     let leader = [term, LIAR as u64].map(u64::to_be_bytes).concat();
     let grants = granted(cluster, granting, LIAR, term);
     [&[1][..], &leader, &[1, 1], last, voters, &[0, 3], b"lie", &grants].concat()
-}
-
-/// Returns the length-prefixed encoding of the vote grants that the members in `granting` sign for `candidate` in
-/// `term`.
-pub(crate) fn granted(cluster: &Cluster, granting: &[usize], candidate: usize, term: u64) -> Vec<u8> {
-    let view = cluster.trust.view();
-    let candidate = key_id(&view.members()[candidate].identity);
-    let grant = |voter: &usize| {
-        let key = identity(cluster, *voter);
-        let grant = VoteGrant { cluster: view.cluster(), epoch: view.epoch(), term, candidate };
-        let signed = Signed::sign(grant, key_id(&key.verifying_key()), &key).bytes().to_vec();
-        let length = (signed.len() as u32).to_be_bytes();
-        [&(*voter as u64).to_be_bytes()[..], &length, &signed].concat()
-    };
-    let grants: Vec<Vec<u8>> = granting.iter().map(grant).collect();
-    let grants = [&[granting.len() as u8][..], &grants.concat()].concat();
-    [&(grants.len() as u32).to_be_bytes()[..], &grants].concat()
-}
-
-pub(crate) fn identity(cluster: &Cluster, node: usize) -> SigningKey {
-    let config = Config::load(&cluster.nodes[node].config).unwrap();
-    SigningKey::from_pkcs8_pem(&std::fs::read_to_string(config.identity).unwrap()).unwrap()
-}
-
-/// Connects to the Raft service of node `to`, authenticated as member `liar`.
-pub(crate) fn in_the_name_of(cluster: &Cluster, liar: usize, to: usize) -> ConsensusClient<Channel> {
-    ConsensusClient::new(connect(cluster, liar, to))
-}
-
-/// Connects to node `to`, authenticated as member `liar`.
-pub(crate) fn connect(cluster: &Cluster, liar: usize, to: usize) -> Channel {
-    member_channel(cluster, &identity(cluster, liar), to).unwrap()
 }
 
 /// As a leader whom three members elected, with what they really signed.

@@ -1,17 +1,14 @@
 //! Two providers on one cluster: the first sends, and the second confirms what recipients answer.
 
-#[path = "../../page/browser.rs"]
-#[allow(dead_code, reason = "the status page's tests use the rest")]
-mod chromium;
 mod forgery;
 mod hsm;
 mod migration;
 mod obstacles;
 mod providers;
 
+use fairpost_tests::browser::{Browser, Scripts};
 use fairpost_tests::release::Release;
 
-use chromium::{Browser, Scripts};
 use providers::{CONTENT, Providers};
 
 /// One cluster serves all of these, because adding the providers' CAs to it takes a reconfiguration.

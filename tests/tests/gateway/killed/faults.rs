@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use fairpost::{Span, Timestamp};
+use fairpost_fixtures::postgres;
 use fairpost_tests::fault_injection::{Clock, command};
 use fairpost_tests::{Cluster, Settings, eventually};
 use tempfile::TempDir;
@@ -14,7 +15,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 
 use crate::mount::Mount;
-use crate::postgres;
 use crate::site::Site;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -69,7 +69,7 @@ async fn a_missing_key_is_unhealthy() {
 #[tokio::test]
 async fn relay_and_cluster_fail_without_harming_health() {
     let provider = Provider::new();
-    let (relay, _heard) = crate::services::smtp::tests::serve(|_| None).await;
+    let (relay, _heard) = crate::testing::smtp::serve(|_| None).await;
     let (gateway, mail) = with_mail(&provider, &format!("relay.address = '{relay}'")).await;
     Box::pin(probe_others(&gateway)).await;
     assert!(is_healthy(&gateway).await);

@@ -32,7 +32,7 @@ mod remind;
 pub(crate) mod requests;
 mod schedule;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod withdraw;
 
 use std::collections::HashMap;

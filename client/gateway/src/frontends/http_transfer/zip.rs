@@ -139,27 +139,13 @@ fn dos_time(at: DateTime) -> u64 {
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     use std::collections::BTreeMap;
-    use std::os::unix::fs::FileExt as _;
-    use std::process::Command;
 
     use axum::body::to_bytes;
 
     use super::*;
-
-    /// Has Python read an archive that begins at this offset of a sparse file.
-    pub(crate) fn unpack(zip: &[u8], offset: u64) -> BTreeMap<String, Vec<u8>> {
-        let (file, directory) = (tempfile::NamedTempFile::new().unwrap(), tempfile::tempdir().unwrap());
-        file.as_file().write_all_at(zip, offset).unwrap();
-        let mut python = Command::new("python3");
-        python.args(["-m", "zipfile", "-e"]).args([file.path(), directory.path()]);
-        assert!(python.status().unwrap().success());
-        let files = std::fs::read_dir(&directory).unwrap().map(Result::unwrap);
-        files
-            .map(|file| (file.file_name().into_string().unwrap(), std::fs::read(file.path()).unwrap()))
-            .collect()
-    }
+    use crate::testing::unpack;
 
     #[tokio::test]
     async fn archives_open_below_and_beyond_four_gibibytes() {

@@ -176,4 +176,4 @@ pub fn page(config: &Config, link: &str) -> Option<String> {
 }
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;

@@ -4,9 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use fairpost::spool::Spool;
-use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
-use tokio::net::TcpListener;
-use tokio::sync::mpsc::{UnboundedReceiver, unbounded_channel};
+use tokio::sync::mpsc::UnboundedReceiver;
 
 use super::*;
 use crate::delivery::certify_mail::{SubmittedMail, certify};
@@ -14,76 +12,13 @@ use crate::delivery::gateway::Gateway;
 use crate::delivery::queue;
 use crate::model::Stage;
 use crate::testing::Provider;
-
-/// An event that the scripted server recorded.
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Heard {
-    Connection,
-    Command(String),
-    /// A mail, as it was sent, with its last dot.
-    Mail(String),
-}
-
-/// Answers a command, or a mail's end (`.`); none: closes the connection.
-type Script = dyn Fn(&str) -> Option<&'static str> + Send + Sync;
+use crate::testing::smtp::{Heard, no_cards, serve, willing};
 
 async fn server(
     script: impl Fn(&str) -> Option<&'static str> + Send + Sync + 'static,
 ) -> (Relay, UnboundedReceiver<Heard>) {
     let (address, hearing) = serve(script).await;
     (Relay::new(&Settings { address, ..Settings::default() }), hearing)
-}
-
-/// Starts an SMTP server that replies according to `script` and handles one connection at a time.
-pub(crate) async fn serve(
-    script: impl Fn(&str) -> Option<&'static str> + Send + Sync + 'static,
-) -> (SocketAddr, UnboundedReceiver<Heard>) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    let (heard, hearing) = unbounded_channel();
-    let script: Arc<Script> = Arc::new(script);
-    tokio::spawn(async move {
-        while let Ok((stream, _)) = listener.accept().await {
-            let mut stream = BufReader::new(stream);
-            let _ = heard.send(Heard::Connection);
-            let mut answer = script("").map(str::to_owned);
-            while let Some(said) = answer {
-                stream.write_all(said.as_bytes()).await.unwrap();
-                let mut line = String::new();
-                if stream.read_line(&mut line).await.unwrap_or(0) == 0 {
-                    break;
-                }
-                answer = script(line.trim_end()).map(str::to_owned);
-                if line != "DATA\r\n" || !answer.as_ref().is_some_and(|answer| answer.starts_with("354")) {
-                    let _ = heard.send(Heard::Command(line.trim_end().to_owned()));
-                    continue;
-                }
-                stream.write_all(answer.unwrap().as_bytes()).await.unwrap();
-                // `read_line` would validate the whole mail again for each line.
-                let mut mail = Vec::new();
-                while !mail.ends_with(b"\r\n.\r\n")
-                    && mail != b".\r\n"
-                    && stream.read_until(b'\n', &mut mail).await.unwrap_or(0) > 0
-                {}
-                let _ = heard.send(Heard::Mail(String::from_utf8(mail).unwrap()));
-                answer = script(".").map(str::to_owned);
-            }
-        }
-    });
-    (address, hearing)
-}
-
-const EHLO: &str = "250-mx.example.org\r\n250-PIPELINING\r\n250-SIZE 25000000\r\n250 8BITMIME\r\n";
-
-/// The script of a server that accepts everything.
-pub(crate) fn willing(command: &str) -> Option<&'static str> {
-    Some(match command {
-        "" => "220-mx.example.org ESMTP\r\n220 welcome\r\n",
-        "DATA" => "354 go on\r\n",
-        "." => "250 2.0.0 Ok: queued as 4abc\r\n",
-        command if command.starts_with("EHLO") => EHLO,
-        _ => "250 2.1.0 Ok\r\n",
-    })
 }
 
 fn mail(text: &str) -> Spool {
@@ -189,14 +124,6 @@ async fn a_lost_last_answer_sends_nothing_twice() {
         mails += usize::from(matches!(event, Heard::Mail(_)));
     }
     assert_eq!(mails, 1);
-}
-
-/// Starts an empty card directory and returns the `[cards]` table for it, so that no other directory is queried.
-pub(crate) async fn no_cards() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    tokio::spawn(async move { axum::serve(listener, axum::Router::new()).await });
-    format!("[cards]\ndirectories = {{ 'example.net' = 'http://{address}' }}\n")
 }
 
 /// Has Anna's mail to Ben certified, and does what is to be done, until it stands as it is wanted.

@@ -8,9 +8,8 @@ use super::*;
 use crate::ledger::{self, AppliedEntryRecord};
 use crate::messages::QuorumCertificateBundle;
 use crate::signing::persistent_state::PreviousEpochMailState;
-use crate::signing::tests::open;
 use crate::signing::vote_tally::{Tally, VoteBitmap};
-use crate::testing::{World, after};
+use crate::testing::{LedgerMessages, OpenLedger, World, after, open};
 
 struct Server {
     world: World,

@@ -12,7 +12,7 @@ use crate::store::{
     AppendPolicy, ColumnFamilySpec, DamagedHistory, Database, Durability, IdPage, Salvage, SalvageExtent,
     WriteBatchSink as _,
 };
-use crate::testing::{World, after};
+use crate::testing::{OpenLedger, World, after};
 
 const RECEIPTS: ColumnFamilySpec = ColumnFamilySpec::new("receipts");
 const RECEIPT: &[u8] = b"q7zk2vxw9jh4";

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use ed25519_dalek::SigningKey;
+use fairpost_fixtures::cluster::token_of;
 use fairpost_proto::cbor::Writer;
 use fairpost_proto::cert_chain::Chain;
 use fairpost_proto::cluster_config::{Parameters, View};
@@ -18,7 +19,7 @@ use fairpost_proto::key_ceremony::NewShares;
 use fairpost_proto::log_entry::ClientCommand;
 use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::threshold_signing::{
-    KeyShare, Message, Polynomial, Token, combine, reshared_commitment, reshared_share,
+    KeyShare, Message, Polynomial, Token, reshared_commitment, reshared_share,
 };
 use fairpost_proto::trust::Trust;
 use rand::{Rng as _, SeedableRng as _};
@@ -213,9 +214,7 @@ impl Fixture {
         let (shares, proved) = reshare(old, change.change(), random);
         let logs = [b"one", b"two"].map(|root| (1, Digest::of(root)));
         let view = change.change().view(&trust, proved.commitment().clone(), logs[0].0, logs[0].1).unwrap();
-        let signed: Vec<_> =
-            (0..).zip(&old.shares).map(|(index, it)| (index, it.sign(&view.message()))).collect();
-        trust.extend(view.clone(), combine(3, &signed).unwrap()).unwrap();
+        trust.extend(view.clone(), token_of(&old.shares, &view.message())).unwrap();
         let proposals = logs.map(|log| ProposedView::new(change.clone(), proved.clone(), log));
         self.epoch(World { view, identities, shares, ..World::new() }, trust, proposals.into())
     }

@@ -16,8 +16,7 @@ use fairpost_tests::damage::{database_files, largest_table};
 use fairpost_tests::{Cluster, Parties, Settings, eventually, has_proofs, open, prove};
 
 use super::Site;
-use crate::loss::ctl;
-use crate::rollback::copy;
+use crate::helpers::{copy, ctl};
 
 const ALL: [&str; 4] = ["n1", "n2", "n3", "n4"];
 

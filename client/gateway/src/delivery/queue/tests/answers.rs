@@ -1,11 +1,11 @@
 //! Tests that a recipient learns what became of his answer, with real pages and an in-process cluster.
 
 use fairpost::{Identity, SealedMail, ca};
+use fairpost_fixtures::mock_cluster::Behaviour::Honest;
 use tokio::net::TcpListener;
 
 use super::evidence::days_later;
 use super::verdicts::Post;
-use super::verdicts::support::Behaviour::Honest;
 use crate::model::{Mail, MailForPickup, Stage, Task, TimelineEventKind};
 use crate::testing::stored_file;
 

@@ -9,10 +9,10 @@ use fairpost::{
     PostingProof, Proof, SealedMail, Span, Timestamp, Verdict, content_proof, delivery_certificate, trust,
     verify,
 };
+use fairpost_fixtures::mock_cluster::Behaviour::{Dead, Honest};
 use mail_parser::{MessageParser, MimeHeaders as _};
 
 use super::verdicts::Post;
-use super::verdicts::support::Behaviour::{Dead, Honest};
 use crate::admin::{backup, export};
 use crate::config::Config;
 use crate::delivery::evidence;

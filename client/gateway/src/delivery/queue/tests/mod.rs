@@ -4,4 +4,4 @@ mod lost_files;
 mod openings;
 mod outages;
 mod runner;
-pub(crate) mod verdicts;
+mod verdicts;

@@ -6,8 +6,8 @@ use super::verdicts::Post;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::perform;
 use crate::model::{Mail, Outage, Task};
-use crate::services::smtp::tests::{serve as serve_relay, willing};
 use crate::storage::store::outages::Service;
+use crate::testing::smtp::{serve as serve_relay, willing};
 use crate::testing::{Provider, send, stored_file};
 
 fn minutes_ago(minutes: u64) -> Timestamp {

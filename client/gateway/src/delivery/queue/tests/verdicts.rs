@@ -1,8 +1,5 @@
 //! Tests of a mail's verdicts and of the notifications to its sender, with an in-process cluster and mail server.
 
-#[path = "../../../../../tests/promises/support/mod.rs"]
-pub(crate) mod support;
-
 use std::io::Cursor;
 use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Arc;
@@ -13,6 +10,8 @@ use fairpost::client::{Client, Options};
 use fairpost::delivery_certificate;
 use fairpost::spool::Spool;
 use fairpost::{Proof, SealedMail, Span, Verdict, seal, verify};
+use fairpost_fixtures::mock_cluster::Behaviour::{Dead, Honest};
+use fairpost_fixtures::mock_cluster::{Behaviour, MAIL, World};
 use mail_parser::{MessageParser, MimeHeaders as _};
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{TcpListener, TcpStream};
@@ -25,8 +24,6 @@ use crate::delivery::queue::notify;
 use crate::delivery::queue::poll_mail_outcome::poll;
 use crate::delivery::queue::withdraw::withdraw;
 use crate::model::{Mail, Stage, Task, TaskOutcome};
-use support::Behaviour::{Dead, Honest};
-use support::{Behaviour, MAIL, World};
 
 /// A mail as the test's mail server received it.
 pub(super) struct Received {

@@ -20,7 +20,7 @@ use tokio::net::TcpStream;
 use super::*;
 use crate::delivery::certify_mail;
 use crate::model::{AddressOrDomain, Mail, Stage};
-use crate::services::smtp::tests::{Heard, no_cards, serve as serve_relay, willing};
+use crate::testing::smtp::{Heard, no_cards, serve as serve_relay, willing};
 
 use crate::testing::Provider;
 

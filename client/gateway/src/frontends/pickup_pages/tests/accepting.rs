@@ -286,7 +286,7 @@ async fn after_the_deadline_nothing_is_signed() {
     let page = browser.get(&format!("/m/{}", delivery.link)).await;
     assert!(page.text().contains("was not accepted") && !page.text().contains("<form"), "{}", page.text());
     // Somebody may have, and the answer was lost.
-    let identity = super::certified(&world.folder.path().join("pickup-ca"), RECIPIENT);
+    let identity = super::certified(&world.folder.path().join("pickup-ca"), RECIPIENT, 365, fairpost::now());
     let secret = world.gateway.vault.encrypt(identity.to_secret_text().unwrap().as_bytes()).unwrap();
     world.gateway.store.keep_identity(&delivery.link, None, &secret).await.unwrap();
     let page = browser.get(&format!("/m/{}", delivery.link)).await;

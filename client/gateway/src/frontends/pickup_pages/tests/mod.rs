@@ -19,7 +19,6 @@ mod wrappers;
 use std::collections::HashMap;
 use std::io::{Cursor, Read as _};
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::Path;
 use std::sync::{Arc, Mutex};
 
 use age::secrecy::ExposeSecret as _;
@@ -30,12 +29,13 @@ use fairpost::client::{self, Outcome};
 use fairpost::seal::{self, seal_to_address};
 use fairpost::spool::Spool;
 use fairpost::{Address, Identity, Proof, Protocol, SealedMail, Span, Timestamp, Trust, Verdict, ca, trust};
+use fairpost_fixtures::cluster::{offline, token_of};
+use fairpost_fixtures::mock_cluster::certified;
 use fairpost_proto::cert_chain::Anchor;
-use fairpost_proto::cluster_config::{ClusterConfig, Member, Parameters, View};
+use fairpost_proto::cluster_config::Parameters;
 use fairpost_proto::ids::{ExchangeId, KeyId};
-use fairpost_proto::threshold_signing::{self, KeyShare, Message};
+use fairpost_proto::threshold_signing::{KeyShare, Message};
 use futures::future::BoxFuture;
-use rand::rngs::OsRng;
 use tokio::sync::Notify;
 use tower::ServiceExt as _;
 
@@ -109,7 +109,7 @@ impl Fake {
             RecipientRequest::Ask => *verdicts.get(&mail.exchange())?,
         };
         let message = Message::Verdict { cluster: self.trust.cluster(), verdict, exchange: mail.exchange() };
-        Some(Outcome { verdict, token: sign(&self.shares, &message), evidence: None })
+        Some(Outcome { verdict, token: token_of(&self.shares, &message), evidence: None })
     }
 }
 
@@ -176,22 +176,8 @@ impl ClusterAndSmtpClient for Arc<Fake> {
     }
 }
 
-fn sign(shares: &[KeyShare], message: &Message) -> threshold_signing::Token {
-    let signed: Vec<_> = (0..3).zip(shares).map(|(index, share)| (index, share.sign(message))).collect();
-    threshold_signing::combine(3, &signed).unwrap()
-}
-
 fn address(text: &str) -> Address {
     Address::parse(text).unwrap()
-}
-
-/// An identity that the authority in this folder has certified.
-fn certified(authority: &Path, who: &str) -> Identity {
-    let (mut identity, now) = (Identity::generate(address(who)), fairpost::now());
-    let key = identity.verifying_key();
-    let certificate = ca::issue_for_key(authority, identity.address(), &key, 365, now).unwrap();
-    identity.install(&certificate, now).unwrap();
-    identity
 }
 
 impl World {
@@ -209,26 +195,9 @@ impl World {
         let (folder, now) = (tempfile::tempdir().unwrap(), fairpost::now());
         let authorities = ["ca", "pickup-ca"]
             .map(|name| Anchor::parse(ca::init(&folder.path().join(name), name, now).unwrap()).unwrap());
-        let sender = certified(&folder.path().join("ca"), SENDER);
-        let members = (1..5).map(|number| Member {
-            name: format!("n{number}"),
-            address: format!("127.0.0.1:{number}"),
-            identity: Identity::generate(address(SENDER)).verifying_key(),
-        });
-        let (commitment, shares) = threshold_signing::deal(3, 4, &mut OsRng).unwrap();
-        let constitution = ClusterConfig {
-            members: members.collect(),
-            faults: 1,
-            commitment,
-            operators: vec![],
-            agreeing: 0,
-            anchors: authorities.to_vec(),
-            auditors: vec![],
-            parameters: Parameters { shortest_lifetime: Span::from_seconds(1), ..Parameters::default() },
-        };
-        let genesis = View::genesis("test", constitution).unwrap();
-        let token = sign(&shares, &genesis.message());
-        let trust = Trust::new(genesis, token).unwrap();
+        let sender = certified(&folder.path().join("ca"), SENDER, 365, now);
+        let parameters = Parameters { shortest_lifetime: Span::from_seconds(1), ..Parameters::default() };
+        let (trust, shares) = offline(authorities.to_vec(), parameters);
         trust::save(&folder.path().join("cluster.trust"), &trust).unwrap();
 
         let key = folder.path().join("gateway.key");

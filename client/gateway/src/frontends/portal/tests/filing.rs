@@ -8,10 +8,9 @@ use mail_parser::{MessageParser, MimeHeaders as _};
 use super::site::{ANNA, BEN, CLERK, MANAGER, PARTNER, Site, address};
 use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
-use crate::frontends::http_transfer::zip::tests::unpack;
 use crate::model::{AddressOrDomain, Mail, Stage};
 use crate::storage::store::paginated_queries::MailFilter;
-use crate::testing::{files_with, postgres, vault};
+use crate::testing::{files_with, postgres, unpack, vault};
 
 const KEPT: &str = "evidence = { keep_days = 3653, keep_references = true }";
 const REFERENCE: &str = "KP-2026/114 Müller";

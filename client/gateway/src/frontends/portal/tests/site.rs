@@ -11,6 +11,7 @@ use axum::Router;
 use axum::body::{Body, to_bytes};
 use axum::http::{HeaderMap, Request};
 use fairpost::Address;
+use fairpost_fixtures::mock_cluster::{Behaviour, World};
 use mail_parser::{Message, MessageParser};
 use tokio::net::TcpListener;
 use tokio::task::JoinSet;
@@ -20,7 +21,6 @@ use crate::admin::demo::mailboxes::Mailboxes;
 use crate::config::Config;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue;
-use crate::delivery::queue::tests::verdicts::support::{Behaviour, World};
 use crate::frontends::{api, pickup_pages, portal};
 use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome};
 

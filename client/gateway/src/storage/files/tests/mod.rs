@@ -1,5 +1,3 @@
-mod seaweed;
-
 use std::collections::HashMap;
 use std::io::{Read as _, Write as _};
 use std::sync::{Arc, Mutex};
@@ -8,6 +6,7 @@ use axum::Router;
 use axum::body::Bytes;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::http::{HeaderMap, Method, StatusCode, Uri};
+use fairpost_fixtures::seaweed;
 use rusty_s3::Credentials;
 
 use super::*;

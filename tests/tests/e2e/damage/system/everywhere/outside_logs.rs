@@ -17,8 +17,7 @@ use fairpost_proto::threshold_signing::Token;
 use fairpost_proto::vote::QuorumCertificate;
 
 use super::{ALL, Site};
-use crate::loss::ctl;
-use crate::rollback::copy;
+use crate::helpers::{copy, ctl};
 
 impl Site {
     /// Works on the databases of a stopped server.

@@ -1,0 +1,160 @@
+//! What the tests of several subjects do as an operator, or with a member's key.
+
+use std::ffi::OsString;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use ed25519_dalek::SigningKey;
+use ed25519_dalek::pkcs8::DecodePrivateKey as _;
+use fairpost_api::v1::consensus_client::ConsensusClient;
+use fairpost_node::config::Config;
+use fairpost_ops::reconfiguration;
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::config_change::ApprovedChange;
+use fairpost_proto::cose::Signed;
+use fairpost_proto::election_vote::VoteGrant;
+use fairpost_tests::{Cluster, CommandOutput, Parties, certified, eventually, member_channel, run};
+use serde_json::Value;
+use tonic::transport::Channel;
+
+/// Runs `fairpostctl` and asserts its exit code. Returns standard output followed by standard error.
+pub(crate) async fn ctl(code: i32, arguments: &[&str]) -> String {
+    let ended = run("fairpostctl", arguments, b"").await.unwrap();
+    assert_eq!(ended.code, Some(code), "fairpostctl {}: {ended:?}", arguments.join(" "));
+    String::from_utf8(ended.out).unwrap() + &ended.err
+}
+
+/// Proposes a reconfiguration by running `fairpostctl` with these arguments, approves it as the operator, and leaves it
+/// in `cluster.change`.
+pub(crate) async fn approved(cluster: &Cluster, words: &[&str]) -> ApprovedChange {
+    let (dir, file) = (cluster.path().display().to_string(), cluster.path().join("cluster.change"));
+    let words = [words, &["--dir", &dir]].concat();
+    let made = run("fairpostctl", words, b"").await.unwrap();
+    std::fs::write(&file, made.out).unwrap();
+    ctl(0, &["change", "approve", "--dir", &dir, &file.display().to_string()]).await;
+    reconfiguration::read(&file).unwrap()
+}
+
+/// An auditor's temporary working directory, and the directory of the audited cluster.
+pub(crate) struct Desk {
+    pub(crate) folder: tempfile::TempDir,
+    pub(crate) cluster: PathBuf,
+}
+
+impl Desk {
+    pub(crate) fn new(cluster: &Cluster) -> Self {
+        Self { folder: tempfile::tempdir().unwrap(), cluster: cluster.path() }
+    }
+
+    pub(crate) fn path(&self, name: &str) -> PathBuf {
+        self.folder.path().join(name)
+    }
+
+    pub(crate) fn words(&self, line: &str) -> Vec<OsString> {
+        let words = line.split_whitespace().map(|word| match word.split_at(1) {
+            ("@", file) => self.path(file).into_os_string(),
+            ("%", file) => self.cluster.join(file).into_os_string(),
+            _ => OsString::from(word),
+        });
+        words.collect()
+    }
+
+    /// Runs `fairpostctl`. An argument `@file` is a path in the working directory, and `%file` a path in the cluster's
+    /// directory. Commands that contact members get a longer timeout than the default, because on a busy machine a
+    /// healthy member may be silent for several seconds.
+    pub(crate) async fn run(&self, line: &str) -> CommandOutput {
+        let asks = line.contains("--dir %") || line.contains("--operator");
+        let patience = if asks && !line.contains("--timeout") { " --timeout 10" } else { "" };
+        run("fairpostctl", self.words(&format!("{line}{patience}")), b"").await.unwrap()
+    }
+
+    /// Like [`Self::run`], but asserts the exit code and returns standard output.
+    pub(crate) async fn expect(&self, code: i32, line: &str) -> String {
+        let ended = self.run(line).await;
+        let out = String::from_utf8(ended.out).unwrap();
+        assert_eq!(ended.code, Some(code), "fairpostctl {line}: {}{out}", ended.err);
+        out
+    }
+
+    pub(crate) async fn json(&self, code: i32, line: &str) -> Value {
+        let out = self.expect(code, &format!("{line} -o json")).await;
+        let value: Value = serde_json::from_str(&out).unwrap();
+        assert_eq!(value["version"], 1, "{line}");
+        value
+    }
+
+    /// Runs a command that must fail with this exit code, and returns standard error.
+    pub(crate) async fn fails(&self, code: i32, line: &str) -> String {
+        let ended = self.run(line).await;
+        assert_eq!(ended.code, Some(code), "fairpostctl {line}: {}", ended.err);
+        assert!(ended.err.starts_with("fairpostctl: ") || code == 64, "{}", ended.err);
+        ended.err
+    }
+}
+
+/// Waits until each of these nodes has at least `size` leaves, has voted on all entries, and has a quorum certificate
+/// for every leaf.
+pub(crate) async fn level(cluster: &Cluster, nodes: &[usize], size: u64) {
+    let probe = async || {
+        for node in nodes {
+            let status = cluster.status(*node).await.ok()?;
+            let voted = status.voted_sequence == status.sequence;
+            if status.evidence_log_size < size || status.uncertified > 0 || !voted {
+                return None;
+            }
+        }
+        Some(())
+    };
+    eventually("the nodes' catching up", probe).await.unwrap();
+}
+
+pub(crate) fn copy(from: &Path, to: &Path) {
+    fs::create_dir_all(to).unwrap();
+    for entry in fs::read_dir(from).unwrap() {
+        let (path, to) = (entry.as_ref().unwrap().path(), to.join(entry.unwrap().file_name()));
+        if path.is_dir() { copy(&path, &to) } else { fs::copy(&path, &to).map(drop).unwrap() }
+    }
+}
+
+/// Creates this many sender-recipient pairs. Load tests need many, because each party may have only a few requests in
+/// flight.
+pub(crate) fn crowd(cluster: &Cluster, pairs: usize) -> Vec<Parties> {
+    let person = |name: String| certified(&cluster.ca(), &name, 365, fairpost::now()).unwrap();
+    let pair = |n| Parties {
+        sender: person(format!("s{n}@example.org")),
+        recipient: person(format!("r{n}@example.org")),
+    };
+    (0..pairs).map(pair).collect()
+}
+
+pub(crate) fn identity(cluster: &Cluster, node: usize) -> SigningKey {
+    let config = Config::load(&cluster.nodes[node].config).unwrap();
+    SigningKey::from_pkcs8_pem(&std::fs::read_to_string(config.identity).unwrap()).unwrap()
+}
+
+/// Connects to node `to`, authenticated as member `liar`.
+pub(crate) fn connect(cluster: &Cluster, liar: usize, to: usize) -> Channel {
+    member_channel(cluster, &identity(cluster, liar), to).unwrap()
+}
+
+/// Connects to the Raft service of node `to`, authenticated as member `liar`.
+pub(crate) fn in_the_name_of(cluster: &Cluster, liar: usize, to: usize) -> ConsensusClient<Channel> {
+    ConsensusClient::new(connect(cluster, liar, to))
+}
+
+/// Returns the length-prefixed encoding of the vote grants that the members in `granting` sign for `candidate` in
+/// `term`.
+pub(crate) fn granted(cluster: &Cluster, granting: &[usize], candidate: usize, term: u64) -> Vec<u8> {
+    let view = cluster.trust.view();
+    let candidate = key_id(&view.members()[candidate].identity);
+    let grant = |voter: &usize| {
+        let key = identity(cluster, *voter);
+        let grant = VoteGrant { cluster: view.cluster(), epoch: view.epoch(), term, candidate };
+        let signed = Signed::sign(grant, key_id(&key.verifying_key()), &key).bytes().to_vec();
+        let length = (signed.len() as u32).to_be_bytes();
+        [&(*voter as u64).to_be_bytes()[..], &length, &signed].concat()
+    };
+    let grants: Vec<Vec<u8>> = granting.iter().map(grant).collect();
+    let grants = [&[granting.len() as u8][..], &grants.concat()].concat();
+    [&(grants.len() as u32).to_be_bytes()[..], &grants].concat()
+}
