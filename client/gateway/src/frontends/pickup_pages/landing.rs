@@ -1,7 +1,7 @@
 //! The landing page behind the link: the sender, the deadline, what accepting means, and the form for the code.
 
 use axum::http::StatusCode;
-use axum::response::{IntoResponse as _, Redirect, Response};
+use axum::response::{Redirect, Response};
 use fairpost::{Timestamp, Verdict};
 use maud::{Markup, html};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::http::header::{HeaderValue, SET_COOKIE};
-use axum::response::{IntoResponse as _, Response};
+use axum::response::Response;
 use fairpost::spool::Spool;
 use fairpost_mime::mail_viewer::render::{Body as Text, RenderedMail};
 use fairpost_mime::mail_viewer::{
