@@ -8,7 +8,7 @@ use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::trust::Trust;
 
-use super::verdict_scan::{ScannedVerdict, each_verdict};
+use super::verdict_scan::{ScannedVerdict, each_verdict, try_each_verdict};
 use super::{Error, mail_outcomes_file, parts};
 
 /// How long after a verdict of the running epoch its quorum certificate may still be under way.
@@ -59,12 +59,15 @@ pub(crate) struct Inventory<'t> {
     pub(super) checkpoints: BTreeMap<u32, SignedRoot>,
     /// The time of the latest certified verdict. Retention goes by it, so that a wrong clock hides no loss.
     latest: Timestamp,
+    /// The first file that did not read whole, and why.
+    pub(super) damage: Option<String>,
 }
 
 impl<'t> Inventory<'t> {
     pub(crate) fn of(trust: &'t Trust, files: impl IntoIterator<Item = impl AsRef<Path>>) -> Self {
         let (mails, unproved, checkpoints) = Default::default();
-        let mut inventory = Self { trust, mails, unproved, checkpoints, latest: Timestamp::EPOCH };
+        let mut inventory =
+            Self { trust, mails, unproved, checkpoints, latest: Timestamp::EPOCH, damage: None };
         files.into_iter().for_each(|path| inventory.add(path.as_ref()));
         inventory
     }
@@ -92,7 +95,7 @@ impl<'t> Inventory<'t> {
     }
 
     pub(super) fn add(&mut self, path: &Path) {
-        each_verdict(path, |found| {
+        let read = try_each_verdict(path, |found| {
             let (new, epoch, Leaf { exchange, time, .. }) = (self.parts_in(&found), found.epoch, found.leaf);
             let mail = self.mails.entry(exchange).or_insert((new, epoch, time));
             mail.0 = mail.0.with(new);
@@ -108,6 +111,9 @@ impl<'t> Inventory<'t> {
                 self.checkpoints.insert(epoch, root);
             }
         });
+        if let Err(error) = read {
+            self.damage.get_or_insert_with(|| error.to_string());
+        }
     }
 
     pub(super) fn compare(&self, path: &Path) -> Difference {

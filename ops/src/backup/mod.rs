@@ -140,4 +140,10 @@ pub enum Error {
     /// A server's files or answers are of no use.
     #[error("{0}")]
     Server(String),
+    /// A file of the backup does not read whole.
+    #[error(
+        "nothing was saved, because a file of the backup is damaged or unreadable: {0}. Put an intact copy of it back, \
+         or keep this directory and save into a new one"
+    )]
+    Damaged(String),
 }

@@ -57,7 +57,7 @@ impl<'a> BackupWriter<'a> {
     ///
     /// # Errors
     ///
-    /// If the directory is not a backup of this cluster or is in use, the members refuse the operator's key, or
+    /// If the directory is damaged, in use or of another cluster, the members refuse the operator's key, or
     /// they were [rolled back](Error::RolledBack).
     pub async fn open(cluster: &'a Cluster, folder: &'a Path, node: Option<&'a str>) -> Result<Self, Error> {
         Self::open_as(cluster, folder, node, false).await
@@ -85,6 +85,10 @@ impl<'a> BackupWriter<'a> {
             return Err(evidence::Error::Busy { path: folder.to_owned() }.into());
         }
         let inventory = Inventory::of_backup(&cluster.trust, folder)?;
+        // Such a file would pass for proofs that are saved, or for evidence of a rollback.
+        if let Some(problem) = &inventory.damage {
+            return Err(Error::Damaged(problem.clone()));
+        }
         if !is_apart {
             Box::pin(rollback::check(cluster, folder, &inventory)).await?;
         }

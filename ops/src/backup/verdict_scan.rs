@@ -10,7 +10,7 @@ use fairpost_proto::evidence_log::{
 use fairpost_proto::evidence_log_leaf::Leaf;
 use fairpost_proto::ids::Timestamp;
 
-use super::mail_outcomes_file;
+use super::{Error, mail_outcomes_file};
 
 pub(crate) struct ScannedVerdict {
     pub(crate) leaf: Leaf,
@@ -29,21 +29,26 @@ pub(crate) struct ScannedVerdict {
 }
 
 /// Stops silently at a read error, which the file's verification reports.
-pub(crate) fn each_verdict(path: &Path, mut take: impl FnMut(ScannedVerdict)) {
+pub(crate) fn each_verdict(path: &Path, take: impl FnMut(ScannedVerdict)) {
+    let _ = try_each_verdict(path, take);
+}
+
+/// Fails unless the file reads to its end, and matches its digest.
+pub(super) fn try_each_verdict(path: &Path, mut take: impl FnMut(ScannedVerdict)) -> Result<(), Error> {
     if let Ok(mut reader) = mail_outcomes_file::Reader::open(path) {
-        while let Ok(Some(VerdictRecord { epoch, leaf, token, nro, dropped, certificate, .. })) =
-            reader.next()
-        {
+        while let Some(VerdictRecord { epoch, leaf, token, nro, dropped, certificate, .. }) = reader.next()? {
             let (token, has_certificate, (index, votes, root)) =
                 (Some(token), certificate.is_some(), Default::default());
             take(ScannedVerdict { leaf, token, nro, dropped, has_certificate, index, epoch, votes, root });
         }
-        return;
+        return Ok(());
     }
-    let Ok(file) = File::open(path) else { return };
+    let file = File::open(path).map_err(|source| Error::Io { path: path.to_owned(), source })?;
     let (mut reader, mut leaves) = (Reader::new(BufReader::new(file)), Vec::new().into_iter().enumerate());
     let (mut epoch, mut ballots, mut root) = (0, Vec::new(), None);
-    while let Ok(Some(record)) = reader.next_encoded() {
+    while let Some(record) =
+        reader.next_encoded().map_err(|source| Error::Part { path: path.to_owned(), source })?
+    {
         match record {
             Record::Header(header) => epoch = header.epoch,
             Record::Entry(entry) => {
@@ -58,7 +63,7 @@ pub(crate) fn each_verdict(path: &Path, mut take: impl FnMut(ScannedVerdict)) {
                 (leaves, ballots) = (entry.leaves.into_iter().enumerate(), entry.votes);
             }
             Record::Kept(VerdictEvidence { index, token, nro, dropped, .. }) => {
-                let Some((place, leaf)) = leaves.next() else { return };
+                let Some((place, leaf)) = leaves.next() else { continue };
                 let (index, has_certificate) = (Some(index), false);
                 let votes = ballots.iter().filter(|ballot| ballot.has(place)).count();
                 take(ScannedVerdict {
@@ -76,4 +81,5 @@ pub(crate) fn each_verdict(path: &Path, mut take: impl FnMut(ScannedVerdict)) {
             Record::End(_) => {}
         }
     }
+    Ok(())
 }

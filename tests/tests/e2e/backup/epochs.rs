@@ -92,13 +92,15 @@ async fn a_new_backup_has_all_epochs() {
 
 async fn ended_epochs_are_saved_once(desk: &Desk) {
     copy(&desk.path("new"), &desk.path("nightly"));
-    // Whoever read this part would fail.
+    let save = format!("backup save {OPERATOR} @nightly");
+    let said = desk.expect(0, &save).await;
+    assert_eq!(said.matches("nothing is new").count(), 3, "{said}");
     let part = desk.path("nightly/0000-000000000000.evidence");
     let mut bytes = fs::read(&part).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(&part, bytes).unwrap();
-    let said = desk.expect(0, &format!("backup save {OPERATOR} @nightly")).await;
-    assert_eq!(said.matches("nothing is new").count(), 3, "{said}");
+    let said = desk.fails(1, &save).await;
+    assert!(said.contains("is damaged") && said.contains("0000-000000000000.evidence"), "{said}");
     assert_eq!(names(&desk.path("nightly")), names(&desk.path("new")));
 }
 
