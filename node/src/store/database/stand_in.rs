@@ -55,10 +55,13 @@ impl Database {
     ) -> Result<Self, Error> {
         let is_damaged = damage::recall(path)?;
         if !is_damaged {
-            open_files::note_undamaged(path)?;
+            // A full disk must not stop a whole database. But without the note, damage would later look like a repair.
+            let noted = open_files::note_undamaged(path);
+            let opened = open_files::check_writes(path).and_then(|()| Self::open(path, columns, memory));
+            return opened.map_err(|error| noted.err().unwrap_or(error));
         }
         open_files::check_writes(path)?;
-        if is_damaged && must_be_whole {
+        if must_be_whole {
             // A scrub does not keep it open.
             let database = Self::open_read_only(path, columns, memory)?;
             database.scrub().finish()?;
@@ -181,6 +184,19 @@ mod tests {
             fs::rename(away, file).unwrap();
             assert!(!open(&path).is_stand_in(), "{kind}");
         }
+    }
+
+    #[test]
+    fn an_unwritable_record_is_a_passing_fault() {
+        let folder = tempfile::tempdir().unwrap();
+        let [path, away] = ["witness", "away"].map(|name| folder.path().join(name));
+        drop(open(&path));
+        fs::create_dir(path.join("open-files.json.new")).unwrap();
+        let file = filled(&path, ".sst").1;
+        fs::rename(&file, &away).unwrap();
+        assert!(Database::open_or_stand_in(&path, &[COLUMN], &MemoryBudget::default(), true).is_err());
+        fs::rename(away, file).unwrap();
+        assert!(!open(&path).is_stand_in());
     }
 
     #[test]
