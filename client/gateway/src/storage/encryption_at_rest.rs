@@ -7,7 +7,10 @@
 //! with any of them. So a key is rotated by putting a new one first, and a lost one is replaced by adding a recovery
 //! key: nothing has to be encrypted again.
 
+mod own_keys;
+
 use std::io::{BufRead, Read, Write};
+use std::iter::once;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -19,11 +22,13 @@ use anyhow::{Context as _, anyhow, bail};
 use fairpost::secret_file;
 use zeroize::Zeroizing;
 
+use own_keys::OwnKeys;
+
 /// Encrypts and decrypts secrets. A clone is cheap.
 #[derive(Clone)]
 pub struct StorageCipher {
-    identities: Arc<[Identity]>,
-    recipients: Arc<[Recipient]>,
+    own: Arc<OwnKeys>,
+    recovery: Arc<[Recipient]>,
 }
 
 impl StorageCipher {
@@ -46,9 +51,9 @@ impl StorageCipher {
             }
         })?;
         let identities = read_identities(&text).with_context(|| path.to_string())?;
-        let first = identities.first().map(Identity::to_public);
-        let own = first.with_context(|| format!("{path} contains no key: create one with `age-keygen`"))?;
-        let mut recipients = vec![own];
+        let own = OwnKeys::new(identities)
+            .with_context(|| format!("{path} contains no key: create one with `age-keygen`"))?;
+        let mut recipients: Vec<Recipient> = Vec::new();
         for recipient in recovery {
             let problem = |problem| {
                 anyhow!(
@@ -58,7 +63,7 @@ impl StorageCipher {
             };
             recipients.push(recipient.trim().parse().map_err(problem)?);
         }
-        Ok(Self { identities: identities.into(), recipients: recipients.into() })
+        Ok(Self { own: Arc::new(own), recovery: recipients.into() })
     }
 
     /// Encrypts a secret.
@@ -76,13 +81,14 @@ impl StorageCipher {
 
     /// Returns a writer that encrypts into `output`. It must be finished.
     pub(crate) fn encrypting<W: Write>(&self, output: W) -> anyhow::Result<StreamWriter<W>> {
-        let recipients = self.recipients.iter().map(|recipient| recipient as &dyn age::Recipient);
+        let recovery = self.recovery.iter().map(|recipient| recipient as &dyn age::Recipient);
+        let recipients = once(&*self.own as &dyn age::Recipient).chain(recovery);
         Ok(Encryptor::with_recipients(recipients)?.wrap_output(output)?)
     }
 
     /// Returns a reader that decrypts `input` as a stream.
     pub(crate) fn decrypt_stream<R: BufRead>(&self, input: R) -> anyhow::Result<StreamReader<R>> {
-        let identities = self.identities.iter().map(|identity| identity as &dyn age::Identity);
+        let identities = once(&*self.own as &dyn age::Identity);
         let opened = Decryptor::new_buffered(input).and_then(|decryptor| decryptor.decrypt(identities));
         opened.context(
             "no key in the gateway's key file (`keys` in the configuration) can decrypt this stored secret",
