@@ -37,7 +37,8 @@ impl Store {
     ///
     /// When the database can't be written.
     pub async fn take_tasks(&self, now: Timestamp, limit: u32) -> sqlx::Result<Vec<LeasedTask>> {
-        let due = sqlx::query("SELECT 1 FROM tasks WHERE due <= $1 LIMIT 1").bind(millis(now));
+        // Without the order, PostgreSQL may expect an early match and read the whole table.
+        let due = sqlx::query("SELECT 1 FROM tasks WHERE due <= $1 ORDER BY due LIMIT 1").bind(millis(now));
         if self.database.fetch_optional(due).await?.is_none() {
             return Ok(Vec::new());
         }
@@ -216,12 +217,17 @@ async fn lease(
     now: Timestamp,
     limit: u32,
 ) -> sqlx::Result<Vec<LeasedTask>> {
-    // What another gateway takes at this moment is left to it. SQLite has one writer at a time.
-    let lock = if is_sqlite { "" } else { "FOR UPDATE SKIP LOCKED" };
-    let query = format!(
-        "UPDATE tasks SET due = $2, tries = tries + 1 WHERE due <= $1 AND name IN (SELECT name FROM tasks WHERE {condition}due <= $1 \
-         ORDER BY due, name LIMIT $3 {lock}) RETURNING name, tries"
-    );
+    // The index alone gives the order: all mails with the same last day are due at the same moment.
+    let due = format!("SELECT name FROM tasks WHERE {condition}due <= $1 ORDER BY due LIMIT $3");
+    // What another gateway takes at this moment is left to it. SQLite has one writer at a time. With an array,
+    // PostgreSQL can't choose a join that reads the whole table.
+    let is_due = if is_sqlite {
+        format!("IN ({due})")
+    } else {
+        format!("= ANY (ARRAY({due} FOR UPDATE SKIP LOCKED))")
+    };
+    let query =
+        format!("UPDATE tasks SET due = $2, tries = tries + 1 WHERE name {is_due} RETURNING name, tries");
     let query = sqlx::query(&query).bind(millis(now)).bind(millis(now.plus(LEASE))).bind(i64::from(limit));
     let mut taken = Vec::new();
     for row in query.fetch_all(connection).await? {
