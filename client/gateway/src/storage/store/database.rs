@@ -191,6 +191,14 @@ impl Database {
         Ok(self.bounded(&pool, self.0.timeout, query.execute(writer)).await?.rows_affected())
     }
 
+    /// Like `change` for a single statement, for which PostgreSQL needs no `BEGIN` and `COMMIT`.
+    pub(super) async fn change_with(&self, query: Query<'static>) -> Result<()> {
+        if !self.is_sqlite() {
+            return Box::pin(self.execute(query)).await.map(drop);
+        }
+        self.change(|connection| Box::pin(async move { query.execute(connection).await.map(drop) })).await
+    }
+
     /// Runs `change` in a transaction, and returns once it is synced. Concurrent changes share one sync.
     pub(super) async fn change<T: Send + 'static>(
         &self,

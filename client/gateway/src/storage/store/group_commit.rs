@@ -64,6 +64,10 @@ async fn commit(pool: &AnyPool, changes: &mut [Box<dyn Change>]) -> sqlx::Result
 
 async fn commit_on(connection: &mut AnyConnection, changes: &mut [Box<dyn Change>]) -> sqlx::Result<()> {
     let mut transaction = sqlx::Connection::begin_with(connection, Cow::Borrowed(IMMEDIATELY)).await?;
+    if let [only] = changes {
+        let is_made = only.make(&mut transaction).await;
+        return if is_made { transaction.commit().await } else { transaction.rollback().await };
+    }
     for change in changes {
         // A transaction within another is a savepoint.
         let mut own = transaction.begin().await?;
@@ -186,15 +190,19 @@ mod tests {
     #[tokio::test]
     async fn a_change_that_fails_undoes_no_other() {
         let (store, _folder) = store().await;
-        let broken = store.change(|connection| {
-            Box::pin(async move {
-                tasks::insert(connection, &[Task::Follow { mail: "half".to_owned() }], time(0)).await?;
-                sqlx::query("DELETE FROM nowhere").execute(connection).await.map(|_| ())
+        let fail = || {
+            store.change(|connection| {
+                Box::pin(async move {
+                    tasks::insert(connection, &[Task::Follow { mail: "half".to_owned() }], time(0)).await?;
+                    sqlx::query("DELETE FROM nowhere").execute(connection).await.map(|_| ())
+                })
             })
-        });
-        let (one, broken, two) = tokio::join!(add(&store, "1"), broken, add(&store, "2"));
+        };
+        let (one, broken, two) = tokio::join!(add(&store, "1"), fail(), add(&store, "2"));
         one.and(two).unwrap();
         assert!(broken.unwrap_err().to_string().contains("nowhere"));
+        // Alone, it has no savepoint.
+        fail().await.unwrap_err();
         assert_eq!(count(&store.pool()).await.unwrap(), 2);
     }
 }

@@ -59,11 +59,13 @@ impl Store {
                     if let Some(delivery) = delivery {
                         mails_for_pickup::insert(connection, &delivery).await?;
                     }
-                    tasks::insert(connection, &tasks, fairpost::now()).await?;
+                    let now = fairpost::now();
+                    let mut due: Vec<_> = tasks.into_iter().map(|task| (task, now)).collect();
                     for (number, delay) in mail.options.reminders.iter().enumerate() {
                         let remind = Task::Remind { mail: mail.id.clone(), number };
-                        tasks::insert(connection, &[remind], mail.created.plus(delay.span())).await?;
+                        due.push((remind, mail.created.plus(delay.span())));
                     }
+                    tasks::schedule(connection, &due).await?;
                     usage::count(connection, &mail.sender, mail.created, 1, 0).await?;
                 }
                 Ok(is_new)

@@ -65,9 +65,7 @@ impl Store {
 
     pub(crate) async fn mark_opening_mailed(&self, id: &str) -> sqlx::Result<()> {
         let update = sqlx::query("UPDATE mails SET opening_unmailed = 0 WHERE id = $1").bind(id.to_owned());
-        self.database
-            .change(|connection| Box::pin(async move { update.execute(connection).await.map(drop) }))
-            .await
+        self.database.change_with(update).await
     }
 
     /// Keeps a mail's opening for as long as its content.

@@ -64,6 +64,9 @@ impl Store {
     /// When the database can't be written. The task then runs again once its lease expires.
     pub async fn complete(&self, task: &Task, progress: &TaskOutcome) -> sqlx::Result<()> {
         let notices = match progress {
+            TaskOutcome::Done => {
+                return self.database.change_with(delete(task)).await.map(|()| self.announce_task());
+            }
             TaskOutcome::Reached { stage, .. } if stage.is_end() => self.notices(task.mail(), *stage).await?,
             _ => Vec::new(),
         };
@@ -104,18 +107,12 @@ impl Store {
         tries: u32,
         failed: Option<Timestamp>,
     ) -> sqlx::Result<()> {
-        let (name, before) = (taken.task.name(), taken.tries);
-        let change = self.database.change(move |connection| {
-            Box::pin(async move {
-                let query = sqlx::query(
-                    "UPDATE tasks SET due = $2, tries = $3, failing_since = CASE WHEN $3 > 0 \
-                     THEN COALESCE(failing_since, $5) END WHERE name = $1 AND tries = $4",
-                );
-                let query = query.bind(name).bind(millis(at)).bind(i64::from(tries)).bind(i64::from(before));
-                query.bind(failed.map(millis)).execute(connection).await.map(|_| ())
-            })
-        });
-        change.await
+        let query = sqlx::query(
+            "UPDATE tasks SET due = $2, tries = $3, failing_since = CASE WHEN $3 > 0 \
+             THEN COALESCE(failing_since, $5) END WHERE name = $1 AND tries = $4",
+        );
+        let query = query.bind(taken.task.name()).bind(millis(at)).bind(i64::from(tries));
+        self.database.change_with(query.bind(i64::from(taken.tries)).bind(failed.map(millis))).await
     }
 
     /// Adds a task, unless it is there.
@@ -140,9 +137,7 @@ impl Store {
     pub async fn hurry(&self, task: &Task) -> sqlx::Result<()> {
         let query = "INSERT INTO tasks (name, due, tries) VALUES ($1, $2, 0) ON CONFLICT (name) DO UPDATE SET due = $2, tries = 0";
         let query = sqlx::query(query).bind(task.name()).bind(millis(fairpost::now()));
-        self.database
-            .change(|connection| Box::pin(async move { query.execute(connection).await.map(|_| ()) }))
-            .await?;
+        self.database.change_with(query).await?;
         self.announce_task();
         Ok(())
     }
@@ -168,15 +163,23 @@ async fn complete(
         && advanced.posted.is_none()
         && find(&Task::Post { mail: mail() }).fetch_optional(&mut *connection).await?.is_some();
     let notify_at = if awaits_posting { now.plus(POSTING_WAIT) } else { now };
-    insert(connection, &[Task::Notify { mail: mail(), stage: *stage }], notify_at).await?;
-    insert(connection, &[Task::Call { mail: mail(), stage: *stage }], now).await?;
+    let mut next = vec![
+        (Task::Notify { mail: mail(), stage: *stage }, notify_at),
+        (Task::Call { mail: mail(), stage: *stage }, now),
+    ];
     if *stage == Stage::Sent {
-        let due = now.plus(first(advanced.protocol)).min(advanced.expires);
-        insert(connection, &[Task::Follow { mail: mail() }], due).await?;
+        next.push((Task::Follow { mail: mail() }, now.plus(first(advanced.protocol)).min(advanced.expires)));
     }
+    next.extend(notices.iter().map(|notice| (notice.clone(), now)));
+    schedule(connection, &next).await?;
     if stage.is_end() {
-        insert(connection, notices, now).await?;
-        remove(connection, &Task::NotifyUnfinished { exchange: advanced.exchange.clone() }).await?;
+        let mut moot = vec![Task::NotifyUnfinished { exchange: advanced.exchange.clone() }];
+        moot.extend((0..MAX_REMINDERS).map(|number| Task::Remind { mail: mail(), number }));
+        moot.extend([Task::Follow { mail: mail() }, Task::Withdraw { mail: mail() }]);
+        let places: Vec<String> = (1..=moot.len()).map(|place| format!("${place}")).collect();
+        let query = format!("DELETE FROM tasks WHERE name IN ({})", places.join(", "));
+        let query = moot.iter().fold(sqlx::query(&query), |query, task| query.bind(task.name()));
+        query.execute(&mut *connection).await?;
         if *stage == Stage::Accepted {
             let notice = "INSERT INTO tasks (name, due, tries) SELECT $1, $2, 0 FROM deliveries WHERE exchange = $3 \
                           ON CONFLICT DO NOTHING";
@@ -188,12 +191,12 @@ async fn complete(
                 .execute(&mut *connection)
                 .await?;
         }
-        let reminders = (0..MAX_REMINDERS).map(|number| Task::Remind { mail: mail(), number });
-        for task in reminders.chain([Task::Follow { mail: mail() }, Task::Withdraw { mail: mail() }]) {
-            remove(connection, &task).await?;
-        }
     }
     Ok(())
+}
+
+fn delete(task: &Task) -> super::database::Query<'static> {
+    sqlx::query("DELETE FROM tasks WHERE name = $1").bind(task.name())
 }
 
 fn find(task: &Task) -> super::database::Query<'static> {
@@ -251,7 +254,7 @@ pub(super) async fn follow(
 }
 
 pub(super) async fn remove(connection: &mut AnyConnection, task: &Task) -> sqlx::Result<()> {
-    sqlx::query("DELETE FROM tasks WHERE name = $1").bind(task.name()).execute(connection).await.map(|_| ())
+    delete(task).execute(connection).await.map(|_| ())
 }
 
 /// Adds tasks that are not there yet.
@@ -260,13 +263,24 @@ pub(super) async fn insert(
     tasks: &[Task],
     due: Timestamp,
 ) -> sqlx::Result<()> {
+    let tasks: Vec<_> = tasks.iter().map(|task| (task.clone(), due)).collect();
+    schedule(connection, &tasks).await
+}
+
+/// Like `insert`, with a due time for each task.
+pub(super) async fn schedule(
+    connection: &mut AnyConnection,
+    tasks: &[(Task, Timestamp)],
+) -> sqlx::Result<()> {
     if tasks.is_empty() {
         return Ok(());
     }
-    let rows: Vec<String> = (0..tasks.len()).map(|index| format!("(${}, $1, 0)", index + 2)).collect();
+    let rows: Vec<String> =
+        (0..tasks.len()).map(|index| format!("(${}, ${}, 0)", 2 * index + 1, 2 * index + 2)).collect();
     let query =
         format!("INSERT INTO tasks (name, due, tries) VALUES {} ON CONFLICT DO NOTHING", rows.join(", "));
-    let query =
-        tasks.iter().fold(sqlx::query(&query).bind(millis(due)), |query, task| query.bind(task.name()));
+    let query = tasks
+        .iter()
+        .fold(sqlx::query(&query), |query, (task, due)| query.bind(task.name()).bind(millis(*due)));
     query.execute(connection).await.map(|_| ())
 }

@@ -138,7 +138,8 @@ async fn sent<'n>(gateway: &'n Gateway, mail: &'n Mail, is_small: bool) -> anyho
     notification.show_passphrase_and_warnings();
     // In this order: the task ends after it has stored the proof.
     let store = &gateway.store;
-    let is_expected = store.has_task(&Task::Post { mail: mail.id.clone() }).await?
+    let is_expected = mail.posted.is_some()
+        || store.has_task(&Task::Post { mail: mail.id.clone() }).await?
         || store.posting(&mail.exchange).await?.is_some();
     let certificate = if is_small {
         Ok(None)
