@@ -81,6 +81,10 @@ impl EncryptedFiles {
     /// Like `read_usable`, and also finds damage in the middle of a file.
     pub(crate) async fn read_intact(&self, name: &str) -> anyhow::Result<Option<SpooledBuffer>> {
         let Some(mut file) = self.read_usable(name).await? else { return Ok(None) };
+        // Decrypting it into memory has authenticated all of it.
+        if file.is_in_memory() {
+            return Ok(Some(file));
+        }
         let scan = move || {
             if file.size()? <= MAX_SCANNED {
                 io::copy(&mut file, &mut io::sink())?;

@@ -87,6 +87,10 @@ impl SpooledBuffer {
         Self(Place::Lazy(Lazy { reader: Box::new(reader), size }))
     }
 
+    pub(super) const fn is_in_memory(&self) -> bool {
+        matches!(self.0, Place::Memory(_))
+    }
+
     pub(super) const fn staged(file: File) -> Self {
         Self(Place::Staged(file))
     }
