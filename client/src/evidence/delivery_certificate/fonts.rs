@@ -74,12 +74,9 @@ struct Caches {
     covered: [OnceLock<bool>; 256],
     /// A plan takes longer to make than a line takes to shape.
     plans: Memo<(Direction, Script), Arc<ShapePlan>>,
-    /// Most lines are the same in every certificate.
+    /// Only lines of the built-in texts: a mail's subject must not outlive its certificate.
     runs: Memo<(Direction, String), Arc<[KrillaGlyph]>>,
 }
-
-/// The longest run that is cached, in bytes. Any number of accents fit on a line.
-const MAX_CACHED_RUN: usize = 256;
 
 impl Default for Caches {
     fn default() -> Self {
@@ -132,7 +129,7 @@ impl Run<'_> {
     /// Its glyphs from left to right, at size 1. krilla's `draw_text` would parse the font again for each run.
     pub(super) fn glyphs(&self) -> Arc<[KrillaGlyph]> {
         let direction = if self.is_right_to_left { Direction::RightToLeft } else { Direction::LeftToRight };
-        if self.text.len() > MAX_CACHED_RUN {
+        if !super::texts::is_built_in(&self.text) {
             return self.shape(direction);
         }
         self.typeface.caches.runs.get(&(direction, self.text.clone()), || self.shape(direction))
@@ -334,6 +331,7 @@ mod tests {
     use krilla::surface::Surface;
     use krilla::text::TextDirection;
 
+    use super::super::{Language, Texts};
     use super::*;
 
     #[test]
@@ -363,12 +361,15 @@ mod tests {
     }
 
     #[test]
-    fn certificates_share_short_runs_of_one_font() {
+    fn each_font_keeps_only_built_in_lines() {
         let glyphs = |text: &str, is_bold| Fonts::load(&[]).unwrap().weight(is_bold).runs(text)[0].glyphs();
-        assert!(glyphs("m", false)[0].x_advance < glyphs("m", true)[0].x_advance);
+        assert!(glyphs("mail", false)[0].x_advance < glyphs("mail", true)[0].x_advance);
         let typeface = &Typeface::new(Font::new(REGULAR.into(), 0), REGULAR, Arc::default()).unwrap();
-        for (length, is_shared) in [(MAX_CACHED_RUN, true), (MAX_CACHED_RUN + 1, false)] {
-            let run = Run { typeface, text: "m".repeat(length), is_right_to_left: false };
+        let title = Texts::builtin(Language::German).get("title");
+        for (text, is_shared) in
+            [(format!("{title} Anna"), false), ("Your dismissal".to_owned(), false), (title, true)]
+        {
+            let run = Run { typeface, text, is_right_to_left: false };
             assert_eq!(Arc::ptr_eq(&run.glyphs(), &run.glyphs()), is_shared);
         }
     }

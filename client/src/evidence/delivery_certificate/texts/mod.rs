@@ -211,6 +211,23 @@ fn messages(source: &str) -> Vec<(&str, Vec<&str>)> {
         .collect()
 }
 
+/// Whether `line` stands word for word in the built-in texts, and so is public.
+pub(super) fn is_built_in(line: &str) -> bool {
+    static WORDS: LazyLock<Vec<&str>> = LazyLock::new(|| {
+        Language::ALL.iter().flat_map(|language| language.source().split_whitespace()).collect()
+    });
+    // A suffix array, because a scan would take longer than shaping the line.
+    static SUFFIXES: LazyLock<Vec<&[&str]>> = LazyLock::new(|| {
+        let mut suffixes: Vec<&[&str]> = (0..WORDS.len()).filter_map(|start| WORDS.get(start..)).collect();
+        suffixes.sort_unstable();
+        suffixes
+    });
+    let words: Vec<&str> = line.split_whitespace().collect();
+    let suffixes: &[&[&str]] = SUFFIXES.as_slice();
+    let first = suffixes.partition_point(|suffix| *suffix < words.as_slice());
+    suffixes.get(first).is_some_and(|suffix| suffix.starts_with(&words))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
