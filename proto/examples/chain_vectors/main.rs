@@ -1,9 +1,11 @@
 //! Regenerates the certificate vectors in `proto/vectors/chain`: `cargo run -p fairpost-proto --example chain_vectors`.
-//! Pass file names to regenerate only those files.
+//! Pass file names to regenerate only those files. All vectors are checked against the verifier, and with `--check`
+//! none is written.
 //!
 //! Keys are fixed, except those of the CAs that sign with ECDSA, whose signatures are randomized anyway. So every run
 //! produces different but equivalent bytes.
 
+mod check;
 mod constrained;
 mod issued;
 mod make;
@@ -11,6 +13,7 @@ mod odd;
 mod refused;
 mod second;
 
+use fairpost_proto::feature_level::FeatureLevel;
 use rcgen::{
     BasicConstraints, CustomExtension, ExtendedKeyUsagePurpose as Purpose, IsCa, KeyPair,
     KeyUsagePurpose as Usage, SanType, date_time_ymd,
@@ -33,16 +36,16 @@ fn main() -> Outcome<()> {
     not_issued(&mut chains, &root)?;
     aside(&mut chains, &root)?;
     constrained(&mut chains, &root)?;
-    chains.write("chains.json")?;
+    chains.write("chains.json", FeatureLevel::FIRST)?;
     let mut anchors = Vectors::default();
     trusted(&mut anchors, &root)?;
-    anchors.write("anchors.json")?;
+    anchors.write("anchors.json", FeatureLevel::FIRST)?;
     let (mut chains, mut anchors) = (Vectors::default(), Vectors::default());
     second(&mut chains, &root)?;
     trusted_by_second(&mut anchors)?;
     issued(&mut chains, &mut anchors)?;
-    chains.write("chains_2.json")?;
-    anchors.write("anchors_2.json")
+    chains.write("chains_2.json", FeatureLevel::NEWEST)?;
+    anchors.write("anchors_2.json", FeatureLevel::NEWEST)
 }
 
 /// Chains that convince.

@@ -4,6 +4,7 @@ use std::error::Error;
 use std::path::Path;
 
 use fairpost_proto::cert_chain::{Anchor, Chain};
+use fairpost_proto::feature_level::FeatureLevel;
 use rcgen::{
     BasicConstraints, CertificateParams, CustomExtension, DnType, ExtendedKeyUsagePurpose as Purpose, IsCa,
     Issuer, KeyPair, KeyUsagePurpose as Usage, PublicKeyData, SanType, SignatureAlgorithm, SigningKey as _,
@@ -191,8 +192,9 @@ impl Vectors {
         self.0.push(vector);
     }
 
-    /// Writes the vectors to `file`, unless the command line names only other files.
-    pub(crate) fn write(self, file: &str) -> Outcome<()> {
+    /// Checks the vectors, and writes them to `file`, unless the command line has only other arguments.
+    pub(crate) fn write(self, file: &str, level: FeatureLevel) -> Outcome<()> {
+        self.0.iter().try_for_each(|vector| crate::check::check(vector, level))?;
         let mut files = std::env::args().skip(1).peekable();
         if files.peek().is_some() && !files.any(|wanted| wanted == file) {
             return Ok(());

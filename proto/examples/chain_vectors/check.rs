@@ -1,0 +1,44 @@
+//! Checks that the verifier judges a generated vector as the vector says.
+
+use fairpost_proto::cert_chain::{Anchor, Chain};
+use fairpost_proto::feature_level::FeatureLevel;
+use fairpost_proto::ids::Timestamp;
+use serde::Deserialize;
+use serde_json::Value;
+
+use crate::make::Outcome;
+
+/// It has either an anchor's `certificate`, or a `chain` and what that is verified against.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Vector {
+    name: String,
+    error: Option<String>,
+    certificate: Option<String>,
+    chain: Vec<String>,
+    anchors: Vec<String>,
+    address: String,
+    at: u64,
+}
+
+pub(crate) fn check(vector: &Value, level: FeatureLevel) -> Outcome<()> {
+    let vector = Vector::deserialize(vector)?;
+    match (&vector.error, verify(&vector, level).err().map(|error| error.to_string())) {
+        (None, None) => Ok(()),
+        (Some(expected), Some(found)) if found.contains(expected.as_str()) => Ok(()),
+        (expected, found) => {
+            Err(format!("{}: expected the error {expected:?}, found {found:?}", vector.name).into())
+        }
+    }
+}
+
+fn verify(vector: &Vector, level: FeatureLevel) -> Outcome<()> {
+    let anchor = |text: &String| -> Outcome<Anchor> { Ok(Anchor::parse(hex::decode(text)?)?) };
+    if let Some(certificate) = &vector.certificate {
+        return anchor(certificate).map(drop);
+    }
+    let chain = Chain::parse(vector.chain.iter().map(hex::decode).collect::<Result<Vec<_>, _>>()?)?;
+    let anchors = vector.anchors.iter().map(anchor).collect::<Outcome<Vec<_>>>()?;
+    let at = Timestamp::from_millis(vector.at).ok_or("the time is out of range")?;
+    Ok(chain.verify_at(level, &anchors, &vector.address, at)?)
+}
