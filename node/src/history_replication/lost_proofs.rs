@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use tokio::time::sleep;
+use tokio::time::timeout;
 
 use super::{Error, HistoryReplicator};
 use crate::host::background_work;
@@ -49,21 +49,27 @@ impl HistoryReplicator {
     /// Leaves out the uncertified verdicts that are erased, or certified in another epoch. It never returns.
     pub(super) async fn scan_for_lost_proofs(&self) {
         // A loss can also end without a change of the number, so it is checked again.
-        let mut again = None::<Instant>;
+        let (mut again, mut engines) = (None::<Instant>, self.0.local.subscribe());
         loop {
             let scanned = *self.0.scanned.lock();
             let (began, all, own) = (Instant::now(), self.uncertified(), self.clone());
             if all == 0 {
                 *self.0.lost.lock() = ProofLoss::default();
             } else if all != scanned || again.is_some_and(|again| again <= began) {
-                let found = background_work::spawn(move || own.count_lost()).await.ok().and_then(Result::ok);
+                // `health` waits for new verdicts, but not for a repetition.
+                let size = if all > scanned { all } else { u64::MAX };
+                let found = background_work::spawn_for(size, move || own.count_lost())
+                    .await
+                    .ok()
+                    .and_then(Result::ok);
                 // What can't be read is not known to be harmless.
                 let lost = found.unwrap_or_else(|| ProofLoss { count: all, ..self.lost_in_history() });
                 *self.0.lost.lock() = lost;
                 again = (lost.count > 0).then(|| began + began.elapsed() * 50);
             }
             *self.0.scanned.lock() = all;
-            sleep(Duration::from_secs(1).max(began.elapsed())).await;
+            // The alarm for a retired epoch should last no longer than its scan.
+            let _ = timeout(Duration::from_secs(1).max(began.elapsed()), engines.changed()).await;
         }
     }
 
