@@ -18,7 +18,7 @@ help:
 	@echo "make lint        check formatting, clippy, dependencies, layers and Python"
 	@echo "make advisories  check the dependencies for known vulnerabilities; needs a network"
 	@echo "make docs        build the API documentation into $(TARGET)/doc"
-	@echo "make bench       run the benchmarks and write docs/reference/performance.md; takes about 90 minutes"
+	@echo "make bench       run the benchmarks and write docs/reference/performance.md; needs root"
 	@echo "make deb         build the Debian package into target/debian"
 	@echo "make dist        build the package, container image, wheel, SBOM and checksums into $(TARGET)/dist"
 
@@ -67,8 +67,8 @@ docs: setup
 # Run this on an otherwise idle machine. It measures the release profile.
 bench:
 	tools/setup bench
-	$(CARGO) build --locked --release --workspace --bins --example etcd_load --example fill --example sections
-	tools/bench
+	$(CARGO) build --locked --release --workspace --bins --example etcd_load
+	tests/bench/run
 
 deb:
 	tools/setup deb

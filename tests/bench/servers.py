@@ -1,91 +1,17 @@
-"""Starts clusters of Fairpost and of etcd on loopback, loads them, and stops them again."""
+"""Clusters of Fairpost and of etcd on loopback."""
 
 import contextlib
 import json
 import os
 import pathlib
-import socket
-import subprocess
-import sys
-import time
-import urllib.request
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass, field
-from typing import Any
+import signal
+import tomllib
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass
+
+from processes import Command, Failure, Process, Report, free_ports, metrics, output, running, say, succeeds, until
 
 MEMBERS = 4
-# Below Linux's ephemeral port range.
-PORTS = range(20_000, 32_000, 500)
-TIMEOUT = 60
-TICKS = os.sysconf("SC_CLK_TCK")
-
-Command = Sequence[str | pathlib.Path]
-Process = subprocess.Popen[bytes]
-Report = dict[str, Any]
-
-
-def say(text: str) -> None:
-    print(f"bench: {text}", file=sys.stderr, flush=True)
-
-
-def free_ports() -> int:
-    """Returns a base port for a cluster: seven ports from each of base + 1, + 51 and + 101 are free."""
-    for base in PORTS:
-        with contextlib.ExitStack() as stack, contextlib.suppress(OSError):
-            for offset in (first + member for first in (1, 51, 101) for member in range(7)):
-                stack.enter_context(socket.socket()).bind(("127.0.0.1", base + offset))
-            return base
-    sys.exit(f"bench: no free ports from {PORTS.start} on; stop what listens there")
-
-
-@contextlib.contextmanager
-def stopping(process: Process) -> Iterator[Process]:
-    """Stops the process afterwards."""
-    try:
-        yield process
-    finally:
-        process.terminate()
-        try:
-            process.wait(timeout=30)
-        except subprocess.TimeoutExpired:
-            process.kill()
-            process.wait()
-
-
-def start(command: Command, log: pathlib.Path, environment: dict[str, str] | None = None) -> Process:
-    with open(log, "w") as file:
-        variables = os.environ | (environment or {})
-        # In a session of its own, as a service is: Linux shares a core among sessions.
-        return subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=file, stderr=file, env=variables, start_new_session=True
-        )
-
-
-def until(what: str, ready: Callable[[], bool], needed: Sequence[Process], timeout: float = TIMEOUT) -> None:
-    """Polls until `ready` returns true. Fails on a timeout, or if one of the `needed` processes exits."""
-    end = time.monotonic() + timeout
-    while not ready():
-        if any(process.poll() is not None for process in needed):
-            sys.exit(f"bench: {what}: a process has exited")
-        if time.monotonic() > end:
-            sys.exit(f"bench: {what}: not within {timeout} s")
-        time.sleep(0.1)
-
-
-def output(command: Command) -> str:
-    done = subprocess.run(command, capture_output=True, text=True, check=False)
-    if done.returncode != 0:
-        sys.exit(f"bench: `{' '.join(map(str, command))}` exited with {done.returncode}\n{done.stderr}")
-    return done.stdout
-
-
-def succeeds(command: Command) -> bool:
-    return subprocess.run(command, capture_output=True, check=False).returncode == 0
-
-
-def cpu_seconds(process: Process) -> float:
-    fields = pathlib.Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / TICKS
 
 
 @dataclass
@@ -94,111 +20,62 @@ class Cluster:
 
     binaries: pathlib.Path
     directory: pathlib.Path
-    base: int
-    size: int
-    servers: list[Process] = field(default_factory=list)
+    size: int = MEMBERS
 
-    @classmethod
-    def create(cls, binaries: pathlib.Path, directory: pathlib.Path, base: int = 0, size: int = MEMBERS) -> "Cluster":
-        cluster = cls(binaries, directory, base or free_ports(), size)
-        output(cluster.ctl("init", "--nodes", size, "--base-port", cluster.base))
-        return cluster
+    def create(self) -> "Cluster":
+        output(self.ctl("init", "--nodes", self.size, "--base-port", free_ports()))
+        return self
 
     def ctl(self, *words: object) -> Command:
-        return [self.binaries / "fairpostctl", *map(str, words), "--dir", self.directory]
+        return [self.binaries / "fairpostctl", *words, "--dir", self.directory]
 
     def members(self) -> list[pathlib.Path]:
         return [self.directory / f"n{number}" for number in range(1, self.size + 1)]
 
-    def fill(self, exchanges: int) -> None:
-        """Pre-populates the cluster with this many exchanges, before its first start."""
-        say(f"filling a cluster with {exchanges} exchanges")
-        output([self.binaries / "examples" / "fill", self.directory, str(exchanges)])
+    def settings(self, key: str) -> dict[pathlib.Path, str]:
+        return {member: tomllib.loads((member / "fairpostd.toml").read_text())[key] for member in self.members()}
 
     @contextlib.contextmanager
-    def running(self, environment: Callable[[pathlib.Path], dict[str, str]] = lambda _: {}) -> Iterator["Cluster"]:
+    def running(self, environment: Callable[[pathlib.Path], dict[str, str]] = lambda _: {}) -> Iterator[list[Process]]:
         with contextlib.ExitStack() as stack:
-            self.servers = []
+            servers = []
             for member in self.members():
-                command: Command = [self.binaries / "fairpostd", "run", "--config", member / "fairpostd.toml"]
-                server = start(command, member.with_suffix(".log"), environment(member))
-                self.servers.append(stack.enter_context(stopping(server)))
+                command = [self.binaries / "fairpostd", "run", "--config", member / "fairpostd.toml"]
+                server = running(command, member.with_suffix(".log"), env=os.environ | environment(member))
+                servers.append(stack.enter_context(server))
             if not (self.directory / "cluster.trust").exists():
                 output(self.ctl("key", "ceremony"))
-            until("the cluster", lambda: succeeds(self.ctl("health")), self.servers)
-            yield self
+            until("the cluster", lambda: succeeds(self.ctl("health")), servers, pause=0.2)
+            yield servers
 
-    def load(self, *options: object, prefix: Command = ()) -> Report:
-        report: Report = json.loads(output([*prefix, *self.ctl("bench", *options, "--timeout", 60, "-o", "json")]))
-        say(f"  {report['exchanges_per_second']:.0f} exchanges/s, p99 {report['latency_seconds']['p99']:.2f} s")
-        return report
-
-    def sustained(self, *options: object) -> Report:
-        """Like `load`, and fails unless every backlog becomes flat."""
-        report = self.load(*options, "--until-flat")
+    def sustained(self, clients: int, seconds: int, *options: object) -> Report:
+        """Runs `fairpostctl bench`, and fails unless every backlog becomes flat."""
+        load = ["--clients", clients, "--seconds", seconds, "--until-flat", "--timeout", 60, *options]
+        report: Report = json.loads(output(self.ctl("bench", *load, "-o", "json")))
         if not report["sustained"]:
-            sys.exit(f"bench: the rate is not sustained, or the run is too short to tell: {report['backlogs']}")
+            raise Failure(f"the rate is not sustained, or the run is too short to tell: {report['backlogs']}")
+        say(f"  {clients} clients: {report['exchanges_per_second']:.0f} exchanges/s")
         return report
 
     def metrics(self) -> list[dict[str, float]]:
-        """Each member's samples, by name and labels."""
-        return [self._scrape(self.base + 101 + member) for member in range(self.size)]
-
-    def _scrape(self, port: int) -> dict[str, float]:
-        lines: list[str] = []
-
-        def answers() -> bool:
-            # A member restarts when the log is reset.
-            with contextlib.suppress(OSError):
-                opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
-                with opener.open(f"http://127.0.0.1:{port}/metrics", timeout=TIMEOUT) as answer:
-                    lines.extend(answer.read().decode().splitlines())
-            return bool(lines)
-
-        until("a member's metrics", answers, self.servers)
-        samples = (line.rpartition(" ") for line in lines if line and not line.startswith("#"))
-        return {name: float(value) for name, _, value in samples}
-
-    def highest(self, name: str) -> float:
-        return max(member.get(name, 0.0) for member in self.metrics())
-
-    def leader(self) -> int:
-        return max(enumerate(self.metrics()), key=lambda member: member[1]["fairpost_leading"])[0]
-
-
-@dataclass
-class Etcd:
-    """Four members of etcd."""
-
-    driver: pathlib.Path
-    addresses: list[str]
-    servers: list[Process]
-
-    def load(self, *options: object, prefix: Command = ()) -> Report:
-        before = sum(map(cpu_seconds, self.servers))
-        report: Report = json.loads(output([*prefix, self.driver, *map(str, options), *self.addresses]))
-        report["cpu_seconds_per_put"] = (sum(map(cpu_seconds, self.servers)) - before) / max(report["answered"], 1)
-        say(f"  {report['puts_per_second']:.0f} puts/s")
-        return report
+        return [metrics(address) for address in self.settings("metrics_listen").values()]
 
 
 @contextlib.contextmanager
-def etcd(program: pathlib.Path, binaries: pathlib.Path, directory: pathlib.Path) -> Iterator[Etcd]:
+def etcd(directory: pathlib.Path) -> Iterator[dict[str, Process]]:
+    """Yields the members, by their address for clients."""
     base = free_ports()
-    directory.mkdir()
     peers = [f"http://127.0.0.1:{base + 1 + member}" for member in range(MEMBERS)]
-    addresses = [f"127.0.0.1:{base + 101 + member}" for member in range(MEMBERS)]
     with contextlib.ExitStack() as stack:
-        servers = []
-        for member, (peer, address) in enumerate(zip(peers, addresses, strict=True)):
-            command: Command = [
-                *[str(program), "--name", f"m{member}", "--data-dir", f"{directory}/{member}", "--log-level", "error"],
+        servers = {}
+        for member, peer in enumerate(peers):
+            address = f"127.0.0.1:{base + 101 + member}"
+            command = [
+                *["etcd", "--name", f"m{member}", "--data-dir", f"{directory}/{member}", "--log-level", "error"],
                 *["--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer],
                 *["--listen-client-urls", f"http://{address}", "--advertise-client-urls", f"http://{address}"],
                 *["--initial-cluster", ",".join(f"m{other}={url}" for other, url in enumerate(peers))],
                 *["--initial-cluster-state", "new", "--quota-backend-bytes", str(8 << 30)],
             ]
-            servers.append(stack.enter_context(stopping(start(command, directory / f"{member}.log"))))
-        driver = binaries / "examples" / "etcd_load"
-        until("etcd", lambda: succeeds([driver, "1", "1", *addresses]), servers)
-        yield Etcd(driver, addresses, servers)
+            servers[address] = stack.enter_context(running(command, directory / f"{member}.log", signal.SIGKILL))
+        yield servers

@@ -1,0 +1,49 @@
+"""Compares two builds in alternating runs, for the terminal."""
+
+import argparse
+import pathlib
+from statistics import mean, median
+
+import gateway
+from mail_site import Site
+from processes import Report, say
+from servers import Cluster
+from tables import figure, ratio
+
+
+def cluster_run(build: pathlib.Path, directory: pathlib.Path, arguments: argparse.Namespace) -> Report:
+    with Cluster(build, directory).create().running():
+        # Both builds get the same load generator.
+        run = Cluster(arguments.binaries, directory).sustained(arguments.clients[-1], arguments.seconds)
+    return {
+        "exchanges/s": run["exchanges_per_second"],
+        "% of the bound": 100 * run["share_of_bound"],
+        "CPU per server (µs)": 1e6 * mean(node["cpu_seconds_per_exchange"] for node in run["nodes"]),
+        "memory (MB)": max(node["resident_bytes"] for node in run["nodes"]) / 1e6,
+    }
+
+
+def gateway_run(build: pathlib.Path, directory: pathlib.Path, arguments: argparse.Namespace) -> Report:
+    with Site(build, directory).running() as site, site.sink():
+        run = gateway.certified(site, arguments.mails)
+    cpu = {f"{program} CPU (ms)": 1e3 * run[program] for program in ("gateway", "postfix", "cluster")}
+    return {"mails a minute": 60 / run["seconds"], **cpu, "memory (MB)": run["peak_bytes"] / 1e6}
+
+
+RUNS = {"cluster": cluster_run, "gateway": gateway_run}
+
+
+def compare(part: str, directory: pathlib.Path, arguments: argparse.Namespace) -> None:
+    old: list[Report] = []
+    new: list[Report] = []
+    turns = [(arguments.baseline, old), (arguments.binaries, new)]
+    for _ in range(arguments.rounds):
+        for build, runs in turns:
+            say(f"{part}: {build}")
+            runs.append(RUNS[part](build, directory / str(len(old) + len(new)), arguments))
+        turns.reverse()
+    print(f"{part + ', medians':<22}{'baseline':>12}{'this build':>12}{'ratio':>8}   in each round")
+    for name in old[0]:
+        before, after = (figure(median(run[name] for run in runs)) for runs in (old, new))
+        rounds = " ".join(figure(ours[name] / theirs[name]) for theirs, ours in zip(old, new, strict=True))
+        print(f"{name:<22}{before:>12}{after:>12}{ratio(after, before):>8}   {rounds}", flush=True)

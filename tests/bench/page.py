@@ -1,0 +1,220 @@
+"""Renders docs/reference/performance.md."""
+
+from statistics import mean, median
+
+from gateway import LARGE, ORDINARY
+from mail_site import CONNECTIONS, SIZE
+from processes import Report
+from recipients import AT_ONCE
+from tables import Row, figure, ms, ratio, table, wrapped
+from throughput import LONG, ROUND_TRIP
+
+PROGRAMS = {"gateway": "gateway", "database": "PostgreSQL", "postfix": "Postfix", "cluster": "cluster"}
+STAGES = {
+    "order": "batching and Raft",
+    "apply": "verifying and deciding an entry's commands",
+    "witness": "votes, and permits for shares",
+    "write": "writing the three databases",
+    "combine": "combining shares",
+    "copies": "verifying the other members' tokens",
+}
+CORES = 16
+# The most commands in a log entry.
+BATCH = 1024
+
+
+def render(results: Report) -> str:
+    setup, parts = results["setup"], results["parts"]
+    machine, four = setup["machine"], parts["cluster"]
+    return wrapped(f"""# Performance
+
+`make bench` measured everything on this page in {results["seconds"] / 60:.0f} minutes, and wrote the page.
+It ran version {setup["version"]} on one machine with {machine["cores"]} cores ({machine["processor"]}) and
+{machine["file_system"]}. All servers and clients share that machine, so the ratios are more meaningful than the
+absolute numbers. `tests/bench/run --help` says how to change the sizes, or to compare two builds.
+
+{exchanges(four, setup["sizes"]["seconds"])}
+
+{etcd(parts["etcd"], four["runs"])}
+
+{clusters(parts["seven"], parts["distant"])}
+
+{cores(four["runs"][-1], four["stage_seconds"])}
+
+{gateway(parts["gateway"], setup["sizes"]["mails"])}
+
+{two_gateways(parts["postgres"])}""")
+
+
+def latencies(run: Report) -> Row:
+    return {f"{part} (ms)": ms(run["latency_seconds"][part]) for part in ("p50", "p99")}
+
+
+def cluster_row(run: Report) -> Row:
+    rate, bound = figure(run["exchanges_per_second"]), figure(run["bound_per_second"])
+    return {
+        "clients": str(run["clients"]),
+        "exchanges/s": rate,
+        "bound": bound,
+        "of the bound": ratio(rate, bound),
+        **latencies(run),
+        "CPU per server (ms)": ms(mean(node["cpu_seconds_per_exchange"] for node in run["nodes"])),
+        "memory per server (MB)": figure(max(node["resident_bytes"] for node in run["nodes"]) / 1e6),
+    }
+
+
+def exchanges(four: Report, seconds: int) -> str:
+    return f"""## Exchanges
+
+An exchange is one delivery by a cluster of four: the recipient submits a signed receipt and gets the token that
+decrypts the mail, and the sender then fetches the proof. The columns p50 and p99 show how long the recipient waits.
+
+{table([cluster_row(run) for run in four["runs"]])}
+
+The rates are **sustained**: the load goes on until no backlog has grown on any server for {seconds} s
+({LONG * seconds} s in the last row), and only that time counts. The backlogs are unverified copies of tokens, missing
+proofs, votes, unapplied log entries and compactions. Other programs used at most
+{max(run["others_cpu"] for run in four["runs"]):.2f} cores meanwhile.
+
+The **bound** is the rate that all cores would reach if they did nothing but the cryptography that the protocol requires
+on all members. It is measured in the same run, and depends on the load because tokens are verified in batches.
+
+A mail's delivery record takes {four["stored_bytes"] / 1e3:.1f} kB on each server's disk, including all signatures."""
+
+
+def etcd(report: Report, ours: list[Report]) -> str:
+    rows = []
+    for run, our in zip(report["runs"], map(cluster_row, ours), strict=True):
+        rate, cpu = figure(run["puts_per_second"]), ms(run["cpu"])
+        row = {"clients": our["clients"], "puts/s": rate, **latencies(run), "CPU per server (ms)": cpu}
+        row["puts/s ÷ exchanges/s"] = ratio(rate, our["exchanges/s"])
+        row["CPU of an exchange ÷ of a put"] = ratio(our["CPU per server (ms)"], cpu)
+        rows.append(row)
+    return f"""## Comparison with etcd
+
+etcd {report["version"]} shows the cost of replication with a trusted leader and without signatures. Its four members
+run without TLS, on the same disk. Each put writes a new key with 1 KiB, about the size of the signed messages for one
+mail. An exchange takes three disk syncs on each server, whereas a put takes one.
+
+{table(rows)}"""
+
+
+def clusters(seven: list[Report], distant: list[Report]) -> str:
+    kinds = {"seven members": seven, "four sites": distant}
+    return f"""## More members, and distant sites
+
+{table([{"cluster": name} | cluster_row(run) for name, runs in kinds.items() for run in runs])}
+
+All members still share one machine. For the sites, a relay on that machine adds a round-trip time of
+{ROUND_TRIP * 1e3:.0f} ms to every connection, including the clients'. It simulates neither loss nor limited
+bandwidth."""
+
+
+def cores(run: Report, times: Report) -> str:
+    rows = [
+        {"stage": f"`{stage}`: {work}"}
+        | {f"{part} (µs)": f"{times[f'{stage} {part}'] * 1e6:.0f}" for part in ("serial", "parallel")}
+        for stage, work in STAGES.items()
+    ]
+    cpu = max(node["cpu_seconds_per_exchange"] for node in run["nodes"])
+    serial = sum(times[f"{stage} serial"] for stage in STAGES)
+    low = 1 / (serial + (cpu - serial) / CORES)
+    # The next entry waits for these.
+    chain = times["order serial"] + times["write serial"] + times["apply serial"] + times["apply parallel"] / CORES
+    high = 1 / max(cpu / CORES, chain, times["witness serial"] + times["write serial"])
+    far = min(low, BATCH / (2 * ROUND_TRIP + BATCH * chain))
+    return f"""## Serial time, and an estimate for {CORES} cores
+
+These stages work on one batch at a time. The table shows their CPU time for one mail on the leader, with
+{run["clients"]} clients (`fairpost_stage_cpu_seconds_total`). Verifying requests and signing shares are concurrent for
+each request, and TLS for each connection.
+
+{table(rows)}
+
+A mail takes {cpu * 1e6:,.0f} µs on the busiest server, so a stage would limit {CORES} cores if its serial part exceeded
+{cpu / CORES * 1e6:.0f} µs. Servers with {CORES} cores each should deliver between {round(low, -2):,.0f} mails a second,
+if no serial work overlaps with any other (Amdahl's law), and {round(high, -2):,.0f}, if only ordering, writing and
+applying an entry wait for each other. One log entry of at most {BATCH:,} commands and 2 MiB is in flight. If a full one
+takes two round trips, because of flow control, sites that are {ROUND_TRIP * 1e3:.0f} ms apart reach about
+{round(far, -2):,.0f}. **These are estimates, not measurements.** They ignore lock contention, the disk and the
+network's bandwidth, and assume [enough concurrent requests](../operating/sizing.md#more-cores)."""
+
+
+def cpu_times(run: Report) -> Row:
+    return {f"{name} (ms)": ms(run[program]) for program, name in PROGRAMS.items() if program in run}
+
+
+def gateway(report: Report, mails: int) -> str:
+    kinds = {"alone": "Postfix alone", "plain": "certified", "sealed": "certified, with posting and seal"}
+    rows: list[Row] = []
+    for kind, name in kinds.items():
+        counters = ["seconds", "postfix"] if kind == "alone" else report[kind][0]
+        run = {counter: median(run[counter] for run in report[kind]) for counter in counters}
+        rate = figure(60 / run["seconds"])
+        share = ratio(rate, rows[0]["a minute"] if rows else rate)
+        rows.append({"mails": name, "a minute": rate, "of Postfix alone": share} | cpu_times(run))
+    return f"""## Mail gateway
+
+One sender submits mails of {SIZE // 1000} kB over {CONNECTIONS} connections to Postfix {report["version"]}, which has
+one gateway on SQLite. A run has {mails:,} certified mails or {ORDINARY * mails:,} ordinary ones, and ends when the
+invitations and the sender's notifications are delivered and all queues are empty. The table shows the medians of
+{len(report["alone"])} alternating runs, with the CPU time for each mail. The cluster's is the sum over four servers.
+
+{table(rows)}
+
+In the last row, the sender gets each proof of posting as a sealed PDF, with the key in a file and no time-stamp
+service. Each run starts with an empty database, so the rates are for sending only:
+[polls and acceptances](#two-gateways-on-postgresql) come on top.
+
+A certified mail passes through Postfix's queue twice, before and after encryption. Its delivery report and the
+notification to its sender pass once each. If Postfix is CPU-bound, even an infinitely fast gateway would therefore
+reach only {ratio(rows[0]["Postfix (ms)"], rows[-1]["Postfix (ms)"])} of the rate of Postfix alone.
+
+The gateway's memory peaks at {max(run["peak_bytes"] for run in report["sealed"]) / 1e6:.0f} MB in these runs, and at
+{report["large_peak_bytes"] / 1e6:.0f} MB when it sends {CONNECTIONS} mails of {LARGE / 1e6:g} MB at once."""
+
+
+def two_gateways(report: Report) -> str:
+    runs, counts = report["runs"], report["counts"]
+    totals = [
+        {
+            "open mails": f"{run['open']:,}",
+            "sent a minute": figure(60 / run["send"]["seconds"]),
+            "from accepting to reading, p50 (ms)": ms(run["accept"]["wait"]),
+            "database per mail (kB)": figure(run["database_bytes"] / 1e3),
+        }
+        for run in runs
+    ]
+    costs = [
+        {
+            "step": step,
+            "open mails": f"{run['open']:,}",
+            **cpu_times(run[step]),
+            "statements": figure(run[step]["statements"]),
+            "WAL (kB)": figure(run[step]["wal_bytes"] / 1e3),
+            "files (kB)": figure(run[step].get("file_bytes", 0) / 1e3),
+        }
+        for step in counts
+        for run in runs
+    ]
+    return f"""## Two gateways on PostgreSQL
+
+Two gateways share a directory of files and PostgreSQL {report["version"]} with its default settings. Each gets half of
+the submissions and of the recipients. The mails are as above, with posting and seal. A mail is **open** until it has a
+verdict, and the gateways **poll** the cluster for that.
+
+{table(totals)}
+
+The next table shows the cost of one step, as the mean of {counts["send"]:,} mails sent, {counts["poll"]:,} polls and
+{counts["accept"]:,} acceptances. An acceptance includes the pickup page, the one-time code, reading the mail, the
+sealed delivery certificate and both parties' notifications; {AT_ONCE} recipients accept at a time.
+
+{table(costs)}
+
+The costs include the gateways' background work, such as the polls that fall due meanwhile. Statements, including
+`BEGIN` and `COMMIT`, and their write-ahead log (WAL) are counted by `pg_stat_statements`. The steps closely follow a
+checkpoint, after which PostgreSQL logs whole pages.
+
+Most open mails are copies of real ones, made in SQL. A copy has all rows of its original under new keys, a hard link to
+its sealed file, an age of up to three days, and a pending poll that suits its age. That poll asks the cluster about the
+original. The database is vacuumed after copying, so its size, which includes indexes, has little dead space."""

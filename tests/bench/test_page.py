@@ -1,0 +1,57 @@
+"""Checks the committed performance page against itself and against the pages that quote it."""
+
+import pathlib
+import re
+import unittest
+
+import page
+import results
+import summaries
+from processes import Failure
+from tables import number, read, section
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+PAGE = (ROOT / summaries.PAGE).read_text()
+CPU = "CPU per server (ms)"
+
+
+class Figures(unittest.TestCase):
+    def assert_ratio(self, printed: str, dividend: str, divisor: str) -> None:
+        digits = len(printed.partition(".")[2])
+        self.assertEqual(number(printed), round(number(dividend) / number(divisor), digits), f"{dividend} ÷ {divisor}")
+
+    def test_cluster_ratios_agree_with_their_columns(self) -> None:
+        four = read(PAGE, "Exchanges")
+        for row in four + read(PAGE, "More members, and distant sites"):
+            self.assert_ratio(row["of the bound"], row["exchanges/s"], row["bound"])
+        for ours, etcd in zip(four, read(PAGE, "Comparison with etcd"), strict=True):
+            self.assert_ratio(etcd["puts/s ÷ exchanges/s"], etcd["puts/s"], ours["exchanges/s"])
+            self.assert_ratio(etcd["CPU of an exchange ÷ of a put"], ours[CPU], etcd[CPU])
+
+    def test_gateway_ratios_agree_with_their_columns(self) -> None:
+        rows = read(PAGE, "Mail gateway")
+        for row in rows:
+            self.assert_ratio(row["of Postfix alone"], row["a minute"], rows[0]["a minute"])
+        (limit,) = re.findall(r"reach\sonly\s(\S+)", PAGE)
+        self.assert_ratio(limit, rows[0]["Postfix (ms)"], rows[-1]["Postfix (ms)"])
+
+    def test_readme_and_sizing_agree_with_the_page(self) -> None:
+        for (name, heading), derive in summaries.SECTIONS.items():
+            self.assertEqual(section((ROOT / name).read_text(), heading), derive(PAGE), name)
+
+    def test_uneven_rounds_give_the_ratio_of_medians(self) -> None:
+        def runs(*rates: int) -> list[dict[str, float]]:
+            return [{"seconds": 60 / rate, "postfix": 0.01, "peak_bytes": 1} for rate in rates]
+
+        certified = runs(900, 100, 200)
+        report = {"alone": runs(1000, 2000, 4000), "plain": certified, "sealed": certified}
+        row = read(page.gateway(report | {"version": "3", "large_peak_bytes": 1}, 10), "Mail gateway")[-1]
+        self.assertEqual((row["a minute"], row["of Postfix alone"]), ("200", "0.10"))
+
+    def test_builds_and_machines_are_never_mixed(self) -> None:
+        saved, setup = results.load(None), {"build": "one", "machine": "one"}
+        results.resume(saved, setup)
+        results.resume(saved, dict(setup))
+        for name in setup:
+            with self.assertRaisesRegex(Failure, name):
+                results.resume(saved, setup | {name: "another"})
