@@ -12,6 +12,7 @@ mod export;
 mod files;
 mod init;
 mod key;
+mod log_targets;
 mod mail;
 mod outage;
 mod output;

@@ -9,6 +9,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tracing::warn;
 use tracing_subscriber::EnvFilter;
 
+use super::log_targets::{WithoutDirectory, with_directories};
 use super::{Configured, Exit, block_on, text};
 
 /// Run until SIGTERM or SIGINT. SIGHUP reloads the customers.
@@ -65,7 +66,10 @@ impl Log {
     fn start(&self) -> anyhow::Result<()> {
         let filter = EnvFilter::try_new(with_directories(&self.log))?;
         // Whoever reads the log may go away: that must not panic who logs.
-        let log = tracing_subscriber::fmt().with_env_filter(filter).with_writer(io::stderr).with_ansi(false);
+        let log = tracing_subscriber::fmt()
+            .with_env_filter(filter)
+            .with_writer(|| WithoutDirectory(io::stderr()))
+            .with_ansi(false);
         let log = log.log_internal_errors(false);
         match self.log_format {
             Format::Text => log.init(),
@@ -73,17 +77,6 @@ impl Log {
         }
         Ok(())
     }
-}
-
-/// A filter may name a module by its public path, such as `fairpost_gateway::queue`, whereas the target of a log line
-/// also has the module's directory.
-fn with_directories(filter: &str) -> String {
-    const ROOT: &str = "fairpost_gateway::";
-    const DIRECTORIES: [&str; 6] = ["admin", "common", "delivery", "frontends", "services", "storage"];
-    let modules = filter.split(',').filter_map(|directive| directive.trim().strip_prefix(ROOT));
-    let added =
-        modules.flat_map(|module| DIRECTORIES.map(|directory| format!(",{ROOT}{directory}::{module}")));
-    std::iter::once(filter.to_owned()).chain(added).collect()
 }
 
 async fn told_to_stop() {
@@ -106,20 +99,5 @@ async fn told_to_stop() {
 fn tell(state: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(state) {
         warn!(%error, "cannot notify the service manager (sd_notify)");
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use tracing::Level;
-    use tracing_subscriber::filter::Targets;
-
-    use super::*;
-
-    #[test]
-    fn log_filters_need_no_directory() {
-        let filter: Targets = with_directories("warn,fairpost_gateway::store=debug").parse().unwrap();
-        assert!(filter.would_enable(std::any::type_name::<fairpost_gateway::store::Store>(), &Level::DEBUG));
-        assert!(!filter.would_enable(std::any::type_name::<fairpost_gateway::Gateway>(), &Level::INFO));
     }
 }

@@ -49,6 +49,8 @@ pub(super) fn answer(visit: &MailPageContext, result: Result<Response, ReadError
         Err(ReadError::Mail(DecryptMailError::Gone)) => storage_fault(visit),
         Err(ReadError::Mail(DecryptMailError::Fraud)) => {
             tracing::warn!(
+                // The target of released versions.
+                target: "fairpost_gateway::frontends::pickup_pages::read_mail",
                 exchange = visit.delivery.exchange,
                 "sender fraud: the decrypted content differs from what the sender signed"
             );

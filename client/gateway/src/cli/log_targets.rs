@@ -1,0 +1,75 @@
+//! Log lines and filters name a module by its public path, such as `fairpost_gateway::queue`, without its directory.
+
+use std::io::{self, Write};
+
+const ROOT: &str = "fairpost_gateway::";
+const DIRECTORIES: [&str; 6] =
+    ["admin::", "common::", "delivery::", "frontends::", "services::", "storage::"];
+
+/// Adds the real paths of the modules that a filter names.
+pub(super) fn with_directories(filter: &str) -> String {
+    let modules = filter.split(',').filter_map(|directive| directive.trim().strip_prefix(ROOT));
+    let added = modules.flat_map(|module| DIRECTORIES.map(|directory| format!(",{ROOT}{directory}{module}")));
+    std::iter::once(filter.to_owned()).chain(added).collect()
+}
+
+/// Takes the directory out of a log line's target. Each write is a whole line.
+pub(super) struct WithoutDirectory<W>(pub(super) W);
+
+impl<W: Write> Write for WithoutDirectory<W> {
+    fn write(&mut self, line: &[u8]) -> io::Result<usize> {
+        let shortened = std::str::from_utf8(line).ok().and_then(without_directory);
+        self.0.write_all(shortened.as_deref().map_or(line, str::as_bytes))?;
+        Ok(line.len())
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+fn without_directory(line: &str) -> Option<String> {
+    // The target follows the message in JSON, and precedes it in text.
+    let (before, path) = if line.starts_with('{') { line.rsplit_once(ROOT) } else { line.split_once(ROOT) }?;
+    let rest = DIRECTORIES.iter().find_map(|directory| path.strip_prefix(*directory))?;
+    Some([before, ROOT, rest].concat())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Mutex;
+
+    use super::*;
+
+    #[test]
+    fn logs_and_filters_have_no_directory() {
+        const STORE: &str = "fairpost_gateway::storage::store";
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let log = || {
+            tracing_subscriber::fmt()
+                .with_env_filter(with_directories("warn,fairpost_gateway::store=debug"))
+                .with_writer(Mutex::new(WithoutDirectory(file.as_file().try_clone().unwrap())))
+                .with_ansi(false)
+        };
+        let events = || {
+            tracing::debug!(target: STORE, "{STORE}");
+            tracing::debug!(target: "fairpost_gateway::storage::files", "filtered");
+        };
+        tracing::subscriber::with_default(log().finish(), events);
+        tracing::subscriber::with_default(log().json().finish(), events);
+        let written = std::fs::read_to_string(file.path()).unwrap();
+        let (text, json) = written.split_once('\n').unwrap();
+        assert!(text.ends_with(&format!(" fairpost_gateway::store: {STORE}")), "{text}");
+        let json: serde_json::Value = serde_json::from_str(json).unwrap();
+        assert_eq!(json["target"], "fairpost_gateway::store");
+        assert_eq!(json["fields"]["message"], STORE);
+    }
+
+    #[test]
+    fn every_directory_is_listed() {
+        let private = include_str!("../lib.rs").lines().filter_map(|line| line.strip_prefix("mod "));
+        let directories: Vec<_> =
+            private.filter(|name| *name != "testing;").map(|name| name.replace(';', "::")).collect();
+        assert_eq!(directories, DIRECTORIES);
+    }
+}
