@@ -5,6 +5,8 @@
 
 mod dates;
 #[cfg(test)]
+mod fuzzing;
+#[cfg(test)]
 mod tests;
 
 use std::collections::{BTreeMap, BTreeSet};
