@@ -57,7 +57,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::host::proof_loss::ProofLoss;
-use crate::signing::unlogged_proofs;
+use crate::signing::unlogged_proofs::UnloggedProofs;
 use crate::store::{self, DamagedHistory, EpochImportStatus, LegacyArchive, MemoryBudget, damage};
 pub use archive_own_databases::OpenDatabases;
 pub(crate) use archive_own_databases::{entry_of, kept_of};
@@ -113,6 +113,8 @@ struct Inner {
     fetching: Mutex<Option<Progress>>,
     /// The epochs whose ledgers were copied after all conditions for retiring were met.
     copied_last: Mutex<BTreeSet<u32>>,
+    /// The listings that have further pages, by epoch.
+    unlogged: Mutex<BTreeMap<u32, UnloggedProofs>>,
     /// What the last scan of the store has found.
     lost: Mutex<ProofLoss>,
     /// How many verdicts without a quorum certificate that scan has covered.
@@ -150,6 +152,7 @@ impl HistoryReplicator {
             peers: watch::Sender::default(),
             fetching: Mutex::default(),
             copied_last: Mutex::default(),
+            unlogged: Mutex::default(),
             lost: Mutex::default(),
             scanned: Mutex::default(),
         })))
@@ -221,7 +224,14 @@ impl HistoryReplicator {
         if let Some(engine) = self.engine(epoch)
             && matches!(self.holding(epoch).state(), HoldingState::HandingOver | HoldingState::InLedger)
         {
-            return Ok(unlogged_proofs::page(&engine.witness, &engine.ledger, cursor, bytes)?);
+            let mut listings = self.0.unlogged.lock();
+            let begun = listings.remove(&epoch).filter(|_| !cursor.is_empty());
+            let listing = begun.map_or_else(|| UnloggedProofs::find(&engine.witness, &engine.ledger), Ok)?;
+            let (records, next) = listing.page(&engine.witness, cursor, bytes)?;
+            if !next.is_empty() {
+                listings.insert(epoch, listing);
+            }
+            return Ok((records, next));
         }
         let page = self.store().map(|store| store.records(epoch, cursor, bytes)).transpose();
         Ok(page.inspect_err(|error| self.note_failure(error))?.unwrap_or_default())

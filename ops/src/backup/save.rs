@@ -186,8 +186,9 @@ impl<'a> BackupWriter<'a> {
         size: Option<u64>,
     ) -> Result<(), Error> {
         let log = Box::pin(files.continue_log(member, size)).await;
-        let is_back = log.is_ok() && self.holders.silent().any(|(name, _)| name == member.name);
-        if !is_back && !self.holders.has_history(&member.name) {
+        let (holders, name) = (&self.holders, member.name.as_str());
+        // Nobody waits twice for a server that is down.
+        if holders.predates_history(name) || log.is_err() && !holders.has_history(name) {
             return log;
         }
         match Box::pin(files.add_records(member, false)).await {

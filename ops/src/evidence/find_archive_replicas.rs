@@ -81,6 +81,11 @@ impl<'c> EpochReplicas<'c> {
         self.answers.iter().any(|(member, answer)| member.name == name && matches!(answer, Ok(Some(_))))
     }
 
+    /// Whether this member has answered, and runs a version before 0.2.0.
+    pub(crate) fn predates_history(&self, name: &str) -> bool {
+        self.answers.iter().any(|(member, answer)| member.name == name && matches!(answer, Ok(None)))
+    }
+
     /// The current members that did not answer, and why.
     pub(crate) fn silent(&self) -> impl Iterator<Item = (&str, &str)> {
         let answers = self.answers.iter();

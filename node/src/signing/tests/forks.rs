@@ -10,8 +10,9 @@ use crate::api::peer;
 use crate::consensus::state_machine_trait::{AppliedPosition, SnapshotRecords, SnapshotStager as _};
 use crate::ledger::{LedgerState, MailOutcomeLookup as _};
 use crate::messages::QuorumCertificateBundle;
+use crate::signing::collect_signature_shares;
 use crate::signing::store::{ForkedLogEntry, ReceiptArrivalRecord};
-use crate::signing::{collect_signature_shares, unlogged_proofs};
+use crate::signing::unlogged_proofs::UnloggedProofs;
 
 impl Cluster {
     /// These members' logs get an entry of their own with this command, in one place of the log: each group its own.
@@ -426,9 +427,9 @@ async fn proofs_outside_the_log_come_in_pages() {
         store.take_over(&[bundle.unwrap()]).await.unwrap();
         ledger.put_token(&exchange, verdict, &world.token(&exchange, verdict)).await.unwrap();
     }
-    let mut cursor = Vec::new();
+    let (listing, mut cursor) = (UnloggedProofs::find(witness, ledger).unwrap(), Vec::new());
     for number in [3, 2] {
-        let (page, next) = unlogged_proofs::page(witness, ledger, &cursor, 1).unwrap();
+        let (page, next) = listing.page(witness, &cursor, 1).unwrap();
         assert_eq!(
             page,
             [witness.verdict_record(&cluster.world.exchange(number)).unwrap().unwrap().to_bytes()]
