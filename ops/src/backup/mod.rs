@@ -63,6 +63,8 @@ pub use verify::{EpochBackupReport, Report, VerifiedFile, verify, verify_with};
 
 /// The directory in a backup for what a cluster has after a rollback. It is a backup of its own.
 pub const APART: &str = "diverged";
+/// The directory in a damaged backup that takes its place.
+pub const CONTINUED: &str = "continued";
 
 /// Why a backup cannot be saved, verified or restored.
 #[derive(Debug, thiserror::Error)]
@@ -142,8 +144,8 @@ pub enum Error {
     Server(String),
     /// A file of the backup does not read whole.
     #[error(
-        "nothing was saved, because a file of the backup is damaged or unreadable: {0}. Put an intact copy of it back, \
-         or keep this directory and save into a new one"
+        "a file of the backup is damaged or unreadable: {problem}. Keep {path}, and put an intact copy of the file \
+         back. Until then, the servers' records go to a separate backup in {path}/{CONTINUED}"
     )]
-    Damaged(String),
+    Damaged { path: PathBuf, problem: String },
 }

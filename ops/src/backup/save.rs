@@ -84,10 +84,14 @@ impl<'a> BackupWriter<'a> {
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
             return Err(evidence::Error::Busy { path: folder.to_owned() }.into());
         }
-        let inventory = Inventory::of_backup(&cluster.trust, folder)?;
+        let damaged = |problem| Error::Damaged { path: folder.to_owned(), problem };
+        let inventory = Inventory::of_backup(&cluster.trust, folder).map_err(|error| {
+            let is_of_folder = matches!(&error, Error::Io { path, .. } if path == folder);
+            if is_of_folder { error } else { damaged(error.to_string()) }
+        })?;
         // Such a file would pass for proofs that are saved, or for evidence of a rollback.
         if let Some(problem) = &inventory.damage {
-            return Err(Error::Damaged(problem.clone()));
+            return Err(damaged(problem.clone()));
         }
         if !is_apart {
             Box::pin(rollback::check(cluster, folder, &inventory)).await?;

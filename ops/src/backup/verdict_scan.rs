@@ -35,7 +35,9 @@ pub(crate) fn each_verdict(path: &Path, take: impl FnMut(ScannedVerdict)) {
 
 /// Fails unless the file reads to its end, and matches its digest.
 pub(super) fn try_each_verdict(path: &Path, mut take: impl FnMut(ScannedVerdict)) -> Result<(), Error> {
-    if let Ok(mut reader) = mail_outcomes_file::Reader::open(path) {
+    let records = mail_outcomes_file::Reader::open(path);
+    if records.is_ok() || mail_outcomes_file::is_named_so(path) {
+        let mut reader = records?;
         while let Some(VerdictRecord { epoch, leaf, token, nro, dropped, certificate, .. }) = reader.next()? {
             let (token, has_certificate, (index, votes, root)) =
                 (Some(token), certificate.is_some(), Default::default());

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
-use fairpost_ops::backup::Error::RolledBack;
+use fairpost_ops::backup::Error::{Damaged, RolledBack};
 use fairpost_ops::backup::{self, BackupWriter, RestoreSummary};
 use fairpost_ops::cluster::Cluster;
 use fairpost_ops::{member, settings};
@@ -91,15 +91,7 @@ impl RunCommand for Backup {
                 let save = |folder: &Path, is_apart: bool| {
                     block_on(Box::pin(save(&cluster, folder, is_apart, node.as_deref(), epoch, &bar)))?
                 };
-                let saved = save(&folder, false);
-                if matches!(
-                    saved.as_ref().map_err(|error| error.downcast_ref()),
-                    Err(Some(RolledBack { .. }))
-                ) && let Err(error) = save(&folder.join(backup::APART), true)
-                {
-                    tell(error);
-                }
-                return saved;
+                return save_or_divert(&save, &folder, false);
             }
             Self::Inspect { folder } => print(&backup::listed(&folder)?)?,
             Self::Verify { cluster, data, output, folder } => {
@@ -137,6 +129,24 @@ impl RunCommand for Backup {
     }
 }
 
+/// Fails for a directory that must stay as it is, but saves the servers' records in a subdirectory.
+fn save_or_divert(
+    save: &dyn Fn(&Path, bool) -> anyhow::Result<ExitCode>,
+    folder: &Path,
+    is_apart: bool,
+) -> anyhow::Result<ExitCode> {
+    save(folder, is_apart).inspect_err(|error| {
+        let (name, is_apart) = match error.downcast_ref::<backup::Error>() {
+            Some(RolledBack { .. }) if !is_apart => (backup::APART, true),
+            Some(Damaged { .. }) => (backup::CONTINUED, is_apart),
+            _ => return,
+        };
+        if let Err(error) = save_or_divert(save, &folder.join(name), is_apart) {
+            tell(error);
+        }
+    })
+}
+
 /// Saves one epoch, or all: the newest first, and the others even if one fails.
 async fn save(
     cluster: &Cluster,
@@ -158,7 +168,7 @@ async fn save(
         member::find(cluster.view(), name).map_err(ExitError::usage)?;
     }
     let saver = match BackupWriter::open_as(cluster, folder, node, is_apart).await {
-        Err(error @ RolledBack { .. }) => return Err(error.into()),
+        Err(error @ (RolledBack { .. } | Damaged { .. })) => return Err(error.into()),
         opened => opened.map_err(|error| ExitError::new(code(&error), error))?,
     };
     let (mut failed, mut is_complete) = (None, true);

@@ -95,13 +95,14 @@ async fn ended_epochs_are_saved_once(desk: &Desk) {
     let save = format!("backup save {OPERATOR} @nightly");
     let said = desk.expect(0, &save).await;
     assert_eq!(said.matches("nothing is new").count(), 3, "{said}");
+    assert_eq!(names(&desk.path("nightly")), names(&desk.path("new")));
     let part = desk.path("nightly/0000-000000000000.evidence");
     let mut bytes = fs::read(&part).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(&part, bytes).unwrap();
     let said = desk.fails(1, &save).await;
     assert!(said.contains("is damaged") && said.contains("0000-000000000000.evidence"), "{said}");
-    assert_eq!(names(&desk.path("nightly")), names(&desk.path("new")));
+    desk.expect(0, &format!("backup verify {FIRST} @nightly/continued")).await;
 }
 
 async fn late_tokens_are_added(desk: &Desk) {
