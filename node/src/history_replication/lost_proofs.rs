@@ -1,5 +1,6 @@
 //! Counts the verdicts within the retention period for which this member has no quorum certificate, and so no proof.
 
+use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
 use tokio::time::timeout;
@@ -12,12 +13,30 @@ use crate::store::EpochImportStatus;
 
 const CHECKING: &str = "it is still checking whether the verdicts of past epochs have their proofs: wait";
 
+/// The numbers of verdicts and of proofs, for each epoch that has fewer proofs.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct Uncertified(BTreeMap<u32, (u64, u64)>);
+
+impl Uncertified {
+    fn count(&self) -> u64 {
+        self.0.values().map(|(verdicts, proofs)| verdicts - proofs).sum()
+    }
+
+    /// Whether more has changed than that proofs have arrived.
+    fn exceeds(&self, before: &Self) -> bool {
+        self.0
+            .iter()
+            .any(|(epoch, now)| before.0.get(epoch).is_none_or(|then| now.0 != then.0 || now.1 < then.1))
+    }
+}
+
 impl HistoryReplicator {
     /// The losses that it has counted, and whether there may be more.
     pub(crate) fn proof_conditions(&self) -> Vec<(ConditionKind, String)> {
         // First, so that a scan that ends meanwhile shows in one of the two.
-        let scanned = *self.0.scanned.lock();
-        let checking = (self.uncertified() > scanned).then(|| (ConditionKind::Epoch, CHECKING.to_owned()));
+        let scanned = self.0.scanned.lock().clone();
+        let checking =
+            self.uncertified().exceeds(&scanned).then(|| (ConditionKind::Epoch, CHECKING.to_owned()));
         let lost = self.lost_proofs();
         (lost.count > 0)
             .then(|| (ConditionKind::Proofs, lost.to_string()))
@@ -41,9 +60,10 @@ impl HistoryReplicator {
         self.engine(epoch).is_none() && self.state(epoch).completeness != EpochImportStatus::Unfinished
     }
 
-    fn uncertified(&self) -> u64 {
+    fn uncertified(&self) -> Uncertified {
         let epochs = (0..self.trust().view().epoch()).filter(|epoch| self.is_final(*epoch));
-        epochs.map(|epoch| self.state(epoch)).map(|state| state.verdicts.saturating_sub(state.proofs)).sum()
+        let states = epochs.map(|epoch| (epoch, self.state(epoch))).filter(|(_, it)| it.verdicts > it.proofs);
+        Uncertified(states.map(|(epoch, it)| (epoch, (it.verdicts, it.proofs))).collect())
     }
 
     /// Leaves out the uncertified verdicts that are erased, or certified in another epoch. It never returns.
@@ -51,19 +71,20 @@ impl HistoryReplicator {
         // A loss can also end without a change of the number, so it is checked again.
         let (mut again, mut engines) = (None::<Instant>, self.0.local.subscribe());
         loop {
-            let scanned = *self.0.scanned.lock();
+            let scanned = self.0.scanned.lock().clone();
             let (began, all, own) = (Instant::now(), self.uncertified(), self.clone());
-            if all == 0 {
+            if all.count() == 0 {
                 *self.0.lost.lock() = ProofLoss::default();
             } else if all != scanned || again.is_some_and(|again| again <= began) {
                 // `health` waits for new verdicts, but not for a repetition.
-                let size = if all > scanned { all } else { u64::MAX };
+                let size = if all.exceeds(&scanned) { all.count() } else { u64::MAX };
                 let found = background_work::spawn_for(size, move || own.count_lost())
                     .await
                     .ok()
                     .and_then(Result::ok);
                 // What can't be read is not known to be harmless.
-                let lost = found.unwrap_or_else(|| ProofLoss { count: all, ..self.lost_in_history() });
+                let lost =
+                    found.unwrap_or_else(|| ProofLoss { count: all.count(), ..self.lost_in_history() });
                 *self.0.lost.lock() = lost;
                 again = (lost.count > 0).then(|| began + began.elapsed() * 50);
             }
@@ -103,6 +124,13 @@ mod tests {
     use crate::history_replication::Options;
     use crate::store::MemoryBudget;
     use crate::testing::{World, after, until};
+
+    #[test]
+    fn a_found_proof_hides_no_new_verdict() {
+        let of = |epoch, verdicts, proofs| Uncertified([(epoch, (verdicts, proofs))].into());
+        let later = [of(0, 5, 4), of(0, 6, 4), of(1, 5, 3), of(0, 5, 2)];
+        assert_eq!(later.map(|now| now.exceeds(&of(0, 5, 3))), [false, true, true, true]);
+    }
 
     #[tokio::test]
     async fn unchecked_verdicts_raise_an_alarm_at_once() {

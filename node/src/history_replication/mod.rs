@@ -117,8 +117,8 @@ struct Inner {
     unlogged: Mutex<BTreeMap<u32, UnloggedProofs>>,
     /// What the last scan of the store has found.
     lost: Mutex<ProofLoss>,
-    /// How many verdicts without a quorum certificate that scan has covered.
-    scanned: Mutex<u64>,
+    /// What that scan has covered.
+    scanned: Mutex<lost_proofs::Uncertified>,
 }
 
 /// A fetch that is under way.
