@@ -43,7 +43,7 @@
 //! - Nothing is signed before the mail has been checked ([`Client::redeem`]; test
 //!   `no_receipt_is_signed_for_a_mail_that_does_not_check_out`).
 //! - Every call is cancel-safe and idempotent: an exchange has one verdict, and every later call returns the same one.
-//!   A dropped call leaves no task and no timer (`tests/cancel.rs`).
+//!   A dropped call leaves no task and no timer (`client/tests/promises/cancel.rs`).
 //! - There is one connection to each server, whatever the number of calls and clones (test
 //!   `calls_and_clones_share_one_connection_to_each_node`), and one more for all watches, so that they never starve the
 //!   calls (test `whoever_watches_many_mails_can_still_ask`).

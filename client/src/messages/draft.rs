@@ -30,7 +30,7 @@
 //!   ([`Warning::Kept`]). A mail that is attached in base64 is not inspected.
 //! - A file that is not a mail is sealed as it is, with a warning. An empty mail is rejected, so that nobody signs a
 //!   receipt for it ([`Error::Empty`]).
-//! - Memory does not grow with the mail (`tests/long_draft.rs`).
+//! - Memory does not grow with the mail (`client/tests/promises/long_draft.rs`).
 
 mod header;
 mod line_reader;

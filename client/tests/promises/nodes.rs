@@ -10,7 +10,7 @@ use fairpost_fixtures::mock_cluster::Behaviour::{
     Dead, ForgedEvidence, Hanging, Honest, Impostor, InventedNro, LiesOnce, Rejecting, Silent,
     SwappedVerdict, Unavailable, Undecided, Withholding, WrongToken,
 };
-use fairpost_fixtures::mock_cluster::{Behaviour, MAIL, World};
+use fairpost_fixtures::mock_cluster::{Behaviour, MAIL, World, client};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::proof::Claim;
 use fairpost_proto::request::Method;
@@ -42,10 +42,6 @@ fn unhurried() -> Options {
 /// Gives up, but not so soon that a busy machine is taken for a silent node.
 fn hasty() -> Options {
     Options { deadline: Duration::from_secs(4), hedge: Some(Duration::from_secs(1)), ..unhurried() }
-}
-
-fn client(world: &World, options: Options) -> Client {
-    Client::new(world.trust.clone(), options).unwrap()
 }
 
 /// A cluster in which this node is the only one that is not dead, and a mail. Made before any time runs out.

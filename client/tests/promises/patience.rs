@@ -9,7 +9,7 @@ use fairpost::sealed_mail::SealedMail;
 use fairpost_fixtures::mock_cluster::Behaviour::{
     Cut, Dead, Far, Forever, Hanging, Honest, Overloaded, Unavailable,
 };
-use fairpost_fixtures::mock_cluster::{BUSY, FAR, World};
+use fairpost_fixtures::mock_cluster::{BUSY, FAR, World, client};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use futures::future::join_all;
@@ -23,10 +23,6 @@ const ENOUGH: Duration = Duration::from_secs(180);
 
 fn options() -> Options {
     Options { attempt: ATTEMPT, deadline: ENOUGH, first: Some(0), ..Options::default() }
-}
-
-fn client(world: &World, options: Options) -> Client {
-    Client::new(world.trust.clone(), options).unwrap()
 }
 
 fn places(world: &World) -> Vec<usize> {

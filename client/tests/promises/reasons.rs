@@ -8,14 +8,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::{Path, PathBuf};
+use std::path::Path;
+
+use fairpost_fixtures::files::root;
 
 /// What a node says under load, whichever service is asked.
 const OVERLOADED: &str = "OVERLOADED";
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
-}
 
 /// The services that clients ask, and the sources below node/src/api that reject their calls.
 const SERVICES: [(&str, &[&str]); 6] = [

@@ -11,14 +11,14 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use ed25519_dalek::SigningKey;
-use fairpost::identity::Identity;
 use fairpost::seal::clock_skew::ClockSkew;
 use fairpost::sealed_mail::SealedMail;
-use fairpost::{Address, Timestamp, Trust};
+use fairpost::{Timestamp, Trust};
 use fairpost_api::tls::{Credentials, Incoming, IncomingOptions, server_config};
 use fairpost_api::v1::cluster_server::{Cluster, ClusterServer};
 use fairpost_api::v1::{GetNodeRequest, GetNodeResponse, GetTrustRequest, GetTrustResponse};
 use fairpost_fixtures::cluster::dealt;
+use fairpost_fixtures::mock_cluster::certified;
 use fairpost_proto::cert_chain::Anchor;
 use fairpost_proto::cluster_config::Member;
 use rand::rngs::OsRng;
@@ -96,11 +96,7 @@ impl Scene {
 }
 
 fn certify(folder: &Path, name: &str, address: &str, then: Timestamp) {
-    let mut identity = Identity::generate(Address::parse(address).unwrap());
-    let key = identity.verifying_key();
-    let certificate =
-        fairpost::ca::issue_for_key(&folder.join("ca"), identity.address(), &key, 30, then).unwrap();
-    identity.install(&certificate, then).unwrap();
+    let identity = certified(&folder.join("ca"), address, 30, then);
     identity.create(&folder.join(format!("{name}.id"))).unwrap();
     fs::write(folder.join(format!("{name}.card")), identity.card(fairpost::now()).unwrap()).unwrap();
 }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use fairpost::identity::Identity;
 use fairpost::sealed_mail::SealedMail;
-use fairpost_fixtures::mock_cluster::World;
+use fairpost_fixtures::mock_cluster::{World, certified};
 use fairpost_proto::ids::{Protocol, Verdict};
 
 const CLEAN: &str =
@@ -57,12 +57,8 @@ impl Desk {
 
     /// Makes somebody with a card `NAME.card`.
     fn hire(&self, name: &str) -> Identity {
-        let mut identity =
-            Identity::generate(fairpost::Address::parse(&format!("{name}@example.org")).unwrap());
-        let (ca, now) = (self.folder.join("ca"), fairpost::now());
-        let certificate =
-            fairpost::ca::issue_for_key(&ca, identity.address(), &identity.verifying_key(), 30, now).unwrap();
-        identity.install(&certificate, now).unwrap();
+        let now = fairpost::now();
+        let identity = certified(&self.folder.join("ca"), &format!("{name}@example.org"), 30, now);
         fs::write(self.folder.join(format!("{name}.card")), identity.card(now).unwrap()).unwrap();
         identity
     }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fairpost::sealed_mail::{self, SealedMail};
 use fairpost::{Address, Identity, seal};
-use fairpost_fixtures::mock_cluster::{MAIL, World};
+use fairpost_fixtures::mock_cluster::{MAIL, World, with_certificate};
 use fairpost_proto::evidence;
 use fairpost_proto::ids::{Protocol, Span, Timestamp, Verdict};
 
@@ -65,10 +65,12 @@ fn an_address_alone_opens_for_any_valid_certificate() {
 
 /// Somebody new at this address, with a certificate of the cluster's authority.
 fn certified(world: &World, address: &Address) -> Identity {
-    let (mut identity, now) = (Identity::generate(address.clone()), fairpost::now());
-    let (ca, key) = (world.folder.path().join("ca"), identity.verifying_key());
-    identity.install(&fairpost::ca::issue_for_key(&ca, address, &key, 30, now).unwrap(), now).unwrap();
-    identity
+    with_certificate(
+        Identity::generate(address.clone()),
+        &world.folder.path().join("ca"),
+        30,
+        fairpost::now(),
+    )
 }
 
 #[test]

@@ -11,7 +11,7 @@ use fairpost_fixtures::mock_cluster::Behaviour::{
     Cut, Dead, FewVotes, ForgedEvidence, Hanging, Honest, Late, Rejecting, Silent, Stuck, SwappedVerdict,
     Undecided, WrongShare, WrongToken,
 };
-use fairpost_fixtures::mock_cluster::{LATE, MAIL, World};
+use fairpost_fixtures::mock_cluster::{LATE, MAIL, World, client};
 use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_proto::request::Method;
 use futures::future::{join, join_all};
@@ -31,10 +31,6 @@ fn options() -> Options {
 /// Gives up, but not so soon that a busy machine is taken for a silent node.
 fn hasty() -> Options {
     Options { deadline: Duration::from_secs(4), ..options() }
-}
-
-fn client(world: &World, options: Options) -> Client {
-    Client::new(world.trust.clone(), options).unwrap()
 }
 
 fn places(world: &World, mail: &SealedMail, method: Method) -> Vec<usize> {

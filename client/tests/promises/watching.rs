@@ -7,13 +7,13 @@
 
 use std::time::{Duration, Instant};
 
-use fairpost::client::{Client, Error, Event, Options, Outcome, Reason, Watch};
+use fairpost::client::{Error, Event, Options, Outcome, Reason, Watch};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_fixtures::mock_cluster::Behaviour::{
     Babbling, Behind, Cut, Dead, Dropping, Forever, ForgedEvidence, Full, Hanging, Honest, Rejecting, Silent,
     Stuck, SwappedVerdict, Unavailable, Undecided, WrongToken,
 };
-use fairpost_fixtures::mock_cluster::World;
+use fairpost_fixtures::mock_cluster::{World, client};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
 use futures::FutureExt as _;
@@ -39,10 +39,6 @@ fn options() -> Options {
 /// So patient that a busy machine changes nothing of who is watched.
 fn patient() -> Options {
     Options { attempt: ENOUGH, ..options() }
-}
-
-fn client(world: &World, options: Options) -> Client {
-    Client::new(world.trust.clone(), options).unwrap()
 }
 
 async fn undecided(watch: &mut Watch<'_>) {

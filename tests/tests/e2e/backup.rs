@@ -9,13 +9,9 @@ use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::{Cluster, Parties, Settings, open};
 use serde_json::Value;
 
-use crate::helpers::{copy, ctl};
+use crate::helpers::{copy, ctl, text};
 
 const HOUR: Span = Span::from_seconds(3600);
-
-fn text(path: &Path) -> String {
-    path.display().to_string()
-}
 
 /// What `verify` says of this backup, which holds or not.
 async fn verify(cluster: &Cluster, folder: &Path, holds: bool) -> Value {

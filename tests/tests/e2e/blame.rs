@@ -10,14 +10,11 @@ use fairpost_api::v1::{ClearBlameRequest, ForwardRequest, GetBlamesRequest};
 use fairpost_proto::ids::{Digest, Protocol, Span};
 use fairpost_proto::log_entry::{Command, NewRoundJustification};
 use fairpost_proto::vote::Vote;
-use fairpost_tests::rogue::Rogue;
-use fairpost_tests::{
-    Cluster, CommandOutput, DEADLINE, Parties, Settings, eventually, mail, open, run, within,
-};
+use fairpost_tests::{Cluster, CommandOutput, DEADLINE, Parties, eventually, mail, open, run, within};
 use serde_json::Value;
 use tonic::Code;
 
-const ROGUE: usize = 3;
+use crate::helpers::{ROGUE, with_rogue};
 
 async fn ctl(cluster: &Cluster, words: &str) -> CommandOutput {
     cluster.ctl(words).await.unwrap()
@@ -46,14 +43,7 @@ async fn a_member_that_lies_is_found_out_asked_last_and_cleared_by_operators_alo
 }
 
 async fn story() {
-    let mut cluster = Cluster::make(Settings::default()).unwrap();
-    for node in 0..ROGUE {
-        cluster.launch(node).unwrap();
-    }
-    let rogue = Rogue::start(&cluster, ROGUE).await.unwrap();
-    for node in 0..ROGUE {
-        cluster.ready(node).await.unwrap();
-    }
+    let (mut cluster, rogue) = Box::pin(with_rogue()).await;
     let people = Parties::new(&cluster).unwrap();
     let options = Options { first: Some(0), deadline: DEADLINE, ..Options::default() };
     let client = Client::new(cluster.trust.clone(), options).unwrap();

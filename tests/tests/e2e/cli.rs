@@ -1,6 +1,5 @@
 //! Tests the command-line tools as users run them against a live cluster: files, pipes and exit codes.
 
-use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,6 +7,8 @@ use std::process::Command;
 use fairpost_proto::ids::Protocol;
 use fairpost_tests::{Cluster, CommandOutput, Parties, Settings, binary, eventually, mail, run};
 use serde_json::Value;
+
+use crate::helpers::words;
 
 /// A folder with people's files, and the files of a cluster.
 struct Desk {
@@ -30,12 +31,7 @@ impl Desk {
 
     /// Runs a command: a word with a leading @ is a file in this folder, one with a leading % in the cluster's.
     async fn run(&self, name: &str, line: &str, input: &[u8]) -> CommandOutput {
-        let words = line.split_whitespace().map(|word| match word.split_at(1) {
-            ("@", file) => self.path(file).into_os_string(),
-            ("%", file) => self.cluster.join(file).into_os_string(),
-            _ => OsString::from(word),
-        });
-        run(name, words, input).await.unwrap()
+        run(name, words(self.folder.path(), &self.cluster, line), input).await.unwrap()
     }
 
     /// Runs `fairpost`, and expects this exit code. Gives standard output.

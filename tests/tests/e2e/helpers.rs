@@ -1,21 +1,30 @@
 //! What the tests of several subjects do as an operator, or with a member's key.
 
+mod stage;
+
 use std::ffi::OsString;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use ed25519_dalek::SigningKey;
 use ed25519_dalek::pkcs8::DecodePrivateKey as _;
+use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::consensus_client::ConsensusClient;
+pub(crate) use fairpost_fixtures::files::copy;
 use fairpost_node::config::Config;
 use fairpost_ops::reconfiguration;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::election_vote::VoteGrant;
-use fairpost_tests::{Cluster, CommandOutput, Parties, certified, eventually, member_channel, run};
+use fairpost_proto::ids::{Protocol, Span};
+use fairpost_tests::rogue::Rogue;
+use fairpost_tests::{
+    Cluster, CommandOutput, Parties, Settings, certified, eventually, mail, member_channel, open, run,
+};
 use serde_json::Value;
 use tonic::transport::Channel;
+
+pub(crate) use self::stage::{Stage, told};
 
 /// Runs `fairpostctl` and asserts its exit code. Returns standard output followed by standard error.
 pub(crate) async fn ctl(code: i32, arguments: &[&str]) -> String {
@@ -51,12 +60,7 @@ impl Desk {
     }
 
     pub(crate) fn words(&self, line: &str) -> Vec<OsString> {
-        let words = line.split_whitespace().map(|word| match word.split_at(1) {
-            ("@", file) => self.path(file).into_os_string(),
-            ("%", file) => self.cluster.join(file).into_os_string(),
-            _ => OsString::from(word),
-        });
-        words.collect()
+        words(self.folder.path(), &self.cluster, line)
     }
 
     /// Runs `fairpostctl`. An argument `@file` is a path in the working directory, and `%file` a path in the cluster's
@@ -108,14 +112,6 @@ pub(crate) async fn level(cluster: &Cluster, nodes: &[usize], size: u64) {
     eventually("the nodes' catching up", probe).await.unwrap();
 }
 
-pub(crate) fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let (path, to) = (entry.as_ref().unwrap().path(), to.join(entry.unwrap().file_name()));
-        if path.is_dir() { copy(&path, &to) } else { fs::copy(&path, &to).map(drop).unwrap() }
-    }
-}
-
 /// Creates this many sender-recipient pairs. Load tests need many, because each party may have only a few requests in
 /// flight.
 pub(crate) fn crowd(cluster: &Cluster, pairs: usize) -> Vec<Parties> {
@@ -157,4 +153,51 @@ pub(crate) fn granted(cluster: &Cluster, granting: &[usize], candidate: usize, t
     let grants: Vec<Vec<u8>> = granting.iter().map(grant).collect();
     let grants = [&[granting.len() as u8][..], &grants.concat()].concat();
     [&(grants.len() as u32).to_be_bytes()[..], &grants].concat()
+}
+
+pub(crate) async fn opened(cluster: &Cluster, people: &Parties, node: usize) -> SealedMail {
+    let mut sealed = people.seal(cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
+    assert_eq!(open(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap(), mail());
+    sealed
+}
+
+pub(crate) fn text(path: &Path) -> String {
+    path.display().to_string()
+}
+
+/// Receipts come within twice the skew of their deadline, so the witness store keeps them as well.
+pub(crate) const SHORT: Settings = Settings {
+    faults: None,
+    nodes: 4,
+    skew_millis: 20_000,
+    grace_millis: 1000,
+    longest_lifetime_seconds: 15,
+    retention_seconds: 16,
+    level: None,
+    patient: false,
+};
+
+pub(crate) const ROGUE: usize = 3;
+
+/// Starts a cluster whose member [`ROGUE`] is Byzantine from the start.
+pub(crate) async fn with_rogue() -> (Cluster, Rogue) {
+    let mut cluster = Cluster::make(Settings::default()).unwrap();
+    for node in 0..ROGUE {
+        cluster.launch(node).unwrap();
+    }
+    let rogue = Rogue::start(&cluster, ROGUE).await.unwrap();
+    for node in 0..ROGUE {
+        cluster.ready(node).await.unwrap();
+    }
+    (cluster, rogue)
+}
+
+/// Splits a command line. A word with a leading @ is a file in `folder`, one with a leading % in `cluster`.
+pub(crate) fn words(folder: &Path, cluster: &Path, line: &str) -> Vec<OsString> {
+    let word = |word: &str| match word.split_at(1) {
+        ("@", file) => folder.join(file).into_os_string(),
+        ("%", file) => cluster.join(file).into_os_string(),
+        _ => OsString::from(word),
+    };
+    line.split_whitespace().map(word).collect()
 }

@@ -8,13 +8,9 @@ use fairpost::client::{Error, Reason};
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, mail, open, prove};
 
-use crate::helpers::ctl;
+use crate::helpers::{ctl, text};
 
 const HOUR: Span = Span::from_seconds(3600);
-
-fn text(path: &Path) -> String {
-    path.display().to_string()
-}
 
 /// A copy of n3 under the operator's key, beside `other`, which is under this passphrase. Its key part lies beside it,
 /// as a mail has brought it.

@@ -9,6 +9,8 @@ use std::process::{Command, Stdio};
 
 use fairpost_tests::{Cluster, MeasuredRun, Settings, binary, measure};
 
+use crate::helpers::words;
+
 /// No command may hold more, however long the mail is.
 const MEMORY: u64 = 64 << 20;
 
@@ -26,18 +28,9 @@ impl Desk {
         self.folder.path().join(name)
     }
 
-    /// A word with a leading @ is a file in this folder, one with a leading % in the cluster's.
-    fn words(&self, line: &str) -> Vec<OsString> {
-        let word = |word: &str| match word.split_at(1) {
-            ("@", file) => self.path(file).into_os_string(),
-            ("%", file) => self.cluster.join(file).into_os_string(),
-            _ => OsString::from(word),
-        };
-        line.split_whitespace().map(word).collect()
-    }
-
     fn run(&self, line: &str, input: &Path, output: &Path, pipes: bool) -> MeasuredRun {
-        let ended = measure("fairpost", self.words(line), input, output, pipes).unwrap();
+        let ended = measure("fairpost", words(self.folder.path(), &self.cluster, line), input, output, pipes)
+            .unwrap();
         assert!(!ended.err.contains("panicked"), "fairpost {line}: {}", ended.err);
         assert!(ended.peak < MEMORY, "fairpost {line} held {} MiB", ended.peak >> 20);
         ended
@@ -285,7 +278,11 @@ fn closed_pipes(desk: &Desk) {
             let closed =
                 |closed: bool| if closed { Stdio::from(writer.try_clone().unwrap()) } else { Stdio::piped() };
             let mut command = Command::new(binary("fairpost"));
-            command.args(desk.words(line)).stdin(Stdio::null()).stdout(closed(out)).stderr(closed(err));
+            command
+                .args(words(desk.folder.path(), &desk.cluster, line))
+                .stdin(Stdio::null())
+                .stdout(closed(out))
+                .stderr(closed(err));
             let ended = fairpost_tests::ended(command.spawn().unwrap()).unwrap();
             let said = String::from_utf8_lossy(&ended.stderr).into_owned();
             let expected: &[i32] = match line {
@@ -317,13 +314,17 @@ fn strange_surroundings(desk: &Desk) {
     let odd = || OsString::from_vec(b"\xff\xfe\x1b[2J".to_vec());
     let (code, err) = run("fairpost", vec!["show".into(), odd()], ("NOTHING", "".into()));
     assert_eq!(code, Some(1), "{err}");
-    let (code, err) = run("fairpost", desk.words("show @piped.eml"), ("FAIRPOST_CLUSTER", odd()));
+    let (code, err) = run(
+        "fairpost",
+        words(desk.folder.path(), &desk.cluster, "show @piped.eml"),
+        ("FAIRPOST_CLUSTER", odd()),
+    );
     assert_eq!(code, Some(1), "{err}");
-    let open = desk.words(&format!("open {RECIPIENT} @piped.eml"));
+    let open = words(desk.folder.path(), &desk.cluster, &format!("open {RECIPIENT} @piped.eml"));
     let (code, err) = run("fairpost", open, ("FAIRPOST_TIMEOUT", "99999999999999999999d".into()));
     assert_eq!(code, Some(64), "{err}");
 
-    let config = || desk.words("config show --config %n1/fairpostd.toml");
+    let config = || words(desk.folder.path(), &desk.cluster, "config show --config %n1/fairpostd.toml");
     for (variable, value) in [
         ("FAIRPOSTD_RAFT__HEARTBEAT_MILLIS", "18446744073709551615"),
         ("FAIRPOSTD_RAFT__HEARTBEAT_MILLIS", "-1"),

@@ -6,17 +6,7 @@ use std::path::{Path, PathBuf};
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::{Cluster, Parties, Settings, begun, certified, eventually, open, prove};
 
-/// Receipts come within twice the skew of their deadline, so the witness store keeps them as well.
-const SHORT: Settings = Settings {
-    faults: None,
-    nodes: 4,
-    skew_millis: 20_000,
-    grace_millis: 1000,
-    longest_lifetime_seconds: 15,
-    retention_seconds: 16,
-    level: None,
-    patient: false,
-};
+use crate::helpers::SHORT;
 
 /// Names without repetitions: LZ4 leaves their first occurrence in a block as it is.
 const NAMES: [&str; 2] = ["q7zk2vxw9jh4", "m3yfb8tgu5rd"];

@@ -4,23 +4,15 @@
 use std::fs;
 use std::time::{Duration, Instant};
 
-use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::{NodeStatus, ShareState, State};
 use fairpost_node::config::Config;
-use fairpost_proto::ids::{Protocol, Span};
-use fairpost_tests::{Cluster, Parties, Settings, eventually, get_proof, mail, open, prove};
+use fairpost_tests::{Cluster, Parties, Settings, eventually, get_proof, prove};
 
-use crate::helpers::{Desk, copy};
+use crate::helpers::{Desk, copy, opened};
 
 /// The node that is set back.
 const NODE: usize = 3;
 const OTHERS: [usize; 3] = [0, 1, 2];
-
-async fn opened(cluster: &Cluster, people: &Parties, node: usize) -> SealedMail {
-    let mut sealed = people.seal(cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
-    assert_eq!(open(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap(), mail());
-    sealed
-}
 
 /// Waits until the node has voted on all that another has decided.
 async fn voted(cluster: &Cluster, with: usize) {

@@ -11,15 +11,15 @@ use fairpost_api::v1::peer_client::PeerClient;
 use fairpost_api::v1::{ForwardRequest, NodeStatus, State};
 use fairpost_node::config::Config;
 use fairpost_node::store::DatabaseKind;
-use fairpost_proto::ids::{Protocol, Span, Verdict};
+use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::{ClientCommand, Command};
 use fairpost_proto::request::Method;
 use fairpost_tests::{
-    Cluster, Parties, Settings, call, envelope, eventually, get_proof, get_share, mail, open, prove, request,
+    Cluster, Parties, Settings, call, envelope, eventually, get_proof, get_share, prove, request,
 };
 use tonic::Code;
 
-const HOUR: Span = Span::from_seconds(3600);
+use crate::helpers::{connect, opened};
 
 /// Starts a cluster whose nodes purge their Raft logs as early as possible.
 async fn forgetful(settings: Settings) -> (Cluster, Parties) {
@@ -35,19 +35,13 @@ async fn forgetful(settings: Settings) -> (Cluster, Parties) {
     (cluster, people)
 }
 
-async fn opened(cluster: &Cluster, people: &Parties, node: usize) -> SealedMail {
-    let mut sealed = people.seal(cluster, Protocol::Cmp2, HOUR).unwrap();
-    assert_eq!(open(&cluster.client(node).unwrap(), people, &mut sealed).await.unwrap(), mail());
-    sealed
-}
-
 /// Makes the current leader append an entry that decides no exchange.
 async fn order_nothing(cluster: &Cluster) {
     let invalid = ClientCommand { verdict: Verdict::Released, nro: vec![7], evidence: Some(vec![7]) };
     let command = Command::Party(invalid).to_bytes();
     let ordered = async || {
         let leader = cluster.leader().await.ok()?;
-        let mut peer = PeerClient::new(hostile::connect(cluster, (leader + 1) % 4, leader));
+        let mut peer = PeerClient::new(connect(cluster, (leader + 1) % 4, leader));
         peer.forward(ForwardRequest { commands: vec![command.clone()] }).await.ok()
     };
     eventually("an entry that decides nothing", ordered).await.unwrap();

@@ -1,11 +1,11 @@
 //! Tests that the status page tracks a cluster through healthy and degraded states.
 
 use std::fs;
-use std::path::Path;
 use std::time::Duration;
 
 use fairpost::client::{Client, Options};
 use fairpost_api::v1::{NodeStatus, ShareState};
+use fairpost_fixtures::files::copy;
 use fairpost_node::config::Config;
 use fairpost_proto::ids::{Protocol, Span};
 use fairpost_tests::browser::{Browser, Scripts};
@@ -272,12 +272,4 @@ async fn fenced() {
     let status = all_is_served(own, false, "[-] share: ").await;
     assert!(status["node"]["not_ready_because"].as_str().unwrap().contains("rolled back"), "{status}");
     assert!(get(own, "/metrics").await.body.lines().any(|line| line == "fairpost_share_usable 0"));
-}
-
-fn copy(from: &Path, to: &Path) {
-    fs::create_dir_all(to).unwrap();
-    for entry in fs::read_dir(from).unwrap() {
-        let (path, to) = (entry.as_ref().unwrap().path(), to.join(entry.unwrap().file_name()));
-        if path.is_dir() { copy(&path, &to) } else { fs::copy(&path, &to).map(drop).unwrap() }
-    }
 }

@@ -18,7 +18,7 @@ use std::{fs, thread};
 
 use fairpost::identity::Identity;
 use fairpost::sealed_mail::SealedMail;
-use fairpost_fixtures::mock_cluster::{Behaviour, MAIL, World};
+use fairpost_fixtures::mock_cluster::{Behaviour, MAIL, World, with_certificate};
 use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::proof::Claim;
 use serde_json::Value;
@@ -110,11 +110,8 @@ impl Desk {
     /// Writes the recipient's identity, with an expired certificate, to the file `name`.
     fn write_ended(&self, name: &str) {
         let then = Timestamp::from_seconds(fairpost::now().seconds() - 2 * 86_400).unwrap();
-        let mut identity = Identity::load(&self.folder.join("recipient.id")).unwrap();
-        let (ca, key) = (self.folder.join("ca"), identity.verifying_key());
-        let certificate = fairpost::ca::issue_for_key(&ca, identity.address(), &key, 1, then).unwrap();
-        identity.install(&certificate, then).unwrap();
-        identity.create(&self.folder.join(name)).unwrap();
+        let identity = Identity::load(&self.folder.join("recipient.id")).unwrap();
+        with_certificate(identity, &self.folder.join("ca"), 1, then).create(&self.folder.join(name)).unwrap();
     }
 
     /// Writes a proof of `verdict` to the file `proof`.

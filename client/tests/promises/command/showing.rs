@@ -3,6 +3,7 @@
 use std::io::Read as _;
 
 use fairpost::identity::Identity;
+use fairpost_fixtures::mock_cluster::with_certificate;
 use fairpost_proto::ids::{Protocol, Span, Timestamp};
 use fairpost_proto::{mail_sealing, sealed_mail_header};
 
@@ -17,10 +18,8 @@ fn show_warns_of_a_sender_that_nobody_vouches_for() {
     assert_eq!(shown["opens_for_you"], false);
 
     // The same mail, signed with a certificate of another authority.
-    let mut sender = Identity::load(&desk.folder.join("sender.id")).unwrap();
-    let (ca, key, now) = (other.folder.join("ca"), sender.verifying_key(), fairpost::now());
-    let certificate = fairpost::ca::issue_for_key(&ca, sender.address(), &key, 30, now).unwrap();
-    sender.install(&certificate, now).unwrap();
+    let sender = Identity::load(&desk.folder.join("sender.id")).unwrap();
+    let sender = with_certificate(sender, &other.folder.join("ca"), 30, fairpost::now());
     let mut mail = desk.sealed();
     let nro = sender.sign(mail.nro().payload().clone()).unwrap();
     let mut forged = Vec::new();

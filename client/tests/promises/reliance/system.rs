@@ -1,6 +1,7 @@
 //! What the certificate says, as poppler reads it.
 
 use fairpost::delivery_certificate::{Certificate, Language, Statement};
+use fairpost_fixtures::mock_cluster::certified;
 
 use super::*;
 
@@ -60,11 +61,7 @@ fn certificate_names_no_other_customer() {
         (cas.path().join("ca"), ["clinic.example", "debts.example", "example.org"].map(String::from));
     ca::init_for_domains(&folder, FIRST, &domains, now).unwrap();
     let world = World::trusting(vec![Ca { folder: &folder, hsm: None }.anchor().unwrap()]);
-    let (mut sender, mut sealed) =
-        (Identity::generate(Address::parse("a@debts.example").unwrap()), Vec::new());
-    let certificate =
-        ca::issue_for_key(&folder, sender.address(), &sender.verifying_key(), 300, now).unwrap();
-    sender.install(&certificate, now).unwrap();
+    let (sender, mut sealed) = (certified(&folder, "a@debts.example", 300, now), Vec::new());
     seal::seal(
         &sender,
         &world.card(),

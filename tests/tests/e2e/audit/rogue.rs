@@ -4,13 +4,11 @@ use std::time::Duration;
 
 use fairpost_proto::ids::{Digest, Protocol, Span};
 use fairpost_proto::vote::Vote;
-use fairpost_tests::rogue::Rogue;
-use fairpost_tests::{Cluster, Parties, Settings, eventually, run};
+use fairpost_tests::{Parties, eventually, run};
 use serde_json::Value;
 
 use super::{Desk, client};
-
-const ROGUE: usize = 3;
+use crate::helpers::with_rogue;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn who_tells_nodes_of_two_logs_is_convicted_by_an_audit() {
@@ -19,14 +17,7 @@ async fn who_tells_nodes_of_two_logs_is_convicted_by_an_audit() {
 }
 
 async fn story() {
-    let mut cluster = Cluster::make(Settings::default()).unwrap();
-    for node in 0..ROGUE {
-        cluster.launch(node).unwrap();
-    }
-    let rogue = Rogue::start(&cluster, ROGUE).await.unwrap();
-    for node in 0..ROGUE {
-        cluster.ready(node).await.unwrap();
-    }
+    let (cluster, rogue) = Box::pin(with_rogue()).await;
     let (people, desk) = (Parties::new(&cluster).unwrap(), Desk::new(&cluster));
     let sealed = people.seal(&cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
     client(&cluster).redeem(&people.recipient, &sealed).await.unwrap();

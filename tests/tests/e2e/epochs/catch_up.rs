@@ -4,10 +4,9 @@ use fairpost_proto::ids::{Protocol, Verdict};
 use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, prove};
 
 use super::hand_over::client;
-use super::healing::text;
 use super::revocations::{is_rejected, revoke_sender};
 use super::{HOUR, approved, new_shares};
-use crate::helpers::ctl;
+use crate::helpers::{ctl, text};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_late_member_needs_no_old_quorum() {

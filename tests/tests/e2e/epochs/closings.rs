@@ -24,8 +24,7 @@ use fairpost_tests::{
 
 use super::hand_over::{client, gets_no_second_verdict, share_file};
 use super::{HOUR, approved_refresh, end_request, ends_by, fine, launched, new_shares, new_shares_logged};
-use crate::helpers::ctl;
-use crate::leader::told;
+use crate::helpers::{ctl, told};
 
 const NAMES: [&str; 4] = ["n1", "n2", "n3", "n4"];
 /// With [`BRIEF`] a receipt is always so near its deadline that a server notes when it saw it.

@@ -12,11 +12,7 @@ use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, mail, open, 
 
 use super::hand_over::{client, share_file};
 use super::{HOUR, approved_refresh, fine, waits_for};
-use crate::helpers::{copy, ctl};
-
-pub(super) fn text(path: &Path) -> String {
-    path.display().to_string()
-}
+use crate::helpers::{copy, ctl, text};
 
 pub(super) fn passphrase_file(cluster: &Cluster) -> PathBuf {
     let path = cluster.path().join("passphrase");

@@ -14,11 +14,7 @@ use fairpost_tests::rogue_cluster::patient;
 use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, mail, open, prove, run};
 
 use super::HOUR;
-use crate::helpers::ctl;
-
-fn text(path: &Path) -> String {
-    path.display().to_string()
-}
+use crate::helpers::{ctl, text};
 
 /// A copy that the owner makes by the configuration of the first day is one of the newest share.
 async fn copies_the_newest_share(cluster: &Cluster) {

@@ -17,8 +17,8 @@ use fairpost_tests::{
 use tonic::Code;
 
 use super::HOUR;
-use super::healing::{passphrase_file, text};
-use crate::helpers::ctl;
+use super::healing::passphrase_file;
+use crate::helpers::{ctl, text};
 
 fn certificate(person: &Identity) -> Vec<u8> {
     person.chain().unwrap().certificates()[0].clone()

@@ -20,11 +20,7 @@ use fairpost_tests::{Cluster, Parties, Settings, beginning, eventually, mail, op
 use tonic::Code;
 
 use super::{HOUR, approved_refresh, end_request, new_shares_logged};
-use crate::helpers::ctl;
-
-fn text(path: &Path) -> String {
-    path.display().to_string()
-}
+use crate::helpers::{ctl, text};
 
 /// Asks for the opposite verdicts, and then has a new mail decided. Returns whether `doctor` objects to the starts.
 async fn verdicts_stand(

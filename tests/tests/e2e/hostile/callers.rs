@@ -2,7 +2,6 @@
 //! rest is public.
 
 use ed25519_dalek::SigningKey;
-use ed25519_dalek::pkcs8::DecodePrivateKey as _;
 use fairpost_api::tls::{
     ChannelOptions, ConnectError, Credentials, ExpectedPeer, Target, channel, client_config, connect_error,
 };
@@ -14,7 +13,6 @@ use fairpost_api::v1::{
     CastVotesRequest, ForwardRequest, GetMetricsRequest, GetNodeRequest, GetNodeStatusRequest,
     GetSharesRequest, GetVotesRequest, RaftMessage, SuspectRequest,
 };
-use fairpost_node::config::Config;
 use fairpost_node::consensus::MAX_SUSPICIONS;
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
@@ -107,9 +105,7 @@ pub(super) async fn only_those_who_may_are_let_in(cluster: &Cluster) {
     assert!(operator.admin.is_empty(), "{:?}", operator.admin);
 
     // A member is let in, and its nonsense refused for what it is.
-    let config = Config::load(&cluster.nodes[1].config).unwrap();
-    let pem = std::fs::read_to_string(&config.identity).unwrap();
-    let member = SigningKey::from_pkcs8_pem(&pem).unwrap();
+    let member = identity(cluster, 1);
     let credentials = Credentials::generate(&member, &[], fairpost::now()).unwrap();
     let answers = ask(&connect(cluster, node(), Some(&credentials)), group).await;
     assert_all("a member's nonsense", &answers.consensus, 3, Code::InvalidArgument, "");

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use fairpost_node::consensus::message::{AppendResponse, Entry, EntryPayload, LogId, Membership};
+use fairpost_node::consensus::message::{AppendResponse, Entry, EntryPayload, LogId, Membership, TypeConfig};
 use fairpost_node::consensus::{Member, Proposal};
 use fairpost_proto::ids::{ClusterId, Digest, Span, Verdict};
 use fairpost_proto::log_entry::{self, EntryHeader};
@@ -41,12 +41,7 @@ impl Stage {
     }
 
     /// Shows all honest nodes what their ledgers do not decide on, as committed.
-    async fn waste(
-        &self,
-        reign: &Leadership,
-        branch: &mut LogBranch,
-        payload: EntryPayload<super::TypeConfig>,
-    ) {
+    async fn waste(&self, reign: &Leadership, branch: &mut LogBranch, payload: EntryPayload<TypeConfig>) {
         let (before, entry) = branch.add_other(reign.leader(), payload);
         for node in &self.honest {
             let sent = reign.send(*node, Some(before), vec![entry.clone()], Some(entry.log_id)).await;

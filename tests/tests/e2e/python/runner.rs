@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+pub(super) use fairpost_fixtures::files::root;
 use fairpost_proto::ids::Digest;
 use fairpost_tests::CommandOutput;
 use tempfile::TempDir;
@@ -17,11 +18,6 @@ use tokio::sync::OnceCell;
 const INSTALL: Duration = Duration::from_secs(300);
 /// Anything else.
 const RUN: Duration = Duration::from_secs(600);
-
-/// Returns the repository's root directory.
-pub(super) fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap().to_owned()
-}
 
 fn example() -> PathBuf {
     root().join("client/python")

@@ -9,7 +9,7 @@ use fairpost_proto::verify;
 use fairpost_tests::rogue::RogueKeyShare;
 use fairpost_tests::{Settings, call, envelope, mail, open, request};
 
-use crate::leader::{Stage, told};
+use crate::helpers::{Stage, told};
 
 /// What it gives for an exchange.
 type Gift = fn(&RogueKeyShare, ExchangeId) -> Option<(Verdict, Vec<u8>)>;

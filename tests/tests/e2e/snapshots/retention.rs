@@ -5,24 +5,13 @@ use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::State;
 use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_proto::request::Method;
-use fairpost_tests::{
-    Cluster, Parties, Settings, call, envelope, eventually, get_proof, mail, open, prove, request,
-};
+use fairpost_tests::{Cluster, Parties, call, envelope, eventually, get_proof, mail, open, prove, request};
 use tonic::{Code, Status};
 
 use super::{forgetful, level, lose_ledger, purged};
+use crate::helpers::SHORT;
 
 const LIFETIME: Span = Span::from_seconds(15);
-const SHORT: Settings = Settings {
-    faults: None,
-    nodes: 4,
-    skew_millis: 20_000,
-    grace_millis: 1000,
-    longest_lifetime_seconds: 15,
-    retention_seconds: 16,
-    level: None,
-    patient: false,
-};
 
 /// A mail that was opened and proved through this node. On a busy machine its time may be over before: then there is
 /// another.
