@@ -43,6 +43,7 @@ fn every_id_in_the_sources_has_a_text() {
         "delivery/brand.rs",
         "delivery/message",
         "delivery/queue",
+        "frontends/pages",
         "frontends/pickup_pages",
         "frontends/portal",
         "../../mime/src/mail_viewer",
