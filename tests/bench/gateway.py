@@ -1,6 +1,7 @@
 """Measures one gateway on SQLite against Postfix alone."""
 
 import pathlib
+import time
 
 from mail_site import CONNECTIONS, Site, growth
 from processes import Report, peak_bytes, say
@@ -11,15 +12,20 @@ WARM_UP = 20
 ORDINARY = 3
 # The submission port's limit, less some room for the header.
 LARGE = 17_900_000
+# How many times as long as a run of the cluster the gateway's lasts. The first polls come after a minute.
+LONG = 10
 
 
-def certified(site: Site, count: int, has_evidence: bool = True) -> Report:
-    with site.gateways(has_evidence) as (gateway,):
+def certified(site: Site, batch: int, seconds: int = 0) -> Report:
+    """Sends one batch, and more until the time is over."""
+    with site.gateways() as (gateway,):
         site.send(WARM_UP)
-        before = site.counters()
-        site.send(count)
-        run = growth(before, site.counters(), count) | {"peak_bytes": peak_bytes(gateway)}
-    say(f"  {60 / run['seconds']:.0f} mails a minute {'with' if has_evidence else 'without'} posting and seal")
+        before, count = site.counters(), 0
+        while not count or time.monotonic() < before["seconds"] + seconds:
+            site.send(batch)
+            count += batch
+        run = growth(before, site.counters(), count) | {"mails": count, "peak_bytes": peak_bytes(gateway)}
+    say(f"  {60 / run['seconds']:.0f} certified mails a minute")
     return run
 
 
@@ -29,13 +35,12 @@ def ordinary(site: Site, count: int) -> Report:
     return growth(before, site.counters(), count)
 
 
-def measure(binaries: pathlib.Path, directory: pathlib.Path, rounds: int, count: int) -> Report:
-    report: Report = {"plain": [], "sealed": [], "alone": []}
+def measure(binaries: pathlib.Path, directory: pathlib.Path, rounds: int, batch: int, seconds: int) -> Report:
     with Site(binaries, directory / "site").running() as site, site.sink():
-        for _ in range(rounds):
-            report["plain"].append(certified(site, count, has_evidence=False))
-            report["sealed"].append(certified(site, count))
-            report["alone"].append(ordinary(site, ORDINARY * count))
         with site.gateways() as (gateway,):
             site.send(CONNECTIONS, LARGE)
-            return report | {"large_peak_bytes": peak_bytes(gateway), "version": site.postconf("mail_version")}
+            large = peak_bytes(gateway)
+        alone = [ordinary(site, ORDINARY * batch) for _ in range(rounds)]
+        run = certified(site, batch, LONG * seconds)
+        alone += [ordinary(site, ORDINARY * batch) for _ in range(rounds)]
+        return {"alone": alone, "certified": run, "large_peak_bytes": large, "version": site.postconf("mail_version")}

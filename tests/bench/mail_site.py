@@ -17,7 +17,7 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 from postgres import Postgres
-from processes import Failure, Process, Report, cpu_seconds, is_healthy, metrics, output, running, succeeds, until
+from processes import Failure, Process, Report, cpu_seconds, is_healthy, metrics, output, running, say, succeeds, until
 from servers import Cluster
 
 SENDER, RECIPIENT = "anna@example.org", "ben@example.net"
@@ -25,6 +25,8 @@ SIZE = 50_000
 CONNECTIONS = 10
 # The gateways use the same ports.
 HOSTS = ("127.0.0.1", "127.0.0.2")
+# Unlike the demo, `init` configures a recovery key, which makes storing dearer. Any public key will do.
+RECOVERY = "age1c0836qd9hv5eg74eedvtdj4rcaltlv406zk5qwej9dd87eeeyy6q6y947c"
 
 
 class Site:
@@ -64,13 +66,12 @@ class Site:
             yield self
 
     @contextlib.contextmanager
-    def gateways(self, has_evidence: bool = True, database: Postgres | None = None) -> Iterator[list[Process]]:
-        """Runs a new gateway on SQLite, or two on `database`. `has_evidence` enables proofs of posting and the seal."""
+    def gateways(self, database: Postgres | None = None) -> Iterator[list[Process]]:
+        """Runs a new gateway on SQLite, or two on `database`."""
         text = (self.directory / "gateway/gateway.toml").read_text()
         # The demo's time-stamp service has exited with the demo. A real one runs on another machine.
         text = re.sub(r"(?m)^(timestamp_url|level) = .*\n", "", text)
-        if not has_evidence:
-            text = text[: text.index("[seal]")] + "[evidence]\nposting = false\n"
+        text = f'recovery = ["{RECOVERY}"]\n{text}'
         data = pathlib.Path(tempfile.mkdtemp(dir=self.directory))
         self.files, self.monitors, self.programs["gateway"] = data / "files", [], []
         self._database = database or data / HOSTS[0] / "gateway.db"
@@ -86,6 +87,8 @@ class Site:
                 self.monitors.append(tomllib.loads(own)["metrics_listen"])
                 until("the gateway", lambda: is_healthy(self.monitors[-1]), self.processes())
             yield self.programs["gateway"]
+            if failures := self.metric("task_failures_total"):
+                say(f"warning: the results include {failures:.0f} tasks that failed and were retried")
 
     def metric(self, prefix: str) -> float:
         """Sums the gateways' samples whose names begin like this."""
@@ -108,8 +111,17 @@ class Site:
 
     def send(self, count: int, size: int = SIZE) -> None:
         """Sends certified mails, and waits for their invitations and notifications."""
-        with self.delivering(to_recipient=count, to_sender=count):
+        with self.sealing(count), self.delivering(to_recipient=count, to_sender=count):
             submit([f"{host}:{self._certified}" for host in HOSTS[: len(self.monitors)]], count, size)
+
+    @contextlib.contextmanager
+    def sealing(self, count: int) -> Iterator[None]:
+        """Fails unless the gateways seal so many PDFs meanwhile."""
+        seals = 'seals_total{result="sealed"}'
+        before = self.metric(seals)
+        yield
+        if (sealed := self.metric(seals) - before) < count:
+            raise Failure(f"{sealed:.0f} PDFs were sealed for {count} mails")
 
     @contextlib.contextmanager
     def delivering(self, to_recipient: int, to_sender: int) -> Iterator[None]:

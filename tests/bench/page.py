@@ -28,10 +28,11 @@ def render(results: Report) -> str:
     machine, four = setup["machine"], parts["cluster"]
     return wrapped(f"""# Performance
 
-`make bench` measured everything on this page in {results["seconds"] / 60:.0f} minutes, and wrote the page.
+`make bench` writes this page. Its measurements took {results["seconds"] / 60:.0f} minutes, without the build.
 It ran version {setup["version"]} on one machine with {machine["cores"]} cores ({machine["processor"]}) and
 {machine["file_system"]}. All servers and clients share that machine, so the ratios are more meaningful than the
-absolute numbers. `tests/bench/run --help` says how to change the sizes, or to compare two builds.
+absolute numbers. Other programs and the kernel's threads averaged at most {results["others"]:.2f} cores in any section.
+`tests/bench/run --help` says how to change the sizes, or to compare two builds.
 
 {exchanges(four, setup["sizes"]["seconds"])}
 
@@ -71,10 +72,10 @@ decrypts the mail, and the sender then fetches the proof. The columns p50 and p9
 
 {table([cluster_row(run) for run in four["runs"]])}
 
-The rates are **sustained**: the load goes on until no backlog has grown on any server for {seconds} s
+The rates are **sustained**: the load goes on until all backlogs have
+[stayed flat](../operating/sizing.md#benchmark-a-cluster) for {seconds} s
 ({LONG * seconds} s in the last row), and only that time counts. The backlogs are unverified copies of tokens, missing
-proofs, votes, unapplied log entries and compactions. Other programs used at most
-{max(run["others_cpu"] for run in four["runs"]):.2f} cores meanwhile.
+proofs, votes, unapplied log entries and compactions.
 
 The **bound** is the rate that all cores would reach if they did nothing but the cryptography that the protocol requires
 on all members. It is measured in the same run, and depends on the load because tokens are verified in batches.
@@ -145,32 +146,31 @@ def cpu_times(run: Report) -> Row:
 
 
 def gateway(report: Report, mails: int) -> str:
-    kinds = {"alone": "Postfix alone", "plain": "certified", "sealed": "certified, with posting and seal"}
+    alone = {counter: median(run[counter] for run in report["alone"]) for counter in ("seconds", "postfix")}
+    certified = report["certified"]
     rows: list[Row] = []
-    for kind, name in kinds.items():
-        counters = ["seconds", "postfix"] if kind == "alone" else report[kind][0]
-        run = {counter: median(run[counter] for run in report[kind]) for counter in counters}
+    for name, run in {"Postfix alone": alone, "certified": certified}.items():
         rate = figure(60 / run["seconds"])
         share = ratio(rate, rows[0]["a minute"] if rows else rate)
         rows.append({"mails": name, "a minute": rate, "of Postfix alone": share} | cpu_times(run))
     return f"""## Mail gateway
 
 One sender submits mails of {SIZE // 1000} kB over {CONNECTIONS} connections to Postfix {report["version"]}, which has
-one gateway on SQLite. A run has {mails:,} certified mails or {ORDINARY * mails:,} ordinary ones, and ends when the
-invitations and the sender's notifications are delivered and all queues are empty. The table shows the medians of
-{len(report["alone"])} alternating runs, with the CPU time for each mail. The cluster's is the sum over four servers.
+one gateway on SQLite, with a recovery key. The sender gets each proof of posting as a sealed PDF, with the key in a
+file and no time-stamp service. The table shows the CPU time for each mail; the cluster's is the sum over four servers.
 
 {table(rows)}
 
-In the last row, the sender gets each proof of posting as a sealed PDF, with the key in a file and no time-stamp
-service. Each run starts with an empty database, so the rates are for sending only:
-[polls and acceptances](#two-gateways-on-postgresql) come on top.
+The gateway sustained its rate for {certified["mails"] * certified["seconds"]:.0f} s, in batches of {mails:,} mails.
+A batch ends when its invitations and notifications are delivered and all queues are empty. The polls that fall due
+meanwhile are included, but [later polls and acceptances](#two-gateways-on-postgresql) come on top. Postfix alone has
+the median of {len(report["alone"])} runs of {ORDINARY * mails:,} mails, half before and half after the gateway's.
 
 A certified mail passes through Postfix's queue twice, before and after encryption. Its delivery report and the
 notification to its sender pass once each. If Postfix is CPU-bound, even an infinitely fast gateway would therefore
 reach only {ratio(rows[0]["Postfix (ms)"], rows[-1]["Postfix (ms)"])} of the rate of Postfix alone.
 
-The gateway's memory peaks at {max(run["peak_bytes"] for run in report["sealed"]) / 1e6:.0f} MB in these runs, and at
+The gateway's memory peaks at {certified["peak_bytes"] / 1e6:.0f} MB in this run, and at
 {report["large_peak_bytes"] / 1e6:.0f} MB when it sends {CONNECTIONS} mails of {LARGE / 1e6:g} MB at once."""
 
 
@@ -217,4 +217,7 @@ checkpoint, after which PostgreSQL logs whole pages.
 
 Most open mails are copies of real ones, made in SQL. A copy has all rows of its original under new keys, a hard link to
 its sealed file, an age of up to three days, and a pending poll that suits its age. That poll asks the cluster about the
-original. The database is vacuumed after copying, so its size, which includes indexes, has little dead space."""
+original. The database is vacuumed after copying, so its size, which includes indexes, has little dead space.
+
+Copies share their originals' ciphertexts, and mails are accepted soon after they are sent. The caches of gateway,
+cluster and file system therefore help more than at a real provider, and the sizes differ mainly for PostgreSQL."""

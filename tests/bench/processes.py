@@ -1,6 +1,7 @@
 """Starts programs, waits for them, reads their CPU time and metrics, and stops them."""
 
 import contextlib
+import ctypes
 import http.client
 import os
 import pathlib
@@ -15,6 +16,7 @@ from typing import Any
 # Below Linux's ephemeral port range.
 PORTS = range(20_000, 32_000, 500)
 TIMEOUT = 300
+PR_SET_CHILD_SUBREAPER = 36
 
 Command = Sequence[object]
 Process = subprocess.Popen[bytes]
@@ -78,7 +80,7 @@ def output(command: Command, **options: Any) -> str:
     words = list(map(str, command))
     done = subprocess.run(words, capture_output=True, text=True, check=False, **options)
     if done.returncode != 0:
-        raise Failure(f"`{' '.join(words)}` exited with {done.returncode}\n{done.stderr}")
+        raise Failure(f"`{' '.join(words)}` exited with {done.returncode}\n{done.stdout}{done.stderr}")
     return done.stdout.strip()
 
 
@@ -88,7 +90,19 @@ def succeeds(command: Command) -> bool:
 
 def cpu_seconds(processes: Iterable[Process]) -> float:
     """Returns the CPU time of the processes and their children, including those that have exited."""
-    ids, ticks = {process.pid for process in processes}, 0
+    return _cpu_seconds({process.pid for process in processes})
+
+
+def others_cpu_seconds() -> float:
+    """Returns the CPU time of all that this program has not started. Call it while no servers run."""
+    # Postfix's processes outlive their master, and would otherwise count for init.
+    ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    user, nice, system, _, _, irq, softirq = map(int, pathlib.Path("/proc/stat").read_text().split()[1:8])
+    return (user + nice + system + irq + softirq) / os.sysconf("SC_CLK_TCK") - _cpu_seconds({os.getpid()})
+
+
+def _cpu_seconds(ids: set[int]) -> float:
+    ticks = 0
     for name in filter(str.isdigit, os.listdir("/proc")):
         with contextlib.suppress(OSError):
             fields = pathlib.Path("/proc", name, "stat").read_bytes().rpartition(b")")[2].split()

@@ -73,5 +73,5 @@ def accept(site: Site, inbox: pathlib.Path, browsers: list[Browser]) -> list[flo
         with site.delivering(to_recipient=count, to_sender=0):
             list(pool.map(Browser.ask_for_code, browsers))
         codes = {link: code for code, _, link in take(inbox, rf"Your code: (\d+).*?{LINK}", count)}
-        with site.delivering(to_recipient=count, to_sender=count):
+        with site.sealing(count), site.delivering(to_recipient=count, to_sender=count):
             return list(pool.map(lambda browser: browser.accept(codes[browser.link]), browsers))

@@ -30,7 +30,7 @@ def setup(binaries: pathlib.Path, directory: pathlib.Path, sizes: Report) -> Rep
 
 
 def load(file: pathlib.Path | None) -> Report:
-    return json.loads(file.read_text()) if file and file.exists() else {"seconds": 0, "parts": {}}
+    return json.loads(file.read_text()) if file and file.exists() else {"seconds": 0, "others": 0, "parts": {}}
 
 
 def resume(results: Report, current: Report) -> None:

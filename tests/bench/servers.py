@@ -9,7 +9,7 @@ import tomllib
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 
-from processes import Command, Failure, Process, Report, free_ports, metrics, output, running, say, succeeds, until
+from processes import Command, Failure, Process, Report, free_ports, metrics, output, running, say
 
 MEMBERS = 4
 
@@ -45,7 +45,7 @@ class Cluster:
                 servers.append(stack.enter_context(server))
             if not (self.directory / "cluster.trust").exists():
                 output(self.ctl("key", "ceremony"))
-            until("the cluster", lambda: succeeds(self.ctl("health")), servers, pause=0.2)
+            output(self.ctl("health", "--wait", 60))
             yield servers
 
     def sustained(self, clients: int, seconds: int, *options: object) -> Report:

@@ -16,7 +16,8 @@ def headline(page: str) -> str:
     cluster, gateway = read(page, "Exchanges"), read(page, "Mail gateway")[-1]
     ((cores, stored),) = re.findall(r"machine with (\d+) cores.*record takes (\S+) kB", " ".join(page.split()))
     return wrapped(f"""With all four servers and the clients on one machine with {cores} cores, accepting a mail takes
-{cluster[0]["p50 (ms)"]} ms, and under load the cluster [sustains]({PAGE}) {cluster[-1]["exchanges/s"]} mails a second.
+{cluster[0]["p50 (ms)"]} ms (the median without other load), and under load the cluster
+[sustains]({PAGE}) {cluster[-1]["exchanges/s"]} mails a second.
 With Postfix on the same machine, the gateway sends {gateway["a minute"]} mails a minute, each with a sealed proof of
 posting. A mail's delivery record takes {stored} kB on each server's disk.""")
 
@@ -31,19 +32,22 @@ def estimate(page: str) -> str:
         return rate * sum(times[row["step"]] * number(row[column]) for row in steps)
 
     needs = {
+        "Statements for each mail, in all": a_second("statements") / rate,
+        "PostgreSQL's CPU time for each mail, in all, ms": a_second("PostgreSQL (ms)") / rate,
         "Busy cores of all gateways": a_second("gateway (ms)") / 1e3,
         "Busy cores of Postfix": a_second("Postfix (ms)") / 1e3,
         "Busy cores of each of the cluster's four servers": a_second("cluster (ms)") / 4e3,
         "Busy cores of PostgreSQL": a_second("PostgreSQL (ms)") / 1e3,
         "Statements a second": a_second("statements"),
-        "Write-ahead log, MB a second": a_second("WAL (kB)") / 1e3,
+        "Write-ahead log, MB a second, soon after a checkpoint": a_second("WAL (kB)") / 1e3,
         "Growth of the database, GB a day, at least": MAILS_A_DAY * number(largest["database per mail (kB)"]) / 1e6,
-        "Growth of `files`, GB a day": DAY * a_second("files (kB)") / 1e6,
+        "New `files`, GB a day, before any deletion": DAY * a_second("files (kB)") / 1e6,
     }
     return wrapped(f"""**These are estimates, not measurements.** `make bench` multiplies the
 [measured costs](../reference/performance.md#two-gateways-on-postgresql) with {largest["open mails"]} open mails by
 {rate:.0f} mails a second. It assumes that each mail has {SIZE // 1000} kB, and is accepted on the pickup page after one
 day and {POLLS_IN_A_DAY} polls. Multiply cores, statements and log by the ratio of your busiest hour to the average.
+The measurements had warm caches, so expect to need more cores than this.
 
 {table([{"Resource": name, "Estimate": rough(value)} for name, value in needs.items()])}""")
 

@@ -41,10 +41,9 @@ class Figures(unittest.TestCase):
 
     def test_uneven_rounds_give_the_ratio_of_medians(self) -> None:
         def runs(*rates: int) -> list[dict[str, float]]:
-            return [{"seconds": 60 / rate, "postfix": 0.01, "peak_bytes": 1} for rate in rates]
+            return [{"seconds": 60 / rate, "postfix": 0.01, "peak_bytes": 1, "mails": 1} for rate in rates]
 
-        certified = runs(900, 100, 200)
-        report = {"alone": runs(1000, 2000, 4000), "plain": certified, "sealed": certified}
+        report = {"alone": runs(1000, 4000, 2000), "certified": runs(200)[0]}
         row = read(page.gateway(report | {"version": "3", "large_peak_bytes": 1}, 10), "Mail gateway")[-1]
         self.assertEqual((row["a minute"], row["of Postfix alone"]), ("200", "0.10"))
 

@@ -5,7 +5,7 @@ import pathlib
 
 import distance
 import servers
-from processes import Report, cpu_seconds, output, say, succeeds, until
+from processes import Failure, Report, cpu_seconds, output, say, succeeds, until
 from servers import Cluster
 
 # How many times as long the run with the most clients lasts.
@@ -24,6 +24,8 @@ def four(binaries: pathlib.Path, directory: pathlib.Path, clients: list[int], se
         before = cluster.metrics()
         runs.append(cluster.sustained(clients[-1], LONG * seconds, "--prepare", supply))
         first, last = max(zip(before, cluster.metrics(), strict=True), key=lambda pair: pair[1]["fairpost_leading"])
+    if first.get("fairpost_leader_changes_total") != last.get("fairpost_leader_changes_total"):
+        raise Failure("the leader has changed, so its times are unknown")
     stages = {
         " ".join(name.split('"')[1::2]): (last[name] - first.get(name, 0)) / runs[-1]["answered"]
         for name in last
