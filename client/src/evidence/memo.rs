@@ -19,11 +19,27 @@ impl<K: Eq + Hash, V: Clone> Memo<K, V> {
         K: Borrow<Q>,
         Q: Eq + Hash + ToOwned<Owned = K> + ?Sized,
     {
+        self.get_and_keep_if::<Q>(key, compute, || true)
+    }
+
+    /// `may_keep` is asked only about a new result.
+    pub(super) fn get_and_keep_if<Q>(
+        &self,
+        key: &Q,
+        compute: impl FnOnce() -> V,
+        may_keep: impl FnOnce() -> bool,
+    ) -> V
+    where
+        K: Borrow<Q>,
+        Q: Eq + Hash + ToOwned<Owned = K> + ?Sized,
+    {
         let entries = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let known = entries().get(key).cloned();
         known.unwrap_or_else(|| {
             let value = compute();
-            entries().insert(key.to_owned(), value.clone());
+            if may_keep() {
+                entries().insert(key.to_owned(), value.clone());
+            }
             value
         })
     }

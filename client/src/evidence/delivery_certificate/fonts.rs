@@ -129,10 +129,12 @@ impl Run<'_> {
     /// Its glyphs from left to right, at size 1. krilla's `draw_text` would parse the font again for each run.
     pub(super) fn glyphs(&self) -> Arc<[KrillaGlyph]> {
         let direction = if self.is_right_to_left { Direction::RightToLeft } else { Direction::LeftToRight };
-        if !super::texts::is_built_in(&self.text) {
-            return self.shape(direction);
-        }
-        self.typeface.caches.runs.get(&(direction, self.text.clone()), || self.shape(direction))
+        let is_public = || super::texts::is_built_in(&self.text);
+        self.typeface.caches.runs.get_and_keep_if(
+            &(direction, self.text.clone()),
+            || self.shape(direction),
+            is_public,
+        )
     }
 
     fn shape(&self, direction: Direction) -> Arc<[KrillaGlyph]> {
@@ -294,7 +296,12 @@ impl<'f> Weight<'f> {
         if line.is_empty() {
             return all;
         }
-        let (levels, ranges) = ParagraphBidiInfo::new(line, Some(Level::ltr())).visual_runs(0..line.len());
+        // The scripts that run from right to left begin with Hebrew.
+        let (levels, ranges) = if line.chars().all(|character| character < '\u{590}') {
+            (Vec::<Level>::new(), std::iter::once(0..line.len()).collect::<Vec<_>>())
+        } else {
+            ParagraphBidiInfo::new(line, Some(Level::ltr())).visual_runs(0..line.len())
+        };
         for range in ranges {
             let is_right_to_left = levels.get(range.start).is_some_and(Level::is_rtl);
             let mut runs: Vec<Run<'_>> = Vec::new();

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use fairpost_proto::ids::Timestamp;
-use lopdf::{Document, IncrementalDocument, Object, Stream, StringFormat, dictionary};
+use lopdf::{Document, IncrementalDocument, Object, Stream, dictionary};
 use ring::digest::Digest;
 
 use super::revocation::ValidationData;
@@ -55,9 +55,10 @@ pub(super) fn prepare(
             .ok_or_else(|| Error::Document("the PDF lacks the placeholder for its signature".to_owned()))
     };
     let (gap, offsets) = (
-        find(format!("<{}>", "00".repeat(room)))?,
+        find(format!("({})", "00".repeat(room)))?,
         find(format!("{PLACEHOLDER} {PLACEHOLDER} {PLACEHOLDER}"))?,
     );
+    bytes.splice(gap.clone(), format!("<{}>", "00".repeat(room)).into_bytes());
     let text = format!("{} {} {}", gap.start, gap.end, bytes.len() - gap.end);
     let width = offsets.len();
     bytes.splice(offsets, format!("{text:width$}").into_bytes());
@@ -100,7 +101,8 @@ fn add_field(
         "SubFilter" => "ETSI.CAdES.detached",
         "M" => Object::string_literal(format!("D:{}Z", der::digits(time))),
         "ByteRange" => [0, PLACEHOLDER, PLACEHOLDER, PLACEHOLDER].map(Object::Integer).to_vec(),
-        "Contents" => Object::String(vec![0; room], StringFormat::Hexadecimal),
+        // `prepare` makes it a hexadecimal string, which lopdf would format byte by byte.
+        "Contents" => Object::string_literal("00".repeat(room)),
     });
     let field = document.add_object(dictionary! {
         "Type" => "Annot",
