@@ -8,7 +8,7 @@ use age::stream::StreamReader;
 use fairpost::spool::Spool;
 
 /// How many bytes are kept in memory. Most mails are smaller, and a file for each step would cost more than the step.
-pub(super) const MOST: usize = 128 << 10;
+pub(super) const MOST: usize = 256 << 10;
 
 /// A seekable buffer for a mail, or for data derived from it.
 #[derive(Debug)]
