@@ -226,6 +226,8 @@ fn describe() {
         "calls of the SMS service and of OpenID providers"
     );
     ANSWERS.into_iter().for_each(|code| answers(code).increment(0));
+    // Without webhooks no such task runs.
+    let _ = histogram!("fairpost_gateway_task_seconds", "task" => "call");
     TASKS.into_iter().for_each(|task| failures(task).increment(0));
     RecipientPageEvent::ALL.into_iter().for_each(|event| pickups(event).increment(0));
     counter!("fairpost_gateway_relay_refusals_total").increment(0);

@@ -114,7 +114,10 @@ impl Store {
                                 WHERE id = $1 AND stage NOT IN ('accepted', 'withdrawn')";
                     query(flag).execute(&mut *connection).await?;
                 }
-                let mut next = vec![Task::CallReport { mail: mail.clone(), report: id.clone() }];
+                let mut next = Vec::new();
+                if tasks::has_webhook(connection, &mail).await? {
+                    next.push(Task::CallReport { mail: mail.clone(), report: id.clone() });
+                }
                 let is_mailed = !is_quiet && (earlier == 0 || is_outage || !report.recurs());
                 next.extend(is_mailed.then_some(Task::Report { mail, report: id }));
                 tasks::insert(connection, &next, now).await?;

@@ -163,10 +163,10 @@ async fn complete(
         && advanced.posted.is_none()
         && find(&Task::Post { mail: mail() }).fetch_optional(&mut *connection).await?.is_some();
     let notify_at = if awaits_posting { now.plus(POSTING_WAIT) } else { now };
-    let mut next = vec![
-        (Task::Notify { mail: mail(), stage: *stage }, notify_at),
-        (Task::Call { mail: mail(), stage: *stage }, now),
-    ];
+    let mut next = vec![(Task::Notify { mail: mail(), stage: *stage }, notify_at)];
+    if has_webhook(connection, task.mail()).await? {
+        next.push((Task::Call { mail: mail(), stage: *stage }, now));
+    }
     if *stage == Stage::Sent {
         next.push((Task::Follow { mail: mail() }, now.plus(first(advanced.protocol)).min(advanced.expires)));
     }
@@ -193,6 +193,13 @@ async fn complete(
         }
     }
     Ok(())
+}
+
+/// Whether a mail's sender or domain has a webhook, in any state. Most have none, and their events need no task.
+pub(super) async fn has_webhook(connection: &mut AnyConnection, mail: &str) -> sqlx::Result<bool> {
+    let query = "SELECT 1 FROM mails WHERE id = $1 AND EXISTS \
+                 (SELECT 1 FROM api_webhooks WHERE lower(owner) IN (lower(mails.sender), mails.domain))";
+    Ok(sqlx::query(query).bind(mail).fetch_optional(connection).await?.is_some())
 }
 
 fn delete(task: &Task) -> super::database::Query<'static> {

@@ -139,10 +139,8 @@ async fn a_mail_has_one_end(gateways: &Gateways) {
     assert_eq!(gateways.stage(id).await, end.stage);
 
     let name = end.stage.name();
-    let follow: Vec<String> = ["call", "notify"]
-        .into_iter()
-        .flat_map(|kind| [format!("{kind}:end:{name}"), format!("{kind}:end:sent")])
-        .collect();
+    // The sender has no webhook to call.
+    let follow = [format!("notify:end:{name}"), "notify:end:sent".to_owned()];
     let due: HashSet<String> = gateways.due(now.plus(Span::from_seconds(60))).await.into_iter().collect();
     assert_eq!(due, follow.into_iter().collect());
 }
@@ -163,7 +161,12 @@ async fn a_stage_and_its_tasks_come_together(gateways: &Gateways) {
     assert_eq!(gateways.stage(id).await, Stage::Sealed);
     assert!(gateways.two.mail("never").await.unwrap().is_none());
 
+    let webhook = "INSERT INTO api_webhooks (id, owner, url, events, secret, created, failing, failure, disabled) \
+                   SELECT id, domain, '', '', encrypted_subject, 0, 0, '', 0 FROM mails WHERE id = $1";
+    let database = &gateways.one.database;
+    database.execute(sqlx::query(webhook).bind(id)).await.unwrap();
     gateways.one.complete(&deliver(id), &reached(Stage::Sent)).await.unwrap();
+    database.execute(sqlx::query("DELETE FROM api_webhooks WHERE id = $1").bind(id)).await.unwrap();
     let due = gateways.due(fairpost::now().plus(Span::from_seconds(10))).await;
     assert_eq!(due, ["call:together:sent", "follow:together", "notify:together:sent"]);
 }
