@@ -181,8 +181,9 @@ impl Attachment {
         };
         let mut chunk = Vec::new();
         while (&mut content).take(512 * LINE_BYTES as u64).read_to_end(&mut chunk)? > 0 {
-            for line in chunk.chunks(LINE_BYTES) {
-                write!(out, "{}\r\n", BASE64_STANDARD.encode(line))?;
+            for line in BASE64_STANDARD.encode(&chunk).as_bytes().chunks(LINE_BYTES / 3 * 4) {
+                out.write_all(line)?;
+                out.write_all(b"\r\n")?;
             }
             chunk.clear();
         }

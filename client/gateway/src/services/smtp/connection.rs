@@ -335,7 +335,11 @@ struct Lines {
 impl Lines {
     fn encode(&mut self, text: &[u8]) -> Vec<u8> {
         let mut encoded = Vec::with_capacity(text.len() + text.len() / 32);
-        for line in text.split_inclusive(|byte| *byte == b'\n') {
+        let (mut rest, mut unread) = (text, text);
+        // Unlike `split_inclusive`, this searches many bytes at a time.
+        while let Ok(length @ 1..) = io::BufRead::skip_until(&mut unread, b'\n') {
+            let line = rest.get(..length).unwrap_or_default();
+            rest = unread;
             if matches!(self.last, None | Some(b'\n')) && line.starts_with(b".") {
                 encoded.push(b'.');
             }
