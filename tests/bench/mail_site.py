@@ -89,6 +89,9 @@ class Site:
             yield self.programs["gateway"]
             if failures := self.metric("task_failures_total"):
                 say(f"warning: the results include {failures:.0f} tasks that failed and were retried")
+                for log in self.directory.glob("gateway/gateway-*.log"):
+                    for line in re.findall(r".*a queued task failed.*", log.read_text(errors="replace"))[:10]:
+                        say(f"  {line}")
 
     def metric(self, prefix: str) -> float:
         """Sums the gateways' samples whose names begin like this."""
