@@ -52,6 +52,7 @@ fn released_page_names_lead_on() {
 
 #[test]
 fn released_commands_find_their_files() {
+    assert_eq!(read("tools/bench"), read("tests/bench/run"));
     assert_eq!(read("tools/image"), read("ops/packaging/image"));
     assert_eq!(read("ops/debian/default"), read("ops/packaging/debian/default"));
 }
