@@ -106,7 +106,7 @@ impl<'a, 't> EpochFiles<'a, 't> {
     /// Counts the verdict records if this run has added any, so that `backup verify` notices their loss.
     pub(super) fn note_records(&self, summary: &mut CachedEpochSummary) -> Result<(), Error> {
         if self.new.iter().any(|file| file.leaves.is_none()) {
-            summary.saved = self.count()?;
+            (summary.saved, summary.files) = (self.count()?, self.names()?);
         }
         Ok(())
     }

@@ -128,6 +128,18 @@ impl<'t> Inventory<'t> {
         difference
     }
 
+    /// Whether it may prove more than `other`. What `is_apart` is known to contradict, and that is never merged.
+    pub(super) fn exceeds(&self, other: &Inventory<'_>, is_apart: bool) -> bool {
+        let is_new = |own: Parts, known: Parts| {
+            if own.token & !known.token == 0 {
+                own.proved() & !known.proved() != 0
+            } else {
+                !is_apart || known.token == 0
+            }
+        };
+        self.damage.is_some() || self.mails.iter().any(|(id, (own, ..))| is_new(*own, other.known(id)))
+    }
+
     /// The leaves of this epoch whose mails have no proof, in order.
     pub(super) fn lacking(&self, epoch: u32) -> impl Iterator<Item = (u64, ExchangeId)> {
         let all = self.unproved.range((epoch, 0)..=(epoch, u64::MAX)).map(|((_, index), id)| (*index, *id));

@@ -37,6 +37,7 @@ mod revocations;
 mod rollback;
 mod save;
 mod segments;
+mod subdirectories;
 mod summary;
 pub(crate) mod verdict_scan;
 mod verify;
@@ -59,6 +60,7 @@ pub use restore::{RestoreSummary, restore, restore_with};
 pub use revocations::{VerifiedRevocations, save_revocations};
 pub use save::{BackupWriter, SavedEpoch};
 pub use segments::{LogSegment, parts};
+pub use subdirectories::{unmerged, unmerged_lines};
 pub use verify::{EpochBackupReport, Report, VerifiedFile, verify, verify_with};
 
 /// The directory in a backup for what a cluster has after a rollback. It is a backup of its own.

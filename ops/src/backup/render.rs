@@ -95,6 +95,7 @@ pub fn table(report: &Report) -> String {
     }
     text.push_str(&format!("\n\n{}", report.lost_proofs));
     text.extend(report.old_data.iter().map(ToString::to_string));
+    text.push_str(&super::unmerged_lines(&report.unmerged));
     text.push_str(match (report.valid, report.complete) {
         (true, true) => "the backup is valid\n",
         (true, false) if report.incomplete_epochs.is_empty() => {

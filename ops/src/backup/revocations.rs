@@ -85,3 +85,11 @@ pub(super) fn restore(folder: &Path, data: &Path) -> Result<Option<usize>, Error
     list_file::write(data, &list).map_err(failed(data))?;
     Ok(Some(count))
 }
+
+/// Whether `folder` revokes a certificate that `other` does not.
+pub(super) fn has_more(folder: &Path, other: &Path) -> Result<bool, Error> {
+    let mut list = read_to_extend(other)?.unwrap_or_default();
+    let before = list.len();
+    list.extend(list_file::read(folder).map_err(failed(folder))?.unwrap_or_default());
+    Ok(list.len() > before)
+}

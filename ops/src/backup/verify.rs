@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use fairpost_proto::merkle::MerkleFrontier;
 use fairpost_proto::trust::Trust;
@@ -39,6 +39,8 @@ pub struct Report {
     pub lost_proofs: LostProofs,
     /// Null without `--data`.
     pub old_data: Option<OldData>,
+    /// The subdirectories that may have what the backup lacks.
+    pub unmerged: Vec<PathBuf>,
 }
 
 /// The verification result for one epoch.
@@ -101,6 +103,8 @@ pub fn verify_with(
     report.old_data = data.map(|data| OldData::compare(data, &trust, &inventory)).transpose()?;
     report.complete &=
         !report.lost_proofs.is_alarming() && !report.old_data.as_ref().is_some_and(OldData::is_needed);
+    report.unmerged = super::unmerged(folder);
+    report.complete &= report.unmerged.is_empty();
     for (path, problem) in FalseErasures::in_backup(&trust, folder, None)?.problems {
         let files = report.epochs.iter_mut().flat_map(|epoch| &mut epoch.parts);
         for file in files.filter(|file| file.file == file_name(&path)) {
@@ -134,12 +138,17 @@ pub(super) fn verify_files(folder: &Path, trust: &Trust, progress: Progress<'_>)
         let summary = CachedEpochSummary::read(folder, number);
         let size = (!parts.is_empty()).then_some(epoch.size);
         let gap = StoredEpochSize { size, replaces_log, final_size: summary.final_size }.gap(trust, number);
-        gaps.extend(gap.or_else(|| {
+        let gap = gap.or_else(|| {
             let (found, saved) = (epoch.records, summary.saved.records);
             (found < saved).then(|| IncompleteEpoch {
                 epoch: number,
                 reason: format!("the backup has only {found} of {saved} verdict records"),
             })
+        });
+        gaps.extend(gap.or_else(|| {
+            let mut paths = summary.files.keys().map(|name| folder.join(name));
+            let lost = paths.find(|path| mail_outcomes_file::is_named_so(path) && !path.exists())?;
+            Some(IncompleteEpoch { epoch: number, reason: format!("{} is missing", file_name(&lost)) })
         }));
         if !epoch.parts.is_empty() {
             epochs.push(epoch);
@@ -159,6 +168,7 @@ pub(super) fn verify_files(folder: &Path, trust: &Trust, progress: Progress<'_>)
         revocations,
         lost_proofs: LostProofs::default(),
         old_data: None,
+        unmerged: Vec::new(),
     })
 }
 

@@ -22,7 +22,8 @@ pub(crate) enum Backup {
     #[command(
         after_help = "Example:\n  fairpostctl backup save --cluster cluster.trust --operator ada.key /backup/post\n\n\
             The directory is created if necessary. It contains statements signed by users: treat it as personal \
-            data, and start a new directory when your retention period ends.\n\n\
+            data, and start a new directory when your retention period ends. If a file is damaged, it fails and saves \
+            into the subdirectory `continued`; after a rollback, into `diverged`.\n\n\
             Exit codes: 0 saved, or nothing is new, 1 error, or the cluster was rolled back, 2 an epoch is incomplete \
             or verdicts have no proof, and all the rest was saved, 64 wrong usage, 75 interrupted, or no server \
             answers: run it again."
@@ -66,7 +67,7 @@ pub(crate) enum Backup {
         after_help = "Example:\n  fairpostctl backup restore --config /etc/fairpost/n1/fairpostd.toml /backup/post\n\n\
             Run it on the server's machine, as the owner of its data directory, while the server is stopped. The \
             backup is verified first, and replaces the damaged parts of the server's history.\n\n\
-            Exit codes: 0 restored, 1 error, 2 all but a part of --data was restored, 64 wrong usage."
+            Exit codes: 0 restored, 1 error, 2 a subdirectory or a part of --data is left, 64 wrong usage."
     )]
     Restore {
         /// The server's configuration.
@@ -120,7 +121,9 @@ impl RunCommand for Backup {
                         "this backup has no list of revocations: after a disaster recovery, repeat them all",
                     ),
                 }
-                if old.is_some_and(|old| old.is_needed()) {
+                let unmerged = backup::unmerged(&folder);
+                print(&backup::unmerged_lines(&unmerged))?;
+                if !unmerged.is_empty() || old.is_some_and(|old| old.is_needed()) {
                     return Ok(DEGRADED.into());
                 }
             }

@@ -106,6 +106,8 @@ async fn proofs_outside_all_logs_survive_a_recovery() {
     let [backup, halves, tokens, votes, saved, unsaved] =
         ["backup", "halves", "halves/tokens", "halves/votes", "n2/data", "n3/data"]
             .map(|name| site.file(name));
+    let older = site.file("older");
+    site.expect(0, &format!("backup save {older}")).await;
     Box::pin(site.scatter_proofs(Path::new(&halves))).await;
 
     site.start(0..2).await;
@@ -119,6 +121,14 @@ async fn proofs_outside_all_logs_survive_a_recovery() {
     let put_back = site.quarantine(vec![Path::new(&backup).join("0000.verdicts")]);
     assert!(site.verify(2, &[&backup]).await.contains("only 0 of 1 verdict records"));
     put_back();
+    let [records, renamed] = ["0000.verdicts", "0000-2.verdicts"].map(|name| Path::new(&backup).join(name));
+    fs::rename(&records, &renamed).unwrap();
+    assert!(site.verify(2, &[&backup]).await.contains("0000.verdicts is missing"));
+    fs::rename(renamed, records).unwrap();
+    for name in ["continued", "diverged"] {
+        copy(Path::new(&backup), &Path::new(&older).join(name));
+        assert!(site.verify(2, &[&older]).await.contains(&format!("{name} may have")));
+    }
 
     let _old = site.recover(&ALL, &backup).await;
     site.stop(0..1).await;
@@ -127,6 +137,13 @@ async fn proofs_outside_all_logs_survive_a_recovery() {
             ctl(code, &["backup", "restore", "--config", &site.config(0), "--data", data, &backup]).await;
         assert_eq!(said.contains("1 of them exist only there: KEEP"), code == 2, "{said}");
     }
+    assert!(
+        ctl(2, &["backup", "restore", "--config", &site.config(0), &older])
+            .await
+            .contains("continued may have")
+    );
+    copy(Path::new(&backup), Path::new(&older));
+    ctl(0, &["backup", "restore", "--config", &site.config(0), &older]).await;
     site.start(0..1).await;
     site.has_released_all().await;
 }
