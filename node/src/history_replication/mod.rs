@@ -226,7 +226,10 @@ impl HistoryReplicator {
         {
             let mut listings = self.0.unlogged.lock();
             let begun = listings.remove(&epoch).filter(|_| !cursor.is_empty());
-            let listing = begun.map_or_else(|| UnloggedProofs::find(&engine.witness, &engine.ledger), Ok)?;
+            let listing = begun.map_or_else(
+                || UnloggedProofs::find(&engine.witness, &engine.ledger, self.ledger_time()),
+                Ok,
+            )?;
             let (records, next) = listing.page(&engine.witness, cursor, bytes)?;
             if !next.is_empty() {
                 listings.insert(epoch, listing);

@@ -99,7 +99,8 @@ impl SigningHandle {
 
     fn damage(&self) -> Option<String> {
         let reason = damage::reason(&self.stored_votes().0.original_path())?;
-        let can_refresh = self.member().view.quorum().f() > 0;
+        let quorum = self.member().view.quorum();
+        let can_refresh = quorum.n() > quorum.q();
         let otherwise = if can_refresh { "with a new key share" } else { "after a disaster recovery" };
         Some(format!(
             "it signs again when its witness database reads whole, or {otherwise} \

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use fairpost_proto::ids::ExchangeId;
+use fairpost_proto::ids::{ExchangeId, Timestamp};
+use fairpost_witness::records::is_erasable;
 
 use super::{Error, SigningHandle};
 use crate::ledger::MailOutcomeLookup as _;
@@ -12,8 +13,9 @@ use crate::store::Ledger;
 pub(crate) struct UnloggedProofs(BTreeMap<Vec<u8>, ExchangeId>);
 
 impl UnloggedProofs {
-    pub(crate) fn find(witness: &SigningHandle, ledger: &Ledger) -> Result<Self, Error> {
-        let mut all = BTreeMap::new();
+    /// Leaves out those whose retention period has ended by `now`.
+    pub(crate) fn find(witness: &SigningHandle, ledger: &Ledger, now: Timestamp) -> Result<Self, Error> {
+        let (mut all, retention) = (BTreeMap::new(), witness.member().view.parameters().retention);
         for id in witness.bundled_exchanges()? {
             if let Some(last) = ledger.standing(&id)?
                 && ledger.token(&id, last.verdict)?.is_some()
@@ -21,7 +23,9 @@ impl UnloggedProofs {
             {
                 continue;
             }
-            if let Some(record) = witness.verdict_record(&id)? {
+            if let Some(record) = witness.verdict_record(&id)?
+                && !is_erasable(record.leaf.time, retention, now)
+            {
                 all.insert([&record.leaf.time.millis().to_be_bytes()[..], id.as_bytes()].concat(), id);
             }
         }

@@ -427,7 +427,7 @@ async fn proofs_outside_the_log_come_in_pages() {
         store.take_over(&[bundle.unwrap()]).await.unwrap();
         ledger.put_token(&exchange, verdict, &world.token(&exchange, verdict)).await.unwrap();
     }
-    let (listing, mut cursor) = (UnloggedProofs::find(witness, ledger).unwrap(), Vec::new());
+    let (listing, mut cursor) = (UnloggedProofs::find(witness, ledger, after(12)).unwrap(), Vec::new());
     for number in [3, 2] {
         let (page, next) = listing.page(witness, &cursor, 1).unwrap();
         assert_eq!(
@@ -437,4 +437,7 @@ async fn proofs_outside_the_log_come_in_pages() {
         cursor = next;
     }
     assert!(cursor.is_empty());
+    let later = after(11).plus(cluster.world.view.parameters().retention);
+    let retained = UnloggedProofs::find(witness, ledger, later).unwrap();
+    assert_eq!(retained.page(witness, &[], usize::MAX).unwrap().0.len(), 1);
 }
