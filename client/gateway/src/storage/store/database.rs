@@ -80,27 +80,23 @@ impl Database {
             (true, false) => "PRAGMA busy_timeout = 30000; PRAGMA query_only = ON",
             (false, _) => "",
         };
-        // The address of a PostgreSQL server holds a password.
-        let name = if is_sqlite { address } else { "the PostgreSQL database" };
-        let connect = async |is_writer: bool| {
-            let count = if is_writer { 1 } else { MAX_CONNECTIONS };
-            let options = AnyPoolOptions::new().max_connections(count).test_before_acquire(!is_sqlite);
-            let options = options.after_connect(move |connection, _| {
+        let options =
+            AnyPoolOptions::new().test_before_acquire(!is_sqlite).after_connect(move |connection, _| {
                 Box::pin(async move {
                     if !setup.is_empty() {
                         connection.execute(setup).await?;
                     }
-                    if is_writer {
-                        // Otherwise each savepoint copies its pages to a temporary file.
-                        connection.execute("PRAGMA temp_store = MEMORY").await?;
-                    }
                     Ok(())
                 })
             });
+        // The address of a PostgreSQL server holds a password.
+        let name = if is_sqlite { address } else { "the PostgreSQL database" };
+        let connect = async |count| {
+            let options = options.clone().max_connections(count);
             options.connect(address).await.with_context(|| format!("{name} can't be opened"))
         };
-        let pool = Mutex::new(Arc::new(connect(false).await?));
-        let writer = if is_sqlite { Some(connect(true).await?) } else { None };
+        let pool = Mutex::new(Arc::new(connect(MAX_CONNECTIONS).await?));
+        let writer = if is_sqlite { Some(connect(1).await?) } else { None };
         let sqlite = writer.map(|writer| (writer.clone(), GroupCommit::new(writer)));
         Ok(Self(Arc::new(Connections { pool, sqlite, timeout })))
     }
@@ -152,7 +148,7 @@ impl Database {
     /// Rewrites SQLite's file, so that nothing that an earlier version deleted is left in it.
     pub(super) async fn vacuum(&self) -> Result<()> {
         if let Some((writer, _)) = &self.0.sqlite {
-            writer.execute("PRAGMA temp_store = FILE; VACUUM; PRAGMA temp_store = MEMORY").await?;
+            writer.execute("VACUUM").await?;
         }
         self.checkpoint().await.map(drop)
     }
@@ -224,11 +220,7 @@ impl Database {
     /// Begins a transaction without a time limit, for migrations and restores.
     pub(super) async fn begin(&self) -> Result<Transaction<'static, Any>> {
         match &self.0.sqlite {
-            Some((writer, _)) => {
-                // It may sort a whole table.
-                writer.execute("PRAGMA temp_store = FILE").await?;
-                writer.begin_with(Cow::Borrowed(IMMEDIATELY)).await
-            }
+            Some((writer, _)) => writer.begin_with(Cow::Borrowed(IMMEDIATELY)).await,
             None => self.pool().begin().await,
         }
     }
