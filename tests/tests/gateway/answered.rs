@@ -24,7 +24,7 @@ fn mail() -> String {
          MIME-Version: 1.0\r\nContent-Type: multipart/mixed; boundary=B\r\n\r\n--B\r\nContent-Type: text/plain\r\n\r\nThe lease ends.\r\n\
          --B\r\nContent-Type: application/pdf\r\nContent-Disposition: attachment; filename=lease.pdf\r\nContent-Transfer-Encoding: base64\r\n\r\n\
          {}--B\r\nContent-Type: text/csv\r\nContent-Disposition: attachment; filename*=UTF-8''Z%C3%A4hler.csv\r\n\r\n1;2\r\n--B--\r\n",
-        "TWlldHZlcnRyYWcK\r\n".repeat(10_000)
+        "TWlldHZlcnRyYWcK\r\n".repeat(20_000)
     )
 }
 
@@ -50,7 +50,7 @@ async fn each_recipients_answer_reaches_the_sender() {
         page.contains("The lease ends.") && page.contains("lease.pdf") && page.contains("Zähler.csv"),
         "{page}"
     );
-    assert_eq!(bea.download("/mail/files/1").await, b"Mietvertrag\n".repeat(10_000));
+    assert_eq!(bea.download("/mail/files/1").await, b"Mietvertrag\n".repeat(20_000));
 
     let ben = Browser::visit(&site, DECLINES).await;
     let code = ben.code(&site, DECLINES).await;

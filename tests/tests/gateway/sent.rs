@@ -10,7 +10,7 @@ use super::site::Site;
 
 /// With an attachment, and a blind copy that nobody is to know of.
 fn mail() -> String {
-    let attachment = "TWlldHZlcnRyYWcK\r\n".repeat(10_000);
+    let attachment = "TWlldHZlcnRyYWcK\r\n".repeat(20_000);
     format!(
         "From: Anna <anna@example.org>\r\nTo: ben@example.net, {FULL}\r\nBcc: bea@example.com\r\nSubject: Lease\r\n\
          Message-ID: <lease@example.org>\r\nMIME-Version: 1.0\r\nContent-Type: multipart/mixed; boundary=B\r\n\r\n--B\r\n\r\n\

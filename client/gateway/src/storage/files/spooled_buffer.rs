@@ -42,6 +42,10 @@ impl fmt::Debug for Lazy {
 }
 
 impl SpooledBuffer {
+    /// A size that needs a file.
+    #[cfg(test)]
+    pub(crate) const ON_DISK: usize = MOST + 30_000;
+
     /// An empty buffer.
     pub const fn new() -> Self {
         Self(Place::Memory(Cursor::new(Vec::new())))

@@ -13,6 +13,7 @@ use super::features::mail;
 use super::{ApiResponse, Site};
 use crate::delivery::certify_mail::room_for_files;
 use crate::model::{Stage, sealed_file};
+use crate::storage::files::SpooledBuffer;
 use crate::testing::stored_file;
 
 fn content(size: usize) -> Vec<u8> {
@@ -122,7 +123,7 @@ async fn quota_limits_stored_mails_on_postgresql() {
 async fn broken_submissions_leave_nothing() {
     let site = Site::new().await;
     let (store, headers) = (&site.gateway.store, [("content-type", "multipart/form-data; boundary=b")]);
-    let start = form("b", json!({}), &content(300_000))[..200_000].to_vec();
+    let start = form("b", json!({}), &content(2 * SpooledBuffer::ON_DISK))[..SpooledBuffer::ON_DISK].to_vec();
     let broken = futures::stream::iter([Ok(start.clone()), Err(std::io::Error::other("reset"))]);
     for body in [Body::from(start), Body::from_stream(broken)] {
         assert_eq!(site.ask(Method::POST, "/v1/mails", &headers, body).await.status, 400);

@@ -7,6 +7,7 @@ use futures::{StreamExt as _, stream};
 use super::site::{ANNA, CLERK, LETTER, MAX_BYTES, MULTIPART, Site, address, multipart};
 use crate::admin::backup;
 use crate::model::AddressOrDomain;
+use crate::storage::files::SpooledBuffer;
 use crate::storage::store::personal_data_erasure::PersonalData;
 use crate::testing::{files_with, postgres};
 
@@ -50,8 +51,10 @@ async fn a_broken_upload_leaves_only_the_text() {
     let site = Site::new().await;
     let anna = site.user(ANNA).await;
     for end in [Err(io::ErrorKind::ConnectionReset.into()), Ok(String::new())] {
-        let (draft, body) =
-            (anna.get("/new").await.path, Body::from_stream(stream::iter([start(200_000), end])));
+        let (draft, body) = (
+            anna.get("/new").await.path,
+            Body::from_stream(stream::iter([start(SpooledBuffer::ON_DISK), end])),
+        );
         anna.request("POST", &draft, &[MULTIPART], body).await.expect(400, "not completed");
         assert!(!anna.get(&draft).await.expect(200, "The lease ends.").text.contains("big.bin"));
     }

@@ -2,12 +2,13 @@
 
 use super::site::{ANNA, BEN, CLERK, MAX_BYTES, Site};
 use crate::model::{Outage, Stage, Task, TaskOutcome, TimelineEventKind};
+use crate::storage::files::SpooledBuffer;
 use crate::testing::submit;
 
 #[tokio::test]
 async fn a_letter_is_sent_again_with_everything() {
     let site = Site::new().await;
-    let (anna, content) = (site.user(ANNA).await, "Zeile ä\n".repeat(20_000));
+    let (anna, content) = (site.user(ANNA).await, "Zeile ä\n".repeat(SpooledBuffer::ON_DISK / 9));
     let day = &fairpost::now().plus(fairpost::Span::from_seconds(2 * 86_400)).to_string()[..10];
     let fields = [
         ("text", "Grüße,\r\n\r\n  <b>Anna"),
