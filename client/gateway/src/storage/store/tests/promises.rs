@@ -307,8 +307,8 @@ async fn reports_are_kept_once_and_limited(gateways: &Gateways) {
     }
     let id = DeliveryReport::AutoReply.id(Some(&[3]));
     assert_eq!(store.report("1", &id).await.unwrap(), Some((DeliveryReport::AutoReply, Some(vec![3]))));
-    // A notification and a webhook task for each report.
-    assert_eq!(gateways.due(fairpost::now()).await.len(), 2 * 21);
+    // A notification for each report, and no webhook to call.
+    assert_eq!(gateways.due(fairpost::now()).await.len(), 21);
 }
 
 /// The tests, each on an SQLite database of its own, and all of them on PostgreSQL.
