@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use anyhow::Context as _;
+use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, Command};
 
 use super::GATEWAY;
@@ -48,9 +49,19 @@ pub(super) struct Ports {
     pub(super) mailboxes: SocketAddr,
 }
 
-/// A running Postfix. It is killed when this is dropped, and its processes end with it.
+/// A running Postfix. All of its processes are killed when this is dropped.
 pub(super) struct Postfix {
-    _master: Child,
+    master: Child,
+}
+
+impl Drop for Postfix {
+    fn drop(&mut self) {
+        // A busy or starting smtpd would outlive the master, and keep listening. The master leads their process group.
+        if let Some(group) = self.master.id().and_then(|id| Pid::from_raw(id.try_into().ok()?)) {
+            let _ = self.master.start_kill();
+            let _ = kill_process_group(group, Signal::KILL);
+        }
+    }
 }
 
 /// Why Postfix can't be run.
@@ -82,9 +93,9 @@ impl Postfix {
         let master = PathBuf::from(programs.trim()).join("master");
         let mut command = Command::new(&master);
         command.arg("-c").arg(folder).arg("-s");
-        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).kill_on_drop(true);
+        command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
         let master = command.spawn().with_context(|| master.display().to_string())?;
-        Ok(Self { _master: master })
+        Ok(Self { master })
     }
 }
 
@@ -134,4 +145,34 @@ fn master(ports: Ports) -> String {
     let kept = kept.replace("certified.example.org", GATEWAY);
     let kept = kept.replace("smtpd_milters=inet:127.0.0.1:8891", "smtpd_milters=");
     format!("{}\n{kept}\n", SERVICES.trim_start())
+}
+
+#[cfg(test)]
+mod system {
+    use std::time::Duration;
+
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+    use tokio::net::TcpStream;
+
+    use super::super::{free_ports, here};
+    use super::Postfix;
+
+    #[tokio::test]
+    async fn no_smtpd_outlives_the_demo() {
+        let (folder, mailboxes) = (tempfile::tempdir().unwrap(), here().await.unwrap());
+        let ports = free_ports(mailboxes.local_addr().unwrap()).await.unwrap().postfix;
+        let mut postfix = Postfix::start(&folder.path().join("postfix"), ports).await.unwrap();
+        let mut session = loop {
+            if let Ok(stream) = TcpStream::connect(ports.back).await {
+                break BufReader::new(stream).lines();
+            }
+            assert_eq!(postfix.master.try_wait().unwrap(), None);
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        };
+        assert!(session.next_line().await.unwrap().unwrap().starts_with("220 "));
+
+        drop(postfix);
+        let _ = session.get_mut().write_all(b"NOOP\r\n").await;
+        assert_eq!(session.next_line().await.ok().flatten(), None);
+    }
 }
