@@ -4,7 +4,7 @@ use fairpost_fixtures::vectors::{World, after, world};
 use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Timestamp};
-use fairpost_proto::proof_of_posting::{PostingConfirmation, PostingProof};
+use fairpost_proto::proof_of_posting::{self, Error, PostingConfirmation, PostingProof};
 use serde_json::json;
 
 use super::envelope::Envelope;
@@ -126,4 +126,19 @@ fn postings_are_proved_as_in_the_vectors() {
         assert!(PostingProof::is(&found));
         same(vector, "time", proof.verify(&world.trust).map_err(show)?.time)
     });
+}
+
+#[test]
+fn a_cached_posting_vouches_for_nothing_else() {
+    let world = world();
+    let check = |nro, posting| proof_of_posting::check(world.trust.view(), nro, posting);
+    let genuine = posting(world, 0, 5, |_| {});
+    let forged = Signed::sign(*genuine.payload(), *genuine.signer(), &world.members[1]);
+    let nro = genuine.payload().nro;
+    // The second round meets whatever the first has cached.
+    for _ in 0..2 {
+        check(nro, &genuine).unwrap();
+        assert!(matches!(check(nro, &forged), Err(Error::Cose(_))));
+        assert!(matches!(check(Digest::of(b"another mail"), &genuine), Err(Error::Other { .. })));
+    }
 }
