@@ -60,7 +60,7 @@ use super::safety_rules::{MerkleTreeHead, PriorSignatures};
 use super::vote_tally::{self, CountedVote, Tally, VoteBitmap};
 use crate::host::background_work::BackgroundThrottle;
 use crate::keys::{self, KeyShareProvider};
-use crate::ledger::{AppliedEntryRecord, read_time};
+use crate::ledger::{AppliedEntryRecord, read_field_count, read_time};
 use crate::store::stored_votes::{
     ACKNOWLEDGEMENTS, CERTIFICATES, HANDED, HANDED_EVIDENCE, MalformedVoteRecord, certificate_key,
     parse_acknowledgements, parse_votes, round_key,
@@ -460,15 +460,7 @@ impl Store {
     pub fn chosen(&self, block: &AppliedEntryRecord) -> Result<Option<PersistedVoteBatch>, Error> {
         let Some(bytes) = self.database.get(BALLOTS, block.sequence.to_be_bytes())? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
-        let named = match reader.array("a batch of votes", 4)? {
-            3 => false,
-            4 => true,
-            found => {
-                return Err(
-                    cbor::Error::Length { what: "a batch of votes", expected: "3 or 4", found }.into()
-                );
-            }
-        };
+        let named = read_field_count(&mut reader, "a batch of votes", 3..=4)? == 4;
         let number = reader.uint()?;
         let leaves = VoteBitmap::parse(reader.bytes()?, block.leaves.len());
         let ballot = Digest::new(reader.bytes32("the Merkle root of a batch of votes")?);
@@ -481,7 +473,7 @@ impl Store {
     pub fn chose(&self, sequence: u64) -> Result<Option<bool>, Error> {
         let Some(bytes) = self.database.get(BALLOTS, sequence.to_be_bytes())? else { return Ok(None) };
         let mut reader = Reader::new(&bytes);
-        reader.array("a batch of votes", 4)?;
+        read_field_count(&mut reader, "a batch of votes", 3..=4)?;
         let _number = reader.uint()?;
         Ok(Some(reader.bytes()?.iter().any(|byte| *byte != 0)))
     }

@@ -22,7 +22,7 @@ use fairpost_proto::cose;
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, ExchangeId, Verdict};
 
-use crate::ledger::{DecidedMailRecord, Error, RecordedMailOutcome, read_place, read_time};
+use crate::ledger::{DecidedMailRecord, Error, RecordedMailOutcome, read_field_count, read_place, read_time};
 
 /// No message has more parts than bytes. Older records may have a part for every few bytes; current ones have far
 /// fewer, because of [`SHORTEST`].
@@ -102,10 +102,15 @@ fn split(message: &[u8]) -> Option<(&[u8], &[u8], &[u8])> {
     None
 }
 
+/// Reads a record's length, which tells whether its messages were dropped.
+fn read_is_dropped(reader: &mut Reader<'_>) -> Result<bool, Error> {
+    Ok(read_field_count(reader, "a mail's record", 7..=8)? == 8)
+}
+
 /// Decodes only the outcome from an exchange's record, without its evidence.
 pub(super) fn standing(exchange: ExchangeId, record: &[u8]) -> Result<RecordedMailOutcome, Error> {
     let mut reader = Reader::new(record);
-    let _parts = reader.array("a mail's record", 8)?;
+    read_is_dropped(&mut reader)?;
     let (round, verdict, _time, sequence, place) = read_head(&mut reader)?;
     Ok(RecordedMailOutcome { exchange, verdict, sequence, place, round })
 }
@@ -117,10 +122,10 @@ pub(super) fn unpack<E: From<Error>>(
     certificate: &mut dyn FnMut(&Digest) -> Result<Vec<u8>, E>,
 ) -> Result<DecidedMailRecord, E> {
     let mut reader = Reader::new(record);
-    let count = reader.array("a mail's record", 8).map_err(Error::from)?;
+    let is_dropped = read_is_dropped(&mut reader)?;
     let head = read_head(&mut reader).map_err(Error::from)?;
     let (round, verdict, time, sequence, place) = head;
-    let exchange = if count == 8 {
+    let exchange = if is_dropped {
         let (nro, evidence, dropped) = read_dropped(&mut reader).map_err(Error::from)?;
         let leaf = Leaf { exchange: id, round, verdict, time, nro, evidence };
         DecidedMailRecord { leaf, sequence, place, nro: Vec::new(), evidence: None, dropped: Some(dropped) }
@@ -138,7 +143,7 @@ pub(super) fn unpack<E: From<Error>>(
 /// Calls `found` with the digest of each certificate that was taken out of a record.
 pub(super) fn certificates(record: &[u8], found: &mut dyn FnMut(&Digest)) -> Result<(), Error> {
     let mut reader = Reader::new(record);
-    if reader.array("a mail's record", 8)? == 8 {
+    if read_is_dropped(&mut reader)? {
         return Ok(());
     }
     read_head(&mut reader)?;
@@ -268,6 +273,16 @@ mod tests {
         let record = writer.bytes(&[]).null().finish();
         let mut find = |_: &Digest| Ok::<_, Error>(EMPTY.to_vec());
         assert_eq!(unpack(exchange.leaf.exchange, &record, &mut find).unwrap(), exchange);
+    }
+
+    #[test]
+    fn a_record_with_too_few_fields_is_damaged() {
+        let exchange = exchange(b"nro".to_vec(), None);
+        let (id, mut record) = (exchange.leaf.exchange, pack(&exchange).record);
+        record[0] -= 1;
+        assert!(standing(id, &record).is_err());
+        assert!(unpack(id, &record, &mut |_| Ok::<_, Error>(Vec::new())).is_err());
+        assert!(certificates(&record, &mut |_| {}).is_err());
     }
 
     fn message() -> impl Strategy<Value = Vec<u8>> {

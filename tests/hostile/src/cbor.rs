@@ -4,6 +4,8 @@
 
 /// More levels than any format here has.
 const MAX_DEPTH: usize = 24;
+/// How many items [`understated`] looks at, since each costs a copy of the input.
+const MAX_SWEPT: usize = 256;
 
 /// A CBOR data item.
 #[derive(Clone, Debug)]
@@ -97,6 +99,20 @@ fn parse_list(bytes: &[u8], depth: usize) -> Option<Node> {
 /// Parses `bytes`, if they are exactly one array, map or tag.
 pub(crate) fn parse(bytes: &[u8]) -> Option<Node> {
     parse_list(bytes, 0)
+}
+
+/// Returns copies of `bytes` in which one array or map declares an entry less than it has. Decoders with optional fields
+/// tend to overlook that, and random mutations seldom produce it alone.
+pub(crate) fn understated(bytes: &[u8]) -> Vec<Vec<u8>> {
+    let Some(tree) = parse(bytes) else { return Vec::new() };
+    let understate = |place| {
+        let mut tree = tree.clone();
+        let node = tree.nth(place)?;
+        let Node::List { major: 4 | 5, value, .. } = *node else { return None };
+        node.apply(&Edit::Value(value.checked_sub(1)?));
+        Some(tree.to_bytes())
+    };
+    (0..tree.count().min(MAX_SWEPT)).filter_map(understate).collect()
 }
 
 fn head(major: u8, value: u64, out: &mut Vec<u8>) {

@@ -10,7 +10,7 @@
 //!
 //! 1. its **corpus**: the files in `tests/corpus/NAME`. Files whose names begin with `valid` must be accepted, and
 //!    those with `refused` must be rejected. Every other file is a regression input, named after its bug;
-//! 2. its **seeds**, which must be accepted;
+//! 2. its **seeds**, which must be accepted, and copies of them that understate the length of a CBOR list;
 //! 3. **mutations** of the seeds and the corpus ([`plan`]): byte edits, CBOR edits with corrected outer lengths, text
 //!    edits, keywords, and splices of two seeds. A failing input is shrunk and saved in the corpus;
 //! 4. **large inputs** ([`growth`]): 1 MiB, and a tenth of that.
@@ -122,6 +122,11 @@ impl Effort {
                     return Err(format!("{}: seed {place} is refused: {error}", target.name()));
                 }
                 Err(fault) => return Err(format!("{}: seed {place}: {fault}", target.name())),
+            }
+            for bytes in cbor::understated(seed) {
+                target.check(&bytes).map_err(|fault| {
+                    format!("{}: seed {place} with a wrong length: {fault}", target.name())
+                })?;
             }
         }
         let seeds: Vec<&[u8]> =

@@ -54,6 +54,16 @@ fn a_panic_behind_an_outer_length_is_found_and_shrunk() {
 }
 
 #[test]
+fn an_ignored_length_is_found_without_luck() {
+    let target = Target::one_encoding("rules-length", |bytes| match bytes {
+        [0x81, 0x80..=0x82, 1, 2] => Ok(vec![0x81, 0x82, 1, 2]),
+        _ => Err("at 0"),
+    });
+    let fault = Effort { cases: 0, ..EFFORT }.spend(&target.seed([0x81, 0x82, 1, 2])).unwrap_err();
+    assert!(fault.contains("with a wrong length: taken"), "{fault}");
+}
+
+#[test]
 fn a_panic_behind_a_keyword_is_found() {
     let target = Target::lenient("rules-keyword", |bytes| assert!(bytes != b"<second>", "keyword"));
     let fault = fault(target.seed(*b"<>").dictionary(b"first|second"));

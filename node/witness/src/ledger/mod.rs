@@ -42,7 +42,9 @@ pub use apply::{
     apply, apply_in_parts,
 };
 pub use decide::{CommandDecision, decide};
-pub use record::{AppliedEntryRecord, DecidedMailRecord, Error, LedgerState, read_place, read_time};
+pub use record::{
+    AppliedEntryRecord, DecidedMailRecord, Error, LedgerState, read_field_count, read_place, read_time,
+};
 pub(crate) use revocation_check::chains;
 pub use revocation_check::revoked;
 pub use snapshot_rebuild::{

@@ -3,6 +3,8 @@
 //! Records are deterministic CBOR, like everything that Fairpost writes. Disks can corrupt them, so a record that does
 //! not parse is an [`Error`], never a panic.
 
+use std::ops::RangeInclusive;
+
 use fairpost_proto::cbor::{self, Reader, Writer};
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log_leaf::Leaf;
@@ -97,7 +99,7 @@ impl LedgerState {
 
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
-        let parts = reader.array("the ledger's state", 7)?;
+        let parts = read_field_count(&mut reader, "the ledger's state", 6..=7)?;
         let sequence = reader.uint()?;
         let head = Digest::new(reader.bytes32("the last entry header's digest")?);
         let history = Digest::new(reader.bytes32("the digest of the ledger's history")?);
@@ -192,7 +194,7 @@ impl AppliedEntryRecord {
 
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let mut reader = Reader::new(bytes);
-        let parts = reader.array("a ledger block", 10)?;
+        let parts = read_field_count(&mut reader, "a ledger block", 8..=10)?;
         let (sequence, index) = (reader.uint()?, reader.uint()?);
         let time = read_time(&mut reader)?;
         let log_size = reader.uint()?;
@@ -202,7 +204,8 @@ impl AppliedEntryRecord {
             reader.array("the block's Merkle leaves", fairpost_proto::log_entry::MAX_COMMANDS as u64)?;
         let leaves = (0..count).map(|_| Leaf::parse(reader.bytes()?)).collect::<Result<_, _>>()?;
         let history = Digest::new(reader.bytes32("the block's history digest")?);
-        let has_raised = parts > 8 && !reader.null();
+        // Null only keeps the place before revocations.
+        let has_raised = parts == 9 || (parts > 9 && !reader.null());
         let raised = read_raised(&mut reader, has_raised)?;
         let mut revocations = Vec::new();
         if parts > 9 {
@@ -287,6 +290,18 @@ impl DecidedMailRecord {
     /// Removes the signed messages, and records when.
     pub fn drop_bytes(self, now: Timestamp) -> Self {
         Self { nro: Vec::new(), evidence: None, dropped: Some(now), ..self }
+    }
+}
+
+/// Reads the array head of a record that has optional fields.
+pub fn read_field_count(
+    reader: &mut Reader<'_>,
+    what: &'static str,
+    allowed: RangeInclusive<u64>,
+) -> Result<u64, cbor::Error> {
+    match reader.array(what, *allowed.end())? {
+        found if allowed.contains(&found) => Ok(found),
+        found => Err(cbor::Error::Length { what, expected: "more items", found }),
     }
 }
 
