@@ -14,6 +14,7 @@
 use crate::crypto::cose::{self, Payload, Signed};
 use crate::encoding::cbor::{self, Map, Reader, Writer};
 use crate::encoding::cbor_fields;
+use crate::encoding::escaped_excerpt;
 use crate::encoding::ids::{ClusterId, Digest, KeyId, Timestamp, Verdict};
 use crate::encoding::quorum::Quorum;
 
@@ -241,7 +242,7 @@ impl Command {
                 None => Self::Revoke(nro),
                 Some(found) => {
                     let (what, expected) = ("what follows operators' approvals", "null");
-                    return Err(cbor::Error::Value { what, expected, found: hex::encode(found) });
+                    return Err(cbor::Error::Value { what, expected, found: escaped_excerpt::hex(found) });
                 }
             },
             Some(verdict) => {

@@ -12,6 +12,11 @@ pub(crate) fn bytes(bytes: &[u8]) -> String {
     text(&String::from_utf8_lossy(start))
 }
 
+/// The beginning of some bytes, in hexadecimal.
+pub(crate) fn hex(bytes: &[u8]) -> String {
+    hex::encode(bytes.get(..LENGTH / 2).unwrap_or(bytes))
+}
+
 /// The beginning of a text.
 pub(crate) fn text(text: &str) -> String {
     text.chars().take(LENGTH).collect()
@@ -60,6 +65,7 @@ mod tests {
         assert_eq!(text(&"ä".repeat(1000)).chars().count(), LENGTH);
         assert_eq!(plain("\x1b[2J\0ä"), "\u{FFFD}[2J\u{FFFD}ä");
         assert_eq!(bytes(&[b'a'; 1000]).len(), LENGTH);
+        assert_eq!((hex(&[1, 255]).as_str(), hex(&[0; 1000]).len()), ("01ff", LENGTH));
         let many: Vec<String> = (0..9).map(|number| number.to_string()).collect();
         assert_eq!(list(&many), ["0", "1", "2", "3", "and 5 more"]);
         assert_eq!(list(&many[..4]), ["0", "1", "2", "3"]);

@@ -202,5 +202,6 @@ fn addresses(fields: &CertificateFields<'_>) -> Result<Vec<String>, der::Error> 
 
 /// An OBJECT IDENTIFIER in dots, if its parts are not too large for that.
 fn oid_text(oid: &[u8]) -> String {
-    ObjectIdentifier::from_bytes(oid).map_or_else(|_| format!("#{}", hex::encode(oid)), |oid| oid.to_string())
+    ObjectIdentifier::from_bytes(oid)
+        .map_or_else(|_| format!("#{}", escaped_excerpt::hex(oid)), |oid| oid.to_string())
 }

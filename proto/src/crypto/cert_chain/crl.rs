@@ -9,6 +9,7 @@ use x509_cert::spki::ObjectIdentifier;
 use super::der::{self, INTEGER, Reader, SEQUENCE, sequence};
 use super::fields::{CertificateFields, Extension, KEY_USAGE, bits};
 use super::{Anchor, names, signature};
+use crate::encoding::escaped_excerpt;
 
 /// cRLReason (RFC 5280 §5.3.1), as the content of an OBJECT IDENTIFIER, and the others likewise.
 const REASON: &[u8] = &[0x55, 0x1d, 21];
@@ -184,7 +185,7 @@ fn check(extensions: &[Extension<'_>], is_known: impl Fn(&Extension<'_>) -> bool
     unknown.map_or(Ok(()), |extension| {
         let oid = ObjectIdentifier::from_bytes(extension.oid);
         Err(CrlError::Extension {
-            oid: oid.map_or_else(|_| hex::encode(extension.oid), |oid| oid.to_string()),
+            oid: oid.map_or_else(|_| escaped_excerpt::hex(extension.oid), |oid| oid.to_string()),
         })
     })
 }
