@@ -41,6 +41,7 @@ const RECORDS: &[&str] = &[
     "the verdict",
     "the frontier",
     "Merkle tree of",
+    "feature level",
 ];
 
 /// A ledger in which each verdict has come about.

@@ -139,8 +139,15 @@ fn a_snapshots_stream() {
 
 #[test]
 fn what_the_guard_lets_through() {
-    let places =
-        &["entry", "the term", "in the name of node", "acts as leader", "requests votes", "the membership"];
+    let places = &[
+        "entry",
+        "the term",
+        "in the name of node",
+        "acts as leader",
+        "requests votes",
+        "the membership",
+        "log ID",
+    ];
     let append = |bytes: &[u8]| -> Result<(), String> {
         let read: AppendRequest =
             message::decode(bytes.to_vec().into()).map_err(|error| error.to_string())?;
