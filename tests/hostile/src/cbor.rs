@@ -102,7 +102,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Option<Node> {
 }
 
 /// Returns copies of `bytes` in which one array or map declares an entry less than it has. Decoders with optional
-/// fields tend to overlook that, and random mutations seldom produce it alone.
+/// fields tend to overlook that, and random mutations rarely produce it alone.
 pub(crate) fn understated(bytes: &[u8]) -> Vec<Vec<u8>> {
     let Some(tree) = parse(bytes) else { return Vec::new() };
     let understate = |place| {
