@@ -1,5 +1,5 @@
 //! Tests that the pages and headings still exist to which the alerts, dashboards, systemd units and messages of
-//! releases 8b220a6, 2a01ecd, a84b2e03 and 704580e7 link, and the files that their manuals' commands name.
+//! releases 8b220a6, 2a01ecd, a84b2e03, 704580e7 and 822a0e89 link, and the files that their manuals' commands name.
 
 use crate::page::anchor;
 use crate::pages::read;
@@ -7,18 +7,19 @@ use crate::pages::read;
 /// Anchors in `docs/incidents.md`.
 const ANCHORS: &str = "\
     a-compromised-server a-dead-server a-full-disk a-lost-share a-stalled-change a-wrong-clock another-view \
-    ended-certificates fairpostbadshares fairpostcertificateexpiry fairpostclockskew fairpostdamagefound \
-    fairpostdatadamaged fairpostdiskfilling fairpostdiskfull fairpostdiskfullsoon fairpostepochhalfended \
-    fairpostepochnotretired fairpostequivocation fairpostexchangesstuck fairpostforks \
-    fairpostgatewayauthorityexpiry fairpostgatewayclusterslow fairpostgatewaycodeswrong \
-    fairpostgatewaydeferred fairpostgatewaydown fairpostgatewayfactorservicefails fairpostgatewaymissing \
-    fairpostgatewayrelayrefuses fairpostgatewaysealexpiry fairpostgatewaysealfails fairpostgatewaytasksfail \
-    fairpostgatewaytasksoverdue fairpostgatewayunhealthy fairposthistoryatrisk fairpostleaderchanges \
-    fairpostlinkdown fairpostmemberblamed fairpostmemberdown fairpostnewera fairpostnextserverfails \
-    fairpostnoleader fairpostnotready fairpostoverloaded fairpostproofsmissing fairpostquorummarginzero \
-    fairpostrejectedspike fairpostrestarts fairpostscruboverdue fairpostsharebackupstale fairpostshareclosed \
-    fairpostsharenoterased fairpostshareusedup fairpostslowfsync fairpostslowrelease fairpostsnapshotfork \
-    lost-history \
+    ended-certificates fairpostbackupoverdue fairpostbadshares fairpostcertificateexpiry fairpostclockskew \
+    fairpostdamagefound fairpostdatadamaged fairpostdiskfilling fairpostdiskfull fairpostdiskfullsoon \
+    fairpostepochhalfended fairpostepochnotretired fairpostepochproblem fairpostequivocation \
+    fairpostexchangesstuck fairpostforks fairpostgatewayauthorityexpiry fairpostgatewayclusterslow \
+    fairpostgatewaycodeswrong fairpostgatewaydeferred fairpostgatewaydown fairpostgatewayfactorservicefails \
+    fairpostgatewaymissing fairpostgatewayrelayrefuses fairpostgatewaysealexpiry fairpostgatewaysealfails \
+    fairpostgatewayservererrors fairpostgatewayservicedown fairpostgatewaytasksfail \
+    fairpostgatewaytasksoverdue fairpostgatewaytasksstuck fairpostgatewayunhealthy fairposthistoryatrisk \
+    fairpostleaderchanges fairpostlinkdown fairpostmemberblamed fairpostmemberdown fairpostnewera \
+    fairpostnextserverfails fairpostnoleader fairpostnotready fairpostoverloaded fairpostproofslost \
+    fairpostproofsmissing fairpostquorummarginzero fairpostrejectedspike fairpostrestarts \
+    fairpostscruboverdue fairpostsharebackupstale fairpostshareclosed fairpostsharenoterased \
+    fairpostshareusedup fairpostslowfsync fairpostslowrelease fairpostsnapshotfork lost-history \
 ";
 const PAGES: &str = "gateway gateway-configuration metrics operating operators/day-2 runbooks";
 /// Release 8b220a6 had a page for each of these.
