@@ -14,8 +14,10 @@ pub const OLDEST: &str = "8b220a6";
 pub const RELEASED_WITH_EPOCHS: &str = "2a01ecd";
 /// The commit of version 0.2.0, which knows no confirmations.
 pub const BEFORE_CONFIRMATIONS: &str = "a84b2e0";
+/// The commit of version 0.3.0, which knows no operator IDs.
+pub const BEFORE_OPERATOR_IDS: &str = "704580e";
 /// The commit of the latest release.
-pub const LATEST: &str = "704580e";
+pub const LATEST: &str = "822a0e8";
 
 /// The directory with one version's binaries.
 #[derive(Clone, Debug, PartialEq, Eq)]
