@@ -77,9 +77,13 @@ impl Parties {
 
     /// Like [`Self::seal`], for the cluster of this trust file.
     pub fn seal_for(&self, trust: &Trust, protocol: Protocol, lifetime: Span) -> anyhow::Result<SealedMail> {
+        self.seal_with(trust, seal::Options { protocol, lifetime, now: None })
+    }
+
+    /// Like [`Self::seal_for`], with options that can also set the mail's creation time.
+    pub fn seal_with(&self, trust: &Trust, options: seal::Options) -> anyhow::Result<SealedMail> {
         let card = Card::parse(&self.recipient.card(fairpost::now())?)?;
         let mut sealed = Vec::new();
-        let options = seal::Options { protocol, lifetime, now: None };
         seal::seal(&self.sender, &card, trust, options, Cursor::new(mail()), &mut sealed)?;
         Ok(SealedMail::read(&sealed[..])?)
     }

@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use fairpost::seal;
 use fairpost_node::consensus::message::{AppendResponse, Entry, EntryPayload, LogId, Membership, TypeConfig};
 use fairpost_node::consensus::{Member, Proposal};
-use fairpost_proto::ids::{ClusterId, Digest, Span, Verdict};
+use fairpost_proto::ids::{ClusterId, Digest, Protocol, Span, Verdict};
 use fairpost_proto::log_entry::{self, EntryHeader};
 use fairpost_tests::rogue::{Leadership, LogBranch, place};
 use fairpost_tests::{Settings, eventually, mail, open};
@@ -171,14 +172,19 @@ async fn a_backdated_entry_of_an_elected_leader_gets_no_vote_and_its_exchange_is
         let stage = Stage::usurped(Settings { skew_millis: SKEW.millis(), ..Settings::default() }).await;
         let mut branch = stage.branch.clone();
         let reign = stage.rogue.elected(branch.last).await.unwrap();
-        let mut sealed = stage.seal();
         // No entry may be older than the one before it: so that one has to be old.
         let old = branch.state.time.plus(SKEW).plus(Span::from_seconds(1));
         eventually("the last entry's being old", async || (fairpost::now() > old).then_some(()))
             .await
             .unwrap();
-        let (time, commands) = (branch.state.time, [stage.receipt(&sealed)]);
+        // The mail is as old. The ledger rejects one that is newer than its entry, which leaves no vote to refuse.
+        let time = branch.state.time;
+        let options =
+            seal::Options { protocol: Protocol::Cmp2, lifetime: Span::from_seconds(3600), now: Some(time) };
+        let mut sealed = stage.people.seal_with(&stage.cluster.trust, options).unwrap();
+        let commands = [stage.receipt(&sealed)];
         let page = branch.clone().add(&stage.rogue.identity, reign.leader(), time, &commands).unwrap();
+        assert_eq!(page.block.leaves.len(), 1, "the ledger records the receipt");
         for node in &stage.honest {
             reign.show(*node, &page).await.unwrap();
         }
