@@ -311,13 +311,11 @@ async fn a_change_ends_without_its_operator() {
     // leads the change any more.
     cluster.kill(2).unwrap();
     cluster.kill(3).unwrap();
-    let from = fairpost::now().plus(Span::from_seconds(9));
-    ends_by(&cluster, &approved, &shares, from).await;
+    let from = ends_by(&cluster, &approved, &shares, fairpost::now().plus(Span::from_seconds(9))).await;
     cluster.kill(0).unwrap();
     cluster.launch(0).unwrap();
-    while fairpost::now() <= from {
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    let is_late = async || cluster.status(0).await.ok().filter(|it| it.server_time_millis > from.millis());
+    eventually("n1's return, and the start", is_late).await.unwrap();
     let hangs = ctl(3, &["status", "--dir", &cluster.path().display().to_string()]).await;
     assert!(hangs.contains("n1 has signed a reconfiguration that ends its epoch"), "{hangs}");
     assert_eq!(cluster.report().await.unwrap()["change"]["change"], approved.change().digest().to_string());
@@ -390,9 +388,16 @@ fn end_request(
 }
 
 /// Makes the first server sign that its epoch ends at `from`. No operator drives the reconfiguration any further.
-async fn ends_by(cluster: &Cluster, change: &ApprovedChange, shares: &NewShares, from: Timestamp) {
+/// Returns the start that the server has signed, which is later than `from` if the request was slow.
+async fn ends_by(
+    cluster: &Cluster,
+    change: &ApprovedChange,
+    shares: &NewShares,
+    from: Timestamp,
+) -> Timestamp {
     let request = end_request(cluster, change, shares, from);
-    EpochsClient::new(cluster.operator_channel(0).unwrap()).end_epoch(request).await.unwrap();
+    let signed = EpochsClient::new(cluster.operator_channel(0).unwrap()).end_epoch(request).await.unwrap();
+    Timestamp::from_millis(signed.into_inner().asked.unwrap().from_millis).unwrap()
 }
 
 /// Applies a change that can't end, until the command names this reason: on a slow machine it waits for others first.

@@ -262,8 +262,7 @@ async fn a_lone_signature_hangs_no_change() {
 
     // n1 signs alone. The others decide a mail that was sealed after its start, and then n4 is lost.
     (1..4).for_each(|node| cluster.kill(node).unwrap());
-    let from = fairpost::now().plus(Span::from_seconds(9));
-    ends_by(&cluster, &approved, &shares, from).await;
+    let from = ends_by(&cluster, &approved, &shares, fairpost::now().plus(Span::from_seconds(9))).await;
     cluster.kill(0).unwrap();
     (1..4).for_each(|node| cluster.launch(node).unwrap());
     until(from.plus(Span::from_seconds(1))).await;
@@ -304,7 +303,8 @@ async fn closings_keep_what_claims_have_kept() {
     let dir = cluster.path().display().to_string();
     let released = eventually("a mail that is accepted in time", async || {
         let sealed = people.seal(&cluster, Protocol::Cmp1, Span::from_seconds(15)).ok()?;
-        first.redeem(&people.recipient, &sealed).await.ok().map(|_| sealed)
+        let outcome = first.redeem(&people.recipient, &sealed).await.ok()?;
+        (outcome.verdict == Verdict::Released).then_some(sealed)
     });
     let (mut released, mut waiting) =
         (released.await.unwrap(), people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap());

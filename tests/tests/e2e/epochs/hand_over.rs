@@ -120,7 +120,8 @@ async fn races_at_the_border(level: Option<u16>) {
     let (people, first) = (Parties::new(&old).unwrap(), old.trust.clone());
     let released = eventually("a mail that is accepted in time", async || {
         let sealed = people.seal(&old, Protocol::Cmp1, Span::from_seconds(15)).ok()?;
-        client(&old, 0).redeem(&people.recipient, &sealed).await.ok().map(|_| sealed)
+        let outcome = client(&old, 0).redeem(&people.recipient, &sealed).await.ok()?;
+        (outcome.verdict == Verdict::Released).then_some(sealed)
     });
     let released = released.await.unwrap();
     let seal = || people.seal_for(&first, Protocol::Cmp1, HOUR).unwrap();

@@ -2,13 +2,13 @@
 //! or votes to different nodes.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::evidence_log_leaf::VotingRound;
 use fairpost_proto::ids::Verdict;
 use fairpost_proto::log_entry::{Command, NewRoundJustification};
-use fairpost_tests::rogue::{BranchEntry, Leadership, LogBranch};
+use fairpost_tests::rogue::{BranchEntry, Leadership, LogBranch, not_injected};
 use fairpost_tests::{Settings, eventually, rogue_cluster};
 
 use super::{Stage, told};
@@ -136,10 +136,14 @@ async fn a_vote_that_an_elected_leader_keeps_back_brings_about_no_second_token()
         let [one, other, third] = stage.honest[..] else { panic!("not four nodes") };
 
         // Two see the withdrawal in time, and the third too late to vote for it.
+        let began = Instant::now();
         let withdrawn = add(stage.withdrawal(&sealed));
         let (first, next) = tokio::join!(reign.show(one, &withdrawn), reign.show(other, &withdrawn));
         first.and(next).unwrap();
         stage.decided(&[one, other], withdrawn.block.sequence).await;
+        if began.elapsed() >= Duration::from_millis(SKEW) {
+            not_injected("the first two may have seen the withdrawal too late as well").await;
+        }
         tokio::time::sleep(Duration::from_millis(SKEW)).await;
         reign.show(third, &withdrawn).await.unwrap();
 
