@@ -140,6 +140,13 @@ impl Cluster {
 
     /// Starts a new server on this machine, which waits for the change that adds it. Returns the path of its card.
     pub async fn recruit(&mut self, name: &str) -> anyhow::Result<PathBuf> {
+        let card = self.prepare_recruit(name).await?;
+        self.launch(self.nodes.len() - 1)?;
+        Ok(card)
+    }
+
+    /// Like [`Self::recruit`], without starting the server.
+    pub async fn prepare_recruit(&mut self, name: &str) -> anyhow::Result<PathBuf> {
         let (dir, port) =
             (self.path().join(name), self._ports.local_addr()?.port() + self.nodes.len() as u16 + 1);
         let (shown, address) = (dir.display().to_string(), format!("127.0.0.1:{port}"));
@@ -156,7 +163,6 @@ impl Cluster {
             under: vec![],
             environment: vec![],
         });
-        self.launch(self.nodes.len() - 1)?;
         Ok(dir.join("node.card"))
     }
 

@@ -7,9 +7,9 @@ mod files;
 mod judge;
 mod plan;
 mod procedures;
+mod slips;
 
 use std::fs;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -41,21 +41,29 @@ fn length() -> anyhow::Result<Duration> {
 }
 
 scenario!(no_accident_loses_a_proof, length().unwrap() + LIMIT + super::AROUND, async {
-    let (length, began, mut failed) = (length()?, Instant::now(), Vec::new());
-    let first = number(SEED)?.unwrap_or_else(|| if length.is_zero() { short_seed() } else { rand::random() });
-    for seed in (0..).map(|round| first.wrapping_add(round)) {
-        let (plan, start) = (Plan::draw(seed), Instant::now());
+    Box::pin(each_seed(short_seed(), async |seed| {
+        let plan = Plan::draw(seed);
         eprintln!("{SEED}={seed}: {plan:?}");
         let mut site = Box::pin(Site::start(plan, seed)).await?;
-        match tokio::time::timeout(LIMIT, Box::pin(site.run())).await.context("it hangs").flatten() {
-            Ok(end) => {
-                eprintln!("  passed in {} s: {end}", start.elapsed().as_secs());
-                if end != "fine" {
-                    eprintln!("  the logs are in {}", site.keep_logs(seed)?.display());
-                }
-            }
+        let end = tokio::time::timeout(LIMIT, Box::pin(site.run())).await.context("it hangs").flatten();
+        if !end.as_ref().is_ok_and(|end| end == "fine") {
+            keep_logs(&format!("accidents-{seed}"), &site.transcript, site.lost.as_ref(), &site.cluster)?;
+        }
+        end
+    }))
+    .await
+});
+
+/// Runs the seeds that the environment asks for, or else `short`. `run` returns how its cluster has ended.
+async fn each_seed(short: u64, run: impl AsyncFn(u64) -> anyhow::Result<String>) -> anyhow::Result<()> {
+    let (length, began, mut failed) = (length()?, Instant::now(), Vec::new());
+    let first = number(SEED)?.unwrap_or_else(|| if length.is_zero() { short } else { rand::random() });
+    for seed in (0..).map(|round| first.wrapping_add(round)) {
+        let start = Instant::now();
+        match run(seed).await {
+            Ok(end) => eprintln!("  {seed} passed in {} s: {end}", start.elapsed().as_secs()),
             Err(error) => {
-                eprintln!("  FAILED: {error:#}\n  the logs are in {}", site.keep_logs(seed)?.display());
+                eprintln!("  {seed} FAILED: {error:#}");
                 failed.push(seed);
             }
         }
@@ -65,7 +73,20 @@ scenario!(no_accident_loses_a_proof, length().unwrap() + LIMIT + super::AROUND, 
     }
     ensure!(failed.is_empty(), "replay with {SEED} set to one of {failed:?}, and without {SECONDS}");
     Ok(())
-});
+}
+
+fn keep_logs(name: &str, transcript: &str, lost: Option<&Cluster>, cluster: &Cluster) -> anyhow::Result<()> {
+    let folder = kept().join(name);
+    fs::create_dir_all(&folder)?;
+    fs::write(folder.join("commands.txt"), transcript)?;
+    for (age, cluster) in lost.map(|lost| ("old-", lost)).into_iter().chain([("", cluster)]) {
+        for (index, node) in cluster.nodes.iter().enumerate() {
+            fs::write(folder.join(format!("{age}{}.log", node.name)), cluster.log(index))?;
+        }
+    }
+    eprintln!("  the logs are in {}", folder.display());
+    Ok(())
+}
 
 struct Site {
     plan: Plan,
@@ -265,17 +286,5 @@ impl Site {
         let operation = |id| if self.book.knows_verdict(id) { "withdraw" } else { "redeem" };
         let asked = join_all(all.into_iter().map(|id| self.ask(id, operation(id), deadline))).await;
         asked.into_iter().try_for_each(|answer| answer.map(drop))
-    }
-
-    fn keep_logs(&self, seed: u64) -> anyhow::Result<PathBuf> {
-        let folder = kept().join(format!("accidents-{seed}"));
-        fs::create_dir_all(&folder)?;
-        fs::write(folder.join("commands.txt"), &self.transcript)?;
-        for (age, cluster) in self.lost.iter().map(|lost| ("old-", lost)).chain([("", &self.cluster)]) {
-            for (index, node) in cluster.nodes.iter().enumerate() {
-                fs::write(folder.join(format!("{age}{}.log", node.name)), cluster.log(index))?;
-            }
-        }
-        Ok(folder)
     }
 }

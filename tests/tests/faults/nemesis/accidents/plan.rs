@@ -60,7 +60,7 @@ pub(super) struct Plan {
     pub(super) has_history: bool,
 }
 
-fn pick<T: Copy>(random: &mut ChaCha8Rng, all: &[T]) -> T {
+pub(super) fn pick<T: Copy>(random: &mut ChaCha8Rng, all: &[T]) -> T {
     *all.choose(random).unwrap()
 }
 

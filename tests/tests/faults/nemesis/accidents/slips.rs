@@ -1,0 +1,103 @@
+//! Operators' slips: sequences of real commands that reach only some servers, with crashes and clock jumps.
+//!
+//! Afterwards the network and the clocks are repaired, and the operator does only what the messages advise. Then
+//! `health` must become fine and be right about it, and no mail may have lost its proof or get a second verdict.
+
+mod advice;
+mod changes;
+mod machines;
+mod mails;
+mod recovery;
+mod scripts;
+mod steps;
+
+use std::collections::BTreeSet;
+
+use anyhow::{Context as _, ensure};
+
+use super::{LIMIT, SEED, each_seed, keep_logs, length};
+use crate::nemesis::AROUND;
+use crate::scenario;
+use machines::Machines;
+use mails::{BRIEFLY, Mail};
+use steps::{ALL, Step};
+
+/// What runs if neither a seed nor a duration is given.
+const SHORT_SEED: u64 = 0;
+
+scenario!(no_slip_stops_the_cluster, length().unwrap() + LIMIT + AROUND, async {
+    machines::enable_firewall()?;
+    Box::pin(each_seed(SHORT_SEED, async |seed| {
+        let steps = steps::draw(seed);
+        eprintln!("{SEED}={seed}: {steps:?}");
+        Box::pin(play(&seed.to_string(), &steps)).await
+    }))
+    .await
+});
+
+/// Runs these steps on a new cluster, and then repairs and checks it. Returns the advice that was followed.
+async fn play(name: &str, steps: &[Step]) -> anyhow::Result<String> {
+    let machines = Box::pin(Machines::start()).await?;
+    let mut run = Run { machines, mails: Vec::new(), changes: Vec::new(), followed: BTreeSet::new() };
+    let end = tokio::time::timeout(LIMIT, Box::pin(run.play(steps))).await.context("it hangs").flatten();
+    let Machines { transcript, lost, cluster, .. } = &run.machines;
+    keep_logs(&format!("slips-{name}"), transcript, lost.as_ref(), cluster)?;
+    end.map(|()| format!("epoch {}, after the advice {:?}", run.machines.epoch(), run.followed))
+}
+
+struct Run {
+    machines: Machines,
+    mails: Vec<Mail>,
+    /// The files of the approved changes. Steps refer to the last one.
+    changes: Vec<String>,
+    followed: BTreeSet<&'static str>,
+}
+
+impl Run {
+    async fn play(&mut self, steps: &[Step]) -> anyhow::Result<()> {
+        self.create_users().await?;
+        self.seal().await?;
+        self.deliver().await.context("before any slip")?;
+        for step in steps.iter().chain([&Step::Repair]) {
+            self.machines.note(&format!("# {step:?}"));
+            Box::pin(self.step(*step)).await.with_context(|| format!("{step:?}"))?;
+        }
+        self.machines.kill(&ALL[steps.len() % 4..][..1])?;
+        self.deliver().await.context("health has said that one more server may fail")?;
+        self.machines.launch().await?;
+        self.check_verdicts().await
+    }
+
+    async fn step(&mut self, step: Step) -> anyhow::Result<()> {
+        match step {
+            Step::Read => drop(self.read(BRIEFLY).await?),
+            Step::Deliver => self.deliver().await?,
+            Step::OpenPending => drop(self.ask("open", 0, BRIEFLY).await?),
+            Step::QueryPending => drop(self.ask("status", 0, BRIEFLY).await?),
+            Step::DecidePending => self.decide_pending().await?,
+            Step::Contradict => self.contradict().await?,
+            Step::Propose(change) => drop(self.propose(change).await?),
+            Step::TakeOtherChange => self.changes.reverse(),
+            Step::Apply { reach, mishap } => self.apply(reach, mishap).await?,
+            Step::Cancel { reach } => self.send("cancel", reach).await?,
+            Step::Reinstate { reach } => self.send("reinstate", reach).await?,
+            Step::Complete(change) => self.complete(change).await?,
+            Step::Kill(servers) => self.machines.kill(servers)?,
+            Step::Launch => self.machines.launch().await?,
+            Step::Jump(seconds) => self.machines.set_all_clocks(seconds)?,
+            Step::JumpOn(servers, seconds) => self.machines.set_clocks(servers, seconds)?,
+            Step::Wait(seconds) => self.machines.wait(seconds)?,
+            Step::Recover(recovery) => self.recover(recovery).await?,
+            Step::Repair => {
+                self.repair().await?;
+                self.deliver().await.context("health is fine")?;
+            }
+            Step::ExpectAlarm(words) => self.expect_alarm(words).await?,
+            Step::ExpectAdvice(advice) => {
+                ensure!(self.followed.iter().eq(advice), "the advice was {:?}", self.followed);
+            }
+            Step::ExpectProofs => self.expect_proofs().await?,
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,260 @@
+//! The servers, and the workstation on which the operator and the users run their commands. Each has its own clock.
+//!
+//! Time passes by moving all clocks, so that a run can wait for years. Commands have a user ID of their own, by which
+//! the sandbox's routing rules keep them from some servers.
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::Instant;
+
+use anyhow::{Context as _, ensure};
+use fairpost_node::config::Config;
+use fairpost_proto::ids::{Span, Timestamp};
+use fairpost_tests::fault_injection::{Clock, command};
+use fairpost_tests::{Cluster, Settings, binary, eventually, within};
+use tempfile::TempDir;
+use tokio::net::TcpStream;
+use tokio::process::{Child, Command};
+
+use super::steps::{ALL, Servers};
+
+/// Lets routing rules apply to the sandbox's loopback addresses too.
+pub(super) fn enable_firewall() -> anyhow::Result<()> {
+    command("ip", "rule add pref 100 lookup local".split(' '))?;
+    command("ip", "rule del pref 0".split(' ')).map(drop)
+}
+
+pub(super) struct Machines {
+    pub(super) cluster: Cluster,
+    /// The servers from before a recovery.
+    pub(super) lost: Option<Cluster>,
+    /// The commands, with their output.
+    pub(super) transcript: String,
+    /// The commands' working directory, with the trust file and the operator's key.
+    home: TempDir,
+    /// Each machine's clock by its file, and how many seconds it is ahead of the true time.
+    clocks: BTreeMap<PathBuf, (Clock, i64)>,
+    /// How many seconds the true time is ahead of this process's clock.
+    waited: i64,
+    commands: u32,
+    began: Instant,
+}
+
+/// A command that has been started.
+pub(super) struct Running {
+    pub(super) process: Child,
+    line: String,
+    err: PathBuf,
+    rules: Vec<String>,
+}
+
+impl Running {
+    pub(super) fn progress(&self) -> String {
+        fs::read_to_string(&self.err).unwrap()
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        for rule in &self.rules {
+            command("ip", format!("rule del {rule}").split(' ')).unwrap();
+        }
+    }
+}
+
+/// A command that has ended.
+pub(super) struct Ended {
+    pub(super) code: Option<i32>,
+    /// Standard output and standard error.
+    pub(super) text: String,
+}
+
+impl Ended {
+    pub(super) fn is_ok(&self) -> bool {
+        self.code == Some(0)
+    }
+}
+
+impl Machines {
+    pub(super) async fn start() -> anyhow::Result<Self> {
+        let mut machines = Self {
+            cluster: Cluster::make(Settings { skew_millis: 4000, ..Settings::default() })?,
+            lost: None,
+            transcript: String::new(),
+            home: tempfile::tempdir()?,
+            clocks: BTreeMap::new(),
+            waited: 0,
+            commands: 0,
+            began: Instant::now(),
+        };
+        fs::copy(machines.cluster.path().join("cluster.trust"), machines.path("cluster.trust"))?;
+        fs::copy(machines.cluster.path().join("operator/operator.key"), machines.path("operator.key"))?;
+        machines.set_clock(machines.path("clock"), 0)?;
+        machines.launch().await?;
+        Ok(machines)
+    }
+
+    pub(super) fn path(&self, name: &str) -> PathBuf {
+        self.home.path().join(name)
+    }
+
+    pub(super) fn note(&mut self, text: &str) {
+        let (seconds, now) = (self.began.elapsed().as_secs(), self.now());
+        self.transcript.push_str(&format!("[{seconds} s, {now}] {text}\n"));
+    }
+
+    pub(super) fn epoch(&self) -> u32 {
+        self.cluster.trust.view().epoch()
+    }
+
+    /// Updates the workstation's trust file, and with it the members that the steps refer to.
+    pub(super) async fn fetch_trust(&mut self) -> anyhow::Result<()> {
+        self.must("fairpostctl change fetch").await?;
+        fs::copy(self.path("cluster.trust"), self.cluster.path().join("cluster.trust"))?;
+        self.cluster.trust = fairpost::trust::load(&self.path("cluster.trust"))?;
+        Ok(())
+    }
+
+    pub(super) fn name(&self, member: usize) -> String {
+        self.cluster.trust.view().members()[member].name.clone()
+    }
+
+    /// A member's index among all servers, which include former and future members.
+    pub(super) fn node(&self, member: usize) -> usize {
+        self.cluster.nodes.iter().position(|node| node.name == self.name(member)).unwrap()
+    }
+
+    fn port(&self, node: usize) -> anyhow::Result<u16> {
+        Ok(Config::load(&self.cluster.nodes[node].config)?.listen.port())
+    }
+
+    pub(super) fn kill(&mut self, members: &[usize]) -> anyhow::Result<()> {
+        for &member in members {
+            if self.cluster.process_id(self.node(member)).is_some() {
+                self.cluster.kill(self.node(member))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts the servers that are down.
+    pub(super) async fn launch(&mut self) -> anyhow::Result<()> {
+        for node in 0..self.cluster.nodes.len() {
+            if self.cluster.process_id(node).is_none() {
+                self.launch_node(node).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// A new machine has the workstation's time.
+    pub(super) async fn launch_node(&mut self, node: usize) -> anyhow::Result<()> {
+        let file = self.clock_file(node);
+        if !self.clocks.contains_key(&file) {
+            self.set_clock(file.clone(), self.clocks[&self.path("clock")].1)?;
+        }
+        self.cluster.nodes[node].run_under::<&str>([], self.clocks[&file].0.environment());
+        self.cluster.launch(node)?;
+        let port = self.port(node)?;
+        eventually("a server's start", async || TcpStream::connect(("127.0.0.1", port)).await.ok())
+            .await
+            .map(drop)
+    }
+
+    /// The true time.
+    pub(super) fn now(&self) -> Timestamp {
+        fairpost::now().plus(Span::from_seconds(self.waited.unsigned_abs()))
+    }
+
+    fn clock_file(&self, node: usize) -> PathBuf {
+        self.path(&format!("clock-{}", self.port(node).unwrap()))
+    }
+
+    fn set_clock(&mut self, file: PathBuf, ahead: i64) -> anyhow::Result<()> {
+        let clock = self.clocks.remove(&file).map_or_else(|| Clock::make(&file), |(clock, _)| Ok(clock))?;
+        clock.set((self.waited + ahead) * 1000)?;
+        self.clocks.insert(file, (clock, ahead));
+        Ok(())
+    }
+
+    pub(super) fn set_clocks(&mut self, members: &[usize], ahead: i64) -> anyhow::Result<()> {
+        members.iter().try_for_each(|member| self.set_clock(self.clock_file(self.node(*member)), ahead))
+    }
+
+    pub(super) fn set_all_clocks(&mut self, ahead: i64) -> anyhow::Result<()> {
+        self.clocks.values_mut().for_each(|clock| clock.1 = ahead);
+        self.wait(0)
+    }
+
+    pub(super) fn wait(&mut self, seconds: i64) -> anyhow::Result<()> {
+        self.waited += seconds;
+        self.clocks.values().try_for_each(|(clock, ahead)| clock.set((self.waited + ahead) * 1000))
+    }
+
+    pub(super) fn wait_until(&mut self, time: Timestamp) -> anyhow::Result<()> {
+        self.wait((time.seconds() + 1).saturating_sub(self.now().seconds()).try_into()?)
+    }
+
+    /// Starts a command that reaches no members but these. The line may end with `> FILE`.
+    pub(super) fn spawn(&mut self, line: &str, reach: Servers) -> anyhow::Result<Running> {
+        self.commands += 1;
+        let user = if reach == ALL { 0 } else { 60_000 + self.commands };
+        let mut rules = Vec::new();
+        for member in ALL.iter().filter(|member| !reach.contains(member)) {
+            let rule =
+                format!("pref 1 uidrange {user}-{user} dport {} unreachable", self.port(self.node(*member))?);
+            command("ip", format!("rule add {rule}").split(' '))?;
+            rules.push(rule);
+        }
+        let log = format!("output-{}", self.commands);
+        let (words, out) = line.split_once(" > ").unwrap_or((line, &log));
+        let (program, arguments) = words.split_once(' ').context("no arguments")?;
+        let [out, err] = [out, &log].map(|name| self.path(name));
+        File::create(&out)?;
+        let append = |path| File::options().create(true).append(true).open(path);
+        let clock = self.clocks[&self.path("clock")].0.environment();
+        let process = Command::new("setpriv")
+            .args([
+                &format!("--reuid={user}"),
+                "--inh-caps=+dac_override",
+                "--ambient-caps=+dac_override",
+                "env",
+            ])
+            .args(clock.iter().map(|(name, value)| format!("{}={}", name.display(), value.display())))
+            .arg(binary(program))
+            .args(arguments.split(' '))
+            .current_dir(self.home.path())
+            .envs([("FAIRPOST_CLUSTER", "cluster.trust"), ("FAIRPOSTCTL_CLUSTER", "cluster.trust")])
+            .env("FAIRPOSTCTL_OPERATOR", "operator.key")
+            .env("XDG_STATE_HOME", self.home.path())
+            .stdin(Stdio::null())
+            .stdout(append(&out)?)
+            .stderr(append(&err)?)
+            .kill_on_drop(true)
+            .spawn()?;
+        Ok(Running { process, line: line.to_owned(), err, rules })
+    }
+
+    pub(super) async fn finish(&mut self, mut running: Running) -> anyhow::Result<Ended> {
+        let status = within(&running.line, running.process.wait()).await;
+        let text = running.progress();
+        self.note(&format!("$ {}\n{text}", running.line));
+        let code = status??.code();
+        self.transcript.push_str(&format!("exit code {code:?}\n"));
+        ensure!(!text.contains("panicked"), "{}: {text}", running.line);
+        Ok(Ended { code, text })
+    }
+
+    pub(super) async fn run(&mut self, line: &str) -> anyhow::Result<Ended> {
+        let running = self.spawn(line, ALL)?;
+        Box::pin(self.finish(running)).await
+    }
+
+    pub(super) async fn must(&mut self, line: &str) -> anyhow::Result<String> {
+        let ended = self.run(line).await?;
+        ensure!(ended.is_ok(), "{line}: {}", ended.text);
+        Ok(ended.text)
+    }
+}
