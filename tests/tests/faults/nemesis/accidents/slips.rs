@@ -22,8 +22,8 @@ use machines::Machines;
 use mails::{BRIEFLY, Mail};
 use steps::{ALL, Step};
 
-/// What runs if neither a seed nor a duration is given.
-const SHORT_SEED: u64 = 0;
+/// What runs if neither a seed nor a duration is given: two members cancel a change that a third has signed.
+const SHORT_SEED: u64 = 11;
 
 scenario!(no_slip_stops_the_cluster, length().unwrap() + LIMIT + AROUND, async {
     machines::enable_firewall()?;
