@@ -5,9 +5,9 @@
 //!
 //! There are four servers, one of which is Byzantine: it signs and votes for whatever helps an attack. Any server may
 //! be asked at any time to end its epoch with any next view and start time, as happens with two concurrent operators or
-//! with an interrupted command. Time advances in steps of ten seconds, and one exchange is created in each step. The
-//! server's production code determines whether a server may sign ([`next_view::is_in_time`]), and which epoch
-//! owns an exchange ([`Tenure`]).
+//! with an interrupted command. Time advances in steps of ten seconds, and one exchange is created in each step. All
+//! clocks can be set back together. The server's production code determines whether a start is ahead of the clock
+//! ([`next_view::is_in_time`]), and which epoch owns an exchange ([`Tenure`]).
 
 use fairpost_proto::ids::{Span, Timestamp};
 use fairpost_witness::epoch::next_view;
@@ -80,6 +80,7 @@ fn time(step: u8) -> Timestamp {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Wait,
+    SetClocksBack,
     Sign(usize, Next),
     Hear(usize, Next),
     Vote(usize, u8),
@@ -91,6 +92,8 @@ enum Without {
     Nothing,
     /// A server signs late, whatever it has voted for since.
     LookingBack,
+    /// A server takes its clock's word that it has voted for nothing later.
+    StoredVotes,
     /// A server that has signed votes on.
     Stopping,
     /// A server signs whatever it is asked for last.
@@ -115,15 +118,15 @@ impl Machine {
     fn may_sign(&self, state: &State, server: &Server, next: Next) -> bool {
         let is_free = server.signed.is_none() || self.0 == Without::OneWord && server.signed != Some(next);
         let in_time = next_view::is_in_time(time(next.from), time(state.now), Span::from_seconds(0));
-        let joins = match self.0 {
-            Without::Joining => false,
+        let is_safe = match self.0 {
             Without::LookingBack => true,
+            Without::StoredVotes if in_time => true,
+            Without::Joining if !in_time => false,
             _ => !server.has_voted_since(next.from),
         };
         let is_earlier =
             server.signed.is_some_and(|signed| signed.view == next.view && next.from < signed.from);
-        is_free && (in_time || joins)
-            || self.moves_starts() && is_earlier && in_time && server.heard.is_none()
+        is_safe && (is_free || self.moves_starts() && is_earlier && in_time && server.heard.is_none())
     }
 
     fn moves_starts(&self) -> bool {
@@ -177,6 +180,8 @@ impl Model for Machine {
     fn actions(&self, state: &State, steps: &mut Vec<Step>) {
         if state.now < LAST {
             steps.push(Step::Wait);
+        } else {
+            steps.push(Step::SetClocksBack);
         }
         for (place, server) in state.servers.iter().enumerate() {
             steps.extend(
@@ -200,6 +205,7 @@ impl Model for Machine {
         let mut state = state.clone();
         match step {
             Step::Wait => state.now += 1,
+            Step::SetClocksBack => state.now = 0,
             Step::Sign(place, next) => state.servers[place].signed = Some(next),
             Step::Hear(place, next) => state.servers[place].heard = Some(next),
             Step::Vote(place, created) => state.servers[place].voted[usize::from(created)] = true,
@@ -228,6 +234,7 @@ fn each_exchange_belongs_to_one_epoch() {
     assert!(broken(Without::Nothing).is_empty() && broken(Without::OneStart).is_empty());
     for (without, breaks) in [
         (Without::LookingBack, OWNED),
+        (Without::StoredVotes, OWNED),
         (Without::Stopping, OWNED),
         (Without::OneWord, OWNED),
         (Without::EarliestStart, OWNED),
