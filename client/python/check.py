@@ -251,6 +251,7 @@ RULES = {
     "posting.json": ("posting_proof", "posting-proof"),
     "proof.json": ("proof", "proof"),
     "proposal.json": ("proposal", "proposal"),
+    "reinstatement.json": ("second", "reinstatement"),
     "request.json": ("request", "request"),
     "resharing_transcript.json": ("transcript", "resharing-transcript"),
     "statement.json": ("statement", "statement"),

@@ -6,7 +6,7 @@ use std::{env, error, fs};
 use prost::Message as _;
 
 /// The calls that were added to a service after its first release. Programs that implement it may lack them.
-const OPTIONAL_CALLS: [(&str, &[&str]); 5] = [
+const OPTIONAL_CALLS: [(&str, &[&str]); 6] = [
     (
         "Admin",
         &[
@@ -21,6 +21,7 @@ const OPTIONAL_CALLS: [(&str, &[&str]); 5] = [
     ("Consensus", &["held_snapshot", "pre_vote", "take_lead"]),
     ("Epochs", &["get_closing", "list_exchange_ids"]),
     ("Exchange", &["confirm_posting"]),
+    ("Handover", &["check_start", "reinstate_change"]),
     ("Peer", &["heal"]),
 ];
 

@@ -16,7 +16,7 @@ mod test_vectors;
 
 pub use self::cluster::{
     bootstrap_proposal, cluster_config, config_change, epoch, key_ceremony, key_share_escrow,
-    proposal_approval, revocation, server_identity_file, trust, upgrade,
+    proposal_approval, reinstatement, revocation, server_identity_file, trust, upgrade,
 };
 pub use self::consensus::{
     election_vote, evidence_log_leaf, leader_suspicion, leader_transfer, log_entry, misconduct,

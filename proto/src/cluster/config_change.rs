@@ -20,8 +20,8 @@
 //! If too few servers are left to sign, the change names the time of the **loss**: the latest time at which a server of
 //! the old view can have been running. The new members then sign the next view themselves, with their new shares. Mails
 //! created up to twice the clock skew after the loss are never decided ([`Change::frozen_until`]), because the lost
-//! servers may have decided them without leaving a record. Since version 0.4.0, servers replace the time of the loss
-//! by that at which they get their new shares.
+//! servers may have decided them without leaving a record. Servers go by the time at which they get their new
+//! shares, if that is later.
 //!
 //! # Guarantees
 //!

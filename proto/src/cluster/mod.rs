@@ -9,6 +9,7 @@ pub mod epoch;
 pub mod key_ceremony;
 pub mod key_share_escrow;
 pub mod proposal_approval;
+pub mod reinstatement;
 pub mod revocation;
 pub mod server_identity_file;
 pub mod trust;

@@ -14,6 +14,8 @@ pub const TRUST: &str = "FAIRPOST CLUSTER TRUST";
 pub const PROPOSAL: &str = "FAIRPOST PROPOSAL";
 /// The label of a change with its approvals.
 pub const CHANGE: &str = "FAIRPOST CHANGE";
+/// The label of one operator's reinstatement of a change.
+pub const REINSTATEMENT: &str = "FAIRPOST REINSTATEMENT";
 /// The label of a node card.
 pub const NODE_CARD: &str = "FAIRPOST NODE CARD";
 /// The label of a card.

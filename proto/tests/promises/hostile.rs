@@ -23,6 +23,7 @@ use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::proof::Proof;
 use fairpost_proto::proposal_approval::{Approval, ApprovedProposal};
 use fairpost_proto::public_key_file::PublicKeyCard;
+use fairpost_proto::reinstatement::Reinstatement;
 use fairpost_proto::request::Request;
 use fairpost_proto::server_identity_file::{self, NodeCard};
 use fairpost_proto::tls_key_binding::TlsKeyBinding;
@@ -64,6 +65,7 @@ fn parse_all(bytes: &[u8]) -> usize {
         signed::<NodeCard>(bytes),
         signed::<Approval>(bytes),
         signed::<ChangeApproval>(bytes),
+        signed::<Reinstatement>(bytes),
         signed::<Suspicion>(bytes),
         signed::<Transfer>(bytes),
         signed::<raft_log_reset::ResetVote>(bytes),

@@ -29,6 +29,7 @@ use fairpost_proto::misconduct::{self, Misconduct};
 use fairpost_proto::proof::Proof;
 use fairpost_proto::proposal_approval::{Approval, ApprovedProposal};
 use fairpost_proto::public_key_file::{self, PublicKeyCard};
+use fairpost_proto::reinstatement::Reinstatement;
 use fairpost_proto::request::Request;
 use fairpost_proto::server_identity_file::{self, NodeCard};
 use fairpost_proto::threshold_signing::{
@@ -328,6 +329,10 @@ fn what_comes_before_and_after_a_resharing() {
     let heavy = |target: Target| target.places(CEREMONY).places(files).memory(24, 512 << 10);
     run(vec![
         heavy(signed::<ChangeApproval>("change-approval", &approval)),
+        heavy(signed::<Reinstatement>(
+            "reinstatement",
+            &by_server(Reinstatement { change: change.digest() }),
+        )),
         heavy(Target::one_encoding("approved-change", |bytes| {
             ApprovedChange::parse(bytes).map(|approved| approved.to_bytes())
         }))

@@ -7,6 +7,7 @@ use fairpost_proto::cert_chain::key_id;
 use fairpost_proto::config_change::{ApprovedChange, Change, ChangeApproval};
 use fairpost_proto::cose::Signed;
 use fairpost_proto::ids::{Digest, Verdict};
+use fairpost_proto::reinstatement::{self, Reinstatement};
 use serde_json::json;
 
 use super::envelope::Envelope;
@@ -241,5 +242,32 @@ fn changes_are_approved_as_in_the_vectors() {
         same(vector, "frozen_until", frozen(change))?;
         let approvers: Vec<_> = approved.approvers().map(|approver| approver.to_string()).collect();
         same(vector, "approvers", approvers.join(" "))
+    });
+}
+
+#[test]
+fn changes_are_reinstated_as_in_the_vectors() {
+    let mut made = Made::default();
+    let digest = change().digest();
+    let [first, second] = &OPERATORS.map(signing_key);
+    let member = &world().members[0];
+    let sign = |change, signer: &SigningKey, key: &SigningKey| {
+        Signed::sign(Reinstatement { change }, key_id(&signer.verifying_key()), key).bytes().to_vec()
+    };
+    let genuine = hex::encode(sign(digest, first, first));
+    let fields = |bytes: &[u8]| json!({ "first": genuine, "second": hex::encode(bytes) });
+    made.valid("both", "Both operators have signed.", fields(&sign(digest, second, second)));
+    let faults = vec![
+        fault("twice", "One operator twice.", "has only 1 approvals, but 2", sign(digest, first, first)),
+        fault("member", "A member is no operator.", "is not one of the 2 keys", sign(digest, member, member)),
+        fault("forged", "One operator signs for the other.", "is not by key", sign(digest, second, first)),
+        fault("other", "For another change.", "is for change", sign(Digest::of(b"another"), second, second)),
+        fault("approval", "An approval reinstates nothing.", "is of type", approval(digest, second, second)),
+    ];
+    made.faults("", faults, fields);
+    made.faults("payload-", Envelope::open(&sign(digest, second, second), second).payload_faults(), fields);
+    made.keep("reinstatement.json", |vector| {
+        let read = |name: &str| Signed::<Reinstatement>::parse(&field(vector, name)).map_err(show);
+        reinstatement::verify(&[read("first")?, read("second")?], &change(), &world().trust).map_err(show)
     });
 }
