@@ -11,12 +11,15 @@ use std::path::Path;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{Span, Timestamp};
+use fairpost_proto::trust::Trust;
+use fairpost_witness::epoch::next_view::start_after_loss;
 use fairpost_witness::epoch::tenure::created;
 use tracing::warn;
 
 use super::directory_layout;
-use super::epoch_files::{ClusterSignedConfig, EpochFilePaths};
+use super::epoch_files::{self, ClusterSignedConfig, EpochFilePaths};
 use crate::history_replication::HistoryReplicator;
+use crate::host::clock;
 use crate::host::conditions::{ConditionKind, Conditions};
 use crate::store::{self, PastEpochStore};
 
@@ -41,17 +44,38 @@ impl Boundary {
                 Err(error) => warn!(%error, "cannot compare this epoch's start with an earlier one"),
             }
         }
-        let Some(store) = history.store() else { return boundary };
-        for view in (0..epoch).filter_map(|earlier| own.trust.view_of(earlier)) {
-            let has_log = store.state(view.epoch()).sequence > 0;
-            let covered =
-                if has_log { boundary.cover_log(&store, view) } else { boundary.cover_records(&store, view) };
+        boundary.cover_history(&own.trust, epoch, own.is_after_loss(), history);
+        boundary
+    }
+
+    /// For a server that waits for a disaster recovery: the boundary that its restored history and stored start would
+    /// give it, if that is later than its clock asks for.
+    pub(crate) fn ahead_of_recovery(
+        data: &Path,
+        history: &HistoryReplicator,
+    ) -> Result<Option<Timestamp>, epoch_files::Error> {
+        let trust = history.trust();
+        let stored = EpochFilePaths::new(data).start_after_loss()?;
+        let start = start_after_loss(clock::now(), trust.view().parameters().skew);
+        let mut boundary = Self { time: stored.unwrap_or(start).max(start), is_out_of_order: false };
+        boundary.cover_history(&trust, trust.view().epoch().saturating_add(1), true, history);
+        Ok(Some(boundary.time).filter(|time| *time > start))
+    }
+
+    /// Records beside a log count only `after_loss`, when they come from a backup. Otherwise a quorum has signed a
+    /// later start, and a member with old keys could forge their dates.
+    fn cover_history(&mut self, trust: &Trust, epoch: u32, after_loss: bool, history: &HistoryReplicator) {
+        let Some(store) = history.store() else { return };
+        for view in (0..epoch).filter_map(|earlier| trust.view_of(earlier)) {
+            let mut covered = self.cover_log(&store, view);
+            if after_loss || store.state(view.epoch()).sequence == 0 {
+                covered = covered.and(self.cover_records(&store, view));
+            }
             if let Err(error) = covered {
                 history.note_failure(&error);
                 warn!(%error, "cannot compare this epoch's start with the mails of an earlier one");
             }
         }
-        boundary
     }
 
     /// Raises or clears the alarm, for the newest epoch.
@@ -102,7 +126,7 @@ impl Boundary {
         Ok(())
     }
 
-    /// For an epoch that version 0.1.0-2 has archived without its log. Records are sorted by time.
+    /// For the verdicts that are in no log. Records are sorted by time.
     fn cover_records(&mut self, store: &PastEpochStore, view: &View) -> Result<(), store::Error> {
         let skew = view.parameters().skew;
         let mut cursor = self.time.millis().saturating_sub(skew.millis()).to_be_bytes().to_vec();

@@ -240,11 +240,12 @@ impl ReconfigurationDriver {
         Ok(true)
     }
 
-    /// Prepares the next epoch for the reconfiguration that this server signed, because another may have been prepared
-    /// since.
-    fn prepare_signed(&self) -> Result<(), Error> {
-        if let Some(asked) = self.ending.files.asked()? {
-            let change = ApprovedChange::parse(&asked.change).map_err(next_epoch::Error::from)?;
+    /// Prepares the epoch that a quorum has agreed on. Here its reconfiguration may have been cancelled or replaced by
+    /// another, and the server would then join without its new share.
+    fn prepare_agreed(&self, next: &Trust) -> Result<(), Error> {
+        let signed = self.ending.files.asked()?.and_then(|asked| ApprovedChange::parse(&asked.change).ok());
+        let mut known = self.successor.last_prepared(self.level())?.into_iter().chain(signed);
+        if let Some(change) = known.find(|known| known.change().leads_to(next)) {
             self.successor.prepare(&change, self.level())?;
         }
         Ok(())
@@ -253,8 +254,9 @@ impl ReconfigurationDriver {
     /// Tells the other servers of this epoch and all of the next one, each until it has heard it.
     async fn tell(self: Arc<Self>, begun: ClusterSignedConfig, delay: Duration) {
         let own = Arc::clone(&self);
-        if let Ok(Err(error)) = spawn_blocking(move || own.prepare_signed()).await {
-            debug!(%error, "failed to prepare this server to run the new cluster configuration that it signed");
+        let next = begun.trust.clone();
+        if let Ok(Err(error)) = spawn_blocking(move || own.prepare_agreed(&next)).await {
+            debug!(%error, "failed to prepare this server to run the new cluster configuration");
         }
         let mut stop = self.halted.clone();
         tokio::select! {

@@ -43,6 +43,7 @@ pub fn at_own_epoch(data: &Path, trust: Trust) -> Result<Trust, Error> {
 #[derive(Clone, Debug)]
 pub struct EpochFilePaths {
     cancelled: PathBuf,
+    reinstated: PathBuf,
     asked: PathBuf,
     ends: PathBuf,
     next: PathBuf,
@@ -72,6 +73,7 @@ impl EpochFilePaths {
         let file = |name| data.join(name);
         Self {
             cancelled: file("changes-cancelled"),
+            reinstated: file("changes-reinstated"),
             asked: file("epoch-asked"),
             ends: file("epoch-ends"),
             next: file("epoch-next"),
@@ -101,23 +103,21 @@ impl EpochFilePaths {
 
     /// Whether this reconfiguration was cancelled on this server.
     pub fn is_cancelled(&self, change: Digest) -> Result<bool, Error> {
-        Ok(self.cancelled()?.contains(&change))
+        Ok(digests(&self.cancelled)?.contains(&change))
     }
 
     /// Durably records that this reconfiguration was cancelled on this server.
     pub fn cancel(&self, change: Digest) -> Result<(), Error> {
-        let mut all = self.cancelled()?;
-        all.insert(change);
-        let bytes: Vec<u8> = all.iter().flat_map(|change| *change.as_bytes()).collect();
-        put(&self.cancelled, &bytes)
+        add_digest(&self.cancelled, change)
     }
 
-    fn cancelled(&self) -> Result<BTreeSet<Digest>, Error> {
-        let Some(bytes) = bytes(&self.cancelled)? else { return Ok(BTreeSet::new()) };
-        let digests = bytes.chunks(32).map(Digest::from_slice).collect::<Option<_>>();
-        let damaged =
-            || Error::Damaged { path: self.cancelled.clone(), problem: "the file is truncated".into() };
-        digests.ok_or_else(damaged)
+    /// Whether the operators have overridden this reconfiguration's expiry and cancellations.
+    pub fn is_reinstated(&self, change: Digest) -> Result<bool, Error> {
+        Ok(digests(&self.reinstated)?.contains(&change))
+    }
+
+    pub fn reinstate(&self, change: Digest) -> Result<(), Error> {
+        add_digest(&self.reinstated, change)
     }
 
     /// The request for which this server is signing, or has signed, the next view.
@@ -199,7 +199,7 @@ impl EpochFilePaths {
     pub fn own(&self, known: &Trust) -> Result<Option<ClusterSignedConfig>, Error> {
         let mut own = begun(&self.begins, |bytes| Trust::parse_after(bytes, known))?;
         if let Some(own) = own.as_mut().filter(|own| own.is_after_loss()) {
-            own.from = self.start_after_loss()?.unwrap_or(own.from);
+            own.from = self.start_after_loss()?.unwrap_or(own.from).max(own.from);
         }
         Ok(own)
     }
@@ -329,6 +329,17 @@ fn begun(
     let damaged = |problem: String| Error::Damaged { path: path.to_owned(), problem };
     let trust = parse(&trust).map_err(|error| damaged(error.to_string()))?;
     ClusterSignedConfig::new(trust, starts).map(Some).map_err(|error| damaged(error.to_string()))
+}
+
+fn digests(path: &Path) -> Result<BTreeSet<Digest>, Error> {
+    let all = bytes(path)?.unwrap_or_default().chunks(32).map(Digest::from_slice).collect::<Option<_>>();
+    all.ok_or_else(|| Error::Damaged { path: path.to_owned(), problem: "the file is truncated".into() })
+}
+
+fn add_digest(path: &Path, digest: Digest) -> Result<(), Error> {
+    let mut all = digests(path)?;
+    all.insert(digest);
+    put(path, &all.iter().flat_map(|digest| *digest.as_bytes()).collect::<Vec<u8>>())
 }
 
 /// What is in a file; none if there is no such file.

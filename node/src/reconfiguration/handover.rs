@@ -160,7 +160,8 @@ impl EpochHandover {
     /// Whether nothing more is expected from the previous epoch: it was lost or manually retired, or its last deadline
     /// has passed.
     pub fn has_given_up_before(&self) -> bool {
-        self.last_deadline_before().is_none_or(|deadline| deadline < self.own.ledger.state().time)
+        self.last_deadline_before()
+            .is_none_or(|deadline| deadline < self.own.ledger.state().time.min(clock::now()))
             || self.own.files.is_before_retired()
     }
 

@@ -380,10 +380,7 @@ impl JoiningServer {
             match action {
                 Action::Keep(new) => {
                     // First, so that no new share exists without it.
-                    if self.0.change.change().loss().is_some() {
-                        let from = start_after_loss(clock::now(), self.0.trust.view().parameters().skew);
-                        EpochFilePaths::new(&self.0.config.data).put_start_after_loss(from)?;
-                    }
+                    self.store_start()?;
                     self.0.file.put_with(&new, self.0.passphrase.lock().as_ref())?;
                     *kept = Some(new);
                 }
@@ -395,6 +392,14 @@ impl JoiningServer {
             }
         }
         Ok(KeyResharingReply { messages, lost: None })
+    }
+
+    /// For a disaster recovery: stores the start that the clock gives, but none before the approved or a stored one.
+    fn store_start(&self) -> Result<(), Error> {
+        let Some(approved) = self.0.change.change().frozen_until(&self.0.trust)? else { return Ok(()) };
+        let files = EpochFilePaths::new(&self.0.config.data);
+        let from = start_after_loss(clock::now(), self.0.trust.view().parameters().skew).max(approved);
+        Ok(files.put_start_after_loss(files.start_after_loss()?.unwrap_or(from).max(from))?)
     }
 
     fn replay(&self, transcript: ResharingTranscript) -> Result<Resharing, TranscriptError> {
@@ -473,10 +478,7 @@ impl JoiningServer {
         files.set_awaits_revocations(true)?;
         // The start may have been lost since the share was made. A later one is safe too.
         if begun.is_after_loss() && kept.is_some() && files.start_after_loss()?.is_none() {
-            files.put_start_after_loss(start_after_loss(
-                clock::now(),
-                self.0.trust.view().parameters().skew,
-            ))?;
+            self.store_start()?;
         }
         files.put_own(begun)?;
         let passphrase = self.0.passphrase.lock();

@@ -56,6 +56,11 @@ impl ConfigSignature {
         before.constitution().commitment.share_key(member).verify(&view.message(), &share)?;
         Ok(Self { member, view, share, start })
     }
+
+    /// The digest of the signed view.
+    pub fn view(&self) -> Digest {
+        self.view.digest()
+    }
 }
 
 /// Combines the signatures of a quorum that agrees on the view and its start time. Returns `None` while too few agree.

@@ -264,8 +264,13 @@ impl NextEpochPreparer {
         Ok(true)
     }
 
-    /// Deactivates the directory of this reconfiguration, unless its epoch has begun. State that may still be needed is
-    /// kept.
+    /// The reconfiguration that was prepared last, even if it was cancelled since.
+    pub fn last_prepared(&self, level: FeatureLevel) -> Result<Option<ApprovedChange>, Error> {
+        read_change(&self.directory(level))
+    }
+
+    /// Deactivates the directory of this reconfiguration, unless its epoch has begun. The change and the new share are
+    /// kept, because the other members may still complete it.
     ///
     /// # Errors
     ///
@@ -274,9 +279,8 @@ impl NextEpochPreparer {
         let _writing = self.succession.writing.lock();
         let directory = self.directory(level);
         if is_of(&directory, change)? && !directory.join(TRUST).exists() {
-            for path in [CONFIG, CHANGE].map(|name| directory.join(name)) {
-                fs::remove_file(&path).map_err(|source| Error::Io { path, source })?;
-            }
+            let path = directory.join(CONFIG);
+            fs::remove_file(&path).map_err(|source| Error::Io { path, source })?;
             self.succession.changed.notify_one();
         }
         Ok(())
@@ -318,10 +322,13 @@ fn read_card(directory: &Path) -> Result<Option<(Vec<u8>, cluster_config::Member
     Ok(Some((card, member)))
 }
 
+fn read_change(directory: &Path) -> Result<Option<ApprovedChange>, Error> {
+    Ok(read(&directory.join(CHANGE), armor::CHANGE)?.and_then(|known| ApprovedChange::parse(&known).ok()))
+}
+
 /// Whether the directory is prepared for this reconfiguration.
 fn is_of(directory: &Path, change: Digest) -> Result<bool, Error> {
-    let known =
-        read(&directory.join(CHANGE), armor::CHANGE)?.and_then(|known| ApprovedChange::parse(&known).ok());
+    let known = read_change(directory)?;
     Ok(directory.join(CONFIG).exists() && known.is_some_and(|known| known.change().digest() == change))
 }
 

@@ -9,6 +9,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::epoch::EpochStart;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::key_ceremony::NewShares;
+use fairpost_proto::reinstatement::{self, Reinstatement};
 use fairpost_proto::threshold_signing::SignatureShare;
 use fairpost_proto::trust::Trust;
 use fairpost_witness::epoch::next_view;
@@ -61,6 +62,10 @@ impl NextViewStore for RequestFiles<'_> {
 
     fn is_cancelled(&self, change: Digest) -> Result<bool, Self::Error> {
         self.0.files.is_cancelled(change)
+    }
+
+    fn is_reinstated(&self, change: Digest) -> Result<bool, Self::Error> {
+        self.0.files.is_reinstated(change)
     }
 
     fn successor(&self) -> Result<Option<SignedNextConfig>, Self::Error> {
@@ -142,15 +147,40 @@ impl NextConfigSigner {
         Ok(ConfigSignatureShare { view: successor.view, share, start, asked, is_new })
     }
 
-    /// Ensures that this server never ends its epoch through this reconfiguration. Returns `true` if it is too late,
-    /// because the server has already signed the next view.
+    /// See [`NextViewRules::not_before`].
+    pub fn not_before(&self) -> Result<Option<Timestamp>, Error> {
+        let files = &RequestFiles(self, &EndEpochRequest::default());
+        NextViewRules { trust: &self.trust, files, past: self.witness.stored(), clock: &clock::now }
+            .not_before()
+    }
+
+    /// Overrides this reconfiguration's expiry and cancellations.
+    ///
+    /// # Errors
+    ///
+    /// If too few operators have signed, or the disk fails.
+    pub fn reinstate(
+        &self,
+        approved: &ApprovedChange,
+        statements: &[Signed<Reinstatement>],
+    ) -> Result<(), Error> {
+        let change = approved.agreed(&self.trust)?;
+        reinstatement::verify(statements, change, &self.trust)?;
+        let _writing = self.writing.lock();
+        self.files.reinstate(change.digest())?;
+        warn!(change = %change.digest(), "the operators have reinstated a reconfiguration");
+        Ok(())
+    }
+
+    /// Keeps this server from ending its epoch through this reconfiguration. Returns `true` if it is too late, because
+    /// the server has already signed the next view, or the operators have reinstated the reconfiguration.
     ///
     /// # Errors
     ///
     /// If the disk fails.
     pub fn cancel(&self, change: Digest) -> Result<bool, Error> {
         let _writing = self.writing.lock();
-        if self.files.successor(&self.trust)?.is_some() {
+        if self.files.successor(&self.trust)?.is_some() || self.files.is_reinstated(change)? {
             return Ok(true);
         }
         self.files.cancel(change)?;

@@ -131,6 +131,10 @@ impl Storage for DiskStorage {
         Ok(self.store.last_chosen()?)
     }
 
+    fn latest_ballot(&self) -> Result<Timestamp, Error> {
+        Ok(self.store.latest_ballot()?)
+    }
+
     fn chose(&self, sequence: u64) -> Result<Option<bool>, Error> {
         Ok(self.store.chose(sequence)?)
     }

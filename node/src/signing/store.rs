@@ -97,6 +97,8 @@ const ID: &[u8] = b"id";
 const NUMBER: &[u8] = b"number";
 /// The longest evidence log that this server has signed.
 const LOG: &[u8] = b"log";
+/// The latest time of an entry in which this server has voted for a leaf.
+const LATEST_BALLOT: &[u8] = b"latest ballot";
 /// The checkpoint: the last entry whose log root a quorum has signed.
 const VOUCHED: &[u8] = b"vouched";
 /// The number of truncations, and the other members' votes that no longer count as evidence of a fork.
@@ -456,6 +458,13 @@ impl Store {
         })
     }
 
+    /// The latest time of an entry in which this server has voted for a leaf.
+    pub fn latest_ballot(&self) -> Result<Timestamp, Error> {
+        let Some(bytes) = self.database.get(META, LATEST_BALLOT)? else { return Ok(Timestamp::EPOCH) };
+        let millis = bytes.try_into().ok().map(u64::from_be_bytes);
+        millis.and_then(Timestamp::from_millis).ok_or_else(|| damaged("the time of the latest vote"))
+    }
+
     /// The ballot chosen for exactly this block.
     pub fn chosen(&self, block: &AppliedEntryRecord) -> Result<Option<PersistedVoteBatch>, Error> {
         let Some(bytes) = self.database.get(BALLOTS, block.sequence.to_be_bytes())? else { return Ok(None) };
@@ -520,6 +529,10 @@ impl Store {
                 ops.put(VOTED, voted_key(&leaf.exchange, leaf.round), leaf.hash().as_bytes().to_vec());
                 pending_mail_index::add(&mut ops, &leaf.exchange);
             }
+        }
+        let voted = choices.iter().filter(|(_, leaves)| !leaves.is_empty());
+        if let Some(time) = voted.map(|(block, _)| block.time).max() {
+            ops.put(META, LATEST_BALLOT, time.max(self.latest_ballot()?).millis().to_be_bytes().to_vec());
         }
         ops.put(META, NUMBER, number.to_be_bytes().to_vec());
         if let Some(log) = log {

@@ -4,13 +4,15 @@ use std::sync::Arc;
 
 use fairpost_api::v1::handover_server::Handover;
 use fairpost_api::v1::{
-    CheckChangeRequest, CheckChangeResponse, ForgoOldShareRequest, ForgoOldShareResponse, GetClosingRequest,
-    GetClosingResponse, GetEpochStartRequest, GetEpochStartResponse, GetRevocationsRequest,
-    GetRevocationsResponse, ListExchangeIdsRequest, ListExchangeIdsResponse, ListRevokedRequest,
-    ListRevokedResponse, OldShare, RevokedCertificate,
+    CheckChangeRequest, CheckChangeResponse, CheckStartResponse, ForgoOldShareRequest, ForgoOldShareResponse,
+    GetClosingRequest, GetClosingResponse, GetEpochStartRequest, GetEpochStartResponse,
+    GetRevocationsRequest, GetRevocationsResponse, ListExchangeIdsRequest, ListExchangeIdsResponse,
+    ListRevokedRequest, ListRevokedResponse, OldShare, ReinstateChangeRequest, ReinstateChangeResponse,
+    RevokedCertificate,
 };
 use fairpost_proto::config_change::ApprovedChange;
-use fairpost_proto::ids::{Digest, ExchangeId};
+use fairpost_proto::cose::Signed;
+use fairpost_proto::ids::{Digest, ExchangeId, Timestamp};
 use prost::Message as _;
 use tonic::{Request, Response, Status};
 
@@ -20,8 +22,10 @@ use crate::api::epoch_routing::GrpcServicesOfEpoch;
 use crate::api::error::{self, GrpcResult};
 use crate::config::Config;
 use crate::keys::{KeyShareAvailability, KeyShareFile, KeyShareProvider as _};
+use crate::reconfiguration::boundary::Boundary;
 use crate::reconfiguration::joining::{self, JoiningServer};
 use crate::reconfiguration::revocations::{self, collector};
+use crate::reconfiguration::sign_next_config;
 use crate::reconfiguration::state_transfer::StateImporter;
 
 /// An answer has no further revocations once it has this many bytes.
@@ -201,10 +205,59 @@ impl Handover for ReconfigurationService {
                 Err(problem) => answer.obstacle = problem.to_string(),
             }
             if let Some(ending) = ending {
-                let is_cancelled = ending.member.ending.files.is_cancelled(change.change().digest());
-                answer.is_cancelled = is_cancelled.map_err(error::internal)?;
+                let files = &ending.member.ending.files;
+                let digest = change.change().digest();
+                answer.is_cancelled = files.is_cancelled(digest).map_err(error::internal)?
+                    && !files.is_reinstated(digest).map_err(error::internal)?;
             }
             Ok(Response::new(answer))
+        })
+        .await
+    }
+
+    async fn check_start(&self, request: Request<CheckChangeRequest>) -> GrpcResult<CheckStartResponse> {
+        self.gate.operator_alone(&request)?;
+        let change =
+            ApprovedChange::parse(&request.get_ref().change).map_err(|error| malformed("change", &error))?;
+        let ending = self.ended_by(&change);
+        let is_waiting = self.engines.newest().is_none();
+        let data = self.succession.config.data.clone();
+        let history = self.history.clone();
+        off(move || {
+            let mut answer = CheckStartResponse::default();
+            let not_before = match ending {
+                Some(ending) => {
+                    let signer = &ending.member.ending;
+                    answer.is_reinstated =
+                        signer.files.is_reinstated(change.change().digest()).map_err(error::internal)?;
+                    signer.not_before().map_err(error::internal)?
+                }
+                None if is_waiting => {
+                    Boundary::ahead_of_recovery(&data, &history).map_err(error::internal)?
+                }
+                None => None,
+            };
+            answer.not_before_millis = not_before.map(Timestamp::millis);
+            Ok(Response::new(answer))
+        })
+        .await
+    }
+
+    async fn reinstate_change(
+        &self,
+        request: Request<ReinstateChangeRequest>,
+    ) -> GrpcResult<ReinstateChangeResponse> {
+        let member = self.ending(&request)?;
+        let ReinstateChangeRequest { change, statements } = request.into_inner();
+        off(move || {
+            let change = ApprovedChange::parse(&change).map_err(|error| malformed("change", &error))?;
+            let statements: Result<Vec<_>, _> = statements.iter().map(|it| Signed::parse(it)).collect();
+            let statements = statements.map_err(|error| malformed("statements", &error))?;
+            member.ending.reinstate(&change, &statements).map_err(|error| match error {
+                sign_next_config::Error::Change(error) => malformed("statements", &error),
+                error => not_now(&error),
+            })?;
+            Ok(Response::new(ReinstateChangeResponse {}))
         })
         .await
     }

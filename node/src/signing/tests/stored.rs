@@ -85,6 +85,19 @@ async fn a_choice_is_for_the_leaves_it_was_made_for() {
 }
 
 #[tokio::test]
+async fn the_latest_ballot_never_goes_back() {
+    let world = World::new();
+    let (store, _folder) = new(&world).await;
+    for (time, leaves) in
+        [(50, VoteBitmap::of(1, [0])), (20, VoteBitmap::of(1, [0])), (90, VoteBitmap::none(1))]
+    {
+        let block = AppliedEntryRecord { time: after(time), ..decided(&world, Verdict::Released) };
+        store.choose(&[(block, leaves)], &[]).await.unwrap();
+        assert_eq!(store.latest_ballot().unwrap(), after(50));
+    }
+}
+
+#[tokio::test]
 async fn the_first_sight_of_a_receipt_stands() {
     let (store, _folder) = new(&World::new()).await;
     let exchange = ExchangeId::new([9; 32]);

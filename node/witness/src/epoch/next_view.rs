@@ -9,6 +9,7 @@
 //!   or below level 4 a different start.
 //! - If the start time has already passed, the members agree on a later one. Each member observes the earliest start
 //!   that it has signed.
+//! - A member signs no change that was cancelled there or has expired, unless the operators have reinstated it.
 
 use std::sync::OnceLock;
 
@@ -56,6 +57,10 @@ pub enum Error<D, W> {
          between {from} and {until}"
     )]
     Start { found: Timestamp, from: Timestamp, until: Timestamp },
+    #[error(
+        "this server may have voted on a mail that is dated {0}, so the next epoch cannot start before then"
+    )]
+    LaterMail(Timestamp),
     #[error(transparent)]
     Files(D),
     #[error(transparent)]
@@ -75,7 +80,7 @@ pub struct ClusterSignedConfig {
     pub trust: Trust,
     /// The proof of the start time: a quorum's signatures, or, after a disaster recovery, the approved reconfiguration.
     pub starts: Vec<u8>,
-    /// After a disaster recovery, a member replaces this by its own [`start_after_loss`].
+    /// After a disaster recovery, a member postpones this to its own [`start_after_loss`].
     pub from: Timestamp,
 }
 
@@ -134,6 +139,8 @@ pub trait NextViewStore {
     type Error;
 
     fn is_cancelled(&self, change: Digest) -> Result<bool, Self::Error>;
+    /// Whether a [verified](fairpost_proto::reinstatement::verify) reinstatement of this change is stored.
+    fn is_reinstated(&self, change: Digest) -> Result<bool, Self::Error>;
     fn successor(&self) -> Result<Option<SignedNextConfig>, Self::Error>;
     /// Returns once the choice is synced.
     fn put_successor(&self, successor: &SignedNextConfig) -> Result<(), Self::Error>;
@@ -160,9 +167,8 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
     /// requested.
     ///
     /// From then on this server votes for no mail that is created after the next epoch has begun. Everything that it
-    /// has voted for so far was created earlier: no entry is more than the skew ahead of its clock, and no mail more
-    /// than the skew ahead of its entry. Below level 4 the others cannot move a start that has passed, so a late server
-    /// signs it unless it has voted for anything later.
+    /// has voted for so far was created earlier. Below level 4 the others cannot move a start that has passed, so a
+    /// late server signs it unless it has voted for anything later.
     ///
     /// # Errors
     ///
@@ -180,10 +186,12 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
             return self.move_start(signed, Some(from)).map(Permit::new);
         }
         let change = asked.change.agreed(trust)?;
-        if self.files.is_cancelled(change.digest()).map_err(Error::Files)? {
+        let is_reinstated = self.files.is_reinstated(change.digest()).map_err(Error::Files)?;
+        if !is_reinstated && self.files.is_cancelled(change.digest()).map_err(Error::Files)? {
             return Err(Error::Cancelled);
         }
-        change.check_now(trust, self.past.facts.level(trust.view()), (self.clock)())?;
+        let at = if is_reinstated { change.until() } else { (self.clock)() };
+        change.check_now(trust, self.past.facts.level(trust.view()), at)?;
         let view = match asked.view.get() {
             Some(view) => view,
             None => {
@@ -210,7 +218,10 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         let is_replaced = view.level() >= FeatureLevel::FOURTH && !window.contains(from);
         let from = if is_replaced { window.proposal } else { from };
         if !self.is_after_boundary(from) || !self.stop_voting(from).map_err(Error::Witness)? {
-            return Err(refusal);
+            return Err(self
+                .later_mail(window.earliest)
+                .map_err(Error::Witness)?
+                .map_or(refusal, Error::LaterMail));
         }
         let successor = SignedNextConfig { view: view.clone(), from };
         if let Err(error) = self.files.put_successor(&successor) {
@@ -221,6 +232,12 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
             return Err(Error::Files(error));
         }
         Ok(Permit::new(successor))
+    }
+
+    /// The date of a stored mail or start that keeps the next epoch from starting soon. Only a wrong clock leaves one.
+    pub fn not_before(&self) -> Result<Option<Timestamp>, Failure<D, F>> {
+        let boundary = self.past.facts.tenure().boundary().filter(|it| *it > (self.clock)().plus(LATEST));
+        Ok(self.later_mail(self.window().earliest).map_err(Error::Witness)?.max(boundary))
     }
 
     /// The view that this server has signed, with the requested start time if it may sign that too.
@@ -279,10 +296,18 @@ impl<D: NextViewStore, F: Storage> NextViewRules<'_, D, F> {
         self.past.facts.tenure().boundary().is_none_or(|boundary| from > boundary)
     }
 
-    /// Reads the clock each time: on an overloaded host this thread may wait for seconds while the server votes.
+    fn later_mail(&self, from: Timestamp) -> Result<Option<Timestamp>, F::Error> {
+        self.past.latest_creation(from, self.trust.view().parameters().skew)
+    }
+
+    /// Reads the store whatever the clock says, since that may have been set back. A start ahead of the clock only
+    /// excuses a ledger that has shrunk, with which a Byzantine leader could otherwise block its own replacement.
     fn has_voted_since(&self, from: Timestamp) -> Result<bool, F::Error> {
         let skew = self.trust.view().parameters().skew;
-        Ok(!is_in_time(from, (self.clock)(), skew) && self.past.has_any_since(from, skew)?)
+        if is_in_time(from, (self.clock)(), skew) {
+            return Ok(self.later_mail(from)?.is_some());
+        }
+        self.past.has_any_since(from, skew)
     }
 
     /// Stops this server from voting for mails created after `from`. Returns `false` if it may already have done so.

@@ -6,9 +6,6 @@ use super::tenure::created;
 use crate::epoch::tenure::InheritedMailStatus;
 use crate::signing::engine::{SignedMessageRebuilder, Storage};
 
-/// Maximum number of entries scanned for a recently created exchange. If there are more, one very likely exists.
-const LOOKED_THROUGH: usize = 10_000;
-
 impl<F: Storage> SignedMessageRebuilder<F> {
     /// Whether the members of this epoch decide this exchange.
     pub fn is_of_this_epoch(&self, exchange: &ExchangeId) -> Result<bool, F::Error> {
@@ -39,31 +36,43 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         Ok(self.facts.inherited(exchange)?.is_some_and(|inherited| inherited.certificate.is_some()))
     }
 
-    /// Whether the ledger or a truncated fork may contain an exchange created after `time`. An exchange's creation time
-    /// is at most `skew` later than its entry's time.
+    /// Whether this member may have voted on an exchange that was created after `time`.
     pub fn has_any_since(&self, time: Timestamp, skew: Span) -> Result<bool, F::Error> {
-        // A ledger that has shrunk does not show all votes, and an erased NRO shows no creation time.
-        if self.facts.last() < self.facts.last_chosen()? {
-            return Ok(true);
-        }
-        let is_later = |nro: &[u8]| created(nro).is_none_or(|created| created > time);
-        for exchange in self.facts.all_left()? {
-            if self.facts.left(&exchange)?.iter().any(|demand| is_later(&demand.nro)) {
-                return Ok(true);
-            }
-        }
+        // Ballots of versions before 0.5.0 have no time, so only the ledger can date them.
+        Ok(self.facts.last() < self.facts.last_chosen()? || self.latest_creation(time, skew)?.is_some())
+    }
+
+    /// The latest creation time of an exchange that this member may have voted on, if that is later than `after`. It
+    /// needs no clock: an exchange's creation time is at most `skew` later than its entry's time.
+    pub fn latest_creation(&self, after: Timestamp, skew: Span) -> Result<Option<Timestamp>, F::Error> {
+        let mut latest = after;
         let last = self.facts.last();
-        for sequence in (0..=last).rev().take(LOOKED_THROUGH) {
-            let Some(block) = self.facts.block(sequence)? else { return Ok(sequence > 0) };
-            if block.time.plus(skew) <= time {
-                return Ok(false);
+        let mut lacks_entries = last < self.facts.last_chosen()?;
+        for sequence in (1..=last).rev() {
+            let Some(block) = self.facts.block(sequence)? else {
+                lacks_entries = true;
+                break;
+            };
+            let bound = block.time.plus(skew);
+            if bound <= latest {
+                break;
             }
             for leaf in &block.leaves {
-                if self.facts.exchange(&leaf.exchange)?.is_some_and(|held| is_later(&held.nro)) {
-                    return Ok(true);
-                }
+                // An erased NRO shows no creation time.
+                let held = self.facts.exchange(&leaf.exchange)?;
+                latest = latest.max(held.and_then(|held| created(&held.nro)).unwrap_or(bound));
             }
         }
-        Ok(last >= LOOKED_THROUGH as u64)
+        if lacks_entries {
+            latest = latest.max(self.facts.latest_ballot()?.plus(skew));
+        }
+        for exchange in self.facts.all_left()? {
+            // Inherited evidence is here too, and another member can supply that with any date.
+            if self.facts.voted_round(&exchange)?.is_some() {
+                let left = self.facts.left(&exchange)?;
+                latest = left.iter().filter_map(|it| created(&it.nro)).fold(latest, Timestamp::max);
+            }
+        }
+        Ok((latest > after).then_some(latest))
     }
 }

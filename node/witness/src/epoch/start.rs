@@ -1,7 +1,8 @@
 //! Which starts of the next epoch a member signs.
 //!
 //! An epoch takes every mail that was created after its start for a new one. So a start must be later than all that
-//! earlier epochs can have voted for: this epoch by the clock, and those before it by this epoch's own boundary.
+//! earlier epochs can have voted for: this epoch by the clock and by the stored votes, and those before it by this
+//! epoch's own boundary.
 
 use fairpost_proto::ids::{Span, Timestamp};
 

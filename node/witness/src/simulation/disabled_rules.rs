@@ -39,6 +39,8 @@ pub(super) enum DisabledSafetyRule {
     Boundary,
     /// A start may be anywhere after that.
     StartWindow,
+    /// A start ahead of the clock is signed whatever the member has voted for.
+    StoredVotes,
     /// The Byzantine member's word on an old certificate needs no second one.
     Corroboration,
     /// A revocation covers one encoding of its certificate.

@@ -27,6 +27,7 @@ pub(super) struct Disk {
     pub(super) voted: HashMap<(ExchangeId, VotingRound), Digest>,
     /// By sequence: number, leaves, ballot and log.
     pub(super) ballots: BTreeMap<u64, (u64, VoteBitmap, Digest, Digest)>,
+    pub(super) latest_ballot: Option<Timestamp>,
     pub(super) votes: HashMap<(u64, Digest), Vec<CountedVote>>,
     pub(super) held: BTreeMap<(ExchangeId, VotingRound), QuorumCertificateLocation>,
     pub(super) blocks: HashMap<(u64, Digest), AppliedEntryRecord>,
@@ -67,6 +68,7 @@ impl Disk {
                     self.log = self.log.filter(|log| log.size > signed.size).or(Some(signed));
                     for leaf in chosen(block, leaves) {
                         self.voted.insert((leaf.exchange, leaf.round), leaf.hash());
+                        self.latest_ballot = self.latest_ballot.max(Some(block.time));
                     }
                 }
             }

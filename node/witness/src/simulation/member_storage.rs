@@ -268,6 +268,10 @@ impl Storage for MemberStorage {
         Ok(self.disk(|disk| disk.ballots.keys().last().copied().unwrap_or_default()))
     }
 
+    fn latest_ballot(&self) -> Result<Timestamp, SigningError> {
+        Ok(self.disk(|disk| disk.latest_ballot).unwrap_or(Timestamp::EPOCH))
+    }
+
     fn chose(&self, sequence: u64) -> Result<Option<bool>, SigningError> {
         let chose = self.disk(|disk| disk.ballots.get(&sequence).map(|(_, leaves, ..)| !leaves.is_empty()));
         Ok(chose.filter(|_| !self.is(DisabledSafetyRule::Votes)))

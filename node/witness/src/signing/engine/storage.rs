@@ -49,6 +49,8 @@ pub trait Storage {
     fn log(&self) -> Result<Option<MerkleTreeHead>, Self::Error>;
     /// The last entry that it has chosen a ballot for.
     fn last_chosen(&self) -> Result<u64, Self::Error>;
+    /// The latest time of an entry in which it has voted for a leaf.
+    fn latest_ballot(&self) -> Result<Timestamp, Self::Error>;
     /// `None` if it has chosen no ballot for this sequence, for any block; otherwise whether the ballot has a leaf.
     fn chose(&self, sequence: u64) -> Result<Option<bool>, Self::Error>;
     /// The ballot that it chose for exactly this block.

@@ -23,7 +23,7 @@ impl Cluster<'_> {
         let verdicts: BTreeSet<Verdict> = self.runs.iter().flat_map(|run| run.tokens(&mail.id)).collect();
         assert!(verdicts.len() <= 1, "two verdicts{}", self.describe(mail));
         let verdict = *verdicts.first()?;
-        let is_early = verdict == Verdict::Expired && self.now() < mail.expires;
+        let is_early = verdict == Verdict::Expired && self.now().max(self.leapt_to) < mail.expires;
         assert!(!is_early, "a mail expires before its deadline{}", self.describe(mail));
         let is_authorized = verdict == Verdict::Expired || self.authorized.contains(&(mail.id, verdict));
         let is_revoked =

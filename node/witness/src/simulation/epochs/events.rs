@@ -247,7 +247,7 @@ impl Cluster<'_> {
         }
     }
 
-    fn disturb(&mut self, epoch: usize, mail: &Mail) {
+    pub(super) fn disturb(&mut self, epoch: usize, mail: &Mail) {
         for member in HONEST {
             let fault =
                 *[Event::SwitchBranch, Event::Crash, Event::Snapshot].choose(&mut self.random).unwrap();

@@ -68,7 +68,7 @@ impl Cluster<'_> {
         }
     }
 
-    fn sign_next_view(&mut self, seat: Seat, from: Timestamp) -> Option<Signed<EpochStart>> {
+    pub(super) fn sign_next_view(&mut self, seat: Seat, from: Timestamp) -> Option<Signed<EpochStart>> {
         self.run(seat.0).tell(seat.1);
         let (member, next) = (self.member(seat), &self.plan[seat.0 + 1]);
         let (now, boundary) = (member.now(self.clock).clock, member.place.tenure().boundary());
@@ -80,6 +80,13 @@ impl Cluster<'_> {
         let past = &SignedMessageRebuilder { facts, ..member.past.clone() };
         let rules =
             NextViewRules { trust: &self.plan[seat.0].trust, files: &member.place, past, clock: &|| clock };
+        if self.rivals.contains(&seat) {
+            for proposal in next.proposals.iter().rev() {
+                let permit = rules.choose(proposal, from, Requester::Operator).ok()?;
+                assert_ne!(permit.subject().view.digest(), next.trust.view().digest(), "two next views");
+            }
+            return None;
+        }
         let unrequested = rules.choose(&next.proposals[1], from, Requester::Member { operator_start: &[] });
         let permit = rules.choose(&next.proposals[0], from, Requester::Operator).ok()?;
         let second = rules.choose(&next.proposals[1], from, Requester::Operator);

@@ -2,8 +2,10 @@
 //!
 //! A seed has two acts. In each, the cluster is reconfigured twice amid [`events`], and then led honestly. [`checks`]
 //! asserts that no mail gets two verdicts, that every token leaves a proof, that a revoked key decides nothing, and
-//! that every mail ends. Some seeds have a [`disaster`], and some stay at the lower [`levels`].
+//! that every mail ends. Some seeds have a [`disaster`], and some stay at the lower [`levels`]. Runs with
+//! [`accidents`] also cancel changes, and let all clocks jump.
 
+mod accidents;
 mod checks;
 mod disaster;
 mod events;
@@ -55,6 +57,10 @@ struct Cluster<'f> {
     /// The mail that most events concern.
     focus: &'f Mail,
     clock: u64,
+    /// The latest time from which the clocks were set back.
+    leapt_to: Timestamp,
+    /// The members that have signed another view than the planned one.
+    rivals: BTreeSet<Seat>,
     runs: Vec<Run<'f>>,
     /// The oldest epoch that has not retired.
     oldest: usize,
@@ -93,6 +99,8 @@ impl<'f> Cluster<'f> {
             weights: Vec::new(),
             focus: &fixture.mails[0],
             clock: 0,
+            leapt_to: Timestamp::EPOCH,
+            rivals: BTreeSet::new(),
             runs: Vec::new(),
             oldest: 0,
             starts: Vec::new(),
@@ -196,8 +204,17 @@ impl<'f> Cluster<'f> {
 }
 
 fn play(fixture: &Fixture, mutant: Option<DisabledSafetyRule>, seed: u64) -> Result<Cluster<'_>, String> {
+    play_script(fixture, mutant, seed, Cluster::play_acts)
+}
+
+fn play_script<'f>(
+    fixture: &'f Fixture,
+    mutant: Option<DisabledSafetyRule>,
+    seed: u64,
+    script: fn(&mut Cluster<'f>),
+) -> Result<Cluster<'f>, String> {
     let mut cluster = Cluster::new(fixture, mutant, seed);
-    match catch_unwind(AssertUnwindSafe(|| cluster.play_acts())) {
+    match catch_unwind(AssertUnwindSafe(|| script(&mut cluster))) {
         Ok(()) => Ok(cluster),
         Err(panic) => Err(format!(
             "FAIRPOST_SIMULATION_SEED={seed}: {}",

@@ -25,6 +25,8 @@ use crate::simulation::member_storage::MemberStorage;
 #[derive(Clone, Default)]
 pub(crate) struct EpochFiles {
     pub(crate) begun: Option<Rc<ClusterSignedConfig>>,
+    pub(crate) is_cancelled: bool,
+    pub(crate) is_reinstated: bool,
     successor: Option<SignedNextConfig>,
     pub(crate) next: Option<Rc<ClusterSignedConfig>>,
     pub(crate) is_frozen: bool,
@@ -94,7 +96,11 @@ impl NextViewStore for MemberStorage {
     type Error = Infallible;
 
     fn is_cancelled(&self, _: Digest) -> Result<bool, Infallible> {
-        Ok(false)
+        Ok(self.disk(|disk| disk.epoch.is_cancelled))
+    }
+
+    fn is_reinstated(&self, _: Digest) -> Result<bool, Infallible> {
+        Ok(self.disk(|disk| disk.epoch.is_reinstated))
     }
 
     fn successor(&self) -> Result<Option<SignedNextConfig>, Infallible> {

@@ -1,0 +1,164 @@
+//! What honest operators do by accident: all clocks jump ahead and come back, and a change is cancelled at some members
+//! while others sign it. The operators then do only what the refusals advise.
+
+use std::time::Instant;
+
+use fairpost_proto::feature_level::FeatureLevel;
+use fairpost_proto::ids::Verdict;
+use rand::Rng as _;
+
+use super::events::Event;
+use super::fixture::{CREATED, Fixture, SEEDS};
+use super::{Cluster, HONEST, Seat, play_script};
+use crate::epoch::next_view::{
+    Error, NextViewRules, NextViewStore as _, Requester, SignedNextConfig, next_start,
+};
+use crate::signing::engine::Storage as _;
+use crate::simulation::disabled_rules::DisabledSafetyRule;
+use crate::simulation::{LIAR, Run, Trouble, first_seed, seconds};
+use crate::testing::after;
+
+impl Cluster<'_> {
+    fn play_accidents(&mut self) {
+        let fork = self.random.gen_bool(0.3);
+        self.start_epoch(fork, Vec::new());
+        if self.plan[1].trust.view().level() < FeatureLevel::FOURTH {
+            return self.play_claims();
+        }
+        for _ in 0..2 {
+            self.phase(10);
+            if self.random.gen_bool(0.7) {
+                self.leap();
+            }
+            self.change_with_slips();
+        }
+        self.clock += 120_000;
+        let mails = &self.fixture.mails[..CREATED.len()];
+        for epoch in self.oldest..self.newest() {
+            HONEST.into_iter().for_each(|member| self.end_epoch((epoch, member), false));
+            HONEST
+                .into_iter()
+                .for_each(|member| self.inherit_revocations((epoch + 1, member), &HONEST, false));
+            mails.iter().for_each(|mail| self.happen(Event::Rush, (epoch + 1, 0), mail));
+        }
+        self.phase(60);
+        self.settle(mails);
+    }
+
+    /// Mails are decided, and perhaps a change is applied, while all clocks are ahead.
+    fn leap(&mut self) {
+        let real = self.clock;
+        self.clock += self.random.gen_range(30_000..300_000);
+        self.rush_some();
+        self.disturb(self.newest(), self.focus);
+        if self.random.gen_bool(0.2) {
+            self.change_with_slips();
+        }
+        self.leapt_to = self.leapt_to.max(self.now());
+        self.clock = real;
+    }
+
+    fn change_with_slips(&mut self) {
+        let epoch = self.newest();
+        if self.random.gen_bool(0.2) && self.mutant.is_none() {
+            self.rivals.insert((epoch, self.random.gen_range(0..LIAR)));
+        }
+        for _ in 0..self.random.gen_range(0..10) {
+            let seat = (epoch, self.random.gen_range(0..LIAR));
+            match self.random.gen_range(0..6) {
+                0 | 1 => self.member(seat).place.disk(|disk| disk.epoch.is_cancelled = true),
+                2 => self.member(seat).place.disk(|disk| disk.epoch.is_reinstated = true),
+                3 => self.run(epoch).restart(seat.1),
+                _ => _ = self.ask_to_sign(seat),
+            }
+        }
+        while HONEST.into_iter().filter(|member| self.ask_to_sign((epoch, *member))).count() < 2 {
+            let mut was_reinstated = true;
+            for member in HONEST {
+                let place = &self.member((epoch, member)).place;
+                was_reinstated &= place.disk(|disk| std::mem::replace(&mut disk.epoch.is_reinstated, true));
+            }
+            assert!(!was_reinstated || self.now() < self.leapt_to, "a change never ends");
+            self.clock += 5_000;
+        }
+        let fork = self.random.gen_bool(0.3);
+        self.reconfigure(fork, 0);
+    }
+
+    /// Returns whether the member has signed the planned view.
+    fn ask_to_sign(&mut self, seat: Seat) -> bool {
+        let view = self.plan[seat.0 + 1].trust.view();
+        let from = next_start(self.now(), view.parameters().skew);
+        let place = self.member(seat).place.clone();
+        let was_free = place.successor().unwrap().is_none();
+        let is_vetoed = place.disk(|disk| disk.epoch.is_cancelled && !disk.epoch.is_reinstated);
+        if self.mutant == Some(DisabledSafetyRule::StoredVotes) && was_free && !is_vetoed && seat.0 == 0 {
+            let signed = SignedNextConfig { view: view.clone(), from };
+            place.put_successor(&signed).unwrap();
+            place.tenure().end_with(Some(&signed), None);
+        }
+        let has_signed = self.sign_next_view(seat, from).is_some();
+        assert!(!(was_free && is_vetoed && has_signed), "a cancelled change is signed");
+        has_signed
+    }
+}
+
+#[test]
+fn with_accidents_fairness_holds() {
+    let began = Instant::now();
+    let mut fixture = Fixture::new(first_seed());
+    for seed in (first_seed()..).take_while(|seed| seed - first_seed() < 100 || began.elapsed() < seconds()) {
+        if seed.is_multiple_of(SEEDS) {
+            fixture = Fixture::new(seed);
+        }
+        assert_eq!(play_script(&fixture, None, seed, Cluster::play_accidents).err(), None);
+    }
+}
+
+#[test]
+fn trust_in_a_corrected_clock_is_found() {
+    let fixture = Fixture::new(0);
+    let failure = |mutant, seed| play_script(&fixture, mutant, seed, Cluster::play_accidents).err();
+    let shows = |seed: &u64| {
+        failure(Some(DisabledSafetyRule::StoredVotes), *seed).is_some_and(|it| it.contains("two verdicts"))
+    };
+    assert_eq!(failure(None, (0..SEEDS).find(shows).expect("no seed shows the violation")), None);
+}
+
+#[test]
+fn only_a_mail_dated_ahead_delays_changes() {
+    let fixture = Fixture::new(0);
+    let plan = fixture.plan(0);
+    let (old, ahead) = (&fixture.mails[0], &fixture.mails[5]);
+    // Without the entry, the member knows only when it has voted.
+    for (mail, lost, expected) in
+        [(old, 0, None), (ahead, 0, Some(ahead.created)), (ahead, 1, Some(after(210)))]
+    {
+        let mut run = Run::new(&plan[0].stage, Trouble { liar: true, fork: false, mutant: None }, 1);
+        run.clock = 200_000;
+        run.members[0].offset = 0;
+        run.append(None, &[mail.commands[&Verdict::Released].clone().into()]);
+        run.rush([0, 1], &mail.id);
+        run.members[0].place.crash(lost);
+        let (files, past) = (&run.members[0].place, &run.members[0].past);
+        let rules = NextViewRules { trust: &plan[0].trust, files, past, clock: &|| after(1) };
+        assert_eq!(rules.not_before().unwrap(), expected);
+        match rules.choose(&plan[1].proposals[0], after(41), Requester::Operator) {
+            Err(Error::LaterMail(created)) => assert_eq!(Some(created), expected),
+            other => assert!(other.is_ok() && expected.is_none()),
+        }
+    }
+}
+
+#[test]
+fn a_reinstated_change_does_not_expire() {
+    let fixture = Fixture::new(0);
+    let plan = fixture.plan(0);
+    let run = Run::new(&plan[0].stage, Trouble { liar: true, fork: false, mutant: None }, 1);
+    let (files, past) = (&run.members[0].place, &run.members[0].past);
+    let rules = NextViewRules { trust: &plan[0].trust, files, past, clock: &|| after(200_000) };
+    let choose = || rules.choose(&plan[1].proposals[0], after(200_040), Requester::Operator);
+    assert!(matches!(choose(), Err(Error::Change(_))));
+    files.disk(|disk| disk.epoch.is_reinstated = true);
+    assert!(choose().is_ok());
+}
