@@ -1,5 +1,7 @@
 //! `fairpostctl change`: reconfiguration.
 
+mod cancellation;
+
 use std::io::{self, Write as _};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -21,8 +23,7 @@ use fairpost_proto::trust::Trust;
 
 use crate::RunCommand;
 use crate::cli::{
-    ClusterFileArgs, DEFAULT_TIMEOUT, ERROR, ExitError, OutputArgs, TEMPORARY_FAILURE, USAGE, block_on,
-    print, warn,
+    ClusterFileArgs, DEFAULT_TIMEOUT, ExitError, OutputArgs, TEMPORARY_FAILURE, USAGE, block_on, print, warn,
 };
 use crate::commands::health;
 
@@ -101,7 +102,7 @@ pub(crate) enum ReconfigurationCommand {
         All members of the new configuration must be running. The cluster stays available throughout. \
         The command waits until the remaining members store enough copies of past epochs. If interrupted, rerun it \
         to resume. Exit codes: 0 done, 1 it can't be applied, 2 applied but not healthy within --wait, \
-        64 wrong usage, 75 waiting for a server."
+        64 wrong usage, 75 blocked: the message says what to fix."
     )]
     Apply {
         #[command(flatten)]
@@ -115,6 +116,9 @@ pub(crate) enum ReconfigurationCommand {
         /// Remove members even if too few others store the past epochs. Data that only they have may be lost.
         #[arg(long)]
         force: bool,
+        /// Recover although a quorum of the old servers still runs. A mail can then get two verdicts.
+        #[arg(long)]
+        ignore_old_servers: bool,
         /// How long to wait for servers, in seconds.
         #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..=86_400))]
         timeout: u64,
@@ -134,8 +138,8 @@ pub(crate) enum ReconfigurationCommand {
         #[command(flatten)]
         files: ClusterFileArgs,
     },
-    /// Cancel a change, even an approved one. This is no longer possible once a server has signed the new
-    /// configuration.
+    /// Cancel a change, even an approved one. This is too late for a server that has signed the new configuration, and
+    /// after `change reinstate`.
     #[command(
         after_help = "Example:\n  fairpostctl change cancel --cluster cluster.trust --operator ada.key \
             cluster.change\n\n\
@@ -148,6 +152,37 @@ pub(crate) enum ReconfigurationCommand {
         /// The change file.
         file: PathBuf,
     },
+    /// Override a change's expiry, and its past and future cancellations. This takes as many operators as its approval.
+    #[command(
+        after_help = "Example:\n  fairpostctl change reinstate --cluster cluster.trust --operator ada.key \
+            cluster.change\n\n\
+            Each operator runs this in turn. The signatures are collected next to the change file, here in \
+            cluster.reinstatement, and are sent to the servers once there are enough. Then run `change apply`.\n\n\
+            Exit codes: 0 signed, and sent if complete, 1 it can't be reinstated, 64 wrong usage, 75 too few servers \
+            answer: run it again."
+    )]
+    Reinstate {
+        #[command(flatten)]
+        files: ClusterFileArgs,
+        /// The change file, or several copies of it with different approvals.
+        #[arg(value_name = "FILE", required = true)]
+        copies: Vec<PathBuf>,
+    },
+}
+
+/// The options of `change apply` that its dry run takes too.
+#[derive(Clone, Copy)]
+struct ApplyFlags {
+    timeout: Duration,
+    force: bool,
+    ignore_old_servers: bool,
+}
+
+impl ApplyFlags {
+    const fn plan<'a>(self, trust: &'a Trust, change: &'a ApprovedChange, log: &'a Path) -> ApplyOptions<'a> {
+        let Self { timeout, force, ignore_old_servers } = self;
+        ApplyOptions { trust, change, log, timeout, force, ignores_old_servers: ignore_old_servers }
+    }
 }
 
 /// Options shared by all subcommands that propose a change.
@@ -252,13 +287,14 @@ impl RunCommand for ReconfigurationCommand {
             }
             Self::Merge { copies } => reconfiguration::text(&reconfiguration::merge(&copies)?),
             Self::Fetch { files } => fetch(&files.or_exported().trust()?)?,
-            Self::Cancel { files, file } => return cancel(&files, &file),
-            Self::Apply { files, out, dry_run, force, timeout, wait, copies } => {
-                let timeout = Duration::from_secs(timeout);
+            Self::Cancel { files, file } => return cancellation::cancel(&files, &file),
+            Self::Reinstate { files, copies } => return cancellation::reinstate(&files, &copies),
+            Self::Apply { files, out, dry_run, force, ignore_old_servers, timeout, wait, copies } => {
+                let flags = ApplyFlags { timeout: Duration::from_secs(timeout), force, ignore_old_servers };
                 if dry_run {
-                    return look(&files, timeout, force, &copies);
+                    return look(&files, flags, &copies);
                 }
-                return apply(&files, out, timeout, force, wait, &copies);
+                return apply(&files, out, flags, wait, &copies);
             }
         })?;
         Ok(ExitCode::SUCCESS)
@@ -300,37 +336,6 @@ fn write_trust(path: &Path, trust: &Trust) -> anyhow::Result<()> {
     atomic_file::write(path, text.as_bytes()).map_err(|error| anyhow!("{}: {error}", path.display()))
 }
 
-fn cancel(files: &ClusterFileArgs, file: &Path) -> anyhow::Result<ExitCode> {
-    let files = files.or_exported();
-    let (trust, operator) = (files.newest_trust()?, OperatorCredentials::open(&files.operator()?)?);
-    let change = reconfiguration::read(file)?;
-    let said = block_on(Box::pin(reconfiguration::cancel(&trust, change.change(), &operator)))??;
-    let (quorum, mut done, mut signed) = (trust.view().quorum(), 0, false);
-    for (name, said) in &said {
-        let line = match said {
-            Ok(false) => "cancelled",
-            Ok(true) => "too late: this server has already signed the new configuration",
-            Err(problem) => problem,
-        };
-        (done, signed) = (done + usize::from(*said == Ok(false)), signed || *said == Ok(true));
-        print(&format!("{name}: {line}\n"))?;
-    }
-    // The others are too few to sign the next view, also with those that may lie.
-    if done > quorum.n() - quorum.q() + quorum.f() {
-        return Ok(ExitCode::SUCCESS);
-    }
-    let advice = if signed {
-        "finish the reconfiguration with `fairpostctl change apply`"
-    } else {
-        "run this again when more servers answer"
-    };
-    Err(ExitError::new(
-        if signed { ERROR } else { TEMPORARY_FAILURE },
-        format!("the reconfiguration is not cancelled, and can still be applied: {advice}"),
-    )
-    .into())
-}
-
 /// The change with the approvals of all copies, and the path of its resharing transcript.
 fn read_copies(copies: &[PathBuf]) -> anyhow::Result<(ApprovedChange, PathBuf)> {
     let logs = || copies.iter().map(|copy| copy.with_extension("resharing"));
@@ -340,16 +345,11 @@ fn read_copies(copies: &[PathBuf]) -> anyhow::Result<(ApprovedChange, PathBuf)> 
 }
 
 /// Says who is there for a change.
-fn look(
-    files: &ClusterFileArgs,
-    timeout: Duration,
-    force: bool,
-    copies: &[PathBuf],
-) -> anyhow::Result<ExitCode> {
+fn look(files: &ClusterFileArgs, flags: ApplyFlags, copies: &[PathBuf]) -> anyhow::Result<ExitCode> {
     let files = files.or_exported();
     let (trust, operator) = (files.newest_trust()?, OperatorCredentials::open(&files.operator()?)?);
     let (change, log) = read_copies(copies)?;
-    let plan = ApplyOptions { trust: &trust, change: &change, log: &log, timeout, force };
+    let plan = flags.plan(&trust, &change, &log);
     let (lines, is_ready) = block_on(Box::pin(reconfiguration::check(&plan, &operator)))??;
     print(
         &(lines.join("\n")
@@ -361,8 +361,7 @@ fn look(
 fn apply(
     files: &ClusterFileArgs,
     out: Option<PathBuf>,
-    timeout: Duration,
-    force: bool,
+    flags: ApplyFlags,
     wait: Option<u64>,
     copies: &[PathBuf],
 ) -> anyhow::Result<ExitCode> {
@@ -376,7 +375,7 @@ fn apply(
             ExitError::usage("--wait needs the key of an operator who remains after the change").into()
         );
     }
-    let plan = ApplyOptions { trust: &trust, change: &change, log: &log, timeout, force };
+    let plan = flags.plan(&trust, &change, &log);
     let tell = |line: &str| drop(writeln!(io::stderr(), "{line}"));
     let applied = block_on(Box::pin(reconfiguration::apply(&plan, &operator, &key, tell)))?;
     let applied = applied.map_err(|error| match error {

@@ -2,26 +2,27 @@
 //!
 //! # Specification
 //!
-//! 1. Unless departing members are still [needed](super::remaining_replicas_check), the change is sent to all servers
-//!    of the next epoch.
+//! 1. The change is sent to all servers of the next epoch, unless too few [would sign it](super::signers), departing
+//!    members are still [needed](super::remaining_replicas_check), or a recovery is [unsafe](super::recovery_check).
 //! 2. Those servers generate new key shares among themselves ([`super::key_resharing`]).
 //! 3. The current servers sign the next view and its start time, and `q` of their signature shares form its token.
 //!    After a loss of quorum the new servers sign it, and their clocks set the start time
 //!    ([`super::next_config_signing`]).
 //! 4. All servers are notified: the new ones start, and the old ones refer exchanges created from then on to them.
 //!
-//! The command can be rerun from any machine until it completes: the transcript is stored next to the change file, and
-//! servers repeat their answers. Once one server has signed, the servers complete the change on their own
-//! ([`fairpost_node::reconfiguration::driver`]).
+//! The command can be rerun until it completes: the transcript and the [request](super::signing_request) are stored
+//! next to the change file, and servers repeat their answers. Once one server has signed, the servers complete the
+//! change on their own ([`fairpost_node::reconfiguration::driver`]).
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use ed25519_dalek::SigningKey;
-use fairpost_api::v1::{BeginEpochRequest, CancelChangeRequest, ListRevokedRequest, NodeStatus};
+use fairpost_api::v1::{BeginEpochRequest, ListRevokedRequest, NodeStatus};
+use fairpost_node::keys::atomic_file;
 use fairpost_node::reconfiguration::epoch_files::ClusterSignedConfig;
 use fairpost_node::reconfiguration::next_config_signatures;
-use fairpost_proto::config_change::{self, ApprovedChange, Change};
+use fairpost_proto::config_change::{self, ApprovedChange};
 use fairpost_proto::epoch;
 use fairpost_proto::ids::{Digest, Timestamp};
 use fairpost_proto::key_ceremony::{NewShares, NewSharesError, TranscriptError};
@@ -31,14 +32,14 @@ use futures::future::join_all;
 use tonic::{Code, Status};
 
 use super::key_resharing::reshare;
-use super::next_config_signing::{end, propose, recover, signed};
+use super::next_config_signing::{end, recover};
 use super::server_connections::{
     CONNECT_TIMEOUT, RETRY_INTERVAL, ServerConnection, connect, prepare, statuses, timed,
 };
-use super::{clock_check, remaining_replicas_check};
+use super::signers::Signers;
+use super::{clock_check, recovery_check, remaining_replicas_check, signing_request};
 use crate::cluster;
 use crate::operator::{self, OperatorCredentials};
-use crate::status::explain;
 
 /// Why a reconfiguration failed, or has not completed yet.
 #[derive(Debug, thiserror::Error)]
@@ -60,12 +61,29 @@ pub enum Error {
     Waiting(String),
     /// The servers have already signed the result of another change.
     #[error(
-        "the current servers have already committed to another reconfiguration, change {found}: apply that one first"
+        "the current servers have already committed to another reconfiguration, change {found}: apply that one \
+         first; it is saved as {path}"
     )]
     Other {
         /// The digest of the other change.
         found: Digest,
+        path: PathBuf,
     },
+    /// No view can get a quorum any more.
+    #[error(
+        "the current servers have signed different configurations ({0}), and none can get a quorum: only a disaster \
+         recovery lets the cluster decide new mails again"
+    )]
+    Split(String),
+    /// A cancellation could leave too few servers that vote on new mails.
+    #[error(
+        "too late: the new configuration is already signed by {0}, and too few other servers answer to go on without \
+         it. Nothing was cancelled: finish the reconfiguration with `fairpostctl change apply`"
+    )]
+    TooLate(String),
+    /// The stored signing request is invalid.
+    #[error("{path} is damaged: make sure that all current servers answer, and move the file away")]
+    Request { path: PathBuf },
     /// The epoch that the change leads to has already started.
     #[error(
         "the new cluster configuration (epoch {epoch}) has already started, through this reconfiguration or another: \
@@ -100,6 +118,8 @@ pub struct ApplyOptions<'a> {
     pub timeout: Duration,
     /// Whether members may leave although too few others hold the history.
     pub force: bool,
+    /// Whether a recovery goes on although a quorum of the old servers runs.
+    pub ignores_old_servers: bool,
 }
 
 /// The cluster after a reconfiguration.
@@ -108,16 +128,6 @@ pub struct ReconfigurationResult {
     pub trust: Trust,
     /// The start time of the new epoch, from which its servers decide new mails.
     pub from: Timestamp,
-}
-
-/// The members of the newest view, which know whether this change is past.
-fn connect_newest(
-    trust: &Trust,
-    change: &Change,
-    operator: &OperatorCredentials,
-) -> Result<Vec<ServerConnection>, Error> {
-    change.check(trust)?;
-    connect(trust.view().members(), trust.view().epoch(), operator)
 }
 
 /// Applies the change, reporting progress through `tell`.
@@ -142,30 +152,79 @@ pub async fn apply(
     if let Some(applied) = Box::pin(applied_before(plan, &new)).await? {
         return Ok(applied);
     }
-    let (objection, known) =
-        tokio::join!(Box::pin(clock_check::objection(plan.trust.view(), &old)), Box::pin(signed(plan, &old)));
-    if let Some(objection) = objection {
-        return Err(Error::Waiting(objection));
-    }
-    let ClusterSignedConfig { trust, starts, from } = if let Some(request) = known? {
-        tell("the current servers have already started signing the new configuration");
-        prepare(plan, &old, &new).await;
-        Box::pin(end(plan, &old, request, key)).await?
-    } else {
-        Box::pin(remaining_replicas_check::wait(plan, operator, &mut tell)).await?;
+    let ClusterSignedConfig { trust, starts, from } = if lost {
+        Box::pin(recovery_check::wait(plan, operator, &new, &mut tell)).await?;
         let shares = Box::pin(make_shares(plan, operator, key, &mut tell)).await?;
-        if lost {
-            tell("the new servers are signing the new configuration");
-            Box::pin(recover(plan, &new, &shares, &mut tell)).await?
-        } else {
-            tell("the current servers are signing the new configuration");
-            let request = Box::pin(propose(plan, &old, &shares, key)).await?;
-            Box::pin(end(plan, &old, request, key)).await?
-        }
+        tell("the new servers are signing the new configuration");
+        Box::pin(recover(plan, &new, &shares, &mut tell)).await?
+    } else {
+        Box::pin(hand_over(plan, (&old, &new), operator, key, &mut tell)).await?
     };
     tell(&format!("epoch {} begins at {from}", trust.view().epoch()));
     Box::pin(begin(plan, &old, &new, &trust, &starts)).await?;
     Ok(ReconfigurationResult { trust, from })
+}
+
+/// Has the `old` servers sign the next view, once its shares exist.
+async fn hand_over(
+    plan: &ApplyOptions<'_>,
+    (old, new): (&[ServerConnection], &[ServerConnection]),
+    operator: &OperatorCredentials,
+    key: &SigningKey,
+    tell: &mut impl FnMut(&str),
+) -> Result<ClusterSignedConfig, Error> {
+    let ask = || Box::pin(Signers::ask(plan.trust, plan.change, old));
+    let (objection, signers) = tokio::join!(Box::pin(clock_check::objection(plan.trust.view(), old)), ask());
+    if let Some(objection) = objection {
+        return Err(Error::Waiting(objection));
+    }
+    if let Some(other) = signers.rival(plan.trust, plan.change) {
+        // This change may have overwritten the other one's file.
+        let found = other.change().digest();
+        let path = plan.log.with_file_name(format!("{:.16}.change", found.to_string()));
+        atomic_file::write(&path, super::text(&other).as_bytes())
+            .map_err(|source| Error::Io { path: path.clone(), source })?;
+        return Err(Error::Other { found, path });
+    }
+    let (shown, view) = signing_request::shown(plan, &signers).unzip();
+    signers.require_quorum(view, signers.unavailable().len())?;
+    if shown.is_none() {
+        Box::pin(remaining_replicas_check::wait(plan, operator, tell)).await?;
+    }
+    let earlier = if shown.is_some() { shown } else { signing_request::stored(plan)? };
+    let mut pending = signers.all.iter().filter_map(|signer| signer.status.as_ref()?.pending_change.as_ref());
+    let is_rerun =
+        earlier.is_some() || pending.any(|it| it.change == plan.change.change().digest().as_bytes());
+    if is_rerun && !signers.unavailable().is_empty() {
+        tell(&format!(
+            "warning: cannot tell whether {} signed another configuration in an earlier run; servers that are split \
+             between two may need a disaster recovery",
+            signers.unavailable().join(", ")
+        ));
+    }
+    let shares = match &earlier {
+        Some(earlier) => {
+            prepare(plan, old, new).await;
+            NewShares::parse(&earlier.new_shares)?
+        }
+        None => Box::pin(make_shares(plan, operator, key, &mut *tell)).await?,
+    };
+    // A cancellation, or another operator, may have come meanwhile.
+    let signers = ask().await;
+    let (shown, view) = signing_request::shown(plan, &signers).unzip();
+    signers.require_quorum(view, 0)?;
+    tell(if shown.is_some() {
+        "the current servers have already started signing the new configuration"
+    } else {
+        "the current servers are signing the new configuration"
+    });
+    let request = match (shown, earlier) {
+        (Some(shown), _) => shown,
+        (None, Some(earlier)) => signing_request::renewed(plan, &earlier, key)?,
+        (None, None) => signing_request::first(plan, &signers, &shares, key)?,
+    };
+    signing_request::store(plan, &request)?;
+    Box::pin(end(plan, old, request, key)).await
 }
 
 /// The result, if the change's epoch runs already: the epoch before may have retired since.
@@ -211,26 +270,6 @@ pub async fn make_shares(
     prepare(plan, &connect(before, change.epoch() - 1, operator)?, &new).await;
     tell("the new servers are generating their key shares");
     Box::pin(reshare(plan, key, &new, &mut tell)).await
-}
-
-/// Tells the current servers never to sign the next view for this change. Returns, for each server, whether it has
-/// already signed, or why the call failed.
-///
-/// # Errors
-///
-/// If the change is not for this cluster, or a server cannot be called.
-pub async fn cancel(
-    trust: &Trust,
-    change: &Change,
-    operator: &OperatorCredentials,
-) -> Result<Vec<(String, Result<bool, String>)>, Error> {
-    let servers = connect_newest(trust, change, operator)?;
-    let told = servers.into_iter().map(|ServerConnection { name, mut epochs, .. }| async move {
-        let request = CancelChangeRequest { change: change.digest().as_bytes().to_vec() };
-        let said = epochs.cancel_change(timed(request)).await;
-        (name, said.map(|said| said.into_inner().signed).map_err(|status| explain(&status)))
-    });
-    Ok(join_all(told).await)
 }
 
 /// Tells all servers of the next epoch, and waits until enough of its own have begun.

@@ -7,7 +7,7 @@ use super::server_connections::{ServerConnection, statuses};
 use crate::operator;
 
 /// A proposed start leaves room for this much, however small the cluster's skew is.
-const TOLERANCE: Span = Span::from_seconds(10);
+pub(super) const TOLERANCE: Span = Span::from_seconds(10);
 
 /// Why this machine should propose no start, if at least one honest server disagrees with its clock.
 pub(super) async fn objection(view: &View, servers: &[ServerConnection]) -> Option<String> {
@@ -24,13 +24,18 @@ fn compare(
     faults: usize,
 ) -> Option<String> {
     let most = skew.max(TOLERANCE);
-    let plausible = asked.millis().saturating_sub(most.millis())..=answered.plus(most).millis();
-    let others = clocks.iter().filter(|clock| !plausible.contains(*clock)).count();
+    let others = clocks.iter().filter(|clock| !agrees((asked, answered), **clock, skew)).count();
     (others > faults).then(|| {
         format!(
             "this machine's clock reads {answered}, and differs from {others} servers' by more than {most}"
         )
     })
+}
+
+/// Whether a server's `clock`, read between two readings of this machine's, agrees with it.
+pub(super) fn agrees((asked, answered): (Timestamp, Timestamp), clock: u64, skew: Span) -> bool {
+    let most = skew.max(TOLERANCE);
+    (asked.millis().saturating_sub(most.millis())..=answered.plus(most).millis()).contains(&clock)
 }
 
 #[cfg(test)]

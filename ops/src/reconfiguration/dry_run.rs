@@ -1,13 +1,14 @@
 //! `change apply --dry-run`: reports whether a reconfiguration could be applied now.
 
-use fairpost_api::v1::{OldShare, ShareState};
+use fairpost_api::v1::OldShare;
 use fairpost_proto::cluster_config::Member;
 use fairpost_proto::feature_level::FeatureLevel;
 
 use super::apply::{ApplyOptions, Error};
 use super::forecast::{self, Participant};
-use super::server_connections::{CONNECT_TIMEOUT, connect, statuses};
-use super::{clock_check, cost_estimate, remaining_replicas_check};
+use super::server_connections::{CONNECT_TIMEOUT, connect};
+use super::signers::{Signers, Stance};
+use super::{clock_check, cost_estimate, recovery_check, remaining_replicas_check, signing_request};
 use crate::cluster;
 use crate::operator::{self, OperatorCredentials};
 
@@ -24,36 +25,22 @@ pub async fn check(
     let change = plan.change.agreed(plan.trust)?;
     let level = FeatureLevel::new(cluster::level(plan.trust.view(), CONNECT_TIMEOUT).await)
         .unwrap_or(FeatureLevel::NEWEST);
-    change.check_now(plan.trust, level, operator::now())?;
     let (view, next) = (plan.trust.view(), change.next());
-    let old = connect(if change.loss().is_some() { &[] } else { view.members() }, view.epoch(), operator)?;
-    let (mut lines, mut answers, mut there) = (Vec::new(), Vec::new(), 0);
-    for (server, said) in old.iter().zip(statuses(&old).await) {
-        answers.extend(said.as_ref().ok().cloned());
-        let signs = said.as_ref().is_ok_and(|status| status.share() == ShareState::Working);
-        there += usize::from(signs);
-        let state = match said {
-            Ok(_) if signs => "available".into(),
-            Ok(_) => "its key share is unavailable".into(),
-            Err(status) => status.message().to_owned(),
-        };
-        lines.push(format!("{}, epoch {}: {state}", server.name, view.epoch()));
-    }
-    let needed = if change.loss().is_some() { 0 } else { view.quorum().q() };
-    let mut ready = there >= needed;
-    lines
-        .push(format!("{there} current servers are available, and {needed} must sign the new configuration"));
-    lines.extend(cost_estimate::describe(view, change, &answers));
-    let clock = Box::pin(clock_check::objection(view, &old)).await;
-    for reason in Box::pin(remaining_replicas_check::objection(plan, operator)).await.into_iter().chain(clock)
-    {
-        lines.push(reason);
-        ready = false;
-    }
+    let mut lines = Vec::new();
+    let objections = if change.loss().is_some() {
+        change.check_now(plan.trust, level, operator::now())?;
+        Box::pin(check_recovery(plan, operator, &mut lines)).await?
+    } else {
+        Box::pin(check_signers(plan, operator, level, &mut lines)).await?
+    };
+    let mut ready = objections.is_empty();
+    lines.extend(objections);
     let moves = |next: &&Member| {
         view.member_by_key(next.key_id()).is_some_and(|(_, now)| now.address != next.address)
     };
-    for Member { name, address, .. } in next.members().iter().filter(moves) {
+    for Member { name, address, .. } in
+        next.members().iter().filter(moves).filter(|_| change.loss().is_none())
+    {
         lines.push(format!("{name} moves to {address}; reachability of that address was not checked"));
     }
     // A member that moves opens its new port only once the change is applied.
@@ -68,17 +55,64 @@ pub async fn check(
         lines.extend(describe(participant).map(|state| format!("{}, {role}: {state}", server.name)));
     }
     let objection = forecast::objection(view.quorum(), next.quorum(), &participants);
-    let cancelled = participants.iter().filter(|participant| participant.is_cancelled).count();
-    ready &= objection.is_none() && there >= needed + cancelled;
+    ready &= objection.is_none();
     lines.extend(objection);
     Ok((lines, ready))
+}
+
+/// Adds the current servers' answers to `lines`, and returns the objections.
+async fn check_signers(
+    plan: &ApplyOptions<'_>,
+    operator: &OperatorCredentials,
+    level: FeatureLevel,
+    lines: &mut Vec<String>,
+) -> Result<Vec<String>, Error> {
+    let view = plan.trust.view();
+    let change = plan.change.change();
+    let old = connect(view.members(), view.epoch(), operator)?;
+    let signers = Signers::ask(plan.trust, plan.change, &old).await;
+    let next = signing_request::shown(plan, &signers).map(|(_, next)| next);
+    let there = signers.ready(next);
+    // An expired change can still be completed once it is reinstated.
+    change.check_now(plan.trust, level, if there > 0 { change.until() } else { operator::now() })?;
+    for signer in &signers.all {
+        let state =
+            if signer.stance == Stance::Willing { "available".into() } else { signer.stance.describe() };
+        lines.push(format!("{}, epoch {}: {state}", signer.name, view.epoch()));
+    }
+    let needed = view.quorum().q();
+    lines
+        .push(format!("{there} current servers are available, and {needed} must sign the new configuration"));
+    let answers: Vec<_> = signers.all.iter().filter_map(|signer| signer.status.clone()).collect();
+    lines.extend(cost_estimate::describe(view, change, &answers));
+    let objections = [
+        signers.require_quorum(next, 0).err().map(|error| error.to_string()),
+        Box::pin(remaining_replicas_check::objection(plan, operator)).await,
+        Box::pin(clock_check::objection(view, &old)).await,
+    ];
+    Ok(objections.into_iter().flatten().collect())
+}
+
+/// Like [`check_signers`], for a disaster recovery.
+async fn check_recovery(
+    plan: &ApplyOptions<'_>,
+    operator: &OperatorCredentials,
+    lines: &mut Vec<String>,
+) -> Result<Vec<String>, Error> {
+    let change = plan.change.change();
+    let new = connect(change.next().members(), change.epoch(), operator)?;
+    let old = recovery_check::old_servers(plan, operator).await?;
+    let clocks =
+        recovery_check::judge(&recovery_check::read_clocks(plan, &new).await, change.next().quorum());
+    lines.extend(old.notes.into_iter().chain(clocks.notes));
+    lines.extend(cost_estimate::describe(plan.trust.view(), change, &[]));
+    Ok(old.objection.into_iter().chain(clocks.objection).collect())
 }
 
 /// What the operator should know about a server's part, if anything.
 fn describe(participant: &Participant) -> Option<&str> {
     Some(match &participant.share {
         Err(obstacle) => obstacle,
-        Ok(_) if participant.is_cancelled => "the change was cancelled here: propose a new one",
         Ok(_) if !participant.stays => "waiting to join",
         Ok(OldShare::Usable) => return None,
         Ok(OldShare::Missing) => "it has no key share, and gets a new one",

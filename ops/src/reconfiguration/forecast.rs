@@ -15,7 +15,6 @@ pub(super) struct Participant {
     pub(super) stays: bool,
     /// Its old share, or why it cannot take part.
     pub(super) share: Result<OldShare, String>,
-    pub(super) is_cancelled: bool,
 }
 
 /// Asks `servers`, which are the members of the next epoch in their order.
@@ -37,7 +36,7 @@ pub(super) async fn ask(plan: &ApplyOptions<'_>, servers: &[ServerConnection]) -
             } else {
                 Err(said.obstacle.replace(char::is_control, " "))
             };
-            Participant { stays, share, is_cancelled: said.is_cancelled }
+            Participant { stays, share }
         }
     });
     join_all(asked).await
@@ -70,12 +69,7 @@ mod tests {
         let quorum = Quorum::new(4, 1).unwrap();
         let completes = |third, fourth| {
             let shares = [Ok(Usable), Ok(Usable), Ok(third), fourth];
-            objection(
-                quorum,
-                quorum,
-                &shares.map(|share| Participant { stays: true, share, is_cancelled: false }),
-            )
-            .is_none()
+            objection(quorum, quorum, &shares.map(|share| Participant { stays: true, share })).is_none()
         };
         assert!([Usable, Missing, Locked].into_iter().all(|share| completes(Usable, Ok(share))));
         assert!(!completes(Usable, Ok(Encrypted)));

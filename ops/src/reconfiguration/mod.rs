@@ -1,6 +1,7 @@
 //! Reconfiguration: creating, approving and applying changes to the members, parameters or key shares.
 
 mod apply;
+mod cancellation;
 mod clock_check;
 mod cost_estimate;
 mod dry_run;
@@ -8,8 +9,11 @@ mod edit;
 mod forecast;
 mod key_resharing;
 mod next_config_signing;
+mod recovery_check;
 mod remaining_replicas_check;
 mod server_connections;
+mod signers;
+mod signing_request;
 mod summary;
 
 use std::fs;
@@ -23,10 +27,11 @@ use fairpost_proto::ids::Timestamp;
 use fairpost_proto::quorum::Quorum;
 use fairpost_proto::trust::Trust;
 
-pub use self::apply::{ApplyOptions, Error as ApplyError, ReconfigurationResult, apply, cancel, make_shares};
+pub use self::apply::{ApplyOptions, Error as ApplyError, ReconfigurationResult, apply, make_shares};
+pub use self::cancellation::{cancel, reinstate, sign_reinstatement};
 pub use self::dry_run::check;
 pub use self::edit::{ConfigEdit, FaultAndApprovalThresholds, edit};
-pub use self::next_config_signing::{adopt, end_request};
+pub use self::signing_request::{adopt, end_request};
 pub use self::summary::ReconfigurationSummary;
 use crate::bootstrap_proposal::{self, read_anchors, read_public_key};
 use crate::node::read_card;

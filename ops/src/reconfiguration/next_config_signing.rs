@@ -3,16 +3,11 @@
 use std::time::Duration;
 
 use ed25519_dalek::SigningKey;
-use fairpost_api::v1::{EndEpochRequest, EndEpochResponse, ShareState};
+use fairpost_api::v1::{EndEpochRequest, EndEpochResponse};
 use fairpost_node::reconfiguration::epoch_files::ClusterSignedConfig;
 use fairpost_node::reconfiguration::next_config_signatures::{self, ConfigSignature};
-use fairpost_node::reconfiguration::sign_next_config;
-use fairpost_proto::cert_chain::key_id;
-use fairpost_proto::config_change::{self, ApprovedChange};
-use fairpost_proto::cose::Signed;
-use fairpost_proto::epoch;
 use fairpost_proto::feature_level::FeatureLevel;
-use fairpost_proto::ids::{Digest, Timestamp};
+use fairpost_proto::ids::Timestamp;
 use fairpost_proto::key_ceremony::NewShares;
 use fairpost_proto::threshold_signing::{SignatureShare, combine};
 use fairpost_proto::trust::Trust;
@@ -20,76 +15,11 @@ use futures::future::join_all;
 use tonic::{Code, Status};
 
 use super::apply::{ApplyOptions, Error};
-use super::server_connections::{ServerConnection, statuses, timed, why};
-use crate::operator;
+use super::server_connections::{ServerConnection, timed, why};
+use super::signing_request::{self, adopt};
 
 /// How much later than the others a slow server may get its new share.
 const SPREAD_MILLIS: u64 = 30_000;
-
-/// The request that the current servers have already signed, as most of them report it; `None` if none has signed.
-pub(super) async fn signed(
-    plan: &ApplyOptions<'_>,
-    servers: &[ServerConnection],
-) -> Result<Option<EndEpochRequest>, Error> {
-    let asked = servers.iter().map(|server| {
-        let mut client = server.epochs.clone();
-        async move { client.end_epoch(timed(EndEpochRequest::default())).await }
-    });
-    let (mut alike, mut others) = (Vec::<(EndEpochRequest, usize)>::new(), Vec::new());
-    for asked in join_all(asked).await.into_iter().filter_map(|said| said.ok()?.into_inner().asked) {
-        let (Ok(change), Ok(shares)) =
-            (ApprovedChange::parse(&asked.change), NewShares::parse(&asked.new_shares))
-        else {
-            continue;
-        };
-        if change.change().digest() != plan.change.change().digest() {
-            others.push(change.change().digest());
-        } else if shares.check(change.change(), plan.trust).is_ok() {
-            match alike.iter_mut().find(|(known, _)| *known == asked) {
-                Some((_, count)) => *count += 1,
-                None => alike.push((asked, 1)),
-            }
-        }
-    }
-    let view = plan.trust.view();
-    let start = sign_next_config::next_start(operator::now(), view.parameters().skew).millis();
-    let credible = alike.into_iter().filter_map(|(asked, count)| {
-        Some((
-            if count > view.quorum().f() { asked } else { adopt(plan.trust, plan.change, asked, start)? },
-            count,
-        ))
-    });
-    let most = credible.max_by_key(|(_, count)| *count).map(|(asked, _)| asked);
-    match others.first() {
-        // One alone may lie.
-        Some(found) if most.is_none() && others.len() > plan.trust.view().quorum().f() => {
-            Err(Error::Other { found: *found })
-        }
-        _ => Ok(most),
-    }
-}
-
-/// What may be passed on of a request that a single server reports: only what an operator has signed. From level 4 on
-/// servers move their starts, so the result has `own_start`.
-pub fn adopt(
-    trust: &Trust,
-    change: &ApprovedChange,
-    asked: EndEpochRequest,
-    own_start: u64,
-) -> Option<EndEpochRequest> {
-    let (shares, root) = (NewShares::parse(&asked.new_shares).ok()?, Digest::from_slice(&asked.log_root)?);
-    shares.check(change.change(), trust).ok()?;
-    let view = change.change().view(trust, shares.commitment().clone(), asked.log_size, root).ok()?;
-    let start = Signed::<epoch::EpochStart>::parse(&asked.operator_start).ok()?;
-    let is_signed = trust.view().constitution().operators.iter().any(|key| start.verify(key).is_ok());
-    let from_millis =
-        if view.level() >= FeatureLevel::FOURTH { own_start } else { start.payload().from.millis() };
-    (is_signed && start.payload().view == view.digest()).then(|| EndEpochRequest {
-        change: change.to_bytes(),
-        from_millis,
-        ..asked
-    })
-}
 
 /// Asks the current servers to end their epoch. Returns the next configuration, as signed by a quorum.
 pub(super) async fn end(
@@ -106,16 +36,14 @@ pub(super) async fn end(
     }
     // Somebody has signed long ago, and the others have decided more since.
     if plan.change.change().next().draft().parameters.feature_level >= FeatureLevel::FOURTH.get() {
-        let from = sign_next_config::next_start(operator::now(), plan.trust.view().parameters().skew);
+        let from = signing_request::own_start(plan);
         said = ask(plan, &mut all, EndEpochRequest { from_millis: from.millis(), ..request }).await;
         if let Some(begun) = next_config_signatures::agreed(plan.trust, &said.words)? {
             return Ok(begun);
         }
     } else if said.refuse.len() >= needed {
         // Below level 4 it signs no other start, so they have to be enough without it.
-        let shares = NewShares::parse(&request.new_shares)?;
-        let proposed = propose(plan, servers, &shares, key).await?;
-        said = ask(plan, &mut said.refuse, proposed).await;
+        said = ask(plan, &mut said.refuse, signing_request::renewed(plan, &request, key)?).await;
         if let Some(begun) = next_config_signatures::agreed(plan.trust, &said.words)? {
             return Ok(begun);
         }
@@ -211,21 +139,27 @@ pub(super) async fn recover(
     tokio::time::sleep(Duration::from_millis(3 * skew + beyond + 1000)).await;
     // Only now, because a server takes no start that is far ahead of its clock.
     let (_, starts) = found(plan, servers, shares, from).await?;
-    if let Some(warning) = unaligned(servers.iter().map(|server| server.name.as_str()), &starts, from) {
-        tell(&warning);
+    for (server, start) in servers.iter().zip(&starts).filter(|_| starts.iter().any(Option::is_some)) {
+        if let Some(warning) = unaligned(&server.name, *start, from) {
+            tell(&warning);
+        }
     }
     Ok(begun)
 }
 
-/// A warning about the servers that have not confirmed the start `from`.
-fn unaligned<'a>(names: impl Iterator<Item = &'a str>, starts: &[Option<u64>], from: u64) -> Option<String> {
-    let others: Vec<&str> =
-        names.zip(starts).filter(|(_, it)| **it != Some(from)).map(|(name, _)| name).collect();
-    (!others.is_empty() && starts.iter().any(Option::is_some)).then(|| {
+/// A warning about a server whose `start` is not the common one, `from`.
+fn unaligned(name: &str, start: Option<u64>, from: u64) -> Option<String> {
+    // A key refresh would keep that start as the server's boundary.
+    if let Some(later) = start.filter(|start| *start > from).and_then(Timestamp::from_millis) {
+        return Some(format!(
+            "warning: {name} did not confirm the start, and votes only on mails sealed after {later}: correct its \
+             clock, and wait until then or replace it with `fairpostctl member replace`"
+        ));
+    }
+    (start != Some(from)).then(|| {
         format!(
-            "warning: {} did not confirm the start, so a mail sealed around that time may stay without a verdict or \
-             a proof: run `fairpostctl key refresh` once all servers are up",
-            others.join(", ")
+            "warning: {name} did not confirm the start, so a mail sealed around that time may stay without a verdict \
+             or a proof: run `fairpostctl key refresh` once all servers are up"
         )
     })
 }
@@ -285,67 +219,6 @@ async fn found(
     Ok((trust, starts))
 }
 
-/// Builds the signing request: the next view, following the log as it is now, and the earliest start time that all
-/// servers can meet.
-///
-/// # Errors
-///
-/// If fewer servers are available than must sign. Those that signed would wait for the others, and decide no mail that
-/// is sealed later.
-pub(super) async fn propose(
-    plan: &ApplyOptions<'_>,
-    servers: &[ServerConnection],
-    shares: &NewShares,
-    key: &SigningKey,
-) -> Result<EndEpochRequest, Error> {
-    let (mut there, mut problems) = (Vec::new(), Vec::new());
-    for (server, said) in servers.iter().zip(statuses(servers).await) {
-        match said {
-            Ok(status) if status.share() == ShareState::Working => there.push(status),
-            Ok(_) => problems.push(format!("the key share of {} is unavailable", server.name)),
-            Err(status) => problems.push(format!("{} {}", server.name, why(&status))),
-        }
-    }
-    let needed = plan.trust.view().quorum().q();
-    if there.len() < needed {
-        problems.insert(0, format!("{needed} current servers must sign, but only {} can", there.len()));
-        return Err(Error::Waiting(problems.join("; ")));
-    }
-    let logs = there
-        .iter()
-        .filter_map(|it| Some((it.evidence_log_size, Digest::from_slice(&it.evidence_log_root)?)));
-    let log = logs.max_by_key(|(size, _)| *size);
-    let log =
-        log.ok_or_else(|| Error::Waiting("no server reported the root hash of its evidence log".into()))?;
-    let from = sign_next_config::next_start(operator::now(), plan.trust.view().parameters().skew);
-    Ok(end_request((plan.trust, plan.change), shares, log, from, key)?)
-}
-
-/// Builds this operator's signed request for the next view, following a log of this size and root, and starting at
-/// `from`.
-///
-/// # Errors
-///
-/// If the change and these shares do not form a valid view.
-pub fn end_request(
-    (trust, change): (&Trust, &ApprovedChange),
-    shares: &NewShares,
-    (log_size, log_root): (u64, Digest),
-    from: Timestamp,
-    key: &SigningKey,
-) -> Result<EndEpochRequest, config_change::Error> {
-    let view = change.change().view(trust, shares.commitment().clone(), log_size, log_root)?;
-    let start = Signed::sign(epoch::EpochStart::new(&view, from), key_id(&key.verifying_key()), key);
-    Ok(EndEpochRequest {
-        change: change.to_bytes(),
-        new_shares: shares.to_bytes(),
-        log_size,
-        log_root: log_root.as_bytes().to_vec(),
-        from_millis: from.millis(),
-        operator_start: start.bytes().to_vec(),
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use std::cell::RefCell;
@@ -372,10 +245,12 @@ mod tests {
 
     #[test]
     fn servers_with_another_start_are_named() {
-        let warning = |starts: [Option<u64>; 3]| unaligned(["n1", "n2", "n3"].into_iter(), &starts, 7);
-        assert!(warning([Some(8), Some(7), None]).unwrap().starts_with("warning: n1, n3 did not"));
-        assert_eq!(warning([Some(7); 3]), None);
-        assert_eq!(warning([None; 3]), None, "older servers all go by the change");
+        assert!(unaligned("n1", Some(8), 7).unwrap().contains("member replace"));
+        for start in [Some(6), None] {
+            let warning = unaligned("n1", start, 7).unwrap();
+            assert!(warning.starts_with("warning: n1 did not") && warning.contains("key refresh"));
+        }
+        assert_eq!(unaligned("n1", Some(7), 7), None);
     }
 
     #[test]

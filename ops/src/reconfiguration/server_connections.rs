@@ -5,14 +5,18 @@ use std::time::Duration;
 use fairpost_api::limits;
 use fairpost_api::tls::ChannelOptions;
 use fairpost_api::v1::admin_client::AdminClient;
+use fairpost_api::v1::cluster_client::ClusterClient;
 use fairpost_api::v1::epochs_client::EpochsClient;
 use fairpost_api::v1::handover_client::HandoverClient;
-use fairpost_api::v1::{GetNodeStatusRequest, NodeStatus, PrepareEpochRequest};
+use fairpost_api::v1::{
+    CheckChangeRequest, CheckStartResponse, GetNodeStatusRequest, NodeStatus, PrepareEpochRequest,
+};
 use fairpost_node::members::{EpochChannel, for_epoch};
 use fairpost_node::reconfiguration::revocations::collector::LIST_BYTES;
 use fairpost_proto::cluster_config::Member;
+use fairpost_proto::config_change::ApprovedChange;
 use futures::future::join_all;
-use tonic::{Request, Status};
+use tonic::{Code, Request, Response, Status};
 
 use super::apply::{ApplyOptions, Error};
 use crate::operator::OperatorCredentials;
@@ -28,7 +32,28 @@ pub(super) struct ServerConnection {
     pub(super) name: String,
     pub(super) epochs: EpochsClient<EpochChannel>,
     pub(super) handover: HandoverClient<EpochChannel>,
+    pub(super) cluster: ClusterClient<EpochChannel>,
     admin: AdminClient<EpochChannel>,
+}
+
+impl ServerConnection {
+    pub(super) async fn status(&self) -> Result<NodeStatus, Status> {
+        self.admin.clone().get_node_status(timed(GetNodeStatusRequest {})).await.map(Response::into_inner)
+    }
+
+    pub(super) async fn check_start(&self, change: &ApprovedChange) -> Result<CheckStartResponse, Status> {
+        or_default(
+            self.handover.clone().check_start(timed(CheckChangeRequest { change: change.to_bytes() })).await,
+        )
+    }
+}
+
+/// Takes an empty answer from a server whose version lacks the call.
+pub(super) fn or_default<T: Default>(said: Result<Response<T>, Status>) -> Result<T, Status> {
+    match said {
+        Err(status) if status.code() == Code::Unimplemented => Ok(T::default()),
+        said => said.map(Response::into_inner),
+    }
 }
 
 pub(super) fn connect(
@@ -43,7 +68,14 @@ pub(super) fn connect(
             .max_decoding_message_size(limits::CONSENSUS)
             .max_encoding_message_size(limits::CONSENSUS);
         let handover = HandoverClient::new(channel.clone()).max_decoding_message_size(LIST_BYTES);
-        Ok(ServerConnection { name: member.name.clone(), epochs, handover, admin: AdminClient::new(channel) })
+        let cluster = ClusterClient::new(channel.clone());
+        Ok(ServerConnection {
+            name: member.name.clone(),
+            epochs,
+            handover,
+            cluster,
+            admin: AdminClient::new(channel),
+        })
     };
     members.iter().map(server).collect()
 }
@@ -67,14 +99,7 @@ pub(super) async fn prepare(plan: &ApplyOptions<'_>, old: &[ServerConnection], n
 
 /// Queries the status of each server concurrently.
 pub(super) async fn statuses(servers: &[ServerConnection]) -> Vec<Result<NodeStatus, Status>> {
-    let asked = servers.iter().map(|server| {
-        let mut admin = server.admin.clone();
-        async move {
-            let said = admin.get_node_status(timed(GetNodeStatusRequest {})).await;
-            said.map(tonic::Response::into_inner)
-        }
-    });
-    join_all(asked).await
+    join_all(servers.iter().map(ServerConnection::status)).await
 }
 
 pub(super) fn why(status: &Status) -> String {

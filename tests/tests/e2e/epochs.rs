@@ -9,6 +9,7 @@ mod interrupted;
 mod retire;
 mod revocations;
 mod rogue;
+mod slips;
 mod starts;
 
 use std::path::{Path, PathBuf};
@@ -374,7 +375,14 @@ fn new_shares_logged(
     let (trust, change) = (cluster.trust.clone(), change.clone());
     Box::pin(async move {
         let timeout = Duration::from_secs(150);
-        let plan = ApplyOptions { trust: &trust, change: &change, log: &log, timeout, force: false };
+        let plan = ApplyOptions {
+            trust: &trust,
+            change: &change,
+            log: &log,
+            timeout,
+            force: false,
+            ignores_old_servers: false,
+        };
         Box::pin(reconfiguration::make_shares(&plan, &operator, &key, |_| ())).await.unwrap()
     })
 }

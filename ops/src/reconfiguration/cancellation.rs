@@ -1,0 +1,131 @@
+//! Cancels a change on the current servers, or reinstates it there.
+
+use std::path::Path;
+use std::{fs, io};
+
+use ed25519_dalek::SigningKey;
+use fairpost_api::v1::{CancelChangeRequest, ReinstateChangeRequest};
+use fairpost_node::keys::atomic_file;
+use fairpost_proto::armor;
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::config_change::{self, ApprovedChange, Change};
+use fairpost_proto::cose::Signed;
+use fairpost_proto::reinstatement::{self, Reinstatement};
+use fairpost_proto::trust::Trust;
+use futures::future::join_all;
+use tonic::Code;
+
+use super::apply::Error;
+use super::server_connections::{ServerConnection, connect, timed};
+use super::signers::Signers;
+use super::signing_request::view_of;
+use crate::operator::OperatorCredentials;
+use crate::status::explain;
+
+/// The members of the newest view, which know whether this change is past.
+fn connect_newest(
+    trust: &Trust,
+    change: &Change,
+    operator: &OperatorCredentials,
+) -> Result<Vec<ServerConnection>, Error> {
+    change.check(trust)?;
+    connect(trust.view().members(), trust.view().epoch(), operator)
+}
+
+/// Tells the current servers not to sign the next view for this change. Returns, for each server, whether that is too
+/// late, or why the call failed.
+///
+/// # Errors
+///
+/// If the change is not for this cluster, a server cannot be called, or the cancellation could stop the cluster.
+pub async fn cancel(
+    trust: &Trust,
+    change: &Change,
+    operator: &OperatorCredentials,
+) -> Result<Vec<(String, Result<bool, String>)>, Error> {
+    let servers = connect_newest(trust, change, operator)?;
+    let unapproved = ApprovedChange::new(change.clone());
+    let signers = Signers::ask(trust, &unapproved, &servers).await;
+    let mut requests = signers.all.iter().filter_map(|signer| signer.asked.as_ref());
+    let voters = signers.all.iter().filter(|signer| signer.asked.is_none() && signer.status.is_some());
+    if requests.any(|asked| view_of(trust, &unapproved, asked).is_some())
+        && voters.count() < trust.view().quorum().q()
+    {
+        return Err(Error::TooLate(signers.signed().join(", ")));
+    }
+    let told = servers.into_iter().map(|ServerConnection { name, mut epochs, .. }| async move {
+        let request = CancelChangeRequest { change: change.digest().as_bytes().to_vec() };
+        let said = epochs.cancel_change(timed(request)).await;
+        (name, said.map(|said| said.into_inner().signed).map_err(|status| explain(&status)))
+    });
+    Ok(join_all(told).await)
+}
+
+/// Adds this operator's reinstatement to the file at `path`. Returns all of its statements for this change.
+///
+/// # Errors
+///
+/// If the change is not approved, a statement is not an operator's, or the file can't be read or written.
+pub fn sign_reinstatement(
+    path: &Path,
+    trust: &Trust,
+    approved: &ApprovedChange,
+    key: &SigningKey,
+) -> Result<Vec<Signed<Reinstatement>>, Error> {
+    let change = approved.agreed(trust)?;
+    let io = |source| Error::Io { path: path.to_owned(), source };
+    let known = match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Vec::new(),
+        read => parse(&read.map_err(io)?).map_err(|error| {
+            io(io::Error::other(format!("{error}; move the file away to collect the signatures again")))
+        })?,
+    };
+    let own = Signed::sign(Reinstatement { change: change.digest() }, key_id(&key.verifying_key()), key);
+    // An earlier change may have had the same file name.
+    let mut all: Vec<_> =
+        known.into_iter().filter(|it| it.payload() == own.payload() && it.signer() != own.signer()).collect();
+    all.push(own);
+    match reinstatement::verify(&all, change, trust) {
+        Ok(()) | Err(config_change::Error::TooFew { .. }) => {}
+        Err(error) => return Err(error.into()),
+    }
+    let text: String = all.iter().map(|it| armor::encode(armor::REINSTATEMENT, it.bytes())).collect();
+    atomic_file::write(path, text.as_bytes()).map_err(io)?;
+    Ok(all)
+}
+
+fn parse(bytes: &[u8]) -> anyhow::Result<Vec<Signed<Reinstatement>>> {
+    let text = armor::text(bytes);
+    // A file of another kind must not be overwritten.
+    armor::decode(armor::REINSTATEMENT, &text)?;
+    armor::blocks(armor::REINSTATEMENT, &text)?.into_iter().map(|block| Ok(Signed::parse(&block?)?)).collect()
+}
+
+/// Sends the operators' statements to the current servers. Returns, for each server, why the call failed, if it did.
+///
+/// # Errors
+///
+/// If the change is not for this cluster, its epoch has begun, or a server cannot be called.
+pub async fn reinstate(
+    trust: &Trust,
+    change: &ApprovedChange,
+    statements: &[Signed<Reinstatement>],
+    operator: &OperatorCredentials,
+) -> Result<Vec<(String, Result<(), String>)>, Error> {
+    let servers = connect_newest(trust, change.change(), operator)?;
+    if change.change().epoch() <= trust.view().epoch() {
+        return Err(Error::Begun { epoch: change.change().epoch() });
+    }
+    let told = servers.into_iter().map(|ServerConnection { name, mut handover, .. }| async move {
+        let statements = statements.iter().map(|it| it.bytes().to_vec()).collect();
+        let said = handover
+            .reinstate_change(timed(ReinstateChangeRequest { change: change.to_bytes(), statements }))
+            .await;
+        let said = said.map(drop).map_err(|status| match status.code() {
+            Code::Unimplemented => "upgrade this server to version 0.5.0 or later".to_owned(),
+            _ => explain(&status),
+        });
+        (name, said)
+    });
+    Ok(join_all(told).await)
+}

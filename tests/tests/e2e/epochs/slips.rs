@@ -1,0 +1,165 @@
+//! Tests what operators do by mistake: they cancel a change at some servers only, or recover beside a running cluster.
+
+use std::fs;
+
+use fairpost_api::v1::epochs_client::EpochsClient;
+use fairpost_api::v1::handover_client::HandoverClient;
+use fairpost_api::v1::{CancelChangeRequest, EndEpochRequest, ReinstateChangeRequest, ShareState};
+use fairpost_ops::operator;
+use fairpost_proto::cert_chain::key_id;
+use fairpost_proto::config_change::ApprovedChange;
+use fairpost_proto::cose::Signed;
+use fairpost_proto::ids::{Digest, Protocol};
+use fairpost_proto::reinstatement::Reinstatement;
+use fairpost_tests::{Cluster, Parties, Settings, eventually, mail, open, prove};
+use prost::Message as _;
+use tonic::Code;
+
+use super::{HOUR, approved, approved_refresh, ends_by, fine, new_shares};
+use crate::helpers::{ctl, text};
+
+async fn cluster() -> Cluster {
+    Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap()
+}
+
+/// Runs `fairpostctl change` on the cluster's change file.
+async fn change(cluster: &Cluster, code: i32, words: &[&str]) -> String {
+    let (dir, file) = (text(&cluster.path()), text(&cluster.path().join("cluster.change")));
+    ctl(code, &[&["change"], words, &["--dir", &dir, &file]].concat()).await
+}
+
+/// Returns whether it is too late.
+async fn cancel_at(cluster: &Cluster, node: usize, change: &ApprovedChange) -> bool {
+    let request = CancelChangeRequest { change: change.change().digest().as_bytes().to_vec() };
+    EpochsClient::new(cluster.operator_channel(node).unwrap())
+        .cancel_change(request)
+        .await
+        .unwrap()
+        .get_ref()
+        .signed
+}
+
+async fn signers(cluster: &Cluster) -> usize {
+    let mut count = 0;
+    for node in 0..4 {
+        count += usize::from(cluster.status(node).await.unwrap().next_epoch.is_some());
+    }
+    count
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reinstatement_completes_a_half_cancelled_change() {
+    let mut cluster = cluster().await;
+    let dir = text(&cluster.path());
+    let refresh = approved_refresh(&cluster).await;
+    let shares = new_shares(&cluster, &refresh).await;
+    assert!(!cancel_at(&cluster, 2, &refresh).await && !cancel_at(&cluster, 3, &refresh).await);
+    assert!(change(&cluster, 75, &["apply"]).await.contains("propose a new change"));
+    assert_eq!(signers(&cluster).await, 0);
+
+    // As if the cancellation had come after the check.
+    ends_by(&cluster, &refresh, &shares, fairpost::now()).await;
+    eventually("two signers", async || (signers(&cluster).await == 2).then_some(())).await.unwrap();
+    assert!(change(&cluster, 1, &["cancel"]).await.contains("Nothing was cancelled"));
+    approved(&cluster, &["key", "refresh", "--days", "3"]).await;
+    let other = change(&cluster, 1, &["apply"]).await;
+    let saved = other.split_once("saved as ").unwrap().1.trim();
+    ctl(0, &["change", "approve", "--dir", &dir, saved]).await;
+    assert!(ctl(75, &["change", "apply", "--dir", &dir, saved]).await.contains("change reinstate"));
+
+    let by_members = cluster.nodes.iter().map(|node| {
+        let key = operator::read_key(&node.config.with_file_name("identity.key")).unwrap();
+        let statement = Reinstatement { change: refresh.change().digest() };
+        Signed::sign(statement, key_id(&key.verifying_key()), &key).bytes().to_vec()
+    });
+    for statements in [Vec::new(), by_members.collect()] {
+        let request = ReinstateChangeRequest { change: refresh.to_bytes(), statements };
+        let refused =
+            HandoverClient::new(cluster.operator_channel(2).unwrap()).reinstate_change(request).await;
+        assert_eq!(refused.unwrap_err().code(), Code::InvalidArgument);
+    }
+    assert_eq!(signers(&cluster).await, 2);
+
+    // The last server misses the reinstatement, and must get its new share all the same.
+    cluster.kill(3).unwrap();
+    ctl(0, &["change", "reinstate", "--dir", &dir, saved]).await;
+    ctl(0, &["change", "apply", "--dir", &dir, saved]).await;
+    cluster.launch(3).unwrap();
+    cluster.epoch_begun(1).await.unwrap();
+    fine(&dir).await;
+    assert_eq!(cluster.status(3).await.unwrap().share(), ShareState::Working);
+    let people = Parties::new(&cluster).unwrap();
+    let client = cluster.client(0).unwrap();
+    let mut sealed = people.seal(&cluster, Protocol::Cmp2, HOUR).unwrap();
+    assert_eq!(open(&client, &people, &mut sealed).await.unwrap(), mail());
+    assert_eq!(prove(&client, &people, &mut sealed).await.unwrap().epoch, 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rerun_asks_for_the_stored_view() {
+    let mut cluster = cluster().await;
+    let refresh = approved_refresh(&cluster).await;
+    let shares = new_shares(&cluster, &refresh).await;
+    change(&cluster, 0, &["reinstate"]).await;
+    assert!(change(&cluster, 1, &["cancel"]).await.contains("reinstated"));
+
+    // The first run has seen another log.
+    let key = operator::read_key(&cluster.path().join("operator/operator.key")).unwrap();
+    let log = (7, Digest::of(b"earlier"));
+    let first = fairpost_ops::reconfiguration::end_request(
+        (&cluster.trust, &refresh),
+        &shares,
+        log,
+        fairpost::now(),
+        &key,
+    );
+    let first = first.unwrap().encode_to_vec();
+    let file = cluster.path().join("cluster.request");
+    fs::write(&file, &first[..first.len() - 1]).unwrap();
+    assert!(change(&cluster, 1, &["apply"]).await.contains("is damaged"));
+    fs::write(&file, &first).unwrap();
+    cluster.kill(3).unwrap();
+    assert!(change(&cluster, 0, &["apply"]).await.contains("cannot tell whether n4 signed"));
+    let trust = fairpost::trust::load(&cluster.path().join("cluster.trust")).unwrap();
+    assert_eq!(trust.view().previous().unwrap().log_root, log.1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_cancellation_blocks_no_change() {
+    let cluster = cluster().await;
+    let refresh = approved_refresh(&cluster).await;
+    assert!(!cancel_at(&cluster, 0, &refresh).await);
+    change(&cluster, 0, &["apply", "--dry-run"]).await;
+    assert!(!change(&cluster, 0, &["apply"]).await.contains("warning"));
+    let stored =
+        EndEpochRequest::decode(&fs::read(cluster.path().join("cluster.request")).unwrap()[..]).unwrap();
+    assert_eq!(stored.change, refresh.to_bytes());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_refuses_beside_a_running_quorum() {
+    let mut old = cluster().await;
+    let mut new = old.recovered(&["n1", "n2", "n3", "n4"]).await.unwrap();
+    fs::copy(new.path().join("cluster.change"), old.path().join("cluster.change")).unwrap();
+    for node in 0..4 {
+        new.launch(node).unwrap();
+        let serves = async || new.log(node).contains("serving").then_some(());
+        eventually("a new server", serves).await.unwrap();
+    }
+    old.kill(3).unwrap();
+    for words in [&["apply"][..], &["apply", "--dry-run"], &["apply", "--force"]] {
+        assert!(change(&old, 75, words).await.contains("still run epoch 0: n1, n2, n3. They are a quorum"));
+    }
+    assert!(!old.path().join("cluster.resharing").exists(), "no share is made");
+    assert!(
+        change(&old, 0, &["apply", "--dry-run", "--ignore-old-servers"])
+            .await
+            .contains("warning: old servers")
+    );
+    old.kill(2).unwrap();
+    let applied = change(&old, 0, &["apply"]).await;
+    assert!(
+        applied.contains("warning: old servers still run epoch 0: n1, n2.") && !applied.contains("clock"),
+        "{applied}"
+    );
+}
