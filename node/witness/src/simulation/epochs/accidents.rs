@@ -42,6 +42,8 @@ impl Cluster<'_> {
             mails.iter().for_each(|mail| self.happen(Event::Rush, (epoch + 1, 0), mail));
         }
         self.phase(60);
+        // An epoch that was started in the future takes over only then.
+        self.clock += self.leapt_to.millis().saturating_sub(self.now().millis());
         self.settle(mails);
     }
 
