@@ -49,7 +49,7 @@ impl HistoryReplicator {
             store.linked_ledger(epoch)
         });
         let Some(linked) = opening.await?? else { return Ok(()) };
-        linked.ledger.advance_retention_time(self.ledger_time());
+        linked.ledger.set_retention_time(self.retention_time());
         if let Some(current) = self.current_engine() {
             linked.ledger.pace_by(&current.ledger);
         }

@@ -12,6 +12,7 @@
 //! | find the best record of an exchange | `lookup` |
 //! | count the verdicts that have no proof | `lost_proofs` |
 //! | replace damaged parts | `repair` |
+//! | find the time by which evidence is erased | `retention_time` |
 //! | enforce retention in the archived ledgers, and bound their number | `archive_cleanup` |
 //! | run these tasks, and delete signed statements after the retention period | `service` |
 //!
@@ -27,7 +28,6 @@
 //! - A member that has fewer verdicts fetches the log that more than `f` members have, and then individual verdicts
 //!   from other branches. It switches to another source if one sends invalid or incomplete data, or is slow.
 //! - A member answers requests about past epochs from its history, and forwards those that it cannot answer.
-//! - The retention period is measured by the time of the newest ledger.
 
 mod archive_cleanup;
 mod archive_own_databases;
@@ -39,6 +39,7 @@ mod lost_proofs;
 pub mod metrics;
 mod peers;
 mod repair;
+mod retention_time;
 mod service;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,6 +120,7 @@ struct Inner {
     lost: Mutex<ProofLoss>,
     /// What that scan has covered.
     scanned: Mutex<lost_proofs::Uncertified>,
+    retention_time: Mutex<Timestamp>,
 }
 
 /// A fetch that is under way.
@@ -155,6 +157,7 @@ impl HistoryReplicator {
             unlogged: Mutex::default(),
             lost: Mutex::default(),
             scanned: Mutex::default(),
+            retention_time: Mutex::new(Timestamp::EPOCH),
         })))
     }
 
@@ -207,12 +210,6 @@ impl HistoryReplicator {
         self.engine(self.trust().view().epoch())
     }
 
-    /// The time of the newest ledger here. Retention goes by it, so that a wrong clock loses nothing.
-    fn ledger_time(&self) -> Timestamp {
-        let local = self.0.local.borrow();
-        local.values().map(|local| local.ledger.state().time).max().unwrap_or(Timestamp::EPOCH)
-    }
-
     /// Stores a verdict that was verified.
     pub fn put(&self, view: &View, record: VerdictRecord) -> Result<(), store::Error> {
         self.store_or_create()?.put_records(view, vec![record])
@@ -227,7 +224,7 @@ impl HistoryReplicator {
             let mut listings = self.0.unlogged.lock();
             let begun = listings.remove(&epoch).filter(|_| !cursor.is_empty());
             let listing = begun.map_or_else(
-                || UnloggedProofs::find(&engine.witness, &engine.ledger, self.ledger_time()),
+                || UnloggedProofs::find(&engine.witness, &engine.ledger, self.retention_time()),
                 Ok,
             )?;
             let (records, next) = listing.page(&engine.witness, cursor, bytes)?;

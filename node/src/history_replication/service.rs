@@ -115,7 +115,7 @@ impl HistoryReplicator {
     }
 
     fn follow_hand_overs(&self) -> Result<(), Error> {
-        let (trust, now) = (self.trust(), self.ledger_time());
+        let (trust, now) = (self.trust(), self.retention_time());
         for view in (0..trust.view().epoch()).filter_map(|epoch| trust.view_of(epoch)) {
             // The next epoch is known before it begins. Pending mails would otherwise wait for the store's creation.
             self.store_or_create()?;
@@ -302,7 +302,7 @@ impl HistoryReplicator {
         let mut erased = BTreeMap::<u32, Instant>::new();
         loop {
             sleep(RETENTION_EVERY).await;
-            let (trust, now, mut work) = (self.trust(), self.ledger_time(), Vec::new());
+            let (trust, mut work) = (self.trust(), Vec::new());
             let Some(store) = self.store() else { continue };
             for view in (0..trust.view().epoch()).filter_map(|epoch| trust.view_of(epoch)) {
                 let (epoch, retention) = (view.epoch(), view.parameters().retention);
@@ -317,6 +317,7 @@ impl HistoryReplicator {
                 for (epoch, retention, erases) in work {
                     let step = || {
                         let store = store.clone();
+                        let now = self.retention_time();
                         background_work::spawn(move || match store.drop_due(epoch, retention, now) {
                             Ok(None) if erases => store.erase_dropped(epoch).map(|()| None),
                             dropped => dropped,

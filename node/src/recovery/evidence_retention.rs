@@ -2,12 +2,12 @@
 //!
 //! # Specification
 //!
-//! An exchange's NRO and evidence are kept until the ledger's time reaches the verdict's time plus the view's retention
-//! period. They are then deleted in small batches. Leaf, verdict, votes, certificates and tokens remain: the token
-//! still proves the verdict, and can be made from the certificate later
+//! An exchange's NRO and evidence are kept until [`Ledger::retention_time`] reaches the verdict's time plus the view's
+//! retention period. They are then deleted in small batches. Leaf, verdict, votes, certificates and tokens remain: the
+//! token still proves the verdict, and can be made from the certificate later
 //! (`after_the_retention_a_lack_of_shares_takes_no_token_away`).
 //!
-//! Expiry follows the ledger's time, not the local clock, so a wrong clock deletes nothing.
+//! `history_replication/retention_time.rs` sets that time, and guards it against wrong clocks.
 //!
 //! The witness store has evidence too: receipts submitted to this server, truncated forks, and certificate bundles. It
 //! deletes them after the ledger does, and resumes after a crash (`what_the_ledger_drops_the_witness_store_drops_too`).
@@ -73,7 +73,7 @@ impl RetentionTask {
                 () = halted(&mut stop) => return,
                 dropped = Box::pin(self.drop_due(STEP)) => dropped,
             };
-            if dropped.is_ok() && next <= Instant::now() {
+            if dropped.is_ok() && next <= Instant::now() && self.ledger.retention_time() > Timestamp::EPOCH {
                 next = Instant::now() + UNDECIDED.min(self.pause());
                 dropped = self.drop_undecided(STEP).await;
             }

@@ -40,9 +40,6 @@ impl Supervisor {
 
     pub(super) async fn retire_oldest(&mut self) -> Result<(), Error> {
         let Some(newest) = self.engines().next_back() else { return Ok(()) };
-        let now = newest.serving.contact.ledger.state().time;
-        // An epoch that has ended records nothing that would move its time on.
-        self.engines().for_each(|engine| engine.serving.contact.ledger.advance_retention_time(now));
         let mut slots = self.slots.iter();
         let (Some((&key, oldest)), Some((_, next))) = (slots.next(), slots.next()) else { return Ok(()) };
         let (history, files) = (self.host.history.clone(), EpochFilePaths::new(&oldest.config.data));

@@ -129,6 +129,7 @@ impl Supervisor {
             conditions: self.host.conditions.clone(),
         };
         tasks.spawn(rejoiner.run());
+        tasks.spawn(self.host.history.clone().follow_retention_time());
         let (config, cluster) = (self.host.config(), self.host.history.trust().cluster());
         info!(name = config.name, address = %config.listen, %cluster, "serving");
         self.host.manager.ready();

@@ -88,8 +88,8 @@ struct Inner {
     revoked: RevokedCertificates,
     /// While certificates are swept: those for which no record has been found yet.
     unused: parking_lot::Mutex<HashSet<Digest>>,
-    /// Retention goes by this time, in milliseconds, where it is later than the ledger's.
-    advanced: AtomicU64,
+    /// In milliseconds.
+    retention_time: AtomicU64,
     /// The ledger whose verdicts pace background work, if it is not this one.
     paced_by: RwLock<Weak<Inner>>,
 }
@@ -123,7 +123,7 @@ impl Ledger {
             tenure,
             revoked,
             unused: parking_lot::Mutex::default(),
-            advanced: AtomicU64::default(),
+            retention_time: AtomicU64::default(),
             paced_by: RwLock::default(),
         })))
     }

@@ -209,6 +209,7 @@ mod tests {
         decide(&ledger, &world, 2, Verdict::Withdrawn).await;
         assert!(ledger.erase_dropped().await.unwrap());
         assert_eq!(certificates(&ledger), 2);
+        ledger.advance_retention_time(ledger.state().time);
         assert_eq!(ledger.drop_due(retention, 9).await.unwrap().dropped, 1);
         assert!(ledger.erase_dropped().await.unwrap());
         assert_eq!(certificates(&ledger), 1, "only the sender has signed in the second");
@@ -244,6 +245,7 @@ mod tests {
         let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
         let ledger = open(&world, &folder);
         decide(&ledger, &world, 1, Verdict::Released).await;
+        ledger.advance_retention_time(ledger.state().time);
         ledger.drop_due(Span::from_seconds(0), 9).await.unwrap();
         let (database, edition) = (ledger.raw().0, ledger.edition());
         assert!(ledger.begin_sweep(&database, Vec::new(), 1).await.unwrap().is_some());

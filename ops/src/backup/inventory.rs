@@ -57,7 +57,8 @@ pub(crate) struct Inventory<'t> {
     unproved: BTreeMap<(u32, u64), ExchangeId>,
     /// For each epoch, the longest log that a quorum has signed and whose last entry has a token.
     pub(super) checkpoints: BTreeMap<u32, SignedRoot>,
-    /// The time of the latest certified verdict. Retention goes by it, so that a wrong clock hides no loss.
+    /// The time of the latest certified verdict that is not in the future. Retention goes by it, so that neither this
+    /// machine's clock nor the servers' alone can hide a loss.
     latest: Timestamp,
     /// The first file that did not read whole, and why.
     pub(super) damage: Option<String>,
@@ -102,7 +103,9 @@ impl<'t> Inventory<'t> {
             if let Some(index) = found.index.filter(|_| mail.0.proved() == 0 && found.dropped.is_none()) {
                 self.unproved.insert((epoch, index), exchange);
             }
-            if new.certificate != 0 {
+            if new.certificate != 0
+                && time <= crate::operator::now().plus(self.trust.view().parameters().skew)
+            {
                 self.latest = self.latest.max(time);
             }
             if let Some(root) = found.root.filter(|root| new.token != 0 && root.members >= self.quorum(epoch))

@@ -158,6 +158,7 @@ impl Node {
 
     /// What drops evidence after so long.
     fn retention(&self, keep: Span) -> evidence_retention::RetentionTask {
+        self.ledger.advance_retention_time(self.ledger.state().time);
         evidence_retention::RetentionTask::new(self.ledger.clone(), self.witness.clone(), keep)
     }
 

@@ -260,6 +260,8 @@ async fn a_snapshot_has_every_round_of_an_exchange() {
     let entry = Entry::parse(&world.entry(0, &to.state(), late, &[world.command(2, Verdict::Refused)]));
     let applied = ledger::apply(&world.view, &to.state(), &entry.unwrap(), 99, &to).unwrap().unwrap();
     to.commit(Bytes::from_static(b"position"), None, Some(&applied)).await.unwrap();
+    assert_eq!(to.drop_due(retention, 1).await.unwrap().dropped, 0, "an entry's time alone erases nothing");
+    to.set_retention_time(late);
     while to.drop_due(retention, 1).await.unwrap().more {}
     let dropped = to.rounds(&contested).unwrap();
     assert!(dropped.iter().all(|held| held.dropped == Some(late) && held.nro.is_empty()), "{dropped:?}");

@@ -57,6 +57,7 @@ async fn who_asks_only_after_the_retention_gets_expired_although_a_receipt_was_s
     for Member { ledger, store, .. } in &cluster.members {
         let service =
             evidence_retention::RetentionTask::new(ledger.clone(), store.clone(), Span::from_millis(0));
+        ledger.advance_retention_time(ledger.state().time);
         service.drop_undecided(1).await.unwrap();
         let bare = ReceiptArrivalRecord { seen: after(990), signed: None };
         assert_eq!(store.receipt(&exchange).unwrap(), Some(bare));
@@ -74,6 +75,7 @@ async fn after_the_retention_a_lack_of_shares_takes_no_token_away() {
     for Member { ledger, store, .. } in &cluster.members {
         let service =
             evidence_retention::RetentionTask::new(ledger.clone(), store.clone(), Span::from_millis(0));
+        ledger.advance_retention_time(ledger.state().time);
         service.drop_due(256).await.unwrap();
         assert!(ledger.exchange(&exchange).unwrap().unwrap().dropped.is_some());
     }

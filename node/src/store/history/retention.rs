@@ -41,7 +41,7 @@ impl PastEpochStore {
     /// Drops a batch of this epoch's statements that are due at `now`. Returns the number of exchanges affected, or
     /// `None` if nothing more is due.
     pub fn drop_due(&self, epoch: u32, retention: Span, now: Timestamp) -> Result<Option<u64>, Error> {
-        self.0.retention_time.fetch_max(now.millis(), Ordering::Relaxed);
+        self.0.retention_time.store(now.millis(), Ordering::Relaxed);
         let is_due = |time: Timestamp| is_erasable(time, retention, now);
         self.update(epoch, |state, ops| {
             let before = state.retention;

@@ -194,6 +194,8 @@ fn imports_strip_evidence_after_its_retention() {
     for append in [AppendPolicy::From("n1"), AppendPolicy::No] {
         let directory = tempfile::tempdir().unwrap();
         let history = open(&directory);
+        // A clock that was ahead is corrected.
+        history.drop_due(0, retention, after(9).plus(retention)).unwrap();
         history.drop_due(0, retention, after(1).plus(retention)).unwrap();
         history.put_entries(&world.view, append, log(&world, &[1, 2], &[0, 1, 2], true)).unwrap();
         let is_kept =

@@ -25,15 +25,19 @@ impl Ledger {
         kept_from(&self.generation().database)
     }
 
-    /// The time that retention uses: the ledger's own, unless it was advanced.
+    /// The time that retention uses. Until it is set, it is [`Timestamp::EPOCH`], and nothing is due.
     pub fn retention_time(&self) -> Timestamp {
-        let advanced = Timestamp::from_millis(self.0.advanced.load(Ordering::SeqCst));
-        self.0.state.read().time.max(advanced.unwrap_or(Timestamp::EPOCH))
+        Timestamp::from_millis(self.0.retention_time.load(Ordering::SeqCst)).unwrap_or(Timestamp::EPOCH)
     }
 
-    /// Lets retention continue in a ledger that gets no more entries. The time is not persisted.
+    /// The time is not persisted, and goes back when a clock is corrected.
+    pub fn set_retention_time(&self, now: Timestamp) {
+        self.0.retention_time.store(now.millis(), Ordering::SeqCst);
+    }
+
+    /// Like `set_retention_time`, but never goes back.
     pub fn advance_retention_time(&self, now: Timestamp) {
-        self.0.advanced.fetch_max(now.millis(), Ordering::SeqCst);
+        self.0.retention_time.fetch_max(now.millis(), Ordering::SeqCst);
     }
 
     /// Drops the signed messages of exchanges whose verdict is older than `retention` at [`Self::retention_time`].

@@ -336,6 +336,7 @@ async fn a_read_only_ledger_answers_until_reopened() {
     assert!(record.certificate.is_some() && files(&path) == before);
     let drop_due = async || {
         let linked = history.linked_ledger(0).unwrap().unwrap();
+        linked.ledger.set_retention_time(linked.ledger.state().time);
         linked.ledger.drop_due(Span::from_seconds(0), 9).await.map(|step| step.dropped)
     };
     assert!(drop_due().await.is_err());
