@@ -16,6 +16,7 @@ mod error;
 mod identity_files;
 mod key_ceremony;
 mod listeners;
+mod lost_servers;
 mod options;
 mod raft_log_access;
 mod share_upkeep;

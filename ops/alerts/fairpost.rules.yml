@@ -24,7 +24,7 @@ groups:
       - record: fairpost:known_away
         expr: >-
           count by (job) (
-          max by (job, instance) (fairpost:acknowledged{alarm=~"no-answer|not-ready|share-closed|share-bad"})
+          max by (job, instance) (fairpost:acknowledged{alarm=~"no-answer|not-ready|not-voting|share-closed|share-bad"})
           unless on (job, instance) max by (job, instance) (fairpost_signing) == 1)
 
       - alert: FairpostMemberDown
@@ -46,6 +46,26 @@ groups:
           summary: "{{ $labels.instance }} of {{ $labels.job }} is not ready"
           description: "{{ $labels.instance }} is running but can't serve requests: it has no leader, its key share is unusable, its clock is wrong, its disk is not writable, or it is drained."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostnotready"
+
+      - alert: FairpostNotVoting
+        # In a reconfiguration, a member may wait for the new epoch for about a minute.
+        expr: max by (job, instance) (fairpost_conditions{kind="not-voting"}) > 0 unless on (job, instance) fairpost:acknowledged{alarm="not-voting"}
+        for: 3m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} of {{ $labels.job }} votes on no new mails"
+          description: "It does not count towards the quorum, even if it is ready. `fairpostctl status` names the cause."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostnotvoting"
+
+      - alert: FairpostOldServersRunning
+        expr: max by (job) (fairpost_conditions{kind="old-servers"}) > 0 unless on (job) fairpost:acknowledged{alarm="old-servers"}
+        labels:
+          severity: critical
+        annotations:
+          summary: "Old servers of {{ $labels.job }} are running"
+          description: "Servers that a disaster recovery has replaced can give mails a second verdict. `fairpostctl status` names them."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostoldserversrunning"
 
       - alert: FairpostRestarts
         # The server is ready a second after each start, so no other alert stays pending long enough.

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use fairpost_proto::ids::Timestamp;
 use openraft::ServerState;
 use tokio::time::timeout;
 use tracing::warn;
@@ -117,6 +118,12 @@ impl RaftHandle {
         let (_, committed) = self.standing().await.ok()?;
         let applied = self.raft().metrics().borrow().last_applied;
         Some(PeerLogPosition { log: self.log().clone(), end, committed, applied })
+    }
+
+    /// The latest time among the next entries to be applied. It reads the log.
+    pub(crate) fn latest_unapplied_time(&self) -> anyhow::Result<Option<Timestamp>> {
+        let applied = self.raft().metrics().borrow().last_applied;
+        Ok(self.log().latest_stamp(applied.map_or(0, |applied| applied.index.saturating_add(1)))?)
     }
 
     pub fn term(&self) -> u64 {

@@ -21,10 +21,22 @@ pub enum ConditionKind {
     Escrow,
     /// Verdicts have no proof here. The text begins with their number.
     Proofs,
+    /// This server would not vote on a new mail. The text is the cause.
+    NotVoting,
+    /// A server that a disaster recovery has replaced is running.
+    OldServers,
 }
 
 impl ConditionKind {
-    pub const ALL: &[Self] = &[Self::Damage, Self::Epoch, Self::OldShare, Self::Escrow, Self::Proofs];
+    pub const ALL: &[Self] = &[
+        Self::Damage,
+        Self::Epoch,
+        Self::OldShare,
+        Self::Escrow,
+        Self::Proofs,
+        Self::NotVoting,
+        Self::OldServers,
+    ];
 
     /// Its name in the API and in metrics.
     pub const fn word(self) -> &'static str {
@@ -34,6 +46,8 @@ impl ConditionKind {
             Self::OldShare => "old-share",
             Self::Escrow => "escrow",
             Self::Proofs => "proofs",
+            Self::NotVoting => "not-voting",
+            Self::OldServers => "old-servers",
         }
     }
 
@@ -59,6 +73,10 @@ impl Conditions {
         if self.0.lock().remove(&(kind, subject.to_owned())).is_some() {
             info!(kind = kind.word(), subject, "a problem that was reported earlier is resolved");
         }
+    }
+
+    pub fn has(&self, kind: ConditionKind) -> bool {
+        self.0.lock().keys().any(|(set, _)| *set == kind)
     }
 
     pub fn all(&self) -> Vec<(ConditionKind, String)> {

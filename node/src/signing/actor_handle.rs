@@ -499,6 +499,11 @@ impl SigningHandle {
         self.0.past.facts.last_chosen()
     }
 
+    /// The size of the longest evidence log that this server has signed.
+    pub(crate) fn signed_log_size(&self) -> Result<u64, Error> {
+        Ok(self.0.store().log()?.map_or(0, |log| log.size))
+    }
+
     /// The verdict of an exchange's last round in the log, and its token, if that is here. A token for a different
     /// verdict, from a truncated fork, is ignored because it decides nothing that others could see here.
     pub fn token(

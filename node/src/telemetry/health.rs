@@ -9,16 +9,18 @@ use metrics::gauge;
 use parking_lot::Mutex;
 use serde::Serialize;
 use tokio::sync::watch;
+use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until};
 use tonic_health::ServingStatus;
 use tonic_health::pb::health_server::{Health as Answers, HealthServer};
 use tonic_health::server::HealthReporter;
 use tracing::{info, warn};
 
-use super::LocalStatus;
+use super::{LocalStatus, voting_obstacle};
 use crate::coordinator::RequestCoordinator;
+use crate::host::conditions::ConditionKind;
 use crate::host::systemd_notify::SystemdNotifier;
-use crate::host::ticker;
+use crate::host::{clock, ticker};
 
 /// The check interval while the node is ready. A change of leader or a drain is noticed at once.
 const EVERY: Duration = Duration::from_secs(1);
@@ -129,7 +131,9 @@ impl ReadinessMonitor {
                     disk = self.try_disk().await;
                     next_disk = ticker::next(DISK_EVERY);
                 }
-                self.look(disk.clone()).await
+                let looked = self.look(disk.clone()).await;
+                self.report_obstacle().await;
+                looked
             };
             // Whoever watches is told that this node stops, however long its disk takes: soon after that the
             // connections are closed.
@@ -195,6 +199,19 @@ impl ReadinessMonitor {
         }
         let not_ready = order.into_iter().find_map(|check| check.because.clone());
         (not_ready, checks.into())
+    }
+
+    async fn report_obstacle(&self) {
+        let history = self.own.history.clone();
+        let finding = spawn_blocking(move || voting_obstacle::find(&history, clock::now()));
+        // A disk that hangs must not hold up the check that reports it.
+        match tokio::time::timeout(DISK, finding).await {
+            Ok(Ok(Some(obstacle))) => {
+                self.own.conditions.set(ConditionKind::NotVoting, "", obstacle.to_string())
+            }
+            Ok(Ok(None)) => self.own.conditions.clear(ConditionKind::NotVoting, ""),
+            _ => {}
+        }
     }
 
     fn words(&self, not_ready: Option<&str>) -> String {

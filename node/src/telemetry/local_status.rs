@@ -10,7 +10,7 @@ use fairpost_proto::ids::Timestamp;
 use super::Acknowledgements;
 use super::cluster_health::SHARE_WAITS;
 use crate::coordinator::RequestCoordinator;
-use crate::host::conditions::Conditions;
+use crate::host::conditions::{ConditionKind, Conditions};
 use crate::host::{clock, resource_usage};
 use crate::keys::{TlsFile, backup_record};
 use crate::reconfiguration::handover::EpochHandover;
@@ -50,7 +50,7 @@ impl LocalStatus {
         NodeConditions {
             conditions,
             unreachable: silent.map(|(_, member)| member.name.clone()).collect(),
-            cannot_vote: self.health.cannot_vote(),
+            cannot_vote: self.health.cannot_vote() || self.conditions.has(ConditionKind::NotVoting),
             share_backup_epoch: backup_record::latest(&self.succession.config.data)
                 .max(backup_record::latest(&self.data)),
         }

@@ -32,6 +32,7 @@ mod recorder;
 mod routes;
 pub mod sampled_gauges;
 mod status_page;
+mod voting_obstacle;
 
 use std::net::SocketAddr;
 use std::sync::Arc;

@@ -150,7 +150,8 @@ impl GaugeSamplingTask {
         ends("anchor", next_end(contact.view.anchors(), clock::now()));
         gauge!("fairpost_ready").set(if health.not_ready().is_none() { 1.0 } else { 0.0 });
         // What a drained node does not do is take requests.
-        let signs = health.checks().iter().all(|check| check.ready || check.name == "drain");
+        let signs = health.checks().iter().all(|check| check.ready || check.name == "drain")
+            && !self.own.conditions.has(ConditionKind::NotVoting);
         gauge!("fairpost_signing").set(if signs { 1.0 } else { 0.0 });
         counter!("fairpost_process_cpu_seconds_total").absolute(resource_usage::cpu().as_secs());
         if let Some(bytes) = resource_usage::resident_bytes() {
@@ -198,7 +199,7 @@ pub fn describe() {
     gauge!("fairpost_ready").set(0.0);
     describe_gauge!(
         "fairpost_signing",
-        "1 if this server counts towards the quorum: it is ready, or would be if it were not drained."
+        "1 if this server counts towards the quorum: it votes on new mails, and is ready or only drained."
     );
     gauge!("fairpost_signing").set(0.0);
     describe_gauge!(

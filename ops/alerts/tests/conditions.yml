@@ -58,3 +58,40 @@ tests:
       - eval_time: 100m
         alertname: FairpostShareBackupStale
         exp_alerts: []
+
+  # n2 only waits for an epoch's start. The old servers are acknowledged after 15 minutes.
+  - interval: 1m
+    input_series:
+      - {series: 'fairpost_conditions{job="fairpost", instance="n1", kind="not-voting"}', values: '1x10 0x10'}
+      - {series: 'fairpost_conditions{job="fairpost", instance="n2", kind="not-voting"}', values: '0x3 1 1 0x15'}
+      - {series: 'fairpost_conditions{job="fairpost", instance="n1", kind="old-servers"}', values: '0x2 1x20'}
+      - {series: 'fairpost_members{job="fairpost", instance="n1"}', values: '4x20'}
+      - {series: 'fairpost_quorum{job="fairpost", instance="n1"}', values: '3x20'}
+      - {series: 'fairpost_alarm_acknowledged_until_timestamp_seconds{job="fairpost", instance="n1", alarm="old-servers"}', values: '0x14 9000x5'}
+      - {series: 'fairpost_alarm_acknowledged_until_timestamp_seconds{job="fairpost", instance="n2", alarm="old-servers"}', values: '0x14 9000x5'}
+    alert_rule_test:
+      - eval_time: 5m
+        alertname: FairpostNotVoting
+        exp_alerts:
+          - exp_labels: {job: fairpost, instance: n1, severity: warning}
+            exp_annotations:
+              description: "It does not count towards the quorum, even if it is ready. `fairpostctl status` names the cause."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostnotvoting"
+              summary: "n1 of fairpost votes on no new mails"
+      - eval_time: 12m
+        alertname: FairpostNotVoting
+        exp_alerts: []
+      - eval_time: 1m
+        alertname: FairpostOldServersRunning
+        exp_alerts: []
+      - eval_time: 5m
+        alertname: FairpostOldServersRunning
+        exp_alerts:
+          - exp_labels: {job: fairpost, severity: critical}
+            exp_annotations:
+              description: "Servers that a disaster recovery has replaced can give mails a second verdict. `fairpostctl status` names them."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostoldserversrunning"
+              summary: "Old servers of fairpost are running"
+      - eval_time: 18m
+        alertname: FairpostOldServersRunning
+        exp_alerts: []

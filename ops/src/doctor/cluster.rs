@@ -23,7 +23,7 @@ pub(super) fn look(trust: &Trust, status: &Report, now: Timestamp) -> Vec<Findin
     let said: BTreeSet<String> =
         said.chain(anchors.iter().filter_map(|anchor| authority(anchor, now))).collect();
     checks.extend(status.alarm_details.iter().filter(|alarm| !said.contains(&alarm.text)).map(|alarm| {
-        let keeps_from_work = ["fork", "leaders", "clock"].map(Some).contains(&alarm.alarm);
+        let keeps_from_work = ["fork", "leaders", "clock", "old-servers"].map(Some).contains(&alarm.alarm);
         let level = match alarm.acknowledged_until {
             // What operators know of is no news.
             Some(_) => Severity::Note,
@@ -84,6 +84,13 @@ fn member(node: &MemberStatus) -> Finding {
             name,
             format!("not ready: {because}"),
             "see the reported reason and the server's log",
+        ),
+        (true, _) if node.not_voting_because.is_some() => Finding::new(
+            Severity::Note,
+            what,
+            name,
+            "ready, but votes on no new mails",
+            "see its alarm below",
         ),
         (true, _) => {
             let role = node.role.as_deref().unwrap_or("member");
@@ -151,6 +158,11 @@ fn quorum(status: &Report) -> Finding {
         "{} of {} members can sign, and the quorum is {}",
         quorum.usable, quorum.members, quorum.quorum
     );
+    let remedy = if status.nodes.iter().any(|node| node.not_voting_because.is_some()) {
+        "the alarms below say why members do not vote"
+    } else {
+        "bring the members listed above back up"
+    };
     match status.state {
         ClusterHealth::Unreached => {
             let advice = "no server answered: start the servers, or check the network path to them";
@@ -161,17 +173,11 @@ fn quorum(status: &Report) -> Finding {
             "quorum",
             "",
             found,
-            "the cluster has lost quorum: bring the members listed above back up",
+            format!("the cluster has lost quorum: {remedy}"),
         ),
         _ if quorum.margin == 0 && quorum.faults > 0 => {
             let level = if status.is_acknowledged() { Severity::Note } else { Severity::Warning };
-            Finding::new(
-                level,
-                "quorum",
-                "",
-                found,
-                "one more failure loses quorum: bring the members listed above back up",
-            )
+            Finding::new(level, "quorum", "", found, format!("one more failure loses quorum: {remedy}"))
         }
         _ => Finding::ok("quorum", "", found),
     }

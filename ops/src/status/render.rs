@@ -129,6 +129,7 @@ fn row(node: &MemberStatus) -> [String; 12] {
     let text = |value: &Option<String>| value.clone().unwrap_or_else(|| "-".into());
     let ready = match (node.reached, node.ready) {
         (false, _) => "no answer",
+        (true, true) if node.not_voting_because.is_some() => "not voting",
         (true, true) => "yes",
         (true, false) => "no",
     };

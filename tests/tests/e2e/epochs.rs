@@ -5,6 +5,7 @@ mod closings;
 mod forwarding;
 mod hand_over;
 mod healing;
+mod health;
 mod interrupted;
 mod retire;
 mod revocations;

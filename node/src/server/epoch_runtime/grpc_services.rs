@@ -73,6 +73,7 @@ pub(super) fn start(
     );
     tasks.spawn(sampled_gauges::GaugeSamplingTask { index, own: own.clone() }.run(tasks.halted()));
     tasks.spawn(crate::server::share_upkeep::run(own.clone()));
+    tasks.spawn(crate::server::lost_servers::watch(own.clone(), host.credentials.clone()));
     let (counting, verdicts) = CountVerdicts::new(contact.ledger.clone());
     tasks.spawn(counting.run());
     let spacing = disk_space::DiskSpaceMonitor {

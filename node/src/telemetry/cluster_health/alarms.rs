@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use fairpost_proto::cert_chain::Anchor;
 use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::Timestamp;
+use fairpost_proto::request::WINDOW;
 
 use super::{KeyShareStatus, MemberStatus, StatusResponse, expiry};
 use crate::host::resource_usage::{FreeSpaceLevel, ROOMY};
@@ -32,7 +33,7 @@ fn whole(kind: AlarmKind) -> impl Fn(String) -> Finding {
     move |text| (kind, None, text)
 }
 
-/// All findings: first the problems of individual nodes, then those that show only when nodes are compared.
+/// All findings. `health` shows only the first, so causes come before their symptoms.
 pub(super) fn all(
     view: &View,
     nodes: &[MemberStatus],
@@ -41,7 +42,8 @@ pub(super) fn all(
 ) -> Vec<Finding> {
     let ailing = nodes.iter().filter_map(|node| Some((node, node_problem(node)?)));
     let disks = nodes.iter().filter_map(|node| Some((node.name.as_str(), disk(node)?)));
-    let mut alarms = Vec::new();
+    let mut alarms: Vec<_> =
+        super::conditions::old_servers(answers).map(whole(AlarmKind::OldServers)).collect();
     alarms.extend(ailing.map(|(node, text)| of(kind::of_node_problem(node))((&node.name, text))));
     alarms.extend(answers.iter().flat_map(|(name, answer)| super::conditions::alarms(name, answer)));
     let lost = super::conditions::lost_proofs(answers, view.quorum().f());
@@ -51,13 +53,16 @@ pub(super) fn all(
     alarms.extend(half_ended(answers).map(of(AlarmKind::Epoch)));
     alarms.extend(unerased(answers, now).map(of(AlarmKind::Epoch)));
     alarms.extend(leaders(answers).map(whole(AlarmKind::Leaders)));
-    alarms.extend(clocks(view, answers).map(whole(AlarmKind::Clock)));
+    alarms.extend(clocks(view, answers).or_else(|| all_clocks(answers)).map(whole(AlarmKind::Clock)));
     alarms.extend(behind(view, answers).map(of(AlarmKind::Behind)));
     alarms.extend(certificates(answers, now).map(of(AlarmKind::Certificate)));
     alarms.extend(authorities(view, now).map(whole(AlarmKind::Authority)));
     alarms.extend(disks.map(of(AlarmKind::Disk)));
     alarms.extend(forks(answers).into_iter().map(whole(AlarmKind::Fork)));
     alarms.extend(blamed(view, answers).map(of(AlarmKind::Blamed)));
+    if nodes.iter().filter(|node| node.not_voting_because.is_none()).count() < view.quorum().q() {
+        alarms.sort_by_key(|(kind, ..)| *kind != AlarmKind::NotVoting);
+    }
     alarms
 }
 
@@ -208,6 +213,20 @@ fn clocks(view: &View, answers: &[(&str, &StatusResponse)]) -> Option<String> {
         "the clock of {ahead} is {:.1} s ahead of {behind}'s, and the allowed skew is {skew}",
         apart(late, early) as f64 / 1000.0
     ))
+}
+
+/// Clocks that are wrong together agree with each other, but the servers then reject every correctly dated request.
+fn all_clocks(answers: &[(&str, &StatusResponse)]) -> Option<String> {
+    let offsets = answers.iter().map(|(_, answer)| answer.clock_offset_millis);
+    let least = offsets.min_by_key(|offset| offset.unsigned_abs())?;
+    let way = if least < 0 { "behind" } else { "ahead of" };
+    (least.unsigned_abs() > WINDOW.millis()).then(|| {
+        format!(
+            "the servers' clocks are {} s {way} this machine's, so they reject mails from clients with its time: \
+             correct the clocks that are wrong (NTP)",
+            least.unsigned_abs() / 1000
+        )
+    })
 }
 
 /// Evidence logs of one size must have one root.

@@ -1,5 +1,7 @@
 //! What members report about themselves: their lasting problems, and the backups of their key shares.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 
 use super::alarms::{AlarmKind, Finding};
@@ -26,17 +28,29 @@ pub(super) fn share_backup(answer: &StatusResponse) -> Option<ShareBackup> {
     })
 }
 
-pub(super) fn escrow_problem(answer: &StatusResponse) -> Option<String> {
-    let mut all = answer.conditions.as_ref()?.conditions.iter();
-    all.find(|condition| condition.kind == ConditionKind::Escrow.word())
-        .map(|condition| condition.text.clone())
+pub(super) fn texts(answer: &StatusResponse, kind: ConditionKind) -> impl Iterator<Item = String> {
+    let all = answer.conditions.iter().flat_map(|reported| &reported.conditions);
+    all.filter(move |condition| condition.kind == kind.word()).map(|condition| condition.text.clone())
+}
+
+/// One message for each old server. A single member's report counts, because the others may have no route to it.
+pub(super) fn old_servers(answers: &[(&str, &StatusResponse)]) -> impl Iterator<Item = String> {
+    let mut seen = BTreeMap::<String, Vec<&str>>::new();
+    for (name, answer) in answers {
+        texts(answer, ConditionKind::OldServers).for_each(|text| seen.entry(text).or_default().push(name));
+    }
+    seen.into_iter().map(|(text, names)| format!("{text} (seen by {})", names.join(", ")))
 }
 
 pub(super) fn alarms(name: &str, answer: &StatusResponse) -> Vec<Finding> {
     let all = answer.conditions.iter().flat_map(|reported| &reported.conditions);
     all.filter_map(|condition| {
         let kind = match ConditionKind::parse(&condition.kind) {
-            Some(ConditionKind::Escrow | ConditionKind::Proofs) => return None,
+            Some(ConditionKind::Escrow | ConditionKind::Proofs | ConditionKind::OldServers) => return None,
+            Some(ConditionKind::NotVoting) => {
+                let text = format!("{name} votes on no new mails, because {}", condition.text);
+                return Some((AlarmKind::NotVoting, Some(name.to_owned()), text));
+            }
             Some(ConditionKind::Damage) => AlarmKind::Damage,
             Some(ConditionKind::Epoch | ConditionKind::OldShare) => AlarmKind::Epoch,
             // A later version knows of a problem that this one must not call fine.

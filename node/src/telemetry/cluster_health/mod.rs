@@ -10,7 +10,7 @@
 //! |---|---|
 //! | fine | every member is ready, and there are no alarms |
 //! | degraded | verdicts are reached, but something is wrong |
-//! | no quorum | no verdict can be reached now |
+//! | no quorum | no new mail can be decided now |
 //! | unreached | nobody answered |
 //!
 //! # Guarantees
@@ -34,6 +34,7 @@ use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::Timestamp;
 use serde::Serialize;
 
+use crate::host::conditions::ConditionKind;
 pub use alarm_acknowledgement::{Acknowledgement, Alarm, MOST as MOST_ACKNOWLEDGED};
 pub use alarms::{AlarmKind, authority, node_problem};
 pub use conditions::ShareBackup;
@@ -212,6 +213,8 @@ pub struct MemberStatus {
     pub unreachable: Option<Vec<String>>,
     /// Whether it has been unable to vote on verdicts for some seconds.
     pub cannot_vote: Option<bool>,
+    /// Why it would not vote on a new mail, even if it is ready.
+    pub not_voting_because: Option<String>,
     pub share_backup: Option<ShareBackup>,
     pub escrow_problem: Option<String>,
 }
@@ -347,7 +350,8 @@ pub fn node(probe: &StatusQuery, furthest: (u32, u64)) -> MemberStatus {
         unreachable: answer.conditions.as_ref().map(|reported| reported.unreachable.clone()),
         cannot_vote: answer.conditions.as_ref().map(|reported| reported.cannot_vote),
         share_backup: conditions::share_backup(answer),
-        escrow_problem: conditions::escrow_problem(answer),
+        escrow_problem: conditions::texts(answer, ConditionKind::Escrow).next(),
+        not_voting_because: conditions::texts(answer, ConditionKind::NotVoting).next(),
         ..known
     }
 }
@@ -376,11 +380,14 @@ impl MemberStatus {
         self.disk_free_bytes?.saturating_mul(100).checked_div(self.disk_bytes?)
     }
 
-    /// Whether it can vote on a verdict now, and give a share.
+    /// Whether it can vote on a new mail now, and give a share.
     pub fn can_sign(&self) -> bool {
         let follows = self.role.as_deref() == Some(LEARNER);
         let has_room = self.disk_full_in_seconds != Some(0);
-        (self.runs() || follows) && self.share == Some(KeyShareStatus::Working) && has_room
+        (self.runs() || follows)
+            && self.share == Some(KeyShareStatus::Working)
+            && has_room
+            && self.not_voting_because.is_none()
     }
 }
 

@@ -375,3 +375,40 @@ fn the_furthest_log_and_oldest_verdict_are_told() {
     });
     assert_eq!((report.nodes[0].lag, report.oldest_uncertified_seconds), (Some(3), Some(2.5)));
 }
+
+fn reports(probes: &mut [StatusQuery], place: usize, kind: ConditionKind) {
+    let condition = fairpost_api::v1::Condition { kind: kind.word().into(), text: "the cause".into() };
+    answer(probes, place).conditions.get_or_insert_default().conditions.push(condition);
+}
+
+#[test]
+fn the_margin_counts_only_members_that_vote() {
+    let one = once(|probes| reports(probes, 3, ConditionKind::NotVoting));
+    assert_eq!((one.state, one.quorum.margin, one.quorum.usable), (ClusterHealth::Degraded, 0, 3));
+    let two = once(|probes| {
+        status(probes, 0).ready = false;
+        (2..4).for_each(|place| reports(probes, place, ConditionKind::NotVoting));
+    });
+    assert_eq!((two.state, two.quorum.margin), (ClusterHealth::NoQuorum, -1));
+    assert_eq!(two.alarms[0], "n3 votes on no new mails, because the cause");
+}
+
+#[test]
+fn an_old_server_raises_one_alarm() {
+    let report = once(|probes| (0..2).for_each(|place| reports(probes, place, ConditionKind::OldServers)));
+    assert_eq!((report.state, report.quorum.margin), (ClusterHealth::Degraded, 1));
+    assert_eq!(report.alarms, ["the cause (seen by n1, n2)"]);
+}
+
+#[test]
+fn clocks_that_are_wrong_together_alarm() {
+    let alarms = |millis| {
+        once(|probes| (0..4).for_each(|place| answer(probes, place).clock_offset_millis = millis))
+            .alarms
+            .concat()
+    };
+    assert_eq!([300_000, -300_000].map(alarms), ["", ""]);
+    assert!(
+        alarms(301_000).contains("301 s ahead of this") && alarms(-301_000).contains("301 s behind this")
+    );
+}

@@ -133,6 +133,7 @@ fn state(node: &MemberStatus) -> (Look, &'static str) {
         (true, _, Some(KeyShareStatus::Bad)) => (Look::Bad, "bad share"),
         (true, _, Some(KeyShareStatus::Closed)) => (Look::Warning, "closed"),
         (true, false, _) => (Look::Warning, "not ready"),
+        (true, true, _) if node.not_voting_because.is_some() => (Look::Warning, "not voting"),
         (true, true, _) => (Look::Good, "ready"),
     }
 }

@@ -41,11 +41,15 @@ pub enum AlarmKind {
     HistoryLost,
     /// Verdicts within the retention period have no proof.
     ProofsLost,
+    /// A member would not vote on a new mail.
+    NotVoting,
+    /// Servers that a disaster recovery has replaced are running.
+    OldServers,
 }
 
 impl AlarmKind {
     /// All kinds, starting with those that are about one member (see [`AlarmKind::is_members`]).
-    pub const ALL: [Self; 19] = [
+    pub const ALL: [Self; 21] = [
         Self::NoAnswer,
         Self::NotReady,
         Self::ShareClosed,
@@ -57,6 +61,7 @@ impl AlarmKind {
         Self::Epoch,
         Self::Damage,
         Self::Link,
+        Self::NotVoting,
         Self::Clock,
         Self::Leaders,
         Self::Authority,
@@ -65,6 +70,7 @@ impl AlarmKind {
         Self::History,
         Self::HistoryLost,
         Self::ProofsLost,
+        Self::OldServers,
     ];
 
     /// Its word, and the page and heading that say what to do, in this program's documentation.
@@ -89,6 +95,8 @@ impl AlarmKind {
             Self::History => ("history", "docs/incidents.md#fairposthistoryatrisk"),
             Self::HistoryLost => ("history-lost", "docs/incidents.md#lost-history"),
             Self::ProofsLost => ("proofs-lost", "docs/incidents.md#fairpostproofslost"),
+            Self::NotVoting => ("not-voting", "docs/incidents.md#fairpostnotvoting"),
+            Self::OldServers => ("old-servers", "docs/incidents.md#fairpostoldserversrunning"),
         }
     }
 
@@ -116,6 +124,7 @@ impl AlarmKind {
                 | Self::History
                 | Self::HistoryLost
                 | Self::ProofsLost
+                | Self::OldServers
         )
     }
 }

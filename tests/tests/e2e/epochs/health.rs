@@ -1,0 +1,142 @@
+//! Tests that `health` names what keeps ready servers from deciding new mails, or could give a mail a second verdict.
+
+use std::fs;
+
+use fairpost_api::v1::epochs_client::EpochsClient;
+use fairpost_tests::{Cluster, Parties, Settings, eventually};
+
+use super::{approved_refresh, end_request, new_shares};
+use crate::helpers::{ctl, opened, text};
+
+/// Waits until this command ends with `code`, and says `words`.
+async fn says(cluster: &Cluster, command: &str, code: i32, words: &str) {
+    let mut last = String::new();
+    let said = eventually(words, async || {
+        let ended = cluster.ctl(command).await.ok()?;
+        last = String::from_utf8(ended.out).unwrap();
+        (ended.code == Some(code) && last.contains(words)).then_some(())
+    });
+    let said = Box::pin(said).await;
+    println!("{last}");
+    said.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_half_signed_change_is_no_quorum() {
+    let cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
+    let change = approved_refresh(&cluster).await;
+    let shares = new_shares(&cluster, &change).await;
+    let server = |node| EpochsClient::new(cluster.operator_channel(node).unwrap());
+    for node in 0..2 {
+        let change = change.change().digest().as_bytes().to_vec();
+        server(node).cancel_change(fairpost_api::v1::CancelChangeRequest { change }).await.unwrap();
+    }
+    for node in 2..4 {
+        server(node).end_epoch(end_request(&cluster, &change, &shares, fairpost::now())).await.unwrap();
+    }
+    let cause = "n3 votes on no new mails, because it has signed the end of its epoch";
+    says(&cluster, "health", 3, cause).await;
+    says(&cluster, "status", 3, "2 usable; 1 missing").await;
+    let doctor = cluster.ctl("doctor").await.unwrap();
+    assert!(doctor.code != Some(0) && String::from_utf8_lossy(&doctor.out).contains(cause), "{doctor:?}");
+    let is_exported = async || {
+        let metrics = cluster.metrics(2).await.ok()?;
+        let lines = ["fairpost_ready 1", "fairpost_signing 0", "fairpost_conditions{kind=\"not-voting\"} 1"];
+        lines.iter().all(|line| metrics.lines().any(|found| found == *line)).then_some(())
+    };
+    eventually("a ready member that does not count", is_exported).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_returning_old_server_raises_an_alarm() {
+    let mut lost = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
+    opened(&lost, &Parties::new(&lost).unwrap(), 0).await;
+    (0..4).for_each(|node| lost.kill(node).unwrap());
+    let mut next = lost.recovered(&["n1", "n2", "n3", "n5"]).await.unwrap();
+    (0..4).for_each(|node| next.launch(node).unwrap());
+    let applied = lost.apply(&mut next).await.unwrap();
+    assert_eq!(applied.code, Some(0), "{applied:?}");
+    let is_quiet = async || (!next.report().await?.to_string().contains("old-servers")).then_some(());
+    assert_eq!(is_quiet().await, Some(()));
+
+    let certificate = next.path().join("sender.crt");
+    fs::write(&certificate, &Parties::new(&lost).unwrap().sender.chain().unwrap().certificates()[0]).unwrap();
+    let revoked = ctl(0, &["cert", "revoke", "--dir", &text(&next.path()), &text(&certificate)]).await;
+    assert!(!revoked.contains("epoch 0"), "{revoked}");
+
+    let share = lost.nodes[3].config.with_file_name("share.toml");
+    let before = fs::read(&share).unwrap();
+    for has_heard in [false, true] {
+        if has_heard {
+            let trust = fairpost_node::config::Config::load(&lost.nodes[3].config).unwrap().trust;
+            fs::copy(next.path().join("cluster.trust"), trust).unwrap();
+        }
+        lost.launch(3).unwrap();
+        says(&next, "health", 2, "the old server n4 at 127.0.0.1:").await;
+        lost.kill(3).unwrap();
+        Box::pin(eventually("the alarm's end", is_quiet)).await.unwrap();
+    }
+    assert_eq!(fs::read(&share).unwrap(), before);
+}
+
+/// It needs libfaketime.
+mod system {
+    use fairpost_proto::ids::{Protocol, Span, Verdict};
+    use fairpost_proto::request::Method;
+    use fairpost_tests::fault_injection::Clock;
+    use fairpost_tests::{begun, call, certified, envelope, prove, request};
+
+    use super::*;
+
+    const DAY: u64 = 86_400;
+
+    #[tokio::test(flavor = "multi_thread")]
+    async fn wrong_clocks_erase_nothing_and_are_named() {
+        let settings = Settings { skew_millis: 2000, retention_seconds: 100 * DAY, ..Settings::default() };
+        let mut cluster = Cluster::make(settings).unwrap();
+        let clock = Clock::make(&cluster.path().join("clock")).unwrap();
+        for node in 0..4 {
+            cluster.nodes[node].run_under([""; 0], clock.environment());
+            cluster.launch(node).unwrap();
+        }
+        cluster.healthy().await.unwrap();
+        let person = |address| certified(&cluster.ca(), address, 365, fairpost::now()).unwrap();
+        let people = Parties { sender: person("anna@example.org"), recipient: person("ben@example.org") };
+        // One mail in the history, and one in the ledger.
+        let archived = opened(&cluster, &people, 0).await;
+        begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
+        cluster.healthy().await.unwrap();
+        let mut mails = [archived, opened(&cluster, &people, 0).await];
+        let pending = people.seal(&cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
+
+        let leap = Span::from_seconds(200 * DAY);
+        clock.set(leap.millis().try_into().unwrap()).unwrap();
+        let expired = async || {
+            let mut asked = request(cluster.trust.cluster(), Method::Status, pending.nro(), None);
+            asked.time = asked.time.plus(leap);
+            let message = envelope(&people.sender, asked, pending.nro(), None).unwrap();
+            let outcome = call(&cluster.channel(0).unwrap(), Method::Status, message).await.ok()?;
+            (!outcome.token.is_empty()).then_some(())
+        };
+        Box::pin(eventually("an expiry", expired)).await.unwrap();
+        cluster.kill(0).unwrap();
+        cluster.launch(0).unwrap();
+        let has_run = async || (cluster.status(0).await.ok()?.uptime_seconds > 4).then_some(());
+        eventually("several passes of retention", has_run).await.unwrap();
+        says(&cluster, "status", 2, "ahead of this machine's").await;
+
+        clock.set(0).unwrap();
+        says(&cluster, "health", 3, "because its log is dated").await;
+        begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
+        cluster.healthy().await.unwrap();
+        opened(&cluster, &people, 0).await;
+        let client = cluster.client(0).unwrap();
+        for mail in &mut mails {
+            assert_eq!(prove(&client, &people, mail).await.unwrap().verdict, Verdict::Released);
+        }
+        for node in 0..4 {
+            assert!(cluster.metrics(node).await.unwrap().contains("\nfairpost_evidence_dropped_total 0\n"));
+        }
+        assert_eq!(client.redeem(&people.recipient, &pending).await.unwrap().verdict, Verdict::Expired);
+    }
+}
