@@ -20,7 +20,7 @@ pub(crate) enum TrustedCaCommand {
         /// The CA's certificate. To add several CAs in one change, put them into one PEM file.
         certificate: PathBuf,
     },
-    /// Propose no longer trusting a CA for new mails. Existing proofs remain valid.
+    /// Propose no longer trusting a CA. Its users' open mails can no longer be accepted; existing proofs remain valid.
     #[command(after_help = format!("Example:\n  fairpostctl authority remove --cluster cluster.trust --operator ada.key old-ca.crt > cluster.change\n\n{PROPOSE_HELP}"))]
     Remove {
         #[command(flatten)]

@@ -11,7 +11,7 @@ use fairpost_proto::config_change::ApprovedChange;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
-use self::authorities::{Authority, authorities};
+use self::authorities::{Authority, authorities, removal_warnings};
 use self::differences::{ConfigDifference, differences};
 use super::{Error, verify_approvals};
 use crate::bootstrap_proposal::{approval_state, lost_key_warning};
@@ -121,7 +121,11 @@ impl ReconfigurationSummary {
             operators: next.draft().operators.iter().map(operator).collect(),
             authorities: authorities(before.anchors(), &next.draft().anchors),
             differences: differences(before, change),
-            warnings: lost_key_warning(next.draft()).into_iter().chain(weaker).collect(),
+            warnings: lost_key_warning(next.draft())
+                .into_iter()
+                .chain(weaker)
+                .chain(removal_warnings(before.anchors(), &next.draft().anchors))
+                .collect(),
         })
     }
 

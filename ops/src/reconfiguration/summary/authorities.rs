@@ -31,6 +31,20 @@ pub(super) fn authorities(before: &[Anchor], next: &[Anchor]) -> Vec<Authority> 
     next.iter().map(describe).collect()
 }
 
+/// A CA that stays with a renewed certificate is not removed.
+pub(super) fn removal_warnings(before: &[Anchor], next: &[Anchor]) -> Vec<String> {
+    let removed = before.iter().filter(|old| !next.iter().any(|new| new.is_same_ca(old.der())));
+    let warning = |old: &Anchor| {
+        format!(
+            "removing the CA {} strands its users' open mails: they can no longer be accepted, may never get a \
+             verdict, and must be sent again. A sender can also lose a proof that is not fetched yet. Unless the CA's \
+             key has leaked, wait until those mails have ended and their proofs are fetched",
+            old.subject()
+        )
+    };
+    removed.map(warning).collect()
+}
+
 impl Authority {
     /// Its labelled lines in the summary that lists `all`.
     pub(super) fn lines(&self, all: &[Self]) -> Vec<(&'static str, String)> {
