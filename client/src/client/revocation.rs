@@ -7,7 +7,7 @@ use core::fmt;
 
 use fairpost_api::v1::GetRevokedRequest;
 use fairpost_api::v1::revocations_client::RevocationsClient;
-use fairpost_proto::cert_chain::Chain;
+use fairpost_proto::cert_chain::{Chain, key_digests};
 use fairpost_proto::ids::{Digest, Timestamp};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use tokio::time::{Instant, timeout};
@@ -15,6 +15,9 @@ use tokio::time::{Instant, timeout};
 use super::{Client, Error, FRESH, Reason, Rejection, retrying_call};
 use crate::messages::sealed_mail::SealedMail;
 use crate::pki::identity::Identity;
+
+/// So many fit into the largest request that a server accepts.
+const MOST_DIGESTS: usize = 120;
 
 /// The revocation of a user's certificate, or of a CA certificate in its chain.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -32,7 +35,7 @@ impl fmt::Display for CertificateRevocation {
 }
 
 impl Client {
-    /// Asks each member once whether this identity's certificate was revoked.
+    /// Asks each member once whether this identity's certificate or key was revoked.
     ///
     /// **When dropped:** nothing has changed.
     ///
@@ -72,7 +75,10 @@ impl Client {
         let (own, sender) = tokio::join!(self.revocation(identity), self.revocation_of(mail.nro().signer()));
         let message = match (own, sender) {
             (Ok(Some(revoked)), _) => {
-                format!("the certificate of {} {revoked}. Ask your CA for a new one", identity.address())
+                format!(
+                    "the certificate of {} {revoked}. Ask your CA for a new one, with new keys",
+                    identity.address()
+                )
             }
             (_, Ok(Some(revoked))) => format!(
                 "the certificate of the sender, {}, {revoked}, so this mail can only expire. The sender \
@@ -90,7 +96,9 @@ impl Client {
             Some(Digest::of(x509_parser::parse_x509_certificate(der).ok()?.1.tbs_certificate.as_ref()))
         });
         let digests = chain.certificates().iter().map(|der| Digest::of(der)).chain(signed_parts);
-        let digests = digests.map(|digest| digest.as_bytes().to_vec());
+        // The CAs come first, because the signer's certificate may have more addresses than fit.
+        let keys = chain.certificates().iter().rev().flat_map(|der| key_digests(der));
+        let digests = digests.chain(keys).take(MOST_DIGESTS).map(|digest| digest.as_bytes().to_vec());
         let request = &GetRevokedRequest { certificates: digests.collect() };
         let ask = |client: Self| async move { client.ask_for_revocation(request).await };
         self.following(FRESH, Instant::now() + self.options.deadline, ask, |_| false).await

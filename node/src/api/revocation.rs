@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use fairpost_api::v1::command_result::Kind;
+use fairpost_proto::cert_chain::key_digests;
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_proto::ids::Digest;
 use fairpost_proto::log_entry::Command;
@@ -14,6 +15,7 @@ use tracing::debug;
 use super::coordinator::RequestCoordinator;
 use super::error;
 use crate::ledger::MailOutcomeLookup as _;
+use crate::store::Ledger;
 
 /// How long to wait before a revocation is resubmitted.
 const RETRY: Duration = Duration::from_millis(200);
@@ -37,6 +39,7 @@ pub(super) async fn revoke(contact: &RequestCoordinator, approved: Vec<u8>) -> R
              finish`";
         return Err(error::precondition("not_raised", message.into(), &[]));
     }
+    check_scope(ledger, &parsed)?;
     let command = Command::Revoke(approved);
     while !ledger.is_revoked(&revoked.certificate).map_err(error::internal)? {
         match contact.submit_command(&command).await {
@@ -51,5 +54,22 @@ pub(super) async fn revoke(contact: &RequestCoordinator, approved: Vec<u8>) -> R
             }
         }
     }
+    // The CA's may have been ordered first.
+    check_scope(ledger, &parsed)?;
     Ok(revoked.certificate)
+}
+
+/// A certificate has one revocation on record. If that is its CA's, the operators' would leave the key working.
+fn check_scope(ledger: &Ledger, asked: &ApprovedRevocation) -> Result<(), Status> {
+    let in_force = ledger.tenure().revocations();
+    let recorded = ledger.widest_revocation(&asked.revocation().certificate).map_err(error::internal)?;
+    if recorded.is_some()
+        && in_force.covers_key(&asked.to_bytes())
+        && key_digests(asked.certificate()).iter().any(|key| in_force.name(key).is_none())
+    {
+        let message = "its CA has already revoked this certificate, but the key still works in any other: revoke \
+            another certificate of that key, or a copy from `openssl x509 -badsig -in FILE -out copy.crt`";
+        return Err(error::precondition("not_taken", message.into(), &[]));
+    }
+    Ok(())
 }

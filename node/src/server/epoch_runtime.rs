@@ -122,6 +122,7 @@ impl EpochRuntime {
             fatal: signals.fatal.clone(),
         };
         let disks = Databases::open(&config, view, host, &signals.fatal).await?;
+        disks.ledger.tenure().revocations().set_authorities(&trust);
         let setting =
             Setting { host, config: &config, trust: &trust, index, disks: &disks, signals: &signals };
         let core = Box::pin(start_raft_and_signer::start(&setting, share, &mut tasks)).await?;

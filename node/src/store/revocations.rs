@@ -77,6 +77,14 @@ impl Ledger {
         Ok(dates)
     }
 
+    /// This member's revocation of the certificate, in the ledger or outside it. One that covers the key comes first.
+    pub(crate) fn widest_revocation(&self, certificate: &Digest) -> Result<Option<Vec<u8>>, Error> {
+        let in_force = self.tenure().revocations();
+        let all =
+            in_force.durable(certificate).map(Vec::from).into_iter().chain(self.revocation(certificate)?);
+        Ok(all.max_by_key(|approved| in_force.covers_key(approved)))
+    }
+
     /// The revocation of this certificate, in its original encoding.
     pub fn revocation(&self, certificate: &Digest) -> Result<Option<Vec<u8>>, Error> {
         if !self.is_revoked(certificate)? {

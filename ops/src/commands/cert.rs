@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
+use fairpost_node::reconfiguration::revocations::CaKeys;
 use fairpost_ops::cert::{self, ShowError};
 use fairpost_ops::cluster::{Cluster, newest_trust};
 use fairpost_ops::operator::OperatorCredentials;
@@ -15,7 +16,7 @@ use fairpost_proto::cluster_config::View;
 use crate::RunCommand;
 use crate::cli::{
     ClusterArgs, ClusterFileArgs, DEFAULT_TIMEOUT, DEGRADED, ERROR, ExitError, OutputArgs, TEMPORARY_FAILURE,
-    USAGE, block_on, print,
+    USAGE, block_on, print, tell,
 };
 
 /// Check certificate expiry, renew or print TLS certificates, and revoke user certificates.
@@ -66,8 +67,8 @@ pub(crate) enum Cert {
         #[arg(long, value_name = "FILE", conflicts_with = "node")]
         config: Option<PathBuf>,
     },
-    /// Revoke a user's certificate: the cluster accepts no new statements signed with it. Existing records remain
-    /// valid.
+    /// Revoke a user's key or certificate: the cluster accepts no new statements signed with it. Existing records
+    /// remain valid.
     #[command(
         after_help = "Examples:\n  fairpostctl cert revoke --cluster cluster.trust --operator ada.key anna.crt\n  \
             fairpostctl cert revoke --cluster cluster.trust --operator ben.key --only-approve anna.crt > \
@@ -75,7 +76,8 @@ pub(crate) enum Cert {
             ben.revocation\n  fairpostctl cert revoke --cluster cluster.trust --operator ada.key anna.crt \
             authority.crl\n\n\
             A revocation needs as many operator approvals as a reconfiguration, or the approval of the issuing CA: a \
-            CRL that lists the certificate, or the output of `fairpostctl ca revoke`. A trust anchor cannot be \
+            CRL that lists the certificate, or the output of `fairpostctl ca revoke`. The operators revoke the key \
+            for its address, in all certificates; a CA revokes only the one that it names. A trust anchor cannot be \
             revoked: use `fairpostctl authority remove`.\n\n\
             Exit codes: 0 revoked, 1 error, 2 too few approvals, or the CRL does not list the certificate, 64 wrong \
             usage, 75 no server answers."
@@ -173,7 +175,9 @@ fn revoke(files: &ClusterFileArgs, only_approve: bool, parts: &[PathBuf]) -> any
     let (key, operator) = (operator::read_key(&key)?, OperatorCredentials::open(&key)?);
     let read = revocation::read_for(trust.view(), parts)?;
     let mut approved = read.ok_or_else(|| ExitError::usage("specify a certificate"))?;
-    if !approved.has_crl() {
+    // An operator who passes a CA's revocation on does not approve that of the key.
+    let covers_key = CaKeys::of(&trust).covers_key(&approved.to_bytes());
+    if covers_key {
         approved.approve(&key);
     }
     if only_approve {
@@ -195,10 +199,18 @@ fn revoke(files: &ClusterFileArgs, only_approve: bool, parts: &[PathBuf]) -> any
         view.epoch()
     ))?;
     let cluster = Cluster { trust: trust.clone(), operator: operator.clone(), patience: DEFAULT_TIMEOUT };
-    let earlier = block_on(status::survey(&cluster))?.map(|report| report.earlier_epochs);
+    let report =
+        block_on(status::survey(&cluster))?.ok().filter(|it| it.state != status::ClusterHealth::Unreached);
+    tell(if covers_key {
+        "servers from version 0.5.0 on also refuse its key in every other certificate of that address or CA"
+    } else {
+        "this is the CA's revocation, so other certificates with the same key stay valid"
+    });
+    // The report leaves out an epoch that a disaster recovery has replaced.
     let still_decides = |before: &&View| {
-        let epochs = earlier.as_deref().unwrap_or_default();
-        !epochs.iter().any(|epoch| epoch.epoch == before.epoch() && epoch.is_handed_over)
+        report.as_ref().is_none_or(|report| {
+            report.earlier_epochs.iter().any(|epoch| epoch.epoch == before.epoch() && !epoch.is_handed_over)
+        })
     };
     if let Some(before) =
         view.epoch().checked_sub(1).and_then(|before| trust.view_of(before)).filter(still_decides)

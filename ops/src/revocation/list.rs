@@ -8,6 +8,7 @@ use fairpost_api::v1::admin_client::AdminClient;
 use fairpost_api::v1::revocations_client::RevocationsClient;
 use fairpost_api::v1::{GetRevokedRequest, ListRevocationsRequest};
 use fairpost_node::ledger::RevocationList;
+use fairpost_node::reconfiguration::revocations::CaKeys;
 use fairpost_node::reconfiguration::revocations::Dates;
 use fairpost_node::reconfiguration::revocations::collector::{
     Collector, LIST_BYTES, Listing, Source, parse_dates,
@@ -123,6 +124,8 @@ pub struct RevokedCertificate {
     /// Its SHA-256.
     pub certificate: String,
     pub addresses: Vec<String>,
+    /// Whether the key is revoked in all its certificates, which only operators can do.
+    pub covers_key: bool,
     /// Null if a version before 0.2.0 recorded it.
     pub revoked_since: Option<String>,
     /// How many members report it.
@@ -133,6 +136,7 @@ impl RevocationReport {
     pub fn new(cluster: &Cluster, found: &Revocations) -> Self {
         let mut all: Vec<_> = found.list.iter().collect();
         all.sort_by_key(|(_, revocation)| revocation.since);
+        let authorities = CaKeys::of(&cluster.trust);
         let revocations = all.into_iter().map(|(certificate, revocation)| {
             let approved = ApprovedRevocation::parse(&revocation.approved).ok();
             let chain =
@@ -140,6 +144,7 @@ impl RevocationReport {
             RevokedCertificate {
                 certificate: certificate.to_string(),
                 addresses: chain.map(|chain| chain.leaf_addresses().to_vec()).unwrap_or_default(),
+                covers_key: authorities.covers_key(&revocation.approved),
                 revoked_since: (revocation.since > Timestamp::EPOCH).then(|| revocation.since.to_string()),
                 members: found
                     .listings
@@ -160,9 +165,11 @@ impl RevocationReport {
                 it.addresses.join(", ").replace(char::is_control, "?"),
                 it.members.to_string(),
                 it.certificate.clone(),
+                if it.covers_key { "key" } else { "certificate" }.to_owned(),
             ]
         });
-        let header = ["REVOKED SINCE", "ADDRESS", "MEMBERS", "CERTIFICATE (SHA-256)"].map(str::to_owned);
+        let header =
+            ["REVOKED SINCE", "ADDRESS", "MEMBERS", "CERTIFICATE (SHA-256)", "COVERS"].map(str::to_owned);
         let table = table::text(std::iter::once(header).chain(rows));
         match (self.complete, self.revocations.is_empty()) {
             (true, true) => "no certificate is revoked\n".into(),

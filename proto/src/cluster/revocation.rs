@@ -9,6 +9,9 @@
 //! records stay valid. So a verifier need not check revocations: whatever a quorum voted for was recorded before the
 //! revocation.
 //!
+//! Unless a CA has approved the revocation, members also refuse every other certificate with the same key and address
+//! ([`cert_chain::key_digests`]).
+//!
 //! # Guarantees
 //!
 //! [`ApprovedRevocation::agreed`] returns only a revocation that those signers authorized for exactly this certificate

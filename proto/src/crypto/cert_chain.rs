@@ -264,6 +264,24 @@ impl Chain {
     }
 }
 
+/// The names under which the key in this DER certificate can be [revoked](crate::revocation): one for a CA, and
+/// otherwise one for each address. A malformed certificate has none.
+///
+/// Each is the SHA-256 of `fairpost/revoked-key/v1` and the DER SubjectPublicKeyInfo, followed, except for a CA, by a
+/// zero byte and the address in lower case.
+pub fn key_digests(certificate: &[u8]) -> Vec<Digest> {
+    const TAG: &[u8] = b"fairpost/revoked-key/v1";
+    let (Ok(parsed), Ok(fields)) = (Certificate::parse(certificate, 0), CertificateFields::read(certificate))
+    else {
+        return Vec::new();
+    };
+    if parsed.constraints.is_some_and(|constraints| constraints.ca) {
+        return vec![Digest::of_parts(&[TAG, fields.spki])];
+    }
+    let addresses = parsed.addresses.iter().map(|address| address.to_ascii_lowercase());
+    addresses.map(|address| Digest::of_parts(&[TAG, fields.spki, &[0], address.as_bytes()])).collect()
+}
+
 /// SHA-256 of the certificates, each behind its length.
 fn digest(certificates: &[Vec<u8>]) -> Digest {
     let lengths: Vec<[u8; 8]> = certificates.iter().map(|der| (der.len() as u64).to_be_bytes()).collect();

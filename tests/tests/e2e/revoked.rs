@@ -1,11 +1,13 @@
-//! Tests that a party that is rejected because of a revoked certificate is told the reason.
+//! Tests what a revocation covers, and what parties and operators are told when a certificate loses its trust.
 
 use std::fs;
 
 use fairpost::client::{Error, Reason};
-use fairpost_proto::ids::{Protocol, Span};
+use fairpost_proto::ids::{Protocol, Span, Verdict};
 use fairpost_tests::rogue_cluster::level;
-use fairpost_tests::{Cluster, Parties, Settings, eventually, run};
+use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, prove, run};
+
+use crate::helpers::{ctl, opened, text};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn open_and_identity_check_name_the_revocation() {
@@ -49,4 +51,64 @@ async fn open_and_identity_check_name_the_revocation() {
         report["problem"].as_str().unwrap().contains(report["revoked_since"].as_str().unwrap()),
         "{report}"
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_operators_revoke_a_renewed_key() {
+    let mut cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
+    let mut people = Parties::new(&cluster).unwrap();
+    let dir = text(&cluster.path());
+    let [trust, file, approval] =
+        ["cluster.trust", "old.crt", "ca.revocation"].map(|it| format!("{dir}/{it}"));
+    let mut old = people.sender.chain().unwrap().certificates()[0].clone();
+    fs::write(&file, &old).unwrap();
+    let request = people.sender.request_csr().unwrap();
+    let renewed = fairpost::ca::issue(&cluster.ca(), people.sender.address(), &request, 99, fairpost::now());
+    people.sender.install(&renewed.unwrap(), fairpost::now()).unwrap();
+
+    let by_ca = ctl(0, &["ca", "revoke", "--ca", &text(&cluster.ca()), "--cluster", &trust, &file]).await;
+    fs::write(&approval, by_ca).unwrap();
+    ctl(0, &["cert", "revoke", "--dir", &dir, &file, &approval]).await;
+    let mut delivered = opened(&cluster, &people, 0).await;
+
+    let revoke = ["cert", "revoke", "--dir", &dir, &file];
+    assert!(ctl(1, &revoke).await.contains("-badsig"));
+    // As that option of OpenSSL does.
+    *old.last_mut().unwrap() ^= 1;
+    fs::write(&file, old).unwrap();
+    for _repeated in 0..2 {
+        ctl(0, &revoke).await;
+    }
+    for is_inherited in [false, true] {
+        if is_inherited {
+            begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
+            cluster.kill(0).unwrap();
+            cluster.launch(0).unwrap();
+            cluster.healthy().await.unwrap();
+        }
+        let client = cluster.client(0).unwrap();
+        let forged = people.seal(&cluster, Protocol::Cmp2, Span::from_seconds(3600)).unwrap();
+        let answer = client.redeem(&people.recipient, &forged).await;
+        assert!(
+            matches!(&answer, Err(Error::Rejected(why)) if why.reason == Reason::Certificate),
+            "{answer:?}"
+        );
+        assert!(client.revocation(&people.sender).await.unwrap().is_some());
+        assert_eq!(prove(&client, &people, &mut delivered).await.unwrap().verdict, Verdict::Released);
+    }
+    let listed = ctl(0, &["cert", "revocations", "--dir", &dir]).await;
+    assert!(listed.contains(" certificate\n") && listed.contains(" key\n"), "{listed}");
+    opened(&cluster, &Parties::new(&cluster).unwrap(), 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removing_a_ca_warns_of_open_mails() {
+    let cluster = Cluster::start(Settings { nodes: 1, ..Settings::default() }).await.unwrap();
+    let folder = tempfile::tempdir().unwrap();
+    fairpost::ca::init(folder.path(), "Next CA", fairpost::now()).unwrap();
+    let [dir, old, next] =
+        [cluster.path(), cluster.ca().join("ca.crt"), folder.path().join("ca.crt")].map(|it| text(&it));
+    let removed = ctl(0, &["authority", "remove", "--dir", &dir, &old, "--with", &next]).await;
+    assert!(removed.contains("strands its users' open mails"), "{removed}");
+    assert!(!ctl(0, &["authority", "add", "--dir", &dir, &next]).await.contains("open mails"));
 }

@@ -117,9 +117,7 @@ impl Handover for ReconfigurationService {
         let found = off(move || {
             let (ledger, mut found, mut bytes) = (&engine.contact.ledger, Vec::new(), 0);
             for certificate in &certificates {
-                let recorded = ledger.revocation(certificate).map_err(error::internal)?;
-                let approved =
-                    recorded.or_else(|| Some(ledger.tenure().revocations().durable(certificate)?.to_vec()));
+                let approved = ledger.widest_revocation(certificate).map_err(error::internal)?;
                 let Some(approved) = approved.filter(|_| bytes <= REVOCATION_BYTES) else { break };
                 bytes += approved.len();
                 found.push((*certificate, approved));

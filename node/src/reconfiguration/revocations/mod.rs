@@ -32,7 +32,7 @@ pub mod list_file;
 mod tests;
 
 use fairpost_proto::ids::Timestamp;
-pub use fairpost_witness::epoch::revocations::Dates;
+pub use fairpost_witness::epoch::revocations::{CaKeys, Dates};
 
 use crate::store::{self, Ledger};
 pub(super) use acknowledge::acknowledge;

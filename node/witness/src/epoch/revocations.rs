@@ -3,7 +3,7 @@
 //! They are no part of the replicated state: they limit what a member submits and votes for, and never what its ledger
 //! records.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -18,6 +18,7 @@ use fairpost_proto::revocation::ApprovedRevocation;
 use fairpost_proto::trust::Trust;
 use parking_lot::{Mutex, RwLock};
 
+pub use super::revoked_certificates::CaKeys;
 use super::revoked_certificates::RevokedCertificates;
 use crate::epoch::next_view::ClusterSignedConfig;
 use crate::ledger::{MailOutcomeLookup, RecordedMailOutcome, chains};
@@ -57,6 +58,16 @@ pub struct RevocationsInForce {
 }
 
 impl RevocationsInForce {
+    /// Must precede the first request. Until then, a CA's approval counts like the operators'.
+    pub fn set_authorities(&self, trust: &Trust) {
+        self.all.write().authorities = CaKeys::of(trust);
+    }
+
+    /// See [`CaKeys::covers_key`].
+    pub fn covers_key(&self, approved: &[u8]) -> bool {
+        self.all.read().authorities.covers_key(approved)
+    }
+
     pub fn set(&self, list: RevocationList, is_complete: bool) {
         for (certificate, inherited) in &list {
             self.record(*certificate, &inherited.approved, 0);
@@ -84,7 +95,8 @@ impl RevocationsInForce {
         self.kept.write().insert(certificate, approved);
     }
 
-    /// The name under which a certificate is revoked, given the SHA-256 of its DER or of its `tbsCertificate`.
+    /// The name under which a certificate is revoked, given the SHA-256 of its DER or of its `tbsCertificate`, or one
+    /// of its [key digests](fairpost_proto::cert_chain::key_digests).
     pub fn name(&self, digest: &Digest) -> Option<Digest> {
         self.all.read().name(digest)
     }
@@ -198,6 +210,9 @@ pub struct RevocationReports {
     listings: Mutex<BTreeMap<Source, Listing>>,
     /// The signed revocations, each with the newest epoch in which it is authorized.
     verified: Mutex<BTreeMap<Digest, (u32, Bytes)>>,
+    authorities: CaKeys,
+    /// The members that have shown a CA's revocation of a certificate. Another one may have the operators'.
+    narrow: Mutex<BTreeMap<Digest, BTreeSet<Source>>>,
 }
 
 impl RevocationReports {
@@ -205,7 +220,7 @@ impl RevocationReports {
     pub fn new(trust: Arc<Trust>, own: Option<Source>, held: &RevocationList) -> Self {
         let verified = held.iter().map(|(certificate, it)| (*certificate, (OWN, it.approved.clone())));
         let (verified, listings) = (Mutex::new(verified.collect()), Default::default());
-        Self { trust, own, listings, verified }
+        Self { authorities: CaKeys::of(&trust), trust, own, listings, verified, narrow: Mutex::default() }
     }
 
     pub fn is_own(&self, source: Source) -> bool {
@@ -216,6 +231,8 @@ impl RevocationReports {
     #[must_use]
     pub fn accept(&self, source: Source, mut batch: Vec<(Digest, Vec<u8>)>) -> bool {
         let is_own = self.is_own(source);
+        let narrow = batch.iter().filter(|(_, approved)| !self.authorities.covers_key(approved));
+        let narrow: Vec<Digest> = narrow.map(|(certificate, _)| *certificate).collect();
         batch.retain(|(certificate, approved)| {
             is_own || self.verified.lock().get(certificate).is_none_or(|(_, known)| known != approved)
         });
@@ -224,19 +241,27 @@ impl RevocationReports {
             Some((certificate, epoch, Bytes::from(approved)))
         };
         let Some(checked) = batch.into_iter().map(check).collect::<Option<Vec<_>>>() else { return false };
+        for certificate in narrow {
+            self.narrow.lock().entry(certificate).or_default().insert(source);
+        }
         let mut verified = self.verified.lock();
         for (certificate, epoch, approved) in checked {
-            if verified.get(&certificate).is_none_or(|(known, _)| *known < epoch) {
-                verified.insert(certificate, (epoch, approved));
+            let (newest, known) = verified.entry(certificate).or_insert_with(|| (epoch, approved.clone()));
+            if (self.authorities.covers_key(known), *newest) < (self.authorities.covers_key(&approved), epoch)
+            {
+                *known = approved;
             }
+            *newest = epoch.max(*newest);
         }
         true
     }
 
-    /// Another member may have shown the approvals of former operators, where this one has those of current ones.
+    /// Another member may have shown the approval of a CA or of former operators, where this one has current operators'.
     pub fn wants(&self, source: Source, certificate: &Digest) -> bool {
         let enough = if self.own == Some(source) { OWN } else { source.epoch };
-        self.verified.lock().get(certificate).is_none_or(|(epoch, _)| *epoch < enough)
+        let Some((epoch, known)) = self.verified.lock().get(certificate).cloned() else { return true };
+        let is_unasked = self.narrow.lock().get(certificate).is_some_and(|shown| !shown.contains(&source));
+        epoch < enough || is_unasked && !self.authorities.covers_key(&known)
     }
 
     /// Records a member's answer, of which only [accepted](Self::accept) revocations count. Returns whether it
@@ -269,7 +294,12 @@ impl RevocationReports {
             });
             let (confirmed, latest) = (confirmed.min(), reports.iter().map(|(_, since)| *since).max());
             if let Some(since) = confirmed.or(latest.filter(|_| authorized >= oldest)) {
-                let entry = list.entry(certificate).or_insert(DatedRevocation { since, approved });
+                let entry = list
+                    .entry(certificate)
+                    .or_insert_with(|| DatedRevocation { since, approved: approved.clone() });
+                if entry.approved != approved && self.authorities.covers_key(&approved) {
+                    entry.approved = approved;
+                }
                 entry.since = confirmed.map_or(entry.since, |confirmed| confirmed.min(entry.since));
             }
         }

@@ -1,12 +1,49 @@
-//! Recognizes revoked certificates in every encoding.
+//! Recognizes revoked certificates in every encoding, and revoked keys in every certificate.
 //!
 //! A revocation names the SHA-256 of a whole certificate, but anybody can turn an ECDSA signature into another valid
 //! one. So certificates are also compared by the part that their issuer has signed.
+//!
+//! The operators' revocation also covers the key, which a renewal may have kept. A CA's does not: any CA could
+//! otherwise certify a stranger's key in order to block it.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use fairpost_proto::cbor::Reader;
-use fairpost_proto::ids::Digest;
+use fairpost_proto::cert_chain::key_digests;
+use fairpost_proto::cluster_config::View;
+use fairpost_proto::cose::Signed;
+use fairpost_proto::ids::{Digest, KeyId};
+use fairpost_proto::revocation::Revocation;
+use fairpost_proto::trust::Trust;
+
+/// The keys with which CAs may have approved revocations, in any epoch.
+#[derive(Debug, Default)]
+pub struct CaKeys(HashSet<KeyId>);
+
+impl CaKeys {
+    pub fn of(trust: &Trust) -> Self {
+        let views = (0..=trust.view().epoch()).filter_map(|epoch| trust.view_of(epoch));
+        Self(views.flat_map(View::anchors).filter_map(|ca| Some(ca.ed25519_key()?.key_id())).collect())
+    }
+
+    /// Whether this encoded revocation, if it is valid, rests on the operators alone, and so covers the key.
+    pub fn covers_key(&self, approved: &[u8]) -> bool {
+        approvers(approved).is_some_and(|approvers| self.has_none_of(&approvers))
+    }
+
+    fn has_none_of(&self, approvers: &[KeyId]) -> bool {
+        !approvers.iter().any(|key| self.0.contains(key))
+    }
+}
+
+/// `None` for a revocation with a CRL.
+fn approvers(approved: &[u8]) -> Option<Vec<KeyId>> {
+    let mut reader = Reader::new(approved);
+    reader.array_of("a revocation", 2, "2").ok()?;
+    reader.bytes().ok()?;
+    let count = reader.array("the approvals", approved.len() as u64).ok()?;
+    (0..count).map(|_| Some(*Signed::<Revocation>::parse(reader.bytes().ok()?).ok()?.signer())).collect()
+}
 
 #[derive(Clone, Copy, Debug)]
 struct Revoked {
@@ -16,39 +53,57 @@ struct Revoked {
     after: u64,
 }
 
-/// By the digests of the whole certificate and of its signed part. Nothing is ever removed.
+/// Nothing is ever removed.
 #[derive(Debug, Default)]
-pub(super) struct RevokedCertificates(HashMap<Digest, Revoked>);
+pub(super) struct RevokedCertificates {
+    /// By the digests of the whole certificate and of its signed part.
+    certificates: HashMap<Digest, Revoked>,
+    /// By [`key_digests`] and approvers. A ledger is read before the CAs are known, so theirs are among these.
+    keys: HashMap<Digest, HashMap<Vec<KeyId>, Revoked>>,
+    pub(super) authorities: CaKeys,
+}
 
 impl RevokedCertificates {
     pub(super) fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.certificates.is_empty()
     }
 
     pub(super) fn name(&self, digest: &Digest) -> Option<Digest> {
-        self.0.get(digest).map(|revoked| revoked.certificate)
+        self.matching(digest).map(|revoked| revoked.certificate).min()
+    }
+
+    fn matching(&self, digest: &Digest) -> impl Iterator<Item = &Revoked> {
+        let of_key = self.keys.get(digest).into_iter().flatten();
+        let by_operators = of_key.filter(|(approvers, _)| self.authorities.has_none_of(approvers));
+        by_operators.map(|(_, revoked)| revoked).chain(self.certificates.get(digest))
     }
 
     /// `approved` is the encoded revocation of `certificate`.
     pub(super) fn add(&mut self, certificate: Digest, approved: &[u8], after: u64) {
-        // Only its first item is read: parsing all would validate a key for each of many revocations.
+        // `ApprovedRevocation::parse` would validate a key for each of many revocations.
         let mut reader = Reader::new(approved);
         let der = reader.array("a revocation", 3).ok().and_then(|_| reader.bytes().ok());
+        let revoked = Revoked { certificate, after };
         for digest in der.and_then(signed_part).map(Digest::of).into_iter().chain([certificate]) {
-            let known = self.0.entry(digest).or_insert(Revoked { certificate, after });
+            let known = self.certificates.entry(digest).or_insert(revoked);
+            known.after = known.after.min(after);
+        }
+        let Some((der, approvers)) = der.zip(approvers(approved)) else { return };
+        for digest in key_digests(der) {
+            let known = self.keys.entry(digest).or_default().entry(approvers.clone()).or_insert(revoked);
             known.after = known.after.min(after);
         }
     }
 
     pub(super) fn forget_positions(&mut self) {
-        self.0.values_mut().for_each(|revoked| revoked.after = 0);
+        let of_keys = self.keys.values_mut().flat_map(HashMap::values_mut);
+        self.certificates.values_mut().chain(of_keys).for_each(|revoked| revoked.after = 0);
     }
 
-    /// The name under which this certificate was revoked before the entry `sequence`.
+    /// The name under which this certificate or its key was revoked before the entry `sequence`.
     pub(super) fn find(&self, der: &[u8], sequence: u64) -> Option<Digest> {
-        let mut known =
-            signed_part(der).into_iter().chain([der]).filter_map(|part| self.0.get(&Digest::of(part)));
-        known.find(|revoked| revoked.after < sequence).map(|revoked| revoked.certificate)
+        let mut digests = signed_part(der).into_iter().chain([der]).map(Digest::of).chain(key_digests(der));
+        digests.find_map(|digest| Some(self.matching(&digest).find(|it| it.after < sequence)?.certificate))
     }
 }
 
@@ -66,5 +121,111 @@ fn lengths(der: &[u8]) -> Option<(usize, usize)> {
         [_, 0x81, length, ..] => Some((3, length.into())),
         [_, 0x82, high, low, ..] => Some((4, u16::from_be_bytes([high, low]).into())),
         _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use fairpost_fixtures::people::Authority;
+    use fairpost_proto::revocation::ApprovedRevocation;
+
+    use super::*;
+    use crate::epoch::revocations::{Listing, RevocationList, RevocationReports, Source};
+    use crate::testing::{World, after, signing_key};
+
+    /// The seeds of the keys that may revoke in a [`World`].
+    const OPERATORS: &[u8] = &[1, 2, 3];
+    const CA: u8 = 90;
+
+    fn approved(der: &[u8], signers: &[u8]) -> ApprovedRevocation {
+        let mut approved = ApprovedRevocation::new(World::new().view.cluster(), der.to_vec()).unwrap();
+        signers.iter().for_each(|seed| approved.approve(&signing_key(*seed)));
+        approved
+    }
+
+    /// With this revocation after entry 5.
+    fn with(approved: &ApprovedRevocation) -> RevokedCertificates {
+        let mut all = RevokedCertificates::default();
+        all.add(approved.revocation().certificate, &approved.to_bytes(), 5);
+        RevokedCertificates { authorities: CaKeys::of(&World::new().trust()), ..all }
+    }
+
+    fn by_another_ca(address: &str, key: u8) -> Vec<u8> {
+        Authority::new("Other", 91).person(address, key, |_| {}).certificate().to_vec()
+    }
+
+    #[test]
+    fn operators_revoke_a_key_for_its_address() {
+        let mut all = with(&approved(World::new().sender.certificate(), OPERATORS));
+        let others = [("Sender@example.org", 10), ("sender@example.org", 11), ("other@example.org", 10)];
+        let others = others.map(|(address, key)| by_another_ca(address, key));
+        assert_eq!(others.each_ref().map(|der| all.find(der, 6).is_some()), [true, false, false]);
+        assert_eq!(all.find(&others[0], 5), None);
+        all.forget_positions();
+        assert!(all.find(&others[0], 5).is_some());
+    }
+
+    #[test]
+    fn operators_revoke_a_ca_key_under_every_name() {
+        let ca = |name, key| Authority::new(name, key).anchor().der().to_vec();
+        let all = with(&approved(&ca("Issuing", 50), OPERATORS));
+        assert_eq!(
+            [ca("Renamed", 50), ca("Issuing", 51)].map(|der| all.find(&der, 6).is_some()),
+            [true, false]
+        );
+    }
+
+    #[test]
+    fn a_ca_revokes_only_its_certificate() {
+        let named = World::new().sender.certificate().to_vec();
+        let mut encoding = named.clone();
+        *encoding.last_mut().unwrap() ^= 1;
+        let successor = by_another_ca("sender@example.org", 10);
+        for approved in
+            [approved(&named, &[CA]), approved(&named, &[CA, 1]), approved(&named, &[]).with_crl(vec![0])]
+        {
+            let all = with(&approved);
+            assert_eq!(
+                [&named, &encoding, &successor].map(|der| all.find(der, 6).is_some()),
+                [true, true, false]
+            );
+        }
+    }
+
+    #[test]
+    fn the_next_epoch_inherits_the_wider_revocation() {
+        let world = World::new();
+        let certificate = Digest::of(world.sender.certificate());
+        let [narrow, wide] = [&[CA], OPERATORS].map(|by| approved(world.sender.certificate(), by).to_bytes());
+        for answers in [[&narrow, &wide], [&wide, &narrow]] {
+            let mut list = RevocationList::new();
+            let reports = RevocationReports::new(Arc::new(world.trust_after_a_change()), None, &list);
+            for (member, answer) in (0..).zip(answers) {
+                let source = Source { epoch: 0, member };
+                assert!(reports.wants(source, &certificate) || *answer == narrow);
+                assert!(reports.accept(source, vec![(certificate, answer.clone())]));
+                assert!(!reports.wants(source, &certificate));
+                let dates = Arc::new([(certificate, after(1))].into());
+                reports.put(source, Listing { dates, ..Listing::default() });
+                reports.merge_into(&mut list, 0);
+            }
+            assert_eq!(list[&certificate].approved, wide);
+        }
+    }
+
+    #[test]
+    fn key_digests_match_their_vectors() {
+        let digests =
+            [by_another_ca("Anna@example.org", 10), Authority::new("CA", 10).anchor().der().to_vec()]
+                .map(|der| key_digests(&der)[0].to_string());
+        assert_eq!(
+            digests,
+            [
+                "fa6137ddf53b79c76df465765de06ac1d13f96dfb41895fbdee3ab02c10899fb",
+                "70c3d72aee4d5d6f477ecc36af502922f294b9f293fe738ac9f74b565f283087"
+            ]
+        );
     }
 }

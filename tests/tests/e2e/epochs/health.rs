@@ -114,7 +114,7 @@ mod system {
         let expired = async || {
             let mut asked = request(cluster.trust.cluster(), Method::Status, pending.nro(), None);
             asked.time = asked.time.plus(leap);
-            let message = envelope(&people.sender, asked, pending.nro(), None).unwrap();
+            let message = envelope(&people.sender, asked, pending.nro().bytes(), None).unwrap();
             let outcome = call(&cluster.channel(0).unwrap(), Method::Status, message).await.ok()?;
             (!outcome.token.is_empty()).then_some(())
         };

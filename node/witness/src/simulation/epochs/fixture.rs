@@ -49,7 +49,7 @@ pub(super) struct Mail {
     pub(super) created: Timestamp,
     pub(super) expires: Timestamp,
     pub(super) commands: BTreeMap<Verdict, ClientCommand>,
-    /// The same, with other signatures on the parties' certificates.
+    /// The same, with other certificates for the parties' keys.
     pub(super) twins: BTreeMap<Verdict, ClientCommand>,
     /// Of the sender's certificate and the recipient's, which no other mail uses.
     pub(super) revocations: [ApprovedRevocation; 2],
@@ -109,8 +109,8 @@ impl EcdsaAuthority {
         Self(Issuer::new(params, key), certificate.der().to_vec())
     }
 
-    fn certify(&self, address: &str, seed: u8) -> Person {
-        let person = person(&self.0, address, seed, |_| {});
+    fn certify(&self, address: &str, seed: u8, serial: u8) -> Person {
+        let person = person(&self.0, address, seed, |it| it.serial_number = Some(u64::from(serial).into()));
         Person {
             chain: Chain::parse(vec![person.chain.certificates()[0].clone(), self.1.clone()]).unwrap(),
             ..person
@@ -135,9 +135,10 @@ impl Fixture {
             ACTS.into_iter().flat_map(|act| times.map(|(created, lifetime)| (act + created, lifetime)));
         for (number, (created, lifetime)) in (1..).zip(times) {
             (world.created, world.lifetime) = (created, lifetime);
-            let [twins, commands] = [(); 2].map(|()| {
-                world.sender = issuer.certify("sender@example.org", 100 + number);
-                world.recipient = issuer.certify("recipient@example.org", 150 + number);
+            // The twins are other encodings for one mail, and renewed certificates for the next.
+            let [twins, commands] = [1 + number % 2, 1].map(|serial| {
+                world.sender = issuer.certify("sender@example.org", 100 + number, serial);
+                world.recipient = issuer.certify("recipient@example.org", 150 + number, serial);
                 Verdict::ALL.map(|verdict| (verdict, world.command(number, verdict))).into()
             });
             let revocations = [&world.sender, &world.recipient].map(|party| {
