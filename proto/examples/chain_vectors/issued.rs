@@ -145,7 +145,12 @@ impl Desk {
     }
 
     fn run(&self, words: &[&str]) -> Outcome<()> {
-        let output = Command::new("openssl").current_dir(&self.0).args(words).output()?;
+        // The vectors are judged at a fixed time, and OpenSSL 3.0 issues certificates only from now on.
+        let output = Command::new("faketime")
+            .args(["2026-01-01", "openssl"])
+            .current_dir(&self.0)
+            .args(words)
+            .output()?;
         if !output.status.success() {
             return Err(format!("openssl {words:?}: {}", String::from_utf8_lossy(&output.stderr)).into());
         }
