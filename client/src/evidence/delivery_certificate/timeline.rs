@@ -74,6 +74,12 @@ pub enum EventKind {
     Displayed,
     /// The mail that tells the recipient of the acceptance was refused.
     NoticeFailed,
+    /// The provider has corrected its statement about this period.
+    OutageCorrected,
+    /// The provider's records of this period are lost.
+    RecordsLost,
+    /// The cluster said that it can no longer decide the mail.
+    Undecidable,
 }
 
 impl EventKind {
@@ -113,6 +119,9 @@ impl EventKind {
             Self::DisplayFailed => "event-display-failed",
             Self::Displayed => "event-displayed",
             Self::NoticeFailed => "event-notice-failed",
+            Self::OutageCorrected => "event-outage-corrected",
+            Self::RecordsLost => "event-records-lost",
+            Self::Undecidable => "event-undecidable",
         }
     }
 
@@ -128,6 +137,9 @@ impl EventKind {
             Self::InvitationLate => Some("obstacle-late"),
             Self::InvitationUnsent => Some("obstacle-unsent"),
             Self::MailUnavailable => Some("obstacle-mail"),
+            Self::OutageCorrected => Some("obstacle-outage-corrected"),
+            Self::RecordsLost => Some("obstacle-records-lost"),
+            Self::Undecidable => Some("obstacle-undecidable"),
             _ => None,
         }
     }

@@ -115,6 +115,9 @@ certificate-event-login-failed = Échec de la connexion requise
 certificate-event-confirmer-failed = Échec de la confirmation par le second prestataire
 certificate-event-answer-failed = La réponse du destinataire n’a pas pu être enregistrée
 certificate-event-outage = Interruption du service
+certificate-event-outage-corrected = Déclaration d’interruption, depuis rectifiée
+certificate-event-records-lost = Données du prestataire perdues
+certificate-event-undecidable = Acceptation devenue impossible pour des raisons techniques
 certificate-event-invitation-late = Invitation envoyée en retard, ce qui a réduit le délai de réponse
 certificate-event-invitation-unsent = Invitation non envoyée avant la fin du délai
 certificate-event-page-failed = La page du destinataire a affiché une erreur technique
@@ -130,6 +133,10 @@ certificate-timeline = Chronologie
 certificate-see-details = Voir la chronologie à la fin
 certificate-obstacle-outage = Selon le prestataire, son service a été interrompu du { $from } au { $until }.
 certificate-obstacle-outages = Ce ne fut pas la seule interruption.
+certificate-obstacle-outage-corrected = Le prestataire a rectifié une déclaration antérieure sur une interruption.
+certificate-obstacle-records-lost = Selon le prestataire, ses données sur une partie de cette période sont perdues.
+certificate-obstacle-undecidable =
+    Selon le prestataire, il a cessé de recevoir les réponses pour des raisons techniques.
 certificate-obstacle-late =
     Selon le prestataire, l'invitation a été envoyée en retard, ce qui a réduit le délai de réponse.
 certificate-obstacle-unsent = Selon le prestataire, l'invitation n'a pas pu être envoyée avant la fin du délai.
