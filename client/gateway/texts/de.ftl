@@ -139,6 +139,10 @@ decline-back = Nein, zurück
 end-expired-title = Diese E‑Mail lässt sich nicht mehr öffnen
 end-expired =
     Sie wurde bis zum Fristende am { $until } nicht angenommen. Bei Bedarf bitten Sie { $sender }, sie erneut zu senden.
+end-undecidable-title = Diese E‑Mail kann nicht mehr angenommen werden
+end-undecidable =
+    Die Server, die Zustellungen bescheinigen, können sie nicht mehr bearbeiten. Das liegt nicht an Ihnen. Damit Sie sie
+    lesen können, muss { $sender } sie erneut senden.
 end-withdrawn-title = Diese E‑Mail wurde zurückgezogen
 end-withdrawn =
     { $sender } hat sie zurückgezogen, bevor sie angenommen wurde. Sie lässt sich nicht mehr öffnen, und Sie müssen
@@ -351,6 +355,7 @@ outcome-withdrawn = Zurückgezogen
 outcome-undeliverable = Unzustellbar
 outcome-delayed = Verzögert
 outcome-reply = Automatische Antwort
+outcome-undecidable = Erneut zu senden
 outcome-problem = Zustellproblem
 notify-sent = Ihr E-Mail-Einschreiben an { $recipient } ist versiegelt und unterwegs.
 notify-sent-until = Es kann bis { $until } angenommen werden. Wir benachrichtigen Sie über das Ergebnis.
@@ -519,6 +524,18 @@ report-login-failed =
 report-answer-failed =
     { $recipient } wollte Ihr Einschreiben beantworten, aber wegen einer technischen Störung konnten wir die Antwort
     nicht bestätigen.
+report-outage-corrected = Wir haben unsere frühere Angabe zu einem Ausfall in diesem Zeitraum berichtigt: { $period }.
+report-records-lost =
+    Unsere Aufzeichnungen für diesen Zeitraum sind verloren. Wir können daher nicht sagen, ob unser Dienst durchgehend
+    verfügbar war: { $period }.
+report-undecidable =
+    Ihr E-Mail-Einschreiben an { $recipient } kann nicht mehr angenommen werden, weil die Server, die Zustellungen
+    bescheinigen, es nicht mehr bearbeiten können. Das liegt nicht am Empfänger. Bitte senden Sie es erneut: Wir tun das
+    nicht für Sie. Ob es bereits angenommen war, können wir nicht nachweisen. Wird ein Nachweis wiederhergestellt,
+    senden wir ihn Ihnen.
+report-undecidable-opening =
+    Unsere Kopie der Datei message.opening, die den Inhalt Ihrer Nachricht nachweist, wird am { $date } gelöscht.
+report-was-undecidable = Aus technischen Gründen hatten wir keine Antwort auf dieses Einschreiben mehr entgegengenommen.
 report-outage =
     Unser Dienst war ausgefallen, während Ihr Einschreiben offen war. Das kann { $recipient } an der Antwort gehindert
     haben: { $period }.
@@ -562,6 +579,9 @@ timeline-sms-failed = Problem beim Versand der SMS
 timeline-login-failed = Anmeldung fehlgeschlagen
 timeline-confirmer-failed = Bestätigung durch den zweiten Anbieter fehlgeschlagen
 timeline-outage = Ausfall des Dienstes
+timeline-outage-corrected = Inzwischen berichtigte Angabe zu einem Ausfall
+timeline-records-lost = Aufzeichnungen des Anbieters verloren
+timeline-undecidable = Annahme aus technischen Gründen nicht mehr möglich
 timeline-invitation-late = Einladung verspätet versandt, dadurch weniger Zeit für die Antwort
 timeline-invitation-unsent = Einladung nicht vor Ablauf der Frist versandt
 timeline-page-failed = Die Seite des Empfängers zeigte einen technischen Fehler

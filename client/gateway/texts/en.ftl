@@ -130,6 +130,10 @@ decline-back = No, go back
 end-expired-title = This mail has expired
 end-expired =
     It was not accepted by the deadline, { $until }. If you still need it, please ask { $sender } to send it again.
+end-undecidable-title = This mail can no longer be accepted
+end-undecidable =
+    The servers that certify deliveries can no longer process it. This is not your doing. For you to read it,
+    { $sender } has to send it again.
 end-withdrawn-title = This mail was withdrawn
 end-withdrawn = { $sender } withdrew it before it was accepted. It can no longer be opened. No action is required.
 end-undeliverable-title = This mail could not be delivered
@@ -322,6 +326,7 @@ outcome-withdrawn = Withdrawn
 outcome-undeliverable = Undeliverable
 outcome-delayed = Delayed
 outcome-reply = Automatic reply
+outcome-undecidable = Must be sent again
 outcome-problem = Delivery problem
 notify-sent = Your certified mail to { $recipient } is sealed and on its way.
 notify-sent-until = It can be accepted until { $until }. We will notify you of the outcome.
@@ -469,6 +474,16 @@ report-sms-failed =
 report-login-failed = { $recipient } tried to answer your certified mail, but the required sign-in failed.
 report-answer-failed =
     { $recipient } tried to answer your certified mail, but a technical fault prevented us from confirming the answer.
+report-outage-corrected = We have corrected our earlier statement on an outage in this period: { $period }.
+report-records-lost =
+    Our records of this period are lost, so we cannot say whether our service was available throughout: { $period }.
+report-undecidable =
+    Your certified mail to { $recipient } can no longer be accepted, because the servers that certify deliveries can no
+    longer process it. This is not the recipient’s doing. Please send it again: we do not do that for you. We cannot
+    prove whether it had already been accepted. If a proof is recovered, we will send it to you.
+report-undecidable-opening =
+    Our copy of the file message.opening, which proves what you wrote, will be deleted on { $date }.
+report-was-undecidable = For technical reasons, we had stopped taking an answer to this mail.
 report-outage =
     Our service had an outage while your mail was open, which may have kept { $recipient } from answering: { $period }.
 report-invitation-late = We sent the invitation to { $recipient } late, which shortened the time to answer.
@@ -506,6 +521,9 @@ timeline-sms-failed = Problem sending the SMS
 timeline-login-failed = Sign-in failed
 timeline-confirmer-failed = Confirmation by the second provider failed
 timeline-outage = Service outage
+timeline-outage-corrected = Statement on an outage, since corrected
+timeline-records-lost = Provider’s records lost
+timeline-undecidable = Acceptance no longer possible, for technical reasons
 timeline-invitation-late = Invitation sent late, which shortened the time to answer
 timeline-invitation-unsent = Invitation not sent before the deadline
 timeline-page-failed = The recipient's page showed a technical error

@@ -129,6 +129,10 @@ decline-back = No, volver
 end-expired-title = Este correo ya no se puede abrir
 end-expired =
     No se aceptó dentro del plazo, que venció el { $until }. Si lo necesita, pida a { $sender } que lo envíe de nuevo.
+end-undecidable-title = Este correo ya no se puede aceptar
+end-undecidable =
+    Los servidores que certifican las entregas ya no pueden tramitarlo. No se debe a usted. Para que pueda leerlo,
+    { $sender } tiene que enviarlo de nuevo.
 end-withdrawn-title = Este correo fue retirado
 end-withdrawn =
     { $sender } lo retiró antes de que fuera aceptado. Ya no se puede abrir y usted no tiene que hacer nada.
@@ -321,6 +325,7 @@ outcome-withdrawn = Retirado
 outcome-undeliverable = No entregable
 outcome-delayed = Retrasado
 outcome-reply = Respuesta automática
+outcome-undecidable = Debe enviarse de nuevo
 outcome-problem = Problema de entrega
 notify-sent = Su correo certificado a { $recipient } está sellado y en camino.
 notify-sent-until = Se puede aceptar hasta el { $until }. Le comunicaremos el resultado.
@@ -473,6 +478,18 @@ report-login-failed =
 report-answer-failed =
     { $recipient } ha intentado responder a su correo certificado, pero un fallo técnico nos ha impedido confirmar la
     respuesta.
+report-outage-corrected =
+    Hemos rectificado nuestra declaración anterior sobre una interrupción en este periodo: { $period }.
+report-records-lost =
+    Se han perdido nuestros registros de este periodo, por lo que no podemos decir si el servicio estuvo siempre
+    disponible: { $period }.
+report-undecidable =
+    Su correo certificado a { $recipient } ya no se puede aceptar, porque los servidores que certifican las entregas ya
+    no pueden tramitarlo. No se debe al destinatario. Envíelo de nuevo: no lo hacemos por usted. No podemos acreditar si
+    ya había sido aceptado. Si se recupera una prueba, se la enviaremos.
+report-undecidable-opening =
+    Nuestra copia del archivo message.opening, que acredita el contenido del mensaje, se eliminará el { $date }.
+report-was-undecidable = Por motivos técnicos, habíamos dejado de admitir una respuesta a este correo.
 report-outage =
     Nuestro servicio se interrumpió mientras su correo estaba pendiente, lo que pudo impedir que { $recipient }
     respondiera: { $period }.
@@ -513,6 +530,9 @@ timeline-sms-failed = Problema al enviar el SMS
 timeline-login-failed = Error de inicio de sesión
 timeline-confirmer-failed = Error en la confirmación del segundo proveedor
 timeline-outage = Interrupción del servicio
+timeline-outage-corrected = Declaración de interrupción, ya rectificada
+timeline-records-lost = Registros del proveedor perdidos
+timeline-undecidable = Aceptación ya imposible por motivos técnicos
 timeline-invitation-late = Invitación enviada con retraso, lo que redujo el plazo de respuesta
 timeline-invitation-unsent = Invitación no enviada dentro del plazo
 timeline-page-failed = La página del destinatario mostró un error técnico

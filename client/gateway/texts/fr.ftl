@@ -136,6 +136,10 @@ decline-back = Non, revenir
 end-expired-title = Ce courrier ne peut plus être ouvert
 end-expired =
     Il n'a pas été accepté avant l'échéance du { $until }. Si nécessaire, demandez à { $sender } de le renvoyer.
+end-undecidable-title = Ce courrier ne peut plus être accepté
+end-undecidable =
+    Les serveurs qui certifient les distributions ne peuvent plus le traiter. Vous n’y êtes pour rien. Pour que vous
+    puissiez le lire, { $sender } doit le renvoyer.
 end-withdrawn-title = Ce courrier a été retiré
 end-withdrawn =
     { $sender } l'a retiré avant qu'il soit accepté. Il ne peut plus être ouvert, et vous n'avez rien à faire.
@@ -334,6 +338,7 @@ outcome-withdrawn = Retiré
 outcome-undeliverable = Non distribuable
 outcome-delayed = Retardé
 outcome-reply = Réponse automatique
+outcome-undecidable = À renvoyer
 outcome-problem = Problème de distribution
 notify-sent = Votre recommandé pour { $recipient } est scellé et en route.
 notify-sent-until = Il peut être accepté jusqu'au { $until }. Nous vous informerons du résultat.
@@ -495,6 +500,18 @@ report-login-failed =
 report-answer-failed =
     { $recipient } a tenté de répondre à votre courrier recommandé, mais un incident technique nous a empêchés de
     confirmer la réponse.
+report-outage-corrected =
+    Nous avons rectifié notre déclaration antérieure sur une interruption pendant cette période : { $period }.
+report-records-lost =
+    Nos données sur cette période sont perdues. Nous ne pouvons donc pas dire si notre service est resté disponible :
+    { $period }.
+report-undecidable =
+    Votre recommandé pour { $recipient } ne peut plus être accepté, car les serveurs qui certifient les distributions ne
+    peuvent plus le traiter. Le destinataire n’y est pour rien. Veuillez le renvoyer, car nous ne le faisons pas à votre
+    place. Nous ne pouvons pas prouver s’il avait déjà été accepté. Si une preuve est retrouvée, nous vous l’enverrons.
+report-undecidable-opening =
+    Notre copie du fichier message.opening, qui prouve le contenu de votre courrier, sera supprimée le { $date }.
+report-was-undecidable = Pour des raisons techniques, nous ne recevions plus de réponse à ce courrier.
 report-outage =
     Notre service a été interrompu pendant que votre courrier était en attente, ce qui a pu empêcher { $recipient } de
     répondre : { $period }.
@@ -538,6 +555,9 @@ timeline-sms-failed = Problème lors de l’envoi du SMS
 timeline-login-failed = Échec de la connexion
 timeline-confirmer-failed = Échec de la confirmation par le second prestataire
 timeline-outage = Interruption du service
+timeline-outage-corrected = Déclaration d’interruption, depuis rectifiée
+timeline-records-lost = Données du prestataire perdues
+timeline-undecidable = Acceptation devenue impossible pour des raisons techniques
 timeline-invitation-late = Invitation envoyée en retard, ce qui a réduit le délai de réponse
 timeline-invitation-unsent = Invitation non envoyée avant la fin du délai
 timeline-page-failed = La page du destinataire a affiché une erreur technique

@@ -134,6 +134,10 @@ decline-back = No, torna indietro
 end-expired-title = Questo messaggio non si può più aprire
 end-expired =
     Non è stato accettato entro il termine del { $until }. Se necessario, chieda a { $sender } di inviarlo di nuovo.
+end-undecidable-title = Questo messaggio non può più essere accettato
+end-undecidable =
+    I server che certificano le consegne non possono più elaborarlo. Ciò non dipende da Lei. Perché possa leggerlo,
+    { $sender } deve inviarlo di nuovo.
 end-withdrawn-title = Questo messaggio è stato annullato
 end-withdrawn =
     { $sender } lo ha annullato prima che fosse accettato. Non si può più aprire, e Lei non deve fare nulla.
@@ -328,6 +332,7 @@ outcome-withdrawn = Ritirata
 outcome-undeliverable = Non recapitabile
 outcome-delayed = In ritardo
 outcome-reply = Risposta automatica
+outcome-undecidable = Da inviare di nuovo
 outcome-problem = Problema di consegna
 notify-sent = La Sua e-mail raccomandata a { $recipient } è stata sigillata e inviata.
 notify-sent-until = Può essere accettata fino al { $until }. Le comunicheremo l'esito.
@@ -478,6 +483,18 @@ report-login-failed =
 report-answer-failed =
     { $recipient } ha tentato di rispondere alla sua raccomandata, ma un problema tecnico ci ha impedito di confermare
     la risposta.
+report-outage-corrected =
+    Abbiamo rettificato la nostra precedente dichiarazione su un’interruzione in questo periodo: { $period }.
+report-records-lost =
+    Le nostre registrazioni di questo periodo sono perdute, per cui non possiamo dire se il servizio sia sempre stato
+    disponibile: { $period }.
+report-undecidable =
+    La Sua e-mail raccomandata a { $recipient } non può più essere accettata, perché i server che certificano le
+    consegne non possono più elaborarla. Ciò non dipende dal destinatario. La invii di nuovo: non lo facciamo al posto
+    Suo. Non possiamo provare se fosse già stata accettata. Se una prova viene recuperata, Gliela invieremo.
+report-undecidable-opening =
+    La nostra copia del file message.opening, che prova il contenuto del messaggio, sarà eliminata il { $date }.
+report-was-undecidable = Per motivi tecnici non accoglievamo più una risposta a questo messaggio.
 report-outage =
     Il nostro servizio è stato interrotto mentre il Suo messaggio era in attesa, il che può aver impedito a
     { $recipient } di rispondere: { $period }.
@@ -519,6 +536,9 @@ timeline-sms-failed = Problema nell’invio dell’SMS
 timeline-login-failed = Accesso non riuscito
 timeline-confirmer-failed = Conferma del secondo fornitore non riuscita
 timeline-outage = Interruzione del servizio
+timeline-outage-corrected = Dichiarazione di interruzione, poi rettificata
+timeline-records-lost = Registrazioni del fornitore perdute
+timeline-undecidable = Accettazione non più possibile per motivi tecnici
 timeline-invitation-late = Invito spedito in ritardo, con meno tempo per rispondere
 timeline-invitation-unsent = Invito non spedito entro la scadenza
 timeline-page-failed = La pagina del destinatario ha mostrato un errore tecnico

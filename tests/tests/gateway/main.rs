@@ -29,3 +29,4 @@ mod sent;
 mod signed;
 mod site;
 mod two_servers;
+mod undecidable;

@@ -27,8 +27,21 @@ async fn a_removed_customers_mail_still_ends() {
     std::fs::write(&file, "name = 'Landlord'\ndays = 0").unwrap();
     let refused = reload().await;
     assert!(refused.code == Some(1) && refused.err.contains("example.org.toml: line 2"), "{refused:?}");
+    let reports = async |value: u8| {
+        for name in ["reload_failed", "config_invalid"] {
+            site.gateway.says(&format!("fairpost_gateway_{name} {value}")).await;
+        }
+    };
+    reports(1).await;
+    std::fs::write(&file, "dayz = 4").unwrap();
+    let backup = directory.path().join("backup").display().to_string();
+    for (words, code) in [(&["backup", "--out", &backup][..], 0), (&["api-key", "list"], 0), (&["run"], 1)] {
+        assert_eq!(site.command(words).await.code, Some(code), "{words:?}");
+    }
+    assert!(site.command(&["api-key", "remove", "key_0"]).await.err.contains("there is no key"));
     std::fs::write(&file, "name = 'Landlord'").unwrap();
     assert!(String::from_utf8(reload().await.out).unwrap().ends_with("need a restart: keep_days\n"));
+    reports(0).await;
     site.mails.submit(ANNA, &[BEN], &mail).await.unwrap();
     let browser = Browser::visit(&site, BEN).await;
     assert!(browser.read("").await.contains("Landlord"));

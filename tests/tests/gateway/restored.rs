@@ -51,7 +51,13 @@ async fn lost_rows_are_reported_and_mails_open() {
         "queued: 1",
     )
     .await;
-    says(&site, "outage list", 0, "DNS").await;
+    says(&site, "outage add --from 2021-01-01 --until 2021-02-01 --dry-run", 0, "31 days").await;
+    let listed: serde_json::Value =
+        serde_json::from_slice(&site.command(&["outage", "list", "--json"]).await.out).unwrap();
+    assert!(!listed.to_string().contains("2021-01-01"));
+    let id = listed["outages"][0]["id"].as_str().unwrap();
+    says(&site, &format!("outage correct {id} --reason typo"), 0, "queued: 1").await;
+    says(&site, "outage list", 0, &format!("DNS (ID {id}; corrected at")).await;
     fs::rename(data.join("files/sealed"), data.join("away")).unwrap();
     assert!(browser.send_in_vain("/accept", &form).await.contains("fault in our service"));
     site.gateway.says("fairpost_gateway_server_errors_total{frontend=\"pickup\"} 1").await;

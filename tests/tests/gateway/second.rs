@@ -31,7 +31,9 @@ fn lines_of_the_manual(database: &str, endpoint: &str) -> String {
         .filter(|line| line.starts_with("database = ") || line.starts_with("files = "))
         .collect();
     assert_eq!(lines.len(), 2, "{section}");
-    let (theirs, away) = ("postgres://fairpost@db.example.org/gateway", "https://s3.example.org");
+    let theirs =
+        "postgres://fairpost@db.example.org/gateway?sslmode=verify-full&sslrootcert=/etc/ssl/db-ca.crt";
+    let away = "https://s3.example.org";
     let lines = lines.join("\n");
     assert!(lines.contains(theirs) && lines.contains(away), "{lines}");
     lines.replace(theirs, database).replace(away, endpoint)
@@ -102,4 +104,26 @@ async fn arrived(site: &Site, count: usize) -> Vec<String> {
 
 fn exchanges(mails: &[String]) -> HashSet<String> {
     mails.iter().map(|mail| SealedMail::read(mail.as_bytes()).unwrap().exchange().to_string()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gateway_waits_for_its_bucket() {
+    use tokio::net::{TcpSocket, TcpStream};
+    let files = seaweed::Server::start("certified", "key", "secret");
+    // It refuses connections until it listens.
+    let port = TcpSocket::new_v4().unwrap();
+    port.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    let keys = format!("files = 's3://certified?endpoint=http://{}'", port.local_addr().unwrap());
+    let login =
+        vec![("AWS_ACCESS_KEY_ID".into(), "key".into()), ("AWS_SECRET_ACCESS_KEY".into(), "secret".into())];
+    let site = Site::with(Cluster::make(Settings::default()).unwrap(), &keys, login).await;
+    site.gateway.says("fairpost_gateway_healthy 0").await;
+    let (listener, address) = (port.listen(16).unwrap(), files.endpoint.replace("http://", ""));
+    tokio::spawn(async move {
+        while let Ok((mut client, _)) = listener.accept().await {
+            let mut server = TcpStream::connect(&address).await.unwrap();
+            tokio::spawn(async move { tokio::io::copy_bidirectional(&mut client, &mut server).await });
+        }
+    });
+    site.gateway.says("fairpost_gateway_healthy 1").await;
 }

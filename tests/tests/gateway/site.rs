@@ -68,10 +68,14 @@ impl Site {
     /// Starts a second gateway with the same keys, CA and configuration, as if on another machine. It listens on the
     /// same ports at `address`.
     pub(crate) fn second_gateway(&self, address: IpAddr) -> Gateway {
+        self.second_gateway_with(address, self.gateway.environment().clone())
+    }
+
+    pub(crate) fn second_gateway_with(&self, address: IpAddr, environment: Environment) -> Gateway {
         let config = self.folder.path().join("second.toml");
         std::fs::write(&config, configuration(&self.cluster, &self.mails, &self.keys, address)).unwrap();
         let metrics = SocketAddr::new(address, self.mails.ports.others[0].port());
-        let gateway = Gateway::new(&config, metrics, self.gateway.environment().clone());
+        let gateway = Gateway::new(&config, metrics, environment);
         gateway.launch();
         gateway
     }

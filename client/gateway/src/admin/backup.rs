@@ -78,6 +78,20 @@ pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<BackupSum
 ///
 /// When the backup is incomplete, damaged or of a newer version, or the database is not empty.
 pub async fn restore(config: &Config, directory: &Path) -> anyhow::Result<BackupSummary> {
+    Box::pin(restore_after_failure(config, directory, None)).await
+}
+
+/// Like [`restore`]. If it is known when the service `failed`, certificates state an outage since then, in place of lost
+/// records since the backup.
+///
+/// # Errors
+///
+/// Also when that time is in the future, or before the backup.
+pub async fn restore_after_failure(
+    config: &Config,
+    directory: &Path,
+    failed: Option<fairpost::Timestamp>,
+) -> anyhow::Result<BackupSummary> {
     let file = directory.join(DATABASE);
     ensure!(
         file.is_file(),
@@ -95,6 +109,7 @@ pub async fn restore(config: &Config, directory: &Path) -> anyhow::Result<Backup
 
     let database = Database::open(&config.database()).await?;
     database.expect_empty(&snapshot).await?;
+    snapshot.bridge_restore(failed, database.now().await?).await?;
     let (from, to) = (Files::read_only(&directory.join("files")), Files::open(&config.files()).await?);
     let copied = copy_files(&snapshot, &from, &to, None).await?;
     copy_trust_files(directory, &config.data)?;

@@ -4,7 +4,7 @@
 //!
 //! - All ports are bound before the gateway reports that it is ready. A port that is in use is reported by its
 //!   configuration key.
-//! - A gateway whose database is down waits for it, and serves only its metrics and health meanwhile.
+//! - A gateway whose database or bucket is down waits for it, and serves only its metrics and health meanwhile.
 //! - Shutdown stops all components: each finishes its current work, for `GRACE` at most. Unfinished work remains a task
 //!   in the database.
 //! - A component that stops unexpectedly stops the gateway, with an error that names it.
@@ -27,6 +27,7 @@ use crate::config::Config;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::{health, queue};
 use crate::frontends::{api, lmtp, monitor, pickup_pages, portal, well_known};
+use crate::storage::files::{BucketDown, Files};
 use crate::storage::store::Database;
 pub use reload::request_reload;
 
@@ -124,12 +125,12 @@ pub async fn run(config: Config, ready: impl FnOnce(), stop: impl Future<Output 
     let mut stop = std::pin::pin!(stop);
     let (gateway, listening) = loop {
         match Box::pin(open(config.clone())).await {
-            Err(error) if Database::is_outage(&error) => warn!("waiting for the database: {error:#}"),
+            Err(error) if is_worth_waiting(&error) => {}
             opened => break opened?,
         }
         tokio::select! {
             () = &mut stop => return Ok(()),
-            waited = Box::pin(wait_for_database(&config)) => waited?,
+            waited = Box::pin(wait_for_storage(&config)) => waited?,
         }
     };
     if config.metrics_listen.is_some() {
@@ -203,8 +204,18 @@ async fn open(config: Config) -> anyhow::Result<(Arc<Gateway>, Vec<(ListeningSer
     Ok((Gateway::open(config).await?, listening))
 }
 
+/// Logs the error if so.
+fn is_worth_waiting(error: &anyhow::Error) -> bool {
+    let awaited = if error.is::<BucketDown>() {
+        Some("bucket")
+    } else {
+        Database::is_outage(error).then_some("database")
+    };
+    awaited.inspect(|awaited| warn!("waiting for the {awaited}: {error:#}")).is_some()
+}
+
 /// The other ports stay closed, so that Postfix and reverse proxies turn to another gateway.
-async fn wait_for_database(config: &Config) -> anyhow::Result<()> {
+async fn wait_for_storage(config: &Config) -> anyhow::Result<()> {
     use sd_notify::NotifyState::{ExtendTimeoutUsec, Status};
     let serving = async {
         let Some(address) = config.metrics_listen else { return std::future::pending().await };
@@ -212,10 +223,17 @@ async fn wait_for_database(config: &Config) -> anyhow::Result<()> {
     };
     let waiting = async {
         loop {
-            drop(sd_notify::notify(&[Status("waiting for the database"), ExtendTimeoutUsec(300_000_000)]));
+            drop(sd_notify::notify(&[
+                Status("waiting for the database or the bucket"),
+                ExtendTimeoutUsec(300_000_000),
+            ]));
             tokio::time::sleep(Duration::from_secs(2)).await;
-            match Database::open(&config.database()).await {
-                Err(error) if Database::is_outage(&error) => warn!("waiting for the database: {error:#}"),
+            let opening = async {
+                Database::open(&config.database()).await?;
+                Files::open(&config.files()).await
+            };
+            match opening.await {
+                Err(error) if is_worth_waiting(&error) => {}
                 opened => return opened.map(drop),
             }
         }

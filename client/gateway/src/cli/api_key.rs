@@ -94,7 +94,7 @@ impl From<ApiKey> for Shown {
 
 impl List {
     fn run(self) -> anyhow::Result<Exit> {
-        let config = self.config.read()?;
+        let config = self.config.read_storage()?;
         let keys = block_on(async {
             let Some(database) = Database::inspect(&config.database()).await? else { return Ok(Vec::new()) };
             Ok(database.api_keys().await?)
@@ -123,7 +123,7 @@ pub(super) struct Remove {
 
 impl Remove {
     fn run(self) -> anyhow::Result<Exit> {
-        let config = self.config.read()?;
+        let config = self.config.read_storage()?;
         let is_removed = block_on(async {
             Ok(Database::open(&config.database()).await?.remove_api_key(&self.id).await?)
         })?;

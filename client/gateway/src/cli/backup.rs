@@ -29,7 +29,7 @@ pub(super) struct Backup {
 
 impl Backup {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        let config = self.config.read()?;
+        let config = self.config.read_storage()?;
         show(self.form, "saved", block_on(Box::pin(backup::save(&config, &self.out)))?)
     }
 }
@@ -45,14 +45,19 @@ pub(super) struct Restore {
     /// The directory that `backup` wrote.
     #[arg(value_name = "DIR")]
     backup: PathBuf,
+    /// When the service failed or was stopped, in RFC 3339. Certificates state an outage from then on. Without it, they
+    /// say that the records since the backup are lost.
+    #[arg(long, value_name = "TIME", value_parser = fairpost_gateway::model::parse_time)]
+    failed_at: Option<fairpost::Timestamp>,
     #[command(flatten)]
     form: OutputFormat,
 }
 
 impl Restore {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        let config = self.config.read()?;
-        show(self.form, "restored", block_on(Box::pin(backup::restore(&config, &self.backup)))?)
+        let config = self.config.read_storage()?;
+        let restoring = backup::restore_after_failure(&config, &self.backup, self.failed_at);
+        show(self.form, "restored", block_on(Box::pin(restoring))?)
     }
 }
 

@@ -76,7 +76,7 @@ impl Subcommands {
 }
 
 pub(super) async fn open(config: &Configured) -> anyhow::Result<Store> {
-    let config = config.read()?;
+    let config = config.read_storage()?;
     Store::open(&config.database(), &config.files(), StorageCipher::open(&config.keys, &config.recovery)?)
         .await
 }

@@ -109,6 +109,11 @@ impl Configured {
     fn read(&self) -> Result<Config, config::Error> {
         Config::read(&self.config)
     }
+
+    /// For commands that a wrong customer's file must not stop.
+    fn read_storage(&self) -> Result<Config, config::Error> {
+        Config::read_storage(&self.config)
+    }
 }
 
 pub(crate) fn main() -> ExitCode {

@@ -2,17 +2,17 @@
 
 use clap::Subcommand;
 use fairpost::Timestamp;
-use fairpost_gateway::model::{Outage, parse_time};
+use fairpost_gateway::model::{Outage, OutageKind, OutageRecord, parse_time};
 use serde_json::json;
 
 use super::mail::open;
 use super::output::{OutputFormat, print};
 use super::{Configured, Exit, block_on};
 
-/// List or declare the outages that certificates state.
+/// List, declare or correct the outages that certificates state.
 #[derive(Debug, Subcommand)]
 pub(super) enum Subcommands {
-    /// Show all outages, the oldest first. One that still lasts ends at the present time.
+    /// Show all records with their IDs, the oldest first. An outage that still lasts ends at the present time.
     #[command(after_help = "Example:\n  fairpost-gateway outage list")]
     List {
         #[command(flatten)]
@@ -20,7 +20,8 @@ pub(super) enum Subcommands {
         #[command(flatten)]
         form: OutputFormat,
     },
-    /// Declare an outage that the gateway could not see, such as one of the web server. This cannot be undone.
+    /// Declare an outage that the gateway could not see, such as one of the web server. It can be corrected, but
+    /// never removed.
     #[command(
         after_help = "Example:\n  fairpost-gateway outage add --from 2026-03-02T09:30:00+01:00 --until \
         2026-03-02T17:00:00+01:00 --reason 'expired TLS certificate'\n\n\
@@ -39,6 +40,33 @@ pub(super) enum Subcommands {
         /// What failed, in up to 150 characters. Senders and recipients see it.
         #[arg(long, value_name = "TEXT")]
         reason: Option<String>,
+        /// Only show its length, and the number of new certificates.
+        #[arg(long)]
+        dry_run: bool,
+    },
+    /// Correct a record. It stays in the list and on certificates, marked as corrected.
+    #[command(
+        after_help = "Example:\n  fairpost-gateway outage correct 3f6b0c7e91d2 --reason 'only a test system \
+        was down'\n\n\
+        Without --from and --until, it says that there was no outage. Mails get new certificates as with `add`."
+    )]
+    Correct {
+        #[command(flatten)]
+        config: Configured,
+        /// The record's ID, as `outage list` shows it.
+        id: String,
+        /// When the outage really began, in RFC 3339.
+        #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "until")]
+        from: Option<Timestamp>,
+        /// When it really ended.
+        #[arg(long, value_name = "TIME", value_parser = parse_time, requires = "from")]
+        until: Option<Timestamp>,
+        /// Why the record was wrong, in up to 150 characters. Senders and recipients see it.
+        #[arg(long, value_name = "TEXT")]
+        reason: String,
+        /// Only show the new length, and the number of new certificates.
+        #[arg(long)]
+        dry_run: bool,
     },
 }
 
@@ -46,26 +74,66 @@ impl Subcommands {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         block_on(async {
             match self {
-                Self::List { config, form } => {
-                    let outages = open(&config).await?.outages().await?;
-                    let shown = outages.iter().map(|Outage { began, ended, reason }| {
-                        json!({"from": began.to_string(), "until": ended.to_string(), "reason": reason})
-                    });
-                    form.print(
-                        &json!({"version": 1, "outages": shown.collect::<Vec<_>>()}),
-                        |_| match outages.len() {
-                            0 => "No outage is on record.\n".to_owned(),
-                            _ => outages.iter().map(|outage| outage.detail() + "\n").collect(),
-                        },
-                    )
-                }
-                Self::Add { config, from, until, reason } => {
+                Self::List { config, form } => list(form, &open(&config).await?.outage_records().await?),
+                Self::Add { config, from, until, reason, dry_run } => {
                     let outage = Outage { began: from, ended: until, reason: reason.unwrap_or_default() };
-                    let mails = open(&config).await?.declare_outage(&outage).await?;
-                    print(&format!("The outage is on record. New certificates queued: {mails}.\n"))
+                    let store = open(&config).await?;
+                    let mails = if dry_run {
+                        store.preview_outage(&outage).await?
+                    } else {
+                        store.declare_outage(&outage).await?
+                    };
+                    report("outage", Some((from, until)), mails, dry_run)
+                }
+                Self::Correct { config, id, from, until, reason, dry_run } => {
+                    let mails =
+                        open(&config).await?.correct_outage(&id, from.zip(until), &reason, dry_run).await?;
+                    report("correction", from.zip(until), mails, dry_run)
                 }
             }
         })?;
         Ok(Exit::Done)
     }
+}
+
+fn report(
+    what: &str,
+    period: Option<(Timestamp, Timestamp)>,
+    mails: u64,
+    is_dry_run: bool,
+) -> anyhow::Result<()> {
+    print(&if is_dry_run {
+        format!("Nothing was recorded. New certificates that the {what} would queue: {mails}.\n")
+    } else {
+        format!("The {what} is on record. New certificates queued: {mails}.\n")
+    })?;
+    let Some((from, until)) = period else { return Ok(()) };
+    let minutes = until.distance(from).millis().div_ceil(60_000);
+    print(&format!("Length: {} days, {} h {} min.\n", minutes / 1440, minutes / 60 % 24, minutes % 60))
+}
+
+fn list(form: OutputFormat, records: &[OutageRecord]) -> anyhow::Result<()> {
+    let shown = records.iter().map(|record| {
+        let Outage { began, ended, reason } = &record.outage;
+        let correction =
+            record.correction.as_ref().map(|(at, why)| json!({"time": at.to_string(), "reason": why}));
+        json!({
+            "from": began.to_string(), "until": ended.to_string(), "reason": reason,
+            "id": record.id(), "type": record.kind.step().name(), "correction": correction,
+        })
+    });
+    form.print(&json!({"version": 1, "outages": shown.collect::<Vec<_>>()}), |_| match records {
+        [] => "No outage is on record.\n".to_owned(),
+        _ => records.iter().map(line).collect(),
+    })
+}
+
+fn line(record: &OutageRecord) -> String {
+    let note = match &record.correction {
+        Some((at, why)) => format!("; corrected at {at}: {why}"),
+        None if record.kind == OutageKind::RecordsLost => "; records lost in a restore".to_owned(),
+        None => String::new(),
+    };
+    let id = record.id().map_or("still lasts".to_owned(), |id| format!("ID {id}"));
+    format!("{} ({id}{note})\n", record.outage.detail())
 }

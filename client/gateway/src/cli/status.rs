@@ -12,8 +12,10 @@ use super::{Configured, Exit, block_on};
 
 /// The version of the JSON form.
 const VERSION: u32 = 1;
+/// How many undecidable mails are listed, unless `--mails` asks for more.
+const UNDECIDABLE: u32 = 1000;
 
-/// Show the number of mails in each stage, the task queue, and the newest mails.
+/// Show the number of mails in each stage, the task queue, mails that no cluster can decide, and the newest mails.
 #[derive(Debug, Args)]
 #[command(
     after_help = "Example:\n  fairpost-gateway status --config gateway.toml --sender anna@example.org\n\n\
@@ -40,6 +42,8 @@ struct Report {
     tasks_overdue: u64,
     tasks_failing: u64,
     stuck: Vec<Stuck>,
+    undecidable_mails: u64,
+    undecidable: Vec<Shown>,
     unencrypted_mails: u64,
     clusters: Vec<Cluster>,
     mails: Vec<Shown>,
@@ -82,7 +86,7 @@ struct Shown {
 
 impl Status {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        let config = self.config.read()?;
+        let config = self.config.read_storage()?;
         let sender = self.sender.as_deref().map(address::read).transpose()?;
         let report = block_on(async {
             let Some(database) = Database::inspect(&config.database()).await? else {
@@ -93,7 +97,15 @@ impl Status {
             let backlog = database.backlog(fairpost::now()).await?;
             let clusters = database.open_mails_by_cluster().await?.into_iter();
             let mails = database.newest_mails(sender.as_ref(), self.mails).await?;
-            let stuck = match database.schema_version().await? {
+            let schema = database.schema_version().await?;
+            let (undecidable_mails, undecidable) = match schema {
+                ..13 => (0, Vec::new()),
+                _ => (
+                    database.count_undecidable().await?,
+                    database.undecidable_mails(sender.as_ref(), self.mails.max(UNDECIDABLE)).await?,
+                ),
+            };
+            let stuck = match schema {
                 ..11 => Vec::new(),
                 _ => database.stuck_tasks(fairpost::now()).await?,
             };
@@ -109,6 +121,8 @@ impl Status {
                 tasks_overdue: backlog.overdue,
                 tasks_failing: backlog.failing,
                 stuck: stuck.collect(),
+                undecidable_mails,
+                undecidable: undecidable.into_iter().map(Shown::from).collect(),
                 unencrypted_mails: database.unencrypted_mails().await?,
                 clusters: clusters.map(|(cluster, open_mails)| Cluster { cluster, open_mails }).collect(),
                 mails: mails.into_iter().map(Shown::from).collect(),
@@ -163,6 +177,16 @@ fn text(report: &Report, config: &Config) -> String {
         if config.clusters.iter().all(|configured| configured.name != *cluster) {
             text.push_str("    that cluster is not in the configuration: add it again, with weight = 0\n");
         }
+    }
+    if report.undecidable_mails > 0 {
+        text.push_str(&format!(
+            "{} of these mails can no longer be decided, and must be sent again; {} are listed:\n",
+            report.undecidable_mails,
+            report.undecidable.len()
+        ));
+    }
+    for Shown { id, created, from, to, .. } in &report.undecidable {
+        text.push_str(&format!("    {id}  {created}  {from} -> {to}\n"));
     }
     for mail in &report.mails {
         let Shown { created, from, to, stage, .. } = mail;

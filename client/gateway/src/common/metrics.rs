@@ -104,6 +104,18 @@ pub(crate) fn service_probed(service: String, is_up: bool) {
     gauge!("fairpost_gateway_service_up", "service" => service).set(u8::from(is_up));
 }
 
+/// `lowered` has the time at which a lower value applies, and the number of mails that it affects.
+pub(crate) fn retention(
+    setting: &'static str,
+    is_unknown: bool,
+    lowered: Option<(fairpost::Timestamp, u64)>,
+) {
+    let (from, mails) = lowered.unwrap_or((fairpost::Timestamp::EPOCH, 0));
+    gauge!("fairpost_gateway_retention_unknown", "setting" => setting).set(u8::from(is_unknown));
+    gauge!("fairpost_gateway_retention_lowered_timestamp_seconds", "setting" => setting).set(seconds(from));
+    gauge!("fairpost_gateway_retention_lowered_mails", "setting" => setting).set(mails as f64);
+}
+
 /// Middleware that counts a front end's responses with 5xx. A page that reloads itself until it is ready is none.
 pub(crate) async fn count_server_error(State(frontend): State<&'static str>, response: Response) -> Response {
     if response.status().is_server_error() && !response.headers().contains_key("refresh") {
@@ -184,6 +196,24 @@ fn describe() {
     describe_gauge!("fairpost_gateway_tasks_stuck", "tasks that have been failing for a day, up to 1,000");
     describe_counter!("fairpost_gateway_server_errors_total", "HTTP responses with a status of 5xx");
     ["pickup", "portal", "api"].into_iter().for_each(|frontend| server_errors(frontend).increment(0));
+    describe_gauge!("fairpost_gateway_retention_unknown", "1 if an archive has no retention period");
+    describe_gauge!(
+        "fairpost_gateway_retention_lowered_timestamp_seconds",
+        "when a lower retention applies, in Unix seconds; or 0"
+    );
+    describe_gauge!("fairpost_gateway_retention_lowered_mails", "mails that a lower retention will erase");
+    describe_gauge!("fairpost_gateway_mails_undecidable", "mails that their cluster can no longer decide");
+    describe_gauge!("fairpost_gateway_clock_offset_seconds", "this gateway's clock minus the database's");
+    describe_gauge!(
+        "fairpost_gateway_customer_ca_failing",
+        "1 if the CA for customers can't issue certificates"
+    );
+    describe_gauge!("fairpost_gateway_reload_failed", "1 if the last reload was refused");
+    describe_gauge!("fairpost_gateway_config_invalid", "1 if a file on disk would stop the next start");
+    describe_gauge!("fairpost_gateway_customers_digest", "a hash of the loaded customers and their settings");
+    gauge!("fairpost_gateway_reload_failed").set(0);
+    gauge!("fairpost_gateway_config_invalid").set(0);
+    gauge!("fairpost_gateway_customer_ca_failing").set(0);
     describe_gauge!("fairpost_gateway_mails", "mails by stage");
     describe_gauge!("fairpost_gateway_tasks", "tasks in the queue");
     describe_gauge!("fairpost_gateway_tasks_overdue", "tasks that were due more than five minutes ago");

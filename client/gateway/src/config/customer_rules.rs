@@ -2,11 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use fairpost::{Address, Span, Timestamp, address};
+use fairpost::{Address, address};
 use serde::{Deserialize, Serialize};
 
 use super::{Config, Error};
-use crate::model::{Mail, MailForPickup};
 
 /// Addresses, whose letter case does not matter.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -40,20 +39,6 @@ impl Config {
         self.setting(user, |profile| profile.senders.as_ref()).is_none_or(|senders| senders.contains(user))
     }
 
-    /// For how many days after its deadline a mail keeps its content.
-    pub(crate) fn content_days(&self, mail: &Mail) -> u32 {
-        mail.options.keep_days.unwrap_or(0).max(self.keep_days)
-    }
-
-    pub(crate) fn content_kept_until(&self, mail: &Mail) -> Timestamp {
-        mail.expires.plus(days(self.content_days(mail)))
-    }
-
-    /// Until when a recipient's link works. `mail` is `None` if it came from another provider.
-    pub(crate) fn readable_until(&self, delivery: &MailForPickup, mail: Option<&Mail>) -> Timestamp {
-        mail.map_or(delivery.expires.plus(days(self.keep_days)), |mail| self.content_kept_until(mail))
-    }
-
     pub(super) fn customer_rules_conflict(&self) -> Option<Error> {
         if self.provider.senders.is_some() || self.provider.keep_days.is_some() {
             return Some(self.error(&["provider"], "only a customer domain can have senders or keep_days"));
@@ -70,8 +55,4 @@ impl Config {
             Some(self.error(&["domains", name], problem))
         })
     }
-}
-
-fn days(count: u32) -> Span {
-    Span::from_seconds(u64::from(count) * 86_400)
 }

@@ -8,6 +8,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use serde_path_to_error::Segment;
+use sha2::{Digest as _, Sha256};
 
 use super::sources::Source;
 use super::{BrandingAndMailDefaults, Config, Error, PortalDomain};
@@ -121,11 +122,27 @@ impl Config {
         Ok(())
     }
 
+    /// A number that is equal on gateways with the same customers, whatever their paths and parts.
+    pub(crate) fn customers_digest(&self) -> u32 {
+        let mut hash = Sha256::new();
+        for domain in self.customers.index.iter().collect::<BTreeSet<_>>() {
+            let file =
+                self.sources.customers.get(domain).and_then(|file| file.text.parse::<toml::Table>().ok());
+            let profile = self
+                .domains
+                .get(domain)
+                .map(|profile| BrandingAndMailDefaults { logo: None, ..profile.clone() });
+            hash.update(serde_json::to_vec(&(domain, file, profile)).unwrap_or_default());
+        }
+        hash.finalize().first_chunk().copied().map_or(0, u32::from_be_bytes)
+    }
+
     /// This configuration with the customers of `new`, and the other keys that differ, which need a restart.
     pub(crate) fn with_customers_of(&self, new: &Self) -> anyhow::Result<(Self, Vec<String>)> {
         let Self { customers, customer_directory, domains, provider, sources, portal, connector, .. } =
             new.clone();
         let mut next = Self { customers, customer_directory, domains, provider, sources, ..self.clone() };
+        next.sources.written.clone_from(&self.sources.written);
         if let Some(running) = &mut next.portal {
             running.replace_domains(portal.map(|portal| portal.domains).unwrap_or_default());
         }

@@ -10,6 +10,7 @@ mod branding_and_defaults;
 mod customer_rules;
 mod customers;
 mod portal;
+mod retention;
 mod services;
 mod sources;
 mod toml_sections;
@@ -23,11 +24,13 @@ use figment::Figment;
 use figment::providers::{Env, Format as _, Toml};
 use serde::{Deserialize, Serialize};
 
+use crate::model::retention::Setting;
 use crate::model::{MAX_REMINDERS, domain};
 pub use branding_and_defaults::BrandingAndMailDefaults;
 pub use customer_rules::AddressSet;
 pub use customers::CustomerDomains;
 pub use portal::{PortalConfig, PortalDomain};
+pub use retention::RecordedRetention;
 pub use services::{
     ConfirmerConfig, DeliveryEvidenceConfig, Oidc, PdfSigningConfig, Pkcs11, SealLevel, ServedProvider, Sms,
 };
@@ -153,6 +156,8 @@ pub struct Config {
     pub confirm_for: BTreeMap<String, ServedProvider>,
     #[serde(skip)]
     pub sources: Sources,
+    #[serde(skip)]
+    pub recorded_retention: RecordedRetention,
 }
 
 fn default_language() -> String {
@@ -182,6 +187,18 @@ impl Config {
     ///
     /// Any [`Error`]; each names the file and what is wrong.
     pub fn read(path: &Path) -> Result<Self, Error> {
+        let mut config = Self::read_storage(path)?;
+        config.read_customers()?;
+        config.conflict().map_or(Ok(config), Err)
+    }
+
+    /// Like `read`, for commands that only need the database, files and keys. It skips the customers' files, so no mail
+    /// may be sent with the result.
+    ///
+    /// # Errors
+    ///
+    /// When the main file can't be read or parsed.
+    pub fn read_storage(path: &Path) -> Result<Self, Error> {
         let main = Source::read(path)?;
         let ignored = container_environment::service_links(ENVIRONMENT).join(", ");
         if !ignored.is_empty() {
@@ -190,8 +207,8 @@ impl Config {
         let environment = Env::prefixed(ENVIRONMENT).ignore(FLAGS);
         let environment =
             environment.filter(|key| !container_environment::is_service_link(key.as_str())).split("__");
-        let config = Figment::new().merge(Toml::string(&main.text)).merge(environment).extract();
-        let mut config: Self = config.map_err(|error: figment::Error| {
+        let merged = Figment::new().merge(Toml::string(&main.text)).merge(environment);
+        let mut config: Self = merged.extract().map_err(|error: figment::Error| {
             if error.path.is_empty()
                 || error.metadata.as_ref().is_some_and(|from| from.name.contains(ENVIRONMENT))
             {
@@ -201,9 +218,10 @@ impl Config {
             main.error(&keys, &format!("{}: {}", keys.join("."), error.kind))
         })?;
         config.sources.main = main;
+        config.sources.written =
+            Setting::ALL.into_iter().filter(|setting| merged.contains(setting.key())).collect();
         config.resolve(path.parent().unwrap_or(Path::new(".")));
-        config.read_customers()?;
-        config.conflict().map_or(Ok(config), Err)
+        Ok(config)
     }
 
     /// The database URL.
@@ -234,20 +252,6 @@ impl Config {
     /// Whether this sender's domain has opted in to keeping openings.
     pub fn keeps_content(&self, sender: &fairpost::Address) -> bool {
         self.setting(sender, |profile| profile.keep_content.then_some(())).is_some()
-    }
-
-    /// Until when this mail's opening is kept at least; `None` if as long as the mail, or until after an outcome that
-    /// it does not have yet. `Store::remove_old_openings` applies the same rule.
-    pub fn opening_kept_until(&self, mail: &crate::model::Mail) -> Option<fairpost::Timestamp> {
-        let days = |days: u32| fairpost::Span::from_seconds(u64::from(days) * 86_400);
-        let (opening, current) = (mail.options.opening, self.evidence.opening_days);
-        let period = opening.days.filter(|_| !self.keeps_content(&mail.sender))?.max(current);
-        let until = match opening.is_unmailed {
-            true if period > 0 => mail.decided?.plus(days(period)),
-            false if current > 0 => mail.created.plus(days(period)),
-            _ => mail.created,
-        };
-        Some(until.min(self.content_kept_until(mail)))
     }
 
     /// The provider's and all domains' settings, each with the name of its table.

@@ -9,6 +9,7 @@ use fairpost::armor;
 use toml_edit::{ImDocument, Item};
 
 use super::{Config, Error};
+use crate::model::retention::Setting;
 
 const MAX_FILE_BYTES: u64 = 64 * 1024;
 
@@ -17,6 +18,8 @@ pub struct Sources {
     pub(super) main: Source,
     /// By domain.
     pub(super) customers: BTreeMap<String, Source>,
+    /// The retention settings that the file or the environment has.
+    pub(super) written: Vec<Setting>,
 }
 
 #[derive(Clone, Default)]

@@ -11,7 +11,7 @@ use fairpost::Address;
 use tokio::sync::watch;
 
 use crate::common::i18n::{Catalog, LocalizedTexts};
-use crate::config::Config;
+use crate::config::{Config, RecordedRetention};
 use crate::delivery::brand::{Brand, Brands};
 use crate::services::clusters::ClusterPool;
 use crate::services::confirmers::Confirmer;
@@ -69,7 +69,7 @@ impl Gateway {
     /// # Errors
     ///
     /// When something can't be opened; the error names its configuration key.
-    pub async fn open(config: Config) -> anyhow::Result<Arc<Self>> {
+    pub async fn open(mut config: Config) -> anyhow::Result<Arc<Self>> {
         let vault = StorageCipher::open(&config.keys, &config.recovery).context("keys")?;
         let texts = Catalog::open(config.texts.as_deref(), &config.language).context("texts")?;
         let brands = Brands::open(&config)?;
@@ -84,6 +84,8 @@ impl Gateway {
         });
         let confirmers = confirmers.collect::<anyhow::Result<_>>()?;
         let store = Store::open(&config.database(), &config.files(), vault.clone()).await?;
+        config.recorded_retention = RecordedRetention::default();
+        super::retention::load(store.database(), &config).await?;
         let clusters = Arc::new(ClusterPool::open(&config.clusters, &config.data).context("clusters")?);
         check_days(&config, &clusters)?;
         let customers = Customers::new(&config, store.clone(), vault.clone(), Arc::clone(&clusters))

@@ -9,4 +9,5 @@ pub mod gateway;
 pub(crate) mod health;
 pub(crate) mod message;
 pub mod queue;
+pub(crate) mod retention;
 pub mod support;

@@ -165,7 +165,7 @@ pub async fn withdraw(store: &Store, id: &str) -> Result<(), Refusal> {
 
 async fn open_mail(store: &Store, id: &str) -> Result<Mail, Refusal> {
     let mail = sent_mail(store, id).await?.ok_or(Refusal::Unknown)?;
-    let is_open = !mail.stage.is_end() && mail.detail.is_empty() && fairpost::now() < mail.expires;
+    let is_open = mail.is_open() && mail.detail.is_empty() && fairpost::now() < mail.expires;
     is_open.then_some(mail).ok_or(Refusal::Ended)
 }
 

@@ -31,6 +31,12 @@ pub enum Obstacle {
     Display,
     /// The notice of acceptance.
     Notice,
+    /// The provider has corrected its statement about this period.
+    OutageCorrected,
+    /// The provider's records of this period are lost.
+    RecordsLost,
+    /// The cluster said that it can no longer decide the mail.
+    Undecidable,
 }
 
 /// An event during a mail's delivery.
@@ -126,8 +132,16 @@ impl DeliveryReport {
             Self::Blocked(Obstacle::File, reason) => (Kind::MailUnavailable, reason),
             Self::Blocked(Obstacle::Display, reason) => (Kind::DisplayFailed, reason),
             Self::Blocked(Obstacle::Notice, reason) => (Kind::NoticeFailed, reason),
+            Self::Blocked(Obstacle::OutageCorrected, reason) => (Kind::OutageCorrected, reason),
+            Self::Blocked(Obstacle::RecordsLost, reason) => (Kind::RecordsLost, reason),
+            Self::Blocked(Obstacle::Undecidable, reason) => (Kind::Undecidable, reason),
         };
         (kind, detail.to_owned())
+    }
+
+    /// Whether it repeats what the list of outages says.
+    pub(crate) const fn is_about_outage(&self) -> bool {
+        matches!(self, Self::Blocked(Obstacle::Outage | Obstacle::OutageCorrected | Obstacle::RecordsLost, _))
     }
 
     /// Whether it recurs while its cause lasts, so that only the first of its kind is mailed to the sender.

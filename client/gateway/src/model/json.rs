@@ -39,6 +39,11 @@ pub(crate) struct MailObject {
     /// When its final stage was recorded; null until then.
     #[schema(required, format = DateTime, example = "2026-03-02T11:02:41Z")]
     decided: Option<String>,
+    /// Only present if the cluster can no longer decide the mail, so that you must send it again. Its stage stays, and
+    /// changes only if a proof is restored.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(format = DateTime, example = "2026-03-04T08:15:00Z")]
+    undecidable_since: Option<String>,
     /// Why it could not be delivered, in the words of a mail server; null if there was no failure.
     #[schema(required, example = "552 5.2.2 mailbox full")]
     detail: Option<String>,
@@ -117,6 +122,7 @@ impl MailObject {
             created: mail.created.to_string(),
             expires: mail.expires.to_string(),
             decided: mail.decided.as_ref().map(Timestamp::to_string),
+            undecidable_since: mail.undecidable_since().as_ref().map(Timestamp::to_string),
             detail: text(&mail.detail),
             protocol: match mail.protocol {
                 Protocol::Cmp1 => "CMP1".to_owned(),
@@ -270,6 +276,7 @@ impl Event {
             (then.decided, then.detail) = (None, String::new());
         }
         then.stage = stage;
+        then.undecidable = then.undecidable.filter(|since| *since <= noted);
         Self {
             id: EventTopic::Stage(stage).event_id(&mail.id),
             kind: EventTopic::Stage(stage).kind(),

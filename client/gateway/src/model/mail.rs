@@ -90,11 +90,23 @@ pub struct Mail {
     pub posted: Option<Timestamp>,
     /// Whether its content, subject and options are gone, and only its evidence is kept.
     pub is_archived: bool,
+    /// When its cluster said that it can no longer decide it. A restored proof can still end it.
+    pub undecidable: Option<Timestamp>,
     /// What its sender or the configuration chose for it.
     pub options: MailOptions,
 }
 
 impl Mail {
+    /// Whether a verdict is still to be expected.
+    pub const fn is_open(&self) -> bool {
+        !self.stage.is_end() && self.undecidable.is_none()
+    }
+
+    /// `None` if it is open, or has a verdict after all.
+    pub fn undecidable_since(&self) -> Option<Timestamp> {
+        self.undecidable.filter(|_| !self.stage.is_end())
+    }
+
     /// The name of the file with its sealed part.
     pub fn sealed_file(&self) -> String {
         sealed_file(&self.exchange)

@@ -11,6 +11,7 @@ mod mail_options;
 mod outage;
 mod outgoing;
 pub(crate) mod reference;
+pub(crate) mod retention;
 mod sanitize;
 pub(crate) mod spelling;
 mod task;
@@ -32,8 +33,8 @@ pub use mail_options::{
     ContentWarning, DelayAfterSubmission, MAX_REMINDERS, MailOptions, OpeningRetention, SecondFactor,
     WaivedAuthFactor,
 };
-pub use outage::Outage;
 pub(crate) use outage::RESTART;
+pub use outage::{Outage, OutageKind, OutageRecord};
 pub use outgoing::Attempt;
 pub(crate) use outgoing::Purpose;
 pub(crate) use sanitize::{display_line, spreadsheet_cell, without_secrets};

@@ -1,8 +1,9 @@
 //! A period in which recipients may have been unable to answer.
 
 use fairpost::{Span, Timestamp};
+use sha2::{Digest as _, Sha256};
 
-use super::{TimelineEntry, TimelineEventKind, parse_time};
+use super::{Obstacle, TimelineEntry, TimelineEventKind, parse_time};
 
 /// An interruption of up to this length is a restart, and no outage.
 pub(crate) const RESTART: Span = Span::from_seconds(120);
@@ -32,11 +33,83 @@ impl Outage {
         })
     }
 
-    pub(crate) fn entry(&self) -> TimelineEntry {
-        TimelineEntry { at: self.began, step: TimelineEventKind::Outage, detail: self.detail() }
+    /// The period of an entry of any [`OutageKind`].
+    pub(crate) fn of_entry(entry: &TimelineEntry) -> Option<Self> {
+        OutageKind::of_step(entry.step).and_then(|_| Self::from_detail(&entry.detail))
+    }
+}
+
+/// What the provider says about a period.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum OutageKind {
+    Outage,
+    /// A restore has lost the records that would tell.
+    RecordsLost,
+    /// It no longer stands by its earlier statement.
+    Corrected,
+}
+
+impl OutageKind {
+    pub const fn step(self) -> TimelineEventKind {
+        match self {
+            Self::Outage => TimelineEventKind::Outage,
+            Self::RecordsLost => TimelineEventKind::RecordsLost,
+            Self::Corrected => TimelineEventKind::OutageCorrected,
+        }
     }
 
-    pub(crate) fn of_entry(entry: &TimelineEntry) -> Option<Self> {
-        Self::from_detail(&entry.detail).filter(|_| entry.step == TimelineEventKind::Outage)
+    pub(crate) fn of_step(step: TimelineEventKind) -> Option<Self> {
+        [Self::Outage, Self::RecordsLost, Self::Corrected].into_iter().find(|kind| kind.step() == step)
+    }
+
+    pub(crate) const fn obstacle(self) -> Obstacle {
+        match self {
+            Self::Outage => Obstacle::Outage,
+            Self::RecordsLost => Obstacle::RecordsLost,
+            Self::Corrected => Obstacle::OutageCorrected,
+        }
+    }
+}
+
+/// A period as the database has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct OutageRecord {
+    pub outage: Outage,
+    pub kind: OutageKind,
+    /// Empty if it concerns all mails.
+    pub cluster: String,
+    pub is_over: bool,
+    /// When and why it was corrected.
+    pub correction: Option<(Timestamp, String)>,
+}
+
+impl OutageRecord {
+    pub(crate) const fn new(outage: Outage) -> Self {
+        Self { outage, kind: OutageKind::Outage, cluster: String::new(), is_over: true, correction: None }
+    }
+
+    /// What `outage correct` calls it; `None` while it lasts.
+    pub fn id(&self) -> Option<String> {
+        let hash = Sha256::digest(format!("{}\n{}", self.cluster, self.outage.detail()));
+        self.is_over.then(|| format!("{:.12}", hex::encode(hash)))
+    }
+
+    /// What a mail's timeline says of its records, the oldest first. Those that overlap and have one cause are merged.
+    pub(crate) fn statements(records: Vec<Self>) -> Vec<(OutageKind, Outage)> {
+        let stated = |Self { mut outage, kind, correction, .. }| {
+            outage.reason = correction.map_or(outage.reason, |(_, why)| why);
+            (kind, outage)
+        };
+        let mut all: Vec<_> = records.into_iter().map(stated).collect();
+        all.sort_by_cached_key(|(kind, outage)| (*kind, outage.reason.clone(), outage.began));
+        all.dedup_by(|(kind, next), (first_kind, first)| {
+            let overlaps = kind == first_kind && next.reason == first.reason && next.began <= first.ended;
+            if overlaps {
+                first.ended = first.ended.max(next.ended);
+            }
+            overlaps
+        });
+        all.sort_by_key(|(_, outage)| (outage.began, outage.ended));
+        all
     }
 }

@@ -90,10 +90,16 @@ pub enum TimelineEventKind {
     ConfirmerFailed,
     /// The recipient's answer could not be recorded.
     AnswerFailed,
+    /// The provider has corrected its statement about this period.
+    OutageCorrected,
+    /// The provider's records of this period are lost.
+    RecordsLost,
+    /// The cluster said that it can no longer decide the mail.
+    Undecidable,
 }
 
 impl TimelineEventKind {
-    pub const ALL: [Self; 34] = [
+    pub const ALL: [Self; 37] = [
         Self::Invited,
         Self::Delayed,
         Self::Bounced,
@@ -128,6 +134,9 @@ impl TimelineEventKind {
         Self::NoticeFailed,
         Self::ConfirmerFailed,
         Self::AnswerFailed,
+        Self::OutageCorrected,
+        Self::RecordsLost,
+        Self::Undecidable,
     ];
 
     /// Its name in the database and in the API.
@@ -167,6 +176,9 @@ impl TimelineEventKind {
             Self::NoticeFailed => "notice_failed",
             Self::ConfirmerFailed => "confirmer_failed",
             Self::AnswerFailed => "answer_failed",
+            Self::OutageCorrected => "outage_corrected",
+            Self::RecordsLost => "records_lost",
+            Self::Undecidable => "undecidable",
         }
     }
 
@@ -193,6 +205,7 @@ impl TimelineEventKind {
                 | Self::ChoseToDecline
                 | Self::ConfirmationAwaited
                 | Self::Displayed
+                | Self::OutageCorrected
                 | Self::Reminded
                 | Self::CodeSent
                 | Self::SmsSent

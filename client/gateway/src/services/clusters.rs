@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, ensure};
-use fairpost::{Client, Identity, Trust, client, trust};
+use fairpost::{Client, Identity, SealedMail, Trust, client, trust};
 use futures::future::join_all;
 use rand::Rng as _;
 use tokio::time::{sleep, timeout};
@@ -57,6 +57,20 @@ impl Cluster {
             }
         };
         self.breaker.call(request).await
+    }
+
+    /// Whether this error means that the cluster will never decide the mail. The client returns a rejection only if
+    /// more servers agree on it than can be Byzantine.
+    pub(crate) async fn has_given_up(&self, error: &client::Error, mail: &SealedMail) -> bool {
+        let client::Error::Rejected(rejection) = error else { return false };
+        match &rejection.reason {
+            // A reconfiguration has removed the sender's CA, or no longer allows such a deadline.
+            client::Reason::Certificate | client::Reason::Lifetime => {
+                let trust = Box::pin(self.client.latest_trust()).await;
+                mail.check(&trust, mail.terms().created).is_err()
+            }
+            reason => reason.as_str() == "EPOCH_OVER",
+        }
     }
 
     async fn is_revoked(&self, identity: &Identity) -> Option<bool> {

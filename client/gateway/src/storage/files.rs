@@ -22,6 +22,7 @@ use tokio::task::spawn_blocking;
 use directory::LocalDirectory;
 pub use encrypted::EncryptedFiles;
 pub(crate) use encrypted::EncryptingWriter;
+pub(crate) use s3::BucketDown;
 use s3::{Bucket, Keys};
 pub use spooled_buffer::SpooledBuffer;
 
@@ -155,6 +156,11 @@ impl Files {
         };
         removed.with_context(|| format!("the file {name} can't be removed"))
     }
+}
+
+/// A name that changes every ten minutes, since a versioned bucket may limit the writes and deletions of one name.
+pub(crate) fn probe_name(stem: &str, at: fairpost::Timestamp) -> String {
+    format!("{stem}-{}", at.seconds() / 600)
 }
 
 /// Accepts only names that mean the same in every file system and bucket, and can't escape the root.

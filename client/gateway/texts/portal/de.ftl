@@ -113,6 +113,9 @@ portal-bad-date = Geben Sie ein gültiges Datum an.
 portal-bad-last-day = Wählen Sie einen letzten Tag innerhalb der nächsten { $limit } Tage.
 portal-bad-reminders = Geben Sie bis zu fünf Erinnerungen als Anzahl von Tagen an, alle vor Ablauf der Frist.
 portal-bad-passphrase = Das Kennwort muss 6 bis 200 Zeichen haben, ohne Leerzeichen und Bindestriche.
+portal-bad-sms-tag =
+    { $tag } im Betreff verlangt einen Code per SMS, der so nicht gesendet werden kann. Bitte korrigieren oder entfernen
+    Sie die Angabe.
 portal-bad-phone = Geben Sie die Mobilnummer des Empfängers mit Landesvorwahl an, zum Beispiel +41 79 123 45 67.
 portal-sms-one-recipient = Ein Einschreiben mit Code per SMS kann nur einen Empfänger haben.
 portal-bad-confirmer =

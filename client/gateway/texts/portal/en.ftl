@@ -105,6 +105,8 @@ portal-bad-date = Enter a valid date.
 portal-bad-last-day = Choose a last day within the next { $limit } days.
 portal-bad-reminders = Enter up to five reminders as numbers of days, all before the deadline.
 portal-bad-passphrase = The passphrase must have 6 to 200 characters, not counting spaces and hyphens.
+portal-bad-sms-tag =
+    { $tag } in the subject asks for a code by SMS, which cannot be sent this way. Please correct or remove it.
 portal-bad-phone = Enter the recipient's mobile number with its country code, for example +41 79 123 45 67.
 portal-sms-one-recipient = A mail with a code by SMS can have only one recipient.
 portal-bad-confirmer = This provider cannot confirm a mail to { $recipient }. Select another one, or none.

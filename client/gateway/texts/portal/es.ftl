@@ -107,6 +107,7 @@ portal-bad-date = Indique una fecha válida.
 portal-bad-last-day = Elija un último día dentro de los próximos { $limit } días.
 portal-bad-reminders = Indique hasta cinco recordatorios en días, todos antes del fin del plazo.
 portal-bad-passphrase = La frase de acceso debe tener de 6 a 200 caracteres, sin contar espacios ni guiones.
+portal-bad-sms-tag = { $tag } en el asunto pide un código por SMS que no se puede enviar así. Corríjalo o elimínelo.
 portal-bad-phone = Indique el móvil del destinatario con el prefijo del país, por ejemplo +41 79 123 45 67.
 portal-sms-one-recipient = Un correo con código por SMS solo puede tener un destinatario.
 portal-bad-confirmer = Este proveedor no puede confirmar un correo a { $recipient }. Elija otro o ninguno.

@@ -114,6 +114,9 @@ portal-bad-date = Indiquez une date valide.
 portal-bad-last-day = Choisissez un dernier jour dans les { $limit } prochains jours.
 portal-bad-reminders = Indiquez jusqu'à cinq rappels en nombre de jours, tous avant l'échéance.
 portal-bad-passphrase = La phrase secrète doit compter de 6 à 200 caractères, hors espaces et tirets.
+portal-bad-sms-tag =
+    { $tag } dans l’objet demande un code par SMS qui ne peut pas être envoyé ainsi. Veuillez corriger ou supprimer
+    cette mention.
 portal-bad-phone = Indiquez le mobile du destinataire avec l'indicatif du pays, par exemple +41 79 123 45 67.
 portal-sms-one-recipient = Un courrier avec code par SMS ne peut avoir qu'un destinataire.
 portal-bad-confirmer =

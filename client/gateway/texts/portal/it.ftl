@@ -107,6 +107,8 @@ portal-bad-date = Indichi una data valida.
 portal-bad-last-day = Scelga un ultimo giorno entro i prossimi { $limit } giorni.
 portal-bad-reminders = Indichi fino a cinque promemoria in giorni, tutti prima della scadenza.
 portal-bad-passphrase = La parola d'ordine deve avere da 6 a 200 caratteri, esclusi spazi e trattini.
+portal-bad-sms-tag =
+    { $tag } nell’oggetto richiede un codice via SMS che non può essere inviato così. Lo corregga o lo rimuova.
 portal-bad-phone = Indichi il cellulare del destinatario con il prefisso internazionale, ad esempio +41 79 123 45 67.
 portal-sms-one-recipient = Una raccomandata con codice via SMS può avere un solo destinatario.
 portal-bad-confirmer =

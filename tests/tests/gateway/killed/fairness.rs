@@ -1,4 +1,5 @@
-//! Tests that the evidence is fair to recipients who try once in a browser, while the provider fails at random.
+//! Tests that the evidence is fair to recipients who try once in a browser, while the provider fails at random,
+//! and fair to senders while it does not.
 
 use std::fs;
 use std::time::{Duration, Instant};
@@ -13,29 +14,44 @@ use rand_chacha::ChaCha8Rng;
 use serde_json::Value;
 use tokio::time::{sleep, timeout};
 
-use super::faults::{Fault, Provider, curl};
+use super::faults::{Fault, Harmless, Provider, curl};
 use super::{SEED, SENDER};
 
 /// For how long further seeds are started, each with every kind of fault.
 const SECONDS: &str = "FAIRPOST_FAIRNESS_SECONDS";
+/// The distance between seeds. With 2, all use the same database.
+const STEP: &str = "FAIRPOST_FAIRNESS_STEP";
 /// Without a duration, one seed has these. A fault of relay or cluster takes a minute of probes.
-const QUICK: [Fault; 2] = [Fault::Unmounted, Fault::Killed];
+const QUICK: [Round; 3] =
+    [Round::Fault(Fault::Unmounted), Round::Fault(Fault::Killed), Round::Harmless(Harmless::SecondGone)];
 const RECIPIENTS_PER_FAULT: usize = 5;
 /// How long a recipient waits for a page or a code.
 const PATIENCE: Duration = Duration::from_secs(8);
 const CONTENT: &str = "The lease ends.";
 
+#[derive(Clone, Copy)]
+enum Round {
+    Fault(Fault),
+    Harmless(Harmless),
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn failures_are_charged_to_neither_party() {
     let number = |name| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
     let (began, duration) = (Instant::now(), number(SECONDS).map(Duration::from_secs));
-    for seed in number(SEED).unwrap_or_else(|| rand::random::<u32>().into()).. {
+    let first = number(SEED).unwrap_or_else(|| rand::random::<u32>().into());
+    for seed in (first..).step_by(number(STEP).unwrap_or(1) as usize) {
         println!("{SEED}={seed}, on {}", if seed % 2 == 1 { "PostgreSQL" } else { "SQLite" });
         let mut run = Box::pin(Run::start(seed)).await;
-        let mut faults = if duration.is_some() { Fault::ALL.to_vec() } else { QUICK.to_vec() };
-        faults.shuffle(&mut run.random);
-        for (round, fault) in faults.into_iter().enumerate() {
-            Box::pin(run.round(round, fault)).await;
+        let all = Fault::ALL.map(Round::Fault).into_iter().chain(Harmless::ALL.map(Round::Harmless));
+        let mut rounds = if duration.is_some() { all.collect() } else { QUICK.to_vec() };
+        rounds.shuffle(&mut run.random);
+        for round in rounds {
+            match round {
+                Round::Fault(fault) => Box::pin(run.round(fault)).await,
+                Round::Harmless(condition) => Box::pin(run.harmless_round(condition)).await,
+            }
+            assert!(run.provider.has_archive(), "the archive was erased");
         }
         Box::pin(run.judge()).await;
         if duration.is_none_or(|duration| began.elapsed() >= duration) {
@@ -51,6 +67,8 @@ struct Run {
     submitted: usize,
     /// The faults that lasted longer than a restart, each with a time in its middle.
     outages: Vec<(Fault, Timestamp)>,
+    /// The conditions under which recipients could answer, each with its start and end.
+    harmless: Vec<(Harmless, Timestamp, Timestamp)>,
 }
 
 impl Run {
@@ -63,11 +81,11 @@ impl Run {
         let key = key.split_whitespace().find(|word| word.starts_with("fp_")).unwrap();
         let (random, authorization) =
             (ChaCha8Rng::seed_from_u64(seed), format!("Authorization: Bearer {key}"));
-        Self { provider, random, authorization, submitted: 0, outages: Vec::new() }
+        Self { provider, random, authorization, submitted: 0, outages: Vec::new(), harmless: Vec::new() }
     }
 
-    async fn round(&mut self, round: usize, fault: Fault) {
-        let is_long = round == 0 || self.random.gen_bool(0.6);
+    async fn round(&mut self, fault: Fault) {
+        let is_long = self.outages.is_empty() || self.random.gen_bool(0.6);
         let mut plans = Vec::new();
         for address in self.submit(RECIPIENTS_PER_FAULT).await {
             let link = self.link(&address).await;
@@ -115,6 +133,40 @@ impl Run {
         }
     }
 
+    async fn harmless_round(&mut self, condition: Harmless) {
+        self.provider.next_heartbeat().await;
+        let began = self.provider.now();
+        println!("{began} {condition:?}");
+        // A known sender needs no CA.
+        let silent = self.submit(1).await.remove(0);
+        self.link(&silent).await;
+        let second = self.provider.begin_harmless(condition).await;
+        let addresses = self.submit(RECIPIENTS_PER_FAULT).await;
+        self.provider.outlast_a_restart(condition).await;
+        for address in &addresses {
+            let (status, page) = self.answer(address, &self.link(address).await, None, "accept").await;
+            assert!(String::from_utf8_lossy(&page).contains(CONTENT), "{address} saw {status}");
+        }
+        self.harmless.push((condition, began, self.provider.now()));
+        drop(second);
+        self.provider.end_harmless(condition).await;
+        // The next outage begins with the last heartbeat.
+        self.provider.next_heartbeat().await;
+        self.judge_harmless(&self.timeline(&self.mails(&format!("&to={silent}")).await[0]).await);
+    }
+
+    fn judge_harmless(&self, timeline: &[Value]) {
+        for entry in timeline.iter().filter(|entry| entry["type"] == "outage") {
+            let mut times = text(&entry["detail"]).split(['/', ' ']);
+            let (from, until) = times.next().zip(times.next()).unwrap();
+            for (condition, began, ended) in &self.harmless {
+                let is_apart =
+                    until[..19] <= began.to_string()[..19] || from[..19] >= ended.to_string()[..19];
+                assert!(is_apart, "{entry} is stated for {condition:?}, from {began} until {ended}");
+            }
+        }
+    }
+
     fn lose_a_file(&mut self) {
         let kind =
             *["sealed", "sealed", "openings", "proofs", "certificates"].choose(&mut self.random).unwrap();
@@ -158,6 +210,7 @@ impl Run {
     /// The jump to the deadline is an outage too, so each fault is looked for by its time.
     async fn judge_outages(&self, mail: &Value) {
         let (timeline, mut expected) = (self.timeline(mail).await, Vec::new());
+        self.judge_harmless(&timeline);
         for (fault, at) in &self.outages {
             let at = at.to_string();
             let cause = match fault {

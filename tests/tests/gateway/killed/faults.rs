@@ -1,10 +1,14 @@
 //! A provider whose database, files, disk, relay and cluster can fail, and whose time can be advanced.
 
+mod harmless;
+
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::net::SocketAddr;
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
 
 use fairpost::{Span, Timestamp};
 use fairpost_fixtures::postgres;
@@ -16,6 +20,10 @@ use tokio::sync::watch;
 
 use crate::mount::Mount;
 use crate::site::Site;
+pub(super) use harmless::Harmless;
+
+const RELAY_CONNECTIONS: usize = 2;
+const SLOW_MILLIS: i64 = 180_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Fault {
@@ -49,8 +57,10 @@ pub(super) type Cause = (Option<Mount>, Option<Child>);
 pub(super) struct Provider {
     pub(super) site: Site,
     postgres: Option<postgres::Server>,
-    is_relay_up: watch::Sender<bool>,
+    /// How many connections the relay allows.
+    relay_limit: watch::Sender<usize>,
     clock: Clock,
+    slow_clock: Clock,
     ahead: Span,
     _disk: Mount,
     folder: TempDir,
@@ -61,6 +71,8 @@ impl Provider {
         let folder = tempfile::tempdir().unwrap();
         let (clock, disk) =
             (Clock::make(&folder.path().join("clock")).unwrap(), Mount::new(folder.path().join("data")));
+        let slow_clock = Clock::make(&folder.path().join("slow")).unwrap();
+        slow_clock.set(-SLOW_MILLIS).unwrap();
         // Reading the offset at every look at the clock would starve the servers on a busy machine.
         let mut environment = clock.environment();
         environment.retain(|(name, _)| name != "FAKETIME_NO_CACHE");
@@ -73,22 +85,41 @@ impl Provider {
         for node in 0..4 {
             cluster.ready(node).await.unwrap();
         }
-        let postgres = has_postgres.then(postgres::Server::start);
+        // PostgreSQL runs as another user, and reads the clock's file.
+        fs::set_permissions(&folder, fs::Permissions::from_mode(0o755)).unwrap();
+        let postgres = has_postgres.then(|| postgres::Server::start_with(&environment));
         let database = postgres.iter().map(|server| format!("database = '{}'", server.address("postgres")));
         let keys = format!("data = '{}'\n{}", disk.0, database.collect::<String>());
         let site = Site::with(cluster, &keys, environment).await;
-        let (listener, is_relay_up) =
-            (TcpListener::bind("127.0.0.1:0").await.unwrap(), watch::Sender::new(true));
+        let (listener, relay_limit) =
+            (TcpListener::bind("127.0.0.1:0").await.unwrap(), watch::Sender::new(usize::MAX));
         site.gateway.kill();
         site.edit(
             &format!("'{}'", site.mails.ports.sealed),
             &format!("'{}'", listener.local_addr().unwrap()),
         );
-        tokio::spawn(forward(listener, site.mails.ports.sealed, is_relay_up.subscribe()));
+        site.edit(
+            "[relay]",
+            &format!("[evidence]\nkeep_days = 3653\n[relay]\nconnections = {RELAY_CONNECTIONS}"),
+        );
+        let [shared, own] =
+            [site.cluster.ca(), folder.path().join("ca")].map(|path| path.display().to_string());
+        command("cp", ["-a", &shared, &own]).unwrap();
+        site.edit(&format!("'{shared}'\nmetrics_listen"), &format!("'{own}'\nmetrics_listen"));
+        tokio::spawn(forward(listener, site.mails.ports.sealed, relay_limit.subscribe()));
         site.gateway.launch();
-        let provider =
-            Self { site, postgres, is_relay_up, clock, ahead: Span::from_seconds(0), _disk: disk, folder };
+        let provider = Self {
+            site,
+            postgres,
+            relay_limit,
+            clock,
+            slow_clock,
+            ahead: Span::from_seconds(0),
+            _disk: disk,
+            folder,
+        };
         provider.recovered().await;
+        provider.archive_a_mail().await;
         provider
     }
 
@@ -103,7 +134,9 @@ impl Provider {
 
     pub(super) async fn advance(&mut self, seconds: u64) {
         self.ahead = Span::from_millis(self.ahead.millis() + seconds * 1000);
-        self.clock.set(self.ahead.millis().try_into().unwrap()).unwrap();
+        let ahead = i64::try_from(self.ahead.millis()).unwrap();
+        self.clock.set(ahead).unwrap();
+        self.slow_clock.set(ahead - SLOW_MILLIS).unwrap();
         // Until every process's cached offset has expired.
         tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     }
@@ -127,7 +160,7 @@ impl Provider {
             }
             Fault::Unmounted => return (Some(Mount::new(self.data("files"))), None),
             Fault::DiskFull => self.fill_disk(),
-            Fault::Relay => _ = self.is_relay_up.send_replace(false),
+            Fault::Relay => _ = self.relay_limit.send_replace(0),
             Fault::Cluster | Fault::ClusterAndKilled => self.signal_two_servers("-STOP"),
         }
         (None, None)
@@ -156,7 +189,7 @@ impl Provider {
         match fault {
             Fault::Database if self.postgres.is_some() => self.set_read_only("off"),
             Fault::DiskFull => fs::remove_file(self.data("ballast")).unwrap(),
-            Fault::Relay => _ = self.is_relay_up.send_replace(true),
+            Fault::Relay => _ = self.relay_limit.send_replace(usize::MAX),
             Fault::Cluster | Fault::ClusterAndKilled => self.signal_two_servers("-CONT"),
             _ => {}
         }
@@ -197,16 +230,21 @@ impl Provider {
     }
 }
 
-async fn forward(listener: TcpListener, to: SocketAddr, is_up: watch::Receiver<bool>) {
+async fn forward(listener: TcpListener, to: SocketAddr, limit: watch::Receiver<usize>) {
+    let open = Arc::new(());
     while let Ok((mut client, _)) = listener.accept().await {
-        let mut is_up = is_up.clone();
+        if Arc::strong_count(&open) > *limit.borrow() {
+            continue;
+        }
+        let (mut limit, counted) = (limit.clone(), Arc::clone(&open));
         tokio::spawn(async move {
+            let _counted = counted;
             let copy = async {
                 tokio::io::copy_bidirectional(&mut client, &mut TcpStream::connect(to).await?).await
             };
             tokio::select! {
                 biased;
-                _ = is_up.wait_for(|is_up| !is_up) => {}
+                _ = limit.wait_for(|limit| *limit == 0) => {}
                 _ = copy => {}
             }
         });

@@ -10,8 +10,11 @@ use tokio::time::timeout;
 
 use super::{Check, Finding, Severity};
 use crate::config::Config;
+use crate::delivery::retention::{Difference, difference};
+use crate::model::retention::Setting;
 use crate::storage::encryption_at_rest::StorageCipher;
 use crate::storage::files::Files;
+use crate::storage::store::postgres_url::PostgresUrl;
 use crate::storage::store::{Database, Store, schema};
 
 /// How long database and files may take to answer.
@@ -22,7 +25,9 @@ pub(super) async fn look(config: &Config) -> Vec<Finding> {
         Check { name: "database", subject: if config.database.is_some() { "PostgreSQL" } else { "SQLite" } };
     let advice = "check that the database is running and that `database` and `files` are right; the gateway accepts no \
          mail without them";
-    match timeout(TIMEOUT, Box::pin(inspect(config, check))).await {
+    let doubts = PostgresUrl::parse(&config.database()).map(|url| url.doubts()).unwrap_or_default();
+    let doubts = doubts.into_iter().map(|(found, advice)| check.is(Severity::Warning, found, advice));
+    let findings = match timeout(TIMEOUT, Box::pin(inspect(config, check))).await {
         Ok(Ok((mut findings, store))) => {
             if let Some(store) = store {
                 findings.extend(Box::pin(stored_files::look(&store)).await);
@@ -31,7 +36,25 @@ pub(super) async fn look(config: &Config) -> Vec<Finding> {
         }
         Ok(Err(error)) => vec![check.fails(format!("{error:#}"), advice)],
         Err(_) => vec![check.fails("the database does not answer", advice)],
+    };
+    findings.into_iter().chain(doubts).collect()
+}
+
+async fn retention(database: &Database, config: &Config) -> anyhow::Result<Vec<Finding>> {
+    let now = database.earliest_now().await?;
+    let mut findings = Vec::new();
+    for setting in Setting::ALL {
+        let Some(found) = difference(database, config, setting, now).await? else { continue };
+        let (level, advice) = match found {
+            Difference::Unknown => (Severity::Warning, "set it on all gateways; `init` writes 3653"),
+            Difference::Missing { .. } => (Severity::Note, "write the value into the configuration"),
+            Difference::Lowered { .. } => {
+                (Severity::Warning, "if that is a mistake, correct the value and restart before then")
+            }
+        };
+        findings.push(Check { name: "retention", subject: "" }.is(level, found, advice));
     }
+    Ok(findings)
 }
 
 /// Also returns the store, if its files can be searched.
@@ -67,6 +90,8 @@ async fn inspect(config: &Config, check: Check<'_>) -> anyhow::Result<(Vec<Findi
             found,
             "the gateway migrates the database at its next start: make a backup first",
         ));
+    } else {
+        findings.extend(retention(&database, config).await?);
     }
     let unencrypted = database.unencrypted_mails().await?;
     if unencrypted > 0 {

@@ -5,7 +5,9 @@
 use std::convert::Infallible;
 use std::io;
 use std::sync::Arc;
+use std::time::Duration;
 
+use ::metrics::gauge;
 use anyhow::{Context as _, ensure};
 use sd_notify::NotifyState;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -14,6 +16,9 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::task::spawn_blocking;
 
 use crate::delivery::gateway::Gateway;
+
+/// How often the files are checked for what would stop the next start.
+const REHEARSAL_PAUSE: Duration = Duration::from_secs(300);
 
 /// What the operator is told.
 type Outcome = Result<String, String>;
@@ -45,17 +50,34 @@ pub(super) fn listen(gateway: Arc<Gateway>) -> io::Result<impl Future<Output = I
     let listener =
         listener.inspect_err(|error| tracing::warn!(%error, "only SIGHUP can reload this gateway")).ok();
     Ok(async move {
+        let mut rehearsals = tokio::time::interval(REHEARSAL_PAUSE);
+        rehearsals.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tokio::select! {
+                _ = rehearsals.tick() => rehearse(&gateway).await,
                 _ = hangup.recv() => drop(reload(&gateway).await),
                 Some(accepted) = async { Some(listener.as_ref()?.accept().await) } => match accepted {
                     Ok((stream, _)) => drop(answer(&gateway, stream).await),
                     // Usually there are too many open files.
-                    Err(_) => tokio::time::sleep(std::time::Duration::from_millis(100)).await,
+                    Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
                 },
             }
         }
     })
+}
+
+/// Publishes which customers are loaded, and whether the files on disk would let the gateway start again.
+async fn rehearse(gateway: &Arc<Gateway>) {
+    let current = gateway.current();
+    let rehearsed = spawn_blocking(move || {
+        gauge!("fairpost_gateway_customers_digest").set(current.config.customers_digest());
+        current.rehearse_start()
+    });
+    let rehearsed = rehearsed.await.map_err(anyhow::Error::from).flatten();
+    gauge!("fairpost_gateway_config_invalid").set(u8::from(rehearsed.is_err()));
+    if let Err(error) = rehearsed {
+        tracing::error!("the next start would fail: {error:#}");
+    }
 }
 
 async fn answer(gateway: &Arc<Gateway>, mut stream: UnixStream) -> io::Result<()> {
@@ -70,6 +92,8 @@ async fn answer(gateway: &Arc<Gateway>, mut stream: UnixStream) -> io::Result<()
 async fn reload(gateway: &Arc<Gateway>) -> Outcome {
     let own = Arc::clone(gateway);
     let pending = spawn_blocking(move || own.reload()).await.map_err(anyhow::Error::from).flatten();
+    gauge!("fairpost_gateway_reload_failed").set(u8::from(pending.is_err()));
+    rehearse(gateway).await;
     let done = format!("reloaded, customer domains: {}", gateway.current().config.customers.len());
     let outcome = match &pending {
         Ok(keys) if keys.is_empty() => Ok(done),

@@ -121,3 +121,31 @@ async fn settings_that_need_a_restart_are_reported() {
     write(&provider, "firm.example.toml", "factor = 'sms'");
     assert!(gateway.reload().unwrap_err().to_string().ends_with("sms needs a restart"));
 }
+
+#[tokio::test]
+async fn the_digest_follows_settings_but_no_paths() {
+    let mut digests = Vec::new();
+    for text in ["days = 4", "# Four.\r\ndays=4\r\n", "days = 5", "days = 4\n[portal]\ncode = true"] {
+        let provider = Provider::new();
+        let gateway = open(&provider).await;
+        write(&provider, "firm.example.toml", text);
+        gateway.reload().unwrap();
+        digests.push(gateway.current().config.customers_digest());
+        assert!(!digests.contains(&gateway.config.customers_digest()));
+    }
+    assert_eq!(
+        digests.iter().map(|digest| *digest == digests[0]).collect::<Vec<_>>(),
+        [true, true, false, false]
+    );
+}
+
+#[tokio::test]
+async fn a_wrong_file_shows_without_a_restart() {
+    for name in ["gateway.key", "cluster.trust", "customers/firm.example.toml"] {
+        let provider = Provider::new();
+        let gateway = open(&provider).await;
+        gateway.rehearse_start().unwrap();
+        fs::write(provider.folder.path().join(name), "dayz = 4").unwrap();
+        assert!(format!("{:#}", gateway.rehearse_start().unwrap_err()).contains(name));
+    }
+}

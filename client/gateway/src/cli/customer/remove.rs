@@ -43,6 +43,10 @@ struct Report {
     /// Until when the erased identity is certified.
     certified_until: Option<String>,
     clusters: Vec<Retention>,
+    #[serde(skip)]
+    evidence_days: Option<u32>,
+    #[serde(skip)]
+    has_bucket: bool,
 }
 
 #[derive(Serialize)]
@@ -54,9 +58,8 @@ struct Retention {
 impl Remove {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let (config, address) = (self.config.read()?, address::read(&self.address)?);
-        let report = block_on(Box::pin(self.erase(config.clone(), &address)))?;
-        self.form
-            .print(&report, |report| text(report, config.evidence.keep_days.unwrap_or(config.keep_days)))?;
+        let report = block_on(Box::pin(self.erase(config, &address)))?;
+        self.form.print(&report, text)?;
         Ok(Exit::Done)
     }
 
@@ -99,12 +102,16 @@ impl Remove {
             data,
             orphaned_files: orphaned.len(),
             certified_until,
+            evidence_days: gateway.config.evidence_days(),
+            has_bucket: gateway.store.files().are_far(),
             clusters,
         })
     }
 }
 
-fn text(report: &Report, keep_days: u32) -> String {
+fn text(report: &Report) -> String {
+    let keep_days =
+        report.evidence_days.map_or("evidence.keep_days (not set yet)".to_owned(), |days| days.to_string());
     let (data, verb) = (&report.data, if report.erased { "Erased" } else { "Would erase" });
     let mut text = format!("{verb} for {}:\n", report.address);
     for (number, what) in [
@@ -136,6 +143,12 @@ fn text(report: &Report, keep_days: u32) -> String {
         "- The address, encrypted, in any mail that this user sent from a shared mailbox: that mailbox's records, \
          for up to {keep_days} days after the deadline, or its domain's own period.\n"
     ));
+    if report.has_bucket {
+        text.push_str(
+            "- If the bucket has versioning: the erased files, as old versions, until its lifecycle rule deletes \
+             them.\n",
+);
+    }
     for Retention { cluster, retention_days } in &report.clusters {
         text.push_str(&format!(
             "- The cluster {cluster:?} keeps the evidence of each decided mail for {retention_days} days: both \

@@ -25,6 +25,7 @@ mod preview;
 mod quota;
 mod rejection;
 mod sender_options;
+mod sms_tag;
 #[cfg(test)]
 mod tests;
 mod validation;
@@ -53,6 +54,7 @@ pub(crate) use quota::{check_quota, quota_left};
 pub use rejection::{SmtpStatus, SubmissionRejection};
 pub(crate) use sender_options::NEEDS_NUMBER;
 pub use sender_options::{MailOptionName, RequestedOptions};
+pub(crate) use sms_tag::SmsTag;
 use validation::ValidatedMail;
 
 /// A mail that a customer wants certified, for one recipient.
@@ -173,8 +175,12 @@ struct Plan {
 
 async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, SubmissionRejection> {
     let (requested, recipient) = (std::mem::take(&mut examined.requested), &examined.recipient);
-    let resolved =
-        requested.resolve(&gateway.config, gateway.clusters.max_days(), &examined.sender, recipient)?;
+    let resolved = requested
+        .resolve(&gateway.config, gateway.clusters.max_days(), &examined.sender, recipient)
+        .map_err(|refusal| match &examined.sms_tag {
+            Some(tag) => tag.explain(refusal),
+            None => refusal,
+        })?;
     let mut options = MailOptions {
         sender_name: examined.sender_name.clone().unwrap_or_default(),
         warnings: examined.warnings.clone(),
@@ -347,6 +353,7 @@ async fn seal(
         detail: String::new(),
         posted: None,
         is_archived: false,
+        undecidable: None,
         options: MailOptions { attachments, opening, ..plan.options },
     };
     Ok((mail, header, own_identity))

@@ -69,7 +69,7 @@ pub(super) const LAST_DAY: MailOptionName = MailOptionName { header: "Fairpost-L
 const REMINDERS: MailOptionName = MailOptionName { header: "Fairpost-Reminders", field: "reminders" };
 const PASSPHRASE: MailOptionName =
     MailOptionName { header: "Fairpost-Passphrase", field: "factor.passphrase" };
-const SMS: MailOptionName = MailOptionName { header: "Fairpost-SMS", field: "factor.sms" };
+pub(super) const SMS: MailOptionName = MailOptionName { header: "Fairpost-SMS", field: "factor.sms" };
 const OIDC: MailOptionName = MailOptionName { header: "Fairpost-OIDC", field: "factor.oidc" };
 pub(super) const WAIVE: MailOptionName = MailOptionName { header: "Fairpost-Waive", field: "waive" };
 pub(super) const CONFIRMER: MailOptionName =

@@ -132,3 +132,14 @@ fn display_names_cannot_imitate_addresses() {
         assert_eq!(name(imitation), None, "{imitation}");
     }
 }
+
+#[tokio::test]
+async fn a_refusal_quotes_the_subjects_tag() {
+    let provider = crate::testing::Provider::new();
+    let gateway = provider.gateway().await;
+    crate::testing::send(&gateway, "anna@example.org", "ben@example.net", "Price change (SMS + MMS)").await;
+    let mail = "From: anna@example.org\r\nSubject: Notice (SMS +44 77) of May\r\n\r\nText\r\n";
+    let refusal =
+        crate::testing::submit(&gateway, "anna@example.org", "ben@example.net", mail).await.unwrap_err();
+    assert!(refusal.to_string().contains("the subject has \"(SMS +44 77)\""), "{refusal}");
+}

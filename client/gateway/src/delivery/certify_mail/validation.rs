@@ -6,10 +6,10 @@ use fairpost::draft::{self, Draft as AnyDraft};
 use fairpost::{Address, address};
 use mail_parser::Message;
 use sha2::{Digest as _, Sha256};
-use unicode_normalization::UnicodeNormalization as _;
 
 use super::mail_header::{self, MailHeader, one_line};
 use super::sender_options::{RequestedOptions, display_name};
+use super::sms_tag::SmsTag;
 use super::{SubmissionRejection, SubmittedMail};
 use crate::common::i18n::Catalog;
 use crate::config::{Config, MAX_BYTES};
@@ -30,6 +30,7 @@ pub(super) struct ValidatedMail {
     pub(super) size: u64,
     pub(super) language: String,
     pub(super) requested: RequestedOptions,
+    pub(super) sms_tag: Option<SmsTag>,
     /// The display name; `None` if it imitates an address.
     pub(super) sender_name: Option<String>,
     pub(super) reply_to: Option<Address>,
@@ -74,10 +75,13 @@ pub(super) fn examine(
     }
     check_from(&header, &parsed, &sender)?;
     let mut requested = requested.with_header(&header)?;
-    if let Some(number) = number_in_subject(&fairpost_mime::mime::subject(&bytes)) {
+    let sms_tag = SmsTag::find(&fairpost_mime::mime::subject(&bytes));
+    if let Some(tag) = &sms_tag {
         // A number is one person's. Without it the mail is refused, with advice.
-        let number = if is_only_addressee(&parsed, &recipient) { number } else { String::new() };
-        requested.add_number(number, config.setting(&sender, |profile| profile.factor.as_deref()))?;
+        let number = if is_only_addressee(&parsed, &recipient) { tag.number.clone() } else { String::new() };
+        requested
+            .add_number(number, config.setting(&sender, |profile| profile.factor.as_deref()))
+            .map_err(|refusal| tag.explain(refusal))?;
     }
     let has_subject = parsed.subject().is_some_and(|subject| !mail_header::is_empty(subject));
     if !has_subject && header.is_blank(&mut mail)? {
@@ -116,6 +120,7 @@ pub(super) fn examine(
     Ok(ValidatedMail {
         language: language.unwrap_or_else(|| said.unwrap_or(texts.get(&config.language)).code().to_owned()),
         requested,
+        sms_tag,
         sender_name: display_name(name, &sender),
         reply_to,
         warnings,
@@ -127,20 +132,6 @@ pub(super) fn examine(
         size,
         message_id,
         fingerprint,
-    })
-}
-
-/// The number in a tag such as `[SMS +44 7700 900123]`, for senders who can add no header field. A mistyped number is
-/// returned too, to be refused, whereas `[SMS campaign 2027]` is only text.
-fn number_in_subject(subject: &str) -> Option<String> {
-    let subject = subject.nfkc().collect::<String>().to_ascii_lowercase();
-    subject.split('[').skip(1).chain(subject.split('(').skip(1)).find_map(|tag| {
-        let rest = tag.trim_start_matches("certified").trim_start().strip_prefix("sms")?;
-        let number =
-            rest.trim_start_matches([' ', ':', '=', ']']).trim_start_matches("tel:").split(']').next()?;
-        let is_number = number.starts_with(|char: char| char == '(' || char.is_numeric())
-            && number.chars().filter(|char| char.is_numeric()).count() >= 6;
-        (is_number || number.starts_with('+')).then(|| number.trim_end_matches([' ', ')']).to_owned())
     })
 }
 
@@ -196,27 +187,4 @@ fn fingerprint(names: [&str; 3], draft: &mut Draft) -> io::Result<String> {
     }
     draft.rewind()?;
     Ok(hex::encode(hash.finalize()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::number_in_subject;
-
-    #[test]
-    fn tags_are_found_as_people_type_them() {
-        for tag in [
-            "(SMS +44 77)",
-            "[SMS] +44 77",
-            "[certified SMS +44 77]",
-            "［SMS：+44 77］",
-            "[SMS news] [sms+44 77]",
-        ] {
-            assert_eq!(number_in_subject(&format!("Notice {tag}")).as_deref(), Some("+44 77"), "{tag}");
-        }
-        for text in
-            ["[SMS-2026-00417]", "[SMSF 2025/2026]", "[SMS campaign 2026-12-31]", "Your SMS +44 7700 900123"]
-        {
-            assert_eq!(number_in_subject(text), None);
-        }
-    }
 }

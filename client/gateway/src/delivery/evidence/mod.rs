@@ -27,6 +27,7 @@ use fairpost::{Identity, PostingProof, Proof, SealedMail};
 use fairpost_mime::mime::FileList;
 
 use crate::delivery::gateway::Gateway;
+use crate::model::retention::Setting;
 use crate::model::{Mail, MailForPickup, Stage};
 use crate::services::clusters::Cluster;
 use crate::storage::files::SpooledBuffer;
@@ -161,7 +162,7 @@ pub(crate) async fn certificate_without_content(
 pub(crate) async fn store_certificates(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
     certificate(gateway, mail).await?;
     // Now rather than in `keep_days`, so that its time stamp is of the time.
-    if gateway.config.evidence.keep_days.is_some() {
+    if gateway.config.in_force(Setting::EvidenceDays) > 0 {
         certificate_without_content(gateway, mail).await?;
     }
     Ok(())

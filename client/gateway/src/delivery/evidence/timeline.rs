@@ -28,7 +28,10 @@ pub(super) fn event(entry: &TimelineEntry) -> Option<Event> {
         TimelineEventKind::CodeFailed => EventKind::CodeFailed,
         TimelineEventKind::SmsFailed => EventKind::SmsFailed,
         TimelineEventKind::LoginFailed => EventKind::LoginFailed,
-        TimelineEventKind::Outage => return Outage::of_entry(entry).map(outage),
+        TimelineEventKind::Outage => EventKind::Outage,
+        TimelineEventKind::OutageCorrected => EventKind::OutageCorrected,
+        TimelineEventKind::RecordsLost => EventKind::RecordsLost,
+        TimelineEventKind::Undecidable => EventKind::Undecidable,
         TimelineEventKind::InvitationLate => EventKind::InvitationLate,
         TimelineEventKind::InvitationUnsent => EventKind::InvitationUnsent,
         TimelineEventKind::PageFailed => EventKind::PageFailed,
@@ -42,10 +45,9 @@ pub(super) fn event(entry: &TimelineEntry) -> Option<Event> {
         TimelineEventKind::ConfirmerFailed => EventKind::ConfirmerFailed,
         TimelineEventKind::AnswerFailed => EventKind::AnswerFailed,
     };
+    if let Some(Outage { began, ended, reason }) = Outage::of_entry(entry) {
+        let event = Event::new(began, kind).until(ended);
+        return Some(if reason.is_empty() { event } else { event.with_detail(reason) });
+    }
     Some(entry.public_detail().into_iter().fold(Event::new(entry.at, kind), Event::with_detail))
-}
-
-fn outage(Outage { began, ended, reason }: Outage) -> Event {
-    let event = Event::new(began, EventKind::Outage).until(ended);
-    if reason.is_empty() { event } else { event.with_detail(reason) }
 }

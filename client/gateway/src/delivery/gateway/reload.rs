@@ -6,11 +6,15 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use anyhow::Context as _;
 use axum::Router;
 use axum::extract::Request;
 use tower::{ServiceExt as _, service_fn};
 
-use super::{Gateway, check_days, portal_providers};
+use super::{
+    Catalog, ClusterPool, Confirmer, Gateway, OpenIdProvider, Relay, SmsService, StorageCipher, check_days,
+    portal_providers,
+};
 use crate::config::Config;
 use crate::delivery::brand::Brands;
 
@@ -35,6 +39,24 @@ impl Gateway {
         };
         *self.successor.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(next));
         Ok(pending)
+    }
+
+    /// Reads the files that a start needs, which blocks. It leaves out the seal, since a wrong PIN can lock an HSM.
+    pub(crate) fn rehearse_start(&self) -> anyhow::Result<()> {
+        let config = Config::read(self.config.path())?;
+        StorageCipher::open(&config.keys, &config.recovery).context("keys")?;
+        Catalog::open(config.texts.as_deref(), &config.language).context("texts")?;
+        Brands::open(&config)?;
+        Relay::open(&config.relay).context("[relay]")?;
+        config.sms.as_ref().map(SmsService::open).transpose().context("[sms]")?;
+        config.oidc.values().try_for_each(|oidc| OpenIdProvider::open(oidc).map(drop)).context("[oidc]")?;
+        config
+            .confirmers
+            .values()
+            .try_for_each(|other| Confirmer::open(other).map(drop))
+            .context("[confirmers]")?;
+        portal_providers(&config)?;
+        check_days(&config, &ClusterPool::open(&config.clusters, &config.data).context("clusters")?)
     }
 
     /// Serves each request with the routes that `build` makes for the current gateway, also on an open connection.

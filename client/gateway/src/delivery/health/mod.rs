@@ -4,6 +4,7 @@
 //!
 //! - A gateway is healthy while it can use its own database, files and keys. The relay and the clusters don't count:
 //!   another gateway would fare no better.
+//! - Nor does the CA for customers count, since recipients can answer without it.
 //! - A gateway that keeps crashing soon after its start hides no outage.
 //! - A probe that hangs counts as failed, and no second one is started beside it.
 
@@ -15,6 +16,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use ::metrics::gauge;
 use anyhow::{Context as _, ensure};
 use fairpost::Span;
 use fairpost::spool::Spool;
@@ -24,14 +26,15 @@ use tokio::time::{sleep, timeout};
 
 use crate::common::metrics;
 use crate::delivery::gateway::Gateway;
+use crate::delivery::retention;
 use crate::model::RESTART;
 use crate::services::clusters::Cluster;
 use crate::services::user_certificate_ca::{self, CertifiedUserGroup};
-use crate::storage::store::outages::Service;
+use crate::storage::store::heartbeats::Service;
 use crate::storage::store::probe::WrongFiles;
 
 const PAUSE: Duration = Duration::from_secs(5);
-/// The pause for what is paid by the request or logs each one: a bucket, the relay, a cluster.
+/// The pause for what is paid by the request or logs each one: a bucket, a cluster.
 const REMOTE_PAUSE: Duration = Duration::from_secs(30);
 pub(crate) const PATIENCE: Duration = Duration::from_secs(20);
 /// A gateway that has run for less may be in a crash loop.
@@ -63,15 +66,37 @@ pub(crate) async fn watch(gateway: &Arc<Gateway>) -> Infallible {
             if let Err(error) = Box::pin(condition.record_failed_visits(&gateway.store)).await {
                 tracing::warn!(%error, "cannot record recipients' failed requests yet");
             }
+            // Another gateway may have changed it. The probe reports a database that fails.
+            drop(retention::load(gateway.store.database(), &gateway.config).await);
         }
     };
-    let others = async {
+    let relay = async {
+        let mut due = started;
         loop {
-            Box::pin(probe_others(gateway)).await;
+            Box::pin(probe_relay(gateway, &mut due)).await;
+            sleep(PAUSE).await;
+        }
+    };
+    let clusters = async {
+        loop {
+            Box::pin(probe_clusters(gateway)).await;
             sleep(REMOTE_PAUSE).await;
         }
     };
-    tokio::select! { never = own => never, never = visits => never, never = others => never }
+    // By itself, so that an HSM that hangs holds up no heartbeat.
+    let customer_ca = async {
+        loop {
+            probe_customer_ca(&gateway.current()).await;
+            sleep(PAUSE).await;
+        }
+    };
+    tokio::select! {
+        never = own => never,
+        never = visits => never,
+        never = relay => never,
+        never = clusters => never,
+        never = customer_ca => never,
+    }
 }
 
 /// `is_new` if this process has only just started.
@@ -87,8 +112,13 @@ pub(crate) async fn probe(gateway: &Gateway, is_new: bool) {
         (false, Ok(())) => {}
     }
     // With the wrong files or keys it would report mails as lost. Without another gateway, they must still end.
-    let heartbeat = if is_failed { store.last_heartbeat().await.ok().flatten() } else { None };
-    condition.yields_tasks.store(heartbeat.is_some_and(|at| fairpost::now() < at.plus(FRESH)), Relaxed);
+    let yields = is_failed && matches!(has_heartbeat(gateway, FRESH).await, Ok(true));
+    condition.yields_tasks.store(yields, Relaxed);
+}
+
+async fn has_heartbeat(gateway: &Gateway, within: Span) -> anyhow::Result<bool> {
+    let now = gateway.store.database().now().await?;
+    Ok(gateway.store.last_heartbeat().await?.is_some_and(|at| now <= at.plus(within)))
 }
 
 /// Renews the heartbeat if the gateway is healthy and has the recipients' pages.
@@ -96,21 +126,31 @@ async fn probe_signing(gateway: &Gateway, is_new: bool) -> anyhow::Result<()> {
     let config = &gateway.config;
     spawn_blocking(|| Spool::of(&[0_u8; 4096][..])).await?.context("TMPDIR can't be written")?;
     probe_ca(gateway, CertifiedUserGroup::Recipients).await?;
-    if config.submission.is_some()
-        || config.connector.is_some()
-        || config.api.is_some()
-        || config.portal.is_some()
-    {
-        probe_ca(gateway, CertifiedUserGroup::Customers).await?;
-    }
+    let shared = metrics::seconds(gateway.store.database().now().await?);
+    gauge!("fairpost_gateway_clock_offset_seconds").set(metrics::seconds(fairpost::now()) - shared);
     // A new process ends an outage at once, so that it stands on no later mail, but does not prevent one.
-    let (store, now) = (&gateway.store, fairpost::now());
     if (config.pickup.is_some() || config.pickup_url().is_none())
-        && (!is_new || store.last_heartbeat().await?.is_none_or(|at| at.plus(RESTART) < now))
+        && !(is_new && has_heartbeat(gateway, RESTART).await?)
     {
-        store.service_works(Service::Gateway, now).await?;
+        gateway.store.service_works(Service::Gateway, None).await?;
     }
     Ok(())
+}
+
+async fn probe_customer_ca(gateway: &Gateway) {
+    let config = &gateway.config;
+    if config.submission.is_some() || config.api.is_some() || config.portal.is_some() {
+        let failing = gauge!("fairpost_gateway_customer_ca_failing");
+        let mut probing = Box::pin(probe_ca(gateway, CertifiedUserGroup::Customers));
+        let probed = match timeout(PATIENCE, &mut probing).await {
+            Ok(probed) => probed,
+            Err(_) => {
+                failing.set(1);
+                probing.await
+            }
+        };
+        failing.set(u8::from(probed.inspect_err(|error| tracing::error!("{error:#}")).is_err()));
+    }
 }
 
 async fn probe_ca(gateway: &Gateway, group: CertifiedUserGroup) -> anyhow::Result<()> {
@@ -125,17 +165,25 @@ async fn probe_ca(gateway: &Gateway, group: CertifiedUserGroup) -> anyhow::Resul
     spawn_blocking(probe).await?.with_context(|| format!("the CA in `{}` can't be used", group.key()))
 }
 
-pub(crate) async fn probe_others(gateway: &Gateway) {
-    let relay = async {
-        let checked = gateway.relay.check(PATIENCE).await;
-        report(gateway, Service::Relay, checked.map_err(Into::into)).await;
-    };
-    let clusters: Vec<_> = gateway.clusters.iter().map(|cluster| probe_cluster(gateway, cluster)).collect();
-    tokio::join!(relay, join_all(clusters));
+async fn probe_relay(gateway: &Gateway, due: &mut Instant) {
+    gateway.inbound_relay.close_spare(Instant::now()).await;
+    gateway.relay.close_spare(Instant::now()).await;
+    if let Some(probed) = gateway.relay.probe(due, PATIENCE).await {
+        report(gateway, Service::Relay, probed.map_err(Into::into)).await;
+    }
+}
+
+async fn probe_clusters(gateway: &Gateway) {
+    let probes: Vec<_> = gateway.clusters.iter().map(|cluster| probe_cluster(gateway, cluster)).collect();
+    join_all(probes).await;
 }
 
 async fn probe_cluster(gateway: &Gateway, cluster: &Cluster) {
     if has_quorum(cluster).await.is_ok() {
+        // A cluster that was recovered responds, but has lost the oldest open mail before any other.
+        if let Err(error) = gateway.store.poll_oldest(&cluster.name, 1).await {
+            tracing::warn!(%error, "cannot schedule a poll of the oldest open mail");
+        }
         return report(gateway, Service::Cluster(&cluster.name), Ok(())).await;
     }
     // Its members may have changed.
@@ -154,10 +202,10 @@ async fn report(gateway: &Gateway, service: Service<'_>, probed: anyhow::Result<
         if let Service::Cluster(name) = service { format!("cluster {name}") } else { "relay".to_owned() };
     let is_up = probed.is_ok();
     let written = match probed {
-        Ok(()) => gateway.store.service_works(service, fairpost::now()).await,
+        Ok(()) => gateway.store.service_works(service, None).await,
         Err(error) => {
             tracing::warn!("the {name} is unavailable: {error:#}");
-            gateway.store.service_fails(service, fairpost::now()).await
+            gateway.store.service_fails(service, None).await
         }
     };
     if let Err(error) = written {

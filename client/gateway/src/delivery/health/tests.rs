@@ -71,7 +71,8 @@ async fn relay_and_cluster_fail_without_harming_health() {
     let provider = Provider::new();
     let (relay, _heard) = crate::testing::smtp::serve(|_| None).await;
     let (gateway, mail) = with_mail(&provider, &format!("relay.address = '{relay}'")).await;
-    Box::pin(probe_others(&gateway)).await;
+    Box::pin(probe_relay(&gateway, &mut Instant::now())).await;
+    Box::pin(probe_clusters(&gateway)).await;
     assert!(is_healthy(&gateway).await);
     for service in [Service::Relay, Service::Cluster("one")] {
         gateway.store.service_works(service, fairpost::now().plus(Span::from_seconds(600))).await.unwrap();
@@ -117,13 +118,17 @@ async fn a_crash_loop_is_one_outage() {
 }
 
 #[tokio::test]
-async fn an_unusable_customer_ca_stops_the_heartbeat() {
+async fn an_unusable_customer_ca_is_no_outage() {
     let provider = Provider::new();
     let (gateway, _) = with_mail(&provider, "api.listen = '127.0.0.1:0'").await;
     let beat = gateway.store.last_heartbeat().await.unwrap().unwrap();
     fs::remove_file(provider.folder.path().join("ca/ca.key")).unwrap();
-    assert!(!is_healthy(&gateway).await);
-    assert_eq!(gateway.store.last_heartbeat().await.unwrap(), Some(beat));
+    let recorder = metrics::recorder().unwrap();
+    probe_customer_ca(&gateway).await;
+    assert!(
+        is_healthy(&gateway).await && recorder.render().contains("\nfairpost_gateway_customer_ca_failing 1")
+    );
+    assert!(gateway.store.last_heartbeat().await.unwrap() > Some(beat));
 }
 
 #[tokio::test]
@@ -158,4 +163,20 @@ async fn a_gateway_that_reads_nothing_is_unhealthy() {
         std::os::unix::fs::symlink(&path, &path).unwrap();
         assert_eq!(is_healthy(&gateway).await, expected);
     }
+}
+
+#[tokio::test]
+async fn the_probe_rewrites_no_file_for_ever() {
+    let provider = Provider::new();
+    let gateway = provider.gateway().await;
+    assert!(is_healthy(&gateway).await);
+    let [marker, old] =
+        ["store", "store-probe-0"].map(|name| format!("{}/sealed/{name}", gateway.config.files()));
+    fs::write(&marker, "first").and(fs::write(&old, "")).unwrap();
+    sqlx::Executor::execute(&*gateway.store.database().pool(), "UPDATE file_store SET probed = 0")
+        .await
+        .unwrap();
+    assert!(is_healthy(&gateway).await && !fs::exists(old).unwrap());
+    assert_eq!(fs::read(marker).unwrap(), b"first");
+    assert!(gateway.store.orphans().await.unwrap().is_empty());
 }

@@ -87,7 +87,14 @@ async fn follow_inbound(gateway: &Gateway, delivery: &MailForPickup) -> anyhow::
     let Some(identity) = identity else {
         return Ok(if now < delivery.expires.plus(grace) { later } else { TaskOutcome::Done });
     };
-    let Some(outcome) = Box::pin(cluster.client.status(&identity, &header)).await? else { return Ok(later) };
+    let outcome = match Box::pin(cluster.client.status(&identity, &header)).await {
+        Err(error) if cluster.has_given_up(&error, &header).await => {
+            store.mark_undecidable(&delivery.exchange).await?;
+            return Ok(TaskOutcome::Again(PollSchedule::UNDECIDABLE.after(now, since)));
+        }
+        outcome => outcome?,
+    };
+    let Some(outcome) = outcome else { return Ok(later) };
     store.keep_verdict(&delivery.link, outcome.verdict.code(), &outcome.token.to_bytes()).await?;
     if outcome.verdict == Verdict::Released {
         let (_, report) =
@@ -103,7 +110,7 @@ pub(super) async fn unfinished(gateway: &Gateway, exchange: &str) -> anyhow::Res
     if let Some(delivery) = gateway.store.delivery_by_exchange(exchange).await?
         && delivery.verdict.is_none()
         && fairpost::now() < delivery.expires
-        && mail.as_ref().is_none_or(|mail| !mail.stage.is_end())
+        && mail.as_ref().is_none_or(|mail| mail.is_open())
     {
         send(gateway, &delivery, mail.as_ref(), "answer-unfinished", &[("label-until", delivery.expires)])
             .await?;

@@ -8,9 +8,10 @@ use anyhow::ensure;
 use fairpost::{Span, Timestamp};
 use tokio::time::sleep;
 
-use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
+use crate::delivery::{evidence, retention};
 use crate::model::Mail;
+use crate::model::retention::Setting;
 
 const PAUSE: Duration = Duration::from_secs(3600);
 
@@ -18,12 +19,7 @@ const PAUSE: Duration = Duration::from_secs(3600);
 pub async fn work(gateway: &Arc<Gateway>) -> Infallible {
     loop {
         let gateway = &gateway.current();
-        let removing = async {
-            // With the wrong files, rows would go and their files stay.
-            gateway.store.identify_files().await?;
-            remove_old(gateway, fairpost::now()).await
-        };
-        match Box::pin(removing).await {
+        match Box::pin(remove_due(gateway)).await {
             Ok(0) => {}
             Ok(number) => tracing::info!("archived or removed {number} mails that are past retention"),
             Err(error) => tracing::warn!("old mails can't be removed now: {error:#}"),
@@ -44,26 +40,44 @@ pub async fn work(gateway: &Arc<Gateway>) -> Infallible {
     }
 }
 
+pub(super) async fn remove_due(gateway: &Gateway) -> anyhow::Result<usize> {
+    // With the wrong files, rows would go and their files stay.
+    gateway.store.identify_files().await?;
+    remove_old(gateway, gateway.store.database().earliest_now().await?).await
+}
+
 pub(crate) async fn remove_old(gateway: &Gateway, now: Timestamp) -> anyhow::Result<usize> {
     let (store, config) = (&gateway.store, &gateway.config);
     let days_ago = |days: u32| {
         let span = Span::from_seconds(u64::from(days) * 86_400);
         Timestamp::from_millis(now.millis().saturating_sub(span.millis())).unwrap_or(Timestamp::EPOCH)
     };
+    Box::pin(retention::reconcile(store.database(), config, now)).await?;
+    let content_end = days_ago(config.in_force(Setting::ContentDays));
     store.remove_old_requests(now).await?;
     store.release_held_mails(now).await?;
     store.remove_old_logins(now).await?;
     store.remove_old_portal_data(now).await?;
     store.discard_abandoned_submissions(now).await?;
     store.remove_old_confirmations(now).await?;
+    let keeping: Vec<&str> = config
+        .domains
+        .iter()
+        .filter(|(_, profile)| profile.keep_content)
+        .map(|(name, _)| name.as_str())
+        .collect();
+    store.prolong_openings(config.evidence.opening_days, &keeping).await?;
     store
-        .remove_old_openings(now, config.evidence.opening_days, |mail| config.keeps_content(&mail.sender))
+        .remove_undecidable_openings(content_end, |mail| {
+            config.opening_kept_until(mail).is_some_and(|until| until < now)
+        })
         .await?;
-    let mut count = store.remove_old(days_ago(config.evidence.keep_days.unwrap_or(config.keep_days))).await?;
-    count += store.remove_old_inbound(days_ago(config.keep_days)).await?;
+    store.remove_old_openings(now, config.evidence.opening_days).await?;
+    let mut count = store.remove_old(config.evidence_days().map_or(Timestamp::EPOCH, days_ago)).await?;
+    count += store.remove_old_inbound(content_end).await?;
     let mut skipped = 0;
     loop {
-        let mails = store.mails_to_archive(days_ago(config.keep_days), skipped).await?;
+        let mails = store.mails_to_archive(content_end, skipped).await?;
         if mails.is_empty() {
             return Ok(count);
         }
@@ -75,7 +89,7 @@ pub(crate) async fn remove_old(gateway: &Gateway, now: Timestamp) -> anyhow::Res
                 );
                 skipped += 1;
             } else {
-                store.archive(mail, config.evidence.keep_references).await?;
+                store.archive(mail, config.in_force(Setting::References) > 0).await?;
                 count += 1;
             }
         }

@@ -45,7 +45,7 @@ pub(super) async fn deliver(
     mut attempt: Attempt,
 ) -> anyhow::Result<TaskOutcome> {
     let (store, is_first, is_unsent) = (&gateway.store, attempt.number == 0, mail.stage == Stage::Sealed);
-    if mail.stage.is_end() || !is_unsent && (is_first || !mail.detail.is_empty()) {
+    if mail.stage.is_end() || !is_unsent && (is_first || !mail.is_open() || !mail.detail.is_empty()) {
         return Ok(TaskOutcome::Done);
     }
     if mail.expires <= fairpost::now() {
@@ -115,7 +115,7 @@ pub(super) async fn deliver(
 /// Sends the invitation again on request: as a link if possible, since a filter may have dropped the first one.
 pub(super) async fn resend(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
     let now = fairpost::now();
-    if mail.stage == Stage::Sent && mail.detail.is_empty() && now < mail.expires {
+    if mail.stage == Stage::Sent && mail.is_open() && mail.detail.is_empty() && now < mail.expires {
         let message = compose(gateway, &mail, true).await?;
         let (id, is_link_only) =
             (format!("again{}.{}", now.millis(), message.id), message.attachments.is_empty());

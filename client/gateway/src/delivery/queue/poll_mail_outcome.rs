@@ -24,17 +24,29 @@ pub(super) async fn poll(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOu
         return Ok(TaskOutcome::Done);
     }
     let question = MailOutcomeQuery::open(gateway, &mail).await?;
+    let polled = Box::pin(ask(gateway, &mail, &question)).await;
+    if let Some(error) = polled.as_ref().err().and_then(|error| error.downcast_ref())
+        && question.cluster.has_given_up(error, &question.header).await
+    {
+        gateway.store.mark_undecidable(&mail.exchange).await?;
+        let now = fairpost::now();
+        return Ok(TaskOutcome::Again(PollSchedule::UNDECIDABLE.after(now, mail.undecidable.unwrap_or(now))));
+    }
+    polled
+}
+
+async fn ask(gateway: &Gateway, mail: &Mail, question: &MailOutcomeQuery<'_>) -> anyhow::Result<TaskOutcome> {
     let delivery = gateway.store.delivery_by_exchange(&mail.exchange).await?;
     // The recipient has heard it on his page.
     if delivery.as_ref().is_some_and(|delivery| delivery.verdict.is_some()) {
-        return question.settle(gateway, &mail).await;
+        return question.settle(gateway, mail).await;
     }
-    let MailOutcomeQuery { cluster, identity, header } = &question;
+    let MailOutcomeQuery { cluster, identity, header } = question;
     let began = Instant::now();
     let outcome = Box::pin(cluster.client.status(identity, header)).await?;
     metrics::cluster_answered(began.elapsed());
     match outcome {
-        Some(_) => question.settle(gateway, &mail).await,
+        Some(_) => question.settle(gateway, mail).await,
         None => {
             // In a bucket, each look would download the mail.
             let files = gateway.store.files();

@@ -7,7 +7,7 @@ use crate::model::{Mail, TaskOutcome};
 
 pub(super) async fn post(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
     // A mail that has ended had its last try just before its certificate was written.
-    if mail.posted.is_none() && !mail.stage.is_end() {
+    if mail.posted.is_none() && mail.is_open() {
         let MailOutcomeQuery { cluster, identity, header } = MailOutcomeQuery::open(gateway, &mail).await?;
         evidence::take_posting(gateway, &mail, cluster, &identity, &header).await?;
     }

@@ -20,7 +20,7 @@ pub(super) async fn remind(gateway: &Gateway, mail: Mail, number: usize) -> anyh
     let timeline = store.timeline(&mail.exchange).await?;
     let is_sent =
         timeline.iter().any(|entry| entry.step == TimelineEventKind::Reminded && entry.detail == detail);
-    if mail.stage.is_end() || !mail.detail.is_empty() || mail.expires <= now || is_overtaken || is_sent {
+    if !mail.is_open() || !mail.detail.is_empty() || mail.expires <= now || is_overtaken || is_sent {
         return Ok(TaskOutcome::Done);
     }
     if mail.stage == Stage::Sealed {
@@ -28,8 +28,12 @@ pub(super) async fn remind(gateway: &Gateway, mail: Mail, number: usize) -> anyh
     }
     // The recipient may have answered elsewhere since the last poll, and only the cluster knows.
     let MailOutcomeQuery { cluster, identity, header } = MailOutcomeQuery::open(gateway, &mail).await?;
-    let verdict = cluster.ask_guarded(Box::pin(cluster.client.status(&identity, &header))).await??;
-    if verdict.is_some() {
+    let verdict = cluster.ask_guarded(Box::pin(cluster.client.status(&identity, &header))).await?;
+    let is_moot = match verdict {
+        Err(error) if cluster.has_given_up(&error, &header).await => true,
+        verdict => verdict?.is_some(),
+    };
+    if is_moot {
         store.hurry_exchange(&mail.exchange).await?;
         return Ok(TaskOutcome::Done);
     }

@@ -19,7 +19,7 @@ pub(crate) enum Reminder {
 }
 
 pub(crate) async fn remind(store: &Store, mail: &Mail, now: Timestamp) -> Result<Reminder> {
-    if mail.stage.is_end() || mail.expires <= now {
+    if !mail.is_open() || mail.expires <= now {
         return Ok(Reminder::Ended);
     }
     let mut sent = store.timeline(&mail.exchange).await?;

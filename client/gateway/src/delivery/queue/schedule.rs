@@ -18,6 +18,14 @@ impl PollSchedule {
     /// For a mail whose recipient has a pickup page here and has signed nothing yet. An answer on that page is noticed
     /// at once, and hardly anybody answers in another way.
     pub(super) const HERE: Self = Self { part: 1, shortest: 60_000, longest: 6 * 3_600_000 };
+    /// For a mail whose proof only a restored backup of the cluster can bring back.
+    pub(super) const UNDECIDABLE: Self = Self { part: 1, shortest: 60_000, longest: 24 * 3_600_000 };
+
+    pub(super) fn after(self, now: Timestamp, since: Timestamp) -> Timestamp {
+        now.plus(Span::from_millis(
+            (now.distance(since).millis() / self.part).clamp(self.shortest, self.longest),
+        ))
+    }
 }
 
 /// When to poll next for a mail that is undecided at `now`. Nobody can accept it from `expires` on, and the cluster can
@@ -32,8 +40,7 @@ pub(super) fn next(
     let end = expires.plus(grace);
     // From the end on each moment may bring the verdict: the cluster's clock may be another, or its servers be busy.
     let (pace, since) = if now < end { (pace, created) } else { (PollSchedule::ELSEWHERE, end) };
-    let pause = (now.distance(since).millis() / pace.part).clamp(pace.shortest, pace.longest);
-    let next = now.plus(Span::from_millis(pause));
+    let next = pace.after(now, since);
     [expires, end].into_iter().find(|edge| now < *edge && *edge < next).unwrap_or(next)
 }
 

@@ -58,7 +58,7 @@ pub(super) fn author(header: &MailHeader) -> Option<Address> {
 
 /// Whether a number in the subject would cure this refusal.
 pub(super) fn lacks_number(refusal: &SubmissionRejection) -> bool {
-    matches!(refusal, SubmissionRejection::Option { problem, .. } if problem == NEEDS_NUMBER)
+    matches!(refusal, SubmissionRejection::Option { problem, .. } if problem.starts_with(NEEDS_NUMBER))
 }
 
 /// The mailbox behind a BATV tag or a subaddress. Postfix lets only that mailbox's login use one.

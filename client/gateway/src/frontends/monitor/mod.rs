@@ -116,6 +116,7 @@ async fn count(gateway: &Gateway) -> store::Result<()> {
     gauge!("fairpost_gateway_tasks_overdue").set(backlog.overdue as f64);
     let stuck = database.stuck_tasks(fairpost::now()).await?.len();
     gauge!("fairpost_gateway_tasks_stuck").set(stuck as f64);
+    gauge!("fairpost_gateway_mails_undecidable").set(database.count_undecidable().await? as f64);
     if let Some(seal) = &gateway.seal {
         gauge!("fairpost_gateway_seal_not_after_timestamp_seconds").set(seconds(seal.expires()));
     }

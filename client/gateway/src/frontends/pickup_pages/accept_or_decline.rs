@@ -31,7 +31,7 @@ pub(super) async fn send_code(visit: MailPageContext) -> Response {
 }
 
 async fn send(visit: &MailPageContext) -> anyhow::Result<Response> {
-    if let MailState::Ended(_) = visit.standing() {
+    if let MailState::Ended(_) | MailState::Undecidable = visit.standing() {
         return Ok(parts::go(visit, ""));
     }
     let (gateway, link, texts) = (&visit.pickup.gateway, &visit.delivery.link, &visit.reader.texts);
@@ -106,7 +106,7 @@ async fn decide(
     request: RecipientRequest,
 ) -> anyhow::Result<Response> {
     let standing = visit.standing();
-    if let MailState::Ended(_) = standing {
+    if let MailState::Ended(_) | MailState::Undecidable = standing {
         return Ok(parts::go(visit, ""));
     }
     if let Some(response) = refuse_code(visit, &typed.code).await? {
@@ -153,6 +153,7 @@ async fn decide(
         AcceptOrDeclineResult::Gone => return Ok(storage_fault(visit)),
         AcceptOrDeclineResult::CertificateRejected => return dead_end("fault-certificate-rejected"),
         AcceptOrDeclineResult::ForeignKey => return dead_end("fault-foreign-key"),
+        AcceptOrDeclineResult::Undecidable => return dead_end("end-undecidable"),
         AcceptOrDeclineResult::Undecided => (StatusCode::ACCEPTED, "fault-undecided"),
         AcceptOrDeclineResult::Unreachable => (StatusCode::SERVICE_UNAVAILABLE, "fault-later"),
     };

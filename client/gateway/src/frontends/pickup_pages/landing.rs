@@ -54,6 +54,11 @@ async fn content(visit: &MailPageContext, problem: Option<FormError>) -> anyhow:
     let standing = visit.standing();
     let title = visit.say(match standing {
         MailState::Ended(verdict) => return Ok(ended(visit, verdict)),
+        MailState::Undecidable => {
+            let title = visit.say("end-undecidable-title");
+            let content = html! { h1 { (title) } p { (visit.say("end-undecidable")) } };
+            return Ok((title, content));
+        }
         MailState::Open => "look-title",
         MailState::Accepted => "look-accepted",
         MailState::Late => "look-late",

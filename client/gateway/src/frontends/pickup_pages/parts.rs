@@ -46,7 +46,7 @@ pub(super) fn summary(visit: &MailPageContext) -> Markup {
         @match standing {
             MailState::Accepted => p { (visit.say("look-read-again")) },
             MailState::Late => p { (visit.say("look-late-help")) },
-            MailState::Ended(_) => {},
+            MailState::Ended(_) | MailState::Undecidable => {},
             MailState::Open => {
                 h2 { (visit.say("look-meaning")) }
                 ul { @for id in ["look-you-read", "look-sender-proves", "look-otherwise"] { li { (visit.say(id)) } } }

@@ -37,6 +37,8 @@ pub(super) enum MailState {
     Late,
     /// It has this verdict, and will never be opened.
     Ended(Verdict),
+    /// It has no verdict, and its cluster can no longer reach one.
+    Undecidable,
 }
 
 impl MailPageContext {
@@ -112,6 +114,7 @@ impl MailPageContext {
             Some(Stage::Refused) => MailState::Ended(Verdict::Refused),
             Some(Stage::Expired) => MailState::Ended(Verdict::Expired),
             Some(Stage::Withdrawn | Stage::Undeliverable) => MailState::Ended(Verdict::Withdrawn),
+            _ if self.mail.as_ref().is_some_and(|mail| mail.undecidable.is_some()) => MailState::Undecidable,
             _ if self.now < delivery.expires => MailState::Open,
             // Whoever has accepted a mail had an identity before.
             _ if delivery.identity.is_some() || delivery.protocol == Protocol::Cmp2 => MailState::Late,

@@ -63,6 +63,8 @@ pub(super) enum AcceptOrDeclineResult {
     CertificateRejected,
     /// The mail is sealed for a key of the recipient that the gateway does not have.
     ForeignKey,
+    /// The cluster can no longer decide the mail.
+    Undecidable,
 }
 
 /// Why a mail that was accepted can't be shown.
@@ -118,7 +120,14 @@ async fn decide(
     if credentials.needs_confirmation && request != RecipientRequest::Ask && !is_confirmed {
         return Ok(AcceptOrDeclineResult::Undecided);
     }
-    let outcome = match pickup.outside.request(&delivery.cluster, request, &identity, &mail).await {
+    let answered = pickup.outside.request(&delivery.cluster, request, &identity, &mail).await;
+    if let Err(ClusterRequestError::Client(error)) = &answered
+        && pickup.gateway.clusters.get(&delivery.cluster)?.has_given_up(error, &mail).await
+    {
+        store.mark_undecidable(&delivery.exchange).await?;
+        return Ok(AcceptOrDeclineResult::Undecidable);
+    }
+    let outcome = match answered {
         Ok(Some(outcome)) => outcome,
         Ok(None) => return undecided(pickup, delivery, AcceptOrDeclineResult::Undecided).await,
         Err(ClusterRequestError::Client(client::Error::Rejected(rejection)))

@@ -81,7 +81,7 @@ impl Documents {
         let is_in_certificate = mail.stage == Stage::Accepted && !mail.is_archived && !self.is_separate;
         let gone = if is_in_certificate { "portal-opening-needless" } else { "portal-opening-deleted" };
         html! {
-            @if !has_ended { p.soft { (user.say("portal-evidence-later")) } }
+            @if mail.is_open() { p.soft { (user.say("portal-evidence-later")) } }
             @if mail.is_archived { p.soft { (user.say("portal-archived")) } }
             ul.rows {
                 @for kind in documents {
@@ -123,15 +123,14 @@ impl Documents {
     /// Until when the letter can be read, and until when the evidence is kept.
     pub(super) fn retention(&self, user: &User, mail: &Mail) -> [(&'static str, String); 2] {
         let config = &user.gateway().config;
-        let (content, days) = (config.content_kept_until(mail), config.evidence.keep_days.unwrap_or(0));
-        let evidence = content.max(mail.expires.plus(Span::from_seconds(u64::from(days) * 86_400)));
+        let content = config.content_kept_until(mail);
+        let evidence = config
+            .evidence_days()
+            .map(|days| content.max(mail.expires.plus(Span::from_seconds(u64::from(days) * 86_400))));
         // Nothing but its opening reveals a mail that was not accepted.
         let letter = if mail.stage == Stage::Accepted { content } else { self.opening_end(user, mail) };
-        [
-            ("portal-content-until", self.has_letter.then_some(letter)),
-            ("portal-evidence-until", Some(evidence)),
-        ]
-        .map(|(label, at)| (label, future_date(user, at).unwrap_or_default()))
+        [("portal-content-until", self.has_letter.then_some(letter)), ("portal-evidence-until", evidence)]
+            .map(|(label, at)| (label, future_date(user, at).unwrap_or_default()))
     }
 }
 

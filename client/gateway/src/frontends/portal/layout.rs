@@ -123,7 +123,9 @@ pub(super) fn status_name(visit: &Visit, stage: Stage) -> String {
 
 /// A mail's status, for pages and exports: its class in the style sheet, and its name.
 pub(super) fn status(visit: &Visit, mail: &Mail, needs_attention: bool) -> (&'static str, String) {
-    if needs_attention && !mail.stage.is_end() {
+    if mail.undecidable_since().is_some() {
+        ("problem", visit.say("outcome-undecidable"))
+    } else if needs_attention && !mail.stage.is_end() {
         ("problem", visit.say("portal-status-problem"))
     } else {
         (mail.stage.name(), status_name(visit, mail.stage))

@@ -77,7 +77,7 @@ impl Letter {
             recipients.len() as u64,
         );
         if let Err(rejection) = quota.await {
-            return Ok(Err(vec![explain(user, &letter.sender, &rejection)]));
+            return Ok(Err(vec![explain(user, &letter, &letter.sender, &rejection)]));
         }
         for recipient in recipients {
             // Their names are enough for the warnings.
@@ -86,7 +86,7 @@ impl Letter {
             let submission = letter.submission(user, draft, &recipient, files).await?;
             match Box::pin(certify_mail::preview(user.gateway(), submission, file_bytes)).await {
                 Ok(preview) => letter.recipients.push((recipient, preview)),
-                Err(rejection) => return Ok(Err(vec![explain(user, &recipient, &rejection)])),
+                Err(rejection) => return Ok(Err(vec![explain(user, &letter, &recipient, &rejection)])),
             }
         }
         Ok(Ok(letter))
@@ -227,7 +227,17 @@ fn requested(fields: &Fields) -> RequestedOptions {
     }
 }
 
-pub(super) fn explain(user: &User, recipient: &Address, rejection: &SubmissionRejection) -> Problem {
+pub(super) fn explain(
+    user: &User,
+    letter: &Letter,
+    recipient: &Address,
+    rejection: &SubmissionRejection,
+) -> Problem {
+    if matches!(rejection, SubmissionRejection::Option { name, .. } if name.field == "factor.sms")
+        && let Some(tag) = certify_mail::SmsTag::find(&letter.subject)
+    {
+        return ("subject".to_owned(), user.say_with("portal-bad-sms-tag", "tag", tag.text));
+    }
     let mut size = 0;
     let (field, id) = match rejection {
         SubmissionRejection::Option { name, .. } => match name.field {

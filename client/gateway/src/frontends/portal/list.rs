@@ -185,7 +185,7 @@ pub(super) fn table(user: &User, mails: &[Mail], marked: &[String]) -> Markup {
                         }
                         td {
                             (layout::badge(user, mail, marked.contains(&mail.id)))
-                            @if !mail.stage.is_end() && !remaining.is_empty() {
+                            @if mail.is_open() && !remaining.is_empty() {
                                 p.hint { (user.say_with("portal-ends", "remaining", remaining)) }
                             }
                         }

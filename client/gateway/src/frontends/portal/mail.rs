@@ -28,7 +28,7 @@ fn back_to(mail: &Mail, done: &str) -> Response {
 pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
     let (mail, store, path) = (visible(&user, &id).await?, user.store(), format!("/mails/{id}"));
     let needs_attention = !store.needing_attention(std::slice::from_ref(&mail)).await?.is_empty();
-    let is_open = !mail.stage.is_end();
+    let is_open = mail.is_open();
     let is_withdrawing = is_open && store.has_task(&Task::Withdraw { mail: mail.id.clone() }).await?;
     let (entries, title) = (store.timeline(&mail.exchange).await?, layout::title(&user, &mail));
     let documents = Box::pin(Documents::of(&user, &mail, &entries)).await?;
@@ -59,9 +59,12 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
             }
         }
         @if is_withdrawing { p.note role="status" { (user.say("portal-withdrawing")) } }
+        @if mail.undecidable_since().is_some() {
+            p.warning { (user.say_with("report-undecidable", "recipient", &mail.recipient)) }
+        }
         @if needs_attention {
             form.warning method="post" action={ (path) "/dismiss?seen=" (latest_problem(&mail, &entries)) } {
-                @let has_failed = !is_open && mail.stage != Stage::Accepted;
+                @let has_failed = mail.stage.is_end() && mail.stage != Stage::Accepted;
                 span { (user.say(if has_failed { "portal-attention-ended" } else { "portal-attention-open" })) }
                 button.second { (user.say("portal-dismiss")) }
             }

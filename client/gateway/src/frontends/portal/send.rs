@@ -105,7 +105,7 @@ async fn certify_all(user: &User, draft: &mut Draft) -> Result<Vec<Problem>, Fai
                     // Nothing of this mail was stored, so a later attempt can have its own date.
                     draft.progress.date = 0;
                 }
-                return Ok(vec![super::letter::explain(user, recipient, &rejection)]);
+                return Ok(vec![super::letter::explain(user, &letter, recipient, &rejection)]);
             }
         }
         user.store().save_draft_progress(draft).await?;

@@ -119,6 +119,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(())
     }
 
+    pub(super) async fn noop(&mut self) -> io::Result<()> {
+        self.write(b"NOOP\r\n").await?;
+        self.require(250).await
+    }
+
     pub(super) async fn quit(mut self) -> io::Result<()> {
         self.write(b"QUIT\r\n").await?;
         self.read().await.map(drop)

@@ -4,16 +4,19 @@
 //!
 //! - A mail that Postfix accepted is not submitted again by [`Relay::send`]. If the gateway dies, or the connection
 //!   breaks, at the moment of the reply, the mail is sent again with the same Message-ID.
+//! - There are never more than `relay.connections`: one is opened only with a permit, and only if none is idle.
 //! - No address or text can inject an SMTP command or a line (`connection`).
 
 mod connection;
 pub(crate) mod dns;
 #[cfg(test)]
 mod fuzzing;
+mod probe;
 mod return_path;
 mod server;
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use fairpost::Address;
@@ -32,9 +35,6 @@ use server::Server;
 
 /// The header field, with the gateway's domain, that marks a mail as sealed, so that it is not sealed again.
 pub(crate) const MARK: &str = "Fairpost-Gateway";
-
-/// How long an idle connection is kept for reuse. Postfix closes it after five minutes, and earlier under load.
-const KEPT: Duration = Duration::from_secs(30);
 
 /// Why Postfix did not accept a mail.
 #[derive(Debug, thiserror::Error)]
@@ -55,6 +55,8 @@ pub struct Relay {
     room: Semaphore,
     /// Connections for the next mails, and since when they have nothing to do.
     idle: Mutex<Vec<(Connection, Instant)>>,
+    /// Whether it has accepted a mail since the last probe.
+    has_accepted: AtomicBool,
 }
 
 impl Relay {
@@ -90,6 +92,7 @@ impl Relay {
             timeout: Duration::from_secs(settings.timeout_seconds),
             room: Semaphore::new(settings.connections.max(1)),
             idle: Mutex::default(),
+            has_accepted: AtomicBool::new(false),
         }
     }
 
@@ -152,14 +155,17 @@ impl Relay {
     /// A connection that is still good is kept. After a refusal it may be in the middle of a mail.
     fn conclude(&self, connection: Connection, ended: Result<(), SmtpFailure>) -> Result<(), Error> {
         ended.map_err(if self.is_inbound { SmtpFailure::for_inbound } else { Error::from })?;
-        self.idle.lock().unwrap_or_else(PoisonError::into_inner).push((connection, Instant::now()));
+        self.pool().push((connection, Instant::now()));
+        self.has_accepted.store(true, Ordering::Relaxed);
         Ok(())
     }
 
     fn idle(&self) -> Option<Connection> {
-        let mut idle = self.idle.lock().unwrap_or_else(PoisonError::into_inner);
-        idle.retain(|(_, since)| since.elapsed() < KEPT);
-        idle.pop().map(|(connection, _)| connection)
+        self.pool().pop().map(|(connection, _)| connection)
+    }
+
+    fn pool(&self) -> MutexGuard<'_, Vec<(Connection, Instant)>> {
+        self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

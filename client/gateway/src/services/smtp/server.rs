@@ -6,6 +6,8 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicU32;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail, ensure};
@@ -31,9 +33,12 @@ pub(super) struct Server {
     /// Host and port.
     address: String,
     tls: Option<Tls>,
-    login: Option<(String, Zeroizing<String>)>,
+    /// Only together with `tls`, as `of` ensures.
+    pub(super) login: Option<(String, Zeroizing<String>)>,
     /// The name in EHLO.
     pub(super) greeting: Option<String>,
+    /// How many logins it has refused since it last accepted one.
+    pub(super) refused_logins: AtomicU32,
 }
 
 struct Tls {
@@ -44,7 +49,13 @@ struct Tls {
 
 impl Server {
     pub(super) fn plain(address: SocketAddr) -> Self {
-        Self { address: address.to_string(), tls: None, login: None, greeting: None }
+        Self {
+            address: address.to_string(),
+            tls: None,
+            login: None,
+            greeting: None,
+            refused_logins: AtomicU32::new(0),
+        }
     }
 
     pub(super) fn of(settings: &Settings) -> anyhow::Result<Self> {
@@ -77,11 +88,11 @@ impl Server {
                 is_implicit: mode.map_or(port == 465, |mode| mode == RelayTls::Implicit),
             }),
         };
-        Ok(Self { address, tls, login, greeting: None })
+        Ok(Self { address, tls, login, greeting: None, refused_logins: AtomicU32::new(0) })
     }
 
     pub(super) async fn connect(&self, patience: Duration) -> Result<Connection, Error> {
-        Box::pin(self.handshake(patience)).await.map_err(|error| {
+        Box::pin(self.open(patience)).await.map_err(|error| {
             // A refused login or a bad certificate lasts until the operator acts.
             if matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::InvalidData) {
                 crate::common::metrics::relay_refused();
@@ -104,12 +115,20 @@ impl Server {
             stream = Connection::greet(stream, &own, patience).await?.start_tls().await?;
         }
         stream = Box::new(timeout(patience, tls.connector.connect(tls.name.clone(), stream)).await??);
-        let mut connection = match tls.is_implicit {
-            true => Connection::greet(stream, &own, patience).await?,
-            false => Connection::new(stream, patience).hello(&own).await?,
-        };
+        match tls.is_implicit {
+            true => Connection::greet(stream, &own, patience).await,
+            false => Connection::new(stream, patience).hello(&own).await,
+        }
+    }
+
+    async fn open(&self, patience: Duration) -> io::Result<Connection> {
+        let mut connection = self.handshake(patience).await?;
         if let Some((name, password)) = &self.login {
-            connection.log_in(name, password.trim_end_matches(['\r', '\n'])).await?;
+            connection.log_in(name, password.trim_end_matches(['\r', '\n'])).await.inspect_err(|error| {
+                let is_reply = matches!(error.kind(), io::ErrorKind::PermissionDenied | io::ErrorKind::Other);
+                self.refused_logins.fetch_add(is_reply.into(), Relaxed);
+            })?;
+            self.refused_logins.store(0, Relaxed);
         }
         Ok(connection)
     }

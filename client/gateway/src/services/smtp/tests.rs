@@ -239,3 +239,67 @@ fn reports_are_known_by_their_address() {
         assert_eq!(ReturnPath::parse(&config, other), None, "{other}");
     }
 }
+
+const PATIENCE: Duration = Duration::from_secs(600);
+
+#[tokio::test]
+async fn probes_share_the_connection_of_the_mails() {
+    let (relay, mut heard) = server(willing).await;
+    let mut news = || std::iter::from_fn(|| heard.try_recv().ok()).collect::<Vec<_>>();
+    relay.send(None, &ben(), mail("a")).await.unwrap();
+    news();
+    for expected in [vec![], vec![Heard::Command("NOOP".to_owned())]] {
+        relay.probe(&mut Instant::now(), PATIENCE).await.unwrap().unwrap();
+        assert_eq!(news(), expected);
+    }
+    assert!(relay.probe(&mut (Instant::now() + PATIENCE), PATIENCE).await.is_none());
+    let _busy = relay.room.acquire_many(relay.room.available_permits() as u32).await;
+    relay.probe(&mut Instant::now(), Duration::from_millis(50)).await.unwrap().unwrap_err();
+    assert_eq!(news(), []);
+}
+
+#[tokio::test]
+async fn a_probe_replaces_a_dead_connection() {
+    let (relay, mut heard) = server(|command| willing(command).filter(|_| command != "NOOP")).await;
+    for _ in 0..2 {
+        relay.probe(&mut Instant::now(), PATIENCE).await.unwrap().unwrap();
+        assert!(std::iter::from_fn(|| heard.try_recv().ok()).any(|event| event == Heard::Connection));
+    }
+}
+
+#[tokio::test]
+async fn only_old_spare_connections_are_quit() {
+    let ((relay, mut heard), (other, _)) = (server(willing).await, server(willing).await);
+    let began = Instant::now();
+    for each in [&relay, &other] {
+        each.send(None, &ben(), mail("a")).await.unwrap();
+    }
+    relay.pool().append(&mut other.pool());
+    for (now, left) in [(began, 2), (began + PATIENCE, 1)] {
+        relay.close_spare(now).await;
+        assert_eq!(relay.pool().len(), left);
+    }
+    while heard.recv().await.unwrap() != Heard::Command("QUIT".to_owned()) {}
+}
+
+#[tokio::test]
+async fn a_refused_login_pauses_only_the_probe() {
+    let logins = std::sync::atomic::AtomicU32::new(0);
+    let (mut relay, _heard) = server(move |command| match command.get(..4) {
+        Some("EHLO") => Some("250-mx\r\n250 AUTH PLAIN\r\n"),
+        Some("AUTH") if logins.fetch_add(1, Ordering::Relaxed) < 2 => Some("454 4.7.0 too many logins\r\n"),
+        Some("AUTH") => Some("235 welcome\r\n"),
+        _ => willing(command),
+    })
+    .await;
+    relay.server.login = Some(("gateway".to_owned(), "secret".to_owned().into()));
+    let began = Instant::now();
+    let mut due = began;
+    for seconds in [100, 300] {
+        due = began;
+        relay.probe(&mut due, PATIENCE).await.unwrap().unwrap_err();
+        assert!((began..=Instant::now()).contains(&(due - Duration::from_secs(seconds))));
+    }
+    relay.send(None, &ben(), mail("code")).await.unwrap();
+    relay.probe(&mut due, PATIENCE).await.unwrap().unwrap();
+}

@@ -166,7 +166,9 @@ impl EncryptedFiles {
 /// Whether an error is about the process or the mount, and says nothing about the file.
 fn is_transient(error: &anyhow::Error) -> bool {
     let errno = error.downcast_ref::<io::Error>().and_then(Errno::from_io_error);
-    errno.is_some_and(|errno| [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::STALE].contains(&errno))
+    errno.is_some_and(|errno| {
+        [Errno::MFILE, Errno::NFILE, Errno::NOMEM, Errno::STALE, Errno::TIMEDOUT].contains(&errno)
+    })
 }
 
 fn is_encrypted(stored: &mut SpooledBuffer) -> io::Result<bool> {

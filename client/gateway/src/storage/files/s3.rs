@@ -42,6 +42,11 @@ const PROBE: &str = "fairpost-gateway-probe";
 /// A name that is never written, to see how the server reports a missing object.
 const ABSENT: &str = "fairpost-gateway-absent";
 
+/// Marks a failure that may pass without a change of settings.
+#[derive(Debug, thiserror::Error)]
+#[error("the S3 server can't be reached")]
+pub(crate) struct BucketDown;
+
 #[derive(Clone, Debug)]
 pub(super) struct Bucket {
     bucket: rusty_s3::Bucket,
@@ -64,9 +69,10 @@ impl Bucket {
 
     pub(super) async fn open(place: &str, keys: Keys) -> anyhow::Result<Self> {
         let opened = Self::new(place, keys)?;
+        let name = super::probe_name(PROBE, fairpost::now());
         let probe = async {
-            opened.put(PROBE, spawn_blocking(|| Spool::of(PROBE.as_bytes())).await??).await?;
-            opened.remove(PROBE).await
+            opened.put(&name, spawn_blocking(|| Spool::of(PROBE.as_bytes())).await??).await?;
+            opened.remove(&name).await
         };
         probe.await.with_context(|| format!("files: {place} can't be written"))?;
         // Neither problem stops the start: recipients must still be able to accept before their deadlines.
@@ -184,9 +190,26 @@ impl Bucket {
                     drop(answer);
                     tokio::time::sleep(pause).await;
                 }
-                _ => return answer.context("the S3 server can't be reached"),
+                _ => {
+                    return match answer {
+                        Ok(answer) if may_help => check(answer).await.context(BucketDown),
+                        Err(error) if error.is_builder() || is_tls_refusal(&error) => Err(error.into()),
+                        answer => answer.context(BucketDown),
+                    };
+                }
             }
         }
+    }
+}
+
+/// A rejected certificate is invalid data, inside I/O errors that do not give it as their source.
+fn is_tls_refusal(error: &(dyn std::error::Error + 'static)) -> bool {
+    match error.downcast_ref::<std::io::Error>() {
+        Some(error) => {
+            error.kind() == std::io::ErrorKind::InvalidData
+                || error.get_ref().is_some_and(|inner| is_tls_refusal(inner))
+        }
+        None => error.source().is_some_and(is_tls_refusal),
     }
 }
 

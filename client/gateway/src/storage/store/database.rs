@@ -6,15 +6,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use anyhow::Context as _;
+use fairpost::Timestamp;
 use futures::future::BoxFuture;
 use sqlx::any::{AnyArguments, AnyConnectOptions, AnyPoolOptions, AnyRow, install_default_drivers};
 use sqlx::{Any, AnyConnection, AnyPool, Executor as _, Transaction};
 use tokio::time::timeout;
 
 use super::group_commit::{GroupCommit, IMMEDIATELY};
+use super::postgres_sessions::{MAX_CONNECTIONS, Sessions, UNLIMITED};
+use super::postgres_url::PostgresUrl;
 use super::{Error, Result, schema};
 
-const MAX_CONNECTIONS: u32 = 16;
 /// How long PostgreSQL may take for an answer. After a fail-over the old connections often neither answer nor close.
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// The same for statements that read a whole table.
@@ -29,7 +31,7 @@ pub(super) type Query<'q> = sqlx::query::Query<'q, Any, AnyArguments<'q>>;
 pub struct Database(Arc<Connections>);
 
 struct Connections {
-    pool: Mutex<Arc<AnyPool>>,
+    pool: Mutex<(Arc<AnyPool>, Sessions)>,
     /// SQLite's only writer: queueing here is quicker than sleeping on the file lock.
     sqlite: Option<(AnyPool, GroupCommit)>,
     timeout: Duration,
@@ -71,31 +73,33 @@ impl Database {
             std::fs::create_dir_all(directory).with_context(|| directory.display().to_string())?;
         }
         let is_sqlite = path.is_some();
-        let setup = match (is_sqlite, is_writable) {
+        let setup = if is_writable {
             // Without secure_delete, what was erased stays readable in free pages.
-            (true, true) => {
-                "PRAGMA busy_timeout = 30000; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; \
-                 PRAGMA secure_delete = ON"
-            }
-            (true, false) => "PRAGMA busy_timeout = 30000; PRAGMA query_only = ON",
-            (false, _) => "",
+            "PRAGMA busy_timeout = 30000; PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; \
+             PRAGMA secure_delete = ON"
+        } else {
+            "PRAGMA busy_timeout = 30000; PRAGMA query_only = ON"
         };
-        let options =
-            AnyPoolOptions::new().test_before_acquire(!is_sqlite).after_connect(move |connection, _| {
-                Box::pin(async move {
-                    if !setup.is_empty() {
-                        connection.execute(setup).await?;
-                    }
-                    Ok(())
-                })
-            });
+        let sessions = Sessions { owner: rand::random::<u32>() >> 1, generation: 0, timeout };
+        let options = if is_sqlite {
+            AnyPoolOptions::new().test_before_acquire(false).after_connect(move |connection, _| {
+                Box::pin(async move { connection.execute(setup).await.map(drop) })
+            })
+        } else {
+            sessions.pool()
+        };
         // The address of a PostgreSQL server holds a password.
         let name = if is_sqlite { address } else { "the PostgreSQL database" };
         let connect = async |count| {
             let options = options.clone().max_connections(count);
-            options.connect(address).await.with_context(|| format!("{name} can't be opened"))
+            options.connect(address).await.map_err(|error| {
+                match PostgresUrl::parse(address).and_then(|url| url.unreadable_file(&error)) {
+                    Some(problem) => anyhow::Error::msg(problem),
+                    None => anyhow::Error::new(error).context(format!("{name} can't be opened")),
+                }
+            })
         };
-        let pool = Mutex::new(Arc::new(connect(MAX_CONNECTIONS).await?));
+        let pool = Mutex::new((Arc::new(connect(MAX_CONNECTIONS).await?), sessions));
         let writer = if is_sqlite { Some(connect(1).await?) } else { None };
         let sqlite = writer.map(|writer| (writer.clone(), GroupCommit::new(writer)));
         Ok(Self(Arc::new(Connections { pool, sqlite, timeout })))
@@ -108,6 +112,21 @@ impl Database {
     /// When it does not.
     pub async fn ping(&self) -> Result<()> {
         self.fetch_optional(sqlx::query("SELECT 1 FROM tasks LIMIT 1")).await.map(drop)
+    }
+
+    /// The time on which all gateways of this database agree.
+    pub(crate) async fn now(&self) -> Result<Timestamp> {
+        if self.is_sqlite() {
+            return Ok(fairpost::now());
+        }
+        let pool = self.pool();
+        self.bounded(&pool, self.0.timeout, Box::pin(async { clock(&mut *pool.acquire().await?).await }))
+            .await
+    }
+
+    /// The time for deletions, which one clock that is ahead must not bring forward.
+    pub(crate) async fn earliest_now(&self) -> Result<Timestamp> {
+        Ok(self.now().await?.min(fairpost::now()))
     }
 
     /// Fails if PostgreSQL is a standby, or the user may not write. It changes nothing.
@@ -165,7 +184,7 @@ impl Database {
     }
 
     pub(crate) fn pool(&self) -> Arc<AnyPool> {
-        Arc::clone(&self.0.pool.lock().unwrap_or_else(PoisonError::into_inner))
+        Arc::clone(&self.0.pool.lock().unwrap_or_else(PoisonError::into_inner).0)
     }
 
     pub(super) async fn fetch_all(&self, query: Query<'_>) -> Result<Vec<AnyRow>> {
@@ -221,7 +240,11 @@ impl Database {
     pub(super) async fn begin(&self) -> Result<Transaction<'static, Any>> {
         match &self.0.sqlite {
             Some((writer, _)) => writer.begin_with(Cow::Borrowed(IMMEDIATELY)).await,
-            None => self.pool().begin().await,
+            None => {
+                let mut transaction = self.pool().begin().await?;
+                transaction.execute(UNLIMITED).await?;
+                Ok(transaction)
+            }
         }
     }
 
@@ -243,11 +266,13 @@ impl Database {
             Ok(_) => false,
         };
         if is_stale {
-            let mut current = self.0.pool.lock().unwrap_or_else(PoisonError::into_inner);
-            if Arc::ptr_eq(&current, pool) {
+            let (current, sessions) = &mut *self.0.pool.lock().unwrap_or_else(PoisonError::into_inner);
+            if Arc::ptr_eq(current, pool) {
                 tracing::warn!("PostgreSQL is unresponsive or read-only: reconnecting");
                 let address = AnyConnectOptions::clone(&pool.connect_options());
-                *current = Arc::new(pool.options().clone().connect_lazy_with(address));
+                sessions.generation += 1;
+                let old = std::mem::replace(current, Arc::new(sessions.pool().connect_lazy_with(address)));
+                tokio::spawn(timeout(TIMEOUT, async move { old.close().await }));
             }
         }
         result.unwrap_or_else(|_| {
@@ -255,6 +280,18 @@ impl Database {
             Err(Error::Io(std::io::Error::new(std::io::ErrorKind::TimedOut, message)))
         })
     }
+}
+
+/// PostgreSQL's time, in SQL.
+pub(super) const POSTGRES_NOW: &str = "CAST(EXTRACT(EPOCH FROM statement_timestamp()) * 1000 AS BIGINT)";
+
+/// [`Database::now`] within a transaction.
+pub(super) async fn clock(connection: &mut AnyConnection) -> Result<Timestamp> {
+    if connection.backend_name() == "SQLite" {
+        return Ok(fairpost::now());
+    }
+    let row = sqlx::query(&format!("SELECT {POSTGRES_NOW}")).fetch_one(connection).await?;
+    sqlx::Row::try_get(&row, 0).map(super::time)
 }
 
 /// The URL of the SQLite database in this file, which is created if it is missing.

@@ -65,7 +65,7 @@ impl Store {
     /// Reports that an attempt to answer a customer's open mail has failed. The same failure counts once an hour.
     pub(crate) async fn add_obstacle(&self, exchange: &str, obstacle: Obstacle, reason: &str) -> Result<()> {
         let now = fairpost::now();
-        let is_open = |mail: &Mail| !mail.stage.is_end() && now < mail.expires.plus(LAST_ATTEMPT);
+        let is_open = |mail: &Mail| mail.is_open() && now < mail.expires.plus(LAST_ATTEMPT);
         if let Some(mail) = self.mail_by_exchange(exchange).await?.filter(is_open) {
             let reason = display_line(&without_secrets(reason), MAX_REASON_CHARS);
             let occasion = format!("{} {reason}", now.distance(mail.created).millis() / 3_600_000);
@@ -80,7 +80,7 @@ impl Store {
     pub(crate) async fn file_report(&self, mail: &str, new: NewReport<'_>) -> Result<bool> {
         let NewReport { report, occasion, original, at, remedy, is_quiet } = new;
         // The timeline has outages already, and no outsider can cause a flood of them.
-        let is_outage = matches!(report, DeliveryReport::Blocked(Obstacle::Outage, _));
+        let is_outage = report.is_about_outage();
         let (mail, id, (step, detail)) =
             (mail.to_owned(), report.id(Some(occasion)), report.timeline_entry());
         let content =

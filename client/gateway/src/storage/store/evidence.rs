@@ -93,7 +93,9 @@ impl Store {
                 });
             }
         }
-        entries.extend(self.outages_of(exchange).await?.iter().map(crate::model::Outage::entry));
+        for (kind, outage) in self.outages_of(exchange).await? {
+            entries.push(TimelineEntry { at: outage.began, step: kind.step(), detail: outage.detail() });
+        }
         entries.sort_by_key(|entry| entry.at);
         Ok(entries)
     }

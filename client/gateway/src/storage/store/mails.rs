@@ -284,6 +284,7 @@ pub(super) fn without_subject(row: &AnyRow) -> sqlx::Result<Mail> {
         detail: row.try_get("detail")?,
         posted: added_later("posted")?.map(time),
         is_archived: added_later("archived")? == Some(1),
+        undecidable: added_later("undecidable")?.map(time),
         options: MailOptions::default(),
     })
 }

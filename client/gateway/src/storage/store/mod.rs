@@ -8,6 +8,7 @@
 //! | `postings`, `timeline` | a mail's proof of posting; something that happened on its way |
 //! | `sealed_headers`, `file_store` | a copy of a sealed mail's header; the name of the file store's marker |
 //! | `heartbeats`, `outages` | since when a service has not been seen working; an outage that has ended |
+//! | `retention` | a retention setting's value in force |
 //! | `return_paths` | a mail that the gateway sent, and whose reports it follows |
 //! | `tasks` | a queued task, when it is due, and whether a gateway has leased it |
 //! | `customers`, `retired_identities` | a customer's identity, and those that it has replaced |
@@ -42,6 +43,7 @@ mod encryption;
 mod evidence;
 pub mod file_audit;
 mod group_commit;
+pub(crate) mod heartbeats;
 pub(crate) mod idempotent_requests;
 mod key_directories;
 mod logins;
@@ -50,14 +52,17 @@ mod mails;
 mod mails_for_pickup;
 mod notices;
 pub(crate) mod one_time_codes;
-pub(crate) mod outages;
+mod outages;
 pub mod paginated_queries;
 pub mod personal_data_erasure;
 pub(crate) mod portal_drafts;
 pub(crate) mod portal_sessions;
+mod postgres_sessions;
+pub(crate) mod postgres_url;
 pub(crate) mod probe;
 mod references;
 mod retention;
+mod retention_settings;
 pub(crate) mod return_paths;
 pub mod schema;
 mod sessions;
@@ -67,6 +72,7 @@ pub mod statistics;
 pub mod tasks;
 #[cfg(test)]
 mod tests;
+mod undecidable;
 pub mod usage;
 pub(crate) mod webhooks;
 

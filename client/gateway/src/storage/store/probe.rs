@@ -9,8 +9,9 @@ use std::collections::BTreeSet;
 use anyhow::{Context as _, bail, ensure};
 use sqlx::Row as _;
 
-use super::{Store, millis};
+use super::{Store, millis, time};
 use crate::model::{proof_file, random_id, sealed_file};
+use crate::storage::files::probe_name;
 
 /// How many mails of each kind are tried.
 const SAMPLE: i64 = 8;
@@ -29,16 +30,26 @@ impl Store {
     /// Checks the keys, and writes to the files and the database.
     pub(crate) async fn probe(&self) -> anyhow::Result<()> {
         let (marker, is_new) = self.identify_files().await?;
-        // Not the marker each time: the share may be unmounted at this moment.
-        self.files.put(if is_new { &marker } else { WRITE_PROBE }, Vec::new()).await?;
         if is_new {
+            self.files.put(&marker, Vec::new()).await?;
             // A marker that has landed on the mount point must not become the database's.
             self.expect_own_files().await?;
         }
+        let previous = self.database.fetch_optional(sqlx::query("SELECT probed FROM file_store")).await?;
+        let previous = previous.map(|row| row.try_get("probed").map(time)).transpose()?;
+        let now = self.database.now().await?;
         let write = "INSERT INTO file_store (id, marker, probed) VALUES (1, $1, $2) \
                      ON CONFLICT (id) DO UPDATE SET marker = $1, probed = $2";
-        let write = sqlx::query(write).bind(marker).bind(millis(fairpost::now()));
-        self.database.execute(write).await.map(drop).context("the database can't be written")
+        let write = sqlx::query(write).bind(marker).bind(millis(now));
+        self.database.execute(write).await.context("the database can't be written")?;
+        let name = probe_name(WRITE_PROBE, now);
+        if let Some(old) = previous.map(|at| probe_name(WRITE_PROBE, at)).filter(|old| *old != name)
+            && let Err(error) = self.files.remove(&old).await
+        {
+            // Recipients need no deletion.
+            tracing::warn!("{error:#}");
+        }
+        self.files.put(&name, Vec::new()).await
     }
 
     /// The marker of this gateway's files, and whether it is new. Fails if files or keys are not the database's.
@@ -91,7 +102,7 @@ impl Store {
         // Any store will do while there are no mails, so `FIRST_MARKER` proves little.
         let names = self.sample_files().await?;
         if names.is_empty() {
-            return Ok((FIRST_MARKER.to_owned(), true));
+            return Ok((FIRST_MARKER.to_owned(), !is_marked));
         }
         let mut found = 0;
         for name in &names {

@@ -74,15 +74,27 @@ impl Store {
         self.database.execute(update.bind(id)).await.map(drop)
     }
 
-    /// Deletes the openings that have been kept both for their own period and for `days`, unless `is_kept`. With no
-    /// `days`, it deletes all that their senders have by mail. An opening also stays while a notification is pending,
-    /// and if one has bounced.
-    pub(crate) async fn remove_old_openings(
-        &self,
-        now: Timestamp,
-        days: u32,
-        is_kept: impl Fn(&Mail) -> bool,
-    ) -> anyhow::Result<()> {
+    /// Stores a longer period, or `keep_content` of these domains, with the earlier mails too, so that a gateway without
+    /// the setting deletes none of their openings.
+    pub(crate) async fn prolong_openings(&self, days: u32, domains: &[&str]) -> sqlx::Result<()> {
+        let update = |change: &str, condition: &str| {
+            format!(
+                "UPDATE mails SET {change} WHERE id IN (SELECT id FROM mails \
+                 WHERE opening_expires = 1 AND archived = 0 AND {condition} LIMIT 10000)"
+            )
+        };
+        let longer = update("opening_days = $1", "opening_days < $1");
+        while self.database.execute(sqlx::query(&longer).bind(i64::from(days))).await? > 0 {}
+        let kept = update("opening_expires = 0, opening_days = NULL", "domain = $1");
+        for domain in domains {
+            while self.database.execute(sqlx::query(&kept).bind(*domain)).await? > 0 {}
+        }
+        Ok(())
+    }
+
+    /// Deletes the openings that have been kept both for their own period and for `days`. With no `days`, it deletes all
+    /// that their senders have by mail. An opening also stays while a notification is pending, and if one has bounced.
+    pub(crate) async fn remove_old_openings(&self, now: Timestamp, days: u32) -> anyhow::Result<()> {
         let query = "SELECT * FROM mails WHERE opening_expires = 1 AND archived = 0 AND created < $1 - $3 * 86400000 \
                      AND ($3 = 0 AND (opening_unmailed = 0 OR opening_days = 0) \
                      OR CASE WHEN opening_unmailed = 1 THEN decided ELSE created END \
@@ -98,9 +110,7 @@ impl Store {
             }
             for mail in &mails {
                 let timeline = self.timeline(&mail.exchange).await?;
-                if !is_kept(mail)
-                    && timeline.iter().all(|entry| entry.step != TimelineEventKind::NotificationBounced)
-                {
+                if timeline.iter().all(|entry| entry.step != TimelineEventKind::NotificationBounced) {
                     self.files.remove(&mail.opening_file()).await?;
                 }
             }

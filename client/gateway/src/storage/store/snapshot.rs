@@ -15,7 +15,7 @@ use crate::model::sealed_file;
 const PAGE: i64 = 1000;
 
 /// A gateway fills these just by running, so their rows do not prevent a restore.
-const PROBE_TABLES: [&str; 3] = ["file_store", "heartbeats", "outages"];
+const PROBE_TABLES: [&str; 4] = ["file_store", "heartbeats", "outages", "retention"];
 
 /// A file that a snapshot refers to.
 pub(crate) struct FileReference {
@@ -66,6 +66,8 @@ impl Database {
         snapshot.execute(sqlx::query("DELETE FROM portal_sessions")).await?;
         // The backup has no marker file.
         snapshot.execute(sqlx::query("DELETE FROM file_store")).await?;
+        // A lower retention may have been called off since.
+        snapshot.execute(sqlx::query("UPDATE retention SET lowered_to = NULL, lowered_from = NULL")).await?;
         for table in PROBE_TABLES {
             self.execute(sqlx::query(&format!("DELETE FROM {table}"))).await?;
         }
@@ -146,6 +148,7 @@ pub(super) async fn copy(from: &Database, to: &Database, sqlite: &Database) -> a
     let mut reading = from.pool().begin().await?;
     if !from.is_sqlite() {
         reading.execute("SET TRANSACTION ISOLATION LEVEL REPEATABLE READ, READ ONLY").await?;
+        reading.execute(super::postgres_sessions::UNLIMITED).await?;
     }
     let mut writing = to.begin().await?;
     for table in &tables {

@@ -108,9 +108,17 @@ impl<'n> Notification<'n> {
         }
     }
 
-    pub(super) fn state_outage(&mut self, outage: &crate::model::Outage) {
+    pub(super) fn state_deletion_of_opening(&mut self) {
+        if let Some(until) =
+            self.gateway.config.opening_kept_until(self.mail).filter(|until| self.message.date < *until)
+        {
+            self.say_with("report-undecidable-opening", "date", &self.texts.date(until));
+        }
+    }
+
+    pub(super) fn state_outage(&mut self, id: &str, outage: &crate::model::Outage) {
         let period = format!("{} – {}", self.texts.date(outage.began), self.texts.date(outage.ended));
-        self.say_with("report-outage", "period", &period);
+        self.say_with(id, "period", &period);
         self.give_details(&outage.reason);
     }
 

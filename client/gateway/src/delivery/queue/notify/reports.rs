@@ -39,12 +39,12 @@ pub(in crate::delivery::queue) async fn reissue(
 /// Makes a report of each outage, once, if the mail has ended unanswered.
 pub(super) async fn report_outages(gateway: &Gateway, mail: &Mail, is_quiet: bool) -> anyhow::Result<()> {
     if matches!(mail.stage, Stage::Expired | Stage::Withdrawn) && !mail.is_archived {
-        for outage in gateway.store.outages_of(&mail.exchange).await? {
+        for (kind, outage) in gateway.store.outages_of(&mail.exchange).await? {
             // An outage that outlasts the mail is the same one, whenever it ends.
             let end = mail.decided.unwrap_or(mail.expires).min(mail.expires);
             let occasion = Outage { ended: outage.ended.min(end), ..outage.clone() }.detail();
             let report = NewReport::new(
-                DeliveryReport::Blocked(Obstacle::Outage, outage.detail()),
+                DeliveryReport::Blocked(kind.obstacle(), outage.detail()),
                 occasion.as_bytes(),
             );
             gateway.store.file_report(&mail.id, NewReport { is_quiet, ..report }).await?;
@@ -68,6 +68,10 @@ pub(in crate::delivery::queue) async fn report(
     let Some((report, original)) = gateway.store.report(&mail.id, id).await? else {
         return Ok(TaskOutcome::Done);
     };
+    let is_undecidable = matches!(report, DeliveryReport::Blocked(Obstacle::Undecidable, _));
+    if is_undecidable && mail.stage.is_end() {
+        return Ok(TaskOutcome::Done);
+    }
     let is_lost_notification = matches!(report, DeliveryReport::NotificationFailed(_));
     let is_after_acceptance =
         matches!(report, DeliveryReport::Blocked(Obstacle::Display | Obstacle::Notice, _));
@@ -90,6 +94,7 @@ pub(in crate::delivery::queue) async fn report(
             "outcome-delayed"
         }
         DeliveryReport::AutoReply => "outcome-reply",
+        _ if is_undecidable => "outcome-undecidable",
         _ => "outcome-problem",
     };
     let mut notification = Notification::new(gateway, &mail, id, outcome);
@@ -99,7 +104,10 @@ pub(in crate::delivery::queue) async fn report(
         notification.say(if mail.stage.is_end() { super::end_texts(mail.stage).1 } else { "notify-sent" });
         notification.show_passphrase_and_warnings();
     }
-    if !mail.stage.is_end() && report != DeliveryReport::CertificateRejected {
+    if is_undecidable && gateway.store.files().exists(&mail.opening_file()).await? {
+        notification.state_deletion_of_opening();
+    }
+    if mail.is_open() && report != DeliveryReport::CertificateRejected {
         notification.say("report-still-open");
     }
     if is_reissued && let Some(pdf) = evidence::certificate_without_mail(gateway, &mail).await? {
@@ -142,12 +150,14 @@ fn describe(notification: &mut Notification<'_>, report: &DeliveryReport) {
                 Obstacle::File => "report-mail-unavailable",
                 Obstacle::Display => "report-display-failed",
                 Obstacle::Notice => "report-notice-failed",
-                Obstacle::Outage => {
-                    return Outage::from_detail(reason)
-                        .iter()
-                        .for_each(|outage| notification.state_outage(outage));
-                }
+                Obstacle::Outage => "report-outage",
+                Obstacle::OutageCorrected => "report-outage-corrected",
+                Obstacle::RecordsLost => "report-records-lost",
+                Obstacle::Undecidable => "report-undecidable",
             };
+            if let Some(outage) = Outage::from_detail(reason).filter(|_| report.is_about_outage()) {
+                return notification.state_outage(text, &outage);
+            }
             notification.say(text);
             return notification.give_details(reason);
         }
@@ -170,7 +180,9 @@ pub(super) async fn explain_silence(
     if let Some(entry) = timeline.iter().find(|entry| entry.step == TimelineEventKind::ConfirmationAwaited) {
         notification.say_with("report-confirmation-awaited", "provider", &entry.detail);
     }
-    timeline.iter().filter_map(Outage::of_entry).for_each(|outage| notification.state_outage(&outage));
+    for (kind, outage) in gateway.store.outages_of(&mail.exchange).await? {
+        describe(notification, &DeliveryReport::Blocked(kind.obstacle(), outage.detail()));
+    }
     let mut reports = gateway.store.reports(&mail.id).await?;
     reports.dedup_by(|one, other| one.recurs() && one.kind() == other.kind());
     reports.extend((!mail.detail.is_empty()).then(|| DeliveryReport::FailedLate(mail.detail.clone())));
@@ -190,7 +202,8 @@ pub(super) async fn explain_silence(
                 notification.say("report-may-not-have-arrived");
                 notification.quote(reason);
             }
-            DeliveryReport::Blocked(Obstacle::Outage, _) => {}
+            _ if report.is_about_outage() => {}
+            DeliveryReport::Blocked(Obstacle::Undecidable, _) => notification.say("report-was-undecidable"),
             DeliveryReport::CertificateRejected => notification.say("report-could-not-answer"),
             DeliveryReport::ConfirmerFailed
             | DeliveryReport::Blocked(..)

@@ -3,5 +3,7 @@ mod evidence;
 mod lost_files;
 mod openings;
 mod outages;
+mod retention;
 mod runner;
+mod undecidable;
 mod verdicts;

@@ -3,10 +3,11 @@
 use fairpost::{Span, Timestamp};
 
 use super::verdicts::Post;
+use crate::admin::backup;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::perform;
-use crate::model::{Mail, Outage, Task};
-use crate::storage::store::outages::Service;
+use crate::model::{Mail, Outage, OutageKind, Task};
+use crate::storage::store::heartbeats::Service;
 use crate::testing::smtp::{serve as serve_relay, willing};
 use crate::testing::{Provider, send, stored_file};
 
@@ -104,6 +105,66 @@ async fn a_late_invitation_is_reported() {
         assert_eq!(
             gateway.store.reports(&mail.id).await.unwrap().first().map(|report| report.kind()),
             expected
+        );
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_correction_is_visible_and_removes_nothing() {
+    let (mut post, mail) = Post::invited("", "").await;
+    post.run(Task::Withdraw { mail: mail.id.clone() }).await;
+    let store = post.gateway.store.clone();
+    let outage = Outage { began: minutes_ago(6000), ended: fairpost::now(), reason: "DNS".to_owned() };
+    assert_eq!(store.preview_outage(&outage).await.unwrap(), store.declare_outage(&outage).await.unwrap());
+    post.run_due().await;
+    post.mails_for("");
+    let id = store.outage_records().await.unwrap()[0].id().unwrap();
+    let real = Some((minutes_ago(6000), minutes_ago(5990)));
+    for (id, why) in [("0", "wrong day"), (&id, " ")] {
+        store.correct_outage(id, real, why, false).await.unwrap_err();
+    }
+    for is_dry_run in [true, false] {
+        assert_eq!(store.correct_outage(&id, real, "wrong day", is_dry_run).await.unwrap(), 1);
+    }
+    store.correct_outage(&id, None, "again", false).await.unwrap_err();
+    let kinds: Vec<_> = store.outage_records().await.unwrap().iter().map(|record| record.kind).collect();
+    assert_eq!(kinds, [OutageKind::Outage, OutageKind::Corrected]);
+    assert_eq!(post.steps(&mail).await, ["outage_corrected", "invited"]);
+    post.run_due().await;
+    let [told] = &post.mails_for("")[..] else { panic!("one notification") };
+    assert!(
+        told.text.contains("We have corrected") && told.text.contains("wrong day") && told.files.len() == 1
+    );
+
+    store.declare_outage(&outage).await.unwrap_err();
+    for minutes in [30, 20] {
+        store.declare_outage(&Outage { began: minutes_ago(minutes), ..outage.clone() }).await.unwrap();
+    }
+    assert_eq!(post.steps(&mail).await, ["outage_corrected", "outage", "invited"], "overlaps are merged");
+}
+
+#[tokio::test]
+async fn a_restore_invents_no_outage() {
+    let provider = Provider::new();
+    let gateway = provider.gateway().await;
+    let (saved, failed) = (minutes_ago(600), minutes_ago(30));
+    gateway.store.service_works(Service::Gateway, saved).await.unwrap();
+    gateway.store.service_fails(Service::Relay, saved).await.unwrap();
+    let directory = provider.folder.path().join("backup");
+    Box::pin(backup::save(&gateway.config, &directory)).await.unwrap();
+    let config = provider.config("data = 'restored'");
+    let restore = |failed| Box::pin(backup::restore_after_failure(&config, &directory, failed));
+    for impossible in [minutes_ago(700), super::evidence::days_later(1)] {
+        restore(Some(impossible)).await.unwrap_err();
+    }
+    for (told, expected) in
+        [(None, (OutageKind::RecordsLost, saved)), (Some(failed), (OutageKind::Outage, failed))]
+    {
+        restore(told).await.unwrap();
+        let records = Gateway::open(config.clone()).await.unwrap().store.outage_records().await.unwrap();
+        assert_eq!(
+            records.iter().map(|record| (record.kind, record.outage.began)).collect::<Vec<_>>(),
+            [expected]
         );
     }
 }

@@ -86,6 +86,7 @@ impl Post {
             detail: String::new(),
             posted: None,
             is_archived: false,
+            undecidable: None,
             options: crate::model::MailOptions::default(),
         };
         let part = Spool::of(sealed.as_slice()).unwrap();

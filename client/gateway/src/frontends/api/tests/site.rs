@@ -134,6 +134,7 @@ impl Site {
             detail: String::new(),
             posted: None,
             is_archived: false,
+            undecidable: None,
             options: crate::model::MailOptions::default(),
             id,
         };

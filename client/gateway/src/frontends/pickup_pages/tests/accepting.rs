@@ -332,6 +332,7 @@ async fn the_sender_is_told_soon() {
         detail: String::new(),
         posted: None,
         is_archived: false,
+        undecidable: None,
         options: crate::model::MailOptions::default(),
     };
     world.gateway.store.add_mail(&mail, &[]).await.unwrap();

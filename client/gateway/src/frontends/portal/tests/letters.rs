@@ -129,3 +129,15 @@ async fn the_timeline_words_an_outages_period() {
     let page = site.user(ANNA).await.get(&format!("/mails/{}", mail.exchange)).await;
     page.expect(200, &format!(" – {} · <bdi>Power cut", site.gateway.texts.get("en").date(outage.ended)));
 }
+
+#[tokio::test]
+async fn an_undecidable_mail_can_be_sent_again() {
+    let site = Site::new().await;
+    let mail = crate::testing::send(&site.gateway, ANNA, BEN, "Notice").await;
+    site.gateway.store.mark_undecidable(&mail.exchange).await.unwrap();
+    let anna = site.user(ANNA).await;
+    anna.get("/").await.expect(200, "Must be sent again");
+    let page = anna.get(&format!("/mails/{}", mail.exchange)).await;
+    assert!(page.text.contains("/again") && !page.text.contains("/remind"));
+    page.expect(200, "can no longer be accepted");
+}

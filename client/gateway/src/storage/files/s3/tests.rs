@@ -31,3 +31,13 @@ async fn denied_read_names_the_missing_permission() {
     let error = format!("{:#}", bucket.get("certificates/1a").await.unwrap_err());
     assert!(error.contains("RequestTimeTooSkewed") && !error.contains("s3:ListBucket"), "{error}");
 }
+
+#[tokio::test]
+async fn only_a_passing_failure_is_waited_for() {
+    for (status, is_down) in [(StatusCode::SERVICE_UNAVAILABLE, true), (StatusCode::FORBIDDEN, false)] {
+        let bucket = bucket_answering(status, "Refused").await;
+        assert_eq!(bucket.get("a").await.unwrap_err().is::<BucketDown>(), is_down);
+        let without_tls = format!("s3://mails?endpoint=https://{}", bucket.bucket.base_url().authority());
+        assert!(!Bucket::open(&without_tls, bucket.keys).await.unwrap_err().is::<BucketDown>());
+    }
+}

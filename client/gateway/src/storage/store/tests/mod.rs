@@ -4,4 +4,5 @@ mod erasure;
 mod evidence;
 mod promises;
 mod schema;
+mod sessions;
 mod upgrade;

@@ -64,6 +64,7 @@ fn mail(id: &str) -> Mail {
         detail: String::new(),
         posted: None,
         is_archived: false,
+        undecidable: None,
         options: crate::model::MailOptions::default(),
     }
 }

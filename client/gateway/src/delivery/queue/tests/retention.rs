@@ -1,0 +1,133 @@
+//! Tests that no single configuration or clock erases an archive.
+
+use std::sync::Arc;
+
+use super::evidence::days_later;
+use crate::delivery::gateway::Gateway;
+use crate::delivery::queue::cleanup;
+use crate::delivery::retention::difference;
+use crate::model::retention::Setting;
+use crate::testing::{Provider, postgres, send};
+
+const LONG: &str = "keep_days = 200\nevidence = { keep_days = 3653, keep_references = true }";
+const SHORT: &str = "evidence.keep_days = 365";
+
+async fn sql(gateway: &Gateway, statements: &str) {
+    sqlx::Executor::execute(&*gateway.store.database().pool(), statements).await.unwrap();
+}
+
+/// Starts a gateway so many days from now, and runs its cleanup.
+async fn start(provider: &Provider, keys: &str, day: u64) -> Arc<Gateway> {
+    let gateway = Gateway::open(provider.config(keys)).await.unwrap();
+    Box::pin(cleanup::remove_old(&gateway, days_later(day))).await.unwrap();
+    gateway
+}
+
+/// Adds an archived mail whose deadline was about 500 days ago, and returns its id.
+async fn archive(gateway: &Gateway) -> String {
+    let mail = send(gateway, "anna@example.org", "ben@example.net", "Lease").await;
+    sql(gateway, "UPDATE mails SET stage = 'expired', archived = 1, expires = expires - 43200000000").await;
+    mail.id
+}
+
+async fn warning(gateway: &Gateway, day: u64) -> String {
+    let found = difference(gateway.store.database(), &gateway.config, Setting::EvidenceDays, days_later(day));
+    found.await.unwrap().map(|found| found.to_string()).unwrap_or_default()
+}
+
+async fn check_periods(database: &str) {
+    let provider = Provider::new();
+    let id = archive(&*start(&provider, &format!("{database}\n{LONG}"), 0).await).await;
+    for (keys, day, in_force, words) in [
+        ("", 0, 3653, "stays at 3653"),
+        ("", 8, 3653, "stays at 3653"),
+        (SHORT, 10, 3653, "evidence of 1 mails"),
+        (LONG, 11, 3653, ""),
+        (SHORT, 18, 3653, "evidence of 1 mails"),
+        (SHORT, 24, 3653, "evidence of 1 mails"),
+        (SHORT, 25, 365, ""),
+    ] {
+        let gateway = start(&provider, &format!("{database}\n{keys}"), day).await;
+        assert_eq!(Setting::ALL.map(|setting| gateway.config.in_force(setting)), [200, in_force, 1], "{day}");
+        assert_eq!(gateway.store.mail(&id).await.unwrap().is_some(), in_force == 3653, "{day}");
+        let said = warning(&gateway, day).await;
+        assert!(said.contains(words) && said.is_empty() == words.is_empty(), "{day}: {said}");
+    }
+}
+
+#[tokio::test]
+async fn only_a_week_of_warnings_shortens_retention() {
+    check_periods("").await;
+}
+
+#[tokio::test]
+async fn retention_is_remembered_alike_in_postgresql() {
+    let server = postgres::Server::start();
+    check_periods(&format!("database = '{}'", server.address("postgres"))).await;
+}
+
+#[tokio::test]
+async fn a_default_counts_only_when_written_out() {
+    let provider = Provider::new();
+    let mail = send(&*start(&provider, LONG, 0).await, "anna@example.org", "ben@example.net", "Lease").await;
+    let written = "keep_days = 90\nevidence.keep_references = false";
+    for (keys, day, days, references) in [("", 0, 200, 1), (written, 8, 200, 1), (written, 15, 90, 0)] {
+        start(&provider, keys, day).await;
+        let config = &provider.gateway().await.config;
+        assert_eq!([config.content_days(&mail), config.in_force(Setting::References)], [days, references]);
+    }
+}
+
+#[tokio::test]
+async fn a_released_archive_waits_for_its_period() {
+    let provider = Provider::new();
+    let old = provider.gateway().await;
+    let id = archive(&old).await;
+    let migration = include_str!("../../../storage/store/migrations/13_retention.sql");
+    sql(&old, &format!("DROP TABLE retention; {}", migration.split_once("\n\n").unwrap().0)).await;
+    for (keys, days, words) in [("", None, "no period"), (SHORT, None, "1 mails"), (LONG, Some(3653), "")] {
+        let gateway = start(&provider, keys, 0).await;
+        assert!(
+            gateway.store.mail(&id).await.unwrap().is_some() && warning(&gateway, 0).await.contains(words)
+        );
+        assert_eq!(gateway.config.evidence_days(), days);
+    }
+}
+
+#[tokio::test]
+async fn a_prolonged_opening_outlasts_its_setting() {
+    for (keys, is_kept) in [
+        ("", false),
+        ("evidence.opening_days = 30", true),
+        ("domains.'example.org'.keep_content = true", true),
+    ] {
+        let provider = Provider::new();
+        let first = provider.gateway().await;
+        let mail = send(&first, "anna@example.org", "ben@example.net", "Lease").await;
+        sql(&first, "UPDATE mails SET stage = 'sent', opening_unmailed = 0").await;
+        start(&provider, keys, 0).await;
+        start(&provider, "", 20).await;
+        assert_eq!(first.store.files().exists(&mail.opening_file()).await.unwrap(), is_kept, "{keys}");
+    }
+}
+
+#[tokio::test]
+async fn a_clock_ahead_of_postgresql_destroys_nothing() {
+    let (provider, server) = (Provider::new(), postgres::Server::start());
+    let keys = format!("database = '{}?options[search_path]=public,pg_catalog'", server.address("postgres"));
+    let gateway = Gateway::open(provider.config(&keys)).await.unwrap();
+    let id = archive(&gateway).await;
+    let mail = gateway.store.mail(&id).await.unwrap().unwrap();
+    gateway.store.files().put(&mail.proof_file(), Vec::new()).await.unwrap();
+    for (behind, is_kept) in [(500, true), (0, false)] {
+        let clock = "CREATE OR REPLACE FUNCTION statement_timestamp() RETURNS timestamptz";
+        sql(&gateway, &format!("{clock} RETURN now() - interval '{behind} days'")).await;
+        if is_kept {
+            Box::pin(crate::delivery::health::probe(&gateway, false)).await;
+            assert!(gateway.store.last_heartbeat().await.unwrap().unwrap() < mail.created);
+            assert_eq!(gateway.store.outages().await.unwrap(), []);
+        }
+        Box::pin(cleanup::remove_due(&gateway)).await.unwrap();
+        assert_eq!(gateway.store.mail(&id).await.unwrap().is_some(), is_kept);
+    }
+}

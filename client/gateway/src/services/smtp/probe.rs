@@ -1,0 +1,70 @@
+//! Finds out whether the relay works, with the connections that the mails use.
+
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
+
+use tokio::time::timeout;
+
+use super::{Error, Relay};
+
+/// The pause between probes, and how long a spare connection is kept.
+const PAUSE: Duration = Duration::from_secs(30);
+/// The pause after a first refused login. It is too short for a single refusal to become an outage.
+const FIRST_LOGIN_PAUSE: Duration = Duration::from_secs(100);
+/// Relays throttle or ban a client whose logins keep failing.
+const LOGIN_PAUSE: Duration = Duration::from_secs(300);
+const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
+
+impl Relay {
+    /// Succeeds if a mail was accepted since the last call. Otherwise it asks the relay, or returns `None` if that is
+    /// not `due` yet.
+    pub(crate) async fn probe(&self, due: &mut Instant, patience: Duration) -> Option<Result<(), Error>> {
+        let refused_before = self.server.refused_logins.load(Relaxed);
+        let mut result = Ok(());
+        if !self.has_accepted.load(Relaxed) {
+            if Instant::now() < *due {
+                return None;
+            }
+            let asked = timeout(patience, self.ask(patience / 2)).await;
+            result = asked.unwrap_or_else(|_| Err(Error::Temporary("the relay does not answer".to_owned())));
+        }
+        // Also a mail behind which the probe has waited in vain.
+        if self.has_accepted.swap(false, Relaxed) {
+            result = Ok(());
+        }
+        *due = Instant::now()
+            + match self.server.refused_logins.load(Relaxed) {
+                refused if result.is_ok() || refused <= refused_before => PAUSE,
+                1 => FIRST_LOGIN_PAUSE,
+                _ => LOGIN_PAUSE,
+            };
+        Some(result)
+    }
+
+    async fn ask(&self, noop_timeout: Duration) -> Result<(), Error> {
+        let _place = self.room.acquire().await;
+        let connection = loop {
+            let Some(mut connection) = self.idle() else { break self.server.connect(self.timeout).await? };
+            if matches!(timeout(noop_timeout, connection.noop()).await, Ok(Ok(()))) {
+                break connection;
+            }
+        };
+        self.pool().push((connection, Instant::now()));
+        Ok(())
+    }
+
+    /// Closes the connections that are no longer needed, except one for the probe.
+    pub(crate) async fn close_spare(&self, now: Instant) {
+        while let Ok(_place) = self.room.try_acquire() {
+            let (connection, _) = {
+                let mut pool = self.pool();
+                let is_old = pool.first().is_some_and(|(_, since)| *since + PAUSE <= now);
+                if !is_old || pool.len() == 1 && !self.is_inbound {
+                    return;
+                }
+                pool.remove(0)
+            };
+            drop(timeout(QUIT_TIMEOUT, connection.quit()).await);
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! Derives outages from the probes' results.
+//!
+//! A row of `heartbeats` says since when a service has not been seen working, by the database's clock. Healthy gateways
+//! keep renewing theirs; a relay or a cluster has one only while it fails. A row that is older than a restart is an
+//! outage that still lasts, so a mail that expires before anybody has recorded the outage has it too.
+
+use anyhow::ensure;
+use fairpost::Timestamp;
+use sqlx::{AnyConnection, Row as _};
+
+use super::database::{Query, clock};
+use super::outages::record;
+use super::{Database, Result, Store, millis, time};
+use crate::model::{Outage, OutageKind, OutageRecord, RESTART};
+
+/// What recipients need in order to answer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Service<'s> {
+    Gateway,
+    Relay,
+    Cluster(&'s str),
+}
+
+impl Service<'_> {
+    /// Its cluster and reason in the database.
+    fn key(self) -> (String, &'static str) {
+        match self {
+            Self::Gateway => (String::new(), ""),
+            Self::Relay => (String::new(), "the provider's mail server could not be reached"),
+            Self::Cluster(name) => (name.to_owned(), "the cluster could not be reached"),
+        }
+    }
+}
+
+impl Store {
+    /// Notes that a service works at this time, or else now, and records the outage that this ends.
+    pub(crate) async fn service_works(
+        &self,
+        service: Service<'_>,
+        at: impl Into<Option<Timestamp>>,
+    ) -> Result<()> {
+        let (cluster, reason) = service.key();
+        let is_renewed = service == Service::Gateway;
+        let at = at.into();
+        let change = self.database.change(move |connection| {
+            Box::pin(async move {
+                // Within the transaction, so that a gateway that was frozen writes no old time.
+                let now = at.unwrap_or(clock(connection).await?);
+                stop_clock(connection, &cluster, reason, now).await?;
+                if is_renewed {
+                    start_clock(Service::Gateway, now).execute(connection).await?;
+                }
+                Ok(())
+            })
+        });
+        change.await
+    }
+
+    pub(crate) async fn service_fails(
+        &self,
+        service: Service<'_>,
+        at: impl Into<Option<Timestamp>>,
+    ) -> Result<()> {
+        let now = at.into().unwrap_or(self.database.now().await?);
+        self.database.execute(start_clock(service, now)).await.map(drop)
+    }
+
+    /// When a gateway was last healthy.
+    pub(crate) async fn last_heartbeat(&self) -> Result<Option<Timestamp>> {
+        self.database.last_heartbeat().await
+    }
+}
+
+impl Database {
+    async fn last_heartbeat(&self) -> Result<Option<Timestamp>> {
+        let query = sqlx::query("SELECT began FROM heartbeats WHERE cluster = '' AND reason = ''");
+        self.fetch_optional(query).await?.map(|row| row.try_get("began").map(time)).transpose()
+    }
+
+    /// Keeps a snapshot's heartbeats from becoming outages since the backup. The service has been down since `failed`;
+    /// without that time, the period until `now` is recorded as unknown.
+    pub(crate) async fn bridge_restore(
+        &self,
+        failed: Option<Timestamp>,
+        now: Timestamp,
+    ) -> anyhow::Result<()> {
+        ensure!(failed.is_none_or(|failed| failed <= now), "--failed-at is in the future (it is {now})");
+        let Some(last) = self.last_heartbeat().await?.or(failed) else { return Ok(()) };
+        ensure!(
+            failed.is_none_or(|failed| last <= failed.plus(RESTART)),
+            "--failed-at is too early: the backup shows that the service worked at {last}"
+        );
+        let mut transaction = self.begin().await?;
+        for row in sqlx::query("SELECT cluster, reason FROM heartbeats").fetch_all(&mut *transaction).await? {
+            stop_clock(&mut transaction, row.try_get("cluster")?, row.try_get("reason")?, last).await?;
+        }
+        if failed.is_none() && last.plus(RESTART) < now {
+            let gap = OutageRecord::new(Outage { began: last, ended: now, reason: String::new() });
+            record(&mut transaction, &OutageRecord { kind: OutageKind::RecordsLost, ..gap }).await?;
+        }
+        start_clock(Service::Gateway, failed.map_or(now, |failed| failed.max(last)))
+            .execute(&mut *transaction)
+            .await?;
+        Ok(transaction.commit().await?)
+    }
+}
+
+fn start_clock(service: Service<'_>, now: Timestamp) -> Query<'static> {
+    let insert = "INSERT INTO heartbeats (cluster, reason, began) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING";
+    let (cluster, reason) = service.key();
+    sqlx::query(insert).bind(cluster).bind(reason).bind(millis(now))
+}
+
+async fn stop_clock(
+    connection: &mut AnyConnection,
+    cluster: &str,
+    reason: &str,
+    now: Timestamp,
+) -> Result<()> {
+    let take = sqlx::query("DELETE FROM heartbeats WHERE cluster = $1 AND reason = $2 RETURNING began");
+    for row in take.bind(cluster).bind(reason).fetch_all(&mut *connection).await? {
+        let began = time(row.try_get("began")?);
+        if began.plus(RESTART) < now {
+            tracing::warn!(%began, cluster, reason, "an outage has ended, and will stand on certificates");
+            let outage = OutageRecord::new(Outage { began, ended: now, reason: reason.to_owned() });
+            record(connection, &OutageRecord { cluster: cluster.to_owned(), ..outage }).await?;
+            join_previous(connection, cluster, reason, began).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Makes one outage of two that meet at this time, as those of a crash loop do.
+async fn join_previous(
+    connection: &mut AnyConnection,
+    cluster: &str,
+    reason: &str,
+    at: Timestamp,
+) -> Result<()> {
+    let query = |text: &'static str| {
+        sqlx::query(text).bind(cluster.to_owned()).bind(reason.to_owned()).bind(millis(at))
+    };
+    let take = query(
+        "DELETE FROM outages WHERE cluster = $1 AND reason = $2 AND ended = $3 AND is_gap = 0 AND corrected IS NULL \
+         RETURNING began",
+    );
+    let rows = take.fetch_all(&mut *connection).await?;
+    let starts = rows.iter().map(|row| row.try_get("began")).collect::<Result<Vec<i64>>>()?;
+    if let Some(began) = starts.into_iter().min() {
+        let extend = query(
+            "UPDATE outages SET began = $4 WHERE cluster = $1 AND reason = $2 AND began = $3 AND corrected IS NULL",
+        );
+        extend.bind(began).execute(connection).await?;
+    }
+    Ok(())
+}

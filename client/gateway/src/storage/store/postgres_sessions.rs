@@ -1,0 +1,67 @@
+//! Limits that PostgreSQL itself puts on a gateway's sessions, since a client that gives up or vanishes ends nothing on
+//! the server (`tests::sessions`).
+
+use std::time::Duration;
+
+use sqlx::any::AnyPoolOptions;
+use sqlx::{AnyConnection, Executor as _};
+
+use super::{Error, Result, number};
+
+pub(super) const MAX_CONNECTIONS: u32 = 16;
+/// Lifts the limits for one transaction.
+pub(super) const UNLIMITED: &str =
+    "SET LOCAL lock_timeout TO DEFAULT; SET LOCAL idle_in_transaction_session_timeout TO DEFAULT";
+
+/// The sessions of one pool. Each holds a shared advisory lock on owner and generation, which only serves to find it.
+#[derive(Clone, Copy)]
+pub(super) struct Sessions {
+    pub(super) owner: u32,
+    /// How often the owner has replaced its pool.
+    pub(super) generation: u32,
+    /// How long the client waits for an answer.
+    pub(super) timeout: Duration,
+}
+
+impl Sessions {
+    pub(super) fn pool(self) -> AnyPoolOptions {
+        let options = AnyPoolOptions::new().max_connections(MAX_CONNECTIONS);
+        options.after_connect(move |connection, _| Box::pin(self.admit(connection)))
+    }
+
+    async fn admit(self, connection: &mut AnyConnection) -> Result<()> {
+        let Self { owner, generation, timeout } = self;
+        // A lost gateway's locks are released before their waiters give up, and those before their clients do.
+        let [abandoned, idle, lock] = [5, 10, 14].map(|fifteenths| timeout.as_millis() * fifteenths / 15);
+        // Not as start-up parameters, which PgBouncer refuses.
+        let setup = format!(
+            "SET idle_in_transaction_session_timeout = {idle}; SET lock_timeout = {lock}; \
+             SET tcp_keepalives_idle = 30; SET tcp_keepalives_interval = 10; SET tcp_keepalives_count = 3; \
+             SELECT pg_advisory_lock_shared({owner}, {generation})"
+        );
+        connection.execute(setup.as_str()).await?;
+        if generation == 0 {
+            return Ok(());
+        }
+        let own = format!(
+            "FROM pg_locks JOIN pg_stat_activity USING (pid) \
+             WHERE locktype = 'advisory' AND objsubid = 2 AND classid = {owner}"
+        );
+        // Ending a wait for the synchronous replica would publish a commit that a failover can lose.
+        let end = format!(
+            "SELECT pg_terminate_backend(pid) {own} AND objid < {generation} \
+             AND wait_event IS DISTINCT FROM 'SyncRep' AND state_change < now() - interval '{abandoned} ms'"
+        );
+        if let Err(error) = connection.execute(end.as_str()).await {
+            tracing::warn!(%error, "cannot end the PostgreSQL sessions that this gateway has given up");
+        }
+        let count = format!("SELECT COUNT(*) AS number {own} AND (objid = {generation} OR state <> 'idle')");
+        if number(&connection.fetch_all(count.as_str()).await?)? > MAX_CONNECTIONS.into() {
+            // The pool closes this connection, and retries with backoff.
+            return Err(Error::Io(std::io::Error::other(
+                "this gateway's earlier sessions are still waiting",
+            )));
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,49 @@
+//! The retention settings that the database remembers.
+
+use std::collections::BTreeMap;
+
+use fairpost::Timestamp;
+use sqlx::Row as _;
+
+use super::{Database, Result, millis, number, time, unreadable};
+use crate::model::retention::{Record, Setting};
+
+impl Database {
+    pub(crate) async fn retention(&self) -> Result<BTreeMap<Setting, Record>> {
+        let value = |value: i64| u32::try_from(value).map_err(|_| unreadable("retention"));
+        let mut records = BTreeMap::new();
+        for row in self.fetch_all(sqlx::query("SELECT * FROM retention")).await? {
+            let key: &str = row.try_get("setting")?;
+            let to = row.try_get::<Option<i64>, _>("lowered_to")?.map(value).transpose()?;
+            let from = row.try_get::<Option<i64>, _>("lowered_from")?.map(time);
+            let record = Record { in_force: value(row.try_get("in_force")?)?, lowered: to.zip(from) };
+            records.extend(Setting::ALL.into_iter().find(|setting| setting.key() == key).zip(Some(record)));
+        }
+        Ok(records)
+    }
+
+    /// Returns `false` if another gateway has changed the record since `old` was read.
+    pub(crate) async fn replace_retention(&self, setting: Setting, old: Record, new: Record) -> Result<bool> {
+        let write = "INSERT INTO retention (setting, in_force, lowered_to, lowered_from) VALUES ($1, $2, $3, $4) \
+                     ON CONFLICT (setting) DO UPDATE SET in_force = $2, lowered_to = $3, lowered_from = $4 \
+                     WHERE retention.in_force = $5 AND COALESCE(retention.lowered_from, 0) = $6";
+        let (to, from) = new.lowered.unzip();
+        let write = sqlx::query(write).bind(setting.key()).bind(i64::from(new.in_force));
+        let write = write.bind(to.map(i64::from)).bind(from.map(millis)).bind(i64::from(old.in_force));
+        Ok(self.execute(write.bind(old.lowered.map_or(0, |(_, from)| millis(from)))).await? > 0)
+    }
+
+    /// How many mails lose something if this value applies at this time.
+    pub(crate) async fn mails_affected(&self, setting: Setting, value: u32, at: Timestamp) -> Result<u64> {
+        let condition = match setting {
+            Setting::ContentDays => "archived = 0",
+            Setting::EvidenceDays => "1 = 1",
+            Setting::References => "archived = 0 AND reference_hash IS NOT NULL",
+        };
+        let query = format!(
+            "SELECT COUNT(*) AS number FROM mails WHERE {condition} AND held_until < $1 \
+             AND expires < $1 - $2 * 86400000 AND stage NOT IN ('sealed', 'sent')"
+        );
+        number(&self.scan(sqlx::query(&query).bind(millis(at)).bind(i64::from(value))).await?)
+    }
+}

@@ -1,0 +1,56 @@
+//! Tests of the limits on a gateway's PostgreSQL sessions.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use sqlx::{Executor as _, Row as _};
+
+use crate::storage::store::{Database, number};
+use crate::testing::postgres;
+
+#[tokio::test]
+async fn postgresql_frees_a_lost_gateways_locks() {
+    let server = postgres::Server::start();
+    let other = Database::open(&server.address("postgres")).await.unwrap();
+    let lost = Database::connect(&server.address("postgres"), true, Duration::from_secs(2)).await.unwrap();
+    let mut connection = lost.pool().acquire().await.unwrap();
+    connection.execute("BEGIN; LOCK tasks").await.unwrap();
+    other.ping().await.unwrap();
+
+    let mut migration = lost.begin().await.unwrap();
+    let limits =
+        "SELECT current_setting('lock_timeout') || current_setting('idle_in_transaction_session_timeout')";
+    assert_eq!(migration.fetch_one(limits).await.unwrap().get::<String, _>(0), "00");
+}
+
+#[tokio::test]
+async fn a_missing_replica_multiplies_no_postgresql_sessions() {
+    let server = postgres::Server::start();
+    let admin = Database::open(&server.address("postgres")).await.unwrap();
+    let replica = async |name: &str| {
+        admin
+            .pool()
+            .execute(format!("ALTER SYSTEM SET synchronous_standby_names = '{name}'").as_str())
+            .await
+            .unwrap();
+        admin.pool().execute("SELECT pg_reload_conf()").await.unwrap();
+    };
+    let waiting = async || {
+        let count = "SELECT COUNT(*) AS number FROM pg_stat_activity WHERE wait_event = 'SyncRep'";
+        number(&admin.fetch_all(sqlx::query(count)).await.unwrap()).unwrap()
+    };
+    let gateway = Database::connect(&server.address("postgres"), true, Duration::from_secs(1)).await.unwrap();
+    let write = || gateway.execute(sqlx::query("INSERT INTO directories VALUES (gen_random_uuid(), 0)"));
+    let visible = async || admin.fetch_all(sqlx::query("SELECT 1 FROM directories")).await.unwrap().len();
+    replica("away").await;
+    while waiting().await < 16 {
+        join_all((0..5).map(|_| write())).await;
+    }
+    let before = visible().await;
+    for _ in 0..3 {
+        assert!(join_all((0..5).map(|_| write())).await.iter().all(Result::is_err));
+    }
+    assert_eq!((waiting().await, visible().await), (16, before));
+    replica("").await;
+    while write().await.is_err() {}
+}

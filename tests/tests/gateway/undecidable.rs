@@ -1,0 +1,80 @@
+//! Tests that both parties learn of mails that a real cluster can no longer decide.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+
+use fairpost_tests::{Cluster, Settings, begun, eventually, run};
+
+use super::browser::Browser;
+use super::site::Site;
+
+const ANNA: &str = "anna@example.org";
+const RECIPIENTS: [&str; 2] = ["ben@example.net", "carl@example.net"];
+
+async fn with_open_mails() -> Site {
+    let cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
+    let site = Site::with(cluster, "", vec![]).await;
+    site.mails.submit(ANNA, &RECIPIENTS, &format!("From: {ANNA}\r\nSubject: Lease\r\n\r\n")).await.unwrap();
+    site.mails.arrived(ANNA, 2).await.unwrap();
+    site
+}
+
+async fn expect_reports(site: &Site) {
+    site.gateway.says("fairpost_gateway_mails_undecidable 2").await;
+    let status = String::from_utf8(site.command(&["status", "--mails", "0"]).await.out).unwrap();
+    for address in RECIPIENTS {
+        let is_notice = |mail: &String| mail.contains("Must be sent again") && mail.contains(address);
+        eventually("a notice", async || site.mails.mailbox(ANNA).into_iter().find(is_notice)).await.unwrap();
+        assert!(Browser::visit(site, address).await.read("").await.contains("not your doing"));
+        assert!(status.contains(address), "{status}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_ca_is_reported() {
+    let mut site = with_open_mails().await;
+    let next = site.cluster.path().join("next-ca");
+    fairpost::ca::init(&next, "Next CA", fairpost::now()).unwrap();
+    let [old, new] = [site.cluster.ca(), next].map(|ca| ca.join("ca.crt").display().to_string());
+    begun(&site.cluster.change(&["authority", "remove", &old, "--with", &new]).await.unwrap()).await;
+    expect_reports(&site).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_disaster_recovery_is_reported() {
+    let mut site = with_open_mails().await;
+    let directory = tempfile::tempdir().unwrap();
+    let [passphrase, backup, n1, n2, n3] =
+        ["passphrase", "backup", "n1", "n2", "n3"].map(|name| directory.path().join(name));
+    fs::write(&passphrase, "twelve words").unwrap();
+    fs::set_permissions(&passphrase, fs::Permissions::from_mode(0o600)).unwrap();
+    let ctl = async |line: String| {
+        let output = run("fairpostctl", line.split(' '), b"").await.unwrap();
+        assert_eq!(output.code, Some(0), "{output:?}");
+        output.out
+    };
+    let lost = &mut site.cluster;
+    for (node, copy) in lost.nodes.iter().zip([&n1, &n2, &n3]) {
+        let line = format!(
+            "share copy --config {} --passphrase-file {}",
+            node.config.display(),
+            passphrase.display()
+        );
+        fs::write(copy, ctl(line).await).unwrap();
+    }
+    ctl(format!("backup save --dir {} {}", lost.path().display(), backup.display())).await;
+    (0..4).for_each(|server| lost.kill(server).unwrap());
+    let names = [("n1", Some(&*n1)), ("n2", Some(&*n2)), ("n3", Some(&*n3)), ("n5", None)];
+    let mut next = lost.after_loss(&names, &passphrase).await.unwrap();
+    for server in 0..4 {
+        ctl(format!("backup restore --config {} {}", next.nodes[server].config.display(), backup.display()))
+            .await;
+        next.launch(server).unwrap();
+    }
+    begun(&lost.apply(&mut next).await.unwrap()).await;
+    fs::write(lost.path().join("cluster.trust"), fs::read(next.path().join("cluster.trust")).unwrap())
+        .unwrap();
+    site.gateway.kill();
+    site.gateway.launch();
+    expect_reports(&site).await;
+}
