@@ -63,6 +63,86 @@ groups:
           description: "A mail may lack its outcome, its certificate or a notification."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaytasksstuck"
 
+      - alert: FairpostGatewayRetentionUnknown
+        expr: max by (job) (fairpost_gateway_retention_unknown) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The archive of {{ $labels.job }} has no retention period"
+          description: "No evidence is erased until evidence.keep_days is set."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayretentionunknown"
+
+      - alert: FairpostGatewayRetentionLowered
+        expr: max by (job, setting) (fairpost_gateway_retention_lowered_timestamp_seconds) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.job }} will apply a lower {{ $labels.setting }}"
+          description: "At {{ $value | humanizeTimestamp }} it will erase data of {{ with printf `max(fairpost_gateway_retention_lowered_mails{job=%q,setting=%q})` $labels.job $labels.setting | query }}{{ . | first | value | printf `%.0f` }}{{ end }} mails."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayretentionlowered"
+
+      - alert: FairpostGatewayMailsUndecidable
+        expr: max by (job) (delta(fairpost_gateway_mails_undecidable[1h])) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "A cluster can no longer decide mails of {{ $labels.job }}"
+          description: "Their senders must send them again."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaymailsundecidable"
+
+      - alert: FairpostGatewayClockSkew
+        expr: abs(fairpost_gateway_clock_offset_seconds) > 10
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from its database's"
+          description: "Mails or outages get wrong times, and notifications may be sent twice."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayclockskew"
+
+      - alert: FairpostGatewayCustomerCaFails
+        expr: fairpost_gateway_customer_ca_failing > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: "{{ $labels.instance }} can't use its CA for customers"
+          description: "New senders can't send, and no customer's certificate is renewed."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaycustomercafails"
+
+      - alert: FairpostGatewayReloadFailed
+        expr: fairpost_gateway_reload_failed > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} has refused a reload"
+          description: "It still serves the customers that it had before."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayreloadfailed"
+
+      - alert: FairpostGatewayConfigInvalid
+        expr: fairpost_gateway_config_invalid > 0
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $labels.instance }} would not start again"
+          description: "A file that it reads at its start is wrong or missing."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewayconfiginvalid"
+
+      - alert: FairpostGatewayCustomersDiffer
+        expr: max by (job) (fairpost_gateway_customers_digest) != min by (job) (fairpost_gateway_customers_digest)
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "The gateways of {{ $labels.job }} have different customers"
+          description: "A customer's mail may be refused, or sent with other settings."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaycustomersdiffer"
+
       - alert: FairpostGatewayTasksOverdue
         expr: max by (job) (fairpost_gateway_tasks_overdue) > 0
         for: 10m
