@@ -1,5 +1,34 @@
 //! The Rust SDK of Fairpost: seals, opens and withdraws certified mail, and verifies proofs.
 //!
+//! ```no_run
+//! use std::{env, io, path::Path};
+//!
+//! use fairpost::seal::{Addressee, email};
+//! use fairpost::{Card, Client, Identity, SealedMail, client, content_proof, trust, verify};
+//!
+//! #[tokio::main]
+//! async fn main() -> anyhow::Result<()> {
+//!     let trust = trust::load(Path::new(&env::var("FAIRPOST_CLUSTER")?))?;
+//!     let anna = Identity::load(Path::new(&env::var("FAIRPOST_SENDER")?))?;
+//!     let ben = Identity::load(Path::new(&env::var("FAIRPOST_RECIPIENT")?))?;
+//!     let card = Card::parse(&ben.card(fairpost::now())?)?;
+//!     let letter = io::Cursor::new("From: anna@example.org\r\nSubject: Notice\r\n\r\nI quit.\r\n");
+//!     let mut email = email::seal(&anna, Addressee::Card(&card), &trust, &Default::default(), letter)?;
+//!     let files = email.save_in(Path::new("."))?; // send files.message, keep both
+//!
+//!     let client = Client::new(trust.clone(), client::Options::default())?;
+//!     client.open(&ben, &mut SealedMail::read(std::fs::File::open(files.message)?)?).await?;
+//!     let (proof, _) = client.proof(&anna, &email.header, client::ContentDisclosure::Content).await?;
+//!     let report = verify::verify(&proof, &trust)?;
+//!     content_proof::check(&report.terms, std::fs::File::open(files.opening)?, io::sink())?;
+//!     println!("{}", report.verdict); // Released
+//!     Ok(())
+//! }
+//! ```
+//!
+//! `fairpost dev -- cargo run` runs this against a local cluster. The [opening](content_proof) can be made only while
+//! sealing, and must not reach the recipient.
+//!
 //! With certified mail, the recipient can read a mail if and only if the sender can prove that it was delivered. The
 //! trusted third party is a Byzantine-fault-tolerant cluster of servers. This library is its client, for senders,
 //! recipients and verifiers of proofs.
@@ -25,7 +54,8 @@
 //! | everybody | load the cluster's trust file, `cluster.trust` | [`trust`] |
 //! | sender, recipient | keep keys and a certificate | [`Identity`], in a file of mode 0600 |
 //! | recipient | publish a card | [`Identity::card`], [`Card`] |
-//! | sender | seal a mail, and wrap it for sending | [`seal::seal`], [`mail::pack()`] |
+//! | sender | turn a letter into an e-mail that is ready to send | [`seal::email`] |
+//! | sender | do that step by step | [`draft`], [`seal::seal`], [`mail::pack()`] |
 //! | sender | seal a mail for a recipient without a card | [`seal::seal_to_address`] |
 //! | recipient | inspect it, and open or refuse it | [`SealedMail`], [`Client::open`], [`Client::refuse`] |
 //! | sender | prove by when it existed | [`Client::post`], [`PostingProof`] |
@@ -41,6 +71,7 @@
 //! `examples/first_mail.rs` shows the whole flow on one page. [`ca`] is a CA for development.
 //!
 //! The default feature `pdf` provides [`delivery_certificate`], [`pades`] and [`evidence_bundle`], and links OpenSSL 3.
+//! Only Fairpost's own commands need the other one, `cli`.
 //!
 //! # Relies on
 //!
@@ -69,9 +100,12 @@ pub mod seal;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use self::commands::interrupt;
+#[cfg(feature = "cli")]
 #[doc(hidden)]
-pub use self::commands::{diagnostic_report, local_cluster, path_args};
-pub use self::evidence::content_proof;
+pub use self::commands::path_args;
+#[doc(hidden)]
+pub use self::commands::{diagnostic_report, local_cluster, sandbox};
+pub use self::evidence::{content_proof, output_guard};
 #[cfg(feature = "pdf")]
 pub use self::evidence::{delivery_certificate, evidence_bundle, pades};
 pub use self::files::{pem, secret_file, spool};

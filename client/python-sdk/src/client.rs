@@ -219,10 +219,13 @@ impl Client {
         &self,
         proof: InputSource,
         mail: Option<InputSource>,
+        opening: Option<InputSource>,
         output: Option<PathBuf>,
         wants_content: bool,
     ) -> Job {
         let trust = self.trust();
-        Job::blocking(move |cancel| evidence::verify(&trust, proof, mail, output, wants_content, cancel))
+        Job::blocking(move |cancel| {
+            evidence::verify(&trust, proof, mail, opening, output, wants_content, cancel)
+        })
     }
 }

@@ -222,6 +222,15 @@ invalid! {
     content_proof::Error: "PROOF" { content_proof::Error::Io(error) => error.into() };
     proof_of_posting::Error: "PROOF" {};
     proof::Error: "PROOF" {};
+    seal::email::Error: "MAIL" {
+        seal::email::Error::Io(error) => error.into(),
+        seal::email::Error::Draft(error) => error.into(),
+        seal::email::Error::Header(error) => error.into(),
+        seal::email::Error::Cover(error) => error.into(),
+        error @ seal::email::Error::IdentityAsContent => {
+            Error::invalid("MAIL", format!("{error}. Pass as_is=True if you mean it"))
+        }
+    };
     seal::Error: "MAIL" {
         seal::Error::Io(error) => error.into(),
         seal::Error::Identity(error) => error.into(),

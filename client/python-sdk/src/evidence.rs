@@ -11,7 +11,8 @@ use fairpost::pades::{self, Status, TrustedCas};
 use fairpost::secret_file::OutputPath;
 use fairpost::spool::Spool;
 use fairpost::verify::{self, ContentCheck};
-use fairpost::{PostingProof, Proof, Trust, content_proof, mail};
+use fairpost::{PostingProof, Proof, Trust, content_proof, mail, output_guard};
+use fairpost_proto::ids::ExchangeId;
 use fairpost_proto::proof::Claim;
 use pyo3::prelude::*;
 
@@ -48,6 +49,10 @@ fn sealed_part(mail: InputSource, cancel: &CancellationSignal) -> Result<Spool> 
     Ok(part)
 }
 
+fn find_opening(source: InputSource, exchange: ExchangeId, cancel: &CancellationSignal) -> Result<Spool> {
+    Ok(content_proof::find(source.open_until(cancel)?, exchange)?)
+}
+
 #[derive(IntoPyObject)]
 pub(crate) struct Report {
     terms: MailMetadata,
@@ -62,6 +67,7 @@ pub(crate) fn verify(
     trust: &Trust,
     proof: InputSource,
     mail: Option<InputSource>,
+    opening: Option<InputSource>,
     output: Option<PathBuf>,
     wants_content: bool,
     cancel: &CancellationSignal,
@@ -108,20 +114,27 @@ pub(crate) fn verify(
         }
         posted = Some(posting.time);
     }
-    if let Some(bytes) = &evidence.opening {
+    let has_opening = evidence.opening.is_some() || opening.is_some();
+    let embedded = evidence.opening.as_deref().map(Spool::of).transpose()?;
+    let given = opening.map(|source| find_opening(source, terms.exchange(), cancel)).transpose()?;
+    for opening in embedded.into_iter().chain(given) {
+        let opening = CancellableReader(opening, cancel);
         content = wants_content.then(Spool::new).transpose()?;
         match &mut content {
-            Some(content) => content_proof::check(&terms, bytes.as_slice(), content),
-            None => content_proof::check(&terms, bytes.as_slice(), io::sink()),
+            Some(content) => content_proof::check(&terms, opening, content),
+            None => content_proof::check(&terms, opening, io::sink()),
         }?;
     }
 
-    let content_verified = evidence.opening.is_some()
+    let content_verified = has_opening
         || decision.as_ref().is_some_and(|report| matches!(report.opening, ContentCheck::Shown { .. }));
     if wants_content && !content_verified {
         let message = "there is no content to write: that requires a released mail and a proof that discloses it, \
-                       or a certificate that embeds the opening";
+                       or the opening that `seal` wrote";
         return Err(Error::invalid("NOT_SHOWN", message));
+    }
+    if let (Some(path), Some(content)) = (&output, &mut content) {
+        output_guard::check_for(path, content)?;
     }
     let report = Report {
         terms: MailMetadata::of(&terms),
@@ -140,6 +153,7 @@ pub(crate) struct Pdf {
     proof: InputSource,
     mail: Option<InputSource>,
     posting: Option<InputSource>,
+    opening: Option<InputSource>,
     language: String,
     time_zone: String,
     subject: Option<String>,
@@ -156,11 +170,19 @@ impl Pdf {
         let provider = self.provider.map(Brand::new);
         let bytes = read_evidence(self.proof, cancel)?.proof;
         let (proof, posting, embedded);
+        let mut opening = Vec::new();
+        let mut exchange = None;
         let mut certificate = if PostingProof::is(&bytes) {
             posting = PostingProof::parse_for(&bytes, trust.cluster())?;
+            if self.opening.is_some() {
+                exchange = Some(posting.verify(trust)?.exchange);
+            }
             Certificate::of_posting(&posting, trust)
         } else {
             proof = Proof::parse_for(&bytes, trust.cluster())?;
+            if self.opening.is_some() {
+                exchange = Some(verify::verify(&proof, trust)?.exchange);
+            }
             Certificate::new(&proof, trust)
         };
         certificate = certificate.language(language).time_zone(&zone).describe_mail();
@@ -168,6 +190,16 @@ impl Pdf {
             let found = read_evidence(source, cancel)?;
             embedded = PostingProof::parse_for(&found.posting.unwrap_or(found.proof), trust.cluster())?;
             certificate = certificate.posting(&embedded);
+        }
+        if let Some((source, exchange)) = self.opening.zip(exchange) {
+            let mut found = find_opening(source, exchange, cancel)?;
+            if found.size()? > delivery_certificate::MAX_SEALED as u64 {
+                let message =
+                    "the opening is too large for a certificate: leave it out, and pass it to verify()";
+                return Err(Error::invalid("PROOF", message));
+            }
+            found.read_to_end(&mut opening)?;
+            certificate = certificate.opening(&opening);
         }
         if let Some(subject) = &self.subject {
             certificate = certificate.subject(subject);

@@ -1,20 +1,20 @@
 //! Sealing a mail, and what Python is told about a sealed one.
 
-use std::io::{BufReader, BufWriter, Seek as _};
+use std::io::Seek as _;
 use std::path::PathBuf;
 
-use fairpost::draft::{Draft, Warning};
-use fairpost::mail::{self, CoverMail};
+use fairpost::draft::Warning;
 use fairpost::seal::cover_text::CoverText;
+use fairpost::seal::{Addressee, email};
 use fairpost::secret_file::OutputPath;
 use fairpost::spool::Spool;
-use fairpost::{Card, Identity, Protocol, SealedMail, Span, address, seal};
+use fairpost::{Card, Identity, SealedMail, Span, address, output_guard};
 use pyo3::prelude::*;
 
-use crate::error::Result;
-use crate::job::CancellationSignal;
+use crate::error::{Error, Result};
+use crate::job::{CancellationSignal, Job};
 use crate::membership::Membership;
-use crate::stream::{self, CancellableReader, InputSource};
+use crate::stream::{self, InputSource};
 
 /// Times are milliseconds since the epoch.
 #[derive(IntoPyObject)]
@@ -62,6 +62,8 @@ pub(crate) struct SealArguments {
     card: Option<String>,
     address: String,
     output: Option<PathBuf>,
+    opening: Option<PathBuf>,
+    wants_opening: bool,
     lifetime: u64,
     cover: Option<(String, String)>,
     bare: bool,
@@ -69,75 +71,47 @@ pub(crate) struct SealArguments {
 }
 
 impl SealArguments {
+    /// Also returns the opening if it is for a file object, and the job that writes the e-mail once that is stored.
     pub(crate) fn run(
         self,
         sender: &Identity,
         membership: &Membership,
         cancel: &CancellationSignal,
-    ) -> Result<(Mail, Option<stream::Spool>)> {
+    ) -> Result<(Mail, Option<stream::Spool>, Job)> {
         let recipient = address::read(&self.address)?;
+        if let (Some(output), Some(opening)) = (&self.output, &self.opening)
+            && output_guard::is_same_file(output, opening)
+        {
+            return Err(Error::Value("output and opening name the same file".into()));
+        }
+        let loss = self.output.as_deref().map(output_guard::check).transpose()?.flatten();
+        let opening_file = self.opening.as_deref().map(OutputPath::find_new).transpose()?;
         let file = self.output.as_deref().map(OutputPath::find).transpose()?;
         let mut content = self.content.open_until(cancel)?;
         if content.stream_position().is_err() {
             // A pipe can't be read twice.
             content = InputSource::Spool(Spool::of(content)?).open_until(cancel)?;
         }
-        let draft = Draft::read(content)?;
-        let mut draft = if self.as_is { draft.as_is()? } else { draft };
-        let mut warnings = draft.warnings(&recipient);
-
         let card = self.card.as_deref().map(Card::parse).transpose()?;
-        let lifetime = Span::from_seconds(self.lifetime);
-        let options = |protocol| seal::Options { protocol, lifetime, now: None };
-        let mut part = membership.with_trust(cancel, |trust| {
-            let mut part = Spool::new()?;
-            let out = BufWriter::new(&mut part);
-            draft.rewind()?;
-            match &card {
-                Some(card) => seal::seal(sender, card, trust, options(Protocol::Cmp2), &mut draft, out),
-                None => {
-                    seal::seal_to_address(sender, &recipient, trust, options(Protocol::Cmp1), &mut draft, out)
+        let to = card.as_ref().map_or(Addressee::Address(&recipient), Addressee::Card);
+        let mut options = email::Options::default();
+        options.lifetime = Span::from_seconds(self.lifetime);
+        options.cover = self.cover.map(|(subject, text)| CoverText::new(subject, text));
+        options.bare = self.bare;
+        options.as_is = self.as_is;
+        options.opening = self.wants_opening;
+        let email::Email { message, opening, header, mut warnings, .. } =
+            membership.with_trust(cancel, |trust| {
+                content.rewind()?;
+                match email::seal(sender, to, trust, &options, &mut content) {
+                    // A newer trust file can cure only this kind.
+                    Err(email::Error::Seal(error)) => Err(error.into()),
+                    other => Ok(other),
                 }
-            }?;
-            Ok(part)
-        })?;
-        part.rewind()?;
-        let header = SealedMail::read_header(&mut part)?;
-        if !self.bare {
-            let wording = self.cover.map(|(subject, text)| CoverText::new(subject, text));
-            part = pack(&header, part, wording, cancel)?;
-            warnings.extend(Warning::of_length(part.size()?));
-        }
-        Ok((Mail::of(&header, &warnings), stream::deliver(part, file, cancel)?))
+            })??;
+        warnings.extend(loss);
+        let opening = opening.map(|opening| stream::deliver(opening, opening_file, cancel)).transpose()?;
+        let write = Job::blocking(move |cancel| stream::deliver(message, file, cancel));
+        Ok((Mail::of(&header, &warnings), opening.flatten(), write))
     }
-}
-
-/// Writes the e-mail around the sealed part.
-fn pack(
-    header: &SealedMail,
-    mut part: Spool,
-    wording: Option<CoverText>,
-    cancel: &CancellationSignal,
-) -> Result<Spool> {
-    let (terms, exchange) = (header.terms(), header.exchange());
-    let domain = terms.sender.address.as_str().rsplit_once('@').map(|(_, domain)| domain);
-    // A Message-ID has at most 250 characters.
-    let domain = domain.filter(|domain| domain.len() <= 250 - 33).unwrap_or("invalid");
-    let cover = CoverMail {
-        from: &terms.sender.address,
-        to: &terms.recipient.address,
-        expires: terms.expires,
-        exchange,
-        protocol: terms.protocol,
-        message_id: &format!("{:.32}@{domain}", exchange.to_string()),
-        date: terms.created,
-    };
-    part.rewind()?;
-    let mut packed = Spool::new()?;
-    let (part, out) = (CancellableReader(BufReader::new(part), cancel), BufWriter::new(&mut packed));
-    match wording {
-        Some(wording) => wording.pack(&cover, part, out),
-        None => mail::pack(&cover, part, out),
-    }?;
-    Ok(packed)
 }

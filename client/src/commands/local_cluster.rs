@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::net::TcpListener;
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -35,6 +36,29 @@ struct Server {
     name: String,
     process: Child,
     log: PathBuf,
+    _reaper: Reaper,
+}
+
+/// Kills a child if this process ends without dropping the reaper, as after SIGKILL.
+///
+/// It is a shell that waits for a pipe to close, because `PR_SET_PDEATHSIG` needs unsafe code and Linux.
+pub struct Reaper(Child);
+
+impl Reaper {
+    /// Watches over the child with this ID, and over its process group if it leads one.
+    pub fn of(child: u32) -> anyhow::Result<Self> {
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", "read -r line; kill -s KILL -- -$0 $0", &child.to_string()]).process_group(0);
+        shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
+        Ok(Self(shell.spawn().context("/bin/sh")?))
+    }
+}
+
+impl Drop for Reaper {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
 }
 
 impl Servers {
@@ -46,9 +70,10 @@ impl Servers {
         command.args(["run", "--config"]).arg(directory.join(name).join("fairpostd.toml"));
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(stderr);
         clear_settings(&mut command);
-        let process = command.spawn().with_context(|| program.display().to_string())?;
+        let mut process = command.spawn().with_context(|| program.display().to_string())?;
         let id = process.id();
-        self.0.push(Server { name: name.to_owned(), process, log });
+        let reaper = Reaper::of(id).inspect_err(|_| drop(process.kill()))?;
+        self.0.push(Server { name: name.to_owned(), process, log, _reaper: reaper });
         Ok(id)
     }
 

@@ -1,4 +1,5 @@
-//! What a judge is given besides a proof: the opening, the delivery certificate (PDF), and its seal.
+//! What a judge is given besides a proof: the opening, the delivery certificate (PDF), and its seal. Also
+//! the guard that keeps outputs from replacing evidence.
 //!
 //! May use: `pki`, `messages`, `files`.
 
@@ -9,5 +10,6 @@ pub mod delivery_certificate;
 pub mod evidence_bundle;
 #[cfg(feature = "pdf")]
 mod memo;
+pub mod output_guard;
 #[cfg(feature = "pdf")]
 pub mod pades;

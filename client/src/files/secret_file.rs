@@ -89,6 +89,7 @@ pub struct OutputPath {
     path: PathBuf,
     /// What is there, if it is no file to be replaced.
     other: Option<File>,
+    may_replace: bool,
 }
 
 impl OutputPath {
@@ -107,13 +108,13 @@ impl OutputPath {
         let mut path = path.to_owned();
         if is_other {
             let other = OpenOptions::new().write(true).open(&path).map_err(io)?;
-            return Ok(Self { path, other: Some(other) });
+            return Ok(Self { path, other: Some(other), may_replace: true });
         }
         // The system has followed all links by now: they come to an end.
         while let Ok(target) = fs::read_link(&path) {
             if is_open(&path) {
                 let other = reopen(&path).map_err(io)?;
-                return Ok(Self { path, other: Some(other) });
+                return Ok(Self { path, other: Some(other), may_replace: true });
             }
             path = directory_of(&path).join(target);
         }
@@ -133,7 +134,22 @@ impl OutputPath {
             return Err(Error::Mounted { path });
         }
         tempfile::tempfile_in(directory_of(&path)).map_err(io)?;
-        Ok(Self { path, other: None })
+        Ok(Self { path, other: None, may_replace: true })
+    }
+
+    /// Like [`OutputPath::find`], for a file that must not exist, neither now nor when it is written.
+    ///
+    /// # Errors
+    ///
+    /// Also [`Error::Io`] of the kind `AlreadyExists`.
+    pub fn find_new(path: &Path) -> Result<Self, Error> {
+        if path.is_file() {
+            let message = "refusing to overwrite this file, which may be needed to prove an earlier mail, and can't be \
+                           recreated: choose another name";
+            let source = io::Error::new(io::ErrorKind::AlreadyExists, message);
+            return Err(Error::Io { path: path.to_owned(), source });
+        }
+        Ok(Self { may_replace: false, ..Self::find(path)? })
     }
 
     /// Writes the output that `fill` produces. A file is created or replaced atomically, and only its owner can read
@@ -143,10 +159,12 @@ impl OutputPath {
     ///
     /// [`Error::Io`].
     pub fn write(self, fill: impl FnOnce(&mut File) -> io::Result<()>) -> Result<(), Error> {
-        let Self { path, other } = self;
+        let Self { path, other, may_replace } = self;
         let written = match other {
             Some(mut other) => fill(&mut other),
-            None => whole(directory_of(&path), fill).and_then(|file| Ok(file.persist(&path)?)),
+            None => whole(directory_of(&path), fill).and_then(|file| {
+                Ok(if may_replace { file.persist(&path) } else { file.persist_noclobber(&path) }?)
+            }),
         };
         written.map_err(|source| Error::Io { path, source })
     }

@@ -43,6 +43,7 @@ pub use install_certificate::{CertifyError, InstallResult};
 pub use validity::{CertificateSummary, Validity, ValidityProblem};
 
 use crate::files::{pem, secret_file};
+use crate::messages::file_import::secret::{self, Secret};
 use crate::pki::certificates::{self, CertificateBundle};
 use crate::pki::x509;
 
@@ -156,8 +157,10 @@ impl Identity {
         Ok(secret_file::create(path, &self.to_text()?)?)
     }
 
-    /// Replaces the identity's file atomically.
+    /// Replaces the identity's file atomically. It replaces no other kind of key, and no opening.
     pub fn save(&self, path: &Path) -> Result<(), Error> {
+        secret::expect_none(path, Some(Secret::Identity))
+            .map_err(|source| secret_file::Error::Io { path: path.to_owned(), source })?;
         Ok(secret_file::replace(path, &self.to_text()?)?)
     }
 

@@ -61,9 +61,11 @@ pub fn to_text(trust: &Trust) -> String {
     armor::encode(armor::TRUST, &trust.to_bytes())
 }
 
-/// Writes a trust file.
+/// Writes a trust file. It replaces no key and no opening.
 pub fn save(path: &Path, trust: &Trust) -> Result<(), Error> {
-    std::fs::write(path, to_text(trust)).map_err(|source| Error::Io { path: path.to_owned(), source })
+    file_import::secret::expect_none(path, None)
+        .and_then(|()| std::fs::write(path, to_text(trust)))
+        .map_err(|source| Error::Io { path: path.to_owned(), source })
 }
 
 /// The path at which [`keep`] caches this cluster's trust file.

@@ -1,6 +1,8 @@
 //! Sealing a mail: draws up the terms, encrypts the mail, and signs the sender's statement (NRO). No server is
 //! contacted.
 //!
+//! [`email::seal`] makes an e-mail that is ready to send. The other items here are its steps.
+//!
 //! [`seal`] accepts arbitrary bytes, and requires the recipient's card; [`seal_to_address`] works without a card. Mail
 //! written by users should go through a [`Draft`](crate::draft::Draft) first, which removes private header fields and
 //! collects warnings for the sender; [`clock_skew`] tells whether this machine has the right time, and [`cover_text`]
@@ -10,6 +12,7 @@
 
 pub mod clock_skew;
 pub mod cover_text;
+pub mod email;
 
 use std::io::{self, Read, Seek, Write};
 

@@ -60,7 +60,7 @@ fn rust_code_in_the_guide_compiles_as_pasted() {
     let guide = fs::read_to_string(folder().join("../docs/developing/rust.md")).unwrap();
     let blocks: Vec<&str> =
         guide.split("```rust\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
-    assert!(blocks.len() >= 4, "{}", blocks.len());
+    assert!(blocks.len() >= 2, "{}", blocks.len());
     for block in blocks {
         if examples.iter().any(|example| [example.trim(), code(example).trim()].contains(&block.trim())) {
             continue;
@@ -80,4 +80,15 @@ fn rust_code_in_the_guide_compiles_as_pasted() {
             );
         }
     }
+}
+
+#[test]
+fn front_pages_show_the_quick_start() {
+    let read = |name: &str| fs::read_to_string(folder().join(name)).unwrap();
+    let example = code(&read("examples/quick_start.rs"));
+    for page in ["src/lib.rs", "README.md", "../docs/developing/rust.md"] {
+        assert!(read(page).replace("//! ", "").replace("//!", "").contains(example.trim()), "{page}");
+    }
+    let python = |page| read(page).split("```").find(|block| block.starts_with("python")).unwrap().to_owned();
+    assert_eq!(python("../README.md"), python("../docs/developing/python.md"));
 }

@@ -255,6 +255,7 @@ fn with_reflection(routes: Routes) -> Result<Routes, Error> {
         tonic_reflection::server::Builder::configure()
             .register_encoded_file_descriptor_set(fairpost_api::FILE_DESCRIPTOR_SET)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
     };
     let not_set_up = |error| Error::Fatal(format!("failed to set up gRPC reflection: {error}"));
     let reflection = described().build_v1().map_err(not_set_up)?;

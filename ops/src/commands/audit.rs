@@ -55,6 +55,7 @@ pub(crate) struct Audit {
 
 impl RunCommand for Audit {
     fn run(self) -> anyhow::Result<ExitCode> {
+        self.report.as_deref().map(fairpost::output_guard::check).transpose()?;
         let files = self.files.or_exported();
         let trust = settings::read_trust(&files.trust()?)?;
         let (mut report, folder) = if self.evidence.is_empty() {

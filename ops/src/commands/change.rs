@@ -368,6 +368,7 @@ fn apply(
 ) -> anyhow::Result<ExitCode> {
     let files = files.or_exported();
     let out = out.map_or_else(|| files.trust(), Ok)?;
+    fairpost::output_guard::check(&out)?;
     let (change, log) = read_copies(copies)?;
     let (trust, key) = (trust_for(&files, &change)?, files.operator()?);
     let (key, operator) = (operator::read_key(&key)?, OperatorCredentials::open(&key)?);

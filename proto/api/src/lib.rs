@@ -6,6 +6,7 @@
 //! - [`limits`]: the largest messages, to be set on clients and servers.
 //! - [`secret_files`] and [`container_environment`]: secret files, and what all programs must tolerate in a container.
 
+#[cfg(feature = "cli")]
 #[doc(hidden)]
 pub mod completions_and_man;
 pub mod container_environment;

@@ -67,6 +67,20 @@ const SENDER: &str = "--identity @sender.id --cluster %cluster.trust";
 const RECIPIENT: &str = "--identity @recipient.id --cluster %cluster.trust";
 
 #[test]
+fn reports_and_trust_files_replace_no_key() {
+    let folder = tempfile::tempdir().unwrap();
+    let run = |line: &str| {
+        let mut command = std::process::Command::new(fairpost_tests::binary("fairpostctl"));
+        command.args(line.split(' ')).current_dir(folder.path()).output().unwrap()
+    };
+    assert!(run("operator new --out ada.key").status.success());
+    for line in ["audit --report ada.key", "change apply --out ada.key cluster.change"] {
+        let output = run(line);
+        assert!(String::from_utf8_lossy(&output.stderr).contains("overwrite a private key"), "{output:?}");
+    }
+}
+
+#[test]
 fn a_full_disk_leaves_no_half_authority_that_would_be_in_the_way() {
     let folder = tempfile::tempdir().unwrap();
     let ca = folder.path().join("ca");

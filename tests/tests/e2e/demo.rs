@@ -1,4 +1,4 @@
-//! Tests the main scenario of `fairpost demo` and its signal handling. `tests/package.sh` runs `--all`.
+//! Tests `fairpost dev`, and the main scenario and signals of `fairpost demo`. `tests/package.sh` runs `--all`.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader};
@@ -89,4 +89,56 @@ fn under_nohup_the_demo_survives_a_closed_terminal() {
     signal(&demo, "-TERM");
     let output = ended(demo).unwrap();
     assert!(continues, "{output:?}");
+}
+
+fn dev(folder: &Path, arguments: &[&str]) -> Child {
+    let mut command = Command::new(binary("fairpost"));
+    command.args(["dev", "--dir"]).arg(folder).args(arguments).env("XDG_STATE_HOME", folder.join("state"));
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap()
+}
+
+/// How many processes have this directory in their command line.
+fn processes_in(folder: &Path) -> usize {
+    let lines = fs::read_dir("/proc")
+        .unwrap()
+        .flatten()
+        .flat_map(|entry| fs::read_to_string(entry.path().join("cmdline")));
+    lines.filter(|line| line.contains(folder.to_str().unwrap())).count()
+}
+
+#[test]
+fn a_dev_cluster_resumes_and_leaves_nothing() {
+    let parent = tempfile::tempdir().unwrap();
+    let folder = parent.path().join("Anna's cluster");
+    let mut first = dev(&folder, &["-o", "json"]);
+    let line = BufReader::new(first.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+    let ready: serde_json::Value = serde_json::from_str(&line).unwrap();
+    let files =
+        || ["cluster", "sender", "recipient"].map(|key| fs::read(ready[key].as_str().unwrap()).unwrap());
+    let before = files();
+    let running = processes_in(&folder);
+    let refused = [&folder, parent.path()].map(|taken| ended(dev(taken, &["--", "true"])).unwrap());
+    let is_published = folder.join("env").exists();
+    first.kill().unwrap();
+    first.wait().unwrap();
+    assert!(running == 5 && is_published && ready["server"].as_str().unwrap().starts_with("127.0.0.1:"));
+    for (output, cause) in refused.iter().zip(["another process", "not empty"]) {
+        assert!(
+            !output.status.success() && String::from_utf8_lossy(&output.stderr).contains(cause),
+            "{output:?}"
+        );
+    }
+    let end = std::time::Instant::now() + std::time::Duration::from_secs(120);
+    while processes_in(&folder) > 0 {
+        assert!(std::time::Instant::now() < end, "servers have outlived SIGKILL");
+        std::thread::sleep(std::time::Duration::from_millis(50));
+    }
+
+    let script = r#"cd "$FAIRPOST_CA/../.." && . ./env && export FAIRPOST_IDENTITY="$FAIRPOST_SENDER" &&
+        echo 'Subject: a' | "$0" seal --to "$FAIRPOST_RECIPIENT_CARD" --expires 1s | "$0" watch; exit 7"#;
+    let output =
+        ended(dev(&folder, &["--", "sh", "-c", script, binary("fairpost").to_str().unwrap()])).unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).to_lowercase().contains("expired"), "{output:?}");
+    assert_eq!((output.status.code(), processes_in(&folder), files()), (Some(7), 0, before));
+    assert!(!folder.join("env").exists());
 }

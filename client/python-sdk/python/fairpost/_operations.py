@@ -11,7 +11,7 @@ from . import _native, _results
 from ._identity import Card, Identity, keys
 from ._results import Mail, Report, Verdict
 from ._steps import Steps, run
-from ._streams import Output, Source, SpoolFile, copy_out, exact_source, output_path, source
+from ._streams import Output, Source, SpoolFile, copy_out, exact_source, is_same_file, output_path, source
 
 
 def _seconds(timeout: float | timedelta) -> float:
@@ -52,6 +52,7 @@ def seal(
     content: Source,
     output: Output,
     *,
+    opening: Output | None = None,
     lifetime: timedelta = timedelta(days=3),
     cover: tuple[str, str] | None = None,
     bare: bool = False,
@@ -64,10 +65,14 @@ def seal(
 
     `lifetime` is how long the recipient has to accept. `cover` is the subject and text of the outer e-mail, with the
     placeholders {from}, {to}, {expires} and {exchange}. `bare` writes only the sealed attachment. `as_is` keeps private
-    headers such as Bcc.
+    headers such as Bcc, and allows an identity file as content.
+
+    `opening` gets the file that proves the content even if the mail is never accepted. It can't be made later, and has
+    the plaintext, so keep it from the recipient. It is written first, with mode 0600, and its path must be new.
 
     `content` is an `EmailMessage`, bytes, a path or a binary file. A path as `output` is replaced atomically and gets
-    mode 0600. Store the result's `header`, which is enough to query the mail later.
+    mode 0600. A key or an opening there raises FileExistsError, and an earlier sealed mail adds to `warnings`. Store
+    the result's `header`, which is enough to query the mail later.
     """
     if isinstance(to, Address):
         to = to.addr_spec
@@ -81,7 +86,11 @@ def seal(
         raise ValueError("lifetime must be positive")
     if bare and cover:
         raise ValueError("a bare attachment has no cover")
+    if opening is not None and is_same_file(output, opening):
+        raise ValueError("output and opening name the same file")
     sealing = {
+        "opening": None if opening is None else output_path(opening, content),
+        "wants_opening": opening is not None,
         "output": output_path(output, content),
         "content": (yield from exact_source(content)),
         "card": to.text if isinstance(to, Card) else None,
@@ -91,8 +100,11 @@ def seal(
         "bare": bare,
         "as_is": as_is,
     }
-    mail, spool = yield self._native.seal(keys(sender), sealing)
-    yield from copy_out(spool, output)
+    mail, opening_spool, write_email = yield self._native.seal(keys(sender), sealing)
+    yield from copy_out(opening_spool, opening)
+    if flush := getattr(opening, "flush", None):
+        yield flush
+    yield from copy_out((yield write_email), output)
     return _results.mail(mail)
 
 
@@ -153,6 +165,7 @@ def certificate(
     sealed: Source | None = None,
     *,
     posting: Source | None = None,
+    opening: Source | None = None,
     language: str = "en",
     time_zone: str = "UTC",
     subject: str | None = None,
@@ -162,11 +175,14 @@ def certificate(
 
     It embeds the proof, `posting`, and the `sealed` mail (up to 64 MiB), which its readers can open if the proof
     discloses it. `language` is en, de, es, fr or it. `subject` and the name of the `provider` are printed as unproved.
+
+    With `opening`, it proves the content of a mail that was not accepted, and every reader sees that content.
     """
     pdf = {
         "proof": (yield from source(proof, _native.MAX_SAVED)),
         "mail": None if sealed is None else (yield from _whole(sealed)),
         "posting": None if posting is None else (yield from source(posting, _native.MAX_SAVED)),
+        "opening": None if opening is None else (yield from source(opening)),
         "language": language,
         "time_zone": time_zone,
         "subject": subject,
@@ -176,18 +192,24 @@ def certificate(
 
 
 def verify(
-    self: BaseClient, proof: Source, sealed: Source | None = None, *, output: Output | None = None
+    self: BaseClient,
+    proof: Source,
+    sealed: Source | None = None,
+    *,
+    opening: Source | None = None,
+    output: Output | None = None,
 ) -> Steps[Report]:
     """Verifies a proof, a proof of posting or a delivery certificate. Offline.
 
-    With the sealed mail, given or embedded, or an embedded opening, it also verifies the content, and writes it to
+    With the sealed mail or the `opening`, given or embedded in a PDF, it also verifies the content, and writes it to
     `output`. Raises InvalidError if anything is not valid, and FraudError for a valid proof of the sender's fraud. Of a
     certificate only the embedded evidence counts: the page and the signer of its PAdES seal are not checked.
     """
-    path = None if output is None else output_path(output, proof, sealed)
+    path = None if output is None else output_path(output, proof, sealed, opening)
     evidence = yield from source(proof, _native.MAX_SAVED)
     mail = None if sealed is None else (yield from _whole(sealed))
-    report, spool = yield self._native.verify(evidence, mail, path, output is not None)
+    disclosed = None if opening is None else (yield from source(opening))
+    report, spool = yield self._native.verify(evidence, mail, disclosed, path, output is not None)
     yield from copy_out(spool, output)
     return _results.report(report)
 

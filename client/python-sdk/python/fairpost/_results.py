@@ -71,7 +71,7 @@ class Report(Terms):
     posted: datetime | None
     """By when the signed mail existed, if there is a proof of posting. That does not prove that it was sent."""
     content_verified: bool
-    """Whether the sealed mail or an embedded opening showed what the sender signed. Only `verdict` proves delivery."""
+    """Whether the sealed mail or an opening showed what the sender signed. Only `verdict` proves delivery."""
     sender_ca: TrustedCa | None = field(default=None, compare=False)
     """Who identified the sender."""
     recipient_ca: TrustedCa | None = field(default=None, compare=False)

@@ -3,6 +3,7 @@
 import io
 import math
 import os
+import stat
 from email.message import Message
 from functools import partial
 from typing import Any, Protocol, TypeAlias
@@ -96,6 +97,15 @@ def output_path(output: Output, *inputs: object) -> str | None:
         if os.path.isfile(path) and os.path.samefile(input_path(given), path):
             raise ValueError(f"the output would replace the input {path!r}")
     return path
+
+
+def is_same_file(first: Any, second: Any) -> bool:
+    """Whether two outputs are one object or one existing file. The native module compares paths that are new."""
+    try:
+        files = [os.stat(one.fileno() if hasattr(one, "fileno") else one) for one in (first, second)]
+    except (OSError, TypeError):
+        return first is second
+    return first is second or (stat.S_ISREG(files[0].st_mode) and os.path.samestat(*files))
 
 
 def copy_out(spool: Spool | None, output: Any) -> Steps[None]:

@@ -10,8 +10,10 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use clap::Args;
 use fairpost::client::{Client, Options};
+use fairpost::draft::Warning;
 use fairpost::file_import::{self, FileType};
 use fairpost::identity::Identity;
+use fairpost::output_guard;
 pub(crate) use fairpost::path_args::named;
 use fairpost::public_key_file::Card;
 use fairpost::sealed_mail::SealedMail;
@@ -152,6 +154,43 @@ pub(crate) fn not_in_place(output: &Path, inputs: &[&Path]) -> Result<(), UsageE
     }
 }
 
+/// Checks that no output would overwrite another; - is standard output.
+pub(crate) fn distinct_outputs(outputs: &[&Path]) -> Result<(), UsageError> {
+    let resolved = |path: &Path| if is_dash(path) { PathBuf::from("/dev/stdout") } else { path.to_owned() };
+    for (place, output) in outputs.iter().enumerate() {
+        if outputs
+            .iter()
+            .take(place)
+            .any(|other| output_guard::is_same_file(&resolved(output), &resolved(other)))
+        {
+            let name = resolved(output);
+            return Err(UsageError(format!(
+                "two outputs name the same file, {}: give each its own",
+                name.display()
+            )));
+        }
+    }
+    Ok(())
+}
+
+pub(crate) fn warn(warnings: impl IntoIterator<Item = Warning>) {
+    for warning in warnings {
+        let way_out = match warning {
+            Warning::LeftOut { .. } => " (--as-is keeps it)",
+            Warning::Long { .. } => " (--bare writes only the encrypted attachment, without the cover mail)",
+            _ => "",
+        };
+        say!("Warning: {warning}{way_out}");
+    }
+}
+
+/// Warns if the name of a file for a bare proof promises a PDF.
+pub(crate) fn warn_of_pdf_name(path: &Path, way_out: &str) {
+    if path.extension().is_some_and(|extension| extension.eq_ignore_ascii_case("pdf")) {
+        say!("Warning: {} gets a proof in CBOR, which no PDF viewer opens: {way_out}", path.display());
+    }
+}
+
 /// Device and inode, if it is a regular file; - is `standard`.
 fn regular(path: &Path, standard: impl AsFd) -> Option<(u64, u64)> {
     let found = if is_dash(path) {
@@ -217,13 +256,13 @@ pub(crate) fn shown(path: &Path) -> String {
 /// Where a result goes.
 #[derive(Debug, Args)]
 pub(crate) struct OutputFileArgs {
-    /// Write to this file instead of standard output. The file is written atomically.
+    /// Write to this file instead of standard output, atomically. It replaces no key and no opening.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
 }
 
 impl OutputFileArgs {
-    fn file(&self) -> Option<&Path> {
+    pub(crate) fn file(&self) -> Option<&Path> {
         self.output.as_deref().filter(|path| !is_dash(path))
     }
 
@@ -232,6 +271,24 @@ impl OutputFileArgs {
     pub(crate) fn find(&self, inputs: &[&Path]) -> anyhow::Result<Option<OutputPath>> {
         not_in_place(self.file().unwrap_or(Path::new("-")), inputs)?;
         Ok(self.file().map(OutputPath::find).transpose()?)
+    }
+
+    /// Like `find`, for a proof or a certificate. Also fails if the file is a key or an opening.
+    pub(crate) fn find_for_proof(
+        &self,
+        inputs: &[&Path],
+        is_pdf: bool,
+    ) -> anyhow::Result<Option<OutputPath>> {
+        let output = self.find(inputs)?;
+        match self.file() {
+            Some(path) if is_pdf => warn(output_guard::check_for_certificate(path)?),
+            Some(path) => {
+                warn(output_guard::check(path)?);
+                warn_of_pdf_name(path, "add --pdf for a certificate");
+            }
+            None => {}
+        }
+        Ok(output)
     }
 
     /// For binary output: fails before any work is done if it would go to a terminal.
@@ -252,6 +309,12 @@ pub(crate) fn write(to: Option<OutputPath>, result: &mut impl Read) -> anyhow::R
     }
     let mut out = io::stdout().lock();
     copy(result, &mut out).and_then(|()| out.flush()).context("standard output")
+}
+
+/// Writes `result` to a file, unless that is a key or an opening.
+pub(crate) fn write_guarded(path: &Path, result: &mut Spool) -> anyhow::Result<()> {
+    warn(output_guard::check_for(path, result)?);
+    write(Some(OutputPath::find(path)?), result)
 }
 
 /// Copies byte for byte, except to a terminal, where a mail could inject escape sequences.

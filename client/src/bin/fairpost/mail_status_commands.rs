@@ -158,7 +158,7 @@ impl ProofArgs {
         self.output.not_to_a_terminal()?;
         let inputs =
             self.exchange.files().into_iter().chain(self.certificate.files()).chain(self.posting.as_deref());
-        let output = self.output.find(&inputs.collect::<Vec<_>>())?;
+        let output = self.output.find_for_proof(&inputs.collect::<Vec<_>>(), self.pdf)?;
         let disclosure =
             if self.without_content { ContentDisclosure::Acceptance } else { ContentDisclosure::Content };
         let (file, report) = block_on(async {

@@ -13,6 +13,7 @@ macro_rules! say {
 
 mod completions_and_man;
 mod demo;
+mod dev;
 mod duration;
 mod exit;
 mod files;
@@ -63,6 +64,7 @@ enum Command {
     Proof(mail_status_commands::ProofArgs),
     Verify(verify::VerifyArgs),
     Demo(demo::Demo),
+    Dev(dev::Dev),
     Completions(completions_and_man::Completions),
     Man(completions_and_man::Man),
 }
@@ -108,6 +110,7 @@ fn run(command: Command) -> anyhow::Result<Exit> {
         Command::Proof(verb) => verb.run(),
         Command::Verify(verb) => verb.run(),
         Command::Demo(verb) => verb.run(),
+        Command::Dev(verb) => verb.run(),
         Command::Completions(verb) => verb.run(),
         Command::Man(verb) => verb.run(),
     }

@@ -45,7 +45,7 @@ impl ProofOfPostingArgs {
     pub(crate) fn run(self) -> anyhow::Result<Exit> {
         self.output.not_to_a_terminal()?;
         let inputs: Vec<_> = self.exchange.files().into_iter().chain(self.certificate.files()).collect();
-        let output = self.output.find(&inputs)?;
+        let output = self.output.find_for_proof(&inputs, self.pdf)?;
         let (file, posted) = block_on(async {
             let (identity, client, mail) = load_header(&self.exchange)?;
             let (proof, posted) = prove(&client, &identity, &mail).await?;

@@ -3,20 +3,28 @@
 use std::ffi::OsString;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
 use fairpost::client::{self, Fraud, OpenOutcome};
 use fairpost::identity::Identity;
+use fairpost::output_guard;
 use fairpost::secret_file::OutputPath;
 use fairpost_proto::evidence;
 use fairpost_proto::ids::{ExchangeId, Verdict};
+use tokio::time::timeout;
 
 use crate::exit::Exit;
-use crate::files::{OutputFileArgs, SealedMailArgs, block_on, named, not_in_place, sealed_mail, write};
+use crate::files::{
+    OutputFileArgs, SealedMailArgs, block_on, distinct_outputs, named, not_in_place, sealed_mail, warn, write,
+};
 use crate::mail_status_commands::{no_verdict, stands};
 use crate::output::{MailSummary, OutputFormat, meaning};
 use crate::trust_cache;
+
+/// How long the refusal of an output waits for the mail's status.
+const STATUS_PATIENCE: Duration = Duration::from_secs(10);
 
 /// Show who sent a sealed mail, what signing means, and the deadline. Signs nothing, and tells nobody about the mail.
 #[derive(Debug, Args)]
@@ -99,6 +107,16 @@ impl OpenArgs {
             let mut at = self.exchange.load()?;
             let fraud_file = self.fraud_file(at.mail.exchange());
             not_in_place(&fraud_file, &inputs)?;
+            distinct_outputs(&[self.output.file().unwrap_or(Path::new("-")), &fraud_file])?;
+            self.fraud_proof.as_deref().map(output_guard::check).transpose()?;
+            if let Some(Err(refusal)) = self.output.file().map(output_guard::check) {
+                // A mail that was accepted earlier may have this very key as its content.
+                let status =
+                    timeout(STATUS_PATIENCE, Box::pin(at.client.status(&at.identity, &at.mail))).await;
+                if !matches!(status, Ok(Ok(Some(outcome))) if outcome.verdict == Verdict::Released) {
+                    return Err(refusal.into());
+                }
+            }
             let terms = at.mail.terms();
             say!("Accepting the mail from {} to {}.", terms.sender.address, terms.recipient.address);
             let opened = at.client.open(&at.identity, &mut at.mail).await;
@@ -106,6 +124,9 @@ impl OpenArgs {
         })?;
         match opened {
             Ok(OpenOutcome::Opened { mut mail, length, .. }) => {
+                if let Some(path) = self.output.file() {
+                    warn(output_guard::check_for(path, &mut mail)?);
+                }
                 write(output, &mut mail).context(
                     "your receipt is recorded, but the decrypted mail could not be written: fix the output, \
                      and open the mail again",
@@ -145,7 +166,9 @@ impl OpenArgs {
 /// Writes a proof of fraud, and says what to do with it.
 fn keep(fraud: &Fraud, path: &Path) {
     let written = match &fraud.proof {
-        Ok(proof) => OutputPath::find(path)
+        Ok(proof) => output_guard::check(path)
+            .map(warn)
+            .and_then(|()| OutputPath::find(path))
             .and_then(|file| file.write(|file| file.write_all(&proof.to_bytes())))
             .map_err(|error| error.to_string()),
         Err(error) => Err(error.to_string()),

@@ -3,28 +3,26 @@
 mod output_files;
 mod recipient;
 
-use std::io::{BufReader, BufWriter, Read, Seek};
+use std::io::Seek as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use clap::builder::FalseyValueParser;
 use clap::{ArgGroup, Args, ValueEnum};
-use fairpost::draft::{Draft, Warning};
+use fairpost::draft::Warning;
 use fairpost::identity::Identity;
-use fairpost::mail::{self, CoverMail};
 use fairpost::seal::clock_skew::ClockSkew;
-use fairpost::seal::{self, Sealed};
-use fairpost::sealed_mail::SealedMail;
-use fairpost::spool::Spool;
+use fairpost::seal::{self, email};
 use fairpost::trust::Trust;
-use fairpost::{Address, address};
+use fairpost::{Address, address, output_guard};
 use fairpost_proto::evidence;
 use fairpost_proto::ids::{Protocol, Span, Timestamp};
 
 use crate::duration::{in_units, span};
 use crate::exit::{Exit, UsageError};
 use crate::files::{
-    IdentityArgs, ReadSeek, TrustFileArgs, block_on, named, not_both, not_in_place, open_twice, shown,
+    IdentityArgs, ReadSeek, TrustFileArgs, block_on, distinct_outputs, named, not_both, not_in_place,
+    open_twice, shown, warn, warn_of_pdf_name,
 };
 use crate::{proof_of_posting, trust_cache};
 use output_files::OutputDestination;
@@ -62,7 +60,8 @@ pub(crate) struct SealArgs {
     /// Write only the sealed part, without a cover mail around it.
     #[arg(long)]
     bare: bool,
-    /// Seal the file byte for byte, including header fields that are private to the sender, such as Bcc.
+    /// Seal the file byte for byte, including header fields that are private to the sender, such as Bcc, and even
+    /// if it is an identity file.
     #[arg(long)]
     as_is: bool,
     /// Don't ask the cluster for the time and for its latest trust file. By default it gets two seconds to answer.
@@ -78,7 +77,7 @@ pub(crate) struct SealArgs {
     #[arg(long, value_name = "FILE", value_parser = named())]
     opening: Option<PathBuf>,
     /// Write to this file instead of standard output, atomically. In a directory, each recipient's mail gets a file
-    /// named after the address.
+    /// named after the address. It replaces no key and no opening, and warns if it replaces a sealed mail.
     #[arg(long, value_name = "FILE")]
     output: Option<PathBuf>,
     /// The mail (RFC 5322), with its header; - or nothing for standard input.
@@ -98,6 +97,14 @@ enum Choice {
 struct Files {
     mails: OutputDestination,
     openings: Option<OutputDestination>,
+    /// What the outputs replace, to be said when they are written.
+    losses: Vec<Warning>,
+}
+
+/// The mail to seal, and the warnings about it that were printed.
+struct Letter {
+    content: Box<dyn ReadSeek>,
+    warned: Vec<Warning>,
 }
 
 impl SealArgs {
@@ -132,22 +139,23 @@ impl SealArgs {
                 .as_deref()
                 .map(|path| OutputDestination::for_openings(path, count, &inputs, others))
                 .transpose()?,
+            losses: Vec::new(),
         };
         let (identity, trust) = (self.who.load()?, trust_cache::or_cached(self.cluster.load()?));
         let recipients = self.recipients()?;
         let addresses: Vec<_> = recipients.iter().map(Recipient::address).collect();
         files.openings.iter().chain([&files.mails]).try_for_each(|files| files.check(&addresses))?;
-        let mut draft = self.draft()?;
-        self.warn(&draft, &recipients);
+        files.losses = self.check_outputs(&files, &addresses)?;
+        let mut letter = Letter { content: open_twice(&self.mail)?, warned: Vec::new() };
         let (trust, now) = self.ask_cluster(trust)?;
         if let [recipient] = recipients.as_slice() {
-            self.seal(&identity, recipient, &trust, now, &mut draft, &mut files)?;
+            self.seal(&identity, recipient, &trust, now, &mut letter, &mut files)?;
             return Ok(Exit::Yes);
         }
         // A card that does not convince is found before anything is written.
         recipients.iter().try_for_each(|recipient| recipient.check(&trust, now))?;
         for recipient in &recipients {
-            if let Err(error) = self.seal(&identity, recipient, &trust, now, &mut draft, &mut files) {
+            if let Err(error) = self.seal(&identity, recipient, &trust, now, &mut letter, &mut files) {
                 files.openings.into_iter().chain([files.mails]).for_each(OutputDestination::take_back);
                 let address = recipient.address();
                 return Err(error.context(format!(
@@ -163,22 +171,21 @@ impl SealArgs {
         with_card.chain(self.to_address.iter().cloned().map(Recipient::Address).map(Ok)).collect()
     }
 
-    fn draft(&self) -> anyhow::Result<Draft<Box<dyn ReadSeek>>> {
-        let draft = Draft::read(open_twice(&self.mail)?).with_context(|| shown(&self.mail))?;
-        Ok(if self.as_is { draft.as_is()? } else { draft })
-    }
-
-    /// Prints the warnings for all recipients, without duplicates.
-    fn warn<M: Read + Seek>(&self, draft: &Draft<M>, recipients: &[Recipient]) {
-        let mut said: Vec<Warning> = Vec::new();
-        for warning in recipients.iter().flat_map(|recipient| draft.warnings(recipient.address())) {
-            if !said.contains(&warning) {
-                let way_out =
-                    if matches!(warning, Warning::LeftOut { .. }) { " (--as-is keeps it)" } else { "" };
-                say!("Warning: {warning}{way_out}");
-                said.push(warning);
-            }
+    /// Fails if an output would replace another, a key or an opening. Returns what else they replace.
+    fn check_outputs(&self, files: &Files, recipients: &[&Address]) -> anyhow::Result<Vec<Warning>> {
+        // Several recipients get only new files in directories.
+        let [to] = recipients else { return Ok(Vec::new()) };
+        let mail = files.mails.path(to).or_else(|| self.output.clone()).unwrap_or_else(|| "-".into());
+        let opening =
+            files.openings.as_ref().and_then(|files| files.path(to)).or_else(|| self.opening.clone());
+        let outputs: Vec<_> =
+            [Some(mail.as_path()), opening.as_deref(), self.post.as_deref()].into_iter().flatten().collect();
+        distinct_outputs(&outputs)?;
+        if let Some(path) = &self.post {
+            warn_of_pdf_name(path, "`fairpost post --pdf` writes a certificate");
         }
+        let named = outputs.into_iter().filter(|path| *path != Path::new("-"));
+        Ok(named.filter_map(|path| output_guard::check(path).transpose()).collect::<Result<_, _>>()?)
     }
 
     /// The latest trust file, and the time with which to date the mail.
@@ -204,44 +211,40 @@ impl SealArgs {
         recipient: &Recipient,
         trust: &Trust,
         now: Timestamp,
-        draft: &mut (impl Read + Seek),
+        letter: &mut Letter,
         files: &mut Files,
     ) -> anyhow::Result<()> {
-        let protocol = match self.protocol {
-            Some(Choice::Cmp1) => Protocol::Cmp1,
-            Some(Choice::Cmp2) => Protocol::Cmp2,
-            None => recipient.most_private(),
-        };
-        let options = seal::Options { protocol, lifetime: self.expires, now: Some(now) };
-        draft.rewind()?;
-        let mut part = Spool::new()?;
-        let mut opening = files.openings.as_ref().map(|_| Spool::new()).transpose()?;
-        let sealed =
-            recipient.seal(identity, trust, options, draft, BufWriter::new(&mut part), opening.as_mut());
-        let sealed = sealed.map_err(refusal)?;
-        part.rewind()?;
-        let mut result = if self.bare { part } else { pack(&sealed, part, now)? };
-        let length = result.size()?;
-        let (to, expires) = (&sealed.terms.recipient.address, sealed.terms.expires);
-        let header = self.post.is_some().then(|| SealedMail::read_header(&mut result)).transpose()?;
-        result.rewind()?;
+        let mut options = email::Options::default();
+        options.protocol = self.protocol.map(|choice| match choice {
+            Choice::Cmp1 => Protocol::Cmp1,
+            Choice::Cmp2 => Protocol::Cmp2,
+        });
+        options.lifetime = self.expires;
+        options.now = Some(now);
+        options.bare = self.bare;
+        options.as_is = self.as_is;
+        options.opening = files.openings.is_some();
+        letter.content.rewind()?;
+        let mut email = email::seal(identity, recipient.to(), trust, &options, &mut letter.content)
+            .map_err(|error| refusal(error, &self.mail))?;
+        email.warnings.retain(|warning| !letter.warned.contains(warning));
+        letter.warned.extend_from_slice(&email.warnings);
+        warn(email.warnings.drain(..).chain(files.losses.drain(..)));
+        let terms = email.header.terms();
+        let (to, protocol, expires) = (&terms.recipient.address, terms.protocol, terms.expires);
         // First, so that no mail leaves without its opening being stored.
-        if let (Some(openings), Some(mut opening)) = (&mut files.openings, opening) {
-            opening.rewind()?;
-            openings.write(to, &mut opening)?;
+        if let (Some(openings), Some(opening)) = (&mut files.openings, &mut email.opening) {
+            openings.write(to, opening)?;
         }
-        let file = files.mails.write(to, &mut result)?;
-        if let Some(warning) = Warning::of_length(length).filter(|_| !self.bare) {
-            say!("Warning: {warning} (--bare writes only the encrypted attachment, without the cover mail)");
-        }
+        let file = files.mails.write(to, &mut email.message)?;
         let location = file.map(|path| format!(" It is in {}.", path.display())).unwrap_or_default();
         say!(
             "Sealed for {to} with protocol {protocol}. The recipient must accept the mail before {expires}. \
              Its exchange ID is {}.{location}",
-            sealed.exchange
+            email.header.exchange()
         );
-        if let (Some(path), Some(mail)) = (&self.post, header) {
-            proof_of_posting::post(identity, trust, &mail, path).with_context(|| {
+        if let Some(path) = &self.post {
+            proof_of_posting::post(identity, trust, &email.header, path).with_context(|| {
                 "the mail is sealed (encrypted), but the cluster has not time-stamped it: run `fairpost \
                  post` on the sealed mail"
                     .to_owned()
@@ -252,35 +255,16 @@ impl SealArgs {
 }
 
 /// Why a mail was not sealed, with the cluster's limits as `--expires` takes them.
-fn refusal(error: seal::Error) -> anyhow::Error {
+fn refusal(error: email::Error, mail: &Path) -> anyhow::Error {
     match error {
-        seal::Error::Refused(evidence::Error::Lifetime { least, most, .. }) => {
+        email::Error::Seal(seal::Error::Refused(evidence::Error::Lifetime { least, most, .. })) => {
             let (least, most) = (in_units(least), in_units(most));
             UsageError(format!("--expires: the cluster allows a deadline of {least} to {most}")).into()
         }
+        email::Error::IdentityAsContent => {
+            anyhow::anyhow!("{}: {error}. Give the mail's file, or --as-is if you mean it", shown(mail))
+        }
+        email::Error::Draft(error) => anyhow::Error::new(error).context(shown(mail)),
         other => other.into(),
     }
-}
-
-/// The mail around the sealed part.
-fn pack(sealed: &Sealed, part: Spool, now: Timestamp) -> anyhow::Result<Spool> {
-    let terms = &sealed.terms;
-    // Nobody can guess another's exchange id.
-    let id = sealed.exchange.to_string().get(..32).unwrap_or_default().to_owned();
-    let domain = terms.sender.address.as_str().rsplit_once('@').map(|(_, domain)| domain);
-    // A Message-ID has 250 characters at most.
-    let domain = domain.filter(|domain| id.len() + 1 + domain.len() <= 250).unwrap_or("invalid");
-    let cover = CoverMail {
-        from: &terms.sender.address,
-        to: &terms.recipient.address,
-        expires: terms.expires,
-        exchange: sealed.exchange,
-        protocol: terms.protocol,
-        message_id: &format!("{id}@{domain}"),
-        date: now,
-    };
-    let mut packed = Spool::new()?;
-    mail::pack(&cover, BufReader::new(part), BufWriter::new(&mut packed))?;
-    packed.rewind()?;
-    Ok(packed)
 }

@@ -6,7 +6,7 @@ mod reliance;
 mod seal;
 mod supporting_evidence;
 
-use std::io::{Seek as _, Write};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
@@ -28,7 +28,9 @@ use fairpost_proto::verify::{self, ContentCheck, Report};
 use serde::Serialize;
 
 use crate::exit::{self, Exit, InvalidPdfOrAttachmentError, UsageError};
-use crate::files::{TrustFileArgs, named, not_both, not_in_place, open, shown, write};
+use crate::files::{
+    TrustFileArgs, distinct_outputs, named, not_both, not_in_place, open, shown, write_guarded,
+};
 use crate::output::{OutputFormat, VERSION, meaning, names, table, word};
 use crate::proof_of_posting;
 use proof_bundle::{find_sealed, no_proof, read_evidence, read_together};
@@ -93,10 +95,10 @@ impl VerifyArgs {
         if let Some(mail) = &self.mail {
             not_both(mail, &self.proof)?;
         }
-        if self.output.is_some() && self.output == self.save_sealed {
-            return Err(UsageError("--output and --save-sealed name the same file".to_owned()).into());
-        }
-        for output in self.output.iter().chain(&self.save_sealed) {
+        let outputs: Vec<_> =
+            [&self.output, &self.save_sealed].into_iter().filter_map(Option::as_deref).collect();
+        distinct_outputs(&outputs)?;
+        for output in outputs {
             let optional =
                 [&self.mail, &self.opening, &self.seal_ca].into_iter().filter_map(Option::as_deref);
             let inputs: Vec<&Path> =
@@ -134,9 +136,7 @@ impl VerifyArgs {
             for pdf in evidence.pdfs.iter_mut().map(std::mem::take) {
                 let seal = Seal::verify(&pdf, cas.as_ref());
                 match (&self.save_sealed, seal.revision.clone().and_then(|range| pdf.get(range))) {
-                    (Some(path), Some(revision)) => {
-                        write(Some(OutputPath::find(path)?), &mut Spool::of(revision)?)?
-                    }
+                    (Some(path), Some(revision)) => write_guarded(path, &mut Spool::of(revision)?)?,
                     (path, _) => is_unsaved = path.is_some(),
                 }
                 annex.add_seal(seal);
@@ -226,8 +226,7 @@ impl VerifyArgs {
         let Some(mut mail) = mail else { return Ok(()) };
         annex.add_mail(&mut mail)?;
         let Some(path) = &self.output else { return Ok(()) };
-        mail.rewind()?;
-        write(Some(OutputPath::find(path)?), &mut mail)
+        write_guarded(path, &mut mail)
     }
 
     /// Verifies a proof of a verdict, or of the sender's fraud.

@@ -1,8 +1,10 @@
 //! Warnings for a sender before a mail is sealed.
 
 use std::fmt;
+use std::path::PathBuf;
 
 use fairpost_proto::delivery_terms::Address;
+use fairpost_proto::ids::ExchangeId;
 
 use super::private_header_scan::ScanResult;
 
@@ -48,6 +50,34 @@ pub enum Warning {
     Long {
         /// Its length in bytes.
         length: u64,
+    },
+    /// The letter is a sealed mail, or has one attached.
+    AlreadySealed,
+    /// The letter is a private key or an opening, or has one attached.
+    HasSecret,
+    /// Attachments have no content.
+    EmptyAttachments {
+        /// Their names.
+        names: Vec<String>,
+    },
+    /// An output replaces an earlier sealed mail.
+    ReplacesMail {
+        /// The file.
+        path: PathBuf,
+        /// The earlier mail's recipient.
+        recipient: Address,
+        /// The earlier mail's exchange.
+        exchange: ExchangeId,
+    },
+    /// An output replaces a proof of posting.
+    ReplacesPosting {
+        /// The file.
+        path: PathBuf,
+    },
+    /// An output replaces a certificate that embeds an opening.
+    ReplacesCertificate {
+        /// The file.
+        path: PathBuf,
     },
 }
 
@@ -102,6 +132,33 @@ impl fmt::Display for Warning {
                  bounces, send large attachments in several mails, or transfer the sealed part by other means \
                  than mail",
                 length.div_ceil(1_000_000)
+            ),
+            Self::AlreadySealed => f.write_str(
+                "this is or contains a mail that is already sealed, and accepting the new mail does not open that \
+                 one: did you mean the original letter?",
+            ),
+            Self::HasSecret => f.write_str(
+                "this is or contains a private key or the opening of a mail: send it only if the recipient is meant \
+                 to have that secret",
+            ),
+            Self::EmptyAttachments { names } => {
+                write!(f, "the recipient will sign for attachments of 0 bytes: {}", listed(names))
+            }
+            Self::ReplacesMail { path, recipient, exchange } => write!(
+                f,
+                "the output replaces {}, the sealed mail to {recipient} with exchange ID {exchange}. Without \
+                 another copy you can't get that mail's proof: give each mail a file of its own",
+                path.display()
+            ),
+            Self::ReplacesPosting { path } => write!(
+                f,
+                "the output replaces {}, a proof of posting. A new one would prove only a later time",
+                path.display()
+            ),
+            Self::ReplacesCertificate { path } => write!(
+                f,
+                "the output replaces {}, a certificate that embeds a mail's opening. Keep that opening's own file",
+                path.display()
             ),
         }
     }

@@ -11,6 +11,7 @@
 //!   read to its end ([`pieces`]; test `what_is_too_long_is_refused`).
 
 mod file_type;
+pub(crate) mod secret;
 
 use std::collections::BTreeSet;
 use std::io::{self, Read};

@@ -3,6 +3,7 @@
 
 mod identities;
 mod opening;
+mod outputs;
 mod sealing;
 mod showing;
 mod verifying;

@@ -79,14 +79,7 @@ impl OutputDestination {
             .into());
         }
         not_in_place(path, inputs)?;
-        if path.is_file() {
-            bail!(
-                "refusing to overwrite {}: it may be needed to prove an earlier mail's content, and can't be \
-                 recreated. Choose another name for --opening",
-                path.display()
-            );
-        }
-        Ok(Self::One(Some(OutputPath::find(path)?)))
+        Ok(Self::One(Some(OutputPath::find_new(path).context("--opening")?)))
     }
 
     /// Fails before anything is written if two mails would go to one file, or one would replace another.
@@ -125,7 +118,7 @@ impl OutputDestination {
                 let path = path
                     .clone()
                     .context("internal error: there is no output path for this recipient's sealed mail")?;
-                write(Some(OutputPath::find(&path)?), mail)?;
+                write(Some(OutputPath::find_new(&path)?), mail)?;
                 written.push(path);
             }
         }
@@ -143,7 +136,8 @@ impl OutputDestination {
         }
     }
 
-    fn path(&self, recipient: &Address) -> Option<PathBuf> {
+    /// The file for this recipient, if the destination is a directory.
+    pub(crate) fn path(&self, recipient: &Address) -> Option<PathBuf> {
         let Self::Folder { folder, extension, .. } = self else { return None };
         // An address may have slashes.
         let name: String = recipient.as_str().replace('/', "_");

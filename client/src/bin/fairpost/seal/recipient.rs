@@ -1,11 +1,10 @@
 //! To whom a mail is sealed: somebody with a card, or an address alone.
 
-use std::io::{Read, Seek, Write};
 use std::path::{Path, PathBuf};
 
-use anyhow::Context as _;
-use fairpost::seal::{self, Addressee, Options, Sealed};
-use fairpost::{Address, Card, Identity, Protocol, Timestamp, Trust};
+use anyhow::{Context as _, bail};
+use fairpost::seal::Addressee;
+use fairpost::{Address, Card, Timestamp, Trust, address};
 
 use crate::files::load_card;
 
@@ -18,6 +17,13 @@ pub(super) enum Recipient {
 
 impl Recipient {
     pub(super) fn read_card(path: &Path) -> anyhow::Result<Self> {
+        if let (Ok(false), Some(Ok(address))) = (path.try_exists(), path.to_str().map(address::read)) {
+            bail!(
+                "{}: No such file. --to takes the file with the recipient's card; for somebody without one, give \
+                 --to-address {address}",
+                path.display()
+            );
+        }
         Ok(Self::Card(path.to_owned(), Box::new(load_card(path)?)))
     }
 
@@ -25,14 +31,6 @@ impl Recipient {
         match self {
             Self::Card(_, card) => card.address(),
             Self::Address(address) => address,
-        }
-    }
-
-    /// The most restrictive protocol that works for this recipient.
-    pub(super) const fn most_private(&self) -> Protocol {
-        match self {
-            Self::Card(..) => Protocol::Cmp2,
-            Self::Address(_) => Protocol::Cmp1,
         }
     }
 
@@ -44,27 +42,7 @@ impl Recipient {
         }
     }
 
-    pub(super) fn seal(
-        &self,
-        identity: &Identity,
-        trust: &Trust,
-        options: Options,
-        mail: impl Read + Seek,
-        out: impl Write,
-        opening: Option<impl Write>,
-    ) -> Result<Sealed, seal::Error> {
-        match (self, opening) {
-            (Self::Card(_, card), None) => seal::seal(identity, card, trust, options, mail, out),
-            (Self::Address(address), None) => {
-                seal::seal_to_address(identity, address, trust, options, mail, out)
-            }
-            (_, Some(opening)) => {
-                seal::seal_with_opening(identity, self.to(), trust, options, mail, out, opening)
-            }
-        }
-    }
-
-    fn to(&self) -> Addressee<'_> {
+    pub(super) fn to(&self) -> Addressee<'_> {
         match self {
             Self::Card(_, card) => Addressee::Card(card),
             Self::Address(address) => Addressee::Address(address),

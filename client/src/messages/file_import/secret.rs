@@ -1,0 +1,104 @@
+//! Recognizes the secret files that can't be made again.
+
+use std::fs::{self, File};
+use std::io::{self, Read};
+use std::path::Path;
+
+use fairpost_api::secret_files::MAX_SECRET_BYTES;
+use fairpost_proto::armor;
+use zeroize::Zeroizing;
+
+use crate::messages::mail::mime_walk;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Secret {
+    Identity,
+    PrivateKey,
+    Opening,
+}
+
+impl Secret {
+    pub(crate) fn of(content: impl Read) -> io::Result<Option<Self>> {
+        let mut head = Zeroizing::new(Vec::with_capacity(MAX_SECRET_BYTES as usize + 1));
+        content.take(MAX_SECRET_BYTES).read_to_end(&mut head)?;
+        Self::of_head(&head)
+    }
+
+    /// A mail is no secret, even if it quotes a key.
+    pub(crate) fn of_head(head: &[u8]) -> io::Result<Option<Self>> {
+        if head.starts_with(super::OPENING_MAGIC) {
+            return Ok(Some(Self::Opening));
+        } else if is_der_key(head) {
+            return Ok(Some(Self::PrivateKey));
+        }
+        let text = armor::secret_text(head);
+        let found = if text.contains("-----BEGIN FAIRPOST SEALING KEY-----") {
+            Self::Identity
+        } else if text.lines().any(begins_key) {
+            Self::PrivateKey
+        } else {
+            return Ok(None);
+        };
+        Ok((!mime_walk::is_mail(head)?).then_some(found))
+    }
+
+    const fn described(self) -> &'static str {
+        match self {
+            Self::Identity => "an identity with its private keys",
+            Self::PrivateKey => "a private key",
+            Self::Opening => "the opening of a mail",
+        }
+    }
+
+    pub(crate) fn refusal(self) -> io::Error {
+        let message = format!(
+            "refusing to overwrite {}, which can't be made again: choose another file name",
+            self.described()
+        );
+        io::Error::new(io::ErrorKind::AlreadyExists, message)
+    }
+}
+
+/// Opens the regular file at `path`, if there is one. Reading a pipe would block, or take another reader's bytes.
+pub(crate) fn existing_file(path: &Path) -> io::Result<Option<File>> {
+    match fs::metadata(path) {
+        Ok(found) => (found.is_file() && found.len() > 0).then(|| File::open(path)).transpose(),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(error),
+    }
+}
+
+/// Fails if the file at `path` is a secret, other than of the kind `except`.
+pub(crate) fn expect_none(path: &Path, except: Option<Secret>) -> io::Result<()> {
+    let found = existing_file(path)?.map(Secret::of).transpose()?.flatten();
+    found.filter(|_| found != except).map_or(Ok(()), |secret| Err(secret.refusal()))
+}
+
+/// PEM, age, and a server's key share with its backups.
+fn begins_key(line: &str) -> bool {
+    let line = line.trim_start();
+    match line.strip_prefix("-----BEGIN ") {
+        Some(label) => ["PRIVATE KEY", "FAIRPOST SHARE COPY", "FAIRPOST KEY PART"]
+            .iter()
+            .any(|kind| label.contains(kind)),
+        None => ["AGE-SECRET-KEY-", "share = \"", "encrypted_share = \""]
+            .iter()
+            .any(|start| line.starts_with(start)),
+    }
+}
+
+/// PKCS #1, #8, #12 and SEC 1 are sequences that begin with a small version number, unlike certificates, requests and
+/// CMS. Encrypted PKCS #8 begins with an algorithm of PKCS #5.
+fn is_der_key(head: &[u8]) -> bool {
+    const PKCS5: &[u8] = b"\x06\x09\x2A\x86\x48\x86\xF7\x0D\x01\x05";
+    sequence(head).is_some_and(|fields| {
+        matches!(fields, [0x02, 1, 0 | 1 | 3, 0x02 | 0x04 | 0x30, ..])
+            || sequence(fields).is_some_and(|algorithm| algorithm.starts_with(PKCS5))
+    })
+}
+
+/// What follows a sequence's tag and length. PKCS #12 may be BER, with an indefinite length.
+fn sequence(bytes: &[u8]) -> Option<&[u8]> {
+    let [0x30, length, rest @ ..] = bytes else { return None };
+    rest.get(usize::from(length.saturating_sub(0x80))..)
+}

@@ -1,0 +1,61 @@
+"""Tests the opening, and that no output destroys one."""
+
+import io
+from pathlib import Path
+
+import pytest
+from conftest import LETTER, command, fails
+from fairpost import Client, Identity, InvalidError, Mail
+
+
+def test_an_opening_proves_a_refused_mail(client: Client, anna: Identity, ben: Identity) -> None:
+    mail = client.seal(anna, ben.card(), LETTER, "sealed.eml", opening="opening")
+    assert Path("opening").stat().st_mode & 0o777 == 0o600
+    posting = client.post(anna, mail)
+    client.refuse(ben, mail)
+    proof = client.proof(anna, mail)
+    assert client.verify(proof, "sealed.eml", opening="opening", output="shown").content_verified
+    assert Path("shown").read_bytes() == LETTER
+    for evidence in (posting, proof):
+        Path("certificate.pdf").write_bytes(client.certificate(evidence, opening="opening"))
+        command("fairpost verify certificate.pdf --output embedded")
+        assert Path("embedded").read_bytes() == LETTER
+
+    other = io.BytesIO()
+    client.seal(anna, ben.address, LETTER, io.BytesIO(), opening=other)
+    assert other.getvalue().endswith(LETTER)
+    for wrong in (other.getvalue(), Path("opening").read_bytes() + b"!", b""):
+        fails(InvalidError, "PROOF", client.verify, "certificate.pdf", opening=wrong)
+        fails(InvalidError, "PROOF", client.certificate, proof, opening=wrong)
+
+
+def test_no_mail_leaves_without_its_opening(client: Client, anna: Identity, ben: Identity) -> None:
+    with open("/dev/full", "wb", buffering=0) as full:
+        for opening in (full, "/dev/full"):
+            with pytest.raises(OSError, match="No space"):
+                client.seal(anna, ben.card(), LETTER, "sealed.eml", opening=opening)
+    with open("both", "wb") as file:
+        for output, opening in (("sealed.eml", "./sealed.eml"), ("both", file), (io.BytesIO(),) * 2):
+            with pytest.raises(ValueError, match="same file"):
+                client.seal(anna, ben.card(), LETTER, output, opening=opening)
+    assert not Path("sealed.eml").exists()
+
+
+def test_outputs_keep_keys_and_openings(client: Client, anna: Identity, ben: Identity, mail: Mail) -> None:
+    second = client.seal(anna, ben.card(), LETTER, "sealed.eml", opening="opening")
+    [warning] = second.warnings
+    assert mail.exchange in warning and ben.address in warning
+    anna.save("saved.id")
+    for path in map(Path, ("saved.id", "opening")):
+        before = path.read_bytes()
+        for output, opening in ((path, "new"), ("new", path)):
+            with pytest.raises(FileExistsError):
+                client.seal(anna, ben.card(), LETTER, output, opening=opening)
+        with pytest.raises(FileExistsError):
+            client.verify(client.post(anna, second), opening=Path("opening").read_bytes(), output=path)
+        assert path.read_bytes() == before and not Path("new").exists()
+
+
+def test_an_identity_is_no_content(client: Client, anna: Identity, ben: Identity) -> None:
+    assert "as_is" in str(fails(InvalidError, "MAIL", client.seal, anna, ben.card(), "anna.id", "sealed.eml"))
+    assert client.seal(anna, ben.card(), "anna.id", "sealed.eml", as_is=True).warnings
