@@ -1,35 +1,64 @@
 //! `fairpost-gateway demo`.
 
+use std::ffi::OsString;
+use std::io::Write as _;
 use std::path::PathBuf;
 
 use clap::Args;
-use fairpost_gateway::demo::{self, DemoMode};
+use fairpost::sandbox::Settings;
+use fairpost_gateway::demo::{self, DemoMode, Options};
 
-use super::output::print;
+use super::output::{OutputFormat, print};
 use super::{Exit, block_on};
 
-/// Run a demo on this machine, with its own cluster and mail server.
+/// Run a demo on this machine, with its own cluster and mail server, and an HTTP API to develop against.
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  fairpost-gateway demo\n\n\
+#[command(after_help = "Example:\n  fairpost-gateway demo\n  \
+                        fairpost-gateway demo --webhook http://127.0.0.1:3000/fairpost -- npm test\n\n\
+                        When it is ready, it prints variables with the API's URL, a key and the trust file, and \
+                        writes them to DIR/env for a shell. With -o json it prints one line.\n\n\
+                        POST $FAIRPOST_DEMO/mails/ID/ACTION plays the recipient: accept, decline, bounce or delay. \
+                        A mail to expire@example.net has a deadline of ten seconds, and the action expire waits \
+                        for its end.\n\n\
                         Needs fairpostd and fairpostctl in the same directory as this program, and uses Postfix \
                         if it is installed: a private one, with its own configuration and queue, that only this \
                         machine reaches. Ctrl-C stops everything.")]
 pub(super) struct Demo {
-    /// The directory for all files, which is kept; it must be empty, or not exist [default: a temporary directory,
-    /// removed at the end].
+    /// The directory for all files, which is kept; it must be new, empty or an earlier demo's [default: a temporary
+    /// directory, removed at the end].
     #[arg(long, value_name = "DIR")]
     dir: Option<PathBuf>,
     /// Run a short scripted example without a browser, and exit.
-    #[arg(long)]
+    #[arg(long, conflicts_with_all = ["webhook", "command", "format"])]
     story: bool,
+    /// The port of the HTTP API on 127.0.0.1 [default: a free one].
+    #[arg(long, value_name = "PORT")]
+    api_port: Option<u16>,
+    /// Send all events to this URL on this machine. The demo calls no other host or port.
+    #[arg(long, value_name = "URL")]
+    webhook: Option<url::Url>,
+    #[command(flatten)]
+    output: OutputFormat,
+    /// Run this command with the variables instead of printing them. Then stop, and exit with its code.
+    #[arg(last = true)]
+    command: Vec<OsString>,
 }
 
 impl Demo {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let form = if self.story { DemoMode::Story } else { DemoMode::Browser };
-        // Whoever closed standard output has seen enough.
-        let tell = |text: &str| drop(print(&format!("{text}\n")));
-        block_on(Box::pin(demo::run(self.dir, form, tell)))?;
-        Ok(Exit::Done)
+        let api_port = self.api_port.unwrap_or_default();
+        let options = Options { folder: self.dir, api_port, webhook: self.webhook, command: self.command };
+        let is_json = self.output.is_json();
+        // Whoever closed the output has seen enough.
+        let tell = |text: &str| match is_json || !options.command.is_empty() {
+            true => drop(writeln!(std::io::stderr(), "{text}")),
+            false => drop(print(&format!("{text}\n"))),
+        };
+        let announce = |settings: &Settings| match is_json {
+            true => drop(print(&format!("{}\n", settings.json()))),
+            false => tell(&format!("\nFor programs that use the HTTP API:\n{}", settings.exports())),
+        };
+        std::process::exit(block_on(Box::pin(demo::run_with(&options, form, tell, announce)))?)
     }
 }

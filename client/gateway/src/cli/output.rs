@@ -21,6 +21,10 @@ enum Format {
 }
 
 impl OutputFormat {
+    pub(super) const fn is_json(self) -> bool {
+        matches!(self.format, Format::Json)
+    }
+
     /// Prints `value` as JSON, or as formatted by `text`.
     pub(super) fn print<T: Serialize>(
         self,

@@ -153,6 +153,9 @@ pub struct Config {
     pub confirm_for: BTreeMap<String, ServedProvider>,
     #[serde(skip)]
     pub sources: Sources,
+    /// Set by the demo, and by no file or variable. Mails can expire within seconds, and no public webhook is called.
+    #[serde(skip)]
+    pub is_demo: bool,
 }
 
 fn default_language() -> String {
@@ -204,6 +207,12 @@ impl Config {
         config.resolve(path.parent().unwrap_or(Path::new(".")));
         config.read_customers()?;
         config.conflict().map_or(Ok(config), Err)
+    }
+
+    /// The lifetime of the demo's mails to `expire@` or `expire+TAG@`. A deadline is signed, so it can't be moved later.
+    pub(crate) fn demo_lifetime(&self, recipient: &fairpost::Address) -> Option<fairpost::Span> {
+        let is_marked = recipient.as_str().split(['+', '@']).next() == Some("expire");
+        (self.is_demo && is_marked).then_some(fairpost::Span::from_seconds(10))
     }
 
     /// The database URL.

@@ -93,7 +93,8 @@ impl Gateway {
             Relay::open(&config.relay).context("[relay]")?.greeting_as(&config.domain),
             Relay::for_inbound(&config.relay),
         );
-        let webhooks = Webhooks::new(config.api.as_ref(), &store, &vault).context("api")?;
+        let mut webhooks = Webhooks::new(config.api.as_ref(), &store, &vault).context("api")?;
+        webhooks.is_demo = config.is_demo;
         let (is_stopping, _) = watch::channel(false);
         Ok(Arc::new(Self {
             portal_oidc: portal_providers(&config)?,

@@ -6,7 +6,7 @@ use fairpost::{Protocol, Timestamp};
 use serde::Serialize;
 use utoipa::ToSchema;
 
-use super::{ContentWarning, Mail, SecondFactor, Stage, TimelineEntry, TimelineEventKind};
+use super::{ContentWarning, Mail, Repetition, SecondFactor, Stage, TimelineEntry, TimelineEventKind};
 
 /// A certified mail: one recipient, one verdict.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -78,9 +78,19 @@ pub(crate) struct MailObject {
     #[schema(example = false)]
     archived: bool,
     /// Content that the evidence does not cover: `linked_file` (the mail links to a file in a cloud service) or
-    /// `encrypted_content` (it was encrypted or rights-protected before it was submitted).
+    /// `encrypted_content` (it was encrypted or rights-protected before it was submitted). Or
+    /// `empty_attachment`. The response to a repeated mail may add `options_ignored`, or `options_not_compared` if the
+    /// first one is from before version 0.5.0. Later versions may add warnings.
     #[schema(value_type = Vec<String>, example = json!(["linked_file"]))]
-    warnings: Vec<ContentWarning>,
+    warnings: Vec<Warning>,
+    /// With the warning `empty_attachment`: the names of the files of 0 bytes.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(example = json!(["notice.pdf"]))]
+    empty_attachments: Vec<String>,
+    /// With the warning `options_ignored`: the options in which this request differs from the one that sent the mail.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schema(example = json!(["days"]))]
+    ignored_options: Vec<String>,
     /// What happened on the mail's way, the oldest entry first. Only `GET /v1/mails/{id}` has it, unless it is empty.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     timeline: Vec<TimelineObject>,
@@ -90,7 +100,31 @@ pub(crate) struct MailObject {
     generated_passphrase: Option<String>,
 }
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Warning {
+    EmptyAttachment,
+    OptionsIgnored,
+    OptionsNotCompared,
+    #[serde(untagged)]
+    Content(ContentWarning),
+}
+
 impl MailObject {
+    /// Like `new`, as the response to a submission.
+    pub(crate) fn submitted(mail: &Mail, repetition: Option<Repetition>) -> Self {
+        let mut shown = Self::new(mail);
+        match repetition {
+            Some(Repetition::Differs(options)) => {
+                shown.warnings.push(Warning::OptionsIgnored);
+                shown.ignored_options = options;
+            }
+            Some(Repetition::NotCompared) => shown.warnings.push(Warning::OptionsNotCompared),
+            Some(Repetition::Exact) | None => {}
+        }
+        shown
+    }
+
     /// Like `new`, with the fields that lists and events omit.
     pub(crate) fn detailed(mail: &Mail, timeline: &[TimelineEntry]) -> Self {
         let generated_passphrase = match &mail.options.factor {
@@ -107,6 +141,8 @@ impl MailObject {
     /// Describes the mail's current state.
     pub(crate) fn new(mail: &Mail) -> Self {
         let text = |text: &str| (!text.is_empty()).then(|| text.to_owned());
+        let empty_attachments = mail.options.empty_attachments();
+        let warnings = mail.options.warnings.iter().copied().map(Warning::Content);
         Self {
             id: mail.id.clone(),
             stage: mail.stage.name(),
@@ -137,7 +173,9 @@ impl MailObject {
             reference: mail.options.reference.clone(),
             metadata: mail.options.metadata.clone(),
             archived: mail.is_archived,
-            warnings: mail.options.warnings.clone(),
+            warnings: warnings.chain(empty_attachments.first().map(|_| Warning::EmptyAttachment)).collect(),
+            empty_attachments,
+            ignored_options: Vec::new(),
             timeline: Vec::new(),
             generated_passphrase: None,
         }

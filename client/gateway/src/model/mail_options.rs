@@ -61,9 +61,43 @@ pub struct MailOptions {
     pub metadata: BTreeMap<String, String>,
     /// The attachments, for certificates that do not contain the mail.
     pub attachments: FileList,
+    /// What the sender asked for, without defaults; `None` for a mail from before 0.5.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub requested: Option<OptionDigests>,
+}
+
+/// A digest of each option's value, by the option's name in the API.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct OptionDigests(pub(crate) BTreeMap<String, String>);
+
+/// A passphrase could be guessed from its digest.
+impl fmt::Debug for OptionDigests {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_set().entries(self.0.keys()).finish()
+    }
+}
+
+/// How a submission that sent nothing compares with the first one of the same mail.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Repetition {
+    Exact,
+    /// These options differ, and were ignored.
+    Differs(Vec<String>),
+    /// The first one's options are not on record.
+    NotCompared,
 }
 
 impl MailOptions {
+    /// The names of the attachments of 0 bytes.
+    pub(crate) fn empty_attachments(&self) -> Vec<String> {
+        self.attachments
+            .files
+            .iter()
+            .filter(|file| file.bytes == 0)
+            .filter_map(|file| file.name.clone())
+            .collect()
+    }
+
     /// Whether the mail can be answered only on this gateway's pages, which enforce these options.
     pub(crate) const fn needs_one_time_key(&self) -> bool {
         self.factor.is_some() || self.confirmer.is_some()

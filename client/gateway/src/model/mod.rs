@@ -27,11 +27,11 @@ pub(crate) use json::{Event, EventTopic, MailObject};
 pub(crate) use mail::proof_file;
 pub(crate) use mail::sender_label;
 pub use mail::{Mail, MailForPickup, Stage, opening_file, sealed_file};
-pub(crate) use mail_options::is_same_passphrase;
 pub use mail_options::{
-    ContentWarning, DelayAfterSubmission, MAX_REMINDERS, MailOptions, OpeningRetention, SecondFactor,
-    WaivedAuthFactor,
+    ContentWarning, DelayAfterSubmission, MAX_REMINDERS, MailOptions, OpeningRetention, OptionDigests,
+    SecondFactor, WaivedAuthFactor,
 };
+pub(crate) use mail_options::{Repetition, is_same_passphrase};
 pub use outage::Outage;
 pub(crate) use outage::RESTART;
 pub use outgoing::Attempt;

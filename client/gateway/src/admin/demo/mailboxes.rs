@@ -39,11 +39,12 @@ impl Mailboxes {
         all.filter(|(_, received)| received.recipient.eq_ignore_ascii_case(recipient)).collect()
     }
 
-    /// Waits for a mail in this mailbox for which `find` returns a value, and returns that.
-    pub(crate) async fn find<T>(&self, recipient: &str, find: impl Fn(&[u8]) -> Option<T>) -> T {
+    /// Waits until `find` returns a value for a mail in this mailbox, other than its first `old` ones.
+    pub(crate) async fn find<T>(&self, recipient: &str, old: usize, find: impl Fn(&[u8]) -> Option<T>) -> T {
         let mut count = self.count.subscribe();
         loop {
-            let found = self.of(recipient).into_iter().rev().find_map(|(_, received)| find(&received.mail));
+            let found =
+                self.of(recipient).into_iter().skip(old).rev().find_map(|(_, received)| find(&received.mail));
             if let Some(found) = found {
                 return found;
             }

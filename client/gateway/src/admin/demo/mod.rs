@@ -2,40 +2,45 @@
 //!
 //! | module | |
 //! |---|---|
-//! | `servers` | the cluster's four processes |
+//! | `application` | the API key and the webhook of a developer's program |
+//! | `recipient` | accepts, declines or bounces a mail for a script |
 //! | `postfix` | a Postfix with its own configuration and queue; without Postfix, mails go straight to the gateway |
 //! | `mailboxes` | receives and keeps all outgoing mail |
 //! | `pages` | Anna's way into the portal, and everybody's mailbox |
-//! | `scripted` | the same without a browser |
+//! | `without_browser` | the same without a browser |
 //!
 //! # Guarantees
 //!
-//! Everything listens on loopback addresses only, no mail leaves the machine, and all that the demo starts stops with
-//! it.
+//! Everything listens on loopback addresses only, no mail or webhook leaves the machine, and all that the demo starts
+//! stops with it. `tests/consumers/api` tests it as applications use it.
 
+mod application;
 pub(crate) mod mailboxes;
 mod pages;
 mod postfix;
-mod servers;
+mod recipient;
 mod submit;
 mod without_browser;
 
+use std::ffi::OsString;
 use std::fs;
 use std::future::pending;
 use std::io::Write as _;
 use std::net::{Ipv4Addr, SocketAddr};
-use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, ensure};
 use fairpost::pades::testing::TimestampServer;
+use fairpost::sandbox::{self, Sandbox, Settings};
 use fairpost::{interrupt, pades};
 use tokio::net::TcpListener;
 use tokio::sync::oneshot;
 
 use crate::admin::run;
 use crate::config::Config;
+use crate::delivery::gateway::Gateway;
+use application::write_secret;
 use mailboxes::Mailboxes;
 use pages::PageState;
 use postfix::{Ports, Postfix, PostfixUnavailable};
@@ -59,30 +64,65 @@ pub enum DemoMode {
     Story,
 }
 
-/// Runs the demo. If `folder` is given, it must be empty, and the demo's files are kept there. `tell` receives the
-/// output for the user.
+/// What a developer can choose.
+#[derive(Clone, Debug, Default)]
+pub struct Options {
+    /// Where the demo's files are kept: an empty directory, or an earlier demo's.
+    pub folder: Option<PathBuf>,
+    /// The API's port; 0 for a free one.
+    pub api_port: u16,
+    /// An endpoint on this machine that gets all events.
+    pub webhook: Option<url::Url>,
+    /// A program to run with the settings. The demo ends with it.
+    pub command: Vec<OsString>,
+}
+
+/// Runs the demo, with its files in `folder` if that is given. `tell` receives the output for the user.
 ///
 /// # Errors
 ///
 /// When a component can't be started.
 pub async fn run(folder: Option<PathBuf>, form: DemoMode, tell: impl Fn(&str)) -> anyhow::Result<()> {
-    let (folder, _temporary) = match folder {
-        Some(folder) => (empty(&folder)?, None),
-        None => {
-            let folder = tempfile::Builder::new().prefix("fairpost-gateway-").tempdir()?;
-            (folder.path().to_owned(), Some(folder))
-        }
-    };
+    let options = Options { folder, ..Options::default() };
+    run_with(&options, form, &tell, |settings| tell(&settings.exports())).await.map(drop)
+}
+
+/// Like [`run()`]. Calls `announce` when everything is ready, and returns the exit code of [`Options::command`].
+///
+/// # Errors
+///
+/// Also when the command is interrupted.
+pub async fn run_with(
+    options: &Options,
+    form: DemoMode,
+    tell: impl Fn(&str),
+    announce: impl Fn(&Settings),
+) -> anyhow::Result<i32> {
     tokio::select! {
         biased;
-        ended = interrupt::wait() => Ok(ended?),
-        ended = Box::pin(play(&folder, form, &tell)) => ended,
+        ended = interrupt::wait() => {
+            ended?;
+            ensure!(options.command.is_empty(), "interrupted before the command had ended");
+            Ok(0)
+        }
+        ended = Box::pin(play(options, form, &tell, &announce)) => ended,
     }
 }
 
-async fn play(folder: &Path, form: DemoMode, tell: &impl Fn(&str)) -> anyhow::Result<()> {
+async fn play(
+    options: &Options,
+    form: DemoMode,
+    tell: &impl Fn(&str),
+    announce: &impl Fn(&Settings),
+) -> anyhow::Result<i32> {
+    let origin = options.webhook.as_ref().map(application::local_origin).transpose()?;
+    let sandbox = Sandbox::open(options.folder.as_deref(), "fairpost-gateway")?;
+    let folder = sandbox.path();
+    let api = TcpListener::bind((Ipv4Addr::LOCALHOST, options.api_port)).await;
+    let api = api
+        .with_context(|| format!("cannot listen on port {}; choose another --api-port", options.api_port))?;
     tell("Starting a cluster of four servers, a mail server and the gateway, on this machine alone.");
-    let _servers = servers::start(folder).await.context("cannot start the cluster")?;
+    let _servers = Box::pin(sandbox.start_cluster()).await.context("cannot start the cluster")?;
     let (incoming, web) = (here().await?, here().await?);
     let ports = free_ports(incoming.local_addr()?).await?;
     let (postfix, door) = match postfix::is_there() {
@@ -102,12 +142,12 @@ async fn play(folder: &Path, form: DemoMode, tell: &impl Fn(&str)) -> anyhow::Re
     };
     let relay = if postfix.is_some() { ports.postfix.back } else { incoming.local_addr()? };
     let timestamps = TimestampServer::try_start().await.context("cannot start the time-stamp authority")?;
-    let config = configure(folder, &ports, relay, &timestamps).await?;
+    create_keys(&folder.join("gateway"), &timestamps).await?;
+    let config = configure(folder, &ports, relay, api.local_addr()?, origin, &timestamps)?;
+    drop(api);
     let mailboxes = Arc::new(Mailboxes::new());
     tokio::spawn(Arc::clone(&mailboxes).serve(incoming));
-    let desk = PageState { mailboxes, door, config: Arc::new(config.clone()) };
     let address = web.local_addr()?;
-    let serving = axum::serve(web, pages::routes(desk.clone()));
     let (ready, is_ready) = oneshot::channel();
     let is_serving = || {
         // Whoever shows it has not ended: else all of this has.
@@ -115,22 +155,32 @@ async fn play(folder: &Path, form: DemoMode, tell: &impl Fn(&str)) -> anyhow::Re
     };
     let showing = async {
         is_ready.await?;
+        let desk = PageState { mailboxes, door, gateway: Box::pin(Gateway::open(config.clone())).await? };
         if form == DemoMode::Story {
-            return Box::pin(without_browser::play(folder, &desk, tell)).await;
+            return Box::pin(without_browser::play(folder, &desk, tell)).await.map(|()| 0);
         }
+        let settings =
+            Box::pin(application::settings(&sandbox, &desk.gateway, address, options.webhook.as_ref()))
+                .await?;
+        sandbox.publish(&settings)?;
         tell(&format!(
             "\nAnna sends from the portal:    http://{address}/anna\nBen reads his mail:            \
              http://{address}/ben"
         ));
         tell(&format!("Anna reads her mail:           http://{address}/mailbox/{ANNA}"));
         tell(&format!("Anybody checks a certificate:  http://{}/verify", ports.pickup));
-        tell("\nCtrl-C stops everything.");
-        pending().await
+        if options.command.is_empty() {
+            announce(&settings);
+            tell("Ctrl-C stops everything.");
+        }
+        tokio::select! {
+            served = axum::serve(web, pages::routes(desk)).into_future() => Ok(served.map(|()| 0)?),
+            code = settings.run(&options.command) => code,
+        }
     };
     tokio::select! {
-        served = serving.into_future() => Ok(served?),
-        shown = showing => shown,
-        ended = Box::pin(run::run(config, is_serving, pending())) => ended,
+        shown = Box::pin(showing) => shown,
+        ended = Box::pin(run::run(config.clone(), is_serving, pending())) => ended.map(|()| 0),
     }
 }
 
@@ -164,23 +214,35 @@ async fn free_ports(mailboxes: SocketAddr) -> std::io::Result<Addresses> {
     })
 }
 
+/// Creates what is missing of the gateway's secrets.
+async fn create_keys(own: &Path, timestamps: &TimestampServer) -> anyhow::Result<()> {
+    fs::create_dir_all(own)?;
+    let mut command = tokio::process::Command::new(std::env::current_exe()?);
+    sandbox::output(command.args(["key", "new", "--if-missing", "--out"]).arg(own.join("gateway.key")))
+        .await?;
+    // Each start has a new time-stamp authority, and earlier certificates must still verify.
+    let mut cas = fs::File::options().append(true).create(true).open(own.join("seal-ca.crt"))?;
+    if !own.join("seal.key").try_exists()? {
+        let seal = pades::generate("Example Post (demo)")?;
+        cas.write_all(seal.ca_pem.as_bytes())?;
+        fs::write(own.join("seal.crt"), &seal.chain_pem)?;
+        write_secret(&own.join("support.token"), &crate::model::random_id())?;
+        write_secret(&own.join("seal.key"), &seal.key_pem)?;
+    }
+    Ok(cas.write_all(timestamps.ca_pem().as_bytes())?)
+}
+
 /// The gateway's configuration, as a provider would write it.
-async fn configure(
+fn configure(
     folder: &Path,
     ports: &Addresses,
     relay: SocketAddr,
+    api: SocketAddr,
+    webhook_origin: Option<String>,
     timestamps: &TimestampServer,
 ) -> anyhow::Result<Config> {
     let own = folder.join("gateway");
-    fs::create_dir(&own)?;
-    let key = own.join("gateway.key");
-    let mut command = tokio::process::Command::new(std::env::current_exe()?);
-    servers::run(command.args(["key", "new", "--out"]).arg(key)).await?;
-    let seal = pades::generate("Example Post (demo)")?;
-    let mut key = fs::File::options().write(true).create_new(true).mode(0o600).open(own.join("seal.key"))?;
-    key.write_all(seal.key_pem.as_bytes())?;
-    fs::write(own.join("seal.crt"), &seal.chain_pem)?;
-    fs::write(own.join("seal-ca.crt"), format!("{}{}", seal.ca_pem, timestamps.ca_pem()))?;
+    let origins = Vec::from_iter(webhook_origin);
     fs::write(own.join("logo.png"), include_bytes!("logo.png"))?;
     let timestamp_url = timestamps.url();
     let Addresses { postfix, pickup, portal, metrics } = ports;
@@ -193,21 +255,12 @@ async fn configure(
          [pickup]\nlisten = \"{pickup}\"\nurl = \"http://{pickup}\"\nauthority = \"../cluster/ca\"\n\n\
          [portal]\nlisten = \"{portal}\"\nurl = \"http://{portal}\"\nmax_bytes = 1_000_000_000\n\n\
          [portal.domains.\"example.org\"]\ncode = true\nmailboxes = {{ \"office@example.org\" = [\"{ANNA}\"] }}\n\n\
+         [api]\nlisten = \"{api}\"\ninternal_webhooks = {origins:?}\nsupport_token_file = \"support.token\"\n\n\
          [cards]\nask_providers = false\n\n\
          [provider]\nname = \"Example Post\"\nhelp = \"help@example.org\"\n\n\
          [domains.\"example.org\"]\nname = \"Example Estates\"\nlogo = \"logo.png\"\ncolor = \"#0f6b5c\"\n\n\
          [seal]\nlevel = \"B-T\"\ncertificate = \"seal.crt\"\nkey = \"seal.key\"\ntimestamp_url = \"{timestamp_url}\"\n"
     );
     fs::write(&path, text)?;
-    Ok(Config::read(&path)?)
-}
-
-/// The directory, made if it is missing.
-fn empty(folder: &Path) -> anyhow::Result<PathBuf> {
-    let named = || folder.display().to_string();
-    fs::create_dir_all(folder).with_context(named)?;
-    if fairpost_api::container_environment::first_entry(folder).with_context(named)?.is_some() {
-        bail!("{} is not empty; choose another directory, or remove this one first", folder.display());
-    }
-    folder.canonicalize().with_context(named)
+    Ok(Config { is_demo: true, ..Config::read(&path)? })
 }

@@ -9,7 +9,7 @@ use axum::http::header::{
     CONTENT_DISPOSITION, CONTENT_SECURITY_POLICY, CONTENT_TYPE, HeaderName, SET_COOKIE,
 };
 use axum::response::{IntoResponse, Redirect, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Router, middleware};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -21,7 +21,6 @@ use super::mailboxes::Mailboxes;
 use super::submit::DemoMailSubmitter;
 use super::{ANNA, BEN};
 use crate::common::loopback_and_user;
-use crate::config::Config;
 use crate::delivery::gateway::Gateway;
 use crate::frontends::portal;
 
@@ -37,7 +36,8 @@ const STYLE: &str = "body{font:16px/1.5 system-ui,sans-serif;max-width:44rem;mar
 pub(super) struct PageState {
     pub(super) mailboxes: Arc<Mailboxes>,
     pub(super) door: DemoMailSubmitter,
-    pub(super) config: Arc<Config>,
+    /// A second instance on the running gateway's database, which does no work.
+    pub(super) gateway: Arc<Gateway>,
 }
 
 pub(super) fn routes(desk: PageState) -> Router {
@@ -48,6 +48,7 @@ pub(super) fn routes(desk: PageState) -> Router {
         .route("/mailbox/{address}", get(mailbox))
         .route("/mail/{number}", get(formatted))
         .route("/mail/{number}/{part}", get(attachment))
+        .route("/mails/{id}/{action}", post(super::recipient::act))
         .layer(middleware::from_fn(loopback_and_user::serve_only))
         .with_state(desk)
 }
@@ -55,8 +56,8 @@ pub(super) fn routes(desk: PageState) -> Router {
 /// Signs Anna in. Cookies are valid for all ports of a host.
 async fn open_portal(State(desk): State<PageState>) -> Response {
     let open = async {
-        let gateway = Box::pin(Gateway::open(Config::clone(&desk.config))).await?;
-        let settings = desk.config.portal.as_ref().context("the demo has no portal")?;
+        let gateway = &desk.gateway;
+        let settings = gateway.config.portal.as_ref().context("the demo has no portal")?;
         let cookie = portal::open_for_demo(&gateway.store, settings, Address::parse(ANNA)?).await?;
         anyhow::Ok(([(SET_COOKIE, cookie)], Redirect::to(&settings.url)))
     };

@@ -5,11 +5,12 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use anyhow::Context as _;
+use fairpost::local_cluster::Reaper;
+use fairpost::sandbox::output;
 use rustix::process::{Pid, Signal, kill_process_group};
 use tokio::process::{Child, Command};
 
 use super::GATEWAY;
-use super::servers::run;
 use crate::common::loopback_and_user;
 
 /// What providers add to their own files.
@@ -52,6 +53,7 @@ pub(super) struct Ports {
 /// A running Postfix. All of its processes are killed when this is dropped.
 pub(super) struct Postfix {
     master: Child,
+    _reaper: Option<Reaper>,
 }
 
 impl Drop for Postfix {
@@ -83,31 +85,31 @@ pub(super) fn is_there() -> Result<(), PostfixUnavailable> {
 }
 
 impl Postfix {
-    /// Creates the directory `folder`, and starts a Postfix in it.
+    /// Creates the directory `folder` if necessary, and starts a Postfix in it.
     pub(super) async fn start(folder: &Path, ports: Ports) -> anyhow::Result<Self> {
         prepare(folder, ports).context("cannot prepare Postfix's directory")?;
-        run(Command::new("/usr/sbin/postfix").arg("-c").arg(folder).arg("check")).await?;
+        output(Command::new("/usr/sbin/postfix").arg("-c").arg(folder).arg("check")).await?;
         let programs =
-            run(Command::new("/usr/sbin/postconf").arg("-c").arg(folder).args(["-h", "daemon_directory"]))
+            output(Command::new("/usr/sbin/postconf").arg("-c").arg(folder).args(["-h", "daemon_directory"]))
                 .await?;
         let master = PathBuf::from(programs.trim()).join("master");
         let mut command = Command::new(&master);
         command.arg("-c").arg(folder).arg("-s");
         command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
-        let master = command.spawn().with_context(|| master.display().to_string())?;
-        Ok(Self { master })
+        let master = command.kill_on_drop(true).spawn().with_context(|| master.display().to_string())?;
+        Ok(Self { _reaper: master.id().map(Reaper::of).transpose()?, master })
     }
 }
 
 fn prepare(folder: &Path, ports: Ports) -> anyhow::Result<()> {
     use std::os::unix::fs::PermissionsExt as _;
-    std::fs::create_dir(folder)?;
+    std::fs::create_dir_all(folder)?;
     // Postfix's processes run as another user. What is secret of the demo lies elsewhere.
     for folder in folder.ancestors().take(2) {
         std::fs::set_permissions(folder, std::fs::Permissions::from_mode(0o711))?;
     }
     for name in ["queue", "data"] {
-        std::fs::create_dir(folder.join(name))?;
+        std::fs::create_dir_all(folder.join(name))?;
     }
     let passwords = std::fs::read_to_string("/etc/passwd")?;
     let line = passwords.lines().find_map(|line| line.strip_prefix("postfix:"));

@@ -3,14 +3,15 @@
 use std::path::Path;
 
 use anyhow::{Context as _, ensure};
+use fairpost::sandbox;
 use mail_builder::MessageBuilder;
 use mail_builder::headers::text::Text;
 use mail_parser::{MessageParser, MimeHeaders as _};
 use reqwest::header::{COOKIE, SET_COOKIE};
-use reqwest::{Client, Response, StatusCode, redirect};
 
 use super::pages::PageState;
-use super::{ANNA, BEN, PASSPHRASE, servers};
+use super::recipient::{browser, is_code, went, word};
+use super::{ANNA, BEN, PASSPHRASE};
 
 const SUBJECT: &str = "Notice of termination";
 /// What only Ben may read, once he has accepted.
@@ -31,9 +32,9 @@ pub(super) async fn play(folder: &Path, desk: &PageState, tell: &impl Fn(&str)) 
     desk.door.hand_in(ANNA, BEN, &mail).await?;
     tell("Anna presses \"send\" in her mail program. The gateway seals the mail, and it goes on to Ben.");
 
-    let link = desk.mailboxes.find(BEN, |mail| word(mail, |word| word.contains("/m/"))).await;
+    let link = desk.mailboxes.find(BEN, 0, |mail| word(mail, |word| word.contains("/m/"))).await;
     tell(&format!("Ben finds a mail in his mailbox, which shows only the sender and a link:\n  {link}"));
-    let browser = Client::builder().redirect(redirect::Policy::none()).build()?;
+    let browser = browser()?;
     let page = browser.get(&link).send().await?.error_for_status()?.text().await?;
     ensure!(
         page.contains(ANNA) && !page.contains(SECRET),
@@ -42,7 +43,7 @@ pub(super) async fn play(folder: &Path, desk: &PageState, tell: &impl Fn(&str)) 
 
     // Elsewhere a link scanner opens and presses everything; the code is in Ben's mailbox alone.
     went(browser.post(format!("{link}/code")).send().await?)?;
-    let code = desk.mailboxes.find(BEN, |mail| word(mail, is_code)).await;
+    let code = desk.mailboxes.find(BEN, 0, |mail| word(mail, is_code)).await;
     tell(&format!(
         "He has a code sent to his mailbox, types {code} and the passphrase that Anna told him, and accepts."
     ));
@@ -66,10 +67,10 @@ pub(super) async fn play(folder: &Path, desk: &PageState, tell: &impl Fn(&str)) 
     );
     tell("The cluster has his signed receipt, and he reads Anna's mail.");
 
-    let certificate = desk.mailboxes.find(ANNA, certificate).await;
+    let certificate = desk.mailboxes.find(ANNA, 0, certificate).await;
     std::fs::write(folder.join("certificate.pdf"), certificate)?;
     tell("Anna finds the delivery certificate in her inbox. A court can verify it offline:");
-    let mut judge = servers::command("fairpost")?;
+    let mut judge = sandbox::sibling("fairpost")?;
     judge
         .args([
             "verify",
@@ -80,7 +81,7 @@ pub(super) async fn play(folder: &Path, desk: &PageState, tell: &impl Fn(&str)) 
             "certificate.pdf",
         ])
         .current_dir(folder);
-    let judged = servers::run(&mut judge).await?;
+    let judged = sandbox::output(&mut judge).await?;
     tell("  $ fairpost verify --cluster cluster.trust --seal-ca seal-ca.crt certificate.pdf");
     let told = judged.lines().filter(|line| TOLD.iter().any(|name| line.starts_with(name)));
     told.for_each(|line| tell(&format!("  {line}")));
@@ -88,29 +89,6 @@ pub(super) async fn play(folder: &Path, desk: &PageState, tell: &impl Fn(&str)) 
     browser.get(format!("{pickup}/verify")).send().await?.error_for_status()?;
     tell(&format!("So can anybody in a browser, on the page that the certificate names:\n  {pickup}/verify"));
     Ok(())
-}
-
-/// An answer that leads on to the next page.
-fn went(answer: Response) -> anyhow::Result<Response> {
-    ensure!(
-        answer.status() == StatusCode::SEE_OTHER,
-        "expected an HTTP redirect to the next page, but got status {}",
-        answer.status()
-    );
-    Ok(answer)
-}
-
-/// The first word of a mail's text that is looked for.
-fn word(mail: &[u8], is_it: impl Fn(&str) -> bool) -> Option<String> {
-    let mail = MessageParser::default().parse(mail)?;
-    let text = mail.body_text(0)?;
-    let found =
-        text.split_whitespace().map(|word| word.trim_matches(['<', '>', '.', ','])).find(|word| is_it(word));
-    found.map(str::to_owned)
-}
-
-fn is_code(word: &str) -> bool {
-    word.len() == 6 && word.chars().all(|char| char.is_ascii_digit())
 }
 
 fn certificate(mail: &[u8]) -> Option<Vec<u8>> {

@@ -7,7 +7,7 @@
 //!   mail is sealed separately.
 //! - Submission is idempotent. A mail is identified by its sender, recipient and content, including the Message-ID. A
 //!   mail without one is identified by Postfix's `Received` field; one from the API, by its idempotency key. So two
-//!   identical mails that were sent on purpose remain two.
+//!   identical mails that were sent on purpose remain two. Options are no part of the identity: see `repetition`.
 //! - When a mail is returned, its sealed part, its opening, its link and its tasks are stored and synced.
 //! - Header fields with options, which may hold a passphrase, are in neither the sealed mail nor the opening.
 //! - The terms of a mail with a second factor or a confirmer name a one-time key, so no other certificate for the
@@ -24,6 +24,7 @@ pub(crate) mod mail_header;
 mod preview;
 mod quota;
 mod rejection;
+mod repetition;
 mod sender_options;
 #[cfg(test)]
 mod tests;
@@ -42,7 +43,7 @@ use tokio::task::spawn_blocking;
 use crate::delivery::gateway::Gateway;
 pub use crate::model::WaivedAuthFactor;
 use crate::model::{
-    Mail, MailForPickup, MailOptions, Stage, Task, domain, opening_file, random_id, sealed_file,
+    Mail, MailForPickup, MailOptions, Repetition, Stage, Task, domain, opening_file, random_id, sealed_file,
 };
 use crate::storage::files::{EncryptingWriter, SpooledBuffer};
 use deadline::Deadline;
@@ -98,12 +99,22 @@ pub async fn certify(
     gateway: &Gateway,
     original: SubmittedMail<impl Into<SpooledBuffer>>,
 ) -> Result<Mail, SubmissionRejection> {
+    Ok(Box::pin(submit(gateway, original)).await?.0)
+}
+
+/// Like [`certify`], and also tells if the mail was submitted before, so that nothing was sent now.
+pub(crate) async fn submit(
+    gateway: &Gateway,
+    original: SubmittedMail<impl Into<SpooledBuffer>>,
+) -> Result<(Mail, Option<Repetition>), SubmissionRejection> {
     let mut examined = examine(gateway, original).await?;
+    let digests = examined.digests.clone();
+    let repeated = |first: Mail| repetition::compare(&first, &digests).map(|found| (first, Some(found)));
     let (store, fingerprint) = (&gateway.store, examined.fingerprint.clone());
     if let Some(known) =
         store.mail_by_fingerprint(&fingerprint).await.context("cannot look up the mail in the database")?
     {
-        return Ok(known);
+        return repeated(known);
     }
     if gateway.condition.has_wrong_files.load(std::sync::atomic::Ordering::Relaxed) {
         store.identify_files().await?;
@@ -121,13 +132,13 @@ pub async fn certify(
         .await
         .context("cannot store the mail")?
     {
-        return Ok(mail);
+        return Ok((mail, None));
     }
     // The same mail came by another connection meanwhile.
     store.discard_submission(&mail.exchange).await?;
     let known =
         store.mail_by_fingerprint(&fingerprint).await.context("cannot look up the mail in the database")?;
-    Ok(known.context("the mail was removed from the database in the meantime")?)
+    repeated(known.context("the mail was removed from the database in the meantime")?)
 }
 
 /// Checks whether [`certify`] would reject this mail, or so many copies of it, without storing anything.
@@ -178,6 +189,7 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, S
     let mut options = MailOptions {
         sender_name: examined.sender_name.clone().unwrap_or_default(),
         warnings: examined.warnings.clone(),
+        requested: Some(examined.digests.clone()),
         is_name_dropped: examined.sender_name.is_none(),
         reply_to: examined.reply_to.as_ref().map(Address::to_string),
         sent_by: examined.sent_by.clone(),
@@ -228,7 +240,8 @@ async fn plan(gateway: &Gateway, examined: &mut ValidatedMail) -> Result<Plan, S
     {
         return Err(sender_options::LAST_DAY.refuse("this day ends too soon: choose a later one"));
     }
-    Ok(Plan { deadline: resolved.deadline, options, card, cluster })
+    let deadline = gateway.config.demo_lifetime(recipient).map_or(resolved.deadline, Deadline::After);
+    Ok(Plan { deadline, options, card, cluster })
 }
 
 /// The recipient's card, if a cluster trusts it; `None` if the recipient has none.

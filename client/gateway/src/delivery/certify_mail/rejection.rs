@@ -95,6 +95,18 @@ pub enum SubmissionRejection {
         /// The known fields.
         known: String,
     },
+    /// It repeats an earlier mail, but asks for another protection.
+    #[error(
+        "nothing was sent: this message is already the certified mail {mail}, whose {} can't be changed. Withdraw \
+         that mail if it is still open, and send this one as a new message, with a new Message-ID",
+        if *.field == "factor" { "second factor" } else { "confirmer" }
+    )]
+    Repeated {
+        /// The earlier mail's id.
+        mail: String,
+        /// `factor` or `confirmer`.
+        field: &'static str,
+    },
     /// It was sealed here, and has come back.
     #[error(
         "mail loop: this mail was already certified here, and has come back to be certified again. For the provider: \
@@ -131,7 +143,11 @@ impl SubmissionRejection {
             Self::Recipient(_) => (553, "5.1.3"),
             Self::Quota { .. } => (552, "5.3.1"),
             Self::TooLargeToMail { .. } | Self::TooLarge { .. } => (552, "5.3.4"),
-            Self::Empty | Self::Header | Self::Option { .. } | Self::UnknownOption { .. } => (554, "5.6.0"),
+            Self::Empty
+            | Self::Header
+            | Self::Option { .. }
+            | Self::UnknownOption { .. }
+            | Self::Repeated { .. } => (554, "5.6.0"),
             Self::Loop => (554, "5.4.6"),
             Self::Later(_) => (451, "4.3.0"),
         };

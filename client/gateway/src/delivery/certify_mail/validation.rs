@@ -13,7 +13,7 @@ use super::sender_options::{RequestedOptions, display_name};
 use super::{SubmissionRejection, SubmittedMail};
 use crate::common::i18n::Catalog;
 use crate::config::{Config, MAX_BYTES};
-use crate::model::{ContentWarning, domain, random_id};
+use crate::model::{ContentWarning, OptionDigests, domain, random_id};
 use crate::services::smtp::MARK;
 use crate::storage::files::SpooledBuffer;
 
@@ -30,6 +30,7 @@ pub(super) struct ValidatedMail {
     pub(super) size: u64,
     pub(super) language: String,
     pub(super) requested: RequestedOptions,
+    pub(super) digests: OptionDigests,
     /// The display name; `None` if it imitates an address.
     pub(super) sender_name: Option<String>,
     pub(super) reply_to: Option<Address>,
@@ -114,6 +115,7 @@ pub(super) fn examine(
     let name = parsed.from().and_then(|from| from.first()?.name()).unwrap_or_default();
     let reply_to = parsed.reply_to().and_then(|reply_to| address::read(reply_to.first()?.address()?).ok());
     Ok(ValidatedMail {
+        digests: super::repetition::digests(&requested, language.as_deref()),
         language: language.unwrap_or_else(|| said.unwrap_or(texts.get(&config.language)).code().to_owned()),
         requested,
         sender_name: display_name(name, &sender),

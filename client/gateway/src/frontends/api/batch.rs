@@ -14,6 +14,7 @@ use utoipa::ToSchema;
 use super::compose_mime::NewMail;
 use super::error_response::Problem;
 use super::idempotency::{ApiResponse, StoredRandomSeedAndTime, once};
+use super::request_digest::RequestDigest;
 use super::submit::{from_fields, idempotency_key, refused};
 use super::upload::{self, FORM, Upload};
 use super::{Shared, body};
@@ -33,7 +34,8 @@ pub(super) struct Batch {
 /// Send one mail to several recipients
 ///
 /// The fields are those of `POST /v1/mails`, with a list in `to`. Each recipient gets a mail of their own, which names
-/// none of the others. If one would be refused, none is sent.
+/// none of the others. If one would be refused, none is sent. If it fails halfway, the problem's `mails` names those
+/// that were.
 #[utoipa::path(post, path = "/v1/batches", operation_id = "send_batch", tag = "Mails",
     params(("Idempotency-Key" = Option<String>, Header, description = "Repeating a request with the same key \
         returns the first response for 24 hours. After a 5xx, a retry sends only the mails that are missing.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d13")),
@@ -50,7 +52,7 @@ pub(super) async fn send(
         return Err(body::unsupported(&headers, &format!("{} or {FORM}", body::JSON)));
     }
     let upload = upload::receive(&api, &key, &headers, &uri, content).await?;
-    let digest = upload.digest.clone();
+    let (digest, upload) = RequestDigest::of_upload(&api, &headers, &uri, upload, true).await?;
     let work = async |attempt| {
         let _room = api.composing.acquire().await.map_err(Problem::internal)?;
         let mut request = spawn_blocking(move || read(upload)).await.map_err(Problem::internal)??;
@@ -70,15 +72,21 @@ pub(super) async fn send(
                 .await
                 .map_err(refused)?;
         }
+        let mut sent = Vec::new();
+        let mut is_replay = true;
         for index in 0..count {
-            let original = original(&api, &key, &mut request, index, attempt).await?;
-            let mut original = SubmittedMail { key: idempotency_key(&key, &headers), ..original };
+            let original = original(&api, &key, &mut request, index, attempt).await;
+            let mut original = original.map_err(|problem| problem.with_mails(sent.clone()))?;
+            original.key = idempotency_key(&key, &headers);
             original.requested.api_key = Some(key.id.clone());
-            mails.push(MailObject::new(
-                &Box::pin(certify_mail::certify(&api.gateway, original)).await.map_err(refused)?,
-            ));
+            let submitted = Box::pin(certify_mail::submit(&api.gateway, original)).await;
+            let (mail, repetition) =
+                submitted.map_err(|refusal| refused(refusal).with_mails(sent.clone()))?;
+            is_replay &= repetition.is_some();
+            mails.push(MailObject::submitted(&mail, repetition));
+            sent.push(mail.id);
         }
-        ApiResponse::new(StatusCode::CREATED, None, &Batch { mails })
+        Ok(ApiResponse::new(StatusCode::CREATED, None, &Batch { mails })?.replayed(is_replay))
     };
     once(&api.gateway, &key.owner, &headers, &digest, work).await
 }
@@ -89,8 +97,8 @@ struct BatchRequest {
     files: Vec<LetterFile>,
 }
 
-fn read(upload: Upload) -> Result<BatchRequest, Problem> {
-    let (mut fields, large) = upload::parse::<Value>(upload.content)?;
+fn read(mut upload: Upload) -> Result<BatchRequest, Problem> {
+    let (mut fields, large) = upload::parse::<Value>(&mut upload.content)?;
     let to = match fields.get_mut("to").map(|to| std::mem::replace(to, "".into())) {
         Some(Value::Array(to)) if (1..=MAX_RECIPIENTS).contains(&to.len()) => to,
         _ => return Err(Problem::field("to", format!("Give a list of 1 to {MAX_RECIPIENTS} addresses."))),

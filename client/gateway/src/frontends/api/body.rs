@@ -13,6 +13,7 @@ use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
 
 use super::error_response::{Code, Problem};
+use super::request_digest::RequestDigest;
 
 /// The media type of a request with JSON.
 pub(super) const JSON: &str = "application/json";
@@ -27,7 +28,7 @@ const IDLE: Duration = Duration::from_secs(300);
 pub(super) struct SpooledBody {
     /// The body, positioned at its start.
     pub(super) spool: Spool,
-    /// A hash of URI, media type and body, which identifies a repeated request.
+    /// A hash of URI, media type and body, as they were written.
     pub(super) digest: String,
 }
 
@@ -84,12 +85,14 @@ pub(super) async fn receive_json<T: DeserializeOwned>(
     headers: &HeaderMap,
     uri: &Uri,
     body: Body,
-) -> Result<(T, String), Problem> {
+) -> Result<(T, RequestDigest), Problem> {
     if media_type(headers) != JSON {
         return Err(unsupported(headers, JSON));
     }
-    let received = receive(headers, uri, body, SMALL).await?;
-    Ok((parse(received.spool)?, received.digest))
+    let SpooledBody { mut spool, digest } = receive(headers, uri, body, SMALL).await?;
+    let parsed = parse(&mut spool)?;
+    spool.rewind().map_err(Problem::internal)?;
+    Ok((parsed, RequestDigest::of_json(uri, parse(spool)?, digest)))
 }
 
 /// The error for a request whose content type is not one of `known`.

@@ -52,8 +52,8 @@ pub(super) struct NewMail {
     #[schema(example = 7)]
     pub(super) days: Option<u32>,
     /// In place of `days`: the last day on which the recipient can accept. It ends at midnight in your domain's time
-    /// zone.
-    #[schema(format = Date, example = "2027-03-29")]
+    /// zone. Give a date such as 2027-03-29.
+    #[schema(format = Date)]
     pub(super) last_day: Option<String>,
     /// The language of the invitation: `en`, `de`, `es`, `fr`, `it`, or one that your provider has added.
     #[schema(example = "de")]

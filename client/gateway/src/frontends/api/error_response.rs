@@ -164,11 +164,11 @@ impl Code {
 pub(super) struct Problem {
     /// The problem type, as a URL that explains it.
     #[serde(rename = "type")]
-    #[schema(format = "uri-reference", example = "/v1/problems/not_found")]
-    pub(super) kind: String,
+    #[schema(value_type = String, format = "uri-reference", example = "/v1/problems/not_found")]
+    pub(super) kind: Box<str>,
     /// A summary of the problem type; always the same for a code.
-    #[schema(example = "The resource does not exist, or this key may not see it.")]
-    pub(super) title: String,
+    #[schema(value_type = String, example = "The resource does not exist, or this key may not see it.")]
+    pub(super) title: Box<str>,
     /// The HTTP status code.
     #[schema(example = 404)]
     pub(super) status: u16,
@@ -184,6 +184,11 @@ pub(super) struct Problem {
     #[serde(skip_serializing_if = "Option::is_none")]
     #[schema(example = "attachments[0].content")]
     pub(super) field: Option<String>,
+    /// The ids of mails that were sent nevertheless: by the earlier request that this one conflicts with, or by a batch
+    /// before it failed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    #[schema(value_type = Vec<String>, required = false, example = json!(["5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f"]))]
+    pub(super) mails: Option<Box<[String]>>,
     /// After how many seconds the request can be retried.
     #[serde(skip)]
     pub(super) retry_after: Option<u64>,
@@ -192,12 +197,13 @@ pub(super) struct Problem {
 impl Problem {
     pub(super) fn new(code: Code, detail: impl Into<String>) -> Self {
         Self {
-            kind: format!("/v1/problems/{}", code.name()),
-            title: code.title().to_owned(),
+            kind: format!("/v1/problems/{}", code.name()).into(),
+            title: code.title().into(),
             status: code.status().as_u16(),
             detail: detail.into(),
             code,
             field: None,
+            mails: None,
             retry_after: None,
         }
     }
@@ -205,6 +211,15 @@ impl Problem {
     /// A field's value can't be used.
     pub(super) fn field(name: impl Into<String>, detail: impl Into<String>) -> Self {
         Self { field: Some(name.into()), ..Self::new(Code::InvalidField, detail) }
+    }
+
+    /// Names the mails that were sent, if there are any.
+    pub(super) fn with_mails(self, ids: Vec<String>) -> Self {
+        if ids.is_empty() {
+            return self;
+        }
+        let detail = format!("{} Already sent: {}.", self.detail, ids.join(", "));
+        Self { detail, mails: Some(ids.into()), ..self }
     }
 
     /// Sets `Retry-After`.

@@ -15,9 +15,10 @@ use crate::storage::store::paginated_queries::EventRecord;
 /// A list of events.
 #[derive(Serialize, ToSchema)]
 pub(super) struct EventList {
-    /// The events, the newest first.
+    /// The events, the newest first. With `after`, the oldest first.
     events: Vec<Event>,
-    /// The cursor of the next page: pass it as `cursor`. Null on the last page.
+    /// The cursor of the next page: pass it as `cursor`. Null on the last page. If the request had `after`, it is
+    /// never null: store it, and pass it as `after`.
     #[schema(required, example = "1772443800000-5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f_sent")]
     next: Option<String>,
 }
@@ -30,18 +31,23 @@ struct Filter {
     mail: Option<String>,
     limit: Option<u32>,
     cursor: Option<String>,
+    after: Option<String>,
 }
 
 /// List events
 ///
 /// The stage changes and delivery reports of the mails that this key may see, whether or not a webhook was called. An
 /// event is kept as long as its mail's content.
+///
+/// To poll, use `after`. Don't go by `timestamp`: the gateway may learn of a verdict hours after it was recorded.
 #[utoipa::path(get, path = "/v1/events", operation_id = "list_events", tag = "Webhooks",
     params(
         ("type" = Option<String>, Query, description = "Only events of this type.", example = "mail.accepted"),
         ("mail" = Option<String>, Query, description = "Only events of this mail.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f"),
         ("limit" = Option<u32>, Query, description = "Page size: 1 to 100; the default is 20.", minimum = 1, maximum = 100, example = 50),
         ("cursor" = Option<String>, Query, description = "The value of `next` in the previous response.", example = "1772443800000-5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f_sent"),
+        ("after" = Option<String>, Query, description = "For polling, in place of `cursor`: only the events that \
+            follow this position, which is `next` in the previous response, or `0` at first. None is skipped."),
     ),
     responses((status = 200, description = "The events.", body = EventList)))]
 pub(super) async fn list(
@@ -55,9 +61,25 @@ pub(super) async fn list(
     }
     let topic = filter.kind.as_deref().and_then(|kind| kind.strip_prefix("mail."));
     let (store, page) = (&api.gateway.store, PageRequest::read(filter.limit, filter.cursor)?);
-    let mut records =
-        store.events_of(&key.owner, topic, filter.mail, page.after.clone(), page.rows()).await?;
-    let next = page.cut(&mut records, EventRecord::cursor);
+    let (records, next) = if let Some(after) = filter.after {
+        let after =
+            after.parse::<i64>().ok().filter(|after| *after >= 0 && page.after.is_none()).ok_or_else(
+                || {
+                    Problem::field(
+                        "after",
+                        "Give 0, or `next` from the last request with `after`, and no `cursor`.",
+                    )
+                },
+            )?;
+        let numbered = store.events_after(&key.owner, topic, filter.mail, after, page.limit).await?;
+        let next = numbered.last().map_or(after, |(number, _)| *number);
+        (numbered.into_iter().map(|(_, record)| record).collect::<Vec<_>>(), Some(next.to_string()))
+    } else {
+        let mut records =
+            store.events_of(&key.owner, topic, filter.mail, page.after.clone(), page.rows()).await?;
+        let next = page.cut(&mut records, EventRecord::cursor);
+        (records, next)
+    };
     let mails =
         store.mails_by_id(&records.iter().map(|record| record.mail.as_str()).collect::<Vec<_>>()).await?;
     let mut events = Vec::new();

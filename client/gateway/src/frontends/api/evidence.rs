@@ -22,7 +22,7 @@ const CBOR: &str = "application/cbor";
 /// no content. `fairpost verify` verifies it offline.
 #[utoipa::path(get, path = "/v1/mails/{id}/certificate", operation_id = "get_certificate", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
-    responses((status = 200, description = "The certificate.", body = [u8], content_type = "application/pdf")))]
+    responses((status = 200, description = "The certificate.", content_type = "application/pdf")))]
 pub(super) async fn certificate(
     State(api): State<Shared>,
     Extension(key): Extension<ApiKey>,
@@ -39,7 +39,7 @@ pub(super) async fn certificate(
 /// The cluster's proof of the mail's verdict, in machine-readable form: `fairpost verify` verifies it.
 #[utoipa::path(get, path = "/v1/mails/{id}/proof", operation_id = "get_proof", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
-    responses((status = 200, description = "The proof.", body = [u8], content_type = "application/cbor")))]
+    responses((status = 200, description = "The proof.", content_type = "application/cbor")))]
 pub(super) async fn proof(
     State(api): State<Shared>,
     Extension(key): Extension<ApiKey>,
@@ -65,7 +65,7 @@ pub(super) async fn proof(
 /// What the recipient got, still encrypted. A proof is verified together with it.
 #[utoipa::path(get, path = "/v1/mails/{id}/sealed", operation_id = "get_sealed_mail", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
-    responses((status = 200, description = "The sealed mail.", body = [u8], content_type = "application/vnd.fairpost.sealed+cose")))]
+    responses((status = 200, description = "The sealed mail.", content_type = "application/vnd.fairpost.sealed+cose")))]
 pub(super) async fn sealed(
     State(api): State<Shared>,
     Extension(key): Extension<ApiKey>,
@@ -89,7 +89,7 @@ pub(super) async fn sealed(
 /// within a second.
 #[utoipa::path(get, path = "/v1/mails/{id}/posting", operation_id = "get_posting", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
-    responses((status = 200, description = "The proof of posting.", body = [u8], content_type = "application/cbor")))]
+    responses((status = 200, description = "The proof of posting.", content_type = "application/cbor")))]
 pub(super) async fn posting(
     State(api): State<Shared>,
     Extension(key): Extension<ApiKey>,
@@ -105,7 +105,7 @@ pub(super) async fn posting(
 /// The proof of posting as a PDF. The mail is embedded as long as the opening is kept.
 #[utoipa::path(get, path = "/v1/mails/{id}/posting-certificate", operation_id = "get_posting_certificate", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
-    responses((status = 200, description = "The certificate of posting.", body = [u8], content_type = "application/pdf")))]
+    responses((status = 200, description = "The certificate of posting.", content_type = "application/pdf")))]
 pub(super) async fn posting_certificate(
     State(api): State<Shared>,
     Extension(key): Extension<ApiKey>,
@@ -128,7 +128,7 @@ pub(super) async fn posting_certificate(
 /// otherwise from the outcome.
 #[utoipa::path(get, path = "/v1/mails/{id}/opening", operation_id = "get_opening", tag = "Evidence",
     params(("id" = String, Path, description = "The mail's id.", example = "5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")),
-    responses((status = 200, description = "The opening.", body = [u8], content_type = "application/octet-stream")))]
+    responses((status = 200, description = "The opening.", content_type = "application/octet-stream")))]
 pub(super) async fn opening(
     State(api): State<Shared>,
     Extension(key): Extension<ApiKey>,

@@ -6,7 +6,7 @@
 //! |---|---|
 //! | with the same request, which has completed | its response, for a day, with `Idempotent-Replayed: true` |
 //! | with the same request, which is in progress | 409 `request_under_way` |
-//! | with another request | 422 `idempotency_key_reused` |
+//! | with another request | 422 `idempotency_key_reused`, which names the first one's mails |
 //!
 //! Only successful responses are stored. A request that was refused can be sent again, corrected or not.
 //!
@@ -25,9 +25,11 @@ use fairpost::{Span, Timestamp};
 use rand::RngCore as _;
 use rand::rngs::OsRng;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
 use super::error_response::{Code, Problem};
+use super::request_digest::RequestDigest;
 use crate::delivery::gateway::Gateway;
 use crate::model::AddressOrDomain;
 
@@ -54,6 +56,9 @@ pub(super) struct ApiResponse {
     status: u16,
     location: Option<String>,
     body: String,
+    /// Whether an earlier request has done all the work.
+    #[serde(skip)]
+    is_replay: bool,
 }
 
 impl ApiResponse {
@@ -64,7 +69,19 @@ impl ApiResponse {
         body: &impl Serialize,
     ) -> Result<Self, Problem> {
         let body = serde_json::to_string(body).map_err(Problem::internal)?;
-        Ok(Self { status: status.as_u16(), location, body })
+        Ok(Self { status: status.as_u16(), location, body, is_replay: false })
+    }
+
+    pub(super) fn replayed(self, is_replay: bool) -> Self {
+        Self { is_replay, ..self }
+    }
+
+    /// The ids of the mails that it shows.
+    fn mails(&self) -> Vec<String> {
+        let body: Value = serde_json::from_str(&self.body).unwrap_or_default();
+        let shown = body.get("mails").and_then(Value::as_array).into_iter().flatten().chain([&body]);
+        let mails = shown.filter(|object| object.get("exchange").is_some());
+        mails.filter_map(|mail| Some(mail.get("id")?.as_str()?.to_owned())).collect()
     }
 }
 
@@ -75,6 +92,9 @@ impl IntoResponse for ApiResponse {
         response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
         if let Some(location) = self.location.and_then(|location| HeaderValue::from_str(&location).ok()) {
             response.headers_mut().insert(LOCATION, location);
+        }
+        if self.is_replay {
+            response.headers_mut().insert("idempotent-replayed", HeaderValue::from_static("true"));
         }
         response
     }
@@ -88,13 +108,12 @@ enum Known {
     Done(ApiResponse),
 }
 
-/// Runs `work`, or replays the response to an earlier identical request with the same key. `request` is a digest of
-/// everything that identifies the request.
+/// Runs `work`, or replays the response to an earlier identical request with the same key.
 pub(super) async fn once(
     gateway: &Gateway,
     owner: &AddressOrDomain,
     headers: &HeaderMap,
-    request: &str,
+    request: &RequestDigest,
     work: impl AsyncFnOnce(StoredRandomSeedAndTime) -> Result<ApiResponse, Problem>,
 ) -> Result<Response, Problem> {
     let Some(key) = headers.get(HEADER) else {
@@ -105,11 +124,7 @@ pub(super) async fn once(
     let name = name(owner, key)?;
     let attempt = match begin(gateway, &name, request, fairpost::now()).await? {
         Known::Ours(attempt) => attempt,
-        Known::Done(answer) => {
-            let mut response = answer.into_response();
-            response.headers_mut().insert("idempotent-replayed", HeaderValue::from_static("true"));
-            return Ok(response);
-        }
+        Known::Done(answer) => return Ok(answer.replayed(true).into_response()),
     };
     let worked = work(attempt).await;
     end(gateway, &name, &worked).await?;
@@ -142,10 +157,15 @@ fn attempt(name: &str, created: Timestamp) -> StoredRandomSeedAndTime {
     StoredRandomSeedAndTime { seed, time: created }
 }
 
-async fn begin(gateway: &Gateway, name: &str, request: &str, now: Timestamp) -> Result<Known, Problem> {
+async fn begin(
+    gateway: &Gateway,
+    name: &str,
+    request: &RequestDigest,
+    now: Timestamp,
+) -> Result<Known, Problem> {
     let (store, lease) = (&gateway.store, now.plus(LEASE));
     store.remove_old_requests(now).await?;
-    if store.add_request(name, request, now, lease).await? {
+    if store.add_request(name, &request.canonical, now, lease).await? {
         return Ok(Known::Ours(attempt(name, now)));
     }
     let under_way = |until: Timestamp| {
@@ -156,12 +176,22 @@ async fn begin(gateway: &Gateway, name: &str, request: &str, now: Timestamp) -> 
     };
     // It was refused just now, and is gone.
     let Some(stored) = store.request(name).await? else { return Err(under_way(now)) };
-    if stored.digest != request {
-        let detail = "This Idempotency-Key was used for another request. Use a new one for each new request.";
-        return Err(Problem::new(Code::IdempotencyKeyReused, detail));
+    let answer = stored.answer.as_deref().map(serde_json::from_slice::<ApiResponse>);
+    let answer = answer.transpose().map_err(Problem::internal)?;
+    if !request.matches(&stored.digest) {
+        let outcome = match answer {
+            Some(_) => "succeeded",
+            None => "has not finished, and may have sent mail: repeat it unchanged to find out",
+        };
+        let detail = format!(
+            "This Idempotency-Key was used for another request, which {outcome}. Use a new key only if this request \
+             should take effect as well."
+        );
+        let mails = answer.as_ref().map(ApiResponse::mails).unwrap_or_default();
+        return Err(Problem::new(Code::IdempotencyKeyReused, detail).with_mails(mails));
     }
-    if let Some(answer) = stored.answer {
-        return Ok(Known::Done(serde_json::from_slice(&answer).map_err(Problem::internal)?));
+    if let Some(answer) = answer {
+        return Ok(Known::Done(answer));
     }
     if stored.lease > now {
         return Err(under_way(stored.lease));

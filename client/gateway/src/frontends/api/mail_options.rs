@@ -17,14 +17,12 @@ pub(super) struct SecondFactorRequest {
     /// ignored.
     #[schema(example = "blue harbour 1027")]
     passphrase: Option<String>,
-    /// The recipient's mobile number, with its country code, for a code by SMS.
-    #[schema(example = "+41 79 123 45 67")]
+    /// In place of a passphrase: the recipient's mobile number for a code by SMS, such as `+41 79 123 45 67`.
     sms: Option<String>,
-    /// The name of one of your provider's OpenID Connect logins.
-    #[schema(example = "eid")]
+    /// In place of a passphrase: the name of one of your provider's OpenID Connect logins, such as `eid`.
     oidc: Option<String>,
-    /// With `oidc`: the claims that must match. Without any, the verified `email` must be the recipient's address.
-    #[schema(example = json!({"family_name": "Muster", "birthdate": "1980-04-01"}))]
+    /// With `oidc`: the claims that must match, such as `{"birthdate": "1980-04-01"}`, in place of the default that the
+    /// verified `email` is the recipient's address.
     claims: Option<BTreeMap<String, String>>,
 }
 

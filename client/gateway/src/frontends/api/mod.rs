@@ -9,7 +9,7 @@
 //! | `webhooks`, `events` | manages webhook endpoints; lists and resends events |
 //! | `support` | the provider's support desk, which has a token of its own |
 //! | [`keys`] | API keys, which determine whose mails a program may send and see |
-//! | `idempotency` | makes retries safe with `Idempotency-Key` |
+//! | `idempotency`, `request_digest` | makes retries safe with `Idempotency-Key` |
 //! | `openapi` | `/v1/openapi.json` |
 //!
 //! It speaks plain HTTP: the provider's reverse proxy terminates TLS.
@@ -37,6 +37,7 @@ mod openapi;
 mod paging;
 mod rate_limit;
 mod raw_message;
+mod request_digest;
 mod strict_input;
 mod submit;
 mod support;
@@ -122,6 +123,7 @@ fn router_for(api: Shared) -> Router {
     let closed = closed.route_layer(middleware::from_fn_with_state(Arc::clone(&api), authenticate));
     let router = open.merge(closed).fallback(unknown_path).method_not_allowed_fallback(unknown_method);
     router
+        .layer(middleware::from_fn(expect_text_path))
         .layer(middleware::from_fn(finish))
         .layer(middleware::map_request(crate::frontends::http_transfer::drain_unread_body))
         .with_state(api)
@@ -246,7 +248,7 @@ fn routes() -> Vec<Route> {
             method: Method::POST,
             ..Route::open("/v1/support/mails/{exchange}/resend", post(support::resend), SUPPORT)
         },
-        Route::open("/v1/problems/{code}", get(error_response::explain), &[NotFound]),
+        Route::open("/v1/problems/{code}", get(error_response::explain), &[Code::InvalidRequest, NotFound]),
         Route::open("/v1/openapi.json", get(openapi::openapi), &[]),
     ]
 }
@@ -288,6 +290,18 @@ async fn finish(request: Request, next: Next) -> Response {
     response
 }
 
+/// axum would refuse other bytes without a [`Problem`], and PostgreSQL fails on NUL.
+async fn expect_text_path(request: Request, next: Next) -> Result<Response, Problem> {
+    let uri = request.uri().clone();
+    match percent_encoding::percent_decode_str(uri.path()).decode_utf8().map(|path| path.contains('\0')) {
+        Ok(false) => Ok(next.run(request).await),
+        Ok(true) => Err(unknown_path(uri).await),
+        Err(_) => {
+            Err(Problem::new(Code::InvalidRequest, "The path is not UTF-8: check its percent-encoding."))
+        }
+    }
+}
+
 async fn unknown_path(uri: Uri) -> Problem {
     let detail = format!("There is nothing at {:?}. /v1/openapi.json lists all paths.", uri.path());
     Problem::new(Code::NotFound, detail)
@@ -302,6 +316,9 @@ async fn unknown_method(method: Method, uri: Uri) -> Problem {
 /// What stands behind the `?` of an address.
 fn parameters<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
     let query = query_pairs(uri).collect::<Vec<_>>().join("&");
+    if query.contains("%00") {
+        return Err(Problem::new(Code::InvalidRequest, "A query parameter has a NUL character: remove it."));
+    }
     let uri = Uri::try_from(format!("/?{query}")).map_err(Problem::internal)?;
     let Query(parameters) = Query::try_from_uri(&uri).map_err(|error| {
         let detail =

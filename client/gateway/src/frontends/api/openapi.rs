@@ -92,6 +92,8 @@ pub(super) fn document() -> Value {
     }
     describe_batch(&mut document);
     describe_large_files(&mut document);
+    add_examples(&mut document);
+    describe_headers(&mut document);
     let stages = Stage::ALL.map(Stage::name);
     set(&mut document, "/components/schemas/Mail/properties/stage", "enum", json!(stages));
     set(
@@ -100,7 +102,7 @@ pub(super) fn document() -> Value {
         "enum",
         json!(Event::kinds()),
     );
-    // Generated clients enforce a plain `enum`, and these lists may grow.
+    // Generated clients enforce a plain `enum`, and these lists may grow. Of `anyOf`, they make an empty type.
     let (kinds, codes) = (json!(Event::kinds()), json!(Code::ALL.map(Code::name)));
     for (field, known) in [
         ("Event/properties/type", &kinds),
@@ -108,8 +110,8 @@ pub(super) fn document() -> Value {
         ("Problem/properties/code", &codes),
         ("Kind/properties/code", &codes),
     ] {
-        let open = json!([{"type": "string", "enum": known}, {"type": "string"}]);
-        set(&mut document, &format!("/components/schemas/{field}"), "anyOf", open);
+        let open = json!([{"type": "string", "enum": known}, {"type": "string", "not": {"enum": known}}]);
+        set(&mut document, &format!("/components/schemas/{field}"), "oneOf", open);
     }
     let events: BTreeMap<String, Value> =
         Event::kinds().into_iter().map(|kind| (kind.clone(), event(&kind))).collect();
@@ -127,7 +129,12 @@ fn describe_large_files(document: &mut Value) {
     }
     for file in ["certificate", "proof", "sealed", "posting", "posting-certificate", "opening"] {
         let responses = format!("/paths/~1v1~1mails~1{{id}}~1{file}/get/responses");
-        let content = document.pointer(&format!("{responses}/200/content")).cloned();
+        let content =
+            document.pointer_mut(&format!("{responses}/200/content")).and_then(Value::as_object_mut);
+        let content = content.map(|content| {
+            content.values_mut().for_each(|media| *media = json!({"schema": download()}));
+            content.clone()
+        });
         set(
             document,
             &responses,
@@ -135,6 +142,53 @@ fn describe_large_files(document: &mut Value) {
             json!({"description": "The requested `Range`.", "content": content}),
         );
         set(document, &responses, "416", json!({"description": "The `Range` begins past the end."}));
+    }
+}
+
+/// Generators go by `type` and `format`. No response matches the array: it is there only because the releases' lists of
+/// the API (`tests/released/*/http.txt`) have it.
+fn download() -> Value {
+    let released = json!({"type": "array", "items": {"type": "integer"}, "deprecated": true});
+    json!({"type": "string", "format": "binary", "oneOf": [{"type": "string", "format": "binary"}, released]})
+}
+
+/// A whole example for each request body.
+fn add_examples(document: &mut Value) {
+    let mail = |to: Value| {
+        json!({
+            "from": "Anna Muster <anna@example.org>", "to": to, "subject": "Notice of termination",
+            "text": "Our contract ends in June.", "days": 7,
+            "attachments": [{"name": "contract.pdf", "type": "application/pdf", "content": "JVBERi0xLjcK"}],
+        })
+    };
+    for (path, schema, example) in [
+        ("mails", "NewMail", mail(json!("ben@example.net"))),
+        ("batches", "NewBatch", mail(json!(["ben@example.net", "carla@example.com"]))),
+        (
+            "mails~1{id}~1withdraw",
+            "Withdrawal",
+            json!({"notify_recipient": true, "reason": "A correction follows."}),
+        ),
+        (
+            "webhooks",
+            "NewWebhook",
+            json!({"url": "https://example.org/fairpost", "events": ["mail.accepted"]}),
+        ),
+    ] {
+        let content = format!("/paths/~1v1~1{path}/post/requestBody/content");
+        set(document, &format!("{content}/application~1json"), "example", example.clone());
+        set(document, &format!("{content}/multipart~1form-data"), "example", json!({"mail": example}));
+        set(document, &format!("/components/schemas/{schema}"), "example", example);
+    }
+}
+
+fn describe_headers(document: &mut Value) {
+    let description = "`true` if an earlier request has done this, and nothing was sent or changed now.";
+    let headers = json!({"Idempotent-Replayed": {"description": description, "schema": {"type": "string"}}});
+    for (path, status) in
+        [("mails", 201), ("batches", 201), ("webhooks", 201), ("webhooks~1{id}~1roll-secret", 200)]
+    {
+        set(document, &format!("/paths/~1v1~1{path}/post/responses/{status}"), "headers", headers.clone());
     }
 }
 

@@ -8,7 +8,7 @@ const DEFAULT_LIMIT: u32 = 20;
 
 /// The requested page of a list.
 pub(super) struct PageRequest {
-    limit: u32,
+    pub(super) limit: u32,
     pub(super) after: Option<Cursor>,
 }
 

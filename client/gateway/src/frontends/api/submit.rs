@@ -12,10 +12,11 @@ use serde::Deserialize;
 use super::compose_mime::{ComposedMail, NewMail};
 use super::error_response::{Code, Problem};
 use super::idempotency::{ApiResponse, HEADER, StoredRandomSeedAndTime, once};
+use super::request_digest::RequestDigest;
 use super::upload::{self, FORM, Upload};
 use super::{Shared, body, parameters, raw_message};
 use crate::common::i18n::Catalog;
-use crate::delivery::certify_mail::{LetterFile, SubmissionRejection, SubmittedMail, certify};
+use crate::delivery::certify_mail::{LetterFile, SubmissionRejection, SubmittedMail, submit};
 use crate::model::{AddressOrDomain, ApiKey, MailObject, is_same};
 use crate::storage::files::SpooledBuffer;
 
@@ -39,14 +40,17 @@ struct Wishes {
 /// For large files, send `multipart/form-data`: the JSON in a part named `mail`, and a part for each file.
 ///
 /// Send JSON, or a complete mail as `message/rfc822` with its recipient in `to`. A complete mail takes its options from
-/// header fields such as `Fairpost-Passphrase`. A mail that was submitted before (same sender, recipient, Message-ID
-/// and content) is not sent again: the response describes the first one.
+/// header fields such as `Fairpost-Passphrase`.
+///
+/// A complete mail is not sent again if its sender, recipient, Message-ID, content and `Idempotency-Key`, or the lack
+/// of one, are those of an earlier mail. The response then shows that mail, with `Idempotent-Replayed: true`, and warns
+/// of options that differ. If it asks for another second factor or confirmer, it gets `mail_refused`. Two different
+/// keys always make two mails, and so do two requests with JSON and no key.
 #[utoipa::path(post, path = "/v1/mails", operation_id = "send_mail", tag = "Mails",
     params(
         ("to" = Option<String>, Query, description = "The recipient of a `message/rfc822` body. The mail's own To header is ignored.", example = "ben@example.net"),
         ("days" = Option<u32>, Query, description = "How many days the recipient has to accept. With JSON, give it either here or in the body.", example = 7),
-        ("last_day" = Option<String>, Query, description = "The last day for accepting, in place of `days`.",
-            example = "2027-03-29"),
+        ("last_day" = Option<String>, Query, description = "The last day for accepting, in place of `days`: a date such as 2027-03-29."),
         ("language" = Option<String>, Query, description = "The language of the invitation, such as `de`. With JSON, give it either here or in the body.", example = "de"),
         ("Idempotency-Key" = Option<String>, Header, description = "Repeating a request with the same key returns \
             the first response for 24 hours, and sends no second mail.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d11"),
@@ -66,7 +70,7 @@ pub(super) async fn hand_in(
     }
     let (is_json, wishes): (_, Wishes) = (media_type != WHOLE_MAIL, parameters(&uri)?);
     let upload = upload::receive(&api, &key, &headers, &uri, content).await?;
-    let digest = upload.digest.clone();
+    let (digest, upload) = RequestDigest::of_upload(&api, &headers, &uri, upload, is_json).await?;
     let work = async |attempt| {
         // The fields are in memory while the mail is written.
         let room = api.composing.acquire().await.map_err(Problem::internal)?;
@@ -76,8 +80,11 @@ pub(super) async fn hand_in(
         drop(room);
         (original.key, original.max_bytes) = (idempotency_key(&key, &headers), Some(api.composed_limit()));
         original.requested.api_key = Some(key.id.clone());
-        let mail = Box::pin(certify(&api.gateway, original)).await.map_err(refused)?;
-        ApiResponse::new(StatusCode::CREATED, Some(format!("/v1/mails/{}", mail.id)), &MailObject::new(&mail))
+        let (mail, repetition) = Box::pin(submit(&api.gateway, original)).await.map_err(refused)?;
+        let is_replay = repetition.is_some();
+        let location = Some(format!("/v1/mails/{}", mail.id));
+        Ok(ApiResponse::new(StatusCode::CREATED, location, &MailObject::submitted(&mail, repetition))?
+            .replayed(is_replay))
     };
     once(&api.gateway, &key.owner, &headers, &digest, work).await
 }
@@ -87,7 +94,7 @@ pub(super) fn idempotency_key(key: &ApiKey, headers: &HeaderMap) -> Option<Strin
 }
 
 fn read(
-    upload: Upload,
+    mut upload: Upload,
     is_json: bool,
     wishes: Wishes,
     owner: &AddressOrDomain,
@@ -99,7 +106,7 @@ fn read(
     let to = given(wishes.to).as_deref().map(recipient).transpose()?;
     let in_query = language(texts, given(wishes.language))?;
     if is_json {
-        let (mut new, large) = upload::parse::<NewMail>(upload.content)?;
+        let (mut new, large) = upload::parse::<NewMail>(&mut upload.content)?;
         let mut files = new.files(large, upload.files)?;
         new.last_day = either("last_day", new.last_day.take(), given(wishes.last_day))?;
         new.days = either("days", new.days, wishes.days)?;
@@ -185,6 +192,10 @@ fn own_sender(owner: &AddressOrDomain, sender: Address) -> Result<Address, Probl
 pub(super) fn refused(refusal: SubmissionRejection) -> Problem {
     if let SubmissionRejection::Option { name, problem } = &refusal {
         return Problem::field(name.field, format!("{}: {problem}.", name.field));
+    }
+    if let SubmissionRejection::Repeated { mail, field } = &refusal {
+        let problem = Problem::new(Code::MailRefused, format!("{refusal}."));
+        return Problem { field: Some((*field).to_owned()), mails: Some([mail.clone()].into()), ..problem };
     }
     if let SubmissionRejection::TooLarge { limit, .. } = refusal {
         return upload::too_large(limit);

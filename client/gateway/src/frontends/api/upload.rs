@@ -26,7 +26,7 @@ pub(super) struct Upload {
     /// The body, or a form's part `mail`.
     pub(super) content: SpooledBuffer,
     pub(super) files: Vec<LetterFile>,
-    /// Identifies a repeated request.
+    /// A hash of the request as it was written.
     pub(super) digest: String,
 }
 
@@ -84,7 +84,7 @@ pub(super) fn too_large(limit: u64) -> Problem {
 }
 
 /// Parses a mail's JSON, and returns it with the contents of its large attachments.
-pub(super) fn parse<T: DeserializeOwned>(mut json: SpooledBuffer) -> Result<(T, Contents), Problem> {
+pub(super) fn parse<T: DeserializeOwned>(json: &mut SpooledBuffer) -> Result<(T, Contents), Problem> {
     let mut start = Vec::new();
     json.by_ref().take(2).read_to_end(&mut start).and_then(|_| json.rewind()).map_err(Problem::internal)?;
     if matches!(*start, [0xff, 0xfe] | [0xfe, 0xff]) {

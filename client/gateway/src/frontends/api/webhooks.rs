@@ -13,6 +13,7 @@ use utoipa::ToSchema;
 
 use super::error_response::{Code, Problem};
 use super::idempotency::{ApiResponse, once};
+use super::request_digest::RequestDigest;
 use super::{Shared, body};
 use crate::model::{ApiKey, Event};
 use crate::services::webhooks::signature;
@@ -109,9 +110,12 @@ pub(super) async fn add(
     headers: HeaderMap,
     content: Body,
 ) -> Result<Response, Problem> {
-    let (new, digest): (NewWebhook, String) = body::receive_json(&headers, &uri, content).await?;
+    let (new, digest): (NewWebhook, _) = body::receive_json(&headers, &uri, content).await?;
     let webhooks = &api.gateway.webhooks;
     webhooks.check_url(&new.url).map_err(|problem| Problem::field("url", problem))?;
+    if new.url.contains('\0') {
+        return Err(Problem::field("url", "The URL has a NUL character: remove it."));
+    }
     let kinds = Event::kinds();
     if let Some(unknown) = new.events.iter().find(|event| !kinds.contains(event)) {
         let detail = format!("{unknown:?} is not one of {}.", kinds.join(", "));
@@ -222,7 +226,7 @@ pub(super) async fn roll_secret(
         gateway.webhooks.endpoints.roll_secret(&id, &encrypted, fairpost::now().plus(SECRET_OVERLAP)).await?;
         ApiResponse::new(StatusCode::OK, None, &Webhook::new(&endpoint, Some(secret.to_string())))
     };
-    once(gateway, &key.owner, &headers, &format!("roll {id}"), work).await
+    once(gateway, &key.owner, &headers, &RequestDigest::exact(format!("roll {id}")), work).await
 }
 
 /// Enable an endpoint again

@@ -18,7 +18,7 @@ use super::reply::Reply;
 use super::{bounce, submission};
 use crate::config::Config;
 use crate::delivery::certify_mail::mail_header::{self, MailHeader};
-use crate::delivery::certify_mail::{SubmissionRejection, SubmittedMail, certify};
+use crate::delivery::certify_mail::{SubmissionRejection, SubmittedMail, submit};
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, TextBlock};
 use crate::model::{display_line, domain};
@@ -65,8 +65,8 @@ async fn handle(
         }
         (Err(problem), _) => (Some("notify-needs-setting"), Some(problem)),
         (Ok(()), Ok(recipient)) if !bounce::is_for_gateway(&gateway.config, to) => {
-            match certify(gateway, SubmittedMail::new(sender.clone(), recipient, mail)).await {
-                Ok(mail) => return Ok(Reply::new(250, "2.0.0", format!("certified as {}", mail.id))),
+            match submit(gateway, SubmittedMail::new(sender.clone(), recipient, mail)).await {
+                Ok((mail, repetition)) => return Ok(submission::certified(&mail, repetition)),
                 Err(refusal) if refusal.is_temporary() => return Err(refusal),
                 Err(refusal) if submission::lacks_number(&refusal) => (Some("notify-needs-number"), None),
                 Err(

@@ -5,9 +5,9 @@ use fairpost::{Address, address};
 use super::reply::Reply;
 use crate::config::Config;
 use crate::delivery::certify_mail::mail_header::{self, MailHeader};
-use crate::delivery::certify_mail::{NEEDS_NUMBER, SmtpStatus, SubmissionRejection, SubmittedMail, certify};
+use crate::delivery::certify_mail::{NEEDS_NUMBER, SmtpStatus, SubmissionRejection, SubmittedMail, submit};
 use crate::delivery::gateway::Gateway;
-use crate::model::is_same;
+use crate::model::{Mail, Repetition, is_same};
 use crate::storage::files::SpooledBuffer;
 
 /// Certifies a mail for one recipient, and returns the reply to Postfix.
@@ -28,8 +28,8 @@ pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mut mail: Spoo
         return Reply::new(550, "5.7.1", text);
     }
     let (is_tagged, sender) = (mailbox.is_some(), mailbox.unwrap_or(sender));
-    let refusal = match certify(gateway, SubmittedMail::new(sender.clone(), recipient, mail)).await {
-        Ok(mail) => return Reply::new(250, "2.0.0", format!("certified as {}", mail.id)),
+    let refusal = match submit(gateway, SubmittedMail::new(sender.clone(), recipient, mail)).await {
+        Ok((mail, repetition)) => return certified(&mail, repetition),
         Err(refusal) => refusal,
     };
     let mut advice = String::new();
@@ -49,6 +49,17 @@ pub(super) async fn take(gateway: &Gateway, from: &str, to: &str, mut mail: Spoo
     let mut reply = Reply::from(refusal);
     reply.text += &advice;
     reply
+}
+
+/// The reply for a mail that is certified, now or earlier. Postfix logs it.
+pub(super) fn certified(mail: &Mail, repetition: Option<Repetition>) -> Reply {
+    let note = match repetition {
+        None => String::new(),
+        Some(Repetition::Exact) => " earlier".to_owned(),
+        Some(Repetition::Differs(options)) => format!(" earlier; ignored options: {}", options.join(", ")),
+        Some(Repetition::NotCompared) => " earlier; its options were not compared".to_owned(),
+    };
+    Reply::new(250, "2.0.0", format!("certified as {}{note}", mail.id))
 }
 
 /// The address in From, which is not authenticated yet.

@@ -61,6 +61,10 @@ impl WebhookClient {
         })
     }
 
+    pub(super) fn is_internal(&self, url: &Url) -> bool {
+        self.internal.iter().any(|allowed| allowed.origin() == url.origin())
+    }
+
     /// Returns the client that may call this URL, and the addresses that it may contact.
     ///
     /// # Errors
@@ -78,11 +82,13 @@ impl WebhookClient {
                 "Leave out user name and password: the signature authenticates the gateway.".to_owned()
             );
         }
-        if self.internal.iter().any(|allowed| allowed.origin() == url.origin()) {
+        if self.is_internal(&url) {
             return Ok((&self.to_internal, url, ANY_ADDRESS));
         }
         if url.scheme() != "https" {
-            return Err("The URL must begin with https://.".to_owned());
+            let problem = "The URL must begin with https://, unless the provider lists it in api.internal_webhooks. \
+                           For one on your own machine, run `fairpost-gateway demo --webhook URL`.";
+            return Err(problem.to_owned());
         }
         // No name is resolved for these.
         let host = url.host_str().unwrap_or_default().trim_matches(['[', ']']);

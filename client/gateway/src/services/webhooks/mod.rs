@@ -56,6 +56,8 @@ pub struct Webhooks {
     pub(crate) endpoints: WebhookStore,
     store: Store,
     caller: WebhookClient,
+    /// Whether only internal origins are called.
+    pub(crate) is_demo: bool,
     vault: StorageCipher,
     under_way: Arc<Mutex<HashMap<String, usize>>>,
 }
@@ -70,7 +72,7 @@ impl Webhooks {
         let internal = settings.map_or(&[][..], |settings| &settings.internal_webhooks);
         let (endpoints, caller, vault) =
             (WebhookStore::new(store), WebhookClient::new(internal)?, vault.clone());
-        Ok(Self { endpoints, store: store.clone(), caller, vault, under_way: Arc::default() })
+        Ok(Self { endpoints, store: store.clone(), caller, is_demo: false, vault, under_way: Arc::default() })
     }
 
     /// Checks that this URL may be called. The error is a sentence for the user who supplied it.
@@ -176,6 +178,11 @@ impl Webhooks {
             Ok(found) => found,
             Err(reason) => return Ok(Err(Failure::new(reason))),
         };
+        if self.is_demo && !self.caller.is_internal(&url) {
+            return Ok(Err(Failure::new(
+                "The demo calls only the host and port of its --webhook.".to_owned(),
+            )));
+        }
         // The receiver compares it with its own clock: a later try has a later time.
         let (now, mut signatures) = (fairpost::now(), Vec::new());
         let seconds = now.seconds();

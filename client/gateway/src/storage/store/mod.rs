@@ -16,6 +16,7 @@
 //! | `confirmations` | another provider's request for a confirmation, and the recipient's answer |
 //! | `pickup_logins` | an OpenID Connect login that is in progress or finished |
 //! | `api_events`, `usage_counts` | that a mail reached a stage; a part of a sender's monthly counts |
+//! | `event_feed` | the highest number that events have got for polling |
 //! | `mail_sizes` | the size of a large mail, for its customer's quota |
 //! | `reference_terms`, `secrets` | a keyed hash by which a mail's reference is found; the key of those hashes |
 //! | `portal_sessions`, `portal_accounts` | a sender's browser; the OpenID account of her address |
@@ -39,6 +40,7 @@ pub mod customers;
 mod database;
 pub(crate) mod delivery_reports;
 mod encryption;
+mod event_feed;
 mod evidence;
 pub mod file_audit;
 mod group_commit;

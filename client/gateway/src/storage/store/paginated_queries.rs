@@ -39,6 +39,11 @@ pub(crate) struct EventRecord {
 }
 
 impl EventRecord {
+    pub(super) fn read(row: &sqlx::any::AnyRow) -> Result<Self> {
+        let topic = EventTopic::from_name(row.try_get("stage")?).ok_or_else(|| unreadable("stage"))?;
+        Ok(Self { mail: row.try_get("mail")?, topic, created: time(row.try_get("created")?) })
+    }
+
     pub(crate) fn cursor(&self) -> Cursor {
         (millis(self.created), format!("{}_{}", self.mail, self.topic.name()))
     }
@@ -125,13 +130,8 @@ impl Store {
         after: Option<Cursor>,
         limit: u32,
     ) -> Result<Vec<EventRecord>> {
-        let conditions = [
-            (owner_column(owner, "sender"), Some(owner.to_string().to_ascii_lowercase())),
-            (if topic == Some("report") { "substr(stage, 1, 6)" } else { "stage" }, topic.map(str::to_owned)),
-            ("mail", mail),
-        ];
-        let ((created, id), (clause, values)) =
-            (after.unwrap_or((i64::MAX, String::new())), equalities(conditions, 4));
+        let (created, id) = after.unwrap_or((i64::MAX, String::new()));
+        let (clause, values) = event_conditions(owner, topic, mail, 4);
         let query = format!(
             "SELECT mail, stage, created FROM api_events WHERE created <= $1 AND (created < $1 OR mail || '_' || \
              stage < $2)\
@@ -140,15 +140,26 @@ impl Store {
         let query = sqlx::query(&query).bind(created).bind(id).bind(i64::from(limit));
         let rows =
             self.database.fetch_all(values.into_iter().fold(query, |query, value| query.bind(value))).await?;
-        let read = |row: &sqlx::any::AnyRow| {
-            let topic = EventTopic::from_name(row.try_get("stage")?).ok_or_else(|| unreadable("stage"))?;
-            Ok(EventRecord { mail: row.try_get("mail")?, topic, created: time(row.try_get("created")?) })
-        };
-        rows.iter().map(read).collect()
+        rows.iter().map(EventRecord::read).collect()
     }
 }
 
-fn domain_of(owner: &AddressOrDomain) -> &str {
+/// The filter of a list of events, as [`equalities`] returns it.
+pub(super) fn event_conditions(
+    owner: &AddressOrDomain,
+    topic: Option<&str>,
+    mail: Option<String>,
+    first: usize,
+) -> (String, Vec<String>) {
+    let conditions = [
+        (owner_column(owner, "sender"), Some(owner.to_string().to_ascii_lowercase())),
+        (if topic == Some("report") { "substr(stage, 1, 6)" } else { "stage" }, topic.map(str::to_owned)),
+        ("mail", mail),
+    ];
+    equalities(conditions, first)
+}
+
+pub(super) fn domain_of(owner: &AddressOrDomain) -> &str {
     match owner {
         AddressOrDomain::Address(address) => domain(address),
         AddressOrDomain::Domain(name) => name,

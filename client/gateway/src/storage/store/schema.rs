@@ -10,7 +10,7 @@ use sqlx::{AnyConnection, Executor as _, Row as _};
 use super::Database;
 
 /// In the SQL that SQLite and PostgreSQL share; `{bytes}` stands for the binary type.
-const MIGRATIONS: [&str; 13] = [
+const MIGRATIONS: [&str; 14] = [
     include_str!("migrations/1_initial.sql"),
     include_str!("migrations/2_encryption.sql"),
     include_str!("migrations/3_reports.sql"),
@@ -24,6 +24,7 @@ const MIGRATIONS: [&str; 13] = [
     include_str!("migrations/11_outages.sql"),
     include_str!("migrations/12_filing.sql"),
     include_str!("migrations/13_retention.sql"),
+    include_str!("migrations/14_event_feed.sql"),
 ];
 /// The schema version that this program uses.
 pub const CURRENT: usize = MIGRATIONS.len();

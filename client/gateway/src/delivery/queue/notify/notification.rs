@@ -94,6 +94,10 @@ impl<'n> Notification<'n> {
             self.say("notify-name-dropped");
         }
         options.warnings.iter().for_each(|warning| self.say(warning.text_id()));
+        let empty = options.empty_attachments();
+        if !empty.is_empty() {
+            self.say_with("notify-empty-attachment", "files", &empty.join(", "));
+        }
     }
 
     /// Says how long the gateway keeps the opening.

@@ -57,6 +57,12 @@ pub(super) fn expect_described(document: &Value, method: &Method, path: &str, an
     }
     if media_type.ends_with("json") {
         expect_fits(document, &content["schema"], &answer.json(), template);
+    } else {
+        assert_eq!(
+            [&content["schema"]["type"], &content["schema"]["format"]],
+            ["string", "binary"],
+            "{template}"
+        );
     }
 }
 
@@ -107,6 +113,11 @@ fn all_routes_are_described() {
     assert!(described.iter().all(|(method, _)| METHODS.contains(&method.as_str())));
 }
 
+/// An alternative to another field has none, because tools put all examples into one request.
+fn has_example(field: &Value) -> bool {
+    !field["example"].is_null() || field["description"].to_string().to_lowercase().contains("in place of")
+}
+
 #[test]
 fn all_that_is_described_is_explained() {
     let document = openapi::document();
@@ -116,16 +127,13 @@ fn all_that_is_described_is_explained() {
         assert!(names.insert(operation["operationId"].as_str().unwrap()), "{method} {path}");
         assert!(operation["summary"].is_string(), "{method} {path}");
         for parameter in operation["parameters"].as_array().into_iter().flatten() {
-            assert!(
-                parameter["description"].is_string() && parameter["example"] != Value::Null,
-                "{path}: {parameter}"
-            );
+            assert!(parameter["description"].is_string() && has_example(parameter), "{path}: {parameter}");
         }
     }
     for (name, schema) in document["components"]["schemas"].as_object().unwrap() {
         for (field, schema) in schema["properties"].as_object().into_iter().flatten() {
             // What refers to another schema has that one's examples.
-            let is_explained = schema["example"] != Value::Null || schema.to_string().contains("$ref");
+            let is_explained = has_example(schema) || schema.to_string().contains("$ref");
             assert!(schema["description"].is_string() && is_explained, "{name}.{field}: {schema}");
         }
     }
@@ -179,7 +187,7 @@ fn released_lists_are_open_or_unchanged() {
         let field = &schemas[schema]["properties"][field];
         assert!(field["type"] == "string" && field["enum"].is_null(), "{field}");
         assert!(
-            field["anyOf"].is_null() || field["anyOf"][1] == serde_json::json!({"type": "string"}),
+            field["anyOf"].is_null() && field["oneOf"][1]["not"]["enum"] == field["oneOf"][0]["enum"],
             "{field}"
         );
     }
@@ -188,4 +196,62 @@ fn released_lists_are_open_or_unchanged() {
         "sent accepted refused expired withdrawn undeliverable report",
         "released clients enforce this list: keep a new type from webhooks and listings that don't name it"
     );
+}
+
+#[test]
+fn the_manual_has_the_current_description() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/developing/openapi.json");
+    let current = format!("{:#}\n", openapi::document());
+    if std::env::var_os("FAIRPOST_UPDATE").is_some() {
+        std::fs::write(path, &current).unwrap();
+    }
+    assert!(std::fs::read_to_string(path).unwrap() == current, "run this test with FAIRPOST_UPDATE=1");
+}
+
+/// What a tool makes of the examples of a schema's fields.
+fn assembled(document: &Value, schema: &Value) -> Value {
+    let schema = document.pointer(&schema["$ref"].as_str().unwrap()[1..]).unwrap();
+    let fields = schema["properties"].as_object().unwrap().iter().map(|(name, field)| {
+        (
+            name.clone(),
+            if field["$ref"].is_string() { assembled(document, field) } else { field["example"].clone() },
+        )
+    });
+    fields.filter(|(_, value)| !value.is_null()).collect()
+}
+
+#[tokio::test]
+async fn every_example_of_a_request_succeeds() {
+    let site = Site::with(super::repetition::PICKUP).await;
+    let document = openapi::document();
+    let mail = site.add_mail("anna@example.org", crate::model::Stage::Sent, 0).await;
+    let mut count = 0;
+    for (_, path, operation) in operations(&document) {
+        let Some(media) = operation["requestBody"]["content"].get("application/json") else { continue };
+        let in_query = operation["parameters"].as_array().unwrap().iter().filter(|one| one["in"] == "query");
+        let query = in_query.filter_map(|one| Some(format!("{}={}", one["name"], one.get("example")?)));
+        let path = format!("{}?{}", path.replace("{id}", &mail.id), query.collect::<Vec<_>>().join("&"));
+        let from_fields = media["schema"].get("$ref").map(|_| assembled(&document, &media["schema"]));
+        for body in from_fields.iter().chain([media.get("example").unwrap()]) {
+            let answer = site.post(&path.replace('"', ""), body).await;
+            assert!(answer.status < 300, "{path} {body}: {}", answer.json());
+            count += 1;
+        }
+    }
+    assert!(count >= 7, "{count}");
+}
+
+pub(super) async fn expect_odd_bytes_refused(site: &Site) {
+    for (path, status) in
+        [("mails/%ff", 400), ("problems/%ff", 400), ("mails/%00", 404), ("events?mail=%00", 400)]
+    {
+        assert_eq!(site.get(&format!("/v1/{path}")).await.problem().0, status, "{path}");
+    }
+    let webhook = serde_json::json!({"url": "https://example.org/\0"});
+    assert_eq!(site.post("/v1/webhooks", &webhook).await.problem().0, 422);
+}
+
+#[tokio::test]
+async fn odd_bytes_in_urls_are_problems() {
+    expect_odd_bytes_refused(&Site::new().await).await;
 }

@@ -25,6 +25,8 @@ async fn postgresql_serves_as_sqlite_does() {
     assert_eq!(send(&site, "a", &new_mail()).await.json(), first.json());
     assert_eq!(send(&site, "b", &json!({"from": "anna"})).await.status, 400);
 
+    super::conformance::expect_odd_bytes_refused(&site).await;
+
     for second in 0..3 {
         site.add_mail("bob@example.org", Stage::Accepted, second).await;
     }

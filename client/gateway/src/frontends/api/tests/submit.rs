@@ -227,3 +227,17 @@ async fn the_apis_own_size_limit_counts() {
     let mail = format!("{WHOLE}{}", "June.\r\n".repeat(3000));
     assert_eq!(site.ask(Method::POST, "/v1/mails?to=ben@example.net", &[RAW], mail).await.status, 201);
 }
+
+#[tokio::test]
+async fn no_setting_turns_on_the_demo() {
+    let site = Site::new().await;
+    let mut mail = new_mail();
+    mail["to"] = "expire@example.net".into();
+    let id = site.post("/v1/mails", &mail).await.text("id");
+    let stored = site.gateway.store.mail(&id).await.unwrap().unwrap();
+    assert_eq!(stored.expires.seconds() - stored.created.seconds(), 7 * 86_400);
+    assert_eq!(site.post(&format!("/mails/{id}/accept"), &json!({})).await.status, 404);
+    let path = site.gateway.config.path();
+    std::fs::write(path, format!("is_demo = true\n{}", std::fs::read_to_string(path).unwrap())).unwrap();
+    assert!(crate::Config::read(path).unwrap_err().to_string().contains("is_demo"));
+}

@@ -90,6 +90,7 @@ impl Postfix {
     async fn certify(&mut self, gateway: &Gateway, to: &str, mail: &str) -> Mail {
         let answers = self.send(ANNA, &[to], mail).await;
         let id = answers[0].strip_prefix("250 2.0.0 certified as ").unwrap_or_else(|| panic!("{answers:?}"));
+        let id = id.trim_end_matches(" earlier");
         gateway.store.mail(id).await.unwrap().unwrap()
     }
 }
@@ -241,6 +242,23 @@ async fn a_repeated_mail_is_the_same_one() {
         ids.push(postfix.certify(&gateway, to, &mail).await.id);
         ids.dedup();
         assert_eq!(ids.len(), number, "{mail}");
+    }
+}
+
+#[tokio::test]
+async fn only_another_protection_bounces_a_repetition() {
+    let provider = Provider::new();
+    let gateway = gateway(&provider).await;
+    let mut postfix = Postfix::connect(&gateway, ListenerKind::Submission).await;
+    let id = postfix.certify(&gateway, "ben@example.net", MAIL).await.id;
+    for (field, code, words) in [
+        ("", "250", "earlier"),
+        ("Fairpost-Days: 9\r\n", "250", "ignored options: days"),
+        ("Fairpost-Passphrase: blue harbour\r\n", "554", "new Message-ID"),
+    ] {
+        let mail = MAIL.replace("Message-ID:", &format!("{field}Message-ID:"));
+        let reply = postfix.send(ANNA, &["ben@example.net"], &mail).await.concat();
+        assert!(reply.starts_with(code) && reply.contains(&id) && reply.contains(words), "{reply}");
     }
 }
 

@@ -1,0 +1,100 @@
+//! What an application needs of the demo: the API's URL, a key, and its webhook's secret. A restart keeps the secrets.
+
+use std::io::Write as _;
+use std::net::SocketAddr;
+use std::path::Path;
+
+use anyhow::{Context as _, ensure};
+use fairpost::sandbox::{Sandbox, Settings};
+use fairpost::secret_file::{self, OutputPath};
+use url::{Host, Url};
+
+use super::recipient::browser;
+use crate::delivery::gateway::Gateway;
+use crate::frontends::api::keys;
+
+const CUSTOMER: &str = "example.org";
+
+/// The origin of a webhook, which must be on this machine.
+pub(super) fn local_origin(url: &Url) -> anyhow::Result<String> {
+    let is_local = url.host().is_some_and(|host| match host {
+        Host::Domain(name) => name == "localhost",
+        Host::Ipv4(address) => address.is_loopback(),
+        Host::Ipv6(address) => address.is_loopback(),
+    });
+    ensure!(
+        is_local && ["http", "https"].contains(&url.scheme()),
+        "--webhook: the demo calls only this machine, so give a URL such as http://127.0.0.1:3000/fairpost"
+    );
+    Ok(url.origin().ascii_serialization())
+}
+
+/// `pages` is the demo's own port.
+pub(super) async fn settings(
+    sandbox: &Sandbox,
+    gateway: &Gateway,
+    pages: SocketAddr,
+    webhook: Option<&Url>,
+) -> anyhow::Result<Settings> {
+    let own = sandbox.path().join("gateway");
+    let api = format!("http://{}", gateway.config.api.as_ref().context("the demo has no [api]")?.listen);
+    if !own.join("api.key").try_exists()? {
+        let (_, key) = keys::add(gateway.store.database(), &gateway.config, CUSTOMER, "Demo").await?;
+        write_secret(&own.join("api.key"), &key)?;
+    }
+    let key = secret_file::read(&own.join("api.key"))?;
+    let mut settings = vec![
+        ("api", api.clone()),
+        ("api_key", key.to_string()),
+        ("demo", format!("http://{pages}")),
+        ("cluster", sandbox.file("cluster/cluster.trust")),
+        ("seal_ca", sandbox.file("gateway/seal-ca.crt")),
+        ("support_token", secret_file::read(&own.join("support.token"))?.to_string()),
+    ];
+    if let Some(url) = webhook {
+        settings.push(("webhook_secret", register(gateway, &api, &key, url.as_str()).await?));
+    }
+    Ok(Settings(settings))
+}
+
+/// Registers the endpoint unless it exists, and returns its secret.
+async fn register(gateway: &Gateway, api: &str, key: &str, url: &str) -> anyhow::Result<String> {
+    let owner = keys::read_owner(CUSTOMER)?;
+    let endpoints = &gateway.webhooks.endpoints;
+    for endpoint in endpoints.list(&owner).await? {
+        if endpoint.url == url {
+            endpoints.enable(&owner, &endpoint.id).await?;
+            return Ok(str::from_utf8(&gateway.vault.decrypt(&endpoint.secret)?)?.to_owned());
+        }
+        // An earlier start's endpoint can't be called any more, and would count towards the limit.
+        if gateway.webhooks.check_url(&endpoint.url).is_err() {
+            endpoints.remove(&owner, &endpoint.id).await?;
+        }
+    }
+    let request = browser()?.post(format!("{api}/v1/webhooks")).bearer_auth(key);
+    let request =
+        request.header("content-type", "application/json").body(serde_json::json!({"url": url}).to_string());
+    let answer: serde_json::Value = serde_json::from_slice(&request.send().await?.bytes().await?)?;
+    let secret = answer.get("secret").and_then(|secret| secret.as_str());
+    Ok(secret.with_context(|| format!("--webhook: {answer}"))?.to_owned())
+}
+
+pub(super) fn write_secret(path: &Path, text: &str) -> anyhow::Result<()> {
+    Ok(OutputPath::find(path)?.write(|file| file.write_all(text.as_bytes()))?)
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_loopback_urls_are_local() {
+        let origin = |url: &str| super::local_origin(&url.parse().unwrap()).ok();
+        for local in ["http://127.0.0.1:3000", "http://localhost:3000", "https://[::1]"] {
+            assert_eq!(origin(&format!("{local}/hook?a")).as_deref(), Some(local));
+        }
+        for other in
+            ["https://example.org/", "http://localhost.example.org/", "http://192.0.2.1/", "localhost:3000"]
+        {
+            assert_eq!(origin(other), None, "{other}");
+        }
+    }
+}

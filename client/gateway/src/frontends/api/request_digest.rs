@@ -1,0 +1,89 @@
+//! Decides whether a request with a known `Idempotency-Key` is the same request.
+//!
+//! The order of JSON members and of query parameters, white space, escapes, a form's boundary and the parameter `_`
+//! make no difference. The order of arrays and of files does.
+
+use std::io::{self, Seek as _};
+
+use axum::http::{HeaderMap, Uri};
+use serde_json::{Value, json};
+use sha2::{Digest as _, Sha256};
+use tokio::task::spawn_blocking;
+
+use super::error_response::Problem;
+use super::upload::{self, Upload};
+use super::{Api, idempotency};
+use crate::storage::files::SpooledBuffer;
+
+pub(super) struct RequestDigest {
+    pub(super) canonical: String,
+    /// Of the request's bytes, as versions before 0.5.0 stored it.
+    raw: String,
+}
+
+impl RequestDigest {
+    /// For a request that has only one spelling.
+    pub(super) fn exact(digest: String) -> Self {
+        Self { canonical: digest.clone(), raw: digest }
+    }
+
+    pub(super) fn of_json(uri: &Uri, mut body: Value, raw: String) -> Self {
+        let query = url::form_urlencoded::parse(uri.query().unwrap_or_default().as_bytes());
+        let mut query: Vec<_> = query.filter(|(name, _)| name != "_").collect();
+        query.sort();
+        body.sort_all_objects();
+        let hash =
+            Sha256::new().chain_update(json!([uri.path(), query]).to_string()).chain_update(body.to_string());
+        Self { canonical: hex::encode(hash.finalize()), raw }
+    }
+
+    /// Reads the upload once more if the request has a key, and gives it back.
+    pub(super) async fn of_upload(
+        api: &Api,
+        headers: &HeaderMap,
+        uri: &Uri,
+        mut upload: Upload,
+        is_json: bool,
+    ) -> Result<(Self, Upload), Problem> {
+        let raw = upload.digest.clone();
+        if !headers.contains_key(idempotency::HEADER) {
+            return Ok((Self::exact(raw), upload));
+        }
+        let _room = api.composing.acquire().await.map_err(Problem::internal)?;
+        let uri = uri.clone();
+        let read = move || Ok((Self::of_json(&uri, outline(&mut upload, is_json)?, raw), upload));
+        spawn_blocking(read).await.map_err(Problem::internal)?
+    }
+
+    pub(super) fn matches(&self, stored: &str) -> bool {
+        self.canonical == stored || self.raw == stored
+    }
+}
+
+/// The upload with a hash in place of each large content.
+fn outline(upload: &mut Upload, is_json: bool) -> Result<Value, Problem> {
+    let mut parts = Vec::new();
+    match is_json.then(|| upload::parse::<Value>(&mut upload.content)) {
+        Some(Ok((fields, large))) => {
+            parts.push(fields);
+            for (index, mut content) in large {
+                parts.push(json!([index, hash(&mut content)?]));
+            }
+        }
+        Some(Err(problem)) if problem.code.status().is_server_error() => return Err(problem),
+        // Broken JSON is refused later, unless the key belongs to another request.
+        _ => parts.push(hash(&mut upload.content)?.into()),
+    }
+    upload.content.rewind().map_err(Problem::internal)?;
+    for file in &mut upload.files {
+        parts.push(json!([file.name, file.media_type, hash(&mut file.content)?]));
+    }
+    Ok(parts.into())
+}
+
+fn hash(content: &mut SpooledBuffer) -> Result<String, Problem> {
+    let mut hash = Sha256::new();
+    let copied = content.rewind().and_then(|()| io::copy(content, &mut hash));
+    copied.and_then(|_| content.rewind()).map_err(Problem::internal)?;
+    Ok(hex::encode(hash.finalize()))
+}

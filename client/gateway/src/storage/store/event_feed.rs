@@ -1,0 +1,64 @@
+//! Events in an order in which a program that polls misses none.
+//!
+//! Times can't give that order: gateways' clocks differ, and transactions commit out of turn. So a poll numbers the
+//! events that are committed by then, under the lock of one row. No number appears after a higher one, and the writers
+//! of events share no lock (`api::tests::polling`).
+
+use sqlx::Row as _;
+
+use super::paginated_queries::{EventRecord, domain_of, event_conditions};
+use super::{Result, Store, millis};
+use crate::model::AddressOrDomain;
+
+/// How many events one transaction numbers.
+const BATCH: u32 = 1000;
+/// Numbers keep up with the clock, so that they also grow across the restore of an older backup.
+const RESERVE: &str = "INSERT INTO event_feed (id, last_number) VALUES (1, $1 + $2) ON CONFLICT (id) DO UPDATE SET \
+    last_number = $2 + CASE WHEN event_feed.last_number > $1 THEN event_feed.last_number ELSE $1 END \
+    RETURNING last_number";
+const ASSIGN: &str = "UPDATE api_events SET feed_number = $1 + batch.place FROM (\
+    SELECT mail, stage, ROW_NUMBER() OVER (ORDER BY created, stage <> 'sent') AS place FROM (\
+    SELECT mail, stage, created FROM api_events WHERE domain = $2 AND feed_number = 0 ORDER BY created LIMIT $3\
+    ) AS oldest) AS batch WHERE api_events.mail = batch.mail AND api_events.stage = batch.stage";
+
+impl Store {
+    /// The events with the lowest numbers above `after`. The filters are those of [`Store::events_of`].
+    pub(crate) async fn events_after(
+        &self,
+        owner: &AddressOrDomain,
+        topic: Option<&str>,
+        mail: Option<String>,
+        after: i64,
+        limit: u32,
+    ) -> Result<Vec<(i64, EventRecord)>> {
+        while Box::pin(self.number_events(domain_of(owner))).await? == u64::from(BATCH) {}
+        let (clause, values) = event_conditions(owner, topic, mail, 3);
+        let query = format!(
+            "SELECT mail, stage, created, feed_number FROM api_events WHERE feed_number > $1 AND feed_number > 0\
+             {clause} ORDER BY feed_number LIMIT $2"
+        );
+        let query = sqlx::query(&query).bind(after).bind(i64::from(limit));
+        let rows =
+            self.database.fetch_all(values.into_iter().fold(query, |query, value| query.bind(value))).await?;
+        rows.iter().map(|row| Ok((row.try_get("feed_number")?, EventRecord::read(row)?))).collect()
+    }
+
+    /// Returns how many events got a number. If none needs one, it writes nothing.
+    async fn number_events(&self, domain: &str) -> Result<u64> {
+        let pending = sqlx::query("SELECT 1 FROM api_events WHERE domain = $1 AND feed_number = 0 LIMIT 1");
+        if self.database.fetch_optional(pending.bind(domain)).await?.is_none() {
+            return Ok(0);
+        }
+        let domain = domain.to_owned();
+        let change = self.database.change(|connection| {
+            Box::pin(async move {
+                let count = i64::from(BATCH);
+                let reserve = sqlx::query(RESERVE).bind(millis(fairpost::now()) * count).bind(count);
+                let last: i64 = reserve.fetch_one(&mut *connection).await?.try_get("last_number")?;
+                let assign = sqlx::query(ASSIGN).bind(last - count).bind(domain).bind(count);
+                Ok(assign.execute(connection).await?.rows_affected())
+            })
+        });
+        change.await
+    }
+}

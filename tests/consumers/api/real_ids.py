@@ -1,0 +1,59 @@
+"""Hooks for Schemathesis: give most requests real IDs and addresses, so that they get past the first check."""
+
+import functools
+import os
+import random
+from typing import Any
+
+import requests
+import schemathesis
+
+LETTER = {"from": "anna@example.org", "to": "ben@example.net", "subject": "Notice", "text": "June."}
+KEY = {"Authorization": f"Bearer {os.environ['FAIRPOST_API_KEY']}"}
+
+
+def call(method: str, path: str, body: object = None) -> Any:
+    response = requests.request(method, f"{os.environ['FAIRPOST_API']}/v1/{path}", json=body, headers=KEY, timeout=120)
+    response.raise_for_status()
+    return response.content and response.json()
+
+
+@functools.cache
+def ended_mails() -> list[dict[str, Any]]:
+    mails = []
+    for action in ("accept", "decline", "bounce", "expire"):
+        mails.append(call("POST", "mails", LETTER | {"to": f"{action}@example.net"}))
+        requests.post(f"{os.environ['FAIRPOST_DEMO']}/mails/{mails[-1]['id']}/{action}", timeout=180).raise_for_status()
+    return mails
+
+
+def webhook() -> str:
+    """An endpoint's ID. Leaves room for new ones."""
+    known = call("GET", "webhooks")["webhooks"] or [call("POST", "webhooks", {"url": "https://localhost/"})]
+    for surplus in known[2:]:
+        call("DELETE", f"webhooks/{surplus['id']}")
+    return known[0]["id"]
+
+
+@schemathesis.hook
+def before_call(context: schemathesis.HookContext, case: schemathesis.Case, kwargs: dict[str, Any]) -> None:
+    token = os.environ["FAIRPOST_SUPPORT_TOKEN" if "/support/" in case.path else "FAIRPOST_API_KEY"]
+    case.headers["Authorization"] = f"Bearer {token}"
+    if isinstance(case.body, dict) and isinstance(case.body.get("url"), str):
+        # The demo would not call a generated URL, but it need not even learn one.
+        case.body["url"] = "https://localhost/"
+    if random.random() < 0.2:
+        return
+    mail = random.choice(ended_mails() + call("GET", "mails?limit=4")["mails"])
+    real = {
+        "id": webhook() if "/webhooks" in case.path else mail["id"],
+        "exchange": mail["exchange"],
+        "event": f"evt_{mail['id']}_{mail['stage']}",
+    }
+    case.path_parameters.update({name: real[name] for name in real if name in case.path_parameters})
+    if isinstance(case.body, dict) and "from" in case.body:
+        # One wrong field would hide all others.
+        others = [item for item in case.body.items() if item[0] not in ("from", "to")]
+        to = [LETTER["to"]] if "batches" in case.path else LETTER["to"]
+        case.body = LETTER | {"to": to} | dict(random.sample(others, min(2, len(others))))
+        case.query = {}
