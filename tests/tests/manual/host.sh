@@ -39,7 +39,8 @@ for program in fairpostd fairpost fairpostctl fairpost-gateway; do
     touch "$HOST/bin/$program"
     mount --bind "$PROGRAMS/$program" "$HOST/bin/$program"
 done
-export PATH=$HOST/bin:/usr/sbin:/sbin:$PATH FAIRPOST_UNITS=$HOST/units LC_ALL=C.UTF-8 HOME=$HOST/desk
+export PATH=$HOST/bin:/usr/sbin:/sbin:$PATH:$PROGRAMS/../grpcurl/bin
+export FAIRPOST_UNITS=$HOST/units LC_ALL=C.UTF-8 HOME=$HOST/desk
 cd "$HOST/desk"
 run() {
     code=0

@@ -37,6 +37,17 @@ fn prose_is_wrapped_at_120_columns() {
 }
 
 #[test]
+fn developers_pages_begin_with_a_quick_start() {
+    for page in manual().iter().filter(|page| page.starts_with("docs/developing/")) {
+        let text = read(page);
+        let first = text.split("\n## ").nth(1).unwrap();
+        let code = first.split("```").skip(1).step_by(2).flat_map(|block| block.lines().skip(1));
+        assert!(first.starts_with("Quick start\n") && (1..=30).contains(&code.count()), "{page}");
+        assert!(text.contains("\n## Test your application\n"), "{page}");
+    }
+}
+
+#[test]
 fn the_contents_list_every_page() {
     let contents = read("docs/README.md");
     for page in manual() {

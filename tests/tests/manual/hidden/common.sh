@@ -47,11 +47,6 @@ proofs_are_served() {
 
 create_anna() { fairpost identity new anna@example.org --out anna.id > anna.csr; }
 
-create_trial_files() {
-    create_user anna
-    fairpost identity new ben@example.net --out ben.id --ca ca
-    fairpost identity card ben.id > ben.card
-}
-
+save_server_certificate() { fairpostctl cert show --cluster cluster.trust n1 > n1.pem; }
 dry_run() { fairpostctl change apply --dry-run cluster.change; }
 await_history() { until grep -E '^history .* 4 of 4' <(fairpostctl status); do sleep 1; done; }
