@@ -79,7 +79,7 @@ impl Default for Options {
 pub struct Email {
     /// The e-mail (RFC 5322) to send, and to keep.
     pub message: Spool,
-    /// The [opening](crate::content_proof), which can't be made later. It has the plaintext: keep it from the recipient.
+    /// The [opening](crate::content_proof), which can't be made later. Keep this plaintext from the recipient.
     pub opening: Option<Spool>,
     /// The terms and the exchange. It is enough for the sender's calls of [`Client`](crate::Client).
     pub header: SealedMail,
@@ -195,10 +195,8 @@ fn inspect(draft: &mut (impl Read + Seek), as_is: bool) -> Result<Vec<Warning>, 
     draft.rewind()?;
     let mut found =
         Findings { is_sealed: start == mail::MAGIC, has_secret: secret.is_some(), empty: Vec::new() };
-    // A letter beyond the parser's limits can still be sealed.
-    if let Err(mail::Error::Io(error)) = mime_walk::walk(&mut *draft, &mut found) {
-        return Err(error.into());
-    }
+    // A letter that the parser refuses can still be sealed, and sealing reports one that can't be read.
+    let _ = mime_walk::walk(&mut *draft, &mut found);
     draft.rewind()?;
     let warnings = [
         found.is_sealed.then_some(Warning::AlreadySealed),

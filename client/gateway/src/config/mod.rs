@@ -209,7 +209,7 @@ impl Config {
         config.conflict().map_or(Ok(config), Err)
     }
 
-    /// The lifetime of the demo's mails to `expire@` or `expire+TAG@`. A deadline is signed, so it can't be moved later.
+    /// The lifetime of the demo's mails to `expire@` or `expire+TAG@`. A deadline is signed, and can't be moved.
     pub(crate) fn demo_lifetime(&self, recipient: &fairpost::Address) -> Option<fairpost::Span> {
         let is_marked = recipient.as_str().split(['+', '@']).next() == Some("expire");
         (self.is_demo && is_marked).then_some(fairpost::Span::from_seconds(10))

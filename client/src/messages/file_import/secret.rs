@@ -81,9 +81,11 @@ fn begins_key(line: &str) -> bool {
         Some(label) => ["PRIVATE KEY", "FAIRPOST SHARE COPY", "FAIRPOST KEY PART"]
             .iter()
             .any(|kind| label.contains(kind)),
-        None => ["AGE-SECRET-KEY-", "share = \"", "encrypted_share = \""]
-            .iter()
-            .any(|start| line.starts_with(start)),
+        None => {
+            let share = line.trim_start_matches("encrypted_").strip_prefix("share = \"");
+            line.starts_with("AGE-SECRET-KEY-")
+                || share.is_some_and(|value| value.bytes().take_while(u8::is_ascii_hexdigit).count() >= 64)
+        }
     }
 }
 

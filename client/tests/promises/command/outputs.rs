@@ -72,7 +72,7 @@ fn keys_are_recognized_however_saved() {
         &der("ca/ca.key"),
         include_bytes!("../identity/anna.p12"),
         b"# created: 2026\nAGE-SECRET-KEY-1QQ\n",
-        b"format = 2\nencrypted_share = \"00\"\n",
+        format!("format = 2\nencrypted_share = \"{:064}\"\n", 7).as_bytes(),
     ]
     .into_iter()
     .enumerate()
@@ -80,9 +80,14 @@ fn keys_are_recognized_however_saved() {
         assert!(is_kept(secret), "{index}");
     }
     let quoted = format!("From: a@example.org\nSubject: Key\n\n{key}");
-    for other in
-        [quoted.into_bytes(), der("ca/ca.crt"), desk.read("recipient.card"), b"%PDF-".to_vec(), vec![]]
-    {
+    for other in [
+        quoted.into_bytes(),
+        der("ca/ca.crt"),
+        desk.read("recipient.card"),
+        b"%PDF-".to_vec(),
+        b"share = \"50\"".to_vec(),
+        vec![],
+    ] {
         assert!(!is_kept(&other), "{other:?}");
     }
 }

@@ -50,7 +50,8 @@ struct Wishes {
     params(
         ("to" = Option<String>, Query, description = "The recipient of a `message/rfc822` body. The mail's own To header is ignored.", example = "ben@example.net"),
         ("days" = Option<u32>, Query, description = "How many days the recipient has to accept. With JSON, give it either here or in the body.", example = 7),
-        ("last_day" = Option<String>, Query, description = "The last day for accepting, in place of `days`: a date such as 2027-03-29."),
+        ("last_day" = Option<String>, Query, description = "The last day for accepting, in place of `days`: \
+            a date such as 2027-03-29."),
         ("language" = Option<String>, Query, description = "The language of the invitation, such as `de`. With JSON, give it either here or in the body.", example = "de"),
         ("Idempotency-Key" = Option<String>, Header, description = "Repeating a request with the same key returns \
             the first response for 24 hours, and sends no second mail.", example = "b7e4c7a0-6d5f-4f0e-9f55-3a2f3c1f7d11"),
