@@ -158,6 +158,9 @@ pub struct Config {
     pub sources: Sources,
     #[serde(skip)]
     pub recorded_retention: RecordedRetention,
+    /// Set by the demo, and by no file or variable. Mails can expire within seconds, and no public webhook is called.
+    #[serde(skip)]
+    pub is_demo: bool,
 }
 
 fn default_language() -> String {
@@ -222,6 +225,12 @@ impl Config {
             Setting::ALL.into_iter().filter(|setting| merged.contains(setting.key())).collect();
         config.resolve(path.parent().unwrap_or(Path::new(".")));
         Ok(config)
+    }
+
+    /// The lifetime of the demo's mails to `expire@` or `expire+TAG@`. A deadline is signed, and can't be moved.
+    pub(crate) fn demo_lifetime(&self, recipient: &fairpost::Address) -> Option<fairpost::Span> {
+        let is_marked = recipient.as_str().split(['+', '@']).next() == Some("expire");
+        (self.is_demo && is_marked).then_some(fairpost::Span::from_seconds(10))
     }
 
     /// The database URL.
