@@ -1,5 +1,7 @@
 //! Scrubs the members' databases, and has a stopped server rebuild one.
 
+mod copy;
+
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 use std::{fs, io};
@@ -23,6 +25,8 @@ use crate::local_servers::as_member;
 use crate::misbehavior::printable;
 use crate::status::explain;
 use crate::{local_servers, settings};
+
+pub use copy::{CopiedDatabases, copy_databases};
 
 const POLL: Duration = Duration::from_millis(250);
 

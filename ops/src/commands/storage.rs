@@ -70,6 +70,21 @@ pub(crate) enum Storage {
         #[arg(long, value_name = "FILE")]
         config: PathBuf,
     },
+    /// Copy the databases with proofs out of a stopped server's data directory, without its key shares.
+    #[command(
+        after_help = "Example:\n  fairpostctl storage copy --data /var/lib/fairpost/n1/data --out /var/tmp/proofs/n1\n\n\
+        Run it on the server's machine, as the server's user. The copy is for `backup restore --data`: no server can \
+        start from it. It contains personal data.\n\n\
+        Exit codes: 0 copied, 1 error, 2 the files that it names were not copied, 64 wrong usage."
+    )]
+    Copy {
+        /// The directory that `data` names in the server's configuration.
+        #[arg(long, value_name = "DIR")]
+        data: PathBuf,
+        /// The directory to create.
+        #[arg(long, value_name = "DIR")]
+        out: PathBuf,
+    },
     /// Have a stopped server give up on damaged records of past epochs that no member and no backup has.
     #[command(
         after_help = "Example:\n  fairpostctl storage abandon --config /etc/fairpost/n1/fairpostd.toml\n\n\
@@ -107,6 +122,16 @@ impl RunCommand for Storage {
                     print(&format!("{what:<11}{}{state}\n", path.display()))?;
                 }
                 Ok(ExitCode::SUCCESS)
+            }
+            Self::Copy { data, out } => {
+                let copied = storage::copy_databases(&data, &out)?;
+                copied.failures.iter().try_for_each(|failure| print(&format!("NOT copied: {failure}\n")))?;
+                print(&format!(
+                    "copied {} bytes of databases to {}, and no key share\n",
+                    copied.bytes,
+                    out.display()
+                ))?;
+                Ok(if copied.failures.is_empty() { 0 } else { DEGRADED }.into())
             }
             Self::Abandon { config } => {
                 let kept = storage::abandon_history(&config)?;
