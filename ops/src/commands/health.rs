@@ -4,7 +4,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Parser;
-use fairpost_ops::cluster::Cluster;
+use fairpost_ops::cluster::{Cluster, newest_trust};
 use fairpost_ops::operator::OperatorCredentials;
 use fairpost_ops::status;
 use fairpost_proto::trust::Trust;
@@ -35,23 +35,24 @@ pub(crate) struct Health {
 
 impl RunCommand for Health {
     fn run(self) -> anyhow::Result<ExitCode> {
-        let (line, code) = check(&self.cluster.glance()?, self.acknowledged, self.wait.unwrap_or_default())?;
+        let (line, code) = check(self.cluster.glance()?, self.acknowledged, self.wait.unwrap_or_default())?;
         print(&line)?;
         Ok(code.into())
     }
 }
 
 /// Polls for up to `seconds` until the exit code is 0. Returns the last line, and its code.
-fn check(cluster: &Cluster, acknowledged: bool, seconds: u64) -> anyhow::Result<(String, u8)> {
+fn check(mut cluster: Cluster, acknowledged: bool, seconds: u64) -> anyhow::Result<(String, u8)> {
     block_on(async {
         let until = Instant::now() + Duration::from_secs(seconds);
         loop {
-            let report = status::survey(cluster).await?;
+            let report = status::survey(&cluster).await?;
             let code = if acknowledged && report.is_acknowledged() { 0 } else { report.state.exit_code() };
             if code == 0 || Instant::now() >= until {
                 return Ok((format!("{}\n", status::line(&report)), code));
             }
             sleep(EVERY).await;
+            cluster.trust = newest_trust(cluster.trust.clone(), cluster.patience).await;
         }
     })?
 }
@@ -63,7 +64,7 @@ pub(crate) fn wait_after_change(
     seconds: u64,
 ) -> anyhow::Result<(String, ExitCode)> {
     tell("waiting until the cluster is healthy; `fairpostctl status` shows the progress");
-    let (line, code) = check(&Cluster { trust, operator, patience: DEFAULT_TIMEOUT }, false, seconds)?;
+    let (line, code) = check(Cluster { trust, operator, patience: DEFAULT_TIMEOUT }, false, seconds)?;
     if code == 0 {
         return Ok((line, ExitCode::SUCCESS));
     }
