@@ -2,7 +2,8 @@
 //!
 //! # Specification
 //!
-//! The logs of one epoch are read in lockstep. Each is verified as by `fairpostctl evidence verify`, and at each entry:
+//! Each log is verified on all cores, as by `fairpostctl evidence verify`. Then the logs of one epoch are read in
+//! lockstep, and at each entry:
 //!
 //! - All logs must have the same leaves, size and root. Where they **diverge**, the report shows which server has which
 //!   version, and which root a quorum signed. A log that starts later than the others must continue from a root that
@@ -47,11 +48,10 @@ use std::fs::File;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use fairpost_proto::evidence_log::{PendingSignatures, Reader};
+use fairpost_proto::evidence_log::Reader;
 use fairpost_proto::ids::ClusterId;
 use fairpost_proto::misconduct::Misconduct;
 use fairpost_proto::trust::Trust;
-use rand::rngs::OsRng;
 
 pub use compare::{AgreeingLogGroup, LogDivergence, ProvenMisconduct};
 pub use fetch::{FetchedLogs, LogDirectory, fetch};
@@ -196,32 +196,25 @@ fn compare_logs(
     decided: &mut ConflictingVerdictDetector,
     progress: &dyn Fn(u64),
 ) -> Result<(Vec<AuditedLog>, LogComparison), Error> {
-    let mut tokens = PendingSignatures::new(trust.cluster(), trust.public_key());
-    let mut logs: Vec<LogReader<'_>> = Vec::new();
-    for (place, source) in sources.iter().enumerate() {
-        logs.push(LogReader::open(source, trust, place)?);
-    }
+    let logs = sources.iter().map(|source| LogReader::open(source, trust, progress));
+    let mut logs = logs.collect::<Result<Vec<_>, _>>()?;
     let mut comparison = LogComparator::new(trust, epoch);
     comparison.begin(logs.iter().filter_map(LogReader::beginning).collect());
     for log in &mut logs {
-        log.advance(&mut tokens)?;
+        log.advance()?;
     }
     while let Some(sequence) = logs.iter().filter_map(LogReader::sequence).min() {
         let present = logs.iter().filter(|log| log.sequence() == Some(sequence));
         let present: Vec<_> = present.filter_map(|log| Some((log.name(), log.step()?))).collect();
         comparison.step(sequence, &present);
+        present.iter().take(1).for_each(|(_, step)| progress(step.entry.log_size));
         let leaves = present.iter().flat_map(|(_, step)| step.entry.leaves.iter().zip(&step.has_token));
         leaves.filter(|(_, has_token)| **has_token).for_each(|(leaf, _)| decided.add(leaf));
         for log in logs.iter_mut().filter(|log| log.sequence() == Some(sequence)) {
-            log.advance(&mut tokens)?;
-        }
-        if tokens.is_due() {
-            check(&mut tokens, &mut logs);
-            progress(logs.iter().map(LogReader::leaves).max().unwrap_or_default());
+            log.advance()?;
         }
     }
-    check(&mut tokens, &mut logs);
-    Ok((logs.into_iter().map(|log| log.finish(trust)).collect(), comparison.finish()))
+    Ok((logs.into_iter().map(LogReader::finish).collect(), comparison.finish()))
 }
 
 fn verify_records(
@@ -239,14 +232,6 @@ fn verify_records(
             Error { path: source.path.clone(), source: cause }
         })?;
     Ok(RecordFileResult { name: source.name.clone(), records, replaces_log, problem })
-}
-
-fn check(tokens: &mut PendingSignatures, logs: &mut [LogReader<'_>]) {
-    for refused in tokens.verify(&mut OsRng) {
-        if let Some(log) = logs.get_mut(refused.log) {
-            log.refuse(&refused);
-        }
-    }
 }
 
 #[cfg(test)]

@@ -65,8 +65,13 @@ impl RunCommand for Audit {
             if !cluster.view().constitution().auditors.is_empty() {
                 block_on(cluster.check_evidence_access())??;
             }
-            let folder = LogDirectory::new(self.keep.as_deref())
-                .map_err(|error| anyhow!("can't create a directory for the logs: {error}"))?;
+            let folder = LogDirectory::new(self.keep.as_deref()).map_err(|error| match &self.keep {
+                Some(path) => anyhow!("can't create a directory for the logs at {}: {error}", path.display()),
+                None => anyhow!(
+                    "can't create a directory for the logs in {}: {error}; set TMPDIR, or use --keep",
+                    std::env::temp_dir().display()
+                ),
+            })?;
             (fetched(&cluster, &folder, self.epoch)?, Some(folder))
         } else {
             let sources = self.evidence.iter().map(|path| {
