@@ -170,7 +170,7 @@ groups:
           severity: critical
         annotations:
           summary: "{{ $labels.job }} has verdicts without a proof"
-          description: "Senders can't get the proofs of decided mails. Keep all backups and old data directories."
+          description: "Senders can't get the proofs of decided mails. Keep all backups, and leave old data directories in place."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostproofslost"
 
       - alert: FairpostProofsMissing

@@ -165,6 +165,20 @@ impl AcknowledgeRequest {
         until: Timestamp,
         comment: &str,
     ) -> Result<Vec<MemberResponse<()>>, OperatorKeyRejected> {
+        self.acknowledge_each(cluster, until, |_| comment.to_owned()).await
+    }
+
+    /// Like [`Self::acknowledge`], with a comment for each kind.
+    ///
+    /// # Errors
+    ///
+    /// If the members reject the operator's key.
+    pub async fn acknowledge_each(
+        &self,
+        cluster: &Cluster,
+        until: Timestamp,
+        comment: impl Fn(AlarmKind) -> String,
+    ) -> Result<Vec<MemberResponse<()>>, OperatorKeyRejected> {
         cluster
             .each(async |mut client| {
                 for kind in &self.kinds {
@@ -173,7 +187,7 @@ impl AcknowledgeRequest {
                         member,
                         alarm,
                         until_millis: until.millis(),
-                        comment: comment.to_owned(),
+                        comment: comment(*kind),
                     };
                     client.acknowledge_alarm(request).await?;
                 }

@@ -287,8 +287,12 @@ fn stranger(party: Party, identity: &Address, key: &KeyId, sender: &Address, rec
 }
 
 fn unavailable(failures: &[Failure]) -> &'static str {
-    let lacks_votes = |failure: &&Failure| failure.message.contains("signed votes on the mail's outcome");
-    if failures.iter().filter(lacks_votes).count() * 2 > failures.len() {
+    let most_say =
+        |words: &str| failures.iter().filter(|it| it.message.contains(words)).count() * 2 > failures.len();
+    if most_say("lacks the history of epoch") {
+        "the cluster's records from that time are missing, so it cannot tell this mail's outcome; if that lasts, tell \
+         the cluster's operators"
+    } else if most_say("signed votes on the mail's outcome") {
         "the mail is decided, but no server has supplied its proof; if that lasts, tell the cluster's operators"
     } else {
         "the cluster has no quorum just now"

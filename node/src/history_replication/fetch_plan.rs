@@ -89,6 +89,7 @@ pub(super) fn sources(
             HoldingState::Partial => EpochImportStatus::Partial,
             _ => continue,
         };
+        let completeness = completeness.min(own.status_of_log(offer.log_size));
         let may_append = is_agreed || !has_agreed_log;
         let has_more = offer.verdicts > own.verdicts || offer.proofs > own.proofs;
         let brings_log = offer.has_log && own.origin.is_none();
@@ -169,6 +170,17 @@ mod tests {
                 [DownloadSource { place: 2, completeness, may_append: true, may_replace: false }]
             );
         }
+    }
+
+    #[test]
+    fn a_shorter_copy_closes_no_known_gap() {
+        let mut own = ArchivedEpochMetadata::default();
+        own.known_size = 6;
+        let found = [5, 6].map(|log_size| {
+            let offer = Holding { log_size, ..offer(HoldingState::Archived, 1, 5) };
+            sources(&World::new().trust(), &own, &[&offer, &offer])[0].completeness
+        });
+        assert_eq!(found, [EpochImportStatus::Partial, EpochImportStatus::Complete]);
     }
 
     #[test]

@@ -161,7 +161,7 @@ pub enum EpochImportStatus {
     /// No import has finished.
     #[default]
     Unfinished,
-    /// A backup was fully imported, but it ends before the epoch did.
+    /// A backup was fully imported, but it has a gap, or ends before the epoch did.
     Partial,
     Complete,
 }
@@ -193,12 +193,20 @@ pub struct ArchivedEpochMetadata {
     /// How far the linked ledger is copied into the store's columns.
     #[serde(default)]
     copied_until: u64,
+    /// The size that the log has reached according to a damaged backup; 0 without one.
+    #[serde(default)]
+    pub known_size: u64,
 }
 
 impl ArchivedEpochMetadata {
     const fn end_with(&mut self, entry: &Entry) {
         (self.sequence, self.log_size, self.log_root) =
             (entry.sequence, entry.log_size, *entry.log_root.as_bytes());
+    }
+
+    /// The most that a copy with a log of this size can make of the epoch.
+    pub const fn status_of_log(&self, size: u64) -> EpochImportStatus {
+        if size < self.known_size { EpochImportStatus::Partial } else { EpochImportStatus::Complete }
     }
 
     /// Whether it has at least as many verdicts and proofs.
@@ -484,6 +492,15 @@ impl PastEpochStore {
         })?;
         // The source is deleted next, and a write-ahead log is easily lost.
         self.0.database.flush_logs()
+    }
+
+    /// Records that the epoch's log has reached this size, so that no shorter copy passes for complete.
+    pub fn expect_log_size(&self, epoch: u32, size: u64) -> Result<(), Error> {
+        self.update(epoch, |state, _| {
+            state.known_size = state.known_size.max(size);
+            state.completeness = state.completeness.min(state.status_of_log(state.log_size));
+            Ok(())
+        })
     }
 
     pub fn database(&self) -> Database {

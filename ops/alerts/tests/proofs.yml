@@ -18,7 +18,7 @@ tests:
         exp_alerts:
           - exp_labels: {job: fairpost, severity: critical}
             exp_annotations:
-              description: "Senders can't get the proofs of decided mails. Keep all backups and old data directories."
+              description: "Senders can't get the proofs of decided mails. Keep all backups, and leave old data directories in place."
               runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostproofslost"
               summary: "fairpost has verdicts without a proof"
       - eval_time: 2h

@@ -267,7 +267,7 @@ async fn fetch_replicas(
     let fetching = replicas.iter().map(|replica| async move {
         let (node, path) = (replica.member.name.clone(), file(replica.member));
         let options =
-            Options { node: Some(node.clone()), epoch: Some(epoch), out: Some(path.clone()), from: 0, room };
+            Options { node: Some(node.clone()), epoch: Some(epoch), out: Some(path.clone()), from: 0, until: 0, room };
         let fetched = tokio::select! {
             fetched = Box::pin(fetch_replica(cluster, replica, epoch, &path, &options, together)) => fetched,
             taken = overdue(ended.subscribe(), others, began, cluster.silence() + slowly) => {

@@ -27,9 +27,8 @@ pub fn table(report: &Report) -> String {
             blame.node, blame.member, blame.kind, blame.count, blame.first, blame.subject
         ));
     }
-    for gap in &report.incomplete_epochs {
-        text.push_str(&format!("\nepoch {} is INCOMPLETE: {}\n", gap.epoch, gap.reason));
-    }
+    text.extend(report.incomplete_epochs.iter().map(|gap| format!("\n{}", gap.line(false))));
+    text.extend(report.acknowledged_gaps.iter().map(|gap| format!("\n{}", gap.line(true))));
     text.extend(report.lost_proofs.map(|lost| lost.to_string()));
     let mut audited: Vec<u32> = report.epochs().map(|epoch| epoch.epoch).collect();
     audited.reverse();

@@ -57,6 +57,8 @@ pub struct Report {
     pub earlier_epochs: Vec<AuditedEpoch>,
     /// The epochs that were to be audited, and are missing or end early.
     pub incomplete_epochs: Vec<IncompleteEpoch>,
+    /// Such epochs whose loss the operators have acknowledged.
+    pub acknowledged_gaps: Vec<IncompleteEpoch>,
     /// The epochs that were not asked for, because an epoch or files were named.
     pub skipped_epochs: Vec<u32>,
     /// Proven misconduct, from all epochs.
@@ -206,6 +208,7 @@ impl Report {
             newest: epochs.next().unwrap_or_default(),
             earlier_epochs: epochs.collect(),
             incomplete_epochs: gaps,
+            acknowledged_gaps: Vec::new(),
             skipped_epochs,
             convicted,
             blames: None,
@@ -232,10 +235,21 @@ impl Report {
         self.judge();
     }
 
-    /// Counts the verdicts that no member can prove.
+    /// Counts the verdicts that no member can prove, and sets the acknowledged gaps apart.
     pub async fn count_lost_proofs(&mut self, cluster: &Cluster, fetched: &[FetchedLogs]) {
         let files = fetched.iter().flat_map(|epoch| &epoch.sources).map(|source| &source.path);
-        self.lost_proofs = Some(LostProofs::ask(cluster, &Inventory::of(&cluster.trust, files)).await);
+        if !self.incomplete_epochs.is_empty() {
+            let known = evidence::acknowledged_epochs(cluster).await;
+            self.acknowledged_gaps
+                .extend(self.incomplete_epochs.extract_if(.., |gap| known.contains_key(&gap.epoch)));
+        }
+        match Inventory::of(&cluster.trust, files) {
+            Ok((inventory, _)) => self.lost_proofs = Some(LostProofs::ask(cluster, &inventory).await),
+            Err(error) => self.incomplete_epochs.push(IncompleteEpoch {
+                epoch: self.newest.epoch,
+                reason: format!("its lost proofs were not counted: TMPDIR {error}"),
+            }),
+        }
         self.judge();
     }
 

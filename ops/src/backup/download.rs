@@ -11,9 +11,9 @@ use fairpost_proto::cluster_config::Member;
 use fairpost_proto::ids::ExchangeId;
 use tokio::time::timeout;
 
+use super::contents::Contents;
 use super::false_erasures::FalseErasures;
-use super::inventory::Inventory;
-use super::segments::{LogSegment, file_name, name, parts};
+use super::segments::{LogSegment, file_name, name, unused};
 use super::summary::{CachedEpochSummary, RecordCounts};
 use super::{Error, mail_outcomes_file};
 use crate::cluster::{Cluster, in_epoch};
@@ -44,10 +44,8 @@ pub(super) struct EpochFiles<'a, 't> {
     folder: &'a Path,
     progress: Progress<'a>,
     pub(super) epoch: u32,
-    parts: Vec<LogSegment>,
-    records: Vec<PathBuf>,
     /// Of the whole backup.
-    pub(super) inventory: &'a mut Inventory<'t>,
+    pub(super) contents: &'a mut Contents<'t>,
     is_apart: bool,
     pub(super) new: Vec<DownloadedFile>,
 }
@@ -63,63 +61,74 @@ impl<'a, 't> EpochFiles<'a, 't> {
         folder: &'a Path,
         epoch: u32,
         progress: Progress<'a>,
-        inventory: &'a mut Inventory<'t>,
+        contents: &'a mut Contents<'t>,
         is_apart: bool,
     ) -> Result<Self, Error> {
         cluster.trust.view_of(epoch).ok_or(evidence::Error::NoEpoch { epoch })?;
-        let records = mail_outcomes_file::files(folder)?.into_iter().filter(|(found, _)| *found == epoch);
-        let records = records.map(|(_, path)| path).collect();
-        let parts = parts(folder)?.into_iter().filter(|part| part.header.epoch == epoch).collect();
-        Ok(Self { cluster, folder, progress, epoch, parts, records, inventory, is_apart, new: Vec::new() })
+        Ok(Self { cluster, folder, progress, epoch, contents, is_apart, new: Vec::new() })
     }
 
     /// The size of the log; `None` if there are no parts.
     pub(super) fn size(&self) -> Option<u64> {
-        self.parts.iter().map(|part| part.header.size).max()
+        self.contents.size(self.epoch)
     }
 
-    pub(super) fn extent(&self, final_size: Option<u64>) -> Result<StoredEpochSize, Error> {
-        let mut replaces_log = false;
-        for path in &self.records {
-            replaces_log |= mail_outcomes_file::Reader::open(path)?.header.replaces_log;
-        }
-        Ok(StoredEpochSize { size: self.size(), replaces_log, final_size })
+    pub(super) fn extent(&self, final_size: Option<u64>) -> StoredEpochSize {
+        self.contents.extent(self.epoch, final_size)
     }
 
-    /// The files, with their sizes.
+    /// The intact files, with their sizes.
     pub(super) fn names(&self) -> Result<BTreeMap<String, u64>, Error> {
-        let paths = self.parts.iter().map(|part| &part.path).chain(&self.records);
+        let records = self.contents.records_of(self.epoch).map(|file| &file.path);
+        let paths = self.contents.parts_of(self.epoch).map(|part| &part.path).chain(records);
         paths.map(|path| Ok((file_name(path), fs::metadata(path).map_err(io(path))?.len()))).collect()
     }
 
-    /// Reads the files of records and counts them.
-    pub(super) fn count(&self) -> Result<RecordCounts, Error> {
+    pub(super) fn count(&self) -> RecordCounts {
         let mut amount = RecordCounts { log_size: self.size(), ..RecordCounts::default() };
-        for path in &self.records {
-            let (records, proofs) = count_records(path)?;
-            (amount.records, amount.record_proofs) =
-                (amount.records.max(records), amount.record_proofs.max(proofs));
+        for file in self.contents.records_of(self.epoch) {
+            amount.records = amount.records.max(file.records);
+            amount.record_proofs = amount.record_proofs.max(file.proofs);
         }
-        Ok(amount)
+        amount
     }
 
-    /// Counts the verdict records if this run has added any, so that `backup verify` notices their loss.
+    /// Counts the verdict records if this run has added any, or has given up a lost file.
     pub(super) fn note_records(&self, summary: &mut CachedEpochSummary) -> Result<(), Error> {
-        if self.new.iter().any(|file| file.leaves.is_none()) {
-            (summary.saved, summary.files) = (self.count()?, self.names()?);
+        let is_outdated = summary.files.keys().any(|name| !self.contents.manifest.files.contains_key(name));
+        if is_outdated || self.new.iter().any(|file| file.leaves.is_none()) {
+            (summary.saved, summary.files) = (self.count(), self.names()?);
         }
         Ok(())
     }
 
     /// Adds what this member's log has beyond the backup. `size` is the size that it reports, if it does.
     pub(super) async fn continue_log(&mut self, member: &Member, size: Option<u64>) -> Result<(), Error> {
+        // The new leaves come first, because they are in no older copy of the backup either.
+        let extended = Box::pin(self.extend_log(member, size)).await;
+        if matches!(extended, Err(Error::RolledBack { .. } | Error::Export(Unreached { .. }))) {
+            return extended;
+        }
+        Box::pin(self.fill_holes(member, size.unwrap_or(u64::MAX))).await.and(extended)
+    }
+
+    async fn fill_holes(&mut self, member: &Member, size: u64) -> Result<(), Error> {
+        for hole in self.contents.holes(self.epoch).iter().filter(|hole| hole.leaves.start < size) {
+            let until = if size > hole.leaves.end { hole.until } else { 0 };
+            let (part, _) = self.download(member, hole.leaves.start, until).await?;
+            self.add_if_new(member.name.clone(), part)?;
+        }
+        Ok(())
+    }
+
+    async fn extend_log(&mut self, member: &Member, size: Option<u64>) -> Result<(), Error> {
         // A resumed download ends where the log ended then.
         loop {
             let from = Box::pin(self.first_wanted(member)).await.min(size.unwrap_or(u64::MAX));
-            let (part, is_resumed) = match self.download(member, from).await {
+            let (part, is_resumed) = match self.download(member, from, 0).await {
                 // Its log is another one, or shorter. Neither keeps it from having proofs.
                 Err(Error::OtherLog { .. } | Error::Export(Refused { .. })) if from > 0 => {
-                    self.download(member, 0).await?
+                    self.download(member, 0, 0).await?
                 }
                 downloaded => downloaded?,
             };
@@ -132,8 +141,9 @@ impl<'a, 't> EpochFiles<'a, 't> {
 
     /// What follows the last checkpoint may have been replaced since.
     async fn first_wanted(&self, member: &Member) -> u64 {
-        let signed = self.inventory.checkpoints.get(&self.epoch).map_or(0, |checkpoint| checkpoint.size);
-        for (asked, (index, exchange)) in self.inventory.lacking(self.epoch).enumerate() {
+        let signed =
+            self.contents.inventory.checkpoints.get(&self.epoch).map_or(0, |checkpoint| checkpoint.size);
+        for (asked, (index, exchange)) in self.contents.inventory.lacking(self.epoch).enumerate() {
             if index + TAIL >= signed
                 || asked >= QUESTIONS
                 || self.proves(member, exchange).await != Some(false)
@@ -153,8 +163,10 @@ impl<'a, 't> EpochFiles<'a, 't> {
     }
 
     fn add_if_new(&mut self, node: String, part: LogSegment) -> Result<(), Error> {
-        let difference = self.inventory.compare(&part.path);
-        if !difference.adds && Some(part.header.size) <= self.size() {
+        let difference = self.contents.inventory.compare(&part.path)?;
+        let holes = self.contents.holes(self.epoch);
+        let fills = holes.iter().any(|hole| (part.from()..part.header.size).contains(&hole.leaves.start));
+        if !difference.adds && !fills && Some(part.header.size) <= self.size() {
             return remove(&part.path);
         }
         let progress = |done, all| (self.progress)(&format!("verifying epoch {}", self.epoch), done, all);
@@ -191,25 +203,23 @@ impl<'a, 't> EpochFiles<'a, 't> {
             remove(&next)?;
             return Err(error.into());
         }
+        let difference = self.contents.inventory.compare(&next)?;
+        if !difference.adds && (!replaces_log || self.extent(None).replaces_log) {
+            return remove(&next);
+        }
         if let Some(reason) = mail_outcomes_file::verify(&next, trust, |_| ())?.problem {
             remove(&next)?;
             return Err(evidence::Error::Log { node, reason }.into());
         }
-        let difference = self.inventory.compare(&next);
         self.refuse_contradiction(&node, &next, difference.contradicts)?;
-        if !difference.adds && (!replaces_log || self.extent(None)?.replaces_log) {
-            return remove(&next);
-        }
         let path = self.unused(&mail_outcomes_file::name(self.epoch));
         fs::rename(&next, &path).map_err(io(&path))?;
-        let forged = FalseErasures::in_backup(trust, self.folder, Some(&path))?;
+        let forged = FalseErasures::in_backup(self.contents, Some(&path));
         if forged.mails() > 0 {
             mail_outcomes_file::copy_without(&path, &next, |record| forged.contains(record))?;
             fs::rename(&next, &path).map_err(io(&path))?;
         }
-        self.added(&path, node, None)?;
-        self.records.push(path);
-        Ok(())
+        self.added(&path, node)
     }
 
     /// Where a download is until it has been checked. Whatever is there was not.
@@ -218,12 +228,18 @@ impl<'a, 't> EpochFiles<'a, 't> {
         remove(&next).map(|()| next)
     }
 
-    /// Downloads the log starting at the entry that contains leaf `from`, or resumes that download. Returns the
-    /// new part, and whether it was resumed.
-    async fn download(&self, member: &Member, from: u64) -> Result<(LogSegment, bool), Error> {
+    /// Downloads the log starting at the entry that contains leaf `from`, up to the entry `until` unless that is 0,
+    /// or resumes that download. Returns the new part, and whether it was resumed.
+    async fn download(&self, member: &Member, from: u64, until: u64) -> Result<(LogSegment, bool), Error> {
         let next = self.next()?;
-        let options =
-            Options { node: None, epoch: Some(self.epoch), out: Some(next.clone()), from, room: self.room() };
+        let options = Options {
+            node: None,
+            epoch: Some(self.epoch),
+            out: Some(next.clone()),
+            from,
+            until,
+            room: self.room(),
+        };
         let interrupted = next.with_extension("part");
         let export = async || Box::pin(export_from(self.cluster, &[member], &options, self.progress)).await;
         let exported = match export().await {
@@ -241,7 +257,12 @@ impl<'a, 't> EpochFiles<'a, 't> {
         let part = LogSegment::read(&next)?;
         if part.from() > from || !self.leads_to(&part)? {
             remove(&next)?;
-            let path = self.parts.last().map_or(self.folder, |last| &last.path).to_owned();
+            let path = self
+                .contents
+                .parts_of(self.epoch)
+                .next_back()
+                .map_or(self.folder, |last| &last.path)
+                .to_owned();
             return Err(Error::OtherLog { node: exported.node, path });
         }
         Ok((part, exported.resumed.is_some()))
@@ -250,7 +271,16 @@ impl<'a, 't> EpochFiles<'a, 't> {
     /// Whether some part has the log from which `new` continues.
     fn leads_to(&self, new: &LogSegment) -> Result<bool, Error> {
         let from = new.from();
-        for part in self.parts.iter().rev().filter(|part| (part.from()..=part.header.size).contains(&from)) {
+        let checkpoint = self.contents.inventory.checkpoints.get(&self.epoch);
+        if checkpoint.is_some_and(|it| (it.size, it.root) == (from, new.header.log.root())) {
+            return Ok(true);
+        }
+        for part in self
+            .contents
+            .parts_of(self.epoch)
+            .rev()
+            .filter(|part| (part.from()..=part.header.size).contains(&from))
+        {
             let mut reader = part.open()?;
             reader.header().map_err(|source| part.failed(source))?;
             while reader.position().log.size() < from
@@ -264,46 +294,28 @@ impl<'a, 't> EpochFiles<'a, 't> {
     }
 
     fn add_part(&mut self, node: String, part: LogSegment) -> Result<(), Error> {
-        let leaves = part.header.size.saturating_sub(self.size().unwrap_or_default());
-        let is_empty = |known: &LogSegment| (known.from(), known.header.size) == (part.from(), part.from());
-        let path = match self.parts.iter().position(is_empty) {
-            Some(empty) => self.parts.remove(empty).path,
-            None => self.unused(&name(self.epoch, part.from())),
-        };
+        let is_empty = |known: &&LogSegment| (known.from(), known.header.size) == (part.from(), part.from());
+        let empty = self.contents.parts_of(self.epoch).find(is_empty).map(|empty| empty.path.clone());
+        let path = empty.unwrap_or_else(|| self.unused(&name(self.epoch, part.from())));
         fs::rename(&part.path, &path).map_err(io(&path))?;
-        self.added(&path, node, Some(leaves))?;
-        self.parts.push(LogSegment { path, ..part });
-        self.parts.sort_by_key(LogSegment::order);
-        Ok(())
+        self.added(&path, node)
     }
 
-    fn added(&mut self, path: &Path, node: String, leaves: Option<u64>) -> Result<(), Error> {
+    fn added(&mut self, path: &Path, node: String) -> Result<(), Error> {
         File::open(self.folder).and_then(|folder| folder.sync_all()).map_err(io(self.folder))?;
         let bytes = fs::metadata(path).map_err(io(path))?.len();
-        self.inventory.add(path);
+        let before = self.contents.leaves(self.epoch);
+        self.contents.add(path, self.progress)?;
+        let leaves = self.contents.leaves(self.epoch).saturating_sub(before);
+        let leaves = (!mail_outcomes_file::is_named_so(path)).then_some(leaves);
         self.new.push(DownloadedFile { path: path.to_owned(), bytes, node, leaves });
         Ok(())
     }
 
-    /// The file of this name, or if that exists, one with a number behind its stem.
+    /// A missing file keeps its name, because it may be put back.
     fn unused(&self, name: &str) -> PathBuf {
-        let (mut path, mut number) = (self.folder.join(name), 1);
-        while path.exists() {
-            number += 1;
-            path = self.folder.join(name.replacen('.', &format!("-{number}."), 1));
-        }
-        path
+        unused(self.folder, name, |name| self.contents.manifest.files.contains_key(name))
     }
-}
-
-/// How many records a file has, and how many of them have a quorum certificate.
-fn count_records(path: &Path) -> Result<(u64, u64), Error> {
-    let (mut records, mut proofs) = (0, 0);
-    mail_outcomes_file::read(path, |record| {
-        (records, proofs) = (records + 1, proofs + u64::from(record.certificate.is_some()));
-        Ok(())
-    })?;
-    Ok((records, proofs))
 }
 
 fn remove(path: &Path) -> Result<(), Error> {

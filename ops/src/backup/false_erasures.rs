@@ -15,8 +15,8 @@ use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{ExchangeId, Timestamp};
 use fairpost_proto::trust::Trust;
 
+use super::contents::Contents;
 use super::verdict_scan::each_verdict;
-use super::{Error, mail_outcomes_file, parts};
 
 #[derive(Default)]
 pub(crate) struct FalseErasures {
@@ -58,13 +58,12 @@ impl FalseErasures {
         found
     }
 
-    /// Checks the files of records in a backup, or only one that is `new`.
-    pub(super) fn in_backup(trust: &Trust, folder: &Path, new: Option<&Path>) -> Result<Self, Error> {
-        let (logs, records) = (parts(folder)?, mail_outcomes_file::files(folder)?);
-        let records = || records.iter().map(|(_, path)| path.as_path());
-        let suspects = records().filter(|path| new.is_none_or(|new| new == *path)).map(|path| (path, 0));
-        let all = logs.iter().map(|part| part.path.as_path()).chain(records());
-        Ok(Self::find(trust, &Vec::from_iter(suspects), &Vec::from_iter(all)))
+    /// Checks the intact files of records in a backup, or only one that is about to be added.
+    pub(super) fn in_backup(backup: &Contents<'_>, new: Option<&Path>) -> Self {
+        let records = || backup.records.iter().map(|file| file.path.as_path());
+        let suspects = records().filter(|_| new.is_none()).chain(new).map(|path| (path, 0));
+        let all = backup.parts.iter().map(|part| part.path.as_path()).chain(records()).chain(new);
+        Self::find(backup.trust, &Vec::from_iter(suspects), &Vec::from_iter(all))
     }
 
     fn add(&mut self, path: &Path, exchange: ExchangeId, created: Timestamp, dropped: Timestamp) {

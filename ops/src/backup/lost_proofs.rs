@@ -23,6 +23,8 @@ pub struct LostProofs {
     pub count: u64,
     /// How many the acknowledgement of the alarm `proofs-lost` covers.
     pub acknowledged: u64,
+    /// Verdicts whose token the cluster can still make. They are not lost.
+    pub awaiting_token: u64,
     #[serde(skip)]
     until: u64,
 }
@@ -30,7 +32,7 @@ pub struct LostProofs {
 impl LostProofs {
     fn new(lost: &[Timestamp], ProofLoss { count, until }: ProofLoss) -> Self {
         let earlier = lost.iter().filter(|time| time.seconds() <= until).count() as u64;
-        Self { count: lost.len() as u64, acknowledged: earlier.min(count), until }
+        Self { count: lost.len() as u64, acknowledged: earlier.min(count), awaiting_token: 0, until }
     }
 
     pub(crate) async fn ask(cluster: &Cluster, inventory: &Inventory<'_>) -> Self {
@@ -41,12 +43,16 @@ impl LostProofs {
                 report.acknowledged.iter().find(|known| known.alarm == AlarmKind::ProofsLost.word())?;
             Some(ProofLoss::parse(&known.comment))
         });
-        Self::new(&lost, known.unwrap_or_default())
+        Self {
+            awaiting_token: inventory.awaiting_token(operator::now()),
+            ..Self::new(&lost, known.unwrap_or_default())
+        }
     }
 
     pub(super) fn read(folder: &Path, inventory: &Inventory<'_>) -> Self {
         let known = ProofLoss::parse(&std::fs::read_to_string(folder.join(FILE)).unwrap_or_default());
-        Self::new(&inventory.unprovable(operator::now()), known)
+        let now = operator::now();
+        Self { awaiting_token: inventory.awaiting_token(now), ..Self::new(&inventory.unprovable(now), known) }
     }
 
     pub(super) fn store(self, folder: &Path) -> Result<Self, Error> {
@@ -63,15 +69,23 @@ impl LostProofs {
     }
 }
 
-/// A line, unless there are none.
+/// A line for each kind that there is.
 impl fmt::Display for LostProofs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.awaiting_token > 0 {
+            writeln!(
+                f,
+                "{} verdicts have their votes, but no token yet: the cluster makes it when the sender or the \
+                 recipient asks again",
+                self.awaiting_token
+            )?;
+        }
         match self.count {
             0 => Ok(()),
             count if self.is_alarming() => writeln!(
                 f,
-                "{count} verdicts have NO PROOF: keep all backups and old data directories, and see \
-                 docs/operating/runbooks-storage.md#proofs-are-lost"
+                "{count} verdicts have NO PROOF: their votes are gone. Keep all backups, leave old data directories \
+                 where they are, and see docs/operating/runbooks-storage.md#proofs-are-lost"
             ),
             count => writeln!(f, "{count} verdicts have no proof; the operators have acknowledged that loss"),
         }

@@ -5,7 +5,7 @@
 mod fetch;
 mod verify;
 
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{self, BufReader, Read, Write};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
@@ -78,10 +78,8 @@ pub(crate) fn is_named_so(path: &Path) -> bool {
 
 /// The files of verdict records in this directory, by ascending epoch.
 pub(super) fn files(folder: &Path) -> Result<Vec<(u32, PathBuf)>, Error> {
-    let io = |source| Error::Io { path: folder.to_owned(), source };
     let mut files = Vec::new();
-    for entry in fs::read_dir(folder).map_err(io)? {
-        let path = entry.map_err(io)?.path();
+    for path in super::segments::evidence_files(folder)? {
         if is_named_so(&path) {
             files.push((Reader::open(&path)?.header.epoch, path));
         }
@@ -133,6 +131,11 @@ impl Reader {
         let header = FileHeader::parse(&body).map_err(|problem| damaged(path, problem))?;
         let digest = Sha256::new_with_prefix(frame(&body));
         Ok(Self { header, path: path.to_owned(), input, digest, records: 0 })
+    }
+
+    /// Of the header and the records so far.
+    pub(super) fn digest(&self) -> Digest {
+        Digest::new(self.digest.clone().finalize().into())
     }
 
     /// The next record; none at the end, after which it must not be called again.

@@ -3,7 +3,8 @@
 //!
 //! # Specification
 //!
-//! A backup is a directory with the cluster's trust file, its certificate `revocations` and, for every epoch:
+//! A backup is a directory with the cluster's trust file, its certificate `revocations`, the list of its files in
+//! `manifest.json` and, for every epoch:
 //!
 //! | file | content |
 //! |---|---|
@@ -23,20 +24,30 @@
 //!   `a_backup_grows_by_what_is_new`).
 //! - A new backup has all epochs, or reports the missing ones (`a_new_backup_has_all_epochs`, `lost_epochs_are_named`).
 //! - No member decides what a backup has (`a_backup_asks_every_member`).
-//! - Saving only adds files. An interrupted save resumes on the next run ([`BackupWriter`]).
+//! - A lost file costs at most its own proofs, and none that a server has (`a_damaged_file_costs_only_its_proofs`,
+//!   `a_save_refills_any_lost_file`).
+//! - A save checks every digest, but verifies each file's signatures once (`only_a_save_trusts_an_earlier_check`).
+//! - Saving deletes no file. An interrupted save resumes on the next run ([`BackupWriter`]).
 
+mod checked_json;
+mod contents;
 mod download;
 pub(crate) mod false_erasures;
+mod gaps;
+mod import;
 pub(crate) mod inventory;
 mod lost_proofs;
 pub(crate) mod mail_outcomes_file;
+mod manifest;
 mod old_data;
 mod render;
+mod repair;
 mod restore;
 mod revocations;
 mod rollback;
 mod save;
 mod segments;
+mod spool;
 mod subdirectories;
 mod summary;
 pub(crate) mod verdict_scan;
@@ -56,7 +67,7 @@ pub use lost_proofs::LostProofs;
 pub use old_data::OldData;
 pub use render::{listed, saved_lines, table};
 pub(crate) use restore::take_folder;
-pub use restore::{RestoreSummary, restore, restore_with};
+pub use restore::{RestoreSummary, Restored, Tolerance, restore, restore_intact, restore_with};
 pub use revocations::{VerifiedRevocations, save_revocations};
 pub use save::{BackupWriter, SavedEpoch};
 pub use segments::{LogSegment, parts};
@@ -65,8 +76,12 @@ pub use verify::{EpochBackupReport, Report, VerifiedFile, verify, verify_with};
 
 /// The directory in a backup for what a cluster has after a rollback. It is a backup of its own.
 pub const APART: &str = "diverged";
-/// The directory in a damaged backup that takes its place.
+/// The directory in which version 0.4.0 continued a damaged backup.
 pub const CONTINUED: &str = "continued";
+/// The directory in a backup for damaged files that it no longer needs.
+pub const DAMAGED: &str = "damaged";
+/// Ends a report of missing records.
+pub const ADVICE: &str = "see docs/operating/backup.md#the-job-fails";
 
 /// Why a backup cannot be saved, verified or restored.
 #[derive(Debug, thiserror::Error)]
@@ -144,10 +159,25 @@ pub enum Error {
     /// A server's files or answers are of no use.
     #[error("{0}")]
     Server(String),
-    /// A file of the backup does not read whole.
-    #[error(
-        "a file of the backup is damaged or unreadable: {problem}. Keep {path}, and put an intact copy of the file \
-         back. Until then, the servers' records go to a separate backup in {path}/{CONTINUED}"
-    )]
+    /// No longer returned: a save replaces a damaged file.
+    #[error("a file of the backup {path} is damaged or unreadable: {problem}")]
     Damaged { path: PathBuf, problem: String },
+    /// The backup's trust file is lost, and no other is as new.
+    #[error(
+        "the backup reaches epoch {epoch}, but its trust file is lost or older, and yours is older too: copy the \
+         newest cluster.trust of any operator, server or client to {path}"
+    )]
+    OldTrust { path: PathBuf, epoch: u32 },
+    /// The backup's revocations are damaged or missing.
+    #[error(
+        "nothing was restored, because the revocations in {path} are lost ({problem}), and stolen keys would work \
+         again. Put an intact copy of the file back, or add --accept-lost-revocations and revoke them again"
+    )]
+    Revocations { path: PathBuf, problem: String },
+    /// The directory is a backup's [`APART`].
+    #[error(
+        "nothing was restored, because {path} has what the servers decided after a rollback. Restore the backup that \
+         contains it, and add the later proofs from a server's old data directory with --data"
+    )]
+    Diverged { path: PathBuf },
 }

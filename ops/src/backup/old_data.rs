@@ -58,8 +58,9 @@ impl OldData {
     }
 
     pub(super) fn compare(path: &Path, trust: &Trust, backup: &Inventory<'_>) -> Result<Self, Error> {
+        let misses = backup.misses()?;
         Self::read(path, trust, |VerdictRecord { epoch, leaf, token, certificate, .. }| {
-            Ok(backup.misses(epoch, &leaf, token != NO_TOKEN, certificate.is_some()))
+            Ok(misses(epoch, &leaf, token != NO_TOKEN, certificate.is_some()))
         })
     }
 

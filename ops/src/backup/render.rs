@@ -5,7 +5,7 @@ use std::path::Path;
 use super::save::SavedEpoch;
 use super::segments::{file_name, parts};
 use super::verify::Report;
-use super::{Error, mail_outcomes_file};
+use super::{ADVICE, Error, mail_outcomes_file};
 use crate::table;
 
 /// Lists the files in a backup directory from their headers, without verifying them.
@@ -38,7 +38,7 @@ pub fn listed(folder: &Path) -> Result<String, Error> {
 
 /// Formats what was saved of one epoch.
 pub fn saved_lines(epoch: u32, saved: &SavedEpoch) -> String {
-    let SavedEpoch { size, records, new, gap, skipped } = saved;
+    let SavedEpoch { size, records, new, gap, is_acknowledged, repaired, skipped } = saved;
     let mut text = String::new();
     text.extend(skipped.iter().map(|reason| format!("epoch {epoch}: skipped a member: {reason}\n")));
     for file in new {
@@ -52,8 +52,9 @@ pub fn saved_lines(epoch: u32, saved: &SavedEpoch) -> String {
             }
         });
     }
+    text.extend(repaired.iter().map(|line| format!("{line}\n")));
     if let Some(gap) = gap {
-        text.push_str(&format!("epoch {epoch} is INCOMPLETE: {}\n", gap.reason));
+        text.push_str(&gap.line(*is_acknowledged));
     } else if new.is_empty() {
         text.push_str(&format!(
             "nothing is new: all {size} log records{} of epoch {epoch} are already saved\n",
@@ -90,20 +91,30 @@ pub fn table(report: &Report) -> String {
         let found = revocations.problem.clone().unwrap_or_else(|| revocations.count.to_string());
         text.push_str(&format!("\nrevocations: {found}"));
     }
-    for gap in &report.incomplete_epochs {
-        text.push_str(&format!("\nepoch {} is INCOMPLETE: {}", gap.epoch, gap.reason));
+    text.push('\n');
+    text.extend(report.incomplete_epochs.iter().map(|gap| gap.line(false)));
+    text.extend(report.acknowledged_gaps.iter().map(|gap| gap.line(true)));
+    text.extend(report.problems.iter().map(|problem| format!("{problem}\n")));
+    text.extend(report.missing_files.iter().flatten().map(|name| format!("{name} is missing\n")));
+    if report.missing_files.is_none() {
+        text.push_str("the backup has no list of its files, so only the dates above show whether the newest are there\n");
     }
-    text.push_str(&format!("\n\n{}", report.lost_proofs));
+    let lacks_files = report.missing_files.as_ref().is_some_and(|all| !all.is_empty());
+    if !report.valid || lacks_files || !report.incomplete_epochs.is_empty() {
+        text.push_str(&format!(
+            "`fairpostctl backup save` fetches again what a server still has: {ADVICE}\n"
+        ));
+    }
+    text.push_str(&format!("\n{}", report.lost_proofs));
     text.extend(report.old_data.iter().map(ToString::to_string));
     text.push_str(&super::unmerged_lines(&report.unmerged));
     text.push_str(match (report.valid, report.complete) {
         (true, true) => "the backup is valid\n",
+        (true, false) if lacks_files => "incomplete: files of the backup are missing\n",
         (true, false) if report.incomplete_epochs.is_empty() => {
             "incomplete: its files are valid, but proofs are missing\n"
         }
-        (true, false) => {
-            "incomplete: its files are valid, but epochs are missing. Run `fairpostctl backup save`\n"
-        }
+        (true, false) => "incomplete: its files are valid, but epochs are missing\n",
         (false, _) => "the backup is NOT valid\n",
     });
     text

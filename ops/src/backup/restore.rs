@@ -1,35 +1,50 @@
 //! Restores a backup into a member's history store, from which the other members replicate it.
+//!
+//! An epoch from which a verdict may be missing stays partial. The server then never rules out a verdict on an unknown
+//! mail, and raises `history-lost` (e2e test `a_damaged_file_costs_only_its_proofs`).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeSet, HashSet};
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use fairpost_node::config::Config;
 use fairpost_node::history_replication::completeness;
 use fairpost_node::reconfiguration::joining::{self, JoinStage};
-use fairpost_node::store::{
-    AppendPolicy, ArchivedLogEntry, DataDir, EpochImportStatus, MemberAndClusterId, MemoryBudget,
-    PastEpochStore,
-};
-use fairpost_proto::cluster_config::View;
-use fairpost_proto::evidence_log::{Entry, Record};
-use fairpost_proto::ids::Timestamp;
+use fairpost_node::store::{DataDir, EpochImportStatus, MemberAndClusterId, MemoryBudget, PastEpochStore};
 use fairpost_proto::trust::Trust;
 
-use super::false_erasures::FalseErasures;
-use super::segments::{LogSegment, TRUST, parts};
-use super::{Error, OldData, mail_outcomes_file, revocations, verify};
-use crate::evidence::Progress;
+use super::contents::{Contents, Signatures};
+use super::import::Import;
+use super::segments::TRUST;
+use super::subdirectories::{is_diverged, with_continued};
+use super::{Error, OldData, revocations, verify};
+use crate::evidence::{IncompleteEpoch, Progress};
 use crate::{local_servers, settings};
 
-/// Approximate number of entries, leaves or records per write.
-const BATCH: usize = 1024;
-/// Maximum number of leafless entries to fill in between two parts.
-const MAX_SKIPPED: usize = 100_000;
+/// Which damage to the backup a restore accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tolerance {
+    Nothing,
+    LostEvidence,
+    LostEvidenceAndRevocations,
+}
+
+/// What was restored, and what was not.
+#[derive(Clone, Debug, Default)]
+pub struct Restored {
+    pub summary: RestoreSummary,
+    pub old_data: Option<OldData>,
+    /// A line for each file that is damaged or missing, and for skipped verdicts.
+    pub problems: Vec<String>,
+    /// The epochs that the server has only in part, because the backup has lost something.
+    pub gaps: Vec<IncompleteEpoch>,
+    /// The subdirectories that were not restored, and may have more.
+    pub unmerged: Vec<PathBuf>,
+}
 
 /// What was restored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct RestoreSummary {
     /// How many exchanges of the restored epochs the member now has a verdict for.
     pub exchanges: u64,
@@ -64,62 +79,155 @@ pub fn restore_with(
     config: &Path,
     progress: Progress<'_>,
 ) -> Result<(RestoreSummary, Option<OldData>), Error> {
-    let load = |path: &Path| Config::load_from_outside(path).map_err(settings::Error::from);
-    let (first, newest) = (load(config)?, load(&local_servers::newest(config)?)?);
-    let (trust, epoch) = own_epoch(&newest)?;
-    // It may have epochs that this member has not heard of.
-    let saved = settings::read_trust(&folder.join(TRUST)).ok();
-    let saved = saved
-        .filter(|saved| saved.cluster() == trust.cluster() && saved.view().epoch() > trust.view().epoch());
-    let trust = saved.unwrap_or(trust);
-    check(folder, &trust, progress)?;
-    let past = |of: u32| trust.view_of(of).filter(|_| of < epoch);
-    let parts: Vec<_> =
-        parts(folder)?.into_iter().filter_map(|part| Some((past(part.header.epoch)?, part))).collect();
-    let files: Vec<_> = mail_outcomes_file::files(folder)?
-        .into_iter()
-        .filter_map(|(of, path)| Some((past(of)?, path)))
-        .collect();
-    if parts.is_empty() && files.is_empty() {
-        return Err(Error::Nothing { epoch });
-    }
-    let _stopped = take_folder(&newest, &trust)?;
-    let history = PastEpochStore::open_scrubbed(&first.data, &MemoryBudget::default(), &first.name, &trust)?;
-    let forged = FalseErasures::in_backup(&trust, folder, None)?;
-    let revocations = revocations::restore(folder, &newest.data)?;
-    let (mut restored, mut epochs) = (
-        RestoreSummary { exchanges: 0, open: 0, forged: forged.mails(), bytes: 0, revocations },
-        BTreeMap::new(),
-    );
-    for (view, part) in &parts {
-        restored.open += put_part(&history, view, part)?;
-        restored.bytes += part.bytes;
-        // Parts overlap, and the longest need not be the last.
-        let known = epochs.entry(view.epoch()).or_default();
-        *known = completeness(&trust, view.epoch(), part.header.size).max(*known);
-    }
-    for (view, path) in &files {
-        put_records(&history, view, path, &forged)?;
-        if mail_outcomes_file::Reader::open(path)?.header.replaces_log {
-            epochs.insert(view.epoch(), EpochImportStatus::Complete);
-        }
-    }
-    let old = data.map(|data| OldData::restore(data, &trust, epoch, &history)).transpose()?;
-    for (epoch, completeness) in epochs {
-        history.finish(epoch, completeness)?;
-        restored.exchanges += history.state(epoch).verdicts;
-    }
-    history.database().flush_logs()?;
-    Ok((restored, old))
+    let restored = restore_intact(folder, data, config, Tolerance::Nothing, progress)?;
+    Ok((restored.summary, restored.old_data))
 }
 
-fn check(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<(), Error> {
-    let report = verify::verify_files(folder, trust, progress)?;
-    let mut all = report.epochs.iter().flat_map(|epoch| &epoch.parts);
-    match all.find_map(|part| Some(format!("{}: {}", part.file, part.problem.as_ref()?))) {
-        None if report.valid => Ok(()),
-        problem => Err(Error::Invalid(problem.unwrap_or_else(|| "see `fairpostctl backup verify`".into()))),
+/// Like [`restore_with`], but may take the intact files of a damaged backup. It changes nothing in the backup.
+///
+/// # Errors
+///
+/// As [`restore_with`], except for the damage that is tolerated.
+pub fn restore_intact(
+    folder: &Path,
+    data: Option<&Path>,
+    config: &Path,
+    tolerance: Tolerance,
+    progress: Progress<'_>,
+) -> Result<Restored, Error> {
+    if is_diverged(folder) {
+        return Err(Error::Diverged { path: folder.to_owned() });
     }
+    let load = |path: &Path| Config::load_from_outside(path).map_err(settings::Error::from);
+    let (first, newest) = (load(config)?, load(&local_servers::newest(config)?)?);
+    let (mut trust, epoch) = own_epoch(&newest)?;
+    let folders = with_continued(folder);
+    // They may have epochs that this member has not heard of.
+    for saved in folders.iter().filter_map(|folder| settings::read_trust(&folder.join(TRUST)).ok()) {
+        if saved.cluster() == trust.cluster() && saved.view().epoch() > trust.view().epoch() {
+            trust = saved;
+        }
+    }
+    let backups = folders.iter().map(|folder| Contents::read(folder, &trust, Signatures::All, progress));
+    let backups = backups.collect::<Result<Vec<_>, _>>()?;
+    let epochs: BTreeSet<u32> = backups.iter().flat_map(Contents::epochs).collect();
+    let oldest = *epochs.first().ok_or_else(|| Error::Empty { path: folder.to_owned() })?;
+    let mut restored = Restored::default();
+    for backup in &backups {
+        restored.problems.extend(check(backup, tolerance)?);
+    }
+    if oldest >= epoch {
+        return Err(Error::Nothing { epoch });
+    }
+
+    let _stopped = take_folder(&newest, &trust)?;
+    let history = PastEpochStore::open_scrubbed(&first.data, &MemoryBudget::default(), &first.name, &trust)?;
+    let mut import =
+        Import { history: &history, trust: &trust, progress, is_wary: false, contradicted: HashSet::new() };
+    let summary = &mut restored.summary;
+    for backup in &backups {
+        import.is_wary = backup.folder != folder || !backup.detached.is_empty();
+        summary.revocations = summary.revocations.max(revocations::restore(backup, &newest.data)?);
+        import.put_backup(backup, epoch, summary)?;
+    }
+    let contradicted = import.contradicted.len();
+    restored.problems.extend(
+        (contradicted > 0).then(|| format!("skipped {contradicted} verdicts that contradict the backup")),
+    );
+    restored.old_data = data.map(|data| OldData::restore(data, &trust, epoch, &history)).transpose()?;
+    for &past in epochs.range(..epoch) {
+        restored.gaps.extend(finish(&history, &trust, &backups, past, contradicted > 0)?);
+        summary.exchanges += history.state(past).verdicts;
+    }
+    history.database().flush_logs()?;
+    restored.unmerged = super::unmerged(folder).into_iter().filter(|it| !folders.contains(it)).collect();
+    Ok(restored)
+}
+
+/// Returns a line for each problem that is tolerated.
+fn check(backup: &Contents<'_>, tolerance: Tolerance) -> Result<Vec<String>, Error> {
+    let (path, trust) = (backup.folder.clone(), backup.trust);
+    if let Some(found) = backup.other_cluster() {
+        return Err(Error::Invalid(format!("it is a backup of cluster {found}")));
+    }
+    // Going on would recover the cluster from an outdated configuration.
+    if backup.manifest.epoch > trust.view().epoch() {
+        return Err(Error::OldTrust { path: path.join(TRUST), epoch: backup.manifest.epoch });
+    }
+    if let Some(lost) = backup.lost.iter().find(|lost| Some(&lost.name) == backup.unknown_view.as_ref()) {
+        return Err(Error::Invalid(format!("{}: {}", lost.name, lost.damage.as_deref().unwrap_or_default())));
+    }
+    let report = verify::report_files(backup)?;
+    let damage = report.revocations.as_ref().and_then(|it| it.problem.clone());
+    let is_missing = report.revocations.is_none() && revocations::are_expected(backup);
+    if (is_missing || damage.is_some()) && tolerance == Tolerance::LostEvidence {
+        return Err(Error::Revocations {
+            path,
+            problem: damage.unwrap_or_else(|| "the file is missing".into()),
+        });
+    }
+    let files = report.epochs.iter().flat_map(|epoch| &epoch.parts);
+    let problems = files
+        .filter_map(|file| Some(format!("{}: {}", file.file, file.problem.as_ref()?)))
+        .chain(report.missing_files.iter().flatten().map(|name| format!("{name} is missing")))
+        .chain(damage.map(|problem| format!("revocations: {problem}")))
+        .chain(report.problems.iter().cloned());
+    let problems = Vec::from_iter(problems.map(|problem| format!("{}{problem}", path.join("").display())));
+    match problems.first() {
+        Some(problem) if tolerance == Tolerance::Nothing => Err(Error::Invalid(problem.clone())),
+        _ => Ok(problems),
+    }
+}
+
+/// Records how much of the epoch the store has now. Returns the gap that losses of the backups leave in it.
+fn finish(
+    history: &PastEpochStore,
+    trust: &Trust,
+    backups: &[Contents<'_>],
+    epoch: u32,
+    is_forked: bool,
+) -> Result<Option<IncompleteEpoch>, Error> {
+    // The log of another branch does not fill a hole.
+    let sizes =
+        backups.iter().map(|backup| backup.unbroken_size(epoch)).chain([history.state(epoch).log_size]);
+    let size = sizes.take(if is_forked { 1 } else { usize::MAX }).max().unwrap_or_default();
+    let lack = backups.iter().find_map(|backup| {
+        let lost = || backup.lost_of(epoch).find(|lost| !backups.iter().any(|it| it.is_replaced(lost, size)));
+        backup
+            .missing_leaves(epoch, size)
+            .or_else(|| Some(format!("{} may have had more verdicts", lost()?.name)))
+            .or_else(|| backup.gap_on_servers(epoch).filter(|it| size <= it.leaves)?.gap.clone())
+    });
+    if lack.is_some() {
+        // After a disaster no configuration records the size, and any older backup would pass for the whole epoch.
+        if completeness(trust, epoch, 0) == EpochImportStatus::Complete {
+            history.expect_log_size(
+                epoch,
+                backups.iter().map(|it| least_size(it, epoch)).max().unwrap_or_default(),
+            )?;
+        }
+        history.finish(epoch, EpochImportStatus::Partial)?;
+    } else if backups.iter().any(|backup| backup.extent(epoch, None).replaces_log) {
+        history.finish(epoch, EpochImportStatus::Complete)?;
+    } else if backups.iter().any(|backup| backup.size(epoch).is_some()) {
+        let status = history.state(epoch).status_of_log(size).min(completeness(trust, epoch, size));
+        history.finish(epoch, status)?;
+    }
+    let state = history.state(epoch);
+    let earlier = || {
+        (state.known_size > size)
+            .then(|| format!("another backup has shown {} log records", state.known_size))
+    };
+    let lack = lack.or_else(earlier).filter(|_| state.completeness != EpochImportStatus::Complete);
+    Ok(lack.map(|reason| IncompleteEpoch { epoch, reason }))
+}
+
+/// The size that the log has reached at least. An unlisted part that is damaged counts with its first leaf.
+fn least_size(backup: &Contents<'_>, epoch: u32) -> u64 {
+    let unlisted = backup.lost_of(epoch).filter(|lost| !lost.is_listed);
+    unlisted
+        .filter_map(|lost| Some(lost.had.leaves.as_ref()?.start + 1))
+        .fold(backup.known_size(epoch), u64::max)
 }
 
 /// Opens the server's data directory, and holds its lock until the result is dropped.
@@ -148,97 +256,5 @@ fn own_epoch(config: &Config) -> Result<(Trust, u32), Error> {
             let epoch = trust.view().epoch();
             Ok((trust, epoch))
         }
-    }
-}
-
-/// Returns how many of its leaves have no token.
-fn put_part(history: &PastEpochStore, view: &View, part: &LogSegment) -> Result<u64, Error> {
-    let (mut reader, append) = (part.open()?, AppendPolicy::From(&part.header.node));
-    put_skipped(history, view, part)?;
-    let (mut entries, mut size, mut open) = (Vec::<ArchivedLogEntry>::new(), 0, 0);
-    while let Some(record) = reader.next().map_err(|source| part.failed(source))? {
-        match (record, entries.last_mut()) {
-            (Record::Entry(entry), _) => entries.push(ArchivedLogEntry { entry, kept: Vec::new() }),
-            (Record::Kept(kept), Some(last)) => {
-                open += u64::from(kept.token.is_none());
-                last.kept.push(kept.into());
-            }
-            _ => {}
-        }
-        size += 1;
-        if size >= BATCH && reader.position().is_whole() {
-            history.put_entries(view, append, std::mem::take(&mut entries))?;
-            size = 0;
-        }
-    }
-    history.put_entries(view, append, entries)?;
-    Ok(open)
-}
-
-/// A part begins with the entry of its first leaf, so entries that decided nothing may be missing before it. Without
-/// them it would not continue the stored log.
-fn put_skipped(history: &PastEpochStore, view: &View, part: &LogSegment) -> Result<(), Error> {
-    let (epoch, state) = (view.epoch(), history.state(view.epoch()));
-    let (log_size, log_root) = (part.from(), part.header.log.root());
-    if (state.log_size, state.log_root()) != (log_size, log_root) {
-        return Ok(());
-    }
-    let time = history.entry(epoch, state.sequence)?.map_or(Timestamp::EPOCH, |entry| entry.time);
-    // The number is not signed, so it must not make the restore write without end.
-    let skipped =
-        (state.sequence + 1..=part.header.sequence).take(MAX_SKIPPED).map(|sequence| ArchivedLogEntry {
-            entry: Entry { sequence, time, log_size, log_root, leaves: Vec::new(), votes: Vec::new() },
-            kept: Vec::new(),
-        });
-    history.put_entries(view, AppendPolicy::From(&part.header.node), skipped.collect())?;
-    Ok(())
-}
-
-fn put_records(
-    history: &PastEpochStore,
-    view: &View,
-    path: &Path,
-    forged: &FalseErasures,
-) -> Result<(), Error> {
-    let mut batch = Vec::new();
-    mail_outcomes_file::read(path, |record| {
-        batch.extend(Some(record).filter(|record| !forged.contains(record)));
-        if batch.len() >= BATCH {
-            history.put_records(view, std::mem::take(&mut batch))?;
-        }
-        Ok(())
-    })?;
-    Ok(history.put_records(view, batch)?)
-}
-
-#[cfg(test)]
-mod tests {
-    use fairpost_fixtures::vectors::{bytes, vectors};
-    use fairpost_proto::evidence_log::{Header, Reader, Writer};
-
-    use super::*;
-
-    #[test]
-    fn parts_continue_across_entries_without_leaves() {
-        let ((logs, trust), folder) = (vectors("evidence_log.json"), tempfile::tempdir().unwrap());
-        // Its second entry has no leaf.
-        let log = bytes(&logs[0]["log"]);
-        let mut reader = Reader::new(log.as_slice());
-        let whole = reader.header().unwrap();
-        let history = PastEpochStore::open(folder.path(), &MemoryBudget::default()).unwrap();
-        for (until, size) in [(1, 4), (2, 4), (3, 6)] {
-            let (sequence, log) = (reader.position().sequence, reader.position().log.clone());
-            let mut writer = Writer::new(Vec::new());
-            writer.put(&Header { sequence, log, until, size, ..whole.clone() }.to_bytes()).unwrap();
-            while reader.whole().sequence < until {
-                writer.put(&reader.next().unwrap().unwrap().to_bytes()).unwrap();
-            }
-            if until != 2 {
-                let path = folder.path().join("part");
-                fs::write(&path, writer.finish().unwrap()).unwrap();
-                put_part(&history, trust.view(), &LogSegment::read(&path).unwrap()).unwrap();
-            }
-        }
-        assert_eq!((history.state(0).log_size, history.state(0).records), (6, 0));
     }
 }

@@ -10,8 +10,12 @@ use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
 use super::Error;
+use super::contents::Contents;
+use super::repair::move_aside;
 use crate::cluster::Cluster;
 use crate::{evidence, revocation};
+
+pub(super) const REVOCATIONS: &str = "revocations";
 
 /// The result of verifying a backup's revocations.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -39,28 +43,62 @@ fn read_to_extend(directory: &Path) -> Result<Option<RevocationList>, Error> {
 ///
 /// If no member answers, or the file cannot be written.
 pub async fn save_revocations(cluster: &Cluster, folder: &Path) -> Result<String, Error> {
+    Ok(save(cluster, folder, &mut None).await?.0)
+}
+
+/// Updates `listed`, the number that the backup should have. Also returns whether none has been lost.
+pub(super) async fn save(
+    cluster: &Cluster,
+    folder: &Path,
+    listed: &mut Option<usize>,
+) -> Result<(String, bool), Error> {
     let saved = read_to_extend(folder)?;
     let found = revocation::fetch(cluster, saved.clone().unwrap_or_default()).await;
     let found = found.map_err(|error| evidence::Error::Unreached {
         node: "every node".into(),
         reason: error.to_string(),
     })?;
+    let (path, count) = (list_file::path(folder), found.list.len());
+    let mut lines = String::new();
+    if saved.is_none() && path.exists() {
+        lines = move_aside(folder, REVOCATIONS)? + "\n";
+    }
     if saved.as_ref() != Some(&found.list) {
         list_file::write(folder, &found.list).map_err(failed(folder))?;
     }
-    if found.list.is_empty() && found.is_complete {
-        return Ok(String::new());
+    if count > 0 || !found.is_complete {
+        let doubt = if found.is_complete { "" } else { "; too few members have answered to rule out more" };
+        lines += &format!("{}: {count} certificate revocations{doubt}\n", path.display());
     }
-    let doubt = if found.is_complete { "" } else { "; too few members have answered to rule out more" };
-    Ok(format!(
-        "{}: {} certificate revocations{doubt}\n",
-        list_file::path(folder).display(),
-        found.list.len()
-    ))
+    let lost = listed.unwrap_or_default().saturating_sub(count);
+    if lost > 0 {
+        lines += &format!(
+            "{lost} revocations that the backup once had are LOST: revoke those certificates again\n"
+        );
+    }
+    // Once the members have ruled out more, no later save could find them.
+    if lost == 0 || found.is_complete {
+        *listed = Some(count);
+    }
+    Ok((lines, lost == 0))
 }
 
 /// `None` for a backup from before version 0.3.0.
-pub(super) fn verify(folder: &Path, trust: &Trust) -> Result<Option<VerifiedRevocations>, Error> {
+pub(super) fn verify(backup: &Contents<'_>) -> Result<Option<VerifiedRevocations>, Error> {
+    let listed = backup.manifest.revocations.unwrap_or_default();
+    Ok(verify_file(&backup.folder, backup.trust)?.map(|VerifiedRevocations { count, problem }| {
+        let fewer =
+            (count < listed).then(|| format!("the file has only {count} of the {listed} that were saved"));
+        VerifiedRevocations { count, problem: problem.or(fewer) }
+    }))
+}
+
+/// Whether the backup should have the file.
+pub(super) const fn are_expected(backup: &Contents<'_>) -> bool {
+    backup.manifest.revocations.is_some() || backup.manifest_damage.is_some()
+}
+
+fn verify_file(folder: &Path, trust: &Trust) -> Result<Option<VerifiedRevocations>, Error> {
     let list = match list_file::read(folder) {
         Err(error) if error.kind() == ErrorKind::InvalidData => {
             return Ok(Some(VerifiedRevocations { count: 0, problem: Some(error.to_string()) }));
@@ -76,10 +114,11 @@ pub(super) fn verify(folder: &Path, trust: &Trust) -> Result<Option<VerifiedRevo
     }))
 }
 
-/// Adds the verified backup's revocations to those that the epoch with the directory `data` inherits. Returns how many
+/// Adds the backup's valid revocations to those that the epoch with the directory `data` inherits. Returns how many
 /// the backup has.
-pub(super) fn restore(folder: &Path, data: &Path) -> Result<Option<usize>, Error> {
-    let Some(mut list) = list_file::read(folder).map_err(failed(folder))? else { return Ok(None) };
+pub(super) fn restore(backup: &Contents<'_>, data: &Path) -> Result<Option<usize>, Error> {
+    let Some(mut list) = read_to_extend(&backup.folder)? else { return Ok(None) };
+    list.retain(|certificate, it| authorized_in(backup.trust, certificate, &it.approved).is_some());
     let count = list.len();
     list.extend(read_to_extend(data)?.unwrap_or_default());
     list_file::write(data, &list).map_err(failed(data))?;

@@ -1,6 +1,5 @@
 //! Notices that a quorum of the servers has less than the cluster has signed before. They can't notice that themselves.
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use fairpost_api::v1::{ExportEvidenceRequest, GetNodeStatusRequest};
@@ -9,28 +8,28 @@ use fairpost_proto::evidence_log::{Reader, SignedRoot};
 use futures::future::join_all;
 use tokio::time::{sleep, timeout};
 
+use super::Error;
+use super::contents::Contents;
 use super::inventory::Inventory;
-use super::{Error, parts};
 use crate::cluster::{Cluster, in_epoch};
 use crate::evidence::is_archived;
 
 /// How long servers that have just started may take to apply their own logs.
 const CATCH_UP: Duration = Duration::from_secs(10);
 
-/// Fails if a quorum stays behind the backup in `folder`.
-pub(super) async fn check(cluster: &Cluster, folder: &Path, saved: &Inventory<'_>) -> Result<(), Error> {
-    let rolled_back = |finding| Err(Error::RolledBack { path: folder.to_owned(), finding });
-    let mut headers: Vec<_> = parts(folder)?.into_iter().map(|part| part.header).collect();
-    headers.retain(|header| header.cluster == cluster.trust.cluster());
-    for header in &headers {
+/// Fails if a quorum stays behind the backup.
+pub(super) async fn check(cluster: &Cluster, backup: &Contents<'_>) -> Result<(), Error> {
+    let saved = &backup.inventory;
+    let rolled_back = |finding| Err(Error::RolledBack { path: backup.folder.clone(), finding });
+    for header in backup.parts.iter().map(|part| &part.header) {
         if cluster.trust.view_of(header.epoch).is_some_and(|view| view.digest() != header.view) {
             return rolled_back(format!("it has another configuration for epoch {}", header.epoch));
         }
     }
-    let (Some(newest), began) = (headers.last(), Instant::now()) else { return Ok(()) };
+    let (Some(newest), began) = (backup.epochs().pop_last(), Instant::now()) else { return Ok(()) };
     loop {
         let asked = cluster.view().members().iter().map(|member| async move {
-            let lack = timeout(cluster.silence(), Box::pin(lack(cluster, member, newest.epoch, saved))).await;
+            let lack = timeout(cluster.silence(), Box::pin(lack(cluster, member, newest, saved))).await;
             Some(format!("{} lacks {}", member.name, lack.ok()??))
         });
         let behind: Vec<String> = join_all(asked).await.into_iter().flatten().collect();

@@ -11,22 +11,25 @@ use fairpost_proto::cluster_config::Member;
 use tokio::sync::Mutex;
 use tokio::time::timeout;
 
+use super::contents::{Contents, Signatures};
 use super::download::{DownloadedFile, EpochFiles};
-use super::inventory::Inventory;
+use super::manifest::MANIFEST;
+use super::repair::move_aside;
 use super::segments::{TRUST, check_cluster};
+use super::subdirectories::with_continued;
 use super::summary::{CachedEpochSummary, RecordCounts};
-use super::{Error, LostProofs, rollback};
+use super::{Error, LostProofs, revocations, rollback};
 use crate::cluster::Cluster;
 use crate::evidence::{self, EpochReplicas, IncompleteEpoch, Progress, is_archived, keep_trust};
 use crate::member::find;
-use crate::operator;
+use crate::{operator, settings};
 
 /// The time that one member gets for an epoch, plus a second for so many leaves, so that none holds the backup up.
 const TURN: Duration = Duration::from_secs(600);
 const LEAVES_PER_SECOND: u64 = 20;
 
 /// What was saved of one epoch.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SavedEpoch {
     /// How many leaves of the epoch the backup has.
     pub size: u64,
@@ -36,6 +39,10 @@ pub struct SavedEpoch {
     pub new: Vec<DownloadedFile>,
     /// What is still missing from the epoch.
     pub gap: Option<IncompleteEpoch>,
+    /// Whether the operators have acknowledged that gap.
+    pub is_acknowledged: bool,
+    /// A line for each damaged or missing file that no longer counts.
+    pub repaired: Vec<String>,
     /// Why members have not contributed.
     pub skipped: Vec<String>,
 }
@@ -47,7 +54,9 @@ pub struct BackupWriter<'a> {
     /// The server to use for every epoch that it has.
     node: Option<&'a str>,
     holders: EpochReplicas<'a>,
-    inventory: Mutex<Inventory<'a>>,
+    contents: Mutex<Contents<'a>>,
+    /// A line for each file that was replaced on opening.
+    repaired: Vec<String>,
     is_apart: bool,
     _lock: File,
 }
@@ -57,7 +66,7 @@ impl<'a> BackupWriter<'a> {
     ///
     /// # Errors
     ///
-    /// If the directory is damaged, in use or of another cluster, the members refuse the operator's key, or
+    /// If the directory is in use or of another cluster, the members refuse the operator's key, or
     /// they were [rolled back](Error::RolledBack).
     pub async fn open(cluster: &'a Cluster, folder: &'a Path, node: Option<&'a str>) -> Result<Self, Error> {
         Self::open_as(cluster, folder, node, false).await
@@ -74,6 +83,21 @@ impl<'a> BackupWriter<'a> {
         node: Option<&'a str>,
         is_apart: bool,
     ) -> Result<Self, Error> {
+        Self::open_with_progress(cluster, folder, node, is_apart, &|_, _, _| ()).await
+    }
+
+    /// Like `open_as`, and shows how far it has read the backup.
+    ///
+    /// # Errors
+    ///
+    /// As [`Self::open`].
+    pub async fn open_with_progress(
+        cluster: &'a Cluster,
+        folder: &'a Path,
+        node: Option<&'a str>,
+        is_apart: bool,
+        progress: Progress<'_>,
+    ) -> Result<Self, Error> {
         let io = |source| Error::Io { path: folder.to_owned(), source };
         check_cluster(&folder.join(TRUST), &cluster.trust)?;
         let holders = EpochReplicas::ask(cluster).await.map_err(evidence::Error::from)?;
@@ -84,20 +108,57 @@ impl<'a> BackupWriter<'a> {
         if let Err(TryLockError::WouldBlock) = lock.try_lock() {
             return Err(evidence::Error::Busy { path: folder.to_owned() }.into());
         }
-        let damaged = |problem| Error::Damaged { path: folder.to_owned(), problem };
-        let inventory = Inventory::of_backup(&cluster.trust, folder).map_err(|error| {
-            let is_of_folder = matches!(&error, Error::Io { path, .. } if path == folder);
-            if is_of_folder { error } else { damaged(error.to_string()) }
-        })?;
-        // Such a file would pass for proofs that are saved, or for evidence of a rollback.
-        if let Some(problem) = &inventory.damage {
-            return Err(damaged(problem.clone()));
+        let mut contents = Contents::read(folder, &cluster.trust, Signatures::New, progress)?;
+        if let Some(found) = contents.other_cluster() {
+            return Err(Error::OtherCluster {
+                path: folder.to_owned(),
+                expected: cluster.trust.cluster(),
+                found,
+            });
         }
         if !is_apart {
-            Box::pin(rollback::check(cluster, folder, &inventory)).await?;
+            Box::pin(rollback::check(cluster, &contents)).await?;
         }
-        keep_trust(&cluster.trust, folder).map_err(io)?;
-        Ok(Self { cluster, folder, node, holders, inventory: Mutex::new(inventory), is_apart, _lock: lock })
+        let repaired = Vec::from_iter(save_trust(&mut contents)?);
+        Ok(Self {
+            cluster,
+            folder,
+            node,
+            holders,
+            contents: Mutex::new(contents),
+            repaired,
+            is_apart,
+            _lock: lock,
+        })
+    }
+
+    /// Adds the cluster's revocations. Returns lines for the operator, and whether all that were saved before are there.
+    ///
+    /// # Errors
+    ///
+    /// If no member answers, or the file cannot be written.
+    pub async fn save_revocations(&self) -> Result<(String, bool), Error> {
+        revocations::save(self.cluster, self.folder, &mut self.contents.lock().await.manifest.revocations)
+            .await
+    }
+
+    /// Lists the backup's files, which must be the last step. Returns lines for the operator, and whether no file is
+    /// still damaged or missing.
+    ///
+    /// # Errors
+    ///
+    /// If the directory cannot be written.
+    pub async fn finish(self) -> Result<(String, bool), Error> {
+        let mut contents = self.contents.into_inner();
+        let mut lines = self.repaired;
+        if contents.manifest_damage.is_some() {
+            lines.push(move_aside(self.folder, MANIFEST)?);
+            // A backup with a manifest has had that file, even if this run could not fetch it.
+            contents.manifest.revocations.get_or_insert(0);
+        }
+        contents.manifest.write(self.folder)?;
+        lines.extend(contents.lost.iter().map(|lost| format!("{lost}, and was NOT replaced")));
+        Ok((lines.into_iter().map(|line| line + "\n").collect(), contents.lost.is_empty()))
     }
 
     /// Counts the verdicts that the backup can't prove, and records how many of them are acknowledged.
@@ -106,7 +167,7 @@ impl<'a> BackupWriter<'a> {
     ///
     /// If the directory cannot be written.
     pub async fn lost_proofs(&self) -> Result<LostProofs, Error> {
-        LostProofs::ask(self.cluster, &*self.inventory.lock().await).await.store(self.folder)
+        LostProofs::ask(self.cluster, &self.contents.lock().await.inventory).await.store(self.folder)
     }
 
     /// Saves the parts of this epoch that the backup does not have yet.
@@ -116,9 +177,9 @@ impl<'a> BackupWriter<'a> {
     /// If the directory cannot be read or written, or no server provides the newest epoch. A past epoch that is
     /// unavailable is reported in the result instead.
     pub async fn save(&self, epoch: u32, progress: Progress<'_>) -> Result<SavedEpoch, Error> {
-        let mut inventory = self.inventory.lock().await;
+        let mut contents = self.contents.lock().await;
         let mut files =
-            EpochFiles::open(self.cluster, self.folder, epoch, progress, &mut inventory, self.is_apart)?;
+            EpochFiles::open(self.cluster, self.folder, epoch, progress, &mut contents, self.is_apart)?;
         if epoch == self.cluster.view().epoch() {
             return Box::pin(self.save_newest(files)).await;
         }
@@ -126,20 +187,43 @@ impl<'a> BackupWriter<'a> {
         summary.final_size = summary.final_size.max(self.holders.final_size(epoch));
         let mut problems = Vec::new();
         let is_stored = Box::pin(self.save_stored(&mut files, &mut summary, &mut problems)).await?;
+        let has_all_stored = problems.is_empty();
         let is_reached = Box::pin(self.save_running(&mut files, &summary, is_stored, &mut problems)).await?;
-        files.note_records(&mut summary)?;
-        summary.write(self.folder, epoch)?;
-        let mut gap = files.extent(summary.final_size)?.gap(&self.cluster.trust, epoch);
-        if !is_reached {
-            gap = self.explain(gap, &files, std::mem::take(&mut problems))?;
+        let has_all = is_reached && problems.is_empty() && self.asks_all();
+        let repaired = files.contents.retire_replaced(epoch, has_all)?;
+        let gap = missing_leaves(&files).or(files.extent(summary.final_size).gap(&self.cluster.trust, epoch));
+        let mut saved = SavedEpoch { gap, repaired, ..SavedEpoch::default() };
+        if is_reached {
+            saved.skipped = problems;
+            files.contents.manifest.lost_epochs.remove(&epoch);
+        } else {
+            saved.gap = self.explain(saved.gap, &files, problems)?;
+            if has_all_stored && self.holders.is_lost(epoch) {
+                let known = evidence::acknowledged_epochs(self.cluster).await;
+                let gap =
+                    saved.gap.as_ref().map(|_| "no server had a complete copy at the last save".to_owned());
+                let covered = files.contents.note_lost_epoch(epoch, gap, known.get(&epoch))?;
+                saved.is_acknowledged = covered.is_some();
+                saved.repaired.extend(covered.unwrap_or_default());
+            }
         }
-        Ok(SavedEpoch {
-            size: files.size().unwrap_or_default(),
-            records: summary.saved.records,
-            new: files.new,
-            gap,
-            skipped: problems,
-        })
+        self.summarize(files, summary, saved)
+    }
+
+    fn summarize(
+        &self,
+        files: EpochFiles<'_, '_>,
+        mut summary: CachedEpochSummary,
+        saved: SavedEpoch,
+    ) -> Result<SavedEpoch, Error> {
+        files.note_records(&mut summary)?;
+        summary.write(self.folder, files.epoch)?;
+        let size = files.contents.leaves(files.epoch);
+        Ok(SavedEpoch { size, records: summary.saved.records, new: files.new, ..saved })
+    }
+
+    fn asks_all(&self) -> bool {
+        self.node.is_none() && self.holders.silent().next().is_none()
     }
 
     async fn save_newest(&self, mut files: EpochFiles<'_, '_>) -> Result<SavedEpoch, Error> {
@@ -151,7 +235,8 @@ impl<'a> BackupWriter<'a> {
         members.sort_by_key(|(_, size)| Reverse(size.map(|size| size.min(usual))));
         let (mut skipped, mut claimed, mut is_lasting) = (Vec::new(), None, false);
         for &(member, size) in &members {
-            let wanted = usual.saturating_sub(files.inventory.proved_size(view.epoch()));
+            let proved = files.contents.inventory.proved_size(view.epoch());
+            let wanted = usual.saturating_sub(proved.min(files.contents.unbroken_size(view.epoch())));
             if let Err(error) =
                 self.in_turn(member, wanted, Box::pin(self.take_running(&mut files, member, size))).await
             {
@@ -169,17 +254,17 @@ impl<'a> BackupWriter<'a> {
             });
         }
         let may_have_more = claimed > files.size()
-            || claimed.is_some() && files.inventory.has_overdue(view.epoch(), operator::now());
+            || claimed.is_some() && files.contents.inventory.has_overdue(view.epoch(), operator::now());
         // Otherwise a quorum has supplied its logs, and one member's word does not count against them.
         let gap = (may_have_more && skipped.len() > view.quorum().f()).then(|| IncompleteEpoch {
             epoch: view.epoch(),
             reason: "a member that was skipped has a longer log, or may have missing proofs".into(),
         });
-        let mut summary = CachedEpochSummary::read(self.folder, files.epoch);
-        files.note_records(&mut summary)?;
-        summary.write(self.folder, files.epoch)?;
-        let records = summary.saved.records;
-        Ok(SavedEpoch { size: files.size().unwrap_or_default(), records, new: files.new, gap, skipped })
+        let repaired = files.contents.retire_replaced(files.epoch, skipped.is_empty() && self.asks_all())?;
+        let saved =
+            SavedEpoch { gap: missing_leaves(&files).or(gap), repaired, skipped, ..SavedEpoch::default() };
+        let summary = CachedEpochSummary::read(self.folder, files.epoch);
+        self.summarize(files, summary, saved)
     }
 
     /// Downloads the log of a running epoch, and the proofs outside it. A damaged member may supply only one of them.
@@ -243,8 +328,10 @@ impl<'a> BackupWriter<'a> {
         if stored.is_empty() {
             return Ok(false);
         }
-        if summary.files != files.names()? {
-            (summary.saved, summary.files) = (files.count()?, files.names()?);
+        let hole = files.contents.holes(files.epoch).first().map(|hole| hole.leaves.start);
+        let can_fill = hole.is_some_and(|start| stored.iter().any(|(_, it)| it.log_size > start));
+        if can_fill || summary.files != files.names()? {
+            (summary.saved, summary.files) = (files.count(), files.names()?);
             summary.fetched.clear();
         }
         let usual = self.usual(stored.iter().map(|(_, it)| it.log_size.max(it.verdicts)));
@@ -275,11 +362,11 @@ impl<'a> BackupWriter<'a> {
             files.continue_log(member, offer.log_size).await?;
         }
         let replaces_log = is_archived(holding) && self.holders.has_only_records(files.epoch);
-        if is_new && holding.records > 0 || replaces_log && !files.extent(None)?.replaces_log {
+        if is_new && holding.records > 0 || replaces_log && !files.extent(None).replaces_log {
             files.add_records(member, replaces_log).await?;
         }
         if summary.files != files.names()? {
-            summary.saved = files.count()?;
+            summary.saved = files.count();
         }
         summary.fetched.insert(member.name.clone(), offer);
         Ok(())
@@ -295,8 +382,9 @@ impl<'a> BackupWriter<'a> {
     ) -> Result<bool, Error> {
         let (epoch, trust) = (files.epoch, &self.cluster.trust);
         let mut members = self.holders.running(epoch);
-        let has_all =
-            summary.final_size.is_some() && files.extent(summary.final_size)?.gap(trust, epoch).is_none();
+        let has_all = summary.final_size.is_some()
+            && files.extent(summary.final_size).gap(trust, epoch).is_none()
+            && missing_leaves(files).is_none();
         if !is_reached && !has_all {
             members.extend(self.holders.former(epoch));
         }
@@ -331,6 +419,7 @@ impl<'a> BackupWriter<'a> {
         let is_held = stored.iter().any(has_as_much) || !self.holders.running(epoch).is_empty();
         let lacks = gap
             .map(|gap| gap.reason)
+            .or_else(|| files.contents.gap_on_servers(epoch).map(|_| "the backup has only a part".to_owned()))
             .or_else(|| is_held.then(|| "the backup of this epoch may be incomplete".to_owned()));
         let details = if problems.is_empty() { problems } else { format!(" ({problems})") };
         Ok(lacks.map(|lacks| IncompleteEpoch {
@@ -338,6 +427,27 @@ impl<'a> BackupWriter<'a> {
             reason: format!("{lacks}, and no server has supplied a complete copy{details}"),
         }))
     }
+}
+
+fn missing_leaves(files: &EpochFiles<'_, '_>) -> Option<IncompleteEpoch> {
+    Some(IncompleteEpoch { epoch: files.epoch, reason: files.contents.missing_leaves(files.epoch, 0)? })
+}
+
+/// Writes the newest trust file. Returns a line for the operator if it replaces a damaged one.
+fn save_trust(contents: &mut Contents<'_>) -> Result<Option<String>, Error> {
+    let (folder, path) = (&contents.folder, contents.folder.join(TRUST));
+    let newer = |trust, folder: &std::path::PathBuf| evidence::newer_trust(&trust, folder);
+    let trust = with_continued(folder).iter().fold(contents.trust.clone(), newer);
+    let epoch = contents.epochs().pop_last().unwrap_or_default().max(contents.manifest.epoch);
+    let is_readable = settings::read_trust(&path).is_ok();
+    // A recovery starts from this file, so an older one must not take its place.
+    if !is_readable && trust.view().epoch() < epoch {
+        return Err(Error::OldTrust { path, epoch });
+    }
+    let moved = (!is_readable && path.exists()).then(|| move_aside(folder, TRUST)).transpose()?;
+    keep_trust(&trust, folder).map_err(|source| Error::Io { path, source })?;
+    contents.manifest.epoch = epoch.max(trust.view().epoch());
+    Ok(moved)
 }
 
 /// The text of an error after which another server is worth trying; any other error as it is.

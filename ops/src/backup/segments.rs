@@ -5,9 +5,10 @@ use std::io::BufReader;
 use std::path::{Path, PathBuf};
 
 use fairpost_proto::evidence_log::{Header, Reader};
+use fairpost_proto::ids::Digest;
 use fairpost_proto::trust::Trust;
 
-use super::Error;
+use super::{Error, mail_outcomes_file};
 pub(super) use crate::evidence::TRUST;
 use crate::settings;
 
@@ -39,6 +40,11 @@ impl LogSegment {
         self.header.log.size()
     }
 
+    /// The epoch, and the root of the log that the part continues.
+    pub(super) fn start(&self) -> (u32, Digest) {
+        (self.header.epoch, self.header.log.root())
+    }
+
     pub(super) const fn order(&self) -> (u32, u64, u64) {
         (self.header.epoch, self.from(), self.header.size)
     }
@@ -54,12 +60,10 @@ impl LogSegment {
     }
 }
 
-/// Checks that the backup's trust file at `path`, if it exists yet, belongs to this cluster.
+/// Checks that the backup's trust file at `path`, if it is readable, belongs to this cluster.
 pub(super) fn check_cluster(path: &Path, trust: &Trust) -> Result<(), Error> {
-    if !path.exists() {
-        return Ok(());
-    }
-    let (expected, found) = (trust.cluster(), settings::read_trust(path)?.cluster());
+    let Ok(saved) = settings::read_trust(path) else { return Ok(()) };
+    let (expected, found) = (trust.cluster(), saved.cluster());
     let other = Error::OtherCluster { path: path.to_owned(), expected, found };
     if expected == found { Ok(()) } else { Err(other) }
 }
@@ -67,6 +71,37 @@ pub(super) fn check_cluster(path: &Path, trust: &Trust) -> Result<(), Error> {
 /// The file name of the part of `epoch` that starts at leaf `from`.
 pub(super) fn name(epoch: u32, from: u64) -> String {
     format!("{epoch:04}-{from:012}.{EXTENSION}")
+}
+
+/// The epoch and the first leaf that a file's name gives.
+pub(super) fn numbers_in(name: &str) -> (Option<u32>, Option<u64>) {
+    let mut words = name.split(['-', '.']);
+    (words.next().and_then(|word| word.parse().ok()), words.next().and_then(|word| word.parse().ok()))
+}
+
+/// The file of this name, or if that exists or is reserved, one with a number behind its stem.
+pub(super) fn unused(folder: &Path, name: &str, is_reserved: impl Fn(&str) -> bool) -> PathBuf {
+    let (stem, extension) = name.split_at(name.find('.').unwrap_or(name.len()));
+    let (mut name, mut number) = (name.to_owned(), 1);
+    while folder.join(&name).exists() || is_reserved(&name) {
+        number += 1;
+        name = format!("{stem}-{number}{extension}");
+    }
+    folder.join(name)
+}
+
+/// The parts and the files of records, sorted by name. Hidden files are other programs', such as macOS's `._NAME`.
+pub(super) fn evidence_files(folder: &Path) -> Result<Vec<PathBuf>, Error> {
+    let paths = fs::read_dir(folder).and_then(|all| all.map(|entry| Ok(entry?.path())).collect());
+    let mut paths: Vec<PathBuf> = paths.map_err(|source| Error::Io { path: folder.to_owned(), source })?;
+    paths.retain(|path| is_part(path) || mail_outcomes_file::is_named_so(path));
+    paths.retain(|path| !file_name(path).starts_with('.'));
+    paths.sort();
+    Ok(paths)
+}
+
+fn is_part(path: &Path) -> bool {
+    path.extension().is_some_and(|extension| extension == EXTENSION)
 }
 
 pub(super) fn file_name(path: &Path) -> String {
@@ -79,14 +114,8 @@ pub(super) fn file_name(path: &Path) -> String {
 ///
 /// If the directory or a part's header cannot be read.
 pub fn parts(folder: &Path) -> Result<Vec<LogSegment>, Error> {
-    let io = |source| Error::Io { path: folder.to_owned(), source };
-    let mut parts = Vec::new();
-    for entry in fs::read_dir(folder).map_err(io)? {
-        let path = entry.map_err(io)?.path();
-        if path.extension().is_some_and(|extension| extension == EXTENSION) {
-            parts.push(LogSegment::read(&path)?);
-        }
-    }
+    let paths = evidence_files(folder)?.into_iter().filter(|path| is_part(path));
+    let mut parts = paths.map(|path| LogSegment::read(&path)).collect::<Result<Vec<_>, _>>()?;
     parts.sort_by_key(LogSegment::order);
     Ok(parts)
 }

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use super::inventory::Inventory;
-use super::segments::TRUST;
+use super::segments::{TRUST, evidence_files};
 use super::{APART, CONTINUED, Error, revocations};
 use crate::settings::read_trust;
 
@@ -23,12 +23,27 @@ pub fn unmerged(folder: &Path) -> Vec<PathBuf> {
 
 fn has_more(folder: &Path, inner: &Path, is_apart: bool) -> Result<bool, Error> {
     let (own, other) = (read_trust(&folder.join(TRUST))?, read_trust(&inner.join(TRUST))?);
-    Ok(other.view().epoch() > own.view().epoch()
+    let (inventory, is_whole) = Inventory::of(&other, evidence_files(inner)?)?;
+    Ok(!is_whole
+        || other.view().epoch() > own.view().epoch()
         || revocations::has_more(inner, folder)?
-        || Inventory::of_backup(&other, inner)?.exceeds(&Inventory::of_backup(&own, folder)?, is_apart))
+        || inventory.exceeds(&Inventory::of(&own, evidence_files(folder)?)?.0, is_apart)?)
 }
 
-/// A line for each of them.
+/// The backup, and those that version 0.4.0 has made inside it while a file was damaged.
+pub(super) fn with_continued(folder: &Path) -> Vec<PathBuf> {
+    let inner = |outer: &PathBuf| Some(outer.join(CONTINUED)).filter(|inner| inner.is_dir());
+    std::iter::successors(Some(folder.to_owned()), inner).collect()
+}
+
+/// Whether this directory has what servers had after a rollback. Outside a backup, the name means nothing.
+pub(super) fn is_diverged(folder: &Path) -> bool {
+    let path = folder.canonicalize().unwrap_or_else(|_| folder.to_owned());
+    let apart = path.ancestors().find(|path| !path.ends_with(CONTINUED)).filter(|path| path.ends_with(APART));
+    apart.and_then(Path::parent).is_some_and(|outer| evidence_files(outer).is_ok_and(|all| !all.is_empty()))
+}
+
+/// A line for each subdirectory.
 pub fn unmerged_lines(all: &[PathBuf]) -> String {
     let advice =
         "may have what this backup lacks: KEEP it, and see docs/operating/backup.md#subdirectories\n";

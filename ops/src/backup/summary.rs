@@ -2,14 +2,12 @@
 //! evidence: if it is missing, the next run recounts.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::path::{Path, PathBuf};
 
 use fairpost_api::v1::Holding;
-use fairpost_node::keys::atomic_file;
 use serde::{Deserialize, Serialize};
 
-use super::Error;
+use super::{Error, checked_json};
 
 /// The size of a copy of an epoch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,16 +57,13 @@ fn path(folder: &Path, epoch: u32) -> PathBuf {
 impl CachedEpochSummary {
     /// Reads the summary. Returns an empty one if the file is missing or unreadable.
     pub(super) fn read(folder: &Path, epoch: u32) -> Self {
-        let bytes = fs::read(path(folder, epoch)).unwrap_or_default();
-        serde_json::from_slice(&bytes).unwrap_or_default()
+        checked_json::read(&path(folder, epoch)).unwrap_or_default()
     }
 
     pub(super) fn write(&self, folder: &Path, epoch: u32) -> Result<(), Error> {
         if *self == Self::read(folder, epoch) {
             return Ok(());
         }
-        let path = path(folder, epoch);
-        let bytes = serde_json::to_vec_pretty(self).map_err(std::io::Error::from);
-        bytes.and_then(|bytes| atomic_file::write(&path, &bytes)).map_err(|source| Error::Io { path, source })
+        checked_json::write(&path(folder, epoch), self)
     }
 }

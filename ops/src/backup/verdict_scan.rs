@@ -8,7 +8,7 @@ use fairpost_proto::evidence_log::{
     EncodedToken, Reader, Record, SignedRoot, VerdictEvidence, VerdictRecord,
 };
 use fairpost_proto::evidence_log_leaf::Leaf;
-use fairpost_proto::ids::Timestamp;
+use fairpost_proto::ids::{Digest, Timestamp};
 
 use super::{Error, mail_outcomes_file};
 
@@ -33,8 +33,8 @@ pub(crate) fn each_verdict(path: &Path, take: impl FnMut(ScannedVerdict)) {
     let _ = try_each_verdict(path, take);
 }
 
-/// Fails unless the file reads to its end, and matches its digest.
-pub(super) fn try_each_verdict(path: &Path, mut take: impl FnMut(ScannedVerdict)) -> Result<(), Error> {
+/// Fails unless the file reads to its end, and matches its digest, which it returns.
+pub(super) fn try_each_verdict(path: &Path, mut take: impl FnMut(ScannedVerdict)) -> Result<Digest, Error> {
     let records = mail_outcomes_file::Reader::open(path);
     if records.is_ok() || mail_outcomes_file::is_named_so(path) {
         let mut reader = records?;
@@ -43,11 +43,13 @@ pub(super) fn try_each_verdict(path: &Path, mut take: impl FnMut(ScannedVerdict)
                 (Some(token), certificate.is_some(), Default::default());
             take(ScannedVerdict { leaf, token, nro, dropped, has_certificate, index, epoch, votes, root });
         }
-        return Ok(());
+        return Ok(reader.digest());
     }
     let file = File::open(path).map_err(|source| Error::Io { path: path.to_owned(), source })?;
-    let (mut reader, mut leaves) = (Reader::new(BufReader::new(file)), Vec::new().into_iter().enumerate());
+    let (mut reader, mut leaves) =
+        (Reader::new(BufReader::with_capacity(1 << 18, file)), Vec::new().into_iter().enumerate());
     let (mut epoch, mut ballots, mut root) = (0, Vec::new(), None);
+    let mut digest = Digest::new([0; 32]);
     while let Some(record) =
         reader.next_encoded().map_err(|source| Error::Part { path: path.to_owned(), source })?
     {
@@ -80,8 +82,8 @@ pub(super) fn try_each_verdict(path: &Path, mut take: impl FnMut(ScannedVerdict)
                     root,
                 });
             }
-            Record::End(_) => {}
+            Record::End(end) => digest = end.digest,
         }
     }
-    Ok(())
+    Ok(digest)
 }

@@ -1,20 +1,20 @@
-//! Verifies a backup: each file is valid, the parts are contiguous, and no epoch is missing.
+//! Verifies a backup: each file is valid, the parts are contiguous, and no epoch or listed file is missing.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use fairpost_proto::merkle::MerkleFrontier;
 use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
+use super::contents::{Contents, Signatures};
 use super::false_erasures::FalseErasures;
-use super::inventory::Inventory;
-use super::revocations::{self, VerifiedRevocations};
-use super::segments::{LogSegment, file_name, parts};
+use super::manifest::MANIFEST;
+use super::revocations::{self, REVOCATIONS, VerifiedRevocations};
+use super::segments::{TRUST, file_name};
 use super::summary::CachedEpochSummary;
 use super::{Error, LostProofs, OldData, mail_outcomes_file};
-use crate::evidence::{self, IncompleteEpoch, MemoryLimits, Progress, StoredEpochSize};
+use crate::evidence::{self, IncompleteEpoch, Progress};
+use crate::settings;
 
 /// Version of the JSON schema.
 const VERSION: u32 = 1;
@@ -34,6 +34,12 @@ pub struct Report {
     pub epochs: Vec<EpochBackupReport>,
     /// The epochs that are missing, or end early.
     pub incomplete_epochs: Vec<IncompleteEpoch>,
+    /// Such epochs whose loss the operators have acknowledged.
+    pub acknowledged_gaps: Vec<IncompleteEpoch>,
+    /// The files that the last save has listed, and that are not there; null if the backup has no such list.
+    pub missing_files: Option<Vec<String>>,
+    /// What is wrong with the backup's trust file or its manifest.
+    pub problems: Vec<String>,
     /// Null for a backup from before version 0.3.0.
     pub revocations: Option<VerifiedRevocations>,
     pub lost_proofs: LostProofs,
@@ -97,15 +103,19 @@ pub fn verify_with(
     trust: &Trust,
     progress: Progress<'_>,
 ) -> Result<Report, Error> {
-    let (mut report, trust) = (verify_files(folder, trust, progress)?, evidence::newer_trust(trust, folder));
-    let inventory = Inventory::of_backup(&trust, folder)?;
-    report.lost_proofs = LostProofs::read(folder, &inventory);
-    report.old_data = data.map(|data| OldData::compare(data, &trust, &inventory)).transpose()?;
+    let trust = evidence::newer_trust(trust, folder);
+    let backup = Contents::read(folder, &trust, Signatures::All, progress)?;
+    if backup.epochs().is_empty() {
+        return Err(Error::Empty { path: folder.to_owned() });
+    }
+    let mut report = report_files(&backup)?;
+    report.lost_proofs = LostProofs::read(folder, &backup.inventory);
+    report.old_data = data.map(|data| OldData::compare(data, &trust, &backup.inventory)).transpose()?;
     report.complete &=
         !report.lost_proofs.is_alarming() && !report.old_data.as_ref().is_some_and(OldData::is_needed);
     report.unmerged = super::unmerged(folder);
     report.complete &= report.unmerged.is_empty();
-    for (path, problem) in FalseErasures::in_backup(&trust, folder, None)?.problems {
+    for (path, problem) in FalseErasures::in_backup(&backup, None).problems {
         let files = report.epochs.iter_mut().flat_map(|epoch| &mut epoch.parts);
         for file in files.filter(|file| file.file == file_name(&path)) {
             file.problem.get_or_insert_with(|| format!("{problem}. `backup restore` skips such records"));
@@ -116,55 +126,40 @@ pub fn verify_with(
 }
 
 /// All but the search for false erasures, with which one member could otherwise prevent a restore.
-pub(super) fn verify_files(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Report, Error> {
-    let (parts, record_files) = (parts(folder)?, mail_outcomes_file::files(folder)?);
-    if parts.is_empty() && record_files.is_empty() {
-        return Err(Error::Empty { path: folder.to_owned() });
+pub(super) fn report_files(backup: &Contents<'_>) -> Result<Report, Error> {
+    let mut numbers = backup.epochs();
+    numbers.extend(0..=backup.trust.view().epoch());
+    let mut epochs = Vec::from_iter(numbers.into_iter().map(|number| report_epoch(backup, number)));
+    let (acknowledged_gaps, incomplete_epochs): (Vec<_>, Vec<_>) = epochs
+        .iter()
+        .filter_map(|epoch| gap(backup, epoch))
+        .partition(|gap| backup.is_acknowledged(gap.epoch));
+    epochs.retain(|epoch| !epoch.parts.is_empty());
+    let revocations = revocations::verify(backup)?;
+
+    let missing = backup.lost.iter().filter(|lost| lost.damage.is_none());
+    let mut missing = Vec::from_iter(missing.map(|lost| lost.name.clone()));
+    missing.extend((revocations.is_none() && revocations::are_expected(backup)).then(|| REVOCATIONS.into()));
+    let mut problems =
+        Vec::from_iter(backup.manifest_damage.iter().map(|it| format!("{MANIFEST} is damaged ({it})")));
+    if matches!(backup.folder.join(TRUST).try_exists(), Ok(false)) {
+        missing.extend(backup.manifest.exists().then(|| TRUST.into()));
+    } else {
+        problems.extend(trust_problem(backup).map(|problem| format!("{TRUST} is damaged ({problem})")));
     }
-    let trust = &evidence::newer_trust(trust, folder);
-    let mut numbers: BTreeSet<u32> = (0..=trust.view().epoch()).collect();
-    numbers.extend(
-        parts.iter().map(|part| part.header.epoch).chain(record_files.iter().map(|(epoch, _)| *epoch)),
-    );
-    let (mut epochs, mut gaps) = (Vec::new(), Vec::new());
-    for number in numbers {
-        let parts: Vec<&LogSegment> = parts.iter().filter(|part| part.header.epoch == number).collect();
-        let mut epoch = EpochBackupReport { epoch: number, ..EpochBackupReport::default() };
-        verify_log(&mut epoch, &parts, trust, progress)?;
-        let mut replaces_log = false;
-        for (_, path) in record_files.iter().filter(|(epoch, _)| *epoch == number) {
-            replaces_log |= verify_records(&mut epoch, path, trust, progress)?;
-        }
-        let summary = CachedEpochSummary::read(folder, number);
-        let size = (!parts.is_empty()).then_some(epoch.size);
-        let gap = StoredEpochSize { size, replaces_log, final_size: summary.final_size }.gap(trust, number);
-        let gap = gap.or_else(|| {
-            let (found, saved) = (epoch.records, summary.saved.records);
-            (found < saved).then(|| IncompleteEpoch {
-                epoch: number,
-                reason: format!("the backup has only {found} of {saved} verdict records"),
-            })
-        });
-        gaps.extend(gap.or_else(|| {
-            let mut paths = summary.files.keys().map(|name| folder.join(name));
-            let lost = paths.find(|path| mail_outcomes_file::is_named_so(path) && !path.exists())?;
-            Some(IncompleteEpoch { epoch: number, reason: format!("{} is missing", file_name(&lost)) })
-        }));
-        if !epoch.parts.is_empty() {
-            epochs.push(epoch);
-        }
-    }
-    let valid = epochs.iter().flat_map(|epoch| &epoch.parts).all(|part| part.problem.is_none());
-    let revocations = revocations::verify(folder, trust)?;
-    let valid = valid && revocations.as_ref().is_none_or(|revocations| revocations.problem.is_none());
-    let (cluster, complete) = (trust.cluster().to_string(), gaps.is_empty());
+    let valid = epochs.iter().flat_map(|epoch| &epoch.parts).all(|part| part.problem.is_none())
+        && revocations.as_ref().is_none_or(|revocations| revocations.problem.is_none())
+        && problems.is_empty();
     Ok(Report {
         version: VERSION,
         valid,
-        complete,
-        cluster,
+        complete: incomplete_epochs.is_empty() && missing.is_empty(),
+        cluster: backup.trust.cluster().to_string(),
         epochs,
-        incomplete_epochs: gaps,
+        incomplete_epochs,
+        acknowledged_gaps,
+        missing_files: (backup.manifest.exists() || !missing.is_empty()).then_some(missing),
+        problems,
         revocations,
         lost_proofs: LostProofs::default(),
         old_data: None,
@@ -172,22 +167,49 @@ pub(super) fn verify_files(folder: &Path, trust: &Trust, progress: Progress<'_>)
     })
 }
 
-/// Verifies the parts of one epoch, reading each once.
-fn verify_log(
-    epoch: &mut EpochBackupReport,
-    parts: &[&LogSegment],
-    trust: &Trust,
-    progress: Progress<'_>,
-) -> Result<(), Error> {
-    // For each size at which a part begins: the logs of that size in the parts so far.
-    let mut starts: BTreeMap<u64, Vec<MerkleFrontier>> =
-        parts.iter().map(|part| (part.from(), Vec::new())).collect();
-    let mut longest: Option<String> = None;
-    for part in parts {
-        let (file, from) = (file_name(&part.path), part.from());
-        let continues = starts.get(&from).is_some_and(|logs| logs.contains(&part.header.log));
-        let gap = match &longest {
-            _ if from == 0 || continues => None,
+fn trust_problem(backup: &Contents<'_>) -> Option<String> {
+    match settings::read_trust(&backup.folder.join(TRUST)) {
+        Err(error) => Some(error.to_string()),
+        Ok(saved) if saved.cluster() != backup.trust.cluster() => {
+            Some(format!("it is for cluster {}", saved.cluster()))
+        }
+        Ok(saved) => {
+            let epoch = backup.manifest.epoch;
+            (saved.view().epoch() < epoch).then(|| format!("it lacks epoch {epoch}"))
+        }
+    }
+}
+
+fn gap(
+    backup: &Contents<'_>,
+    &EpochBackupReport { epoch, records, .. }: &EpochBackupReport,
+) -> Option<IncompleteEpoch> {
+    let summary = CachedEpochSummary::read(&backup.folder, epoch);
+    let saved = summary.saved.records;
+    let reason = backup
+        .missing_leaves(epoch, 0)
+        .or_else(|| Some(backup.extent(epoch, summary.final_size).gap(backup.trust, epoch)?.reason))
+        .or_else(|| {
+            (records < saved).then(|| format!("the backup has only {records} of {saved} verdict records"))
+        })
+        .or_else(|| backup.lost_of(epoch).find(|lost| lost.damage.is_none()).map(ToString::to_string))
+        .or_else(|| backup.gap_on_servers(epoch)?.gap.clone())?;
+    Some(IncompleteEpoch { epoch, reason })
+}
+
+fn report_epoch(backup: &Contents<'_>, number: u32) -> EpochBackupReport {
+    let mut epoch = EpochBackupReport { epoch: number, ..EpochBackupReport::default() };
+    let named = |path: &Path| {
+        let bytes = fs::metadata(path).map_or(0, |file| file.len());
+        VerifiedFile { file: file_name(path), bytes, ..VerifiedFile::default() }
+    };
+    // The damaged file is to blame for a hole, and not the intact one after it.
+    let is_explained = backup.is_acknowledged(number) || backup.lost_of(number).any(|it| it.damage.is_some());
+    let mut longest = None;
+    for part in backup.parts_of(number) {
+        let (from, size) = (part.from(), part.header.size);
+        let problem = match &longest {
+            _ if !backup.detached.contains(&part.path) || is_explained && epoch.size < from => None,
             None => {
                 Some(format!("the file starts at log record {from}, and the earlier records are missing"))
             }
@@ -197,49 +219,29 @@ fn verify_log(
             )),
             Some(before) => Some(format!("the file does not continue the log in {before}")),
         };
-        let mut observe = |log: &MerkleFrontier| {
-            if let Some(logs) = starts.get_mut(&log.size()).filter(|logs| !logs.contains(log)) {
-                logs.push(log.clone());
-            }
-        };
-        let progress = |done, all| progress(&file, done, all);
-        let report = evidence::open(&part.path)
-            .and_then(|input| {
-                evidence::verify_observed(input, trust, MemoryLimits::DEFAULT, &progress, &mut observe)
-            })
-            .map_err(|source| Error::Io { path: part.path.clone(), source })?;
-        let problem = report.first_problem().or(gap);
-        let (size, time) = report.log.map_or((from, None), |log| (log.size, log.time));
         if size >= epoch.size {
-            (epoch.size, epoch.time, longest) = (size, time.or(epoch.time.take()), Some(file.clone()));
+            epoch.size = size;
+            epoch.time = backup.times.get(&part.path).cloned().or(epoch.time);
+            longest = Some(file_name(&part.path));
         }
-        let node = part.header.node.clone();
-        epoch.parts.push(VerifiedFile { file, node, from, size, records: None, bytes: part.bytes, problem });
+        epoch.parts.push(VerifiedFile {
+            node: part.header.node.clone(),
+            from,
+            size,
+            problem,
+            ..named(&part.path)
+        });
     }
-    Ok(())
-}
-
-/// Returns whether the records stand in for the log.
-fn verify_records(
-    epoch: &mut EpochBackupReport,
-    path: &Path,
-    trust: &Trust,
-    progress: Progress<'_>,
-) -> Result<bool, Error> {
-    let bytes = fs::metadata(path).map_err(|source| Error::Io { path: path.to_owned(), source })?.len();
-    let (file, mut done) = (file_name(path), 0);
-    let mail_outcomes_file::VerifiedRecords { records, replaces_log, problem } =
-        mail_outcomes_file::verify(path, trust, |_| {
-            done += 1;
-            progress(&file, done, 0);
-        })?;
-    epoch.records = epoch.records.max(records);
-    epoch.parts.push(VerifiedFile {
-        file,
-        records: Some(records),
-        bytes,
-        problem,
-        ..VerifiedFile::default()
-    });
-    Ok(replaces_log)
+    for file in backup.records_of(number) {
+        epoch.records = epoch.records.max(file.records);
+        epoch.parts.push(VerifiedFile { records: Some(file.records), ..named(&file.path) });
+    }
+    for lost in backup.lost_of(number).filter(|lost| lost.damage.is_some()) {
+        let path = backup.folder.join(&lost.name);
+        let std::ops::Range { start: from, end: size } = lost.had.leaves.clone().unwrap_or_default();
+        let records = mail_outcomes_file::is_named_so(&path).then_some(0);
+        epoch.parts.push(VerifiedFile { from, size, records, problem: lost.damage.clone(), ..named(&path) });
+    }
+    epoch.parts.sort_by_key(|file| (file.records.is_some(), file.from));
+    epoch
 }

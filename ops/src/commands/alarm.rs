@@ -4,7 +4,7 @@ use std::io::{self, Write as _};
 use std::process::ExitCode;
 
 use clap::Parser;
-use fairpost_node::telemetry::cluster_health::AlarmKind;
+use fairpost_node::telemetry::cluster_health::{AlarmKind, HistoryLoss};
 use fairpost_ops::alarm::{self, AcknowledgeRequest, AlarmList};
 use fairpost_ops::operator;
 use fairpost_ops::status::{self, ClusterHealth};
@@ -15,6 +15,8 @@ use crate::cli::{ClusterArgs, DEGRADED, ExitError, OutputArgs, TEMPORARY_FAILURE
 
 /// Seconds in a day.
 const DAY: u64 = 86_400;
+/// The longest comment that a server stores, in characters.
+const COMMENT: usize = 200;
 
 /// List and acknowledge alarms.
 #[derive(Debug, Parser)]
@@ -50,7 +52,8 @@ pub(crate) enum Alarm {
         /// How many days the acknowledgement lasts.
         #[arg(long, default_value_t = 30, value_parser = clap::value_parser!(u64).range(1..=3650))]
         days: u64,
-        /// A note for other operators, at most 200 characters (130 for proofs-lost).
+        /// A note for other operators, at most 200 characters (130 for proofs-lost). For history-lost it is cut to fit
+        /// behind the extent of the loss.
         #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
         comment: String,
         /// For proofs-lost: how many proofs are lost, if a backup counts more [default: the servers' count].
@@ -83,18 +86,23 @@ impl RunCommand for Alarm {
                         Err(error @ alarm::Error::Nothing { .. }) => return Err(error.into()),
                         wanted => wanted.map_err(ExitError::usage)?,
                     };
-                let end = operator::now().plus(Span::from_seconds(days.saturating_mul(DAY)));
+                let now = operator::now();
+                let end = now.plus(Span::from_seconds(days.saturating_mul(DAY)));
                 let until = if undo { Timestamp::EPOCH } else { end };
-                let comment = if wanted.kinds.contains(&AlarmKind::ProofsLost) {
-                    // Servers count only so many, and a backup may know of later ones.
-                    let mut lost = report.lost_proofs();
-                    lost.count = proofs.unwrap_or(lost.count);
-                    lost.until = lost.until.max(operator::now().seconds());
-                    format!("{lost} {comment}").trim_end().to_owned()
-                } else {
-                    comment
+                let comment = |kind| match (kind, HistoryLoss::of(&report.history)) {
+                    (AlarmKind::ProofsLost, _) => {
+                        // Servers count only so many, and a backup may know of later ones.
+                        let mut lost = report.lost_proofs();
+                        lost.count = proofs.unwrap_or(lost.count);
+                        lost.until = lost.until.max(now.seconds());
+                        format!("{lost} {comment}").trim_end().to_owned()
+                    }
+                    (AlarmKind::HistoryLost, Some(lost)) => {
+                        format!("{lost} {comment}").trim_end().chars().take(COMMENT).collect()
+                    }
+                    _ => comment.clone(),
                 };
-                let said = block_on(wanted.acknowledge(&cluster, until, &comment))??;
+                let said = block_on(wanted.acknowledge_each(&cluster, until, comment))??;
                 for (node, answer) in &said {
                     if let Err(problem) = answer {
                         writeln!(

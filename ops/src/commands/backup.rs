@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use clap::Parser;
-use fairpost_ops::backup::Error::{Damaged, RolledBack};
-use fairpost_ops::backup::{self, BackupWriter, RestoreSummary};
+use fairpost_ops::backup::Error::RolledBack;
+use fairpost_ops::backup::{self, BackupWriter, RestoreSummary, Restored, Tolerance};
 use fairpost_ops::cluster::Cluster;
 use fairpost_ops::{member, settings};
 
@@ -22,11 +22,12 @@ pub(crate) enum Backup {
     #[command(
         after_help = "Example:\n  fairpostctl backup save --cluster cluster.trust --operator ada.key /backup/post\n\n\
             The directory is created if necessary. It contains statements signed by users: treat it as personal \
-            data, and start a new directory when your retention period ends. If a file is damaged, it fails and saves \
-            into the subdirectory `continued`; after a rollback, into `diverged`.\n\n\
-            Exit codes: 0 saved, or nothing is new, 1 error, or the cluster was rolled back, 2 an epoch is incomplete \
-            or verdicts have no proof, and all the rest was saved, 64 wrong usage, 75 interrupted, or no server \
-            answers: run it again."
+            data. Each run checks the digests of all files, and the signatures in new ones. It fetches the records of \
+            a damaged or missing file again, and then moves the damaged file to the subdirectory `damaged`. After a \
+            rollback it fails, and saves into `diverged`.\n\n\
+            Exit codes: 0 saved, or nothing is new, 1 error, or the cluster was rolled back, 2 an epoch is \
+            incomplete, a lost file was not replaced or verdicts have no proof, and all the rest was saved, 64 wrong \
+            usage, 75 interrupted, or no server answers: run it again."
     )]
     Save {
         #[command(flatten)]
@@ -48,7 +49,8 @@ pub(crate) enum Backup {
     },
     /// Verify a backup offline: its signatures and its completeness.
     #[command(after_help = "Example:\n  fairpostctl backup verify --cluster cluster.trust /backup/post\n\n\
-        Exit codes: 0 valid and complete, 1 error, 2 an epoch or proofs are missing, 4 invalid, 64 wrong usage.")]
+        Exit codes: 0 valid and complete, 1 error, 2 files, an epoch or proofs are missing, 4 invalid, \
+        64 wrong usage.")]
     Verify {
         /// The cluster's trust file, from a source that you trust. The one in the backup is used if it extends this
         /// one.
@@ -66,8 +68,10 @@ pub(crate) enum Backup {
     #[command(
         after_help = "Example:\n  fairpostctl backup restore --config /etc/fairpost/n1/fairpostd.toml /backup/post\n\n\
             Run it on the server's machine, as the owner of its data directory, while the server is stopped. The \
-            backup is verified first, and replaces the damaged parts of the server's history.\n\n\
-            Exit codes: 0 restored, 1 error, 2 a subdirectory or a part of --data is left, 64 wrong usage."
+            backup is verified first, and replaces the damaged parts of the server's history. Of a damaged backup, \
+            all intact files are restored.\n\n\
+            Exit codes: 0 restored, 1 error, 2 restored except for the files, subdirectories or parts of --data that \
+            it names, 64 wrong usage."
     )]
     Restore {
         /// The server's configuration.
@@ -76,6 +80,9 @@ pub(crate) enum Backup {
         /// Also restore the proofs in this old data directory of a server, or in all that it contains.
         #[arg(long, value_name = "DIR")]
         data: Option<PathBuf>,
+        /// Go on if the backup's revocations are damaged or missing. Revoked keys may then work again.
+        #[arg(long)]
+        accept_lost_revocations: bool,
         /// The backup directory.
         folder: PathBuf,
     },
@@ -92,7 +99,13 @@ impl RunCommand for Backup {
                 let save = |folder: &Path, is_apart: bool| {
                     block_on(Box::pin(save(&cluster, folder, is_apart, node.as_deref(), epoch, &bar)))?
                 };
-                return save_or_divert(&save, &folder, false);
+                return save(&folder, false).inspect_err(|error| {
+                    if matches!(error.downcast_ref(), Some(RolledBack { .. }))
+                        && let Err(error) = save(&folder.join(backup::APART), true)
+                    {
+                        tell(error);
+                    }
+                });
             }
             Self::Inspect { folder } => print(&backup::listed(&folder)?)?,
             Self::Verify { cluster, data, output, folder } => {
@@ -108,46 +121,41 @@ impl RunCommand for Backup {
                     return Ok(DEGRADED.into());
                 }
             }
-            Self::Restore { config, data, folder } => {
-                let restored = backup::restore_with(&folder, data.as_deref(), &config, &draw);
+            Self::Restore { config, data, accept_lost_revocations, folder } => {
+                let tolerance = if accept_lost_revocations {
+                    Tolerance::LostEvidenceAndRevocations
+                } else {
+                    Tolerance::LostEvidence
+                };
+                let restored = backup::restore_intact(&folder, data.as_deref(), &config, tolerance, &draw);
                 bar.clear();
-                let (restored, old) = restored?;
-                old.iter().try_for_each(|old| print(&old.to_string()))?;
-                print(&answers_for(&restored))?;
-                match restored.revocations {
-                    Some(0) => {}
-                    Some(count) => print(&format!("restored {count} certificate revocations\n"))?,
-                    None => tell(
-                        "this backup has no list of revocations: after a disaster recovery, repeat them all",
-                    ),
-                }
-                let unmerged = backup::unmerged(&folder);
-                print(&backup::unmerged_lines(&unmerged))?;
-                if !unmerged.is_empty() || old.is_some_and(|old| old.is_needed()) {
-                    return Ok(DEGRADED.into());
-                }
+                return show_restored(&restored?);
             }
         }
         Ok(ExitCode::SUCCESS)
     }
 }
 
-/// Fails for a directory that must stay as it is, but saves the servers' records in a subdirectory.
-fn save_or_divert(
-    save: &dyn Fn(&Path, bool) -> anyhow::Result<ExitCode>,
-    folder: &Path,
-    is_apart: bool,
+fn show_restored(
+    Restored { summary, old_data, problems, gaps, unmerged }: &Restored,
 ) -> anyhow::Result<ExitCode> {
-    save(folder, is_apart).inspect_err(|error| {
-        let (name, is_apart) = match error.downcast_ref::<backup::Error>() {
-            Some(RolledBack { .. }) if !is_apart => (backup::APART, true),
-            Some(Damaged { .. }) => (backup::CONTINUED, is_apart),
-            _ => return,
-        };
-        if let Err(error) = save_or_divert(save, &folder.join(name), is_apart) {
-            tell(error);
-        }
-    })
+    problems.iter().try_for_each(|problem| print(&format!("{problem}\n")))?;
+    gaps.iter().try_for_each(|gap| print(&gap.line(false)))?;
+    if !gaps.is_empty() {
+        print(
+            "all intact files were restored: KEEP the backup, and see docs/operating/backup.md#records-are-missing\n",
+        )?;
+    }
+    old_data.iter().try_for_each(|old| print(&old.to_string()))?;
+    print(&answers_for(summary))?;
+    match summary.revocations {
+        Some(0) => {}
+        Some(count) => print(&format!("restored {count} certificate revocations\n"))?,
+        None => tell("this backup has no list of revocations: after a disaster recovery, repeat them all"),
+    }
+    print(&backup::unmerged_lines(unmerged))?;
+    let is_whole = problems.is_empty() && gaps.is_empty() && unmerged.is_empty();
+    Ok(if is_whole && !old_data.as_ref().is_some_and(|old| old.is_needed()) { 0 } else { DEGRADED }.into())
 }
 
 /// Saves one epoch, or all: the newest first, and the others even if one fails.
@@ -170,17 +178,20 @@ async fn save(
     if let Some(name) = node.filter(|name| view.member_by_name(name).is_none()) {
         member::find(cluster.view(), name).map_err(ExitError::usage)?;
     }
-    let saver = match BackupWriter::open_as(cluster, folder, node, is_apart).await {
-        Err(error @ (RolledBack { .. } | Damaged { .. })) => return Err(error.into()),
+    let draw = |what: &str, done: u64, all: u64| bar.draw(what, done, all);
+    let opened = Box::pin(BackupWriter::open_with_progress(cluster, folder, node, is_apart, &draw)).await;
+    bar.clear();
+    let saver = match opened {
+        Err(error @ RolledBack { .. }) => return Err(error.into()),
         opened => opened.map_err(|error| ExitError::new(code(&error), error))?,
     };
     let (mut failed, mut is_complete) = (None, true);
     for epoch in (only.unwrap_or(0)..=last).rev() {
-        let saved = Box::pin(saver.save(epoch, &|what, done, all| bar.draw(what, done, all))).await;
+        let saved = Box::pin(saver.save(epoch, &draw)).await;
         bar.clear();
         match saved {
             Ok(saved) => {
-                is_complete &= saved.gap.is_none();
+                is_complete &= saved.gap.is_none() || saved.is_acknowledged;
                 print(&backup::saved_lines(epoch, &saved))?;
             }
             Err(error @ RolledBack { .. }) => return Err(error.into()),
@@ -190,8 +201,11 @@ async fn save(
             }
         }
     }
-    match Box::pin(backup::save_revocations(cluster, folder)).await {
-        Ok(line) => print(&line)?,
+    match Box::pin(saver.save_revocations()).await {
+        Ok((lines, has_all)) => {
+            is_complete &= has_all;
+            print(&lines)?;
+        }
         Err(error) => {
             tell(format!("revocations: {error}"));
             // A past epoch can be saved from its former members alone.
@@ -199,7 +213,12 @@ async fn save(
         }
     }
     let lost = saver.lost_proofs().await?;
-    print(&lost.to_string())?;
+    let (lines, has_all) = saver.finish().await?;
+    is_complete &= has_all;
+    print(&format!("{lines}{lost}"))?;
+    if !is_complete {
+        print(&format!("the backup is incomplete: {}\n", backup::ADVICE))?;
+    }
     Ok(failed.unwrap_or(if is_complete && !lost.is_alarming() { 0 } else { DEGRADED }).into())
 }
 

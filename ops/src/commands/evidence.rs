@@ -63,7 +63,7 @@ impl RunCommand for EvidenceLogCommand {
             Self::Export { cluster, node, epoch, out, from } => {
                 let cluster = cluster.open()?;
                 let out = Some(out).filter(|path| path != Path::new("-"));
-                let options = Options { node, epoch, out, from, room: None };
+                let options = Options { node, epoch, out, from, until: 0, room: None };
                 let draw =
                     |node: &str, done: u64, all: u64| bar.draw(&format!("exporting {node}"), done, all);
                 let exported = block_on(Box::pin(evidence::export(&cluster, &options, &draw)))?;

@@ -26,6 +26,8 @@ pub struct Options {
     pub out: Option<PathBuf>,
     /// Index of the first leaf to export.
     pub from: u64,
+    /// Sequence of the last entry to export; 0 for the end of the log.
+    pub until: u64,
     /// Maximum number of bytes to download; `None` for no limit.
     pub room: Option<u64>,
 }

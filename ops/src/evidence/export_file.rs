@@ -103,7 +103,11 @@ impl ExportFile {
     /// The epoch and the request that start or resume the export.
     pub(super) fn request(&self, options: &Options) -> (u32, ExportEvidenceRequest) {
         let request = match &self.header {
-            None => ExportEvidenceRequest { from_index: options.from, ..ExportEvidenceRequest::default() },
+            None => ExportEvidenceRequest {
+                from_index: options.from,
+                after_sequence: 0,
+                until_sequence: options.until,
+            },
             Some(header) => {
                 let after_sequence = self.writer.position().sequence;
                 let from_index = header.log.size();
@@ -350,7 +354,7 @@ mod tests {
     fn target(folder: &Path, room: Option<u64>) -> ExportFile {
         let trust = trust("post");
         let out = Some(folder.join("n1.evidence"));
-        let options = Options { node: None, epoch: None, out, from: 0, room };
+        let options = Options { node: None, epoch: None, out, from: 0, until: 0, room };
         let mut target = ExportFile::open(&trust, &options).unwrap();
         let header = Header {
             cluster: trust.cluster(),

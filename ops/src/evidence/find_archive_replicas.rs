@@ -92,6 +92,13 @@ impl<'c> EpochReplicas<'c> {
         answers.filter_map(|(member, answer)| Some((member.name.as_str(), answer.as_ref().err()?.as_str())))
     }
 
+    /// Whether a quorum has answered, and no member has the whole epoch or is about to get it.
+    pub(crate) fn is_lost(&self, epoch: u32) -> bool {
+        let lacks = |it: &Holding| matches!(it.state(), HoldingState::Missing | HoldingState::Partial);
+        self.holdings(epoch).count() >= self.trust.view().quorum().q()
+            && self.holdings(epoch).all(|(_, it)| lacks(it))
+    }
+
     /// Whether no current member answered.
     pub(crate) fn is_unreached(&self) -> bool {
         self.silent().count() == self.answers.len()
@@ -126,6 +133,18 @@ pub struct IncompleteEpoch {
     pub epoch: u32,
     /// What is missing.
     pub reason: String,
+}
+
+impl IncompleteEpoch {
+    /// A line for the operator.
+    pub fn line(&self, is_acknowledged: bool) -> String {
+        let Self { epoch, reason } = self;
+        if is_acknowledged {
+            format!("epoch {epoch} has a gap, whose loss the operators have acknowledged: {reason}\n")
+        } else {
+            format!("epoch {epoch} is INCOMPLETE: {reason}\n")
+        }
+    }
 }
 
 /// How much of an epoch is stored.

@@ -7,6 +7,7 @@
 //! - An export keeps a few records in memory, and a verification a few megabytes per core
 //!   (`sections_and_spilling_change_no_report`).
 
+mod acknowledged_epochs;
 mod export;
 mod export_file;
 mod find_archive_replicas;
@@ -18,6 +19,7 @@ mod time_args;
 mod trust_file;
 mod verify;
 
+pub(crate) use acknowledged_epochs::{AcknowledgedEpoch, acknowledged_epochs};
 pub(crate) use export::export_from;
 pub use export::{Error, ExportSummary, Options, Progress, export};
 pub use find_archive_replicas::IncompleteEpoch;
@@ -28,5 +30,4 @@ pub use report::{Checkpoint, PerCheckStatistics, ReportedProblem, VerificationRe
 pub use time_args::parse_time;
 pub use trust_file::newer_trust;
 pub(crate) use trust_file::{TRUST, keep as keep_trust};
-pub(crate) use verify::{MemoryLimits, verify_observed};
 pub use verify::{open, verify};

@@ -8,7 +8,6 @@ use fairpost_proto::evidence_log::{
     EncodedToken, Error, FileTrailer, Header, PendingSignatures, Reader, Record, Verifier,
 };
 use fairpost_proto::ids::Timestamp;
-use fairpost_proto::merkle::MerkleFrontier;
 use fairpost_proto::trust::Trust;
 use rand::rngs::OsRng;
 
@@ -57,16 +56,14 @@ pub fn verify(
     trust: &Trust,
     progress: &dyn Fn(u64, u64),
 ) -> io::Result<VerificationReport> {
-    verify_observed(input, trust, MemoryLimits::DEFAULT, progress, &mut |_| ())
+    verify_within(input, trust, MemoryLimits::DEFAULT, progress)
 }
 
-/// Like [`verify`], but also calls `observe` with the log's Merkle frontier after the header and after each entry.
-pub(crate) fn verify_observed(
+fn verify_within(
     input: impl Read,
     trust: &Trust,
     limits: MemoryLimits,
     progress: &dyn Fn(u64, u64),
-    observe: &mut dyn FnMut(&MerkleFrontier),
 ) -> io::Result<VerificationReport> {
     let mut reader = Reader::new(input);
     let header = match reader.header() {
@@ -74,7 +71,6 @@ pub(crate) fn verify_observed(
         Err(Error::Io(error)) => return Err(error),
         Err(other) => return Ok(VerificationReport::unreadable(trust, other.to_string())),
     };
-    observe(&header.log);
     let all = header.size.saturating_sub(header.log.size());
     let mut verifier = match Verifier::new(header.clone(), trust, 0) {
         Ok(verifier) => verifier,
@@ -85,7 +81,7 @@ pub(crate) fn verify_observed(
         }
     };
     let (time, bytes) = (Timestamp::EPOCH, limits.section);
-    let mut sections = Sections { reader, header, time, bytes, observe, end: None, is_done: false };
+    let mut sections = Sections { reader, header, time, bytes, end: None, is_done: false };
     let mut spill = DiskSpillBuffer::new(limits.leaves);
     let read = parallel_jobs::in_order(
         sections.by_ref(),
@@ -143,17 +139,16 @@ impl Section {
     }
 }
 
-struct Sections<'o, R> {
+struct Sections<R> {
     reader: Reader<R>,
     header: Header,
     time: Timestamp,
     bytes: u64,
-    observe: &'o mut dyn FnMut(&MerkleFrontier),
     end: Option<FileTrailer>,
     is_done: bool,
 }
 
-impl<R: Read> Iterator for Sections<'_, R> {
+impl<R: Read> Iterator for Sections<R> {
     type Item = Section;
 
     fn next(&mut self) -> Option<Section> {
@@ -178,11 +173,8 @@ impl<R: Read> Iterator for Sections<'_, R> {
                 Err(error) => (section.failure, self.is_done) = (Some(error), true),
             }
             let position = self.reader.position();
-            if position.is_whole() {
-                (self.observe)(&position.log);
-                if position.bytes >= full {
-                    break;
-                }
+            if position.is_whole() && position.bytes >= full {
+                break;
             }
         }
         Some(section)
@@ -251,8 +243,7 @@ mod tests {
                 MemoryLimits { section: 1, leaves: 0 },
                 MemoryLimits { section: 1, leaves: 3 },
             ] {
-                let report =
-                    verify_observed(log.as_slice(), &trust, limits, &|_, _| (), &mut |_| ()).unwrap();
+                let report = verify_within(log.as_slice(), &trust, limits, &|_, _| ()).unwrap();
                 assert_eq!(report, sequential(log, &trust), "log {place}");
             }
         }

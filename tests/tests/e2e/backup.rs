@@ -1,5 +1,6 @@
 //! Tests that a running cluster can be backed up incrementally, and that damaged or foreign backups are rejected.
 
+mod damage;
 mod epochs;
 
 use std::fs;
@@ -83,9 +84,6 @@ async fn a_backup_grows_by_what_is_new() {
         damage(&other);
         let report = verify(&cluster, &other, false).await;
         assert!(report.to_string().contains(problem), "{name}: {report}");
-        let config = text(&cluster.nodes[3].config);
-        let refused = ctl(1, &["backup", "restore", "--config", &config, &text(&other)]).await;
-        assert!(refused.contains("nothing was restored"), "{name}: {refused}");
     };
     let first = |folder: &Path| parts(folder).remove(0);
     damaged(
@@ -120,6 +118,12 @@ async fn a_backup_grows_by_what_is_new() {
     other.kill(0).unwrap();
     let report = verify(&cluster, &strange, false).await;
     assert!(report.to_string().contains("of cluster"), "{report}");
+    let config = text(&cluster.nodes[3].config);
+    let refused = ctl(1, &["backup", "restore", "--config", &config, &text(&strange)]).await;
+    assert!(refused.contains("nothing was restored"), "{refused}");
+    fs::write(strange.join("cluster.trust"), "").unwrap();
+    let refused = ctl(1, &["backup", "save", "--dir", &dir, &text(&strange)]).await;
+    assert!(refused.contains("use a separate directory for each cluster"), "{refused}");
     let mixed = |folder: &Path| {
         let name = first(&strange);
         fs::copy(&name, folder.join("0000-000000000001.evidence")).unwrap();

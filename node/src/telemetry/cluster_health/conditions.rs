@@ -89,7 +89,7 @@ pub(super) fn lost_proofs(answers: &[(&str, &StatusResponse)], faults: usize) ->
     let lost = ProofLoss { count: *counts.iter().nth_back(faults)?, until: *times.iter().nth_back(faults)? };
     let members = counts.len();
     (members + faults >= answers.len())
-        .then(|| format!("{lost} on {members} members: keep all backups and old data"))
+        .then(|| format!("{lost} on {members} members: keep all backups, and leave old data in place"))
 }
 
 impl Report {

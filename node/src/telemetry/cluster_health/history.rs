@@ -13,7 +13,9 @@ use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
 use super::alarms::Finding;
-use super::{AlarmKind, ClusterHealth, QuorumStatus, Report, StatusQuery, alarm_acknowledgement};
+use super::{
+    AlarmKind, ClusterHealth, HistoryLoss, QuorumStatus, Report, StatusQuery, alarm_acknowledgement,
+};
 use crate::history_replication::holders;
 
 /// The hand-over of an epoch that has ended.
@@ -70,15 +72,18 @@ impl Report {
         let mut found = Vec::new();
         for past in (0..view.epoch()).rev().filter_map(|epoch| trust.view_of(epoch)) {
             let (history, earlier) = (answers.history(past), answers.hand_over(past, before, now));
-            found.extend(answers.alarm(&history));
+            // A further loss alarms again.
+            let mut known = report.acknowledged.clone();
+            known.retain(|known| HistoryLoss::parse(&known.comment).is_none_or(|loss| loss.covers(&history)));
+            found.extend(alarm_acknowledgement::alarms(Vec::from_iter(answers.alarm(&history)), &known));
             report.history.push(history);
             report.earlier_epochs.extend(earlier);
         }
         if !found.is_empty() && report.state == ClusterHealth::Fine {
             report.state = ClusterHealth::Degraded;
         }
-        report.alarms.extend(found.iter().map(|(.., text)| text.clone()));
-        report.alarm_details.extend(alarm_acknowledgement::alarms(found, &report.acknowledged));
+        report.alarms.extend(found.iter().map(|alarm| alarm.text.clone()));
+        report.alarm_details.extend(found);
         report
     }
 }
@@ -195,7 +200,7 @@ impl<'a> Answers<'a> {
         let (epoch, held, needed) = (history.epoch, history.holders.len(), self.view.quorum().q());
         let late = if epoch + 1 == self.view.epoch() { self.not_taken_over() } else { Vec::new() };
         let text = if history.is_lost {
-            let what = if self.is_any(epoch, HoldingState::Partial) { "the end of " } else { "" };
+            let what = if self.is_any(epoch, HoldingState::Partial) { "a part of " } else { "" };
             let text = format!(
                 "no member has a copy of {what}epoch {epoch}, so its mails can't be opened or proved: start a machine \
                  that has it, or run `fairpostctl backup restore` on one member"

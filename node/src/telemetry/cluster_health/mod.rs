@@ -23,6 +23,7 @@ mod alarm_acknowledgement;
 mod alarms;
 mod conditions;
 mod history;
+mod history_loss;
 mod links;
 mod reconfiguration;
 mod response;
@@ -39,6 +40,7 @@ pub use alarm_acknowledgement::{Acknowledgement, Alarm, MOST as MOST_ACKNOWLEDGE
 pub use alarms::{AlarmKind, authority, node_problem};
 pub use conditions::ShareBackup;
 pub use history::{EpochHandoverStatus, FetchProgress, ReplicationStatus};
+pub use history_loss::HistoryLoss;
 pub use reconfiguration::PendingReconfiguration;
 pub(super) use response::clean;
 pub use response::{StatusQuery, StatusResponse, explain};

@@ -51,7 +51,7 @@ async fn refreshed() -> (Cluster, Parties, Desk, ExchangeId) {
 }
 
 /// This key of each object in a list.
-fn each(list: &Value, key: &str) -> Value {
+pub(super) fn each(list: &Value, key: &str) -> Value {
     list.as_array().unwrap().iter().map(|item| item[key].clone()).collect()
 }
 
@@ -90,6 +90,24 @@ async fn a_new_backup_has_all_epochs() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn waiting_for_health_follows_a_change() {
+    let mut cluster =
+        Cluster::start(Settings { nodes: 1, skew_millis: 2000, ..Settings::default() }).await.unwrap();
+    let desk = Desk::new(&cluster);
+    fs::copy(cluster.path().join("cluster.trust"), desk.path("first.trust")).unwrap();
+    cluster.change(&["key", "refresh"]).await.unwrap();
+    cluster.stop(0).await.unwrap();
+    // The command's first look for a newer epoch comes to nothing.
+    let listener = tokio::net::TcpListener::bind(&cluster.trust.view().members()[0].address).await.unwrap();
+    let start = async {
+        drop((listener.accept().await.unwrap(), listener));
+        cluster.launch(0).unwrap();
+    };
+    let line = format!("health --wait 100 {OPERATOR}");
+    tokio::join!(desk.expect(0, &line), start);
+}
+
 async fn ended_epochs_are_saved_once(desk: &Desk) {
     copy(&desk.path("new"), &desk.path("nightly"));
     let save = format!("backup save {OPERATOR} @nightly");
@@ -100,9 +118,9 @@ async fn ended_epochs_are_saved_once(desk: &Desk) {
     let mut bytes = fs::read(&part).unwrap();
     *bytes.last_mut().unwrap() ^= 1;
     fs::write(&part, bytes).unwrap();
-    let said = desk.fails(1, &save).await;
-    assert!(said.contains("is damaged") && said.contains("0000-000000000000.evidence"), "{said}");
-    desk.expect(0, &format!("backup verify {FIRST} @nightly/continued")).await;
+    let said = desk.expect(0, &save).await;
+    assert!(said.contains("was damaged") && said.contains("0000-000000000000.evidence"), "{said}");
+    desk.expect(0, &format!("backup verify {FIRST} @nightly")).await;
 }
 
 async fn late_tokens_are_added(desk: &Desk) {
@@ -193,6 +211,12 @@ async fn lost_epochs_are_named() {
     );
     for line in [format!("backup verify {FIRST} @after"), format!("audit {OPERATOR}")] {
         assert_eq!(each(&desk.json(2, &line).await["incomplete_epochs"], "epoch"), json!([0]), "{line}");
+    }
+    for (undo, code) in [("", 0), ("--undo", 2)] {
+        desk.expect(0, &format!("alarm acknowledge {OPERATOR} --alarm history-lost {undo}")).await;
+        desk.expect(code, &format!("backup save {OPERATOR} @after")).await;
+        desk.expect(code, &format!("backup verify {FIRST} @after")).await;
+        desk.expect(code, &format!("audit {OPERATOR}")).await;
     }
     let said = desk.expect(2, &format!("exchange show {OPERATOR} {exchange}")).await;
     assert!(said.contains("epoch 0 could not be searched"), "{said}");

@@ -257,6 +257,12 @@ async fn a_backup_notices_the_rollback_of_all() {
     let _old = site.recover(&ALL, &backup).await;
     site.has_released_all().await;
     site.expect(0, &save).await;
+
+    // Version 0.4.0 did not notice a rollback while it saved into `continued`.
+    fs::rename(format!("{backup}/diverged"), format!("{backup}/continued")).unwrap();
+    site.stop(0..1).await;
+    let said = ctl(2, &["backup", "restore", "--config", &site.config(0), &backup]).await;
+    assert!(said.contains("skipped 1 verdicts that contradict"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -140,7 +140,7 @@ async fn proofs_outside_all_logs_survive_a_recovery() {
     assert!(
         ctl(2, &["backup", "restore", "--config", &site.config(0), &older])
             .await
-            .contains("continued may have")
+            .contains("diverged may have")
     );
     copy(Path::new(&backup), Path::new(&older));
     ctl(0, &["backup", "restore", "--config", &site.config(0), &older]).await;

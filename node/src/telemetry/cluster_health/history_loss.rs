@@ -1,0 +1,71 @@
+//! The extent of a loss of past epochs. It begins the comment of an acknowledgement of `history-lost`, because released
+//! servers store no other field.
+
+use std::fmt;
+use std::ops::RangeInclusive;
+
+use super::ReplicationStatus;
+
+const PREFIX: &str = "(verdicts left by epoch: ";
+
+/// The lost epochs, with the number of verdicts that are left of each. Ranges keep the comment short.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct HistoryLoss(Vec<(RangeInclusive<u32>, u64)>);
+
+impl HistoryLoss {
+    /// `None` if no epoch is lost.
+    pub fn of(history: &[ReplicationStatus]) -> Option<Self> {
+        let mut lost =
+            Vec::from_iter(history.iter().filter(|it| it.is_lost).map(|it| (it.epoch, it.verdicts)));
+        lost.sort_unstable();
+        let runs = lost.chunk_by(|one, next| (one.0 + 1, one.1) == *next);
+        let runs = runs.filter_map(|run| Some((run.first()?.0..=run.last()?.0, run.first()?.1)));
+        (!lost.is_empty()).then(|| Self(runs.collect()))
+    }
+
+    /// `None` for an acknowledgement that was made in advance, or before version 0.5.0.
+    pub fn parse(comment: &str) -> Option<Self> {
+        let runs = comment.strip_prefix(PREFIX)?.split_once(')')?.0.split(' ').map(|run| {
+            let (epochs, verdicts) = run.split_once('=')?;
+            let (first, last) = epochs.split_once('-').unwrap_or((epochs, epochs));
+            Some((first.parse().ok()?..=last.parse().ok()?, verdicts.parse().ok()?))
+        });
+        runs.collect::<Option<_>>().map(Self)
+    }
+
+    pub fn covers(&self, past: &ReplicationStatus) -> bool {
+        self.0.iter().any(|(epochs, left)| epochs.contains(&past.epoch) && past.verdicts >= *left)
+    }
+}
+
+impl fmt::Display for HistoryLoss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let runs = self.0.iter().map(|(epochs, left)| match (epochs.start(), epochs.end()) {
+            (first, last) if first == last => format!("{first}={left}"),
+            (first, last) => format!("{first}-{last}={left}"),
+        });
+        write!(f, "{PREFIX}{})", Vec::from_iter(runs).join(" "))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_acknowledged_extent_is_covered() {
+        let lost = |(epoch, verdicts)| ReplicationStatus {
+            epoch,
+            verdicts,
+            is_lost: true,
+            holders: Vec::new(),
+            fetching: Vec::new(),
+        };
+        let comment = format!("{} a fire", HistoryLoss::of(&[(4, 8), (2, 0), (1, 0)].map(lost)).unwrap());
+        assert_eq!(comment, "(verdicts left by epoch: 1-2=0 4=8) a fire");
+        let loss = HistoryLoss::parse(&comment).unwrap();
+        let covered = [(2, 0), (4, 9), (4, 7), (3, 0)].map(|now| loss.covers(&lost(now)));
+        assert_eq!(covered, [true, true, false, false]);
+        assert_eq!((HistoryLoss::of(&[]), HistoryLoss::parse("a fire")), (None, None));
+    }
+}

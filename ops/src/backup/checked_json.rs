@@ -1,0 +1,35 @@
+//! A JSON object whose first key, `checksum`, has the SHA-256 of the text after its comma, without white space.
+
+use std::io;
+use std::path::Path;
+
+use fairpost_node::keys::atomic_file;
+use fairpost_proto::ids::Digest;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::Error;
+
+fn checksum(rest: &str) -> String {
+    Digest::of(rest.split_ascii_whitespace().collect::<String>().as_bytes()).to_string()
+}
+
+pub(super) fn write(path: &Path, object: &impl Serialize) -> Result<(), Error> {
+    let written = serde_json::to_string_pretty(object).map_err(io::Error::from).and_then(|text| {
+        let rest = text.trim_start_matches('{');
+        atomic_file::write(path, format!("{{\n  \"checksum\": \"{}\",{rest}\n", checksum(rest)).as_bytes())
+    });
+    written.map_err(|source| Error::Io { path: path.to_owned(), source })
+}
+
+/// Also reads an object without a checksum, as versions before 0.5.0 wrote it.
+pub(super) fn read<T: DeserializeOwned>(path: &Path) -> io::Result<T> {
+    let text = std::fs::read_to_string(path)?;
+    if let Some((first, rest)) = text.split_once(',')
+        && first.contains("\"checksum\"")
+        && !first.contains(&checksum(rest))
+    {
+        return Err(io::Error::new(io::ErrorKind::InvalidData, "it does not match its checksum"));
+    }
+    Ok(serde_json::from_str(text.trim_start_matches('\u{feff}'))?)
+}

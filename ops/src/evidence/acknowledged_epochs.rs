@@ -1,0 +1,32 @@
+//! The epochs whose loss the operators have acknowledged, to the extent that the servers report now.
+
+use std::collections::BTreeMap;
+
+use fairpost_node::telemetry::cluster_health::{AlarmKind, HistoryLoss};
+
+use crate::cluster::Cluster;
+use crate::status;
+
+pub(crate) struct AcknowledgedEpoch {
+    /// When the acknowledgement ends.
+    pub(crate) until: String,
+    /// How many of the epoch's verdicts the servers have.
+    pub(crate) verdicts: u64,
+}
+
+/// None are acknowledged if the members can't be asked.
+pub(crate) async fn acknowledged_epochs(cluster: &Cluster) -> BTreeMap<u32, AcknowledgedEpoch> {
+    let mut epochs = BTreeMap::new();
+    if let Ok(report) = Box::pin(status::survey(cluster)).await
+        && let Some(known) = report.acknowledged.iter().find(|it| it.alarm == AlarmKind::HistoryLost.word())
+        && let Some(loss) = HistoryLoss::parse(&known.comment)
+    {
+        for past in report.history.iter().filter(|past| past.is_lost && loss.covers(past)) {
+            epochs.insert(
+                past.epoch,
+                AcknowledgedEpoch { until: known.until.clone(), verdicts: past.verdicts },
+            );
+        }
+    }
+    epochs
+}

@@ -1,0 +1,256 @@
+//! Tests backups that have lost files: what a save refills, what a restore takes, and what an acknowledgement covers.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use fairpost::client::{Client, Options};
+use fairpost::sealed_mail::SealedMail;
+use fairpost_proto::evidence_log::{Reader, Record, Writer};
+use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, has_proofs, prove};
+use serde_json::{Value, json};
+
+use super::parts;
+use crate::helpers::{Desk, copy, opened, text};
+
+const VERIFY: &str = "backup verify --cluster %cluster.trust";
+const SAVE: &str = "backup save --dir %";
+const SECOND: &str = "0000-000000000002.evidence";
+const LAST: &str = "0000-000000000004.evidence";
+
+/// Three nights with two mails each, saved in `whole`. `early` is the backup after the first night.
+async fn three_nights() -> (Cluster, Parties, Desk, Vec<SealedMail>) {
+    let cluster =
+        Cluster::start(Settings { nodes: 1, skew_millis: 2000, ..Settings::default() }).await.unwrap();
+    let (people, desk) = (Parties::new(&cluster).unwrap(), Desk::new(&cluster));
+    let mut mails = Vec::new();
+    for night in 0..3 {
+        for _ in 0..2 {
+            mails.push(opened(&cluster, &people, 0).await);
+        }
+        has_proofs(&cluster, 0, mails.len()).await.unwrap();
+        desk.expect(0, &format!("{SAVE} @whole")).await;
+        if night == 0 {
+            copy(&desk.path("whole"), &desk.path("early"));
+        }
+    }
+    (cluster, people, desk, mails)
+}
+
+/// Makes `copy` a new copy of `whole`.
+fn fresh_copy(desk: &Desk) -> PathBuf {
+    let _ = fs::remove_dir_all(desk.path("copy"));
+    copy(&desk.path("whole"), &desk.path("copy"));
+    desk.path("copy")
+}
+
+fn flip(path: &Path) {
+    let mut bytes = fs::read(path).unwrap();
+    let middle = bytes.len() / 2;
+    bytes[middle] ^= 1;
+    fs::write(path, bytes).unwrap();
+}
+
+fn empty(path: &Path) {
+    fs::write(path, "").unwrap();
+}
+
+fn delete(path: &Path) {
+    fs::remove_file(path).unwrap();
+}
+
+#[track_caller]
+fn says(said: &str, words: &str) {
+    assert!(said.contains(words), "no {words:?} in: {said}");
+}
+
+/// Restores into a new server that never starts.
+async fn restore(desk: &Desk, code: i32, arguments: &str) -> String {
+    let _ = fs::remove_dir_all(desk.path("spare"));
+    desk.expect(0, "node init --dir @spare --name n9 --address 127.0.0.1:1 --joins %cluster.trust").await;
+    let line = format!("backup restore --config @spare/fairpostd.toml {arguments}");
+    if code == 1 { desk.fails(1, &line).await } else { desk.expect(code, &line).await }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_save_refills_any_lost_file() {
+    let (mut cluster, _, desk, _) = three_nights().await;
+    fs::write(desk.path("whole").join(format!("._{SECOND}")), "a resource fork").unwrap();
+    let (save, verify) = (format!("{SAVE} @copy"), format!("{VERIFY} @copy"));
+    for is_past in [false, true] {
+        if is_past {
+            begun(&cluster.change(&["key", "refresh"]).await.unwrap()).await;
+            cluster.retired(0).await.unwrap();
+            desk.expect(0, &format!("{SAVE} @whole")).await;
+        }
+        for (name, harm, code) in [
+            ("0000-000000000000.evidence", delete as fn(&Path), 4),
+            (SECOND, flip, 4),
+            (SECOND, delete, 4),
+            (LAST, empty, 4),
+            (LAST, delete, 2),
+            ("revocations", flip, 4),
+            ("revocations", delete, 2),
+            ("cluster.trust", empty, 4),
+            ("cluster.trust", delete, 2),
+            ("manifest.json", flip, 4),
+        ] {
+            let folder = fresh_copy(&desk);
+            harm(&folder.join(name));
+            let left = fs::read(folder.join(name)).ok();
+            says(&desk.expect(code, &verify).await, name);
+            desk.expect(0, &save).await;
+            assert_eq!(fs::read(folder.join("damaged").join(name)).ok(), left, "{name}");
+            let sizes = super::epochs::each(&desk.json(0, &verify).await["epochs"][0]["parts"], "size");
+            assert_eq!(sizes, json!([2, 4, 6]), "{name}");
+        }
+        // As version 0.4.0 has left it.
+        let folder = fresh_copy(&desk);
+        delete(&folder.join("manifest.json"));
+        says(&desk.expect(0, &verify).await, "no list of its files");
+        delete(&folder.join(SECOND));
+        empty(&folder.join(LAST));
+        desk.expect(0, &save).await;
+        assert_eq!(desk.json(0, &verify).await["epochs"][0]["size"], 6);
+    }
+
+    // Without a server, nothing is moved or forgotten.
+    cluster.kill(0).unwrap();
+    let folder = fresh_copy(&desk);
+    flip(&folder.join(SECOND));
+    delete(&folder.join(LAST));
+    says(&desk.expect(75, &save).await, "NOT replaced");
+    assert_eq!(desk.json(4, &verify).await["missing_files"], json!([LAST]));
+    assert!(folder.join(SECOND).exists());
+    empty(&folder.join("cluster.trust"));
+    says(&desk.fails(1, &format!("{save} --cluster @early/cluster.trust")).await, "reaches epoch 1");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_save_trusts_an_earlier_check() {
+    let (_cluster, _, desk, _) = three_nights().await;
+    // Its digest is right, but both mails have the first one's token.
+    let bytes = fs::read(desk.path("whole").join(SECOND)).unwrap();
+    let mut reader = Reader::new(bytes.as_slice());
+    let mut writer = Writer::new(File::create(desk.path("whole").join(SECOND)).unwrap());
+    let mut token = None;
+    while let Some(mut record) = reader.next().unwrap().filter(|it| !matches!(it, Record::End(_))) {
+        if let Record::Kept(kept) = &mut record {
+            kept.token = *token.get_or_insert(kept.token);
+        }
+        writer.put(&record.to_bytes()).unwrap();
+    }
+    let digest = writer.position().end().digest.to_string();
+    writer.finish().unwrap();
+    fresh_copy(&desk);
+    says(&desk.expect(0, &format!("{SAVE} @copy")).await, "was damaged");
+
+    let path = desk.path("whole/manifest.json");
+    let mut manifest: Value = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    manifest["files"][SECOND]["verified"] = digest.into();
+    manifest.as_object_mut().unwrap().remove("checksum");
+    fs::write(path, manifest.to_string()).unwrap();
+    says(&desk.expect(0, &format!("{SAVE} @whole")).await, "nothing is new");
+    says(&desk.expect(4, &format!("{VERIFY} @whole")).await, "does not verify");
+    says(&restore(&desk, 2, "@whole").await, "serves 4 exchanges");
+}
+
+async fn restores_decide_by_themselves(desk: &Desk) {
+    for harm in [flip as fn(&Path), delete] {
+        harm(&fresh_copy(desk).join("revocations"));
+        says(&restore(desk, 1, "@copy").await, "--accept-lost-revocations");
+        says(&restore(desk, 2, "--accept-lost-revocations @copy").await, "serves 6 exchanges");
+    }
+    for (part, leaves) in ["0 to 2", "2 to 4", "4 to 6"].into_iter().enumerate() {
+        delete(&parts(&fresh_copy(desk))[part]);
+        let said = restore(desk, 2, "@copy").await;
+        says(&said, "serves 4 exchanges");
+        says(&said, &format!("INCOMPLETE: log records {leaves} are missing"));
+    }
+    copy(&desk.path("whole"), &desk.path("copy/diverged"));
+    says(&restore(desk, 2, "@copy").await, "serves 4 exchanges");
+    says(&restore(desk, 1, "@copy/diverged").await, "after a rollback");
+    fs::rename(desk.path("copy/diverged"), desk.path("copy/continued")).unwrap();
+    let said = restore(desk, 2, "@copy").await;
+    assert!(said.contains("serves 6 exchanges") && !said.contains("INCOMPLETE"), "{said}");
+    let folder = fresh_copy(desk);
+    delete(&folder.join("manifest.json"));
+    empty(&folder.join(LAST));
+    says(&restore(desk, 2, "@copy").await, "may have had more verdicts");
+}
+
+/// Waits for the alarm, and returns whether it is acknowledged.
+async fn is_loss_acknowledged(cluster: &Cluster) -> bool {
+    let alarm = async || {
+        let report = cluster.report().await?;
+        let alarm = report["alarm_details"].as_array()?.iter().find(|it| it["alarm"] == "history-lost")?;
+        Some(alarm["acknowledged_until"].is_string())
+    };
+    eventually("the alarm", alarm).await.unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_file_costs_only_its_proofs() {
+    let (mut lost, people, mut desk, mut mails) = three_nights().await;
+    lost.stop(0).await.unwrap();
+    Box::pin(restores_decide_by_themselves(&desk)).await;
+    flip(&fresh_copy(&desk).join(SECOND));
+    let mut cluster = Box::pin(lost.recovered(&["n1"])).await.unwrap();
+    let into_n1 = format!("backup restore --config {}", text(&cluster.nodes[0].config));
+    desk.expect(2, &format!("{into_n1} @copy")).await;
+    says(&desk.expect(2, &format!("{into_n1} @early")).await, "another backup has shown 6");
+    cluster.launch(0).unwrap();
+    begun(&lost.apply(&mut cluster).await.unwrap()).await;
+    cluster.ready(0).await.unwrap();
+    desk.cluster = cluster.path();
+    for kept in [0, 1, 4, 5] {
+        prove(&cluster.client(0).unwrap(), &people, &mut mails[kept]).await.unwrap();
+    }
+    let options = Options { deadline: Duration::from_secs(3), ..Options::default() };
+    let hasty = Client::new(cluster.trust.clone(), options).unwrap();
+    let is_told = async || {
+        let refused = prove(&hasty, &people, &mut mails[2]).await.unwrap_err();
+        assert!(!matches!(refused.downcast_ref(), Some(fairpost::client::Error::Rejected(_))), "{refused}");
+        refused.to_string().contains("records from that time are missing").then_some(())
+    };
+    eventually("an answer in time", is_told).await.unwrap();
+    opened(&cluster, &people, 0).await;
+
+    let job =
+        [format!("{SAVE} @copy"), format!("{SAVE} @new"), format!("{VERIFY} @new"), "audit --dir %".into()];
+    let job_ends_with = async |code, words| {
+        for line in &job {
+            says(&desk.expect(code, line).await, words);
+        }
+    };
+    assert!(!is_loss_acknowledged(&cluster).await);
+    job_ends_with(2, "epoch 0 is INCOMPLETE").await;
+    desk.expect(0, "alarm acknowledge --dir % --alarm history-lost").await;
+    assert!(is_loss_acknowledged(&cluster).await);
+    job_ends_with(0, "epoch 0 has a gap").await;
+    desk.expect(0, &format!("{VERIFY} @copy")).await;
+    says(&restore(&desk, 2, "@new").await, "epoch 0 is INCOMPLETE");
+
+    // It covers no gap of the backup alone, no loss of what only a backup had, and no further loss of the servers.
+    delete(&desk.path("new/0000.verdicts"));
+    desk.expect(2, &format!("{VERIFY} @new")).await;
+    job_ends_with(0, "epoch 0 has a gap").await;
+    copy(&desk.path("whole"), &desk.path("last"));
+    desk.expect(0, &format!("{SAVE} @last")).await;
+    delete(&desk.path("last").join(SECOND));
+    desk.expect(2, &format!("{SAVE} @last")).await;
+    cluster.stop(0).await.unwrap();
+    fs::remove_dir_all(cluster.data(0).join("history")).unwrap();
+    cluster.launch(0).unwrap();
+    assert!(!is_loss_acknowledged(&cluster).await);
+    job_ends_with(2, "epoch 0 is INCOMPLETE").await;
+
+    cluster.stop(0).await.unwrap();
+    desk.expect(2, &format!("{into_n1} @copy")).await;
+    desk.expect(0, &format!("{into_n1} @whole")).await;
+    cluster.launch(0).unwrap();
+    cluster.healthy().await.unwrap();
+    prove(&cluster.client(0).unwrap(), &people, &mut mails[2]).await.unwrap();
+    job_ends_with(0, "epoch").await;
+    assert_eq!(desk.json(0, &format!("{VERIFY} @copy")).await["acknowledged_gaps"], json!([]));
+}
