@@ -80,7 +80,8 @@ proofs, votes, unapplied log entries and compactions.
 The **bound** is the rate that all cores would reach if they did nothing but the cryptography that the protocol requires
 on all members. It is measured in the same run, and depends on the load because tokens are verified in batches.
 
-A mail's delivery record takes {four["stored_bytes"] / 1e3:.1f} kB on each server's disk, including all signatures."""
+A mail's delivery record takes {four["stored_bytes"] / 1e3:.1f} kB on each server's disk, including all signatures.
+That is under load, when many mails share the votes on one log entry."""
 
 
 def etcd(report: Report, ours: list[Report]) -> str:

@@ -19,7 +19,8 @@ def headline(page: str) -> str:
 {cluster[0]["p50 (ms)"]} ms (the median without other load), and under load the cluster
 [sustains]({PAGE}) {cluster[-1]["exchanges/s"]} mails a second.
 With Postfix on the same machine, the gateway sends {gateway["a minute"]} mails a minute, each with a sealed proof of
-posting. A mail's delivery record takes {stored} kB on each server's disk.""")
+posting. A mail's delivery record takes {stored} kB on each server's disk at that load, and up to about twice as much
+when mails come singly.""")
 
 
 def estimate(page: str) -> str:

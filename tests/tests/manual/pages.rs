@@ -84,8 +84,8 @@ pages! {
         "test: deliver_mail",
         "docs/evidence/auditing.md",
         "docs/operating/runbooks-availability.md",
-        "docs/operating/runbooks-storage.md",
         "docs/operating/runbooks-security.md",
+        "docs/operating/runbooks-storage.md",
         "docs/operating/runbooks-keys.md",
     ],
     runbooks_after_a_reconfiguration: [

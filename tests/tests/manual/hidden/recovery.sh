@@ -1,4 +1,4 @@
-# What happens before and after the disaster recovery of a cluster in epoch 1.
+# What happens before and after the disaster recovery of a cluster that was reconfigured.
 
 # Waits until all key shares on the host are of this epoch.
 only_shares_of() {
@@ -7,7 +7,7 @@ only_shares_of() {
 }
 
 lose_three_servers() {
-    only_shares_of 1
+    only_shares_of "$(current_epoch)"
     install -m 0600 <(echo 'twelve words') copy.passphrase
     for name in n2 n3; do
         fairpostctl share copy --config /etc/fairpost/$name/fairpostd.toml --passphrase-file copy.passphrase > $name.copy
@@ -24,7 +24,7 @@ lose_three_servers() {
 
 no_old_share_is_left() {
     deliver_mail
-    only_shares_of 2
+    only_shares_of "$(current_epoch)"
     proofs_are_served
     fairpostctl backup save --operator backup.key recovered.backup
 
