@@ -55,6 +55,7 @@ pub(crate) struct Audit {
 
 impl RunCommand for Audit {
     fn run(self) -> anyhow::Result<ExitCode> {
+        self.report.as_deref().map(fairpost::output_guard::check).transpose()?;
         let files = self.files.or_exported();
         let trust = settings::read_trust(&files.trust()?)?;
         let (mut report, folder) = if self.evidence.is_empty() {
@@ -65,8 +66,13 @@ impl RunCommand for Audit {
             if !cluster.view().constitution().auditors.is_empty() {
                 block_on(cluster.check_evidence_access())??;
             }
-            let folder = LogDirectory::new(self.keep.as_deref())
-                .map_err(|error| anyhow!("can't create a directory for the logs: {error}"))?;
+            let folder = LogDirectory::new(self.keep.as_deref()).map_err(|error| match &self.keep {
+                Some(path) => anyhow!("can't create a directory for the logs at {}: {error}", path.display()),
+                None => anyhow!(
+                    "can't create a directory for the logs in {}: {error}; set TMPDIR, or use --keep",
+                    std::env::temp_dir().display()
+                ),
+            })?;
             (fetched(&cluster, &folder, self.epoch)?, Some(folder))
         } else {
             let sources = self.evidence.iter().map(|path| {

@@ -5,10 +5,12 @@ mod closings;
 mod forwarding;
 mod hand_over;
 mod healing;
+mod health;
 mod interrupted;
 mod retire;
 mod revocations;
 mod rogue;
+mod slips;
 mod starts;
 
 use std::path::{Path, PathBuf};
@@ -372,7 +374,14 @@ fn new_shares_logged(
     let (trust, change) = (cluster.trust.clone(), change.clone());
     Box::pin(async move {
         let timeout = Duration::from_secs(150);
-        let plan = ApplyOptions { trust: &trust, change: &change, log: &log, timeout, force: false };
+        let plan = ApplyOptions {
+            trust: &trust,
+            change: &change,
+            log: &log,
+            timeout,
+            force: false,
+            ignores_old_servers: false,
+        };
         Box::pin(reconfiguration::make_shares(&plan, &operator, &key, |_| ())).await.unwrap()
     })
 }

@@ -94,6 +94,10 @@ impl<'n> Notification<'n> {
             self.say("notify-name-dropped");
         }
         options.warnings.iter().for_each(|warning| self.say(warning.text_id()));
+        let empty = options.empty_attachments();
+        if !empty.is_empty() {
+            self.say_with("notify-empty-attachment", "files", &empty.join(", "));
+        }
     }
 
     /// Says how long the gateway keeps the opening.
@@ -108,9 +112,17 @@ impl<'n> Notification<'n> {
         }
     }
 
-    pub(super) fn state_outage(&mut self, outage: &crate::model::Outage) {
+    pub(super) fn state_deletion_of_opening(&mut self) {
+        if let Some(until) =
+            self.gateway.config.opening_kept_until(self.mail).filter(|until| self.message.date < *until)
+        {
+            self.say_with("report-undecidable-opening", "date", &self.texts.date(until));
+        }
+    }
+
+    pub(super) fn state_outage(&mut self, id: &str, outage: &crate::model::Outage) {
         let period = format!("{} – {}", self.texts.date(outage.began), self.texts.date(outage.ended));
-        self.say_with("report-outage", "period", &period);
+        self.say_with(id, "period", &period);
         self.give_details(&outage.reason);
     }
 
