@@ -53,7 +53,7 @@ async fn lost_rows_are_reported_and_mails_open() {
     .await;
     says(&site, "outage add --from 2021-01-01 --until 2021-02-01 --dry-run", 0, "31 days").await;
     let listed: serde_json::Value =
-        serde_json::from_slice(&site.command(&["outage", "list", "--json"]).await.out).unwrap();
+        serde_json::from_slice(&site.command(&["outage", "list", "-o", "json"]).await.out).unwrap();
     assert!(!listed.to_string().contains("2021-01-01"));
     let id = listed["outages"][0]["id"].as_str().unwrap();
     says(&site, &format!("outage correct {id} --reason typo"), 0, "queued: 1").await;

@@ -87,7 +87,17 @@ impl Provider {
         }
         // PostgreSQL runs as another user, and reads the clock's file.
         fs::set_permissions(&folder, fs::Permissions::from_mode(0o755)).unwrap();
-        let postgres = has_postgres.then(|| postgres::Server::start_with(&environment));
+        let postgres = has_postgres.then(postgres::Server::start);
+        if let Some(server) = &postgres {
+            // Under libfaketime, PostgreSQL's timeouts never fire.
+            let shift = format!(
+                "ALTER ROLE gateway SET search_path = public, pg_catalog; \
+                 CREATE FUNCTION statement_timestamp() RETURNS timestamptz \
+                 RETURN clock_timestamp() + pg_read_file('{}/clock')::float * interval '1 s'",
+                folder.path().display()
+            );
+            command("psql", [server.address("postgres").as_str(), "-c", &shift]).unwrap();
+        }
         let database = postgres.iter().map(|server| format!("database = '{}'", server.address("postgres")));
         let keys = format!("data = '{}'\n{}", disk.0, database.collect::<String>());
         let site = Site::with(cluster, &keys, environment).await;

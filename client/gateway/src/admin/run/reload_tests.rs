@@ -141,11 +141,15 @@ async fn the_digest_follows_settings_but_no_paths() {
 
 #[tokio::test]
 async fn a_wrong_file_shows_without_a_restart() {
-    for name in ["gateway.key", "cluster.trust", "customers/firm.example.toml"] {
+    for (name, words) in [
+        ("gateway.key", "keys"),
+        ("cluster.trust", "trust file"),
+        ("customers/firm.example.toml", "firm.example"),
+    ] {
         let provider = Provider::new();
         let gateway = open(&provider).await;
         gateway.rehearse_start().unwrap();
         fs::write(provider.folder.path().join(name), "dayz = 4").unwrap();
-        assert!(format!("{:#}", gateway.rehearse_start().unwrap_err()).contains(name));
+        assert!(format!("{:#}", gateway.rehearse_start().unwrap_err()).contains(words));
     }
 }

@@ -13,6 +13,7 @@ fn count_everything() {
     cluster_answered(took);
     RecipientPageEvent::ALL.into_iter().for_each(picked_up);
     service_probed("relay".to_owned(), true);
+    retention("keep_days", false, None);
     code_sent();
     code_wrong();
     webhook_called(true);
@@ -28,6 +29,8 @@ async fn the_manual_lists_what_is_counted() {
     let gateway = Gateway::open(provider.config(&seal)).await.unwrap();
     count(&gateway).await.unwrap();
     gauge!("fairpost_gateway_healthy").set(1);
+    gauge!("fairpost_gateway_customers_digest").set(1);
+    Box::pin(crate::delivery::health::probe(&gateway, false)).await;
 
     let served = recorder.render();
     let kinds = served.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '));

@@ -119,7 +119,7 @@ async fn a_correction_is_visible_and_removes_nothing() {
     post.run_due().await;
     post.mails_for("");
     let id = store.outage_records().await.unwrap()[0].id().unwrap();
-    let real = Some((minutes_ago(6000), minutes_ago(5990)));
+    let real = Some((outage.began, minutes_ago(5990)));
     for (id, why) in [("0", "wrong day"), (&id, " ")] {
         store.correct_outage(id, real, why, false).await.unwrap_err();
     }

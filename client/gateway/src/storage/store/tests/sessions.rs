@@ -21,6 +21,7 @@ async fn postgresql_frees_a_lost_gateways_locks() {
     let limits =
         "SELECT current_setting('lock_timeout') || current_setting('idle_in_transaction_session_timeout')";
     assert_eq!(migration.fetch_one(limits).await.unwrap().get::<String, _>(0), "00");
+    assert_eq!(other.pool().fetch_one(limits).await.unwrap().get::<String, _>(0), "14s10s");
 }
 
 #[tokio::test]
