@@ -216,7 +216,7 @@ impl Visitor for Findings {
     fn visit(&mut self, leaf: &MimeLeafPart, _: &mut dyn Read) -> Result<PartVisitResult, mail::Error> {
         self.is_sealed |= leaf.head.starts_with(mail::MAGIC);
         if let Some(name) = &leaf.name {
-            self.has_secret |= Secret::of_head(&leaf.head)?.is_some();
+            self.has_secret |= Secret::of_head(&leaf.head).is_some();
             if leaf.head.is_empty() && self.empty.len() < MAX_NAMES {
                 self.empty.push(name.clone());
             }

@@ -8,8 +8,6 @@ use fairpost_api::secret_files::MAX_SECRET_BYTES;
 use fairpost_proto::armor;
 use zeroize::Zeroizing;
 
-use crate::messages::mail::mime_walk;
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Secret {
     Identity,
@@ -21,15 +19,15 @@ impl Secret {
     pub(crate) fn of(content: impl Read) -> io::Result<Option<Self>> {
         let mut head = Zeroizing::new(Vec::with_capacity(MAX_SECRET_BYTES as usize + 1));
         content.take(MAX_SECRET_BYTES).read_to_end(&mut head)?;
-        Self::of_head(&head)
+        Ok(Self::of_head(&head))
     }
 
     /// A mail is no secret, even if it quotes a key.
-    pub(crate) fn of_head(head: &[u8]) -> io::Result<Option<Self>> {
+    pub(crate) fn of_head(head: &[u8]) -> Option<Self> {
         if head.starts_with(super::OPENING_MAGIC) {
-            return Ok(Some(Self::Opening));
+            return Some(Self::Opening);
         } else if is_der_key(head) {
-            return Ok(Some(Self::PrivateKey));
+            return Some(Self::PrivateKey);
         }
         let text = armor::secret_text(head);
         let found = if text.contains("-----BEGIN FAIRPOST SEALING KEY-----") {
@@ -37,9 +35,9 @@ impl Secret {
         } else if text.lines().any(begins_key) {
             Self::PrivateKey
         } else {
-            return Ok(None);
+            return None;
         };
-        Ok((!mime_walk::is_mail(head)?).then_some(found))
+        (!has_mail_header(&text)).then_some(found)
     }
 
     const fn described(self) -> &'static str {
@@ -72,6 +70,14 @@ pub(crate) fn existing_file(path: &Path) -> io::Result<Option<File>> {
 pub(crate) fn expect_none(path: &Path, except: Option<Secret>) -> io::Result<()> {
     let found = existing_file(path)?.map(Secret::of).transpose()?.flatten();
     found.filter(|_| found != except).map_or(Ok(()), |secret| Err(secret.refusal()))
+}
+
+fn has_mail_header(text: &str) -> bool {
+    const FIELDS: [&str; 6] = ["from", "to", "subject", "message-id", "mime-version", "content-type"];
+    let header = text.trim_start().lines().take_while(|line| !line.is_empty() && !begins_key(line));
+    header
+        .filter_map(|line| line.split_once(':'))
+        .any(|(name, _)| FIELDS.iter().any(|field| name.eq_ignore_ascii_case(field)))
 }
 
 /// PEM, age, and a server's key share with its backups.
