@@ -156,11 +156,11 @@ pub struct Config {
     pub confirm_for: BTreeMap<String, ServedProvider>,
     #[serde(skip)]
     pub sources: Sources,
+    #[serde(skip)]
+    pub recorded_retention: RecordedRetention,
     /// Set by the demo, and by no file or variable. Mails can expire within seconds, and no public webhook is called.
     #[serde(skip)]
     pub is_demo: bool,
-    #[serde(skip)]
-    pub recorded_retention: RecordedRetention,
 }
 
 fn default_language() -> String {

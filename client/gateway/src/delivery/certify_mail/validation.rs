@@ -30,8 +30,8 @@ pub(super) struct ValidatedMail {
     pub(super) size: u64,
     pub(super) language: String,
     pub(super) requested: RequestedOptions,
-    pub(super) digests: OptionDigests,
     pub(super) sms_tag: Option<SmsTag>,
+    pub(super) digests: OptionDigests,
     /// The display name; `None` if it imitates an address.
     pub(super) sender_name: Option<String>,
     pub(super) reply_to: Option<Address>,
