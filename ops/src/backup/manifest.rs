@@ -69,3 +69,26 @@ impl Manifest {
         checked_json::write(&folder.join(MANIFEST), self)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn version_1_reads_and_shows_every_change() {
+        let vector = include_str!("manifest-v1.json");
+        let folder = tempfile::tempdir().unwrap();
+        let read = |bytes: &[u8]| {
+            std::fs::write(folder.path().join(MANIFEST), bytes).unwrap();
+            Manifest::read(folder.path()).ok().map(|manifest| format!("{manifest:?}"))
+        };
+        let expected = read(vector.as_bytes()).unwrap();
+        assert!(expected.contains("leaves: Some(2..4)"), "{expected}");
+        assert_eq!(read(format!("\u{feff}{}", vector.replace('\n', "\r\n")).as_bytes()).unwrap(), expected);
+        for place in 0..vector.len() {
+            let mut bytes = vector.as_bytes().to_vec();
+            bytes[place] ^= 1;
+            assert!(read(&bytes).is_none_or(|found| found == expected), "byte {place}");
+        }
+    }
+}

@@ -97,7 +97,7 @@ pub fn table(report: &Report) -> String {
     text.extend(report.problems.iter().map(|problem| format!("{problem}\n")));
     text.extend(report.missing_files.iter().flatten().map(|name| format!("{name} is missing\n")));
     if report.missing_files.is_none() {
-        text.push_str("the backup has no list of its files, so only the dates above show whether the newest are there\n");
+        text.push_str("the backup has no list of its files, so check the dates above\n");
     }
     let lacks_files = report.missing_files.as_ref().is_some_and(|all| !all.is_empty());
     if !report.valid || lacks_files || !report.incomplete_epochs.is_empty() {

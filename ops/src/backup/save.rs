@@ -132,7 +132,7 @@ impl<'a> BackupWriter<'a> {
         })
     }
 
-    /// Adds the cluster's revocations. Returns lines for the operator, and whether all that were saved before are there.
+    /// Adds the cluster's revocations. Returns lines for the operator, and whether no saved one is lost.
     ///
     /// # Errors
     ///

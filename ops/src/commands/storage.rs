@@ -72,7 +72,7 @@ pub(crate) enum Storage {
     },
     /// Copy the databases with proofs out of a stopped server's data directory, without its key shares.
     #[command(
-        after_help = "Example:\n  fairpostctl storage copy --data /var/lib/fairpost/n1/data --out /var/tmp/proofs/n1\n\n\
+        after_help = "Example:\n  fairpostctl storage copy --data /var/lib/fairpost/n1/data --out proofs/n1\n\n\
         Run it on the server's machine, as the server's user. The copy is for `backup restore --data`: no server can \
         start from it. It contains personal data.\n\n\
         Exit codes: 0 copied, 1 error, 2 the files that it names were not copied, 64 wrong usage."

@@ -1,7 +1,8 @@
 # Faults and checks for the pages on backups and lost proofs.
 
 current_epoch() {
-    { fairpostctl status --timeout 20 -o json || true; } | python3 -c 'import json, sys; print(json.load(sys.stdin)["epoch"])'
+    { fairpostctl status --timeout 20 -o json || true; } |
+        python3 -c 'import json, sys; print(json.load(sys.stdin)["epoch"])'
 }
 
 end_first_epoch() {
@@ -26,7 +27,8 @@ deliver_mail_after_backup() {
     fairpostctl backup save --timeout 20 post.backup
     deliver_mail
     # n1 may not have been among the first three members.
-    until { fairpostctl backup save --timeout 20 --node n1 n1.backup && [ "$(served n1.backup)" -gt "$(served post.backup)" ]; }; do
+    until fairpostctl backup save --timeout 20 --node n1 n1.backup &&
+        [ "$(served n1.backup)" -gt "$(served post.backup)" ]; do
         sleep 1
     done
     expect 1 'stop it first' fairpostctl storage copy --data /var/lib/fairpost/n1/data --out too-early
