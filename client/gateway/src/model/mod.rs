@@ -11,6 +11,7 @@ mod mail_options;
 mod outage;
 mod outgoing;
 pub(crate) mod reference;
+pub(crate) mod retention;
 mod sanitize;
 pub(crate) mod spelling;
 mod task;
@@ -27,13 +28,13 @@ pub(crate) use json::{Event, EventTopic, MailObject};
 pub(crate) use mail::proof_file;
 pub(crate) use mail::sender_label;
 pub use mail::{Mail, MailForPickup, Stage, opening_file, sealed_file};
-pub(crate) use mail_options::is_same_passphrase;
 pub use mail_options::{
-    ContentWarning, DelayAfterSubmission, MAX_REMINDERS, MailOptions, OpeningRetention, SecondFactor,
-    WaivedAuthFactor,
+    ContentWarning, DelayAfterSubmission, MAX_REMINDERS, MailOptions, OpeningRetention, OptionDigests,
+    SecondFactor, WaivedAuthFactor,
 };
-pub use outage::Outage;
+pub(crate) use mail_options::{Repetition, is_same_passphrase};
 pub(crate) use outage::RESTART;
+pub use outage::{Outage, OutageKind, OutageRecord};
 pub use outgoing::Attempt;
 pub(crate) use outgoing::Purpose;
 pub(crate) use sanitize::{display_line, spreadsheet_cell, without_secrets};
