@@ -3,6 +3,7 @@
 //! The cluster may stop if it says why, and must recover if the cause passes. It never gives two verdicts, and is never
 //! fine while a proof that is on some disk can't be fetched.
 
+mod backup_files;
 mod files;
 mod judge;
 mod plan;
