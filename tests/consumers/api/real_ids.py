@@ -35,6 +35,12 @@ def webhook() -> str:
     return known[0]["id"]
 
 
+@schemathesis.serializer("message/rfc822")
+def whole_mail(context: schemathesis.SerializationContext, value: object) -> bytes:
+    text = str(value)
+    return (text if text.startswith("From:") else f"From: {LETTER['from']}\r\n{text}").encode(errors="replace")
+
+
 @schemathesis.hook
 def before_call(context: schemathesis.HookContext, case: schemathesis.Case, kwargs: dict[str, Any]) -> None:
     token = os.environ["FAIRPOST_SUPPORT_TOKEN" if "/support/" in case.path else "FAIRPOST_API_KEY"]
@@ -51,7 +57,10 @@ def before_call(context: schemathesis.HookContext, case: schemathesis.Case, kwar
         "event": f"evt_{mail['id']}_{mail['stage']}",
     }
     case.path_parameters.update({name: real[name] for name in real if name in case.path_parameters})
-    if isinstance(case.body, dict) and "from" in case.body:
+    case.headers.pop("Idempotency-Key", None)
+    if case.media_type == "message/rfc822":
+        case.query = {"to": LETTER["to"]}
+    elif isinstance(case.body, dict) and "from" in case.body:
         # One wrong field would hide all others.
         others = [item for item in case.body.items() if item[0] not in ("from", "to")]
         to = [LETTER["to"]] if "batches" in case.path else LETTER["to"]
