@@ -81,8 +81,8 @@ pub async fn restore(config: &Config, directory: &Path) -> anyhow::Result<Backup
     Box::pin(restore_after_failure(config, directory, None)).await
 }
 
-/// Like [`restore`]. If it is known when the service `failed`, certificates state an outage since then, in place of lost
-/// records since the backup.
+/// Like [`restore`]. If it is known when the service `failed`, certificates state an outage since then, in place of
+/// lost records since the backup.
 ///
 /// # Errors
 ///

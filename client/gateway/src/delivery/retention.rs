@@ -28,7 +28,10 @@ pub(crate) enum Difference {
 impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match *self {
-            Self::Unknown => f.write_str("the database has an archive, but no period for it: no evidence is erased until evidence.keep_days is set"),
+            Self::Unknown => f.write_str(
+                "the database has an archive, but no period for it: no evidence is erased until \
+                 evidence.keep_days is set",
+            ),
             Self::Missing { setting, in_force } => {
                 write!(f, "{} is not set, so it stays at {}", setting.key(), setting.show(in_force))
             }
@@ -39,7 +42,10 @@ impl fmt::Display for Difference {
                     Setting::References => "references",
                 };
                 let (key, value) = (setting.key(), setting.show(value));
-                write!(f, "{key} = {value} takes effect at {from}, and will erase the {part} of {mails} mails")
+                write!(
+                    f,
+                    "{key} = {value} takes effect at {from}, and will erase the {part} of {mails} mails"
+                )
             }
         }
     }

@@ -43,8 +43,8 @@ impl Store {
         Ok(number(&self.database.scan(about(&new, &format!("SELECT COUNT(*) AS number {ENDED}"))).await?)?)
     }
 
-    /// Marks the record with this ID as corrected, and records the `period` of the real outage if there was one. Returns
-    /// how many mails get a new certificate.
+    /// Marks the record with this ID as corrected, and records the `period` of the real outage if there was one.
+    /// Returns how many mails get a new certificate.
     ///
     /// # Errors
     ///
@@ -131,7 +131,7 @@ impl Store {
         self.database.fetch_all(as_of_now(&query)).await?.iter().map(from_row).collect()
     }
 
-    /// Whether a certificate that was written at this time may lack one of the mail's outages, its end or its correction.
+    /// Whether a certificate of this time may lack one of the mail's outages, its end or its correction.
     pub(crate) async fn has_outage_since(&self, exchange: &str, since: Timestamp) -> Result<bool> {
         let Some(last) = self.outages_of(exchange).await?.iter().map(|(_, outage)| outage.ended).max() else {
             return Ok(false);

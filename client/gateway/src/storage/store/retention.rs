@@ -74,8 +74,8 @@ impl Store {
         self.database.execute(update.bind(id)).await.map(drop)
     }
 
-    /// Stores a longer period, or `keep_content` of these domains, with the earlier mails too, so that a gateway without
-    /// the setting deletes none of their openings.
+    /// Stores a longer period, or `keep_content` of these domains, with the earlier mails too, so that a gateway
+    /// without the setting deletes none of their openings.
     pub(crate) async fn prolong_openings(&self, days: u32, domains: &[&str]) -> sqlx::Result<()> {
         let update = |change: &str, condition: &str| {
             format!(
@@ -92,8 +92,8 @@ impl Store {
         Ok(())
     }
 
-    /// Deletes the openings that have been kept both for their own period and for `days`. With no `days`, it deletes all
-    /// that their senders have by mail. An opening also stays while a notification is pending, and if one has bounced.
+    /// Deletes the openings that have been kept both for their own period and for `days`. With no `days`, it deletes
+    /// all that their senders have by mail. An opening also stays while a notification is pending, or if one bounced.
     pub(crate) async fn remove_old_openings(&self, now: Timestamp, days: u32) -> anyhow::Result<()> {
         let query = "SELECT * FROM mails WHERE opening_expires = 1 AND archived = 0 AND created < $1 - $3 * 86400000 \
                      AND ($3 = 0 AND (opening_unmailed = 0 OR opening_days = 0) \
