@@ -244,6 +244,10 @@ async fn applied_before(
     if trust.view().epoch() > change.epoch() || !change.leads_to(&trust) {
         return Err(Error::Begun { epoch: change.epoch() });
     }
+    // Those that have begun sign no more, and no old server tells the others.
+    if change.loss().is_some() {
+        Box::pin(begin(plan, &[], new, &trust, &plan.change.to_bytes())).await?;
+    }
     let ready = statuses(new).await.into_iter().flatten().filter(|status| status.ready);
     let mut times: Vec<_> =
         ready.filter_map(|status| Timestamp::from_millis(status.epoch_from_millis?)).collect();

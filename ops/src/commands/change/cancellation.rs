@@ -29,7 +29,9 @@ pub(super) fn cancel(files: &ClusterFileArgs, file: &Path) -> anyhow::Result<Exi
     // The others are too few to sign the next view, also with those that may lie.
     if done > quorum.n() - quorum.q() + quorum.f() {
         if signed {
-            warn("a server that has signed votes on no new mail until another change, such as `key refresh`, is applied".to_owned());
+            warn(
+                "a server that has signed votes on no new mail until a change, such as `key refresh`, is applied",
+            );
         }
         return Ok(ExitCode::SUCCESS);
     }

@@ -157,9 +157,18 @@ async fn a_recovery_refuses_beside_a_running_quorum() {
             .contains("warning: old servers")
     );
     old.kill(2).unwrap();
+    let trust = old.path().join("cluster.trust");
+    let before = fs::read(&trust).unwrap();
     let applied = change(&old, 0, &["apply"]).await;
     assert!(
         applied.contains("warning: old servers still run epoch 0: n1, n2.") && !applied.contains("clock"),
         "{applied}"
     );
+
+    // As if the command had been interrupted before a quorum was ready.
+    fs::write(&trust, before).unwrap();
+    (0..2).for_each(|node| new.kill(node).unwrap());
+    assert!(change(&old, 75, &["apply", "--timeout", "1"]).await.contains("are ready, but 3 are required"));
+    (0..2).for_each(|node| new.launch(node).unwrap());
+    change(&old, 0, &["apply"]).await;
 }
