@@ -78,7 +78,8 @@ impl Run {
         for _ in 0..RERUNS {
             let applied = self.machines.run(&format!("fairpostctl change apply --timeout 30 {file}")).await?;
             if applied.is_ok() || applied.text.contains("has already started") {
-                return self.machines.wait(30);
+                // Until the new epoch starts.
+                return self.machines.wait(45);
             }
             text = applied.text;
             if let Some((_, other)) = text.split_once("apply that one first; it is saved as ") {

@@ -80,7 +80,7 @@ impl Ended {
 impl Machines {
     pub(super) async fn start() -> anyhow::Result<Self> {
         let mut machines = Self {
-            cluster: Cluster::make(Settings { skew_millis: 4000, ..Settings::default() })?,
+            cluster: Cluster::make(Settings { skew_millis: 10_000, patient: true, ..Settings::default() })?,
             lost: None,
             transcript: String::new(),
             home: tempfile::tempdir()?,

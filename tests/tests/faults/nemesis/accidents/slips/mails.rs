@@ -11,7 +11,7 @@ use super::machines::Ended;
 
 /// How long a user tries where the cluster may have stopped, and where it must answer.
 pub(super) const BRIEFLY: &str = "5s";
-const PATIENTLY: &str = "90s";
+const PATIENTLY: &str = "150s";
 
 pub(super) struct Mail {
     created: Timestamp,
