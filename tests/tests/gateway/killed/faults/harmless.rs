@@ -86,6 +86,10 @@ impl Provider {
             self.advance(40).await;
         }
         self.has_health(200).await;
+        // The servers notice a jump at different moments, which can cost them their leader.
+        for node in 0..4 {
+            self.site.cluster.ready(node).await.unwrap();
+        }
     }
 
     pub(crate) async fn end_harmless(&self, condition: Harmless) {
