@@ -411,8 +411,9 @@ fn next_steps(change: &ApprovedChange, applied: &ReconfigurationResult, out: &Pa
     if change.change().loss().is_some() {
         return format!(
             "Mails sealed from {from} on are handled by the servers of epoch {next}. No server of epoch {before} may \
-             run again. Keep their data directories until `fairpostctl backup verify --data` finds every proof in \
-             them in a new backup.\nThe new trust file is {}; the old one remains valid.\n{backups}\n",
+             run again. Keep their data directories in place until `fairpostctl backup verify --data` finds \
+             every proof in them in a new backup.\nThe new trust file is {}; the old one remains \
+             valid.\n{backups}\n",
             out.display()
         );
     }

@@ -144,7 +144,7 @@ pub(super) async fn read_clocks<'s>(
         let date = server.check_start(plan.change).await.ok()?.not_before_millis;
         Some(date.and_then(Timestamp::from_millis).map_or(Clock::Right, Clock::WasAhead))
     };
-    let clocks = join_all(new.iter().map(|server| read(server))).await;
+    let clocks = join_all(new.iter().map(&read)).await;
     new.iter()
         .zip(clocks)
         .map(|(server, clock)| (server.name.as_str(), clock.unwrap_or(Clock::Unread)))
