@@ -90,8 +90,8 @@ impl Epoch {
         let signed = engine.witness.signed_log_size()?;
         let state = engine.ledger.state();
         let has_leader = engine.raft.leader().is_some();
-        // Entries from the future prevent elections even if they were never committed.
-        let unapplied = if has_leader { None } else { engine.raft.latest_unapplied_time()? };
+        // Entries from the future stall the log even if they were never committed, and leaders come and go meanwhile.
+        let unapplied = engine.raft.latest_unapplied_time()?;
         Ok(Self {
             claim: claim(engine, now),
             skew: engine.view.parameters().skew,
