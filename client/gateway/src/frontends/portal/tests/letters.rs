@@ -34,8 +34,11 @@ async fn a_letter_is_sent_again_with_everything() {
     let again = anna.post(&format!("{draft}/send"), &preview.expect(200, text).revision()).await.mail_path();
     let second = site.gateway.store.mail_by_exchange(&again["/mails/".len()..]).await.unwrap().unwrap();
     assert!(second.expires > first.expires);
-    let [first, second] =
-        [first, second].map(|mail| (mail.recipient, mail.subject, mail.language, mail.options));
+    let [first, second] = [first, second].map(|mut mail| {
+        // These digests cover the deadline, which is new.
+        mail.options.requested = None;
+        (mail.recipient, mail.subject, mail.language, mail.options)
+    });
     assert_eq!(first, second);
 }
 
