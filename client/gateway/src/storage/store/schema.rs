@@ -10,7 +10,7 @@ use sqlx::{AnyConnection, Executor as _, Row as _};
 use super::Database;
 
 /// In the SQL that SQLite and PostgreSQL share; `{bytes}` stands for the binary type.
-const MIGRATIONS: [&str; 14] = [
+const MIGRATIONS: [&str; 17] = [
     include_str!("migrations/1_initial.sql"),
     include_str!("migrations/2_encryption.sql"),
     include_str!("migrations/3_reports.sql"),
@@ -25,6 +25,9 @@ const MIGRATIONS: [&str; 14] = [
     include_str!("migrations/12_filing.sql"),
     include_str!("migrations/13_retention.sql"),
     include_str!("migrations/14_event_feed.sql"),
+    include_str!("migrations/15_queue.sql"),
+    include_str!("migrations/16_letters.sql"),
+    include_str!("migrations/17_mailings.sql"),
 ];
 /// The schema version that this program uses.
 pub const CURRENT: usize = MIGRATIONS.len();
