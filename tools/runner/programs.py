@@ -104,5 +104,6 @@ def cargo(arguments: list[str]) -> dict[Path, str]:
     return executables
 
 
-def listed(executable: str) -> list[str]:
-    return re.findall(r"^(.*): test$", subprocess.check_output([executable, "--list"], text=True), re.MULTILINE)
+def listed(executable: str, *options: str) -> list[str]:
+    output = subprocess.check_output([executable, "--list", *options], text=True)
+    return re.findall(r"^(.*): test$", output, re.MULTILINE)

@@ -13,11 +13,13 @@ class Tiers:
                 raise ValueError(f"expected one of {', '.join(MARKS)}, a program and a test: {' '.join(rule)}")
         self.unused = set(self.rules)
 
-    def of(self, program: str, test: str) -> list[str]:
+    def of(self, program: str, test: str, is_ignored: bool = False) -> list[str]:
         """The test's own tier, followed by the others that run it too."""
         matching = {rule for rule in self.rules if fnmatchcase(program, rule[1]) and fnmatchcase(test, rule[2])}
         self.unused -= matching
         marks = {rule[0] for rule in matching} | ({"system"} & set(test.split("::")[:-1]))
+        if is_ignored:
+            marks.add("system")
         if "long" in marks:
             return ["long"]
         tiers = ["system" if "system" in marks else "default"]

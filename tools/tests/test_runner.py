@@ -22,6 +22,11 @@ class TierRules(unittest.TestCase):
         self.assertEqual(tiers.of("q", "b"), ["default"])
         tiers.check_all_used()
 
+    def test_an_ignored_test_always_has_a_tier(self):
+        tiers = Tiers("ci p a\nlong p b")
+        found = [tiers.of("p", name, is_ignored=True) for name in "abc"]
+        self.assertEqual(found, [["system", "ci"], ["long"], ["system"]])
+
     def test_a_rule_without_tests_is_an_error(self):
         with self.assertRaisesRegex(ValueError, "no test matches: system p renamed"):
             Tiers("system p renamed").check_all_used()
