@@ -50,6 +50,7 @@ pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<BackupSum
     let database = Database::inspect(&config.database()).await?;
     let database = database
         .context("the gateway has no database yet: check `data` and `database` in the configuration")?;
+    database.expect_known_schema().await?;
     create_private(directory)?;
     let is_empty = fairpost_api::container_environment::first_entry(directory)?.is_none();
     ensure!(is_empty, "{} is not empty: each backup needs a new directory", directory.display());
@@ -108,6 +109,7 @@ pub async fn restore_after_failure(
     let snapshot = snapshot.with_context(|| file.display().to_string())?;
 
     let database = Database::open(&config.database()).await?;
+    database.expect_known_schema().await?;
     database.expect_empty(&snapshot).await?;
     snapshot.bridge_restore(failed, database.now().await?).await?;
     let (from, to) = (Files::read_only(&directory.join("files")), Files::open(&config.files()).await?);

@@ -1,5 +1,8 @@
 //! `fairpost-gateway api-key`: manages the keys for the HTTP API.
 
+use std::io::Write as _;
+
+use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use fairpost_gateway::api::keys;
 use fairpost_gateway::model::ApiKey;
@@ -7,7 +10,7 @@ use fairpost_gateway::store::Database;
 use serde::Serialize;
 
 use super::output::{OutputFormat, print};
-use super::{Configured, Exit, block_on};
+use super::{Configured, Exit, block_on, webhook};
 
 /// The version of the JSON form.
 const VERSION: u32 = 1;
@@ -111,7 +114,7 @@ impl List {
     }
 }
 
-/// Revoke an API key: it is refused from now on.
+/// Revoke an API key: it is refused from now on. Names the webhooks that its owner keeps.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway api-key remove key_3f6b0c7e91d2")]
 pub(super) struct Remove {
@@ -124,14 +127,23 @@ pub(super) struct Remove {
 impl Remove {
     fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read_storage()?;
-        let is_removed = block_on(async {
-            Ok(Database::open(&config.database()).await?.remove_api_key(&self.id).await?)
+        let webhooks = block_on(async {
+            let database = Database::open(&config.database()).await?;
+            let key =
+                database.api_keys().await?.into_iter().find(|key| key.id == self.id).with_context(|| {
+                    format!("there is no key {:?}: `fairpost-gateway api-key list` lists all keys", self.id)
+                })?;
+            database.remove_api_key(&key.id).await?;
+            webhook::list(&database, Some(&key.owner)).await
         })?;
-        anyhow::ensure!(
-            is_removed,
-            "there is no key {:?}: `fairpost-gateway api-key list` lists all keys",
-            self.id
-        );
+        if !webhooks.is_empty() {
+            let _ = write!(
+                std::io::stderr(),
+                "These webhooks stay, and are called while their owner has any key. If this one was stolen, remove \
+                 those that the customer does not know with `fairpost-gateway webhook remove ID`.\n{}",
+                webhook::text(&webhooks)
+            );
+        }
         Ok(Exit::Done)
     }
 }

@@ -1,5 +1,6 @@
 //! `fairpost-gateway customer`: the identities that the gateway keeps for customers.
 
+mod close;
 mod remove;
 mod sign_out;
 
@@ -28,6 +29,7 @@ pub(super) enum Subcommands {
     List(List),
     Export(Export),
     Replace(ReplaceKeys),
+    Close(close::Close),
     Remove(remove::Remove),
     SignOut(sign_out::SignOut),
 }
@@ -38,6 +40,7 @@ impl Subcommands {
             Self::List(verb) => verb.run(),
             Self::Export(verb) => verb.run(),
             Self::Replace(verb) => verb.run(),
+            Self::Close(verb) => verb.run(),
             Self::Remove(verb) => verb.run(),
             Self::SignOut(verb) => verb.run(),
         }

@@ -14,7 +14,7 @@ use fairpost_gateway::store::usage::{self, is_month};
 use serde::Serialize;
 
 use super::output::OutputFormat;
-use super::{Configured, Exit, block_on};
+use super::{Configured, Exit, Owner, block_on};
 
 /// The version of the JSON forms.
 const VERSION: u32 = 1;
@@ -43,6 +43,8 @@ pub(super) struct Export {
     #[arg(long)]
     without_content: bool,
     #[command(flatten)]
+    account: Owner,
+    #[command(flatten)]
     form: OutputFormat,
 }
 
@@ -61,7 +63,10 @@ impl Export {
         let filter =
             MailFilter { created_from: self.from, created_before: self.before, ..MailFilter::default() };
         let exported = block_on(Box::pin(async {
-            export(&*Gateway::open(config).await?, &owner, &filter, !self.without_content, &self.out).await
+            let gateway = Gateway::open(config).await?;
+            let filter =
+                MailFilter { tenure: Some(self.account.tenure(&gateway, owner.domain()).await?), ..filter };
+            export(&gateway, &owner, &filter, !self.without_content, &self.out).await
         }))?;
         let report = ExportReport { version: VERSION, exported };
         self.form.print(&report, |ExportReport { exported, .. }| {

@@ -2,8 +2,10 @@
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use fairpost::address;
+use fairpost::{Timestamp, address};
+use fairpost_gateway::api::keys::read_owner;
 use fairpost_gateway::encryption_at_rest::StorageCipher;
+use fairpost_gateway::model::parse_time;
 use fairpost_gateway::store::Store;
 use fairpost_gateway::support::{self, SupportEvent, SupportMail};
 
@@ -37,9 +39,25 @@ pub(super) enum Subcommands {
     /// Send an open mail's invitation again, to the same address.
     #[command(after_help = "Example:\n  fairpost-gateway mail resend 5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")]
     Resend(OneMail),
-    /// Withdraw an open mail in its sender's name. This cannot be undone.
-    #[command(after_help = "Example:\n  fairpost-gateway mail withdraw 5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f")]
-    Withdraw(OneMail),
+    /// Withdraw an open mail in its sender's name, or all that an abused account has sent. This cannot be undone.
+    #[command(after_help = "Example:\n  fairpost-gateway mail withdraw 5f0c6f3e9b1d4a7c8e2f5a6b7c8d9e0f\n  \
+        fairpost-gateway mail withdraw --sender example.org --since 2026-03-02T09:30:00Z --dry-run")]
+    Withdraw {
+        #[command(flatten)]
+        config: Configured,
+        /// The mail's id or exchange.
+        #[arg(required_unless_present = "sender", conflicts_with_all = ["sender", "since", "dry_run"])]
+        id: Option<String>,
+        /// Withdraw the open mails of this address or domain, and stop its mailings.
+        #[arg(long, value_name = "ADDRESS", requires = "since")]
+        sender: Option<String>,
+        /// Only mails submitted from this day (UTC) or time on.
+        #[arg(long, value_name = "DATE", value_parser = parse_time)]
+        since: Option<Timestamp>,
+        /// Only count them.
+        #[arg(long)]
+        dry_run: bool,
+    },
 }
 
 #[derive(Debug, Args)]
@@ -65,9 +83,17 @@ impl Subcommands {
                     support::resend(&open(&config).await?, &id).await?;
                     print("The invitation is queued.\n")
                 }
-                Self::Withdraw(OneMail { config, id }) => {
-                    support::withdraw(&open(&config).await?, &id).await?;
-                    print("The withdrawal is queued. It takes effect unless the recipient answers first.\n")
+                Self::Withdraw { config, sender: Some(sender), since: Some(since), dry_run, .. } => {
+                    let senders = read_owner(&sender)?;
+                    let count = open(&config).await?.withdraw_all(&senders, since, dry_run).await?;
+                    let verb = if dry_run { "Would withdraw" } else { "Queued the withdrawal of" };
+                    print(&format!("{verb} {count} open mails of {senders} since {since}.\n"))
+                }
+                Self::Withdraw { config, id, .. } => {
+                    support::withdraw(&open(&config).await?, &id.unwrap_or_default()).await?;
+                    print(
+                        "The withdrawal is queued. It takes effect unless the cluster has an answer first.\n",
+                    )
                 }
             }
         })?;

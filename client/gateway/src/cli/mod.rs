@@ -20,6 +20,7 @@ mod reload;
 mod run;
 mod status;
 mod translations;
+mod webhook;
 
 use std::fs::OpenOptions;
 use std::io::Write as _;
@@ -30,7 +31,8 @@ use std::process::ExitCode;
 use anyhow::Context as _;
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use fairpost::path_args::refuse_dash;
-use fairpost_gateway::{Config, config};
+use fairpost_gateway::store::closed_accounts::Tenure;
+use fairpost_gateway::{Config, Gateway, config};
 
 /// The codes, for `--help`.
 const EXITS: &str =
@@ -71,6 +73,8 @@ enum Command {
     Customer(customer::Subcommands),
     #[command(subcommand)]
     ApiKey(api_key::Subcommands),
+    #[command(subcommand)]
+    Webhook(webhook::Subcommands),
     #[command(subcommand)]
     Key(key::Subcommands),
     #[command(subcommand)]
@@ -116,6 +120,20 @@ impl Configured {
     }
 }
 
+/// Which of a domain's owners a command is about.
+#[derive(Debug, Args)]
+struct Owner {
+    /// The domain's Nth closed account, counted from the newest [default: its latest owner].
+    #[arg(long, value_name = "N")]
+    former: Option<u32>,
+}
+
+impl Owner {
+    async fn tenure(&self, gateway: &Gateway, domain: &str) -> anyhow::Result<Tenure> {
+        Box::pin(gateway.store.choose_tenure(domain, gateway.config.customers.has(domain), self.former)).await
+    }
+}
+
 pub(crate) fn main() -> ExitCode {
     let parsed = refuse_dash(Arguments::command()).try_get_matches();
     let arguments = match parsed.and_then(|parsed| Arguments::from_arg_matches(&parsed)) {
@@ -146,6 +164,7 @@ pub(crate) fn main() -> ExitCode {
         Command::Texts(verb) => verb.run(),
         Command::Customer(verb) => verb.run(),
         Command::ApiKey(verb) => verb.run(),
+        Command::Webhook(verb) => verb.run(),
         Command::Key(verb) => verb.run(),
         Command::Mail(verb) => verb.run(),
         Command::Completions(verb) => verb.run(),

@@ -79,6 +79,10 @@ pub fn relayed(took: Duration, is_taken: bool) {
     relays(is_taken).increment(1);
 }
 
+pub(crate) fn relay_paced(interval: Duration) {
+    gauge!("fairpost_gateway_relay_interval_seconds").set(interval);
+}
+
 /// Postfix has refused the gateway itself, as opposed to one mail.
 pub fn relay_refused() {
     counter!("fairpost_gateway_relay_refusals_total").increment(1);
@@ -215,6 +219,12 @@ fn describe() {
     gauge!("fairpost_gateway_config_invalid").set(0);
     gauge!("fairpost_gateway_customer_ca_failing").set(0);
     describe_gauge!("fairpost_gateway_mails", "mails by stage");
+    describe_gauge!(
+        "fairpost_gateway_relay_interval_seconds",
+        "time between queued mails; 0 without a limit"
+    );
+    relay_paced(Duration::ZERO);
+    describe_gauge!("fairpost_gateway_cleanup_age_seconds", "time since a gateway completed the cleanup");
     describe_gauge!("fairpost_gateway_tasks", "tasks in the queue");
     describe_gauge!("fairpost_gateway_tasks_overdue", "tasks that were due more than five minutes ago");
     let end = "expiry of the CA certificate, in Unix seconds";

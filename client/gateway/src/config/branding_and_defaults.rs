@@ -37,6 +37,10 @@ pub struct BrandingAndMailDefaults {
     pub notify: Option<bool>,
     /// The limit on the total size of a customer domain's stored mails of 1 MB or more.
     pub quota_bytes: Option<u64>,
+    /// How many mails a customer domain may submit a day (UTC).
+    pub mails_per_day: Option<u32>,
+    /// The same for mails whose second factor is a code by SMS.
+    pub sms_mails_per_day: Option<u32>,
     /// Whether a mail's opening is kept beyond `evidence.opening_days`. For a customer domain only.
     pub keep_content: bool,
     /// For how many days after their deadline mails keep their content. For a customer domain only.

@@ -93,6 +93,8 @@ pub struct Relay {
     pub timeout_seconds: u64,
     /// The maximum number of connections. Keep it below the limit of that port in Postfix's `master.cf`.
     pub connections: usize,
+    /// The rate at which this gateway sends invitations, reminders and notifications; by default unlimited.
+    pub mails_per_minute: Option<std::num::NonZeroU32>,
     /// The URL of the pickup pages, if they run on another machine; by default that of `[pickup]`.
     pub pickup_url: Option<String>,
     /// `NAME:PORT` of a mail service that takes the gateway's mails in place of `address`.
@@ -140,6 +142,7 @@ impl Default for Relay {
             inbound_address: at(10028),
             timeout_seconds: 60,
             connections: 10,
+            mails_per_minute: None,
             pickup_url: None,
             host: None,
             tls: None,

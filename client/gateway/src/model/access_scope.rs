@@ -17,6 +17,13 @@ pub enum AddressOrDomain {
 }
 
 impl AddressOrDomain {
+    pub fn domain(&self) -> &str {
+        match self {
+            Self::Address(address) => domain(address),
+            Self::Domain(name) => name,
+        }
+    }
+
     /// Whether this sender is in scope.
     pub fn owns(&self, sender: &Address) -> bool {
         match self {

@@ -43,6 +43,10 @@ pub struct MailOptions {
     /// In columns of its own, which the cleanup searches.
     #[serde(skip)]
     pub opening: OpeningRetention,
+    /// Whether the account that sent it has been closed. The mail is then silent and has no copies, since those
+    /// mailboxes may have a new owner.
+    #[serde(skip)]
+    pub is_account_closed: bool,
     /// Who gets a copy of the outcome.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub copy_to: Vec<String>,

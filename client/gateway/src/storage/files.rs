@@ -123,14 +123,19 @@ impl Files {
         read.with_context(|| format!("the file {name} can't be read"))
     }
 
-    /// The names in one directory, without that directory's.
-    async fn list(&self, directory: &'static str) -> anyhow::Result<Vec<String>> {
+    /// Sends the names in one directory, without that directory's.
+    async fn list(
+        &self,
+        directory: &'static str,
+        names: tokio::sync::mpsc::Sender<String>,
+    ) -> anyhow::Result<()> {
         let listed = match &*self.0 {
             Place::Folder(folder) => {
                 let folder = folder.clone();
-                spawn_blocking(move || folder.list(directory)).await?
+                spawn_blocking(move || folder.list(directory, |name| names.blocking_send(name).is_ok()))
+                    .await?
             }
-            Place::Bucket(bucket) => bucket.list(directory).await,
+            Place::Bucket(bucket) => bucket.list(directory, names).await,
         };
         listed.with_context(|| format!("the files in {directory}/ can't be listed"))
     }

@@ -134,6 +134,9 @@ portal-file-empty = { $name } ist leer. Diese und die folgenden Dateien wurden n
 portal-file-twice =
     Eine Datei namens { $name } ist bereits angehängt. Die neue und die folgenden Dateien wurden nicht hinzugefügt.
 portal-file-lost = Ein Anhang ist nicht mehr verfügbar. Entfernen Sie die Dateien und hängen Sie sie erneut an.
+portal-daily-limit =
+    Ihre Organisation hat ihr Tageslimit für solche Einschreiben erreicht. Versuchen Sie es morgen erneut, oder wenden
+    Sie sich an unseren Support.
 portal-quota =
     Der Speicherplatz Ihrer Organisation reicht für dieses Einschreiben nicht aus. Senden Sie kleinere Dateien, oder
     wenden Sie sich an unseren Support.

@@ -120,6 +120,8 @@ portal-files-too-many = A mail can have at most { $limit } files. Combine them i
 portal-file-empty = { $name } is empty. It was not attached, nor were any files after it.
 portal-file-twice = A file named { $name } is already attached. The new one was not added, nor were any files after it.
 portal-file-lost = An attachment is no longer available. Remove the files and attach them again.
+portal-daily-limit =
+    Your organisation has reached its daily limit for such mails. Try again tomorrow, or contact our support.
 portal-quota =
     Your organisation does not have enough storage left for this mail. Send smaller files, or contact our support.
 portal-upload-failed = The upload was not completed. Please select the file again.

@@ -122,6 +122,9 @@ portal-files-too-many = Un correo puede tener como máximo { $limit } archivos. 
 portal-file-empty = { $name } está vacío. No se ha adjuntado, ni tampoco los archivos siguientes.
 portal-file-twice = Ya hay un adjunto llamado { $name }. No se ha añadido el nuevo ni los siguientes.
 portal-file-lost = Un adjunto ya no está disponible. Quite los archivos y vuelva a adjuntarlos.
+portal-daily-limit =
+    Su organización ha alcanzado su límite diario de correos de este tipo. Inténtelo mañana o contacte con nuestro
+    soporte.
 portal-quota =
     Su organización no tiene espacio suficiente para este correo. Envíe archivos más pequeños o contacte con nuestro
     soporte.

@@ -133,6 +133,9 @@ portal-files-too-many = Un courrier peut contenir au plus { $limit } fichiers. R
 portal-file-empty = { $name } est vide. Ce fichier et les suivants n'ont pas été joints.
 portal-file-twice = Un fichier nommé { $name } est déjà joint. Le nouveau et les suivants n'ont pas été ajoutés.
 portal-file-lost = Une pièce jointe n'est plus disponible. Retirez les fichiers et joignez-les à nouveau.
+portal-daily-limit =
+    Votre organisation a atteint sa limite quotidienne pour ce type de courrier. Réessayez demain ou contactez notre
+    assistance.
 portal-quota =
     Votre organisation n'a plus assez d'espace pour ce courrier. Envoyez des fichiers plus petits ou contactez notre
     assistance.

@@ -124,6 +124,9 @@ portal-files-too-many = Una raccomandata può avere al massimo { $limit } file. 
 portal-file-empty = { $name } è vuoto. Questo file e i successivi non sono stati allegati.
 portal-file-twice = Un file di nome { $name } è già allegato. Il nuovo e i successivi non sono stati aggiunti.
 portal-file-lost = Un allegato non è più disponibile. Rimuova i file e li alleghi di nuovo.
+portal-daily-limit =
+    La sua organizzazione ha raggiunto il limite giornaliero per queste raccomandate. Riprovi domani o contatti la
+    nostra assistenza.
 portal-quota =
     La sua organizzazione non ha spazio sufficiente per questa raccomandata. Invii file più piccoli o contatti la nostra
     assistenza.

@@ -88,10 +88,15 @@ async fn inspect(config: &Config, check: Check<'_>) -> anyhow::Result<(Vec<Findi
         findings.push(check.is(
             Severity::Note,
             found,
-            "the gateway migrates the database at its next start: make a backup first",
+            "the gateway migrates the database at its next start: see docs/operating/upgrade.md first",
         ));
     } else {
         findings.extend(retention(&database, config).await?);
+    }
+    if version > schema::CURRENT {
+        let found = format!("the database has the newer schema {version}, which this program may use");
+        let advice = "upgrade this gateway: only newer ones clean up, back up, restore and erase";
+        findings.push(check.is(Severity::Note, found, advice));
     }
     let unencrypted = database.unencrypted_mails().await?;
     if unencrypted > 0 {
@@ -106,7 +111,7 @@ async fn inspect(config: &Config, check: Check<'_>) -> anyhow::Result<(Vec<Findi
     findings.extend(key_fits(config, &database.sample_secrets().await?));
     let vault = StorageCipher::open(&config.keys, &config.recovery).ok();
     let store = vault.map(|vault| Store::new(database, files, vault));
-    if let Some(store) = store.as_ref().filter(|_| version == schema::CURRENT)
+    if let Some(store) = store.as_ref().filter(|_| version >= schema::CURRENT)
         && let Err(error) = store.identify_files().await
     {
         let advice = "the gateway is unhealthy until this is fixed: see docs/gateway/outages.md";

@@ -2,14 +2,15 @@
 
 use anyhow::ensure;
 use clap::Args;
-use fairpost::{Address, address};
+use fairpost_gateway::api::keys::read_owner;
+use fairpost_gateway::model::AddressOrDomain;
 use fairpost_gateway::store::personal_data_erasure::PersonalData;
 use fairpost_gateway::{Config, Gateway};
 use serde::Serialize;
 
 use super::VERSION;
 use crate::cli::output::OutputFormat;
-use crate::cli::{Configured, Exit, block_on};
+use crate::cli::{Configured, Exit, Owner, block_on};
 
 /// Erase a customer's identities, mails, drafts, certificates, API keys and webhooks, and say what is kept elsewhere.
 #[derive(Debug, Args)]
@@ -19,8 +20,10 @@ use crate::cli::{Configured, Exit, block_on};
 pub(in crate::cli) struct Remove {
     #[command(flatten)]
     config: Configured,
-    /// The customer, in any letter case.
+    /// The customer, in any letter case; or a domain whose account is closed.
     address: String,
+    #[command(flatten)]
+    account: Owner,
     /// Only show what would be erased.
     #[arg(long)]
     dry_run: bool,
@@ -47,6 +50,8 @@ struct Report {
     evidence_days: Option<u32>,
     #[serde(skip)]
     has_bucket: bool,
+    #[serde(skip)]
+    has_other_owners: bool,
 }
 
 #[derive(Serialize)]
@@ -57,21 +62,35 @@ struct Retention {
 
 impl Remove {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
-        let (config, address) = (self.config.read()?, address::read(&self.address)?);
+        let (config, address) = (self.config.read()?, read_owner(&self.address)?);
         let report = block_on(Box::pin(self.erase(config, &address)))?;
         self.form.print(&report, text)?;
         Ok(Exit::Done)
     }
 
-    async fn erase(&self, config: Config, address: &Address) -> anyhow::Result<Report> {
+    async fn erase(&self, config: Config, address: &AddressOrDomain) -> anyhow::Result<Report> {
         let gateway = Gateway::open(config).await?;
-        let data = gateway.store.personal_data(address).await?;
-        let orphaned =
-            gateway.store.orphaned_files_of(address, |sender| gateway.config.is_customer(sender)).await?;
+        let store = &gateway.store;
+        store.database().expect_known_schema().await?;
+        let tenure = self.account.tenure(&gateway, address.domain()).await?;
+        let active = match address {
+            _ if tenure.closed.is_some() => None,
+            AddressOrDomain::Address(address) => Some(address),
+            AddressOrDomain::Domain(name) => anyhow::bail!(
+                "a whole domain is erased only after `fairpost-gateway customer close {name}`. For an earlier owner's \
+                 closed account, add --former 1"
+            ),
+        };
+        let data = store.personal_data_in(address, tenure).await?;
+        // Nothing says which owner a file without a row has, so it goes with the latest.
+        let mut orphaned = Vec::new();
+        if tenure == (Owner { former: None }).tenure(&gateway, address.domain()).await? {
+            orphaned = store.orphaned_files_in(address, |sender| gateway.config.is_customer(sender)).await?;
+        }
         ensure!(
             data != PersonalData::default() || !orphaned.is_empty(),
             "the gateway has no data about {address} that it can erase: `fairpost-gateway customer list` shows its \
-             customers"
+             customers, and --former selects a closed account"
         );
         ensure!(
             self.dry_run || self.force || data.open_mails == 0,
@@ -80,7 +99,10 @@ impl Remove {
             data.open_mails
         );
         // An identity that no key opens must be erasable too.
-        let identity = gateway.customers.stored(address).await.ok().flatten();
+        let identity = match active {
+            Some(address) => gateway.customers.stored(address).await.ok().flatten(),
+            None => None,
+        };
         let certified_until =
             identity.and_then(|identity| Some(identity.chain().ok()?.not_after().to_string()));
         if !self.dry_run {
@@ -88,7 +110,7 @@ impl Remove {
             for name in &orphaned {
                 gateway.store.files().remove(name).await?;
             }
-            gateway.store.erase(address).await?;
+            gateway.store.erase_in(address, tenure).await?;
         }
         let clusters = gateway.clusters.iter().map(|cluster| Retention {
             cluster: cluster.name.clone(),
@@ -103,6 +125,7 @@ impl Remove {
             orphaned_files: orphaned.len(),
             certified_until,
             evidence_days: gateway.config.evidence_days(),
+            has_other_owners: tenure.from > fairpost::Timestamp::EPOCH || self.account.former.is_some(),
             has_bucket: gateway.store.files().are_far(),
             clusters,
         })
@@ -143,6 +166,9 @@ fn text(report: &Report) -> String {
         "- The address, encrypted, in any mail that this user sent from a shared mailbox: that mailbox's records, \
          for up to {keep_days} days after the deadline, or its domain's own period.\n"
     ));
+    if report.has_other_owners {
+        text.push_str("- What belongs to any other owner of the domain: see --former.\n");
+    }
     if report.has_bucket {
         text.push_str(
             "- If the bucket has versioning: the erased files, as old versions, until its lifecycle rule deletes \

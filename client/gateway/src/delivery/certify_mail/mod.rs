@@ -15,6 +15,7 @@
 
 mod confirmation;
 mod content_warnings;
+mod daily_limit;
 mod deadline;
 #[cfg(test)]
 mod fuzzing;
@@ -47,6 +48,7 @@ use crate::model::{
     Mail, MailForPickup, MailOptions, Repetition, Stage, Task, domain, opening_file, random_id, sealed_file,
 };
 use crate::storage::files::{EncryptingWriter, SpooledBuffer};
+use daily_limit::DailyLimit;
 use deadline::Deadline;
 use header_tap::HeaderTap;
 pub(crate) use letter::{Letter, LetterFile, Mailbox, room_for_files};
@@ -123,6 +125,26 @@ pub(crate) async fn submit(
     }
     check_quota(gateway, domain(&examined.sender), examined.size, 1).await?;
     let plan = Box::pin(plan(gateway, &mut examined)).await?;
+    let limit = DailyLimit::of(gateway, &examined.sender, &plan.options);
+    Box::pin(limit.reserve()).await?;
+    let stored = Box::pin(seal_and_store(gateway, examined, plan)).await;
+    if let Ok(Some(mail)) = stored {
+        return Ok((mail, None));
+    }
+    Box::pin(limit.release()).await?;
+    stored?;
+    let known =
+        store.mail_by_fingerprint(&fingerprint).await.context("cannot look up the mail in the database")?;
+    repeated(known.context("the mail was removed from the database in the meantime")?)
+}
+
+/// `None` if the same mail came by another connection meanwhile.
+async fn seal_and_store(
+    gateway: &Gateway,
+    examined: ValidatedMail,
+    plan: Plan,
+) -> Result<Option<Mail>, SubmissionRejection> {
+    let store = &gateway.store;
     let (mail, header, identity) = Box::pin(seal(gateway, examined, plan)).await?;
     let mut tasks = vec![Task::Deliver { mail: mail.id.clone() }];
     tasks.extend(gateway.config.evidence.posting.then(|| Task::Post { mail: mail.id.clone() }));
@@ -134,13 +156,10 @@ pub(crate) async fn submit(
         .await
         .context("cannot store the mail")?
     {
-        return Ok((mail, None));
+        return Ok(Some(mail));
     }
-    // The same mail came by another connection meanwhile.
     store.discard_submission(&mail.exchange).await?;
-    let known =
-        store.mail_by_fingerprint(&fingerprint).await.context("cannot look up the mail in the database")?;
-    repeated(known.context("the mail was removed from the database in the meantime")?)
+    Ok(None)
 }
 
 /// Checks whether [`certify`] would reject this mail, or so many copies of it, without storing anything.
@@ -160,7 +179,8 @@ pub(crate) async fn check(
         return Ok(());
     }
     check_quota(gateway, domain(&examined.sender), examined.size, copies).await?;
-    Box::pin(plan(gateway, &mut examined)).await.map(drop)
+    let plan = Box::pin(plan(gateway, &mut examined)).await?;
+    DailyLimit::of(gateway, &examined.sender, &plan.options).check(copies).await
 }
 
 async fn examine(

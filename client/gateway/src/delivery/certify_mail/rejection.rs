@@ -74,6 +74,13 @@ pub enum SubmissionRejection {
         .left / 1_000_000, .quota / 1_000_000
     )]
     Quota { left: u64, quota: u64 },
+    /// The sender's domain has sent as many mails today as it may.
+    #[error(
+        "this would exceed your organisation's limit of {limit} certified mails{} a day: send again after midnight \
+         UTC, or ask your provider for a higher limit",
+        if *.is_sms { " with a code by SMS" } else { "" }
+    )]
+    DailyLimit { limit: u32, is_sms: bool },
     /// There is nothing in it.
     #[error(
         "this mail is empty, and its recipient would sign a receipt for no content: was an attachment forgotten?"
@@ -138,6 +145,7 @@ impl SubmissionRejection {
             | Self::NoSender
             | Self::NoCustomer { .. }
             | Self::NotPermitted { .. }
+            | Self::DailyLimit { .. }
             | Self::Revoked(_) => (550, "5.7.1"),
             Self::Sender(_) => (553, "5.1.7"),
             Self::Recipient(_) => (553, "5.1.3"),

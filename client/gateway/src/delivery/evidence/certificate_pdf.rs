@@ -47,8 +47,8 @@ pub(crate) async fn promptly<T>(
 pub(super) struct CertifiedMailDetails<'c> {
     pub(super) exchange: &'c str,
     language: &'c str,
-    /// The sender and the time of submission; `None` for a mail from another provider.
-    submission: Option<(&'c Address, Timestamp)>,
+    /// The customer and the time of submission; `None` for a mail from another provider.
+    submission: Option<(Option<&'c Address>, Timestamp)>,
     is_undeliverable: bool,
     decided: Option<Timestamp>,
 }
@@ -69,7 +69,7 @@ impl<'c> CertifiedMailDetails<'c> {
         Self {
             exchange: &mail.exchange,
             language: &mail.language,
-            submission: Some((&mail.sender, mail.created)),
+            submission: Some((mail.customer(), mail.created)),
             is_undeliverable: mail.stage == Stage::Undeliverable,
             decided: mail.decided,
         }
@@ -122,7 +122,8 @@ pub(super) async fn write(
         .iter()
         .rfind(|entry| entry.step == TimelineEventKind::Authenticated)
         .map(|entry| method(&entry.detail));
-    let (brand, texts) = gateway.presentation(case.submission.map(|(sender, _)| sender), case.language);
+    let (brand, texts) =
+        gateway.presentation(case.submission.and_then(|(customer, _)| customer), case.language);
     let (page, will_be_sealed) = (gateway.config.verification_page(), gateway.seal.is_some());
     let (is_undeliverable, is_inbound) = (case.is_undeliverable, case.submission.is_none());
     let fonts = gateway.brands.fonts.clone();

@@ -16,6 +16,7 @@ use crate::delivery::gateway::Gateway;
 use crate::model::Mail;
 use crate::services::clusters::Cluster;
 use crate::storage::files::SpooledBuffer;
+use crate::storage::store::polls::PollState;
 
 /// What a request to the cluster about one mail needs: the cluster, the sender's identity and the mail's header.
 pub(crate) struct MailOutcomeQuery<'g> {
@@ -33,6 +34,13 @@ impl<'g> MailOutcomeQuery<'g> {
         let identity =
             identity.context("the sender's key that signed the mail is missing from the database")?;
         Ok(Self { cluster, identity, header })
+    }
+
+    /// Like `open` without a statement, in the usual case.
+    pub(crate) fn from_state(gateway: &'g Gateway, mail: &Mail, state: &PollState) -> Option<Self> {
+        let header = SealedMail::read_header(state.header.as_deref()?).ok()?;
+        let identity = gateway.customers.unchanged(state.identity.as_ref()?, header.terms().sender.key)?;
+        Some(Self { cluster: gateway.clusters.get(&mail.cluster).ok()?, identity, header })
     }
 
     pub(crate) async fn prove(&self) -> Result<(Proof, Report), client::Error> {

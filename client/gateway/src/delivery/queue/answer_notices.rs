@@ -43,7 +43,7 @@ pub(super) async fn acceptance(gateway: &Gateway, exchange: &str) -> anyhow::Res
 }
 
 async fn was_answered_here(gateway: &Gateway, mail: &Mail) -> anyhow::Result<bool> {
-    let timeline = gateway.store.timeline(&mail.exchange).await?;
+    let timeline = gateway.store.steps(&mail.exchange).await?;
     // A restored database may have forgotten the visit. Then the key or its certificate tells.
     if timeline.iter().any(|entry| entry.step == TimelineEventKind::Authenticated)
         || gateway.config.is_customer(&mail.recipient)
@@ -137,7 +137,7 @@ async fn send(
     id: &str,
     times: &[(&str, Timestamp)],
 ) -> anyhow::Result<Option<String>> {
-    let (brand, texts) = gateway.presentation(mail.map(|mail| &mail.sender), &delivery.language);
+    let (brand, texts) = gateway.presentation(mail.and_then(Mail::customer), &delivery.language);
     let (domain, sender) = (&gateway.config.domain, [("sender", delivery.sender.as_str())]);
     let subject = texts.format(&format!("{id}-subject"), &sender);
     let facts = times.iter().map(|(label, time)| (texts.get(label), texts.date(*time))).collect();

@@ -4,93 +4,157 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::ensure;
+use anyhow::{Context as _, ensure};
 use fairpost::{Span, Timestamp};
+use futures::future::BoxFuture;
 use tokio::time::sleep;
 
 use crate::delivery::gateway::Gateway;
 use crate::delivery::{evidence, retention};
 use crate::model::Mail;
 use crate::model::retention::Setting;
+use crate::storage::store::schema::NewerSchema;
 
 const PAUSE: Duration = Duration::from_secs(3600);
 
 /// Removes what is past retention and encrypts what an earlier version stored in the clear: now, and then each hour.
 pub async fn work(gateway: &Arc<Gateway>) -> Infallible {
     loop {
-        let gateway = &gateway.current();
-        match Box::pin(remove_due(gateway)).await {
+        match Box::pin(remove_due(&gateway.current())).await {
             Ok(0) => {}
             Ok(number) => tracing::info!("archived or removed {number} mails that are past retention"),
-            Err(error) => tracing::warn!("old mails can't be removed now: {error:#}"),
-        }
-        match gateway.store.encrypt_old().await {
-            Ok(0) => {}
-            Ok(_) => tracing::info!("finished encrypting the mails stored by an earlier gateway version"),
-            Err(error) => {
-                tracing::warn!(
-                    "failed to encrypt mails that an earlier gateway version stored unencrypted; will retry: {error:#}"
-                )
+            Err(error) if error.is::<NewerSchema>() => {
+                tracing::info!("the cleanup is left to newer gateways")
             }
-        }
-        if let Err(error) = gateway.store.index_references(None).await {
-            tracing::warn!("references can't be indexed for the search now: {error:#}");
+            Err(error) => tracing::warn!("the cleanup is incomplete: {error:#}"),
         }
         sleep(PAUSE).await;
     }
 }
 
-pub(super) async fn remove_due(gateway: &Gateway) -> anyhow::Result<usize> {
+pub(crate) async fn remove_due(gateway: &Gateway) -> anyhow::Result<usize> {
+    let (store, mut steps) = (&gateway.store, Steps::of(gateway));
+    store.database().record_cleanup(false).await?;
+    let now = store.database().earliest_now().await?;
+    remove_rows(&mut steps, now).await;
     // With the wrong files, rows would go and their files stay.
-    gateway.store.identify_files().await?;
-    remove_old(gateway, gateway.store.database().earliest_now().await?).await
+    if steps.run("identifying the files", store.identify_files()).await.is_some() {
+        remove_files(&mut steps, now).await;
+        if steps.run("encrypting an earlier version's mails", store.encrypt_old()).await > Some(0) {
+            tracing::info!("finished encrypting the mails stored by an earlier gateway version");
+        }
+    }
+    steps.run("indexing references", store.index_references(None)).await;
+    steps.first_error.map_or(Ok(()), Err)?;
+    ensure!(steps.skipped == 0, "{} mails could not be archived", steps.skipped);
+    store.database().record_cleanup(true).await?;
+    Ok(steps.mails)
 }
 
+/// The removals of a cleanup at this time.
+#[cfg(test)]
 pub(crate) async fn remove_old(gateway: &Gateway, now: Timestamp) -> anyhow::Result<usize> {
-    let (store, config) = (&gateway.store, &gateway.config);
+    let mut steps = Steps::of(gateway);
+    remove_rows(&mut steps, now).await;
+    remove_files(&mut steps, now).await;
+    steps.first_error.map_or(Ok(steps.mails), Err)
+}
+
+/// One cleanup. A step that fails skips only those that depend on it.
+struct Steps<'g> {
+    gateway: &'g Gateway,
+    /// How many mails were archived or removed, and how many could not be archived.
+    mails: usize,
+    skipped: i64,
+    first_error: Option<anyhow::Error>,
+}
+
+impl<'g> Steps<'g> {
+    const fn of(gateway: &'g Gateway) -> Self {
+        Self { gateway, mails: 0, skipped: 0, first_error: None }
+    }
+
+    fn run<'s, T: Send, E: Into<anyhow::Error>>(
+        &'s mut self,
+        name: &'static str,
+        step: impl Future<Output = Result<T, E>> + Send + 's,
+    ) -> BoxFuture<'s, Option<T>> {
+        Box::pin(async move {
+            let result = match self.gateway.store.database().expect_known_schema().await {
+                Ok(()) => step.await.map_err(Into::into).inspect_err(|error| {
+                    tracing::warn!("the cleanup failed at {name}: {error:#}");
+                }),
+                Err(error) => Err(error),
+            };
+            result.map_err(|error| self.first_error.get_or_insert(error)).ok()
+        })
+    }
+}
+
+async fn remove_rows(steps: &mut Steps<'_>, now: Timestamp) {
+    let store = &steps.gateway.store;
+    steps.run("removing API requests", store.remove_old_requests(now)).await;
+    steps.run("ending customers' retention periods", store.release_held_mails(now)).await;
+    steps.run("removing logins", store.remove_old_logins(now)).await;
+    steps.run("removing sessions", store.remove_old_sessions(now)).await;
+    steps.run("removing codes", store.remove_old_codes(now)).await;
+    steps.run("removing daily counts", store.remove_old_daily_counts(now)).await;
+    steps.run("freeing quota", store.discard_abandoned_submissions(now)).await;
+    steps.run("removing confirmations", store.remove_old_confirmations(now)).await;
+}
+
+async fn remove_files(steps: &mut Steps<'_>, now: Timestamp) {
+    let Gateway { store, config, .. } = steps.gateway;
+    steps.run("removing drafts", store.remove_old_portal_data(now)).await;
+    if steps.run("reading the retention", retention::reconcile(store.database(), config, now)).await.is_none()
+    {
+        return;
+    }
     let days_ago = |days: u32| {
         let span = Span::from_seconds(u64::from(days) * 86_400);
         Timestamp::from_millis(now.millis().saturating_sub(span.millis())).unwrap_or(Timestamp::EPOCH)
     };
-    Box::pin(retention::reconcile(store.database(), config, now)).await?;
-    let content_end = days_ago(config.in_force(Setting::ContentDays));
-    store.remove_old_requests(now).await?;
-    store.release_held_mails(now).await?;
-    store.remove_old_logins(now).await?;
-    store.remove_old_portal_data(now).await?;
-    store.discard_abandoned_submissions(now).await?;
-    store.remove_old_confirmations(now).await?;
+    let (content_end, days) = (days_ago(config.in_force(Setting::ContentDays)), config.evidence.opening_days);
     let keeping: Vec<&str> = config
         .domains
         .iter()
         .filter(|(_, profile)| profile.keep_content)
         .map(|(name, _)| name.as_str())
         .collect();
-    store.prolong_openings(config.evidence.opening_days, &keeping).await?;
-    store
-        .remove_undecidable_openings(content_end, |mail| {
-            config.opening_kept_until(mail).is_some_and(|until| until < now)
-        })
-        .await?;
-    store.remove_old_openings(now, config.evidence.opening_days).await?;
-    let mut count = store.remove_old(config.evidence_days().map_or(Timestamp::EPOCH, days_ago)).await?;
-    count += store.remove_old_inbound(content_end).await?;
-    let mut skipped = 0;
+    if steps.run("prolonging openings", store.prolong_openings(days, &keeping)).await.is_some() {
+        let is_due = |mail: &Mail| config.opening_kept_until(mail).is_some_and(|until| until < now);
+        steps.run("removing openings", store.remove_undecidable_openings(content_end, is_due)).await;
+        steps.run("removing openings", store.remove_old_openings(now, days)).await;
+    }
+    let evidence_end = config.evidence_days().map_or(Timestamp::EPOCH, days_ago);
+    let removed = steps.run("removing evidence", store.remove_old(evidence_end)).await.unwrap_or(0);
+    let inbound =
+        steps.run("removing incoming mails", store.remove_old_inbound(content_end)).await.unwrap_or(0);
+    let (archived, skipped) =
+        steps.run("archiving", archive(steps.gateway, content_end)).await.unwrap_or_default();
+    (steps.mails, steps.skipped) = (removed + inbound + archived, skipped);
+}
+
+/// Returns how many mails were archived, and how many could not be.
+async fn archive(gateway: &Gateway, before: Timestamp) -> anyhow::Result<(usize, i64)> {
+    let (store, mut count, mut skipped) = (&gateway.store, 0, 0);
     loop {
-        let mails = store.mails_to_archive(content_end, skipped).await?;
+        let mails = store.mails_to_archive(before, skipped).await?;
         if mails.is_empty() {
-            return Ok(count);
+            return Ok((count, skipped));
         }
+        store.database().expect_known_schema().await?;
         for mail in &mails {
-            if let Err(error) = preserve_evidence(gateway, mail).await {
-                tracing::error!(
-                    mail = mail.id,
-                    "not archiving a mail, since that could destroy evidence: {error:#}"
-                );
-                skipped += 1;
-            } else {
-                store.archive(mail, config.in_force(Setting::References) > 0).await?;
-                count += 1;
+            let archiving = async {
+                preserve_evidence(gateway, mail).await.context("that could destroy evidence")?;
+                store.archive(mail, gateway.config.in_force(Setting::References) > 0).await
+            };
+            match archiving.await {
+                Ok(()) => count += 1,
+                Err(error) => {
+                    tracing::error!(mail = mail.id, "not archiving a mail: {error:#}");
+                    skipped += 1;
+                }
             }
         }
     }

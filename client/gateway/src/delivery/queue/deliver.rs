@@ -7,9 +7,11 @@
 //! | anything else, or the link alone | the mail is withdrawn as undeliverable |
 
 use fairpost::Span;
+use fairpost::client::Reason;
 use fairpost_mime::dsn::Cause;
 use tokio::task::spawn_blocking;
 
+use super::withdraw::{self, Withdrawal};
 use crate::common::i18n::LocalizedTexts;
 use crate::common::metrics;
 use crate::config::MAX_ATTACHED_BYTES;
@@ -68,7 +70,11 @@ pub(super) async fn deliver(
         // Servers drop a Message-ID that they have seen.
         (message.id, message.date) = (format!("{attempt}.{}", message.id), fairpost::now());
     }
-    match submit(gateway, &mail, message, Purpose::Invitation(attempt)).await? {
+    let answer = match submit(gateway, &mail, message, Purpose::Invitation(attempt)).await? {
+        Submission::Offered(answer) => answer,
+        Submission::Withheld(outcome) => return Ok(outcome),
+    };
+    match answer {
         Ok(()) => {
             let allowed =
                 (mail.expires.distance(mail.created).millis() / LATE_FRACTION).max(RESTART.millis());
@@ -191,7 +197,7 @@ async fn record_invitation(gateway: &Gateway, mail: &Mail, is_link_only: bool) -
 
 /// A mail that can't be opened here is always attached.
 async fn compose(gateway: &Gateway, mail: &Mail, prefers_link: bool) -> anyhow::Result<Message> {
-    let (_, texts) = gateway.presentation(Some(&mail.sender), &mail.language);
+    let (_, texts) = gateway.presentation(mail.customer(), &mail.language);
     let invitation = invitation(gateway, mail, &texts).await?;
     if prefers_link && invitation.page.is_some() {
         return Ok(invitation.link_only());
@@ -217,34 +223,56 @@ pub(super) async fn submit_reminder(
     message: Message,
 ) -> anyhow::Result<bool> {
     match submit(gateway, mail, message, Purpose::Reminder).await? {
-        Err(Error::Permanent(reason)) => {
+        Submission::Withheld(_) => Ok(false),
+        Submission::Offered(Err(Error::Permanent(reason))) => {
             gateway.store.add_report(&mail.id, &DeliveryReport::ReminderFailed(reason), None).await?;
             Ok(false)
         }
-        sent => Ok(sent.map(|()| true)?),
+        Submission::Offered(sent) => Ok(sent.map(|()| true)?),
     }
 }
 
-/// The inner result is Postfix's answer.
+enum Submission {
+    /// Postfix's answer.
+    Offered(Result<(), Error>),
+    /// The mail has ended, or is being withdrawn.
+    Withheld(TaskOutcome),
+}
+
 async fn submit(
     gateway: &Gateway,
     mail: &Mail,
     message: Message,
     purpose: Purpose,
-) -> anyhow::Result<Result<(), Error>> {
-    let (brand, texts) = gateway.presentation(Some(&mail.sender), &mail.language);
+) -> anyhow::Result<Submission> {
+    let (brand, texts) = gateway.presentation(mail.customer(), &mail.language);
     let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
     let is_first = matches!(purpose, Purpose::Invitation(Attempt { number: 0, .. }));
     let id = if is_first { mail.id.clone() } else { random_id() };
     let envelope_id = gateway.store.add_return_path(&id, &mail.exchange, purpose).await?;
-    let letter = OutgoingMail {
+    let mut letter = OutgoingMail {
         from: ReturnPath::Invitation(id).address(&gateway.config),
         to: mail.recipient.to_string(),
         is_utf8: false,
         envelope_id: envelope_id.filter(|_| purpose != Purpose::Reminder),
         mail: written,
     };
-    Ok(gateway.relay.hand_over(letter).await)
+    // A withdrawal may arrive during the wait for a connection.
+    let reservation = gateway.relay.reserve().await?;
+    let Some(stopped) = gateway.store.stopped_mail(&mail.exchange).await? else {
+        return Ok(Submission::Offered(gateway.relay.submit(reservation, &mut letter).await));
+    };
+    drop(reservation);
+    if !stopped.is_open() {
+        return Ok(Submission::Withheld(TaskOutcome::Done));
+    }
+    Ok(match Box::pin(withdraw::submit_now(gateway, &stopped)).await? {
+        Withdrawal::Decided(_) => Submission::Withheld(TaskOutcome::Done),
+        // Nobody can accept a revoked sender's mail. At the deadline it is reported as unsent.
+        Withdrawal::Rejected(Reason::Certificate) => Submission::Withheld(TaskOutcome::Again(mail.expires)),
+        Withdrawal::Rejected(_) => Submission::Offered(Box::pin(gateway.relay.hand_over(letter)).await),
+        Withdrawal::Failed(error) => return Err((*error).into()),
+    })
 }
 
 pub(super) async fn invitation<'i>(

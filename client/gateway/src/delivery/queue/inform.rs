@@ -17,7 +17,7 @@ use crate::storage::files::SpooledBuffer;
 
 pub(super) async fn copy(gateway: &Gateway, mail: Mail, number: usize) -> anyhow::Result<TaskOutcome> {
     let Some(to) = mail.options.copy_to.get(number) else { return Ok(TaskOutcome::Done) };
-    let (to, (_, texts)) = (Address::parse(to)?, gateway.presentation(Some(&mail.sender), &mail.language));
+    let (to, (_, texts)) = (Address::parse(to)?, gateway.presentation(mail.customer(), &mail.language));
     let write =
         |certificate, explanation| copy_message(gateway, &mail, &texts, &to, certificate, explanation);
     if mail.stage == Stage::Accepted {
@@ -74,7 +74,7 @@ pub(super) async fn withdrawal(gateway: &Gateway, mail: Mail) -> anyhow::Result<
     let Some(reason) = mail.options.withdrawal_notice.as_deref().filter(|_| is_invited) else {
         return Ok(TaskOutcome::Done);
     };
-    let (_, texts) = gateway.presentation(Some(&mail.sender), &mail.language);
+    let (_, texts) = gateway.presentation(mail.customer(), &mail.language);
     let (sender, sent) = (sender_label(&mail.sender, &mail.options), texts.date(mail.created));
     let say = |id| texts.format(id, &[("sender", &sender), ("sent", &sent)]);
     let mut message = envelope(gateway, &mail, &mail.recipient, say("inform-withdrawn-subject"));
@@ -109,7 +109,7 @@ fn envelope(gateway: &Gateway, mail: &Mail, to: &Address, subject: String) -> Me
 
 /// Returns `false` if Postfix refuses the message for good.
 async fn send(gateway: &Gateway, mail: &Mail, message: Message) -> anyhow::Result<bool> {
-    let ((brand, texts), to) = (gateway.presentation(Some(&mail.sender), &mail.language), message.to.clone());
+    let ((brand, texts), to) = (gateway.presentation(mail.customer(), &mail.language), message.to.clone());
     let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
     let from = ReturnPath::Ignored.address(&gateway.config);
     match gateway.relay.send(Some(&from), &to, written).await {

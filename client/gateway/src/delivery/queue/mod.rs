@@ -17,7 +17,8 @@
 //!
 //! - A task stays until it is done. A gateway renews its [lease](LEASE); if it dies, another takes the task over.
 //! - A gateway does not take over its own running task when a clock step or a pause has let the lease expire.
-//! - A task that this process adds starts at once; any other within two seconds.
+//! - With a free worker, a task that this process adds starts within 50 ms, and any other within two seconds.
+//! - What a person waits for comes first, and has spare workers. Customers take turns (`store::task_order`).
 //! - A task that fails is retried with exponential backoff of up to an hour, and delays no other.
 //! - A mail's final stage rests on the cluster's proof, never on what one server says ([`fairpost::Client::proof`]).
 
@@ -33,7 +34,7 @@ pub(crate) mod requests;
 mod schedule;
 #[cfg(test)]
 mod tests;
-mod withdraw;
+pub(crate) mod withdraw;
 
 use std::collections::HashMap;
 use std::convert::Infallible;
@@ -48,14 +49,19 @@ use tokio::time::{sleep, timeout};
 use crate::common::metrics;
 use crate::delivery::gateway::Gateway;
 use crate::model::{Attempt, EventTopic, Mail, Task, TaskOutcome};
+use crate::storage::store::task_order::Capacity;
 use crate::storage::store::tasks::{LEASE, LeasedTask};
 
 /// The limit on concurrently running tasks.
-const AT_ONCE: usize = 40;
+const AT_ONCE: u32 = 40;
+/// Further workers for what a person waits for, in case the others hang.
+const SPARE: u32 = 8;
 /// How many tasks are leased at a time, which leaves the rest to other gateways.
-const BATCH: usize = 16;
+const BATCH: u32 = 16;
 /// No tasks are leased until this many workers are free, because each lease costs a commit.
-const LEAST: usize = 8;
+const LEAST: u32 = 8;
+/// For the same reason, a lease that has emptied the queue is followed by this pause.
+const GATHERING: Duration = Duration::from_millis(50);
 /// The poll interval, within which a task that another process has added is noticed.
 const POLL: Duration = Duration::from_secs(2);
 /// The pause after the first failure. Each further one is twice as long.
@@ -78,6 +84,19 @@ impl Attempts {
         self.0.retain(|_, (_, attempt)| !attempt.is_finished());
     }
 
+    /// What can be started beside `running` tasks, if the relay takes `allowance` more mails.
+    fn capacity(&self, running: usize, allowance: u32) -> Capacity {
+        let free = (AT_ONCE + SPARE).saturating_sub(running as u32);
+        if free < SPARE + LEAST {
+            return Capacity { total: free.min(SPARE), bulk_mails: 0, background: 0 };
+        }
+        let sends_mail = |task: &&Task| {
+            matches!(task.kind(), "deliver" | "remind" | "notify") && !matches!(task, Task::Reissue { .. })
+        };
+        let bulk_mails = allowance.saturating_sub(self.0.keys().filter(sends_mail).count() as u32);
+        Capacity { bulk_mails, ..(free - SPARE).min(BATCH).into() }
+    }
+
     /// Starts the task unless an earlier try of it is running. A hurried task counts its tries from 1 again.
     fn start(&mut self, taken: &LeasedTask, spawn: impl FnOnce() -> AbortHandle) {
         if self.0.get(&taken.task).is_none_or(|(running, _)| taken.tries <= *running) {
@@ -96,21 +115,29 @@ pub async fn work(gateway: Arc<Gateway>, mut on_turn: impl FnMut()) {
         on_turn();
         added.mark_unchanged();
         attempts.forget_finished();
-        let room = AT_ONCE.saturating_sub(running.len()).min(BATCH);
+        let capacity = attempts.capacity(running.len(), gateway.relay.pace().allowance(Instant::now()));
         let yields = gateway.condition.yields_tasks.load(std::sync::atomic::Ordering::Relaxed);
-        let taken = if room < LEAST || yields { Vec::new() } else { take(&gateway, room).await };
-        let may_be_more = taken.len() == room;
+        let taken = if capacity.total == 0 || yields { Vec::new() } else { take(&gateway, capacity).await };
+        let may_be_more = taken.len() == capacity.total as usize || capacity.background == 0;
         for (taken, mail) in taken {
             attempts.start(&taken.clone(), || running.spawn(attempt(gateway.current(), taken, mail)));
         }
-        let is_full = running.len() + LEAST > AT_ONCE;
+        let pace = gateway.relay.pace().interval(Instant::now());
+        metrics::relay_paced(pace);
+        let is_ready = async {
+            while running.len() > (AT_ONCE - LEAST) as usize {
+                running.join_next().await;
+            }
+            if !may_be_more {
+                sleep(GATHERING).await;
+                let pause = if pace.is_zero() { POLL } else { pace.max(POLL / 4) };
+                drop(timeout(pause, added.changed()).await);
+            }
+        };
         tokio::select! {
             biased;
             () = &mut stopping => break,
-            () = std::future::ready(()), if may_be_more && !is_full => {}
-            Some(_) = running.join_next(), if is_full => {}
-            _ = added.changed(), if !is_full => {}
-            () = sleep(POLL) => {}
+            _ = timeout(POLL, is_ready) => {}
         }
         while running.try_join_next().is_some() {}
     }
@@ -118,10 +145,10 @@ pub async fn work(gateway: Arc<Gateway>, mut on_turn: impl FnMut()) {
 }
 
 /// Leases tasks, each with its mail if that still exists.
-async fn take(gateway: &Gateway, limit: usize) -> Vec<(LeasedTask, Option<Mail>)> {
+async fn take(gateway: &Gateway, capacity: impl Into<Capacity>) -> Vec<(LeasedTask, Option<Mail>)> {
+    let capacity = capacity.into();
     let taking = async {
-        let taken =
-            gateway.store.take_tasks(fairpost::now(), u32::try_from(limit).unwrap_or(u32::MAX)).await?;
+        let taken = gateway.store.lease_tasks(fairpost::now(), capacity).await?;
         let ids: Vec<&str> = taken.iter().map(|taken| taken.task.mail()).collect();
         let mails = gateway.store.mails_by_id(&ids).await?;
         let with_mail = |taken: LeasedTask| {

@@ -2,17 +2,16 @@
 
 use std::time::Instant;
 
-use fairpost::{Protocol, Timestamp, Verdict};
+use fairpost::{Timestamp, Verdict};
 
 use super::schedule::{self, PollSchedule};
 use crate::common::metrics;
 use crate::delivery::evidence;
 pub(super) use crate::delivery::evidence::MailOutcomeQuery;
 use crate::delivery::gateway::Gateway;
-use crate::model::{
-    DeliveryReport, Mail, MailForPickup, Obstacle, Stage, Task, TaskOutcome, TimelineEventKind,
-};
+use crate::model::{DeliveryReport, Mail, Obstacle, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::storage::store::delivery_reports::NewReport;
+use crate::storage::store::polls::PollState;
 
 /// Polls the mail's cluster. If there is a verdict, returns the mail's final stage.
 ///
@@ -23,8 +22,12 @@ pub(super) async fn poll(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOu
     if mail.stage.is_end() {
         return Ok(TaskOutcome::Done);
     }
-    let question = MailOutcomeQuery::open(gateway, &mail).await?;
-    let polled = Box::pin(ask(gateway, &mail, &question)).await;
+    let state = Box::pin(gateway.store.poll_state(&mail)).await?;
+    let question = match MailOutcomeQuery::from_state(gateway, &mail, &state) {
+        Some(question) => question,
+        None => MailOutcomeQuery::open(gateway, &mail).await?,
+    };
+    let polled = Box::pin(ask(gateway, &mail, &state, &question)).await;
     if let Some(error) = polled.as_ref().err().and_then(|error| error.downcast_ref())
         && question.cluster.has_given_up(error, &question.header).await
     {
@@ -35,10 +38,13 @@ pub(super) async fn poll(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOu
     polled
 }
 
-async fn ask(gateway: &Gateway, mail: &Mail, question: &MailOutcomeQuery<'_>) -> anyhow::Result<TaskOutcome> {
-    let delivery = gateway.store.delivery_by_exchange(&mail.exchange).await?;
-    // The recipient has heard it on his page.
-    if delivery.as_ref().is_some_and(|delivery| delivery.verdict.is_some()) {
+async fn ask(
+    gateway: &Gateway,
+    mail: &Mail,
+    state: &PollState,
+    question: &MailOutcomeQuery<'_>,
+) -> anyhow::Result<TaskOutcome> {
+    if state.has_verdict {
         return question.settle(gateway, mail).await;
     }
     let MailOutcomeQuery { cluster, identity, header } = question;
@@ -50,19 +56,13 @@ async fn ask(gateway: &Gateway, mail: &Mail, question: &MailOutcomeQuery<'_>) ->
         None => {
             // In a bucket, each look would download the mail.
             let files = gateway.store.files();
-            if delivery.is_some()
-                && !files.are_far()
-                && files.read_usable(&mail.sealed_file()).await?.is_none()
-            {
+            if state.has_page && !files.are_far() && files.read_usable(&mail.sealed_file()).await?.is_none() {
                 let report = DeliveryReport::Blocked(Obstacle::File, String::new());
                 gateway.store.add_report(&mail.id, &report, None).await?;
             }
-            let since = last_answer(gateway, &mail.exchange).await?.unwrap_or(mail.created);
+            let since = state.last_answer.unwrap_or(mail.created);
             let grace = cluster.trust().view().parameters().grace;
-            let is_untouched =
-                |delivery: MailForPickup| delivery.protocol == Protocol::Cmp1 && delivery.identity.is_none();
-            let pace =
-                if delivery.is_some_and(is_untouched) { PollSchedule::HERE } else { PollSchedule::ELSEWHERE };
+            let pace = if state.is_untouched { PollSchedule::HERE } else { PollSchedule::ELSEWHERE };
             Ok(TaskOutcome::Again(schedule::next(pace, fairpost::now(), since, mail.expires, grace)))
         }
     }
@@ -70,7 +70,7 @@ async fn ask(gateway: &Gateway, mail: &Mail, question: &MailOutcomeQuery<'_>) ->
 
 /// When the recipient last answered on his page. A verdict is most likely soon afterwards.
 pub(super) async fn last_answer(gateway: &Gateway, exchange: &str) -> anyhow::Result<Option<Timestamp>> {
-    let timeline = gateway.store.timeline(exchange).await?;
+    let timeline = gateway.store.steps(exchange).await?;
     Ok(timeline.iter().rfind(|entry| entry.step == TimelineEventKind::Authenticated).map(|entry| entry.at))
 }
 

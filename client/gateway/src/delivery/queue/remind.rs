@@ -17,7 +17,7 @@ pub(super) async fn remind(gateway: &Gateway, mail: Mail, number: usize) -> anyh
     // After an outage several may be due. The last one is enough.
     let next = mail.options.reminders.get(number + 1);
     let is_overtaken = next.is_some_and(|next| mail.created.plus(next.span()) <= now);
-    let timeline = store.timeline(&mail.exchange).await?;
+    let timeline = store.steps(&mail.exchange).await?;
     let is_sent =
         timeline.iter().any(|entry| entry.step == TimelineEventKind::Reminded && entry.detail == detail);
     if !mail.is_open() || !mail.detail.is_empty() || mail.expires <= now || is_overtaken || is_sent {
@@ -37,7 +37,7 @@ pub(super) async fn remind(gateway: &Gateway, mail: Mail, number: usize) -> anyh
         store.hurry_exchange(&mail.exchange).await?;
         return Ok(TaskOutcome::Done);
     }
-    let (_, texts) = gateway.presentation(Some(&mail.sender), &mail.language);
+    let (_, texts) = gateway.presentation(mail.customer(), &mail.language);
     let reminder = invitation(gateway, &mail, &texts).await?.reminder(number, now);
     if submit_reminder(gateway, &mail, reminder).await? {
         store.record(&mail.exchange, TimelineEventKind::Reminded, &detail).await?;

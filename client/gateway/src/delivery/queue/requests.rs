@@ -22,7 +22,7 @@ pub(crate) async fn remind(store: &Store, mail: &Mail, now: Timestamp) -> Result
     if !mail.is_open() || mail.expires <= now {
         return Ok(Reminder::Ended);
     }
-    let mut sent = store.timeline(&mail.exchange).await?;
+    let mut sent = store.steps(&mail.exchange).await?;
     sent.retain(|entry| entry.step == TimelineEventKind::Reminded);
     if sent.len() >= MAX_ALL_REMINDERS {
         return Ok(Reminder::TooMany);

@@ -1,6 +1,9 @@
 //! Withdraws a mail, for its sender or because it could not be delivered.
+//!
+//! A withdrawal on request also goes to the cluster right before an invitation or an answer would, however long the
+//! queue is (`tests::withdrawals`).
 
-use fairpost::client::Error;
+use fairpost::client::{Error, Outcome, Reason};
 
 use super::poll_mail_outcome::{MailOutcomeQuery, poll};
 use crate::delivery::gateway::Gateway;
@@ -20,4 +23,25 @@ pub(super) async fn withdraw(gateway: &Gateway, mail: Mail) -> anyhow::Result<Ta
         Err(Error::Rejected(_)) => Box::pin(poll(gateway, mail)).await,
         Err(error) => Err(error.into()),
     }
+}
+
+/// What the cluster has made of a withdrawal.
+pub(crate) enum Withdrawal {
+    /// The mail has this verdict, which may be an earlier one.
+    Decided(Box<Outcome>),
+    /// The mail stays open, and asking again would not change that.
+    Rejected(Reason),
+    Failed(Box<Error>),
+}
+
+/// Submits a withdrawal ahead of its task, which still fetches the proof and ends the mail.
+pub(crate) async fn submit_now(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Withdrawal> {
+    let MailOutcomeQuery { cluster, identity, header } = MailOutcomeQuery::open(gateway, mail).await?;
+    Ok(match Box::pin(cluster.client.withdraw(&identity, &header)).await {
+        Ok(outcome) => Withdrawal::Decided(Box::new(outcome)),
+        Err(Error::Rejected(rejection)) if !rejection.reason.is_retryable() => {
+            Withdrawal::Rejected(rejection.reason)
+        }
+        Err(error) => Withdrawal::Failed(Box::new(error)),
+    })
 }

@@ -52,9 +52,10 @@ pub(super) async fn send(
         return Err(body::unsupported(&headers, &format!("{} or {FORM}", body::JSON)));
     }
     let upload = upload::receive(&api, &key, &headers, &uri, content).await?;
-    let (digest, upload) = RequestDigest::of_upload(&api, &headers, &uri, upload, true).await?;
+    let (digest, upload) =
+        RequestDigest::of_upload(&api, key.owner.domain(), &headers, &uri, upload, true).await?;
     let work = async |attempt| {
-        let _room = api.composing.acquire().await.map_err(Problem::internal)?;
+        let _room = api.batches.acquire(key.owner.domain()).await?;
         let mut request = spawn_blocking(move || read(upload)).await.map_err(Problem::internal)??;
         let count = request.to.len();
         let (mut recipients, mut mails) = (Vec::new(), Vec::new());

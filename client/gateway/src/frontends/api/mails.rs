@@ -111,7 +111,12 @@ pub(super) async fn show(
 
 /// The mail with this id, if it is in the key's scope. The error does not reveal whether it exists.
 pub(super) async fn own(api: &Shared, key: &ApiKey, id: &str) -> Result<Mail, Problem> {
-    let mail = api.gateway.store.mail(id).await?.filter(|mail| key.owner.owns(&mail.sender));
+    let mail = api
+        .gateway
+        .store
+        .mail(id)
+        .await?
+        .filter(|mail| mail.customer().is_some_and(|sender| key.owner.owns(sender)));
     let detail =
         format!("There is no mail with the id {id:?}. `GET /v1/mails` lists those that this key may see.");
     mail.ok_or_else(|| Problem::new(Code::NotFound, detail))
@@ -181,6 +186,10 @@ pub(super) async fn remind(
     Path(id): Path<String>,
 ) -> Result<(StatusCode, Json<MailObject>), Problem> {
     let (mail, now) = (own(&api, &key, &id).await?, fairpost::now());
+    if !api.gateway.config.is_customer(&mail.sender) {
+        let detail = "This domain is no longer a customer: its key can only read and withdraw its mails.";
+        return Err(Problem::new(Code::SenderNotAllowed, detail));
+    }
     Err(match requests::remind(&api.gateway.store, &mail, now).await? {
         Reminder::Queued => {
             api.gateway.store.record_action(&mail, StaffAction::Remind, &key.id).await?;

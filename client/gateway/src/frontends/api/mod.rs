@@ -41,6 +41,7 @@ mod request_digest;
 mod strict_input;
 mod submit;
 mod support;
+mod turns;
 mod upload;
 mod usage;
 mod webhooks;
@@ -59,7 +60,6 @@ use axum::routing::{MethodRouter, delete, get, post};
 use serde::de::DeserializeOwned;
 
 use tokio::net::TcpListener;
-use tokio::sync::Semaphore;
 use tracing::Instrument as _;
 
 use crate::config::{Api as Settings, MAX_BYTES};
@@ -67,9 +67,12 @@ use crate::delivery::gateway::Gateway;
 use error_response::{Code, Problem};
 use rate_limit::RateLimiter;
 use strict_input::{query_pairs, refuse_query, refuse_query_and_body};
+use turns::Turns;
 
 /// How many mails are composed in memory concurrently.
 const COMPOSING: usize = 4;
+/// The same for batches, which take too long for a single mail to wait behind them.
+const BATCHES: usize = 8;
 
 /// Serves the API on this listener until the gateway shuts down.
 ///
@@ -89,7 +92,8 @@ struct Api {
     settings: Settings,
 
     limits: Arc<RateLimiter>,
-    composing: Arc<Semaphore>,
+    composing: Arc<Turns>,
+    batches: Arc<Turns>,
     support_token: Option<fairpost_proto::ids::Digest>,
 }
 
@@ -109,8 +113,8 @@ fn router(gateway: Arc<Gateway>) -> anyhow::Result<Router> {
 
     let limits = Arc::new(RateLimiter::new(settings.requests_per_minute));
     let support_token = support::read_token(&settings).context("api.support_token_file")?;
-    let composing = Arc::new(Semaphore::new(COMPOSING));
-    let api = Api { gateway: Arc::clone(&gateway), support_token, settings, limits, composing };
+    let [composing, batches] = [COMPOSING, BATCHES].map(|limit| Arc::new(Turns::new(limit)));
+    let api = Api { gateway: Arc::clone(&gateway), support_token, settings, limits, composing, batches };
     Ok(gateway.router(move |gateway| router_for(Arc::new(Api { gateway, ..api.clone() }))))
 }
 
@@ -221,7 +225,12 @@ fn routes() -> Vec<Route> {
             FILE,
         ),
         Route::new(Method::GET, "/v1/mails/{id}/opening", get(evidence::opening), &[NotFound]),
-        Route::new(Method::POST, "/v1/mails/{id}/remind", remind, &[NotFound, AlreadyDecided]),
+        Route::new(
+            Method::POST,
+            "/v1/mails/{id}/remind",
+            remind,
+            &[NotFound, AlreadyDecided, Code::SenderNotAllowed],
+        ),
         Route::new(Method::POST, "/v1/batches", batch, MAIL),
         Route::new(Method::GET, "/v1/usage", get(usage::show), &[InvalidField]),
         Route::new(Method::GET, "/v1/events", get(events::list), &[InvalidField]),

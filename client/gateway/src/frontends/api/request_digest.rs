@@ -40,6 +40,7 @@ impl RequestDigest {
     /// Reads the upload once more if the request has a key, and gives it back.
     pub(super) async fn of_upload(
         api: &Api,
+        domain: &str,
         headers: &HeaderMap,
         uri: &Uri,
         mut upload: Upload,
@@ -49,7 +50,7 @@ impl RequestDigest {
         if !headers.contains_key(idempotency::HEADER) {
             return Ok((Self::exact(raw), upload));
         }
-        let _room = api.composing.acquire().await.map_err(Problem::internal)?;
+        let _room = api.composing.acquire(domain).await?;
         let uri = uri.clone();
         let read = move || Ok((Self::of_json(&uri, outline(&mut upload, is_json)?, raw), upload));
         spawn_blocking(read).await.map_err(Problem::internal)?

@@ -71,10 +71,11 @@ pub(super) async fn hand_in(
     }
     let (is_json, wishes): (_, Wishes) = (media_type != WHOLE_MAIL, parameters(&uri)?);
     let upload = upload::receive(&api, &key, &headers, &uri, content).await?;
-    let (digest, upload) = RequestDigest::of_upload(&api, &headers, &uri, upload, is_json).await?;
+    let (digest, upload) =
+        RequestDigest::of_upload(&api, key.owner.domain(), &headers, &uri, upload, is_json).await?;
     let work = async |attempt| {
         // The fields are in memory while the mail is written.
-        let room = api.composing.acquire().await.map_err(Problem::internal)?;
+        let room = api.composing.acquire(key.owner.domain()).await?;
         let (owner, texts) = (key.owner.clone(), api.gateway.texts.clone());
         let read = move || read(upload, is_json, wishes, &owner, &texts, &attempt);
         let mut original = tokio::task::spawn_blocking(read).await.map_err(Problem::internal)??;

@@ -16,7 +16,7 @@ use super::large_json::{self, Contents, MAX_REST};
 use super::submit::{idempotency_key, refused};
 use super::{Api, body};
 use crate::delivery::certify_mail::{LetterFile, check_quota, room_for_files};
-use crate::model::{AddressOrDomain, ApiKey, domain};
+use crate::model::ApiKey;
 use crate::storage::files::SpooledBuffer;
 
 pub(super) const FORM: &str = "multipart/form-data";
@@ -47,7 +47,7 @@ pub(super) async fn receive(
         _ => (max_bytes, length),
     };
     if length <= limit
-        && let Err(refusal) = check_quota(&api.gateway, owner_domain(key), smallest_mail, 1).await
+        && let Err(refusal) = check_quota(&api.gateway, key.owner.domain(), smallest_mail, 1).await
     {
         // A retry must get its first response, even if that mail has filled the quota.
         let name = idempotency_key(key, headers).unwrap_or_default();
@@ -65,13 +65,6 @@ pub(super) async fn receive(
     spawn_blocking(move || read_form(content_type.as_bytes(), &uri, received.spool))
         .await
         .map_err(Problem::internal)?
-}
-
-pub(super) fn owner_domain(key: &ApiKey) -> &str {
-    match &key.owner {
-        AddressOrDomain::Address(address) => domain(address),
-        AddressOrDomain::Domain(name) => name,
-    }
 }
 
 pub(super) fn too_large(limit: u64) -> Problem {

@@ -40,5 +40,5 @@ pub(super) async fn show(
     if month.as_deref().is_some_and(|month| !is_month(month)) {
         return Err(Problem::field("month", "Give a month such as 2026-03."));
     }
-    Ok(Json(UsageList { usage: api.gateway.store.usage(Some(&key.owner), month.as_deref()).await? }))
+    Ok(Json(UsageList { usage: api.gateway.store.own_usage(&key.owner, month.as_deref()).await? }))
 }

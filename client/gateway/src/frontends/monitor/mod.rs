@@ -2,7 +2,7 @@
 //!
 //! # Guarantees
 //!
-//! - A scrape costs the database nothing: mails and tasks are counted periodically, less often the longer it takes.
+//! - A scrape costs the database nothing: mails and tasks are counted periodically, less often the more there are.
 //! - On loopback, a request must name a loopback address or `localhost`, which prevents DNS rebinding.
 
 #[cfg(test)]
@@ -25,13 +25,17 @@ use tokio::time::{sleep, timeout};
 use crate::common::loopback_and_user;
 use crate::common::metrics::{recorder, seconds};
 use crate::delivery::gateway::Gateway;
+use crate::model::Stage;
 use crate::services::user_certificate_ca;
-use crate::storage::store;
+use crate::storage::store::{self, Database};
 
 /// The pause between two looks at the database.
 const PAUSE: Duration = Duration::from_secs(5);
 /// The pause after a count is at least this many times as long as the count took.
 const COUNT_PAUSE_FACTOR: u32 = 20;
+/// The pause for each row that was counted, so that the average load does not grow with the tables.
+const PER_OPEN_ROW: Duration = Duration::from_micros(200);
+const PER_ARCHIVED_ROW: Duration = Duration::from_millis(10);
 /// How long the database may take to count as healthy.
 const HEALTH_TIMEOUT: Duration = Duration::from_secs(5);
 const UNHEALTHY: (StatusCode, &str) =
@@ -94,10 +98,23 @@ async fn watch_health(gateway: &Gateway, recorder: &PrometheusHandle) -> Infalli
 }
 
 async fn watch_counts(gateway: &Gateway) -> Infallible {
+    let database = gateway.store.database();
+    tokio::select! {
+        never = repeat(PER_OPEN_ROW, || count_due(gateway)) => never,
+        never = repeat(PER_OPEN_ROW, || count_open(database)) => never,
+        never = repeat(PER_ARCHIVED_ROW, || count_archive(database)) => never,
+    }
+}
+
+/// `count` returns how many rows it has read.
+async fn repeat<F: Future<Output = store::Result<u64>>>(
+    per_row: Duration,
+    count: impl Fn() -> F,
+) -> Infallible {
     loop {
         let began = Instant::now();
-        match count(gateway).await {
-            Ok(()) => sleep(PAUSE.max(began.elapsed() * COUNT_PAUSE_FACTOR)).await,
+        match Box::pin(count()).await {
+            Ok(rows) => sleep(pause(per_row, rows, began.elapsed())).await,
             Err(error) => {
                 tracing::warn!(%error, "cannot count the mails and queued tasks for the metrics");
                 sleep(PAUSE).await;
@@ -106,14 +123,35 @@ async fn watch_counts(gateway: &Gateway) -> Infallible {
     }
 }
 
-async fn count(gateway: &Gateway) -> store::Result<()> {
+fn pause(per_row: Duration, rows: u64, took: Duration) -> Duration {
+    per_row.mul_f64(rows as f64).clamp(PAUSE, Duration::from_secs(86_400)).max(took * COUNT_PAUSE_FACTOR)
+}
+
+fn set_mails(stage: Stage, number: u64) {
+    gauge!("fairpost_gateway_mails", "stage" => stage.name()).set(number as f64);
+}
+
+async fn count_archive(database: &Database) -> store::Result<u64> {
+    let stages = database.stages().await?;
+    stages.iter().filter(|(stage, _)| stage.is_end()).for_each(|(stage, number)| set_mails(*stage, *number));
+    Ok(stages.iter().map(|(_, number)| number).sum())
+}
+
+pub(crate) async fn count_open(database: &Database) -> store::Result<u64> {
+    set_mails(Stage::Sent, database.pending_mails(Stage::Sent).await?);
+    let tasks = database.backlog(fairpost::now()).await?.all;
+    gauge!("fairpost_gateway_tasks").set(tasks as f64);
+    Ok(tasks)
+}
+
+/// Everything that an alert depends on.
+pub(crate) async fn count_due(gateway: &Gateway) -> store::Result<u64> {
     let database = gateway.store.database();
-    for (stage, number) in database.stages().await? {
-        gauge!("fairpost_gateway_mails", "stage" => stage.name()).set(number as f64);
-    }
-    let backlog = database.backlog(fairpost::now()).await?;
-    gauge!("fairpost_gateway_tasks").set(backlog.all as f64);
-    gauge!("fairpost_gateway_tasks_overdue").set(backlog.overdue as f64);
+    set_mails(Stage::Sealed, database.pending_mails(Stage::Sealed).await?);
+    let overdue = database.overdue_tasks(fairpost::now()).await?;
+    gauge!("fairpost_gateway_tasks_overdue").set(overdue as f64);
+    gauge!("fairpost_gateway_cleanup_age_seconds")
+        .set(Duration::from_millis(database.cleanup_age().await?.millis()));
     let stuck = database.stuck_tasks(fairpost::now()).await?.len();
     gauge!("fairpost_gateway_tasks_stuck").set(stuck as f64);
     gauge!("fairpost_gateway_mails_undecidable").set(database.count_undecidable().await? as f64);
@@ -127,5 +165,5 @@ async fn count(gateway: &Gateway) -> store::Result<()> {
                 .set(seconds(end));
         }
     }
-    Ok(())
+    Ok(overdue)
 }

@@ -27,7 +27,8 @@ async fn the_manual_lists_what_is_counted() {
     let provider = Provider::new();
     let seal = crate::testing::write_seal(provider.folder.path(), "http://127.0.0.1:1");
     let gateway = Gateway::open(provider.config(&seal)).await.unwrap();
-    count(&gateway).await.unwrap();
+    count_due(&gateway).await.unwrap();
+    count_open(gateway.store.database()).await.unwrap();
     gauge!("fairpost_gateway_healthy").set(1);
     gauge!("fairpost_gateway_customers_digest").set(1);
     Box::pin(crate::delivery::health::probe(&gateway, false)).await;
@@ -40,4 +41,11 @@ async fn the_manual_lists_what_is_counted() {
     let rows = manual.lines().filter_map(|line| line.strip_prefix("| `")?.split('`').next());
     let listed: BTreeSet<&str> = rows.filter(|name| name.starts_with("fairpost_gateway_")).collect();
     assert_eq!(served, listed);
+}
+
+#[test]
+fn a_larger_archive_is_counted_more_rarely() {
+    let seconds =
+        [100, 30_000, 300_000, 1 << 40].map(|rows| pause(PER_ARCHIVED_ROW, rows, Duration::ZERO).as_secs());
+    assert_eq!(seconds, [5, 300, 3000, 86_400]);
 }

@@ -31,8 +31,6 @@ pub(crate) const LIFETIME: Span = Span::from_seconds(15 * 60);
 const MOST_SENT: u32 = 5;
 /// How many wrong codes may be typed before there is a pause of an hour.
 const MOST_WRONG: u32 = 10;
-/// When nothing of a code counts any more.
-const FORGOTTEN: Span = Span::from_seconds(86_400);
 /// How many digits a code has.
 pub(crate) const DIGITS: usize = 6;
 /// What follows a stored code's digits once it was sent again, and once it was entered.
@@ -97,9 +95,6 @@ impl<'a> OneTimeCodes<'a> {
     /// Issues the code to send for this link.
     pub(crate) async fn issue(&self, link: &str, now: Timestamp) -> anyhow::Result<IssueResult> {
         let code = format!("{:06}", OsRng.gen_range(0..1_000_000));
-
-        let long_ago = Timestamp::from_millis(now.millis().saturating_sub(FORGOTTEN.millis()));
-        self.store.remove_old_codes(long_ago.unwrap_or(Timestamp::EPOCH)).await?;
         self.change(link, move |record| match record.issue(now, code.as_bytes()) {
             Ok(()) => IssueResult::Code {
                 code: String::from_utf8_lossy(record.digits()).into_owned(),

@@ -131,6 +131,6 @@ impl ClusterAndSmtpClient for Arc<Gateway> {
             ReinjectionRoute::Signed(path) => (&self.relay, path),
             ReinjectionRoute::Unsigned(path) => (&self.inbound_relay, path),
         };
-        Box::pin(async move { relay.send(Some(&return_path.address(&self.config)), to, mail).await })
+        Box::pin(async move { relay.send_awaited(&return_path.address(&self.config), to, mail).await })
     }
 }

@@ -85,6 +85,11 @@ async fn send(pickup: &Pickup, reader: &LanguageAndBranding, address: &Address) 
     let (store, now, key) =
         (&pickup.gateway.store, fairpost::now(), format!("links:{}", address_hash(address)));
     let mut mails = store.readable_deliveries(address, now, MAX_LINKS).await?;
+    if pickup.gateway.config.is_customer(address) {
+        // The mailbox may have had another owner.
+        let tenure = store.tenure(crate::model::domain(address), 0).await?;
+        mails.retain(|mail| mail.created >= tenure.from);
+    }
     let take_turn = move |record: &mut CodeRecord| {
         let is_due = now >= record.closed_until;
         if is_due {

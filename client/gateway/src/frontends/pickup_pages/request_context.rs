@@ -137,7 +137,7 @@ impl MailPageContext {
             uri,
             headers,
             Some(&delivery.language),
-            mail.as_ref().map(|mail| &mail.sender),
+            mail.as_ref().and_then(Mail::customer),
         );
         // Cookies of the parent domain come along, and may hold any bytes.
         let cookies = headers.get_all(COOKIE).iter().map(|value| String::from_utf8_lossy(value.as_bytes()));

@@ -17,7 +17,7 @@ pub(super) async fn begin(store: &Store, link: &str, now: Timestamp) -> store::R
     let mut secret = [0; 32];
     OsRng.fill_bytes(&mut secret);
     let secret = hex::encode(secret);
-    store.add_session(&digest(&secret), link, now, now.plus(HOUR)).await?;
+    store.add_session(&digest(&secret), link, now.plus(HOUR)).await?;
     Ok(secret)
 }
 

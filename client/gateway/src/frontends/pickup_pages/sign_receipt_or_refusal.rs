@@ -11,6 +11,7 @@
 //!
 //! - The identity is stored before it signs anything, and all gateways use the one that was stored first. So accepting
 //!   twice, or again after a crash, signs the same receipt.
+//! - Nothing is signed before the cluster has answered a withdrawal that the sender or the support desk has asked for.
 //! - The verdict is stored as soon as it is known, even if the browser has disconnected.
 
 use std::io::{BufWriter, Seek as _};
@@ -28,7 +29,8 @@ use tokio::task::spawn_blocking;
 use super::Pickup;
 use super::cluster_and_smtp_calls::{ClusterRequestError, RecipientRequest};
 use crate::common::metrics::{self, RecipientPageEvent};
-use crate::model::{DeliveryReport, MailForPickup};
+use crate::delivery::queue::withdraw::{self, Withdrawal};
+use crate::model::{DeliveryReport, MailForPickup, domain};
 use crate::services::user_certificate_ca;
 use crate::storage::files::SpooledBuffer;
 
@@ -120,7 +122,19 @@ async fn decide(
     if credentials.needs_confirmation && request != RecipientRequest::Ask && !is_confirmed {
         return Ok(AcceptOrDeclineResult::Undecided);
     }
-    let answered = pickup.outside.request(&delivery.cluster, request, &identity, &mail).await;
+    let withdrawal = match store.stopped_mail(&delivery.exchange).await? {
+        Some(sent) if request != RecipientRequest::Ask && !sent.stage.is_end() => {
+            Some(Box::pin(withdraw::submit_now(&pickup.gateway, &sent)).await?)
+        }
+        _ => None,
+    };
+    let answered = match withdrawal {
+        Some(Withdrawal::Decided(outcome)) => Ok(Some(*outcome)),
+        Some(Withdrawal::Failed(error)) => Err((*error).into()),
+        Some(Withdrawal::Rejected(_)) | None => {
+            pickup.outside.request(&delivery.cluster, request, &identity, &mail).await
+        }
+    };
     if let Err(ClusterRequestError::Client(error)) = &answered
         && pickup.gateway.clusters.get(&delivery.cluster)?.has_given_up(error, &mail).await
     {
@@ -159,7 +173,11 @@ async fn decide(
     store.keep_verdict(&delivery.link, outcome.verdict.code(), &outcome.token.to_bytes()).await?;
     // The code has shown that the address is real. Capitals were the sender's choice, and are not the customer's name.
     let is_lower_case = !delivery.recipient.as_str().bytes().any(|byte| byte.is_ascii_uppercase());
-    if delivery.protocol == Protocol::Cmp2 && delivery.identity.is_some() && is_lower_case {
+    if delivery.protocol == Protocol::Cmp2
+        && delivery.identity.is_some()
+        && is_lower_case
+        && delivery.created >= store.tenure(domain(&delivery.recipient), 0).await?.from
+    {
         pickup.gateway.customers.adopt(&identity).await?;
     }
     match outcome.verdict {

@@ -250,6 +250,7 @@ pub(super) fn explain(
             _ => ("", "portal-refused"),
         },
         SubmissionRejection::NotPermitted { .. } => ("from", "portal-bad-sender"),
+        SubmissionRejection::DailyLimit { .. } => ("", "portal-daily-limit"),
         SubmissionRejection::Quota { .. } => ("files", "portal-quota"),
         SubmissionRejection::TooLargeToMail { can_waive: true, .. } => {
             ("waive", "portal-too-large-for-account")

@@ -59,6 +59,7 @@ impl Search {
         };
         let recipient = address::read(user.query.get("to")).ok().filter(|to| domain(to).contains('.'));
         let filter = MailFilter {
+            tenure: None,
             stage: Stage::from_name(user.query.get("status")),
             needs_attention: user.query.get("status") == "attention",
             recipient_part: user.query.filled("to").filter(|_| recipient.is_none()).map(str::to_owned),

@@ -93,7 +93,7 @@ async fn mail_code(visit: &Visit, user: &Address, code: String) -> anyhow::Resul
         attachments: Vec::new(),
     };
     let from = ReturnPath::Ignored.address(&gateway.config);
-    gateway.relay.send(Some(&from), user, message.write(&brand, &texts)?).await?;
+    gateway.relay.send_awaited(&from, user, message.write(&brand, &texts)?).await?;
     Ok(())
 }
 

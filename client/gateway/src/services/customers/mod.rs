@@ -189,6 +189,13 @@ impl Customers {
         Ok(None)
     }
 
+    /// This stored identity, if it has this key and needs no new certificate.
+    pub(crate) fn unchanged(&self, encrypted: &Vec<u8>, key: KeyId) -> Option<Arc<Identity>> {
+        let cached = self.open(encrypted).ok().filter(|cached| !cached.has_other_ca)?;
+        (cached.identity.key_id() == key && self.registrar.is_lasting(&cached.identity, fairpost::now()))
+            .then(|| Arc::clone(&cached.identity))
+    }
+
     /// Generates a certified identity, without storing it.
     pub(crate) async fn generate(&self, address: &Address, now: Timestamp) -> anyhow::Result<Identity> {
         let (registrar, owner) = (Arc::clone(&self.registrar), address.clone());

@@ -11,6 +11,7 @@ mod connection;
 pub(crate) mod dns;
 #[cfg(test)]
 mod fuzzing;
+mod pace;
 mod probe;
 mod return_path;
 mod server;
@@ -22,7 +23,7 @@ use std::time::{Duration, Instant};
 use fairpost::Address;
 
 use sha2::{Digest as _, Sha256};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, SemaphorePermit};
 
 use crate::common::metrics;
 use crate::config::{Config, Relay as Settings};
@@ -30,11 +31,16 @@ use crate::model::Mail;
 use crate::storage::files::SpooledBuffer;
 pub(crate) use connection::OutgoingMail;
 use connection::{Connection, SmtpFailure};
+use pace::Pace;
 pub use return_path::ReturnPath;
 use server::Server;
 
 /// The header field, with the gateway's domain, that marks a mail as sealed, so that it is not sealed again.
 pub(crate) const MARK: &str = "Fairpost-Gateway";
+
+/// How long, and how often, a mail that somebody waits for is offered to a relay that throttles.
+const INSISTENCE: Duration = Duration::from_secs(20);
+const RETRY: Duration = Duration::from_millis(400);
 
 /// Why Postfix did not accept a mail.
 #[derive(Debug, thiserror::Error)]
@@ -53,10 +59,17 @@ pub struct Relay {
     is_inbound: bool,
     timeout: Duration,
     room: Semaphore,
+    pace: Mutex<Pace>,
     /// Connections for the next mails, and since when they have nothing to do.
     idle: Mutex<Vec<(Connection, Instant)>>,
     /// Whether it has accepted a mail since the last probe.
     has_accepted: AtomicBool,
+}
+
+/// The right to use one connection.
+pub(crate) struct Reservation<'r> {
+    _permit: SemaphorePermit<'r>,
+    asked: Instant,
 }
 
 impl Relay {
@@ -91,6 +104,7 @@ impl Relay {
             is_inbound: false,
             timeout: Duration::from_secs(settings.timeout_seconds),
             room: Semaphore::new(settings.connections.max(1)),
+            pace: Mutex::new(Pace::new(settings.mails_per_minute, Instant::now())),
             idle: Mutex::default(),
             has_accepted: AtomicBool::new(false),
         }
@@ -108,15 +122,29 @@ impl Relay {
         to: &Address,
         mail: impl Into<SpooledBuffer>,
     ) -> Result<(), Error> {
-        let from = from.unwrap_or_default().to_owned();
-        self.hand_over(OutgoingMail {
-            from,
-            to: to.to_string(),
-            envelope_id: None,
-            is_utf8: false,
-            mail: mail.into(),
-        })
-        .await
+        self.hand_over(envelope(from, to, mail.into())).await
+    }
+
+    /// Like `send`, for a person who is waiting. While the relay throttles, this asks more often than any queue.
+    pub(crate) async fn send_awaited(
+        &self,
+        from: &str,
+        to: &Address,
+        mail: impl Into<SpooledBuffer>,
+    ) -> Result<(), Error> {
+        let (mut letter, began) = (envelope(Some(from), to, mail.into()), Instant::now());
+        loop {
+            match self.submit(self.reserve().await?, &mut letter).await {
+                Err(Error::Temporary(reply))
+                    if pace::may_be_throttling(&reply, &letter.to) && began.elapsed() < INSISTENCE => {}
+                sent => return sent,
+            }
+            tokio::time::sleep(RETRY).await;
+        }
+    }
+
+    pub(crate) fn pace(&self) -> MutexGuard<'_, Pace> {
+        self.pace.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Connects and logs in, without sending a mail.
@@ -129,12 +157,25 @@ impl Relay {
 
     /// Like `send`, with an envelope exactly as another server wrote it.
     pub(crate) async fn hand_over(&self, mut letter: OutgoingMail) -> Result<(), Error> {
-        let began = Instant::now();
-        let handed = match self.room.acquire().await {
-            Ok(_place) => self.attempt(&mut letter).await,
-            Err(error) => Err(Error::Temporary(error.to_string())),
-        };
-        metrics::relayed(began.elapsed(), handed.is_ok());
+        self.submit(self.reserve().await?, &mut letter).await
+    }
+
+    /// Waits until a connection is free.
+    pub(crate) async fn reserve(&self) -> Result<Reservation<'_>, Error> {
+        let asked = Instant::now();
+        let permit = self.room.acquire().await.map_err(|error| Error::Temporary(error.to_string()))?;
+        Ok(Reservation { _permit: permit, asked })
+    }
+
+    pub(crate) async fn submit(
+        &self,
+        reservation: Reservation<'_>,
+        letter: &mut OutgoingMail,
+    ) -> Result<(), Error> {
+        let handed = self.attempt(letter).await;
+        let deferral = if let Err(Error::Temporary(reply)) = &handed { Some(reply.as_str()) } else { None };
+        self.pace().record(&letter.to, deferral, reservation.asked, Instant::now());
+        metrics::relayed(reservation.asked.elapsed(), handed.is_ok());
         handed
     }
 
@@ -167,6 +208,11 @@ impl Relay {
     fn pool(&self) -> MutexGuard<'_, Vec<(Connection, Instant)>> {
         self.idle.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn envelope(from: Option<&str>, to: &Address, mail: SpooledBuffer) -> OutgoingMail {
+    let from = from.unwrap_or_default().to_owned();
+    OutgoingMail { from, to: to.to_string(), envelope_id: None, is_utf8: false, mail }
 }
 
 /// The Message-ID, without angle brackets, of the mail that carries a sealed part. It is deterministic, and does not

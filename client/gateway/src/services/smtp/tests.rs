@@ -303,3 +303,19 @@ async fn a_refused_login_pauses_only_the_probe() {
     relay.send(None, &ben(), mail("code")).await.unwrap();
     relay.probe(&mut due, PATIENCE).await.unwrap().unwrap();
 }
+
+#[tokio::test]
+async fn a_code_outlasts_a_throttling_relay() {
+    for (reply, is_sent) in [("454 4.7.0 slow down\r\n", true), ("452 4.2.2 mailbox full\r\n", false)] {
+        let is_first = AtomicBool::new(true);
+        let (relay, _heard) = server(move |command| {
+            if command == "." && is_first.swap(false, Ordering::Relaxed) {
+                Some(reply)
+            } else {
+                willing(command)
+            }
+        })
+        .await;
+        assert_eq!(relay.send_awaited("", &ben(), mail("123456")).await.is_ok(), is_sent);
+    }
+}

@@ -87,9 +87,9 @@ impl Webhooks {
         topic: impl Into<EventTopic>,
         now: Timestamp,
     ) -> anyhow::Result<TaskOutcome> {
-        let topic = topic.into();
+        let (topic, Some(sender)) = (topic.into(), mail.customer()) else { return Ok(TaskOutcome::Done) };
         let id = topic.event_id(&mail.id);
-        let calls = self.endpoints.calls(&id, &topic.kind(), &mail.sender, now).await?;
+        let calls = self.endpoints.calls(&id, &topic.kind(), sender, now).await?;
         let Some(created) = calls.iter().map(|call| call.created).min() else { return Ok(TaskOutcome::Done) };
         let Some(event) = self.store.event(mail, &topic, created).await? else {
             self.endpoints.forget(&id).await?;

@@ -49,11 +49,18 @@ impl LocalDirectory {
         }
     }
 
-    pub(super) fn list(&self, directory: &str) -> anyhow::Result<Vec<String>> {
-        match fs::read_dir(self.0.join(directory)) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
-            entries => entries?.map(|entry| Ok(entry?.file_name().to_string_lossy().into_owned())).collect(),
+    /// Calls `take` for each name, until that returns `false`.
+    pub(super) fn list(&self, directory: &str, take: impl Fn(String) -> bool) -> anyhow::Result<()> {
+        let entries = match fs::read_dir(self.0.join(directory)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+            entries => entries?,
+        };
+        for entry in entries {
+            if !take(entry?.file_name().to_string_lossy().into_owned()) {
+                break;
+            }
         }
+        Ok(())
     }
 
     pub(super) fn remove(&self, name: &str) -> anyhow::Result<()> {

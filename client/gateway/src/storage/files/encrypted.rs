@@ -113,8 +113,27 @@ impl EncryptedFiles {
         Ok(self.files.read(name).await?.is_some())
     }
 
+    /// The names in one directory that `select` keeps. It gets a page at a time, so the others need no memory.
+    pub(crate) async fn list_where<F: Future<Output = anyhow::Result<Vec<String>>>>(
+        &self,
+        directory: &'static str,
+        select: impl Fn(Vec<String>) -> F,
+    ) -> anyhow::Result<Vec<String>> {
+        const PAGE: usize = 512;
+        let (sender, mut names) = tokio::sync::mpsc::channel(PAGE);
+        let selecting = async {
+            let (mut kept, mut page) = (Vec::new(), Vec::new());
+            while names.recv_many(&mut page, PAGE).await > 0 {
+                kept.extend(select(std::mem::take(&mut page)).await?);
+            }
+            Ok(kept)
+        };
+        Ok(tokio::try_join!(self.files.list(directory, sender), selecting)?.1)
+    }
+
+    #[cfg(test)]
     pub(crate) async fn list(&self, directory: &'static str) -> anyhow::Result<Vec<String>> {
-        self.files.list(directory).await
+        self.list_where(directory, futures::future::ok).await
     }
 
     async fn decrypt(&self, name: &str, mut stored: SpooledBuffer) -> anyhow::Result<Option<SpooledBuffer>> {

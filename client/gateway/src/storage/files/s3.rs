@@ -141,10 +141,13 @@ impl Bucket {
     }
 
     /// `ListObjectsV2` is a `GET` of the bucket itself. The gateway's names have no character that XML escapes.
-    pub(super) async fn list(&self, directory: &str) -> anyhow::Result<Vec<String>> {
-        let (prefix, mut names) = (self.key(&format!("{directory}/")), Vec::<String>::new());
+    pub(super) async fn list(
+        &self,
+        directory: &str,
+        names: tokio::sync::mpsc::Sender<String>,
+    ) -> anyhow::Result<()> {
+        let (prefix, mut last) = (self.key(&format!("{directory}/")), None::<String>);
         loop {
-            let last = names.last().cloned();
             let answer = self.send(|credentials| {
                 let mut action = GetObject::new(&self.bucket, Some(credentials), "");
                 action.query_mut().insert("list-type", "2");
@@ -156,11 +159,16 @@ impl Bucket {
             });
             let page = check(answer.await?).await?.text().await.map_err(reqwest::Error::without_url)?;
             let keys = page.split("<Key>").skip(1).filter_map(|rest| rest.split_once("</Key>"));
-            names.extend(keys.filter_map(|(key, _)| Some(key.strip_prefix(&prefix)?.to_owned())));
-            if page.contains("<IsTruncated>false<") {
-                return Ok(names);
+            let keys: Vec<_> =
+                keys.filter_map(|(key, _)| Some(key.strip_prefix(&prefix)?.to_owned())).collect();
+            let previous = std::mem::replace(&mut last, keys.last().cloned());
+            for name in keys {
+                names.send(name).await?;
             }
-            anyhow::ensure!(names.last() != last.as_ref(), "the S3 server's listing is incomplete");
+            if page.contains("<IsTruncated>false<") {
+                return Ok(());
+            }
+            anyhow::ensure!(last.is_some() && last != previous, "the S3 server's listing is incomplete");
         }
     }
 

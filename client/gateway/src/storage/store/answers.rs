@@ -21,7 +21,7 @@ impl Store {
         is_inbound: bool,
     ) -> Result<()> {
         let (exchange, now) = (delivery.exchange.clone(), fairpost::now());
-        let last = self.timeline(&exchange).await?.into_iter().rfind(|entry| entry.step.is_choice());
+        let last = self.steps(&exchange).await?.into_iter().rfind(|entry| entry.step.is_choice());
         let is_new = last.is_none_or(|entry| entry.step != choice);
         let pause = Span::from_millis(UNFINISHED_MILLIS.min(delivery.expires.distance(now).millis() / 3));
         let change = self.database.change(move |connection| {
@@ -47,7 +47,7 @@ impl Store {
     /// Records that a request behind this link failed at this time. `was_reading` if it was to show the mail.
     pub(crate) async fn add_failed_visit(&self, link: &str, at: Timestamp, was_reading: bool) -> Result<()> {
         // With its token encrypted: a missing key may be why the request failed.
-        let query = sqlx::query("SELECT * FROM deliveries WHERE link = $1").bind(link);
+        let query = sqlx::query(select!(deliveries, "WHERE link = $1")).bind(link);
         let Some(delivery) = self.fetch_deliveries(query).await?.pop() else { return Ok(()) };
         let mail = self.mail_by_exchange(&delivery.exchange).await?;
         let decided = mail.as_ref().and_then(|mail| mail.decided).filter(|decided| *decided <= at);
@@ -86,15 +86,8 @@ impl Store {
 
     /// Notes when an accepted mail was first shown. The timeline gets that time only beside a failure.
     pub(crate) async fn mark_shown(&self, exchange: &str) -> Result<()> {
-        if !self.was_shown(exchange).await? {
-            let update =
-                sqlx::query("UPDATE deliveries SET shown = $2 WHERE exchange = $1 AND shown IS NULL");
-            let update = update.bind(exchange.to_owned()).bind(millis(fairpost::now()));
-            self.database
-                .change(|connection| Box::pin(async move { update.execute(connection).await.map(drop) }))
-                .await?;
-        }
-        Ok(())
+        let update = sqlx::query("UPDATE deliveries SET shown = $2 WHERE exchange = $1 AND shown IS NULL");
+        self.database.change_with(update.bind(exchange.to_owned()).bind(millis(fairpost::now()))).await
     }
 
     async fn was_shown(&self, exchange: &str) -> Result<bool> {
@@ -104,7 +97,7 @@ impl Store {
 
     /// Whether the last that the timeline knows of showing this mail is a failure.
     pub(crate) async fn has_display_failed(&self, exchange: &str) -> Result<bool> {
-        let mut steps = self.timeline(exchange).await?.into_iter().map(|entry| entry.step);
+        let mut steps = self.steps(exchange).await?.into_iter().map(|entry| entry.step);
         Ok(steps.rfind(|step| matches!(step, Kind::DisplayFailed | Kind::Displayed))
             == Some(Kind::DisplayFailed))
     }

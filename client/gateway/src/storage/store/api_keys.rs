@@ -21,7 +21,7 @@ impl Database {
     ///
     /// When the database can't be read.
     pub async fn api_keys(&self) -> Result<Vec<ApiKey>> {
-        self.fetch_all(sqlx::query("SELECT * FROM api_keys ORDER BY created, id"))
+        self.fetch_all(sqlx::query(select!(api_keys, "ORDER BY created, id")))
             .await?
             .iter()
             .map(from_row)
@@ -38,7 +38,7 @@ impl Database {
     }
 
     pub(crate) async fn api_key(&self, hash: &str) -> Result<Option<ApiKey>> {
-        let query = sqlx::query("SELECT * FROM api_keys WHERE hash = $1").bind(hash);
+        let query = sqlx::query(select!(api_keys, "WHERE hash = $1")).bind(hash);
         self.fetch_optional(query).await?.as_ref().map(from_row).transpose()
     }
 

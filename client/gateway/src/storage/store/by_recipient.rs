@@ -23,10 +23,13 @@ impl Store {
         now: Timestamp,
         limit: u32,
     ) -> Result<Vec<MailForPickup>> {
-        let query = "SELECT * FROM deliveries WHERE lower(recipient) = $1 AND (verdict = $2 OR verdict IS NULL \
+        let query = select!(
+            deliveries,
+            "WHERE lower(recipient) = $1 AND (verdict = $2 OR verdict IS NULL \
                      AND COALESCE((SELECT stage IN ('sealed', 'sent', 'accepted') FROM mails \
                      WHERE mails.exchange = deliveries.exchange), expires > $3)) \
-                     ORDER BY verdict IS NULL DESC, created DESC LIMIT $4";
+                     ORDER BY verdict IS NULL DESC, created DESC LIMIT $4"
+        );
         let query = sqlx::query(query).bind(recipient.as_str().to_ascii_lowercase());
         let query = query.bind(i64::from(Verdict::Released.code())).bind(millis(now));
         self.fetch_deliveries(query.bind(i64::from(limit))).await

@@ -34,7 +34,7 @@ impl Store {
                       ON CONFLICT DO NOTHING";
         let insert = sqlx::query(insert).bind(digest(nro)).bind(digest(link)).bind(millis(ends));
         self.database.execute(insert.bind(self.encrypt(&request)?)).await?;
-        let query = sqlx::query("SELECT * FROM confirmations WHERE nro_digest = $1").bind(digest(nro));
+        let query = sqlx::query(select!(confirmations, "WHERE nro_digest = $1")).bind(digest(nro));
         self.read_request(&self.database.fetch_optional(query).await?.ok_or(Error::RowNotFound)?)
     }
 
@@ -44,7 +44,7 @@ impl Store {
         link: &str,
         now: Timestamp,
     ) -> Result<Option<ConfirmationRequest>> {
-        let query = sqlx::query("SELECT * FROM confirmations WHERE link_digest = $1 AND ends > $2");
+        let query = sqlx::query(select!(confirmations, "WHERE link_digest = $1 AND ends > $2"));
         let row = self.database.fetch_optional(query.bind(digest(link)).bind(millis(now))).await?;
         row.map(|row| self.read_request(&row)).transpose()
     }

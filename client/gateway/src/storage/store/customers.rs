@@ -45,14 +45,13 @@ impl Store {
 
     /// The customers whose addresses have this [hash](address_hash), the oldest first.
     pub(crate) async fn customers_by_hash(&self, hash: &str) -> sqlx::Result<Vec<Customer>> {
-        let query =
-            sqlx::query("SELECT * FROM customers WHERE hash = $1 ORDER BY created, address").bind(hash);
+        let query = sqlx::query(select!(customers, "WHERE hash = $1 ORDER BY created, address")).bind(hash);
         self.database.fetch_all(query).await?.iter().map(Customer::from_row).collect()
     }
 
     /// Up to `limit` customers whose addresses come after `after`, in that order.
     pub(crate) async fn customers_after(&self, after: &str, limit: u32) -> sqlx::Result<Vec<Customer>> {
-        let query = sqlx::query("SELECT * FROM customers WHERE address > $1 ORDER BY address LIMIT $2");
+        let query = sqlx::query(select!(customers, "WHERE address > $1 ORDER BY address LIMIT $2"));
         let rows = self.database.fetch_all(query.bind(after).bind(i64::from(limit))).await?;
         rows.iter().map(Customer::from_row).collect()
     }

@@ -42,7 +42,7 @@ impl Database {
     ///
     /// # Errors
     ///
-    /// When it can't be reached or written, or has the schema of a newer version.
+    /// When it can't be reached or written, or has a newer schema that this program may not use.
     pub async fn open(address: &str) -> anyhow::Result<Self> {
         let migrating = Self::connect(address, true, TIMEOUT).await?;
         schema::migrate(&migrating, schema::CURRENT).await?;
@@ -55,7 +55,7 @@ impl Database {
     ///
     /// # Errors
     ///
-    /// When it can't be reached, or has the schema of a newer version.
+    /// When it can't be reached, or has a newer schema that this program may not use.
     pub async fn inspect(address: &str) -> anyhow::Result<Option<Self>> {
         if let Some(path) = sqlite_path(address)
             && !path.try_exists().with_context(|| path.display().to_string())?
@@ -143,6 +143,7 @@ impl Database {
             // A rejected TLS certificate is invalid data.
             Some(Error::Io(error)) => error.kind() != std::io::ErrorKind::InvalidData,
             Some(Error::PoolTimedOut) => true,
+            _ if schema::is_locked(error) => true,
             Some(Error::Database(error)) => error.code().is_some_and(|code| match code.len() {
                 5 => code == READ_ONLY_TRANSACTION || code.starts_with("53") || code.starts_with("57"),
                 // SQLITE_BUSY, SQLITE_IOERR and SQLITE_FULL, with their extended codes.
@@ -208,6 +209,25 @@ impl Database {
         let pool = self.pool();
         let writer = self.0.sqlite.as_ref().map_or(&*pool, |(writer, _)| writer);
         Ok(self.bounded(&pool, self.0.timeout, query.execute(writer)).await?.rows_affected())
+    }
+
+    /// Like `execute`, for a statement with `RETURNING`.
+    pub(super) async fn execute_returning(&self, query: Query<'_>) -> Result<Vec<AnyRow>> {
+        match &self.0.sqlite {
+            Some((writer, _)) => query.fetch_all(writer).await,
+            None => self.fetch_all(query).await,
+        }
+    }
+
+    /// Like `change_with`, for a statement that returns at most one row.
+    pub(super) async fn change_returning(&self, query: Query<'static>) -> Result<Option<AnyRow>> {
+        // `fetch_optional` would return before PostgreSQL has committed.
+        let mut rows = if self.is_sqlite() {
+            self.change(|connection| Box::pin(query.fetch_all(connection))).await?
+        } else {
+            Box::pin(self.fetch_all(query)).await?
+        };
+        Ok(rows.pop())
     }
 
     /// Like `change` for a single statement, for which PostgreSQL needs no `BEGIN` and `COMMIT`.

@@ -21,8 +21,7 @@ impl Store {
         let mut results = Results::default();
         let mut after = String::new();
         loop {
-            let query =
-                "SELECT * FROM mails WHERE encrypted_subject IS NULL AND id > $1 ORDER BY id LIMIT $2";
+            let query = select!(mails, "WHERE encrypted_subject IS NULL AND id > $1 ORDER BY id LIMIT $2");
             let mails = self.fetch_mails(sqlx::query(query).bind(after).bind(BATCH)).await?;
             let Some(last) = mails.last() else { break };
             after = last.id.clone();
@@ -31,7 +30,7 @@ impl Store {
         }
         let mut after = String::new();
         loop {
-            let query = "SELECT * FROM deliveries WHERE encrypted = 0 AND link > $1 ORDER BY link LIMIT $2";
+            let query = select!(deliveries, "WHERE encrypted = 0 AND link > $1 ORDER BY link LIMIT $2");
             let deliveries = self.fetch_deliveries(sqlx::query(query).bind(after).bind(BATCH)).await?;
             let Some(last) = deliveries.last() else { break };
             after = last.link.clone();

@@ -61,17 +61,19 @@ impl Store {
 
     /// Adds an entry with the current time to an exchange's timeline.
     pub(crate) async fn record(&self, exchange: &str, step: TimelineEventKind, detail: &str) -> Result<()> {
-        let (exchange, detail) = (exchange.to_owned(), detail.to_owned());
-        let change = self.database.change(move |connection| {
-            Box::pin(async move {
-                record(connection, &exchange, step, &detail).await?;
-                let prune = "DELETE FROM timeline WHERE exchange = $1 AND step = $2 AND happened < (SELECT happened \
-                             FROM timeline WHERE exchange = $1 AND step = $2 ORDER BY happened DESC LIMIT 1 OFFSET $3)";
-                let prune = sqlx::query(prune).bind(exchange).bind(step.name()).bind(MAX_PER_STEP - 1);
-                prune.execute(connection).await.map(drop)
-            })
-        });
-        change.await
+        let insert = "INSERT INTO timeline (exchange, step, happened, detail) VALUES ($1, $2, $3, $4) \
+                      ON CONFLICT DO NOTHING \
+                      RETURNING (SELECT COUNT(*) FROM timeline WHERE exchange = $1 AND step = $2) AS number";
+        let query = |text| sqlx::query(text).bind(exchange.to_owned()).bind(step.name());
+        let insert = query(insert).bind(millis(fairpost::now())).bind(detail.to_owned());
+        if let Some(row) = self.database.change_returning(insert).await?
+            && row.try_get::<i64, _>("number")? >= MAX_PER_STEP
+        {
+            let prune = "DELETE FROM timeline WHERE exchange = $1 AND step = $2 AND happened < (SELECT happened \
+                         FROM timeline WHERE exchange = $1 AND step = $2 ORDER BY happened DESC LIMIT 1 OFFSET $3)";
+            self.database.change_with(query(prune).bind(MAX_PER_STEP - 1)).await?;
+        }
+        Ok(())
     }
 
     /// An exchange's timeline with the outages, the oldest entry first.
@@ -80,8 +82,17 @@ impl Store {
     ///
     /// When the database can't be read.
     pub async fn timeline(&self, exchange: &str) -> Result<Vec<TimelineEntry>> {
-        let query =
-            sqlx::query("SELECT * FROM timeline WHERE exchange = $1 ORDER BY happened").bind(exchange);
+        let mut entries = self.steps(exchange).await?;
+        for (kind, outage) in self.outages_of(exchange).await? {
+            entries.push(TimelineEntry { at: outage.began, step: kind.step(), detail: outage.detail() });
+        }
+        entries.sort_by_key(|entry| entry.at);
+        Ok(entries)
+    }
+
+    /// The timeline without the outages.
+    pub(crate) async fn steps(&self, exchange: &str) -> Result<Vec<TimelineEntry>> {
+        let query = sqlx::query(select!(timeline, "WHERE exchange = $1 ORDER BY happened")).bind(exchange);
         let mut entries = Vec::new();
         for row in self.database.fetch_all(query).await? {
             let name: &str = row.try_get("step")?;
@@ -93,10 +104,6 @@ impl Store {
                 });
             }
         }
-        for (kind, outage) in self.outages_of(exchange).await? {
-            entries.push(TimelineEntry { at: outage.began, step: kind.step(), detail: outage.detail() });
-        }
-        entries.sort_by_key(|entry| entry.at);
         Ok(entries)
     }
 }

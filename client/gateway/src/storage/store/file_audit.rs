@@ -11,11 +11,11 @@ use serde::Serialize;
 use sqlx::Row as _;
 
 use super::Store;
+use crate::model::AddressOrDomain;
 use crate::storage::files::SpooledBuffer;
 
 /// Those whose files say most about their mail come first.
 const DIRECTORIES: [&str; 6] = ["sealed", "headers", "proofs", "evidence", "certificates", "openings"];
-const BATCH: usize = 500;
 
 /// The files of an exchange that the database does not know.
 #[derive(Clone, Debug, Serialize)]
@@ -65,15 +65,8 @@ impl Store {
     pub async fn orphans(&self) -> anyhow::Result<Vec<Orphan>> {
         let mut unknown = BTreeMap::<String, Vec<String>>::new();
         for directory in DIRECTORIES {
-            let mut names = self.files.list(directory).await?;
-            names.retain(|name| {
-                exchange(name).len() == 64 && exchange(name).bytes().all(|byte| byte.is_ascii_hexdigit())
-            });
-            for batch in names.chunks(BATCH) {
-                let known = self.known_exchanges(batch).await?;
-                for name in batch.iter().filter(|name| !known.contains(exchange(name))) {
-                    unknown.entry(exchange(name).to_owned()).or_default().push(format!("{directory}/{name}"));
-                }
+            for name in Box::pin(self.files.list_where(directory, |page| self.without_row(page))).await? {
+                unknown.entry(exchange(&name).to_owned()).or_default().push(format!("{directory}/{name}"));
             }
         }
         let mut orphans = Vec::new();
@@ -105,8 +98,24 @@ impl Store {
         address: &Address,
         is_customer: impl Fn(&Address) -> bool,
     ) -> anyhow::Result<Vec<String>> {
+        self.orphaned_files_in(&AddressOrDomain::Address(address.clone()), is_customer).await
+    }
+
+    /// Like [`Store::orphaned_files_of`], also for a domain.
+    ///
+    /// # Errors
+    ///
+    /// The same.
+    pub async fn orphaned_files_in(
+        &self,
+        users: &AddressOrDomain,
+        is_customer: impl Fn(&Address) -> bool,
+    ) -> anyhow::Result<Vec<String>> {
+        let users = users.to_string();
         let is_it = |party: &Option<String>| {
-            party.as_ref().is_some_and(|party| party.eq_ignore_ascii_case(address.as_str()))
+            let mut names =
+                party.iter().flat_map(|party| [party, party.rsplit('@').next().unwrap_or_default()]);
+            names.any(|name| name.eq_ignore_ascii_case(&users))
         };
         let is_own = |orphan: &Orphan| {
             let sender = orphan.from.as_deref().and_then(|from| Address::parse(from).ok());
@@ -122,8 +131,19 @@ impl Store {
             .collect())
     }
 
+    async fn without_row(&self, mut names: Vec<String>) -> anyhow::Result<Vec<String>> {
+        let known = self.known_exchanges(&names).await?;
+        names.retain(|name| {
+            let exchange = exchange(name);
+            exchange.len() == 64
+                && exchange.bytes().all(|byte| byte.is_ascii_hexdigit())
+                && !known.contains(exchange)
+        });
+        Ok(names)
+    }
+
     async fn known_exchanges(&self, names: &[String]) -> sqlx::Result<HashSet<String>> {
-        let places = (1..=names.len()).map(|place| format!("${place}")).collect::<Vec<_>>().join(", ");
+        let places = super::placeholders(names.len());
         let query = format!(
             "SELECT exchange FROM mails WHERE exchange IN ({places}) \
              UNION SELECT exchange FROM deliveries WHERE exchange IN ({places})"

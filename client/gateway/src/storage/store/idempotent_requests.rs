@@ -20,8 +20,7 @@ pub(crate) struct StoredRequest {
 impl Store {
     pub(crate) async fn remove_old_requests(&self, now: Timestamp) -> Result<()> {
         let before = millis(now) - millis(Timestamp::EPOCH.plus(KEPT));
-        let query = sqlx::query("DELETE FROM api_requests WHERE created < $1").bind(before);
-        self.database.execute(query).await.map(drop)
+        self.remove_in_batches("api_requests", "name", "created < $1", before).await
     }
 
     /// Adds a request. Returns `false` if one of this name exists.
@@ -38,7 +37,7 @@ impl Store {
     }
 
     pub(crate) async fn request(&self, name: &str) -> Result<Option<StoredRequest>> {
-        let query = sqlx::query("SELECT * FROM api_requests WHERE name = $1").bind(name);
+        let query = sqlx::query(select!(api_requests, "WHERE name = $1")).bind(name);
         let Some(row) = self.database.fetch_optional(query).await? else { return Ok(None) };
         let answer: Option<Vec<u8>> = row.try_get("answer")?;
         Ok(Some(StoredRequest {

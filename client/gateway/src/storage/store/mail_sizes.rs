@@ -32,9 +32,11 @@ impl Store {
 
     /// Frees the quota of interrupted submissions. Their files stay: a restored database may have lost the mail.
     pub(crate) async fn discard_abandoned_submissions(&self, now: Timestamp) -> anyhow::Result<()> {
-        let query = "DELETE FROM mail_sizes WHERE created < $1 \
-                     AND NOT EXISTS (SELECT 1 FROM mails WHERE mails.exchange = mail_sizes.exchange)";
-        self.database.execute(sqlx::query(query).bind(millis(now) - ABANDONED_MILLIS)).await?;
+        while let Some(exchanges) =
+            self.without_mail("mail_sizes", "created", millis(now) - ABANDONED_MILLIS).await?
+        {
+            self.delete(exchanges.into_iter().map(|exchange| (DELETE, exchange)).collect()).await?;
+        }
         Ok(())
     }
 }

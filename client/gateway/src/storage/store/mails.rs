@@ -5,7 +5,11 @@ use sha2::{Digest as _, Sha256};
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
-use super::{Store, address, evidence, mails_for_pickup, millis, protocol, tasks, time, unreadable, usage};
+use super::columns::MAIL;
+use super::{
+    Store, address, evidence, mails_for_pickup, millis, padded, placeholders, protocol, tasks, time,
+    unreadable, usage,
+};
 use crate::model::{Mail, MailForPickup, MailOptions, SecondFactor, Stage, Task, TimelineEventKind, domain};
 
 impl Store {
@@ -82,7 +86,7 @@ impl Store {
     ///
     /// When the database can't be read.
     pub async fn mail(&self, id: &str) -> sqlx::Result<Option<Mail>> {
-        self.mail_where("SELECT * FROM mails WHERE id = $1", id).await
+        self.mail_where(select!(mails, "WHERE id = $1"), id).await
     }
 
     /// The mails with these ids, in no order.
@@ -94,9 +98,8 @@ impl Store {
         if ids.is_empty() {
             return Ok(Vec::new());
         }
-        let places: Vec<String> = (1..=ids.len()).map(|place| format!("${place}")).collect();
-        let query = format!("SELECT * FROM mails WHERE id IN ({})", places.join(", "));
-        let query = ids.iter().fold(sqlx::query(&query), |query, id| query.bind(*id));
+        let query = format!("SELECT {MAIL} FROM mails WHERE id IN ({})", placeholders(padded(ids).count()));
+        let query = padded(ids).fold(sqlx::query(&query), |query, id| query.bind(*id));
         self.fetch_mails(query).await
     }
 
@@ -106,7 +109,7 @@ impl Store {
     ///
     /// When the database can't be read.
     pub async fn mail_by_fingerprint(&self, fingerprint: &str) -> sqlx::Result<Option<Mail>> {
-        self.mail_where("SELECT * FROM mails WHERE fingerprint = $1", fingerprint).await
+        self.mail_where(select!(mails, "WHERE fingerprint = $1"), fingerprint).await
     }
 
     /// The mail of this exchange.
@@ -115,7 +118,7 @@ impl Store {
     ///
     /// When the database can't be read.
     pub async fn mail_by_exchange(&self, exchange: &str) -> sqlx::Result<Option<Mail>> {
-        self.mail_where("SELECT * FROM mails WHERE exchange = $1", exchange).await
+        self.mail_where(select!(mails, "WHERE exchange = $1"), exchange).await
     }
 
     async fn mail_where(&self, query: &'static str, value: &str) -> sqlx::Result<Option<Mail>> {
@@ -151,7 +154,12 @@ impl Store {
         let rows = self.database.fetch_all(query).await?;
         rows.iter()
             .map(|row| {
-                let options = MailOptions { opening: super::retention::opening(row)?, ..self.options(row)? };
+                let mut options =
+                    MailOptions { opening: super::retention::opening(row)?, ..self.options(row)? };
+                if row.try_get::<i64, _>("closings")? > 0 {
+                    (options.is_account_closed, options.is_silent, options.copy_to) =
+                        (true, true, Vec::new());
+                }
                 Ok(Mail { subject: self.subject(row)?, options, ..without_subject(row)? })
             })
             .collect()
@@ -243,7 +251,7 @@ pub(super) async fn advance(
     };
     let query = format!(
         "UPDATE mails SET stage = $2, decided = $3, attention = {attention} WHERE id = $1 AND stage IN {from} \
-         RETURNING *"
+         RETURNING {MAIL}"
     );
     let changed = sqlx::query(&query).bind(id).bind(stage.name()).bind(decided.map(millis));
     let Some(row) = changed.fetch_optional(&mut *connection).await? else { return Ok(None) };

@@ -30,7 +30,7 @@ impl Store {
     ///
     /// When the database can't be read.
     pub async fn delivery(&self, link: &str) -> sqlx::Result<Option<MailForPickup>> {
-        self.delivery_where("SELECT * FROM deliveries WHERE link = $1", link).await
+        self.delivery_where(select!(deliveries, "WHERE link = $1"), link).await
     }
 
     /// The delivery of this exchange.
@@ -39,7 +39,7 @@ impl Store {
     ///
     /// When the database can't be read.
     pub async fn delivery_by_exchange(&self, exchange: &str) -> sqlx::Result<Option<MailForPickup>> {
-        self.delivery_where("SELECT * FROM deliveries WHERE exchange = $1", exchange).await
+        self.delivery_where(select!(deliveries, "WHERE exchange = $1"), exchange).await
     }
 
     async fn delivery_where(&self, query: &'static str, value: &str) -> sqlx::Result<Option<MailForPickup>> {
@@ -74,13 +74,7 @@ impl Store {
                      WHERE link = $1 RETURNING identity";
         let query = sqlx::query(query).bind(link.to_owned()).bind(identity.to_owned());
         let query = query.bind(replaced.unwrap_or_default().to_owned());
-        let change = self.database.change(|connection| {
-            Box::pin(async move {
-                let row = query.fetch_optional(connection).await?;
-                row.map(|row| row.try_get("identity")).transpose()
-            })
-        });
-        change.await
+        self.database.change_returning(query).await?.map(|row| row.try_get("identity")).transpose()
     }
 
     /// Stores the verdict and its token. If the sender is a customer, also schedules a poll of the mail's outcome.

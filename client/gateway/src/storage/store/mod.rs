@@ -22,6 +22,8 @@
 //! | `reference_terms`, `secrets` | a keyed hash by which a mail's reference is found; the key of those hashes |
 //! | `portal_sessions`, `portal_accounts` | a sender's browser; the OpenID account of her address |
 //! | `portal_drafts`, `portal_files` | a draft in the portal; one of its files |
+//! | `closed_accounts`, `daily_counts` | when a domain's owner left; a domain's mails of a day, if it has a limit |
+//! | `cleanups` | when the cleanup last completed |
 //! | `directories` | when another provider's card directory last answered |
 //!
 //! SQLite and PostgreSQL get the same SQL: times are milliseconds since 1970 in a `BIGINT`, and placeholders are `$1`.
@@ -32,12 +34,18 @@
 //!   by `fsync`.
 //! - Files, subjects, options, postings, tokens and reports are encrypted by the [`StorageCipher`].
 
+#[macro_use]
+mod columns;
+
 mod answers;
 mod api_keys;
 mod attention;
 mod by_recipient;
+mod cleanups;
+pub mod closed_accounts;
 mod confirmations;
 pub mod customers;
+mod daily_counts;
 mod database;
 pub(crate) mod delivery_reports;
 mod encryption;
@@ -57,6 +65,7 @@ pub(crate) mod one_time_codes;
 mod outages;
 pub mod paginated_queries;
 pub mod personal_data_erasure;
+pub(crate) mod polls;
 pub(crate) mod portal_drafts;
 pub(crate) mod portal_sessions;
 mod postgres_sessions;
@@ -71,12 +80,16 @@ mod sessions;
 pub(crate) mod snapshot;
 pub(crate) mod staff_actions;
 pub mod statistics;
+pub(crate) mod task_order;
 pub mod tasks;
 #[cfg(test)]
 mod tests;
 mod undecidable;
 pub mod usage;
-pub(crate) mod webhooks;
+pub mod webhooks;
+mod withdrawals;
+
+use std::sync::Arc;
 
 use fairpost::{Address, Protocol, Timestamp};
 use sqlx::Row as _;
@@ -95,6 +108,7 @@ pub struct Store {
     files: EncryptedFiles,
     vault: StorageCipher,
     task_added: watch::Sender<()>,
+    polls: Arc<polls::PollBatches>,
 }
 
 impl Store {
@@ -110,7 +124,7 @@ impl Store {
 
     pub(crate) fn new(database: Database, files: Files, vault: StorageCipher) -> Self {
         let files = EncryptedFiles::new(files, vault.clone());
-        Self { database, files, vault, task_added: watch::Sender::new(()) }
+        Self { database, files, vault, task_added: watch::Sender::new(()), polls: Arc::default() }
     }
 
     pub const fn database(&self) -> &Database {
@@ -156,6 +170,16 @@ pub(crate) fn millis(time: Timestamp) -> i64 {
 /// The inverse of `millis`.
 fn time(millis: i64) -> Timestamp {
     u64::try_from(millis).ok().and_then(Timestamp::from_millis).unwrap_or(Timestamp::EPOCH)
+}
+
+/// `$1, $2`, and so on.
+fn placeholders(count: usize) -> String {
+    (1..=count).map(|place| format!("${place}")).collect::<Vec<_>>().join(", ")
+}
+
+/// Repeats the values up to a power of two, since each length of a list is another statement to prepare.
+fn padded<T>(values: &[T]) -> impl Iterator<Item = &T> {
+    values.iter().cycle().take(values.len().next_power_of_two())
 }
 
 /// The column `number` of a statement that counts.

@@ -3,7 +3,7 @@
 use sqlx::Row as _;
 
 use super::{Result, Store};
-use crate::model::{MailOptions, Stage, Task};
+use crate::model::{Stage, Task};
 
 impl Store {
     /// The tasks that tell them of this final stage.
@@ -19,11 +19,12 @@ impl Store {
     pub(crate) async fn set_withdrawal_notice(&self, id: &str, reason: &str) -> Result<()> {
         let query = sqlx::query("SELECT options FROM mails WHERE id = $1").bind(id);
         let Some(row) = self.database.fetch_optional(query).await? else { return Ok(()) };
-        let mut options: MailOptions = match row.try_get::<Option<Vec<u8>>, _>("options")? {
+        // Untyped, so that a newer version's options stay.
+        let mut options: serde_json::Map<_, _> = match row.try_get::<Option<Vec<u8>>, _>("options")? {
             Some(encrypted) => self.decrypt_json(&encrypted)?,
-            None => MailOptions::default(),
+            None => serde_json::Map::new(),
         };
-        options.withdrawal_notice = Some(reason.to_owned());
+        options.insert("withdrawal_notice".to_owned(), reason.into());
         let update =
             sqlx::query("UPDATE mails SET options = $2 WHERE id = $1 AND stage IN ('sealed', 'sent')");
         self.database.execute(update.bind(id).bind(self.encrypt_json(&options)?)).await.map(drop)

@@ -6,6 +6,9 @@ use sqlx::any::AnyRow;
 
 use super::{Result, Store, millis, time};
 
+/// How long a record stays after its last code or lockout.
+const KEPT_MILLIS: i64 = 86_400_000;
+
 /// The state of one link's one-time codes.
 #[derive(Clone, Debug)]
 pub(crate) struct CodeRecord {
@@ -26,7 +29,7 @@ pub(crate) struct CodeRecord {
 
 impl Store {
     pub(crate) async fn code_record(&self, link: &str) -> Result<Option<CodeRecord>> {
-        let query = sqlx::query("SELECT * FROM pickup_codes WHERE link = $1").bind(link);
+        let query = sqlx::query(select!(pickup_codes, "WHERE link = $1")).bind(link);
         self.database.fetch_optional(query).await?.as_ref().map(from_row).transpose()
     }
 
@@ -39,12 +42,11 @@ impl Store {
         let link = link.to_owned();
         let changed = self.database.change(|connection| {
             Box::pin(async move {
-                let insert = "INSERT INTO pickup_codes (link, code, made, counted_from, sent, wrong, closed_until) \
-                              VALUES ($1, $2, 0, 0, 0, 0, 0) ON CONFLICT DO NOTHING";
-                sqlx::query(insert).bind(&link).bind(Vec::new()).execute(&mut *connection).await?;
                 // PostgreSQL locks a row for whoever updates it.
-                let lock = sqlx::query("UPDATE pickup_codes SET link = link WHERE link = $1 RETURNING *");
-                let mut record = from_row(&lock.bind(&link).fetch_one(&mut *connection).await?)?;
+                let lock = concat!("INSERT INTO pickup_codes (link, code, made, counted_from, sent, wrong, closed_until) \
+                            VALUES ($1, $2, 0, 0, 0, 0, 0) ON CONFLICT (link) DO UPDATE SET link = $1 RETURNING ", columns!(pickup_codes));
+                let lock = sqlx::query(lock).bind(&link).bind(Vec::new());
+                let mut record = from_row(&lock.fetch_one(&mut *connection).await?)?;
                 let changed = change(&mut record);
                 if changed.is_ok() {
                     let update = "UPDATE pickup_codes SET code = $2, made = $3, counted_from = $4, sent = $5, \
@@ -73,9 +75,9 @@ impl Store {
         Ok(self.database.execute(query).await? > 0)
     }
 
-    pub(crate) async fn remove_old_codes(&self, before: Timestamp) -> Result<()> {
-        let query = sqlx::query("DELETE FROM pickup_codes WHERE made < $1 AND closed_until < $1");
-        self.database.execute(query.bind(millis(before))).await.map(drop)
+    pub(crate) async fn remove_old_codes(&self, now: Timestamp) -> Result<()> {
+        let is_old = "made < $1 AND closed_until < $1";
+        self.remove_in_batches("pickup_codes", "link", is_old, millis(now) - KEPT_MILLIS).await
     }
 }
 

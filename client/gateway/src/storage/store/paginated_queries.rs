@@ -3,6 +3,8 @@
 use fairpost::{Address, Timestamp};
 use sqlx::Row as _;
 
+use super::closed_accounts::Tenure;
+use super::columns::MAIL;
 use super::mails::reference_hash;
 use super::{Result, Store, millis, time, unreadable};
 use crate::model::{AddressOrDomain, EventTopic, Mail, Stage, domain, reference};
@@ -29,6 +31,8 @@ pub struct MailFilter {
     pub created_from: Option<Timestamp>,
     /// Submitted before this time.
     pub created_before: Option<Timestamp>,
+    /// Of this owner of the domain; by default, of the current one.
+    pub tenure: Option<Tenure>,
 }
 
 /// An event as it is stored.
@@ -98,7 +102,10 @@ impl Store {
             ("reference_hash", hash),
             ("term", term),
         ];
-        let end = (filter.created_before.map_or(i64::MAX, millis), String::new());
+        let tenure = filter.tenure.unwrap_or(self.tenure(domain_of(owner), 0).await?);
+        let first = millis(filter.created_from.unwrap_or(tenure.from).max(tenure.from));
+        let closed = tenure.closed.map_or(i64::MAX, |closed| millis(closed) + 1);
+        let end = (filter.created_before.map_or(i64::MAX, millis).min(closed), String::new());
         let (created, id) = after.map_or(end.clone(), |after| after.min(end));
         let (mut clause, mut values) = equalities(conditions, 5);
         if let Some(part) = &filter.recipient_part {
@@ -111,10 +118,10 @@ impl Store {
             clause += " AND attention = 1";
         }
         let query = format!(
-            "SELECT mails.* FROM {source} ({time}, {key}) < ($1, $2) AND {time} >= $3{clause} \
+            "SELECT {MAIL} FROM {source} ({time}, {key}) < ($1, $2) AND {time} >= $3{clause} \
              ORDER BY {time} DESC, {key} DESC LIMIT $4"
         );
-        let query = sqlx::query(&query).bind(created).bind(id).bind(filter.created_from.map_or(0, millis));
+        let query = sqlx::query(&query).bind(created).bind(id).bind(first);
         self.fetch_mails(
             values.into_iter().fold(query.bind(i64::from(limit)), |query, value| query.bind(value)),
         )
@@ -156,7 +163,11 @@ pub(super) fn event_conditions(
         (if topic == Some("report") { "substr(stage, 1, 6)" } else { "stage" }, topic.map(str::to_owned)),
         ("mail", mail),
     ];
-    equalities(conditions, first)
+    let (clause, values) = equalities(conditions, first);
+    // A former owner's open mails still have events.
+    let is_own = " AND NOT EXISTS (SELECT 1 FROM closed_accounts WHERE closed_domain = api_events.domain \
+                  AND closed >= (SELECT created FROM mails WHERE id = api_events.mail))";
+    (clause + is_own, values)
 }
 
 pub(super) fn domain_of(owner: &AddressOrDomain) -> &str {
@@ -166,7 +177,7 @@ pub(super) fn domain_of(owner: &AddressOrDomain) -> &str {
     }
 }
 
-const fn owner_column(owner: &AddressOrDomain, sender: &'static str) -> &'static str {
+pub(super) const fn owner_column(owner: &AddressOrDomain, sender: &'static str) -> &'static str {
     match owner {
         AddressOrDomain::Address(_) => sender,
         AddressOrDomain::Domain(_) => "domain",

@@ -81,15 +81,14 @@ pub(crate) fn draft_file_name(id: &str) -> String {
 
 impl Store {
     pub(crate) async fn draft(&self, id: &str) -> Result<Option<Draft>> {
-        let row =
-            self.database.fetch_optional(sqlx::query("SELECT * FROM portal_drafts WHERE id = $1").bind(id));
+        let row = self.database.fetch_optional(sqlx::query(select!(portal_drafts, "WHERE id = $1")).bind(id));
         row.await?.map(|row| self.read_draft(&row)).transpose()
     }
 
     /// The author's unsent drafts, the newest first.
     pub(crate) async fn drafts_of(&self, author: &Address) -> Result<Vec<Draft>> {
         let query =
-            sqlx::query("SELECT * FROM portal_drafts WHERE address = $1 AND sent = 0 ORDER BY changed DESC");
+            sqlx::query(select!(portal_drafts, "WHERE address = $1 AND sent = 0 ORDER BY changed DESC"));
         self.database
             .fetch_all(query.bind(author.as_str()))
             .await?
@@ -183,8 +182,7 @@ impl Store {
     }
 
     pub(crate) async fn draft_files(&self, draft: &str) -> Result<Vec<DraftFile>> {
-        let query =
-            sqlx::query("SELECT * FROM portal_files WHERE draft = $1 ORDER BY created, id").bind(draft);
+        let query = sqlx::query(select!(portal_files, "WHERE draft = $1 ORDER BY created, id")).bind(draft);
         let read = |row: &AnyRow| {
             let name = self.decrypt_json(&row.try_get::<Vec<u8>, _>("name")?)?;
             Ok(DraftFile {

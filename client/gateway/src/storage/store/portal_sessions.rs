@@ -60,7 +60,7 @@ impl Store {
     }
 
     pub(crate) async fn portal_session(&self, digest: &str, now: Timestamp) -> Result<Option<PortalSession>> {
-        let query = sqlx::query("SELECT * FROM portal_sessions WHERE digest = $1 AND ends > $2");
+        let query = sqlx::query(select!(portal_sessions, "WHERE digest = $1 AND ends > $2"));
         let Some(row) = self.database.fetch_optional(query.bind(digest).bind(millis(now))).await? else {
             return Ok(None);
         };

@@ -4,11 +4,13 @@
 use std::time::Duration;
 
 use sqlx::any::AnyPoolOptions;
-use sqlx::{AnyConnection, Executor as _};
+use sqlx::{AnyConnection, Connection as _, Executor as _};
 
 use super::{Error, Result, number};
 
 pub(super) const MAX_CONNECTIONS: u32 = 16;
+/// sqlx tests a connection when it gets it back. A second test so soon would only add a round trip to each statement.
+const JUST_TESTED: Duration = Duration::from_millis(200);
 /// Lifts the limits for one transaction.
 pub(super) const UNLIMITED: &str =
     "SET LOCAL lock_timeout TO DEFAULT; SET LOCAL idle_in_transaction_session_timeout TO DEFAULT";
@@ -25,7 +27,10 @@ pub(super) struct Sessions {
 
 impl Sessions {
     pub(super) fn pool(self) -> AnyPoolOptions {
-        let options = AnyPoolOptions::new().max_connections(MAX_CONNECTIONS);
+        let options = AnyPoolOptions::new().max_connections(MAX_CONNECTIONS).test_before_acquire(false);
+        let options = options.before_acquire(|connection, metadata| {
+            Box::pin(async move { Ok(metadata.idle_for < JUST_TESTED || connection.ping().await.is_ok()) })
+        });
         options.after_connect(move |connection, _| Box::pin(self.admit(connection)))
     }
 

@@ -11,6 +11,7 @@ use hmac::{Hmac, Mac as _};
 use sha2::Sha256;
 use sqlx::Row as _;
 
+use super::columns::MAIL;
 use super::retention::BATCH;
 use super::{Result, Store, millis, unreadable};
 use crate::model::{Mail, MailOptions, domain, random_id, reference};
@@ -79,7 +80,7 @@ impl Store {
         let key = self.reference_key().await?;
         let rest = if only.is_some() { "domain = $1 AND id > $2" } else { "(domain, id) > ($1, $2)" };
         let query = format!(
-            "SELECT * FROM mails WHERE has_terms = 0 AND reference_hash IS NOT NULL AND {rest} \
+            "SELECT {MAIL} FROM mails WHERE has_terms = 0 AND reference_hash IS NOT NULL AND {rest} \
              ORDER BY domain, id LIMIT $3"
         );
         let mut after = (only.unwrap_or_default().to_owned(), String::new());

@@ -4,6 +4,7 @@
 use fairpost::{Span, Timestamp};
 use sqlx::Row as _;
 
+use super::columns::MAIL;
 use super::{Store, millis};
 use crate::model::{EventTopic, Mail, MailForPickup, OpeningRetention, Stage, TimelineEventKind};
 
@@ -38,6 +39,7 @@ impl Store {
             if mails.is_empty() {
                 return Ok(removed + self.remove_old_inbound(before).await?);
             }
+            self.database.expect_known_schema().await?;
             for mail in &mails {
                 self.remove_mail(mail).await?;
             }
@@ -47,20 +49,14 @@ impl Store {
 
     /// Like `remove_old`, but only for mails from other providers, which have no row in `mails`.
     pub(crate) async fn remove_old_inbound(&self, before: Timestamp) -> anyhow::Result<usize> {
-        let query = "SELECT * FROM deliveries WHERE expires >= $3 AND expires < $1 AND NOT EXISTS \
-                     (SELECT 1 FROM mails WHERE mails.exchange = deliveries.exchange) ORDER BY expires LIMIT $2";
-        // The cursor keeps each batch from passing all mails again that their domains keep longer.
-        let (mut removed, mut cursor) = (0, 0_i64);
-        loop {
-            let batch = sqlx::query(query).bind(millis(before)).bind(BATCH).bind(cursor);
-            let deliveries = self.fetch_deliveries(batch).await?;
-            let Some(last) = deliveries.last() else { return Ok(removed) };
-            cursor = millis(last.expires);
-            for delivery in &deliveries {
-                self.remove_delivery(delivery).await?;
+        let mut removed = 0;
+        while let Some(exchanges) = self.without_mail("deliveries", "expires", millis(before)).await? {
+            for exchange in &exchanges {
+                self.remove_delivery_of(exchange).await?;
             }
-            removed += deliveries.len();
+            removed += exchanges.len();
         }
+        Ok(removed)
     }
 
     pub(crate) async fn mark_opening_mailed(&self, id: &str) -> sqlx::Result<()> {
@@ -95,12 +91,15 @@ impl Store {
     /// Deletes the openings that have been kept both for their own period and for `days`. With no `days`, it deletes
     /// all that their senders have by mail. An opening also stays while a notification is pending, or if one bounced.
     pub(crate) async fn remove_old_openings(&self, now: Timestamp, days: u32) -> anyhow::Result<()> {
-        let query = "SELECT * FROM mails WHERE opening_expires = 1 AND archived = 0 AND created < $1 - $3 * 86400000 \
+        let query = select!(
+            mails,
+            "WHERE opening_expires = 1 AND archived = 0 AND created < $1 - $3 * 86400000 \
                      AND ($3 = 0 AND (opening_unmailed = 0 OR opening_days = 0) \
                      OR CASE WHEN opening_unmailed = 1 THEN decided ELSE created END \
                      + CASE WHEN opening_days > $3 THEN opening_days ELSE $3 END * 86400000 < $1) \
                      AND stage <> 'sealed' AND NOT EXISTS (SELECT 1 FROM tasks WHERE name IN \
-                     ('notify:' || mails.id || ':sent', 'notify:' || mails.id || ':' || mails.stage)) LIMIT $2";
+                     ('notify:' || mails.id || ':sent', 'notify:' || mails.id || ':' || mails.stage)) LIMIT $2"
+        );
         loop {
             let mails = self
                 .fetch_mails(sqlx::query(query).bind(millis(now)).bind(BATCH).bind(i64::from(days)))
@@ -125,8 +124,9 @@ impl Store {
     }
 
     async fn old_mails(&self, condition: &str, before: Timestamp, skip: i64) -> sqlx::Result<Vec<Mail>> {
-        let query =
-            format!("SELECT * FROM mails WHERE {condition} {IS_OLD} ORDER BY expires, id LIMIT $3 OFFSET $4");
+        let query = format!(
+            "SELECT {MAIL} FROM mails WHERE {condition} {IS_OLD} ORDER BY expires, id LIMIT $3 OFFSET $4"
+        );
         let long_before = millis(before) - millis(Timestamp::EPOCH.plus(NOTIFICATION_GRACE));
         self.fetch_mails(sqlx::query(&query).bind(millis(before)).bind(long_before).bind(BATCH).bind(skip))
             .await
@@ -154,6 +154,14 @@ impl Store {
         deletions.push((DELETE_HEADER, mail.exchange.clone()));
         deletions.push((DELETE_TIMELINE, mail.exchange.clone()));
         self.delete(deletions).await
+    }
+
+    pub(super) async fn remove_delivery_of(&self, exchange: &str) -> anyhow::Result<()> {
+        let query = sqlx::query(select!(deliveries, "WHERE exchange = $1")).bind(exchange);
+        match self.fetch_deliveries(query).await?.pop() {
+            Some(delivery) => self.remove_delivery(&delivery).await,
+            None => Ok(()),
+        }
     }
 
     /// Removes the recipient's side of a mail. The sealed file stays if the sender is a customer, who owns it.

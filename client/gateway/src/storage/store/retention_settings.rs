@@ -12,7 +12,7 @@ impl Database {
     pub(crate) async fn retention(&self) -> Result<BTreeMap<Setting, Record>> {
         let value = |value: i64| u32::try_from(value).map_err(|_| unreadable("retention"));
         let mut records = BTreeMap::new();
-        for row in self.fetch_all(sqlx::query("SELECT * FROM retention")).await? {
+        for row in self.fetch_all(sqlx::query(select!(retention, ""))).await? {
             let key: &str = row.try_get("setting")?;
             let to = row.try_get::<Option<i64>, _>("lowered_to")?.map(value).transpose()?;
             let from = row.try_get::<Option<i64>, _>("lowered_from")?.map(time);

@@ -25,17 +25,12 @@ impl Store {
                      WHERE exchange = $2 ON CONFLICT (id) DO UPDATE SET purpose = $3 RETURNING envelope_id";
         let query = sqlx::query(query).bind(id.to_owned()).bind(exchange.to_owned());
         let query = query.bind(purpose.name()).bind(random_id());
-        let change = self.database.change(|connection| {
-            Box::pin(async move {
-                query.fetch_optional(connection).await?.map(|row| row.try_get("envelope_id")).transpose()
-            })
-        });
-        change.await
+        self.database.change_returning(query).await?.map(|row| row.try_get("envelope_id")).transpose()
     }
 
     /// What was sent with this return path, unless its mail has been archived or removed.
     pub(crate) async fn sent_with(&self, id: &str) -> Result<Option<SentMail>> {
-        let query = sqlx::query("SELECT * FROM return_paths WHERE id = $1").bind(id);
+        let query = sqlx::query(select!(return_paths, "WHERE id = $1")).bind(id);
         let (mail, purpose, envelope_id) = match self.database.fetch_optional(query).await? {
             Some(row) => (
                 row.try_get("mail")?,

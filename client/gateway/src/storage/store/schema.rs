@@ -2,7 +2,7 @@
 //!
 //! Migration `n` turns version `n - 1` into `n`. Once released it never changes: add another. All that are missing run
 //! in one transaction. A database that is up to date gets no DDL, which would queue behind PostgreSQL's locks and block
-//! the writers behind it.
+//! the writers behind it. CONTRIBUTING.md says how to write one under which older gateways keep running.
 
 use anyhow::{Context as _, ensure};
 use sqlx::{AnyConnection, Executor as _, Row as _};
@@ -31,6 +31,11 @@ const MIGRATIONS: [&str; 17] = [
 ];
 /// The schema version that this program uses.
 pub const CURRENT: usize = MIGRATIONS.len();
+/// The current schema, and that of the oldest program that may use it.
+const COMPATIBILITY: (usize, usize) = (17, 17);
+const _: () = assert!(COMPATIBILITY.0 == CURRENT, "say which programs may use the new schema");
+/// How often a migration asks for its locks while gateways run.
+const TRIES: u32 = 60;
 /// The PostgreSQL advisory lock that serializes migrations across gateways.
 const LOCK: i64 = 0x6661_6972;
 
@@ -39,7 +44,7 @@ impl Database {
     ///
     /// # Errors
     ///
-    /// When it can't be read, or is newer than [`CURRENT`].
+    /// When it can't be read, or is a newer one that this program may not use.
     pub async fn schema_version(&self) -> anyhow::Result<usize> {
         let mut connection = self.pool().acquire().await?;
         match recorded(&mut connection, self.is_sqlite()).await? {
@@ -47,34 +52,109 @@ impl Database {
             None => Ok(has_table(&mut connection, self.is_sqlite(), "tasks").await?.into()),
         }
     }
+
+    /// Call it before work that has to know all tables and files.
+    ///
+    /// # Errors
+    ///
+    /// When the schema is newer than [`CURRENT`], or can't be read.
+    pub async fn expect_known_schema(&self) -> anyhow::Result<()> {
+        let version = self.schema_version().await?;
+        ensure!(version <= CURRENT, NewerSchema(version));
+        Ok(())
+    }
 }
 
-/// Brings the schema to version `target`.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "the database has schema {0}, and this program knows schemas up to {CURRENT}, so it could miss data: run this \
+     command with the newer version of fairpost-gateway"
+)]
+pub(crate) struct NewerSchema(usize);
+
+/// Brings the schema to version `target`, unless it is newer.
 pub(super) async fn migrate(database: &Database, target: usize) -> anyhow::Result<()> {
-    let is_sqlite = database.is_sqlite();
-    if recorded(&mut *database.pool().acquire().await?, is_sqlite).await? == Some(target) {
-        return Ok(());
+    let migrations = MIGRATIONS.get(..target).ok_or(NewerSchema(target))?;
+    apply(database, migrations, COMPATIBILITY.1).await
+}
+
+/// Migrates as a later version would.
+#[cfg(test)]
+pub(crate) async fn apply_next(address: &str, migration: &str, oldest: usize) -> anyhow::Result<()> {
+    apply(&Database::open(address).await?, &[&MIGRATIONS[..], &[migration]].concat(), oldest).await
+}
+
+/// Runs those that are missing. Programs from schema `oldest` on may use the result.
+async fn apply(database: &Database, migrations: &[&str], oldest: usize) -> anyhow::Result<()> {
+    let mut tries = 0;
+    while recorded(&mut *database.pool().acquire().await?, database.is_sqlite()).await?
+        < Some(migrations.len())
+    {
+        tries += 1;
+        match Box::pin(try_applying(database, migrations, oldest)).await {
+            Err(error) if tries < TRIES && is_locked(&error) => {
+                tracing::info!("the migration waits for another session, such as a backup");
+                tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+            }
+            applied => return applied,
+        }
     }
+    Ok(())
+}
+
+async fn try_applying(database: &Database, migrations: &[&str], oldest: usize) -> anyhow::Result<()> {
+    let (is_sqlite, target) = (database.is_sqlite(), migrations.len());
     let mut transaction = database.begin().await?;
     if !is_sqlite {
         transaction.execute(format!("SELECT pg_advisory_xact_lock({LOCK})").as_str()).await?;
     }
-    // Another gateway may have been first.
     let found = recorded(&mut transaction, is_sqlite).await?;
-    if found.is_none() {
-        let create = "CREATE TABLE schema_versions (version BIGINT PRIMARY KEY, program TEXT NOT NULL)";
-        transaction.execute(create).await?;
+    match found {
+        // Another gateway was first.
+        Some(found) if found >= target => return Ok(transaction.rollback().await?),
+        None => {
+            let create = "CREATE TABLE schema_versions (version BIGINT PRIMARY KEY, program TEXT NOT NULL)";
+            transaction.execute(create).await?;
+        }
+        Some(_) if is_sqlite => {}
+        Some(found) if found < oldest => expect_no_gateway(&mut transaction, found).await?,
+        // Running gateways queue behind a wait for a lock. This one ends before they would detect a deadlock.
+        Some(_) => drop(transaction.execute("SET LOCAL lock_timeout = 200").await?),
     }
-    for (version, migration) in (1_i64..).zip(MIGRATIONS).take(target).skip(found.unwrap_or(0)) {
+    for (version, migration) in (1_i64..).zip(migrations).skip(found.unwrap_or(0)) {
         let migration = migration.replace("{bytes}", if is_sqlite { "BLOB" } else { "BYTEA" });
         let failed = || format!("the database can't be migrated to schema {version}");
         transaction.execute(migration.as_str()).await.with_context(failed)?;
         let record = sqlx::query("INSERT INTO schema_versions (version, program) VALUES ($1, $2)");
         record.bind(version).bind(env!("CARGO_PKG_VERSION")).execute(&mut *transaction).await?;
     }
+    if target >= CURRENT {
+        let record =
+            format!("INSERT INTO schema_compatibility (version, oldest) VALUES ({target}, {oldest})");
+        transaction.execute(record.as_str()).await?;
+    }
     transaction.commit().await?;
     tracing::info!(schema = target, "the database was migrated");
     Ok(())
+}
+
+/// Whether PostgreSQL's `lock_timeout` has ended a statement.
+pub(super) fn is_locked(error: &anyhow::Error) -> bool {
+    matches!(error.downcast_ref(), Some(sqlx::Error::Database(error)) if error.code().as_deref() == Some("55P03"))
+}
+
+/// A gateway reads the schema's version only at its start. Its sessions show the last statement of its queue or probes.
+async fn expect_no_gateway(connection: &mut AnyConnection, found: usize) -> anyhow::Result<()> {
+    let query = "SELECT COALESCE(host(client_addr), 'the local socket') FROM pg_stat_activity \
+                 WHERE datname = current_database() AND usename = current_user AND pid <> pg_backend_pid() \
+                 AND state_change > clock_timestamp() - interval '1 minute' \
+                 AND query ~ '(tasks|heartbeats) (WHERE|SET) .*[$]1|mails WHERE id IN [(][$]1' LIMIT 1";
+    let Some(row) = sqlx::query(query).fetch_optional(connection).await? else { return Ok(()) };
+    anyhow::bail!(
+        "the database was not migrated: a gateway with schema {found} is still connected from {}, and can't run beside \
+         this version. Stop all gateways first: see docs/operating/upgrade.md",
+        row.try_get::<&str, _>(0)?
+    )
 }
 
 /// The version on record; none if the database is empty or of 0.1.0-2.
@@ -84,13 +164,17 @@ async fn recorded(connection: &mut AnyConnection, is_sqlite: bool) -> anyhow::Re
     }
     let newest = "SELECT version, program FROM schema_versions ORDER BY version DESC LIMIT 1";
     let row = sqlx::query(newest)
-        .fetch_one(connection)
+        .fetch_one(&mut *connection)
         .await
         .context("cannot read the database's schema version")?;
     let (version, program): (i64, String) = (row.try_get("version")?, row.try_get("program")?);
+    let allows =
+        format!("SELECT 1 FROM schema_compatibility WHERE version = {version} AND oldest <= {CURRENT}");
     let version = usize::try_from(version)?;
     ensure!(
-        version <= CURRENT,
+        version <= CURRENT
+            || has_table(connection, is_sqlite, "schema_compatibility").await?
+                && !connection.fetch_all(allows.as_str()).await?.is_empty(),
         "the database has schema {version}, from fairpost-gateway {program}, and this is version {}, which knows \
          schemas up to {CURRENT}: upgrade this program, or restore a backup from before the upgrade",
         env!("CARGO_PKG_VERSION")

@@ -5,24 +5,15 @@ use fairpost::Timestamp;
 use super::{Result, Store, millis};
 
 impl Store {
-    /// Adds a session, and removes those that have expired.
-    pub(crate) async fn add_session(
-        &self,
-        digest: &str,
-        link: &str,
-        now: Timestamp,
-        ends: Timestamp,
-    ) -> Result<()> {
-        let ended = sqlx::query("DELETE FROM pickup_sessions WHERE ends <= $1").bind(millis(now));
+    pub(crate) async fn add_session(&self, digest: &str, link: &str, ends: Timestamp) -> Result<()> {
         let insert = sqlx::query("INSERT INTO pickup_sessions (cookie, link, ends) VALUES ($1, $2, $3)");
-        let insert = insert.bind(digest.to_owned()).bind(link.to_owned()).bind(millis(ends));
-        let change = self.database.change(|connection| {
-            Box::pin(async move {
-                ended.execute(&mut *connection).await?;
-                insert.execute(connection).await.map(drop)
-            })
-        });
-        change.await
+        self.database
+            .change_with(insert.bind(digest.to_owned()).bind(link.to_owned()).bind(millis(ends)))
+            .await
+    }
+
+    pub(crate) async fn remove_old_sessions(&self, now: Timestamp) -> Result<()> {
+        self.remove_in_batches("pickup_sessions", "cookie", "ends <= $1", millis(now)).await
     }
 
     pub(crate) async fn has_session(&self, digest: &str, link: &str, now: Timestamp) -> Result<bool> {

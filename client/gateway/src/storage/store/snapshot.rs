@@ -15,7 +15,7 @@ use crate::model::sealed_file;
 const PAGE: i64 = 1000;
 
 /// A gateway fills these just by running, so their rows do not prevent a restore.
-const PROBE_TABLES: [&str; 4] = ["file_store", "heartbeats", "outages", "retention"];
+const PROBE_TABLES: [&str; 5] = ["cleanups", "file_store", "heartbeats", "outages", "retention"];
 
 /// A file that a snapshot refers to.
 pub(crate) struct FileReference {
@@ -31,12 +31,15 @@ impl Database {
         let snapshot = Self::connect(&sqlite_address(path), true, std::time::Duration::MAX).await?;
         schema::migrate(&snapshot, self.schema_version().await?).await?;
         copy(self, &snapshot, &snapshot).await?;
+        // A migration may have begun meanwhile.
+        self.expect_known_schema().await?;
         Ok(snapshot)
     }
 
     /// Opens a snapshot, and migrates it to the current schema.
     pub(crate) async fn open_snapshot(path: &Path) -> anyhow::Result<Self> {
         let snapshot = Self::open(&sqlite_address(path)).await?;
+        snapshot.expect_known_schema().await?;
         let row = snapshot
             .scan(sqlx::query("PRAGMA quick_check(1)"))
             .await?
@@ -76,8 +79,13 @@ impl Database {
 
     /// The files of the next page of exchanges after `after`, ordered by exchange; empty at the end.
     pub(crate) async fn files_after(&self, after: &str) -> Result<Vec<FileReference>> {
-        let query = "SELECT exchange FROM mails WHERE exchange > $1 \
-                     UNION SELECT exchange FROM deliveries WHERE exchange > $1 ORDER BY exchange LIMIT $2";
+        let [sent, received] = ["mails", "deliveries"].map(|table| {
+            format!(
+                "SELECT exchange FROM (SELECT exchange FROM {table} WHERE exchange > $1 ORDER BY exchange LIMIT $2) \
+                 AS page"
+            )
+        });
+        let query = &format!("{sent} UNION {received} ORDER BY exchange LIMIT $2");
         let mut files = Vec::new();
         for row in self.fetch_all(sqlx::query(query).bind(after).bind(PAGE)).await? {
             let exchange: String = row.try_get("exchange")?;
@@ -131,7 +139,7 @@ struct Table {
 /// The tables as an SQLite database declares them, so that no list here can fall behind the migrations.
 async fn tables(sqlite: &Database) -> Result<Vec<Table>> {
     let names =
-        "SELECT name FROM sqlite_master WHERE type = 'table' AND name <> 'schema_versions' ORDER BY name";
+        "SELECT name FROM sqlite_master WHERE type = 'table' AND name NOT LIKE 'schema_%' ORDER BY name";
     let mut tables = Vec::new();
     for row in sqlite.fetch_all(sqlx::query(names)).await? {
         let name: String = row.try_get("name")?;

@@ -9,8 +9,6 @@ use sqlx::Row as _;
 use super::{Result, Store, millis, time};
 use crate::model::Mail;
 
-pub(super) const ANONYMIZE: &str =
-    "UPDATE timeline SET detail = '' WHERE substr(step, 1, 6) = 'staff_' AND detail = $1";
 /// The actor that stands for the provider's support desk.
 pub(crate) const SUPPORT: &str = "support";
 /// A repetition within this time is a double click or a retry.
@@ -55,7 +53,7 @@ impl Store {
     }
 
     pub(crate) async fn staff_actions(&self, mail: &Mail) -> Result<Vec<StaffEntry>> {
-        let query = sqlx::query("SELECT * FROM timeline WHERE exchange = $1").bind(&mail.exchange);
+        let query = sqlx::query(select!(timeline, "WHERE exchange = $1")).bind(&mail.exchange);
         let mut entries = Vec::new();
         for row in self.database.fetch_all(query).await? {
             let step: &str = row.try_get("step")?;

@@ -1,4 +1,4 @@
-//! What `status`, `check` and the metrics read. It works with every schema version and needs no key.
+//! What `status`, `check` and the metrics read. It needs no key, and works with every schema unless it says otherwise.
 
 use fairpost::{Address, Span, Timestamp};
 use sqlx::Row as _;
@@ -34,6 +34,26 @@ impl Database {
         let rows = self.scan(sqlx::query(query).bind(before)).await?;
         let count = |column| rows.first().map_or(Ok(0), |row| row.try_get(column).map(i64::unsigned_abs));
         Ok(TaskBacklog { all: count("number")?, overdue: count("overdue")?, failing: count("failing")? })
+    }
+
+    /// [`TaskBacklog::overdue`], from the due tasks alone. It needs the current schema.
+    pub(crate) async fn overdue_tasks(&self, now: Timestamp) -> Result<u64> {
+        let query = "SELECT (SELECT COUNT(*) FROM tasks WHERE class IS NULL AND due < $1) \
+                     + (SELECT COUNT(*) FROM tasks WHERE class IS NOT NULL AND due < $1) AS number";
+        number(
+            &self.scan(sqlx::query(query).bind(millis(now) - millis(Timestamp::EPOCH.plus(OVERDUE)))).await?,
+        )
+    }
+
+    /// How many mails are `sealed`, or else `sent`, from indexes without the archive. It needs the current schema.
+    pub(crate) async fn pending_mails(&self, stage: Stage) -> Result<u64> {
+        let query = if stage == Stage::Sealed {
+            "SELECT COUNT(*) AS number FROM mails WHERE stage = 'sealed'"
+        } else {
+            "SELECT (SELECT COUNT(*) FROM mails WHERE undecidable IS NULL AND stage = 'sent') + (SELECT COUNT(*) \
+             FROM mails WHERE undecidable IS NOT NULL AND decided IS NULL AND stage = 'sent') AS number"
+        };
+        number(&self.scan(sqlx::query(query)).await?)
     }
 
     /// Up to 1,000 tasks that have been failing for a day, each with the time of its first failure, the oldest first.
@@ -81,7 +101,15 @@ impl Database {
     ///
     /// When the database can't be read.
     pub async fn newest_mails(&self, sender: Option<&Address>, limit: u32) -> Result<Vec<Mail>> {
-        let condition = if sender.is_some() { "lower(sender) = $1" } else { "$1 = ''" };
+        let mut condition = if sender.is_some() { "lower(sender) = $1" } else { "$1 = ''" }.to_owned();
+        if sender.is_none() && self.schema_version().await.is_ok_and(|version| version >= 11) {
+            // Only mails with content have an index by time. They give a bound for the index of deadlines.
+            let bound =
+                "SELECT created FROM mails WHERE archived = 0 ORDER BY created DESC LIMIT 1 OFFSET $1";
+            if let Some(row) = self.fetch_optional(sqlx::query(bound).bind(i64::from(limit))).await? {
+                condition += &format!(" AND expires >= {}", row.try_get::<i64, _>("created")?);
+            }
+        }
         let query = format!("SELECT * FROM mails WHERE {condition} ORDER BY created DESC, id LIMIT $2");
         let query = sqlx::query(&query).bind(sender.map_or("", Address::as_str).to_ascii_lowercase());
         self.scan(query.bind(i64::from(limit))).await?.iter().map(mails::without_subject).collect()

@@ -2,9 +2,10 @@
 //! takes it over.
 
 use fairpost::{Protocol, Span, Timestamp};
-use sqlx::{AnyConnection, Row as _};
+use sqlx::AnyConnection;
 
-use super::{Store, mails, millis};
+use super::task_order::DEQUEUE;
+use super::{Store, mails, millis, placeholders};
 use crate::model::{MAX_REMINDERS, Stage, Task, TaskOutcome};
 
 /// The lease on a task, unless the worker [renews](Store::renew) it. Afterwards another worker may take the task.
@@ -31,32 +32,6 @@ pub struct LeasedTask {
 }
 
 impl Store {
-    /// Leases up to `limit` tasks that are due: no other worker gets them within [`LEASE`].
-    ///
-    /// # Errors
-    ///
-    /// When the database can't be written.
-    pub async fn take_tasks(&self, now: Timestamp, limit: u32) -> sqlx::Result<Vec<LeasedTask>> {
-        // Without the order, PostgreSQL may expect an early match and read the whole table.
-        let due = sqlx::query("SELECT 1 FROM tasks WHERE due <= $1 ORDER BY due LIMIT 1").bind(millis(now));
-        if self.database.fetch_optional(due).await?.is_none() {
-            return Ok(Vec::new());
-        }
-        let is_sqlite = self.database.is_sqlite();
-        let change = self.database.change(move |connection| {
-            Box::pin(async move {
-                // Mails are more urgent than notices of them. A quarter of the places is for all else.
-                let most = limit - limit / 4;
-                let mut taken =
-                    lease(connection, "substr(name, 1, 7) = 'deliver' AND ", is_sqlite, now, most).await?;
-                let left = limit.saturating_sub(u32::try_from(taken.len()).unwrap_or(limit));
-                taken.extend(lease(connection, "", is_sqlite, now, left).await?);
-                Ok(taken)
-            })
-        });
-        change.await
-    }
-
     /// Records a task's outcome in one transaction: the mail's new stage, the follow-up tasks, and the task's removal.
     ///
     /// # Errors
@@ -96,6 +71,9 @@ impl Store {
     ///
     /// When the database can't be written. The task then runs again once its lease expires.
     pub async fn put_back(&self, taken: &LeasedTask, at: Timestamp, is_failed: bool) -> sqlx::Result<()> {
+        if matches!(taken.task, Task::Follow { .. }) && taken.tries == 1 && !is_failed {
+            return self.reschedule_poll(&taken.task, at).await;
+        }
         self.put_off(taken, at, if is_failed { taken.tries } else { 0 }, is_failed.then(fairpost::now)).await
     }
 
@@ -107,12 +85,12 @@ impl Store {
         tries: u32,
         failed: Option<Timestamp>,
     ) -> sqlx::Result<()> {
-        let query = sqlx::query(
+        let query = format!(
             "UPDATE tasks SET due = $2, tries = $3, failing_since = CASE WHEN $3 > 0 \
-             THEN COALESCE(failing_since, $5) END WHERE name = $1 AND tries = $4",
+             THEN COALESCE(failing_since, $5) END, {DEQUEUE} WHERE name = $1 AND tries = $4"
         );
-        let query = query.bind(taken.task.name()).bind(millis(at)).bind(i64::from(tries));
-        self.database.change_with(query.bind(i64::from(taken.tries)).bind(failed.map(millis))).await
+        let query = sqlx::query(&query).bind(taken.task.name()).bind(millis(at)).bind(i64::from(tries));
+        self.database.execute(query.bind(i64::from(taken.tries)).bind(failed.map(millis))).await.map(drop)
     }
 
     /// Adds a task, unless it is there.
@@ -129,18 +107,24 @@ impl Store {
         Ok(self.database.fetch_optional(find(task)).await?.is_some())
     }
 
-    /// Makes a task due at once, adding it if needed.
+    /// Makes a task due at once, adding it if needed. A poll or a withdrawal then counts as one that somebody waits
+    /// for.
     ///
     /// # Errors
     ///
     /// When the database can't be written.
     pub async fn hurry(&self, task: &Task) -> sqlx::Result<()> {
-        let query = "INSERT INTO tasks (name, due, tries) VALUES ($1, $2, 0) ON CONFLICT (name) DO UPDATE SET due = $2, tries = 0";
-        let query = sqlx::query(query).bind(task.name()).bind(millis(fairpost::now()));
-        self.database.change_with(query).await?;
+        let query =
+            format!("INSERT INTO tasks (name, due, tries, awaited) VALUES ($1, $2, 0, 1) {}", or_hurry());
+        self.database.execute(sqlx::query(&query).bind(task.name()).bind(millis(fairpost::now()))).await?;
         self.announce_task();
         Ok(())
     }
+}
+
+/// The end of an `INSERT` of tasks that somebody waits for.
+pub(super) fn or_hurry() -> String {
+    format!("ON CONFLICT (name) DO UPDATE SET due = excluded.due, tries = 0, awaited = 1, {DEQUEUE}")
 }
 
 /// Writes what came of a task.
@@ -151,8 +135,8 @@ async fn complete(
     notices: &[Task],
 ) -> sqlx::Result<()> {
     if let TaskOutcome::Again(at) = progress {
-        let query = sqlx::query("UPDATE tasks SET due = $2 WHERE name = $1");
-        query.bind(task.name()).bind(millis(*at)).execute(connection).await?;
+        let query = format!("UPDATE tasks SET due = $2, {DEQUEUE} WHERE name = $1");
+        sqlx::query(&query).bind(task.name()).bind(millis(*at)).execute(connection).await?;
         return Ok(());
     }
     remove(connection, task).await?;
@@ -176,8 +160,7 @@ async fn complete(
         let mut moot = vec![Task::NotifyUnfinished { exchange: advanced.exchange.clone() }];
         moot.extend((0..MAX_REMINDERS).map(|number| Task::Remind { mail: mail(), number }));
         moot.extend([Task::Follow { mail: mail() }, Task::Withdraw { mail: mail() }]);
-        let places: Vec<String> = (1..=moot.len()).map(|place| format!("${place}")).collect();
-        let query = format!("DELETE FROM tasks WHERE name IN ({})", places.join(", "));
+        let query = format!("DELETE FROM tasks WHERE name IN ({})", placeholders(moot.len()));
         let query = moot.iter().fold(sqlx::query(&query), |query, task| query.bind(task.name()));
         query.execute(&mut *connection).await?;
         if *stage == Stage::Accepted {
@@ -219,45 +202,18 @@ pub(super) async fn release_notifications(connection: &mut AnyConnection, mail: 
     query.bind(millis(fairpost::now())).execute(connection).await.map(drop)
 }
 
-/// Leases due tasks that match an SQL condition.
-async fn lease(
-    connection: &mut AnyConnection,
-    condition: &str,
-    is_sqlite: bool,
-    now: Timestamp,
-    limit: u32,
-) -> sqlx::Result<Vec<LeasedTask>> {
-    // The index alone gives the order: all mails with the same last day are due at the same moment.
-    let due = format!("SELECT name FROM tasks WHERE {condition}due <= $1 ORDER BY due LIMIT $3");
-    // What another gateway takes at this moment is left to it. SQLite has one writer at a time. With an array,
-    // PostgreSQL can't choose a join that reads the whole table.
-    let is_due = if is_sqlite {
-        format!("IN ({due})")
-    } else {
-        format!("= ANY (ARRAY({due} FOR UPDATE SKIP LOCKED))")
-    };
-    let query =
-        format!("UPDATE tasks SET due = $2, tries = tries + 1 WHERE name {is_due} RETURNING name, tries");
-    let query = sqlx::query(&query).bind(millis(now)).bind(millis(now.plus(LEASE))).bind(i64::from(limit));
-    let mut taken = Vec::new();
-    for row in query.fetch_all(connection).await? {
-        let (name, tries): (String, i64) = (row.try_get("name")?, row.try_get("tries")?);
-        if let Some(task) = Task::from_name(&name) {
-            taken.push(LeasedTask { task, tries: u32::try_from(tries).unwrap_or(u32::MAX) });
-        }
-    }
-    Ok(taken)
-}
-
 /// Schedules a poll of this exchange's outcome, unless its mail is at a final stage or was not sent from here.
 pub(super) async fn follow(
     connection: &mut AnyConnection,
     exchange: &str,
     due: Timestamp,
 ) -> sqlx::Result<()> {
-    let query = "INSERT INTO tasks (name, due, tries) SELECT 'follow:' || id, $2, 0 FROM mails WHERE exchange = $1 \
-                 AND stage IN ('sealed', 'sent') ON CONFLICT (name) DO UPDATE SET due = $2, tries = 0";
-    sqlx::query(query).bind(exchange).bind(millis(due)).execute(connection).await.map(|_| ())
+    let query = format!(
+        "INSERT INTO tasks (name, due, tries, awaited) SELECT 'follow:' || id, $2, 0, 1 FROM mails \
+         WHERE exchange = $1 AND stage IN ('sealed', 'sent') {}",
+        or_hurry()
+    );
+    sqlx::query(&query).bind(exchange).bind(millis(due)).execute(connection).await.map(|_| ())
 }
 
 pub(super) async fn remove(connection: &mut AnyConnection, task: &Task) -> sqlx::Result<()> {

@@ -3,6 +3,7 @@
 
 use fairpost::{Address, Timestamp};
 
+use super::columns::MAIL;
 use super::delivery_reports::NewReport;
 use super::retention::BATCH;
 use super::tasks::LEASE;
@@ -49,7 +50,7 @@ impl Store {
         is_due: impl Fn(&Mail) -> bool,
     ) -> anyhow::Result<()> {
         let query = format!(
-            "SELECT * {UNDECIDABLE} AND id > $1 AND opening_erased = 0 AND expires + 0 < $2 ORDER BY id LIMIT $3"
+            "SELECT {MAIL} {UNDECIDABLE} AND id > $1 AND opening_erased = 0 AND expires + 0 < $2 ORDER BY id LIMIT $3"
         );
         let mut after = String::new();
         loop {

@@ -5,10 +5,12 @@ use serde::Serialize;
 use sqlx::{AnyConnection, Row as _};
 use utoipa::ToSchema;
 
+use super::closed_accounts::Tenure;
 use super::{Result, Store};
 use crate::model::{AddressOrDomain, domain};
 
-const SHARDS: u8 = 8;
+/// The counts of a closed account have this times the time of its closing added to their shard.
+pub(super) const SHARDS: u8 = 8;
 
 /// What one sender used in one month.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, ToSchema)]
@@ -37,6 +39,20 @@ impl Store {
     ///
     /// When the database can't be read.
     pub async fn usage(&self, owner: Option<&AddressOrDomain>, month: Option<&str>) -> Result<Vec<Usage>> {
+        self.usage_below(i64::MAX, owner, month).await
+    }
+
+    /// Like `usage`, without that of the domain's former owners.
+    pub(crate) async fn own_usage(&self, owner: &AddressOrDomain, month: Option<&str>) -> Result<Vec<Usage>> {
+        self.usage_below(SHARDS.into(), Some(owner), month).await
+    }
+
+    async fn usage_below(
+        &self,
+        shard: i64,
+        owner: Option<&AddressOrDomain>,
+        month: Option<&str>,
+    ) -> Result<Vec<Usage>> {
         let (domain, sender) = match owner {
             Some(AddressOrDomain::Address(address)) => (domain(address), address.as_str()),
             Some(AddressOrDomain::Domain(name)) => (name.as_str(), ""),
@@ -46,7 +62,7 @@ impl Store {
         let query = format!(
             "SELECT month, domain, sender, CAST(SUM(mails) AS BIGINT) AS mails, CAST(SUM(sms) AS BIGINT) AS sms \
              FROM usage_counts WHERE {by_domain} AND (sender = $2 OR $2 = '') AND (month = $3 OR $3 = '') \
-             GROUP BY month, domain, sender ORDER BY month DESC, domain, sender"
+             AND shard < {shard} GROUP BY month, domain, sender ORDER BY month DESC, domain, sender"
         );
         let query = sqlx::query(&query)
             .bind(domain)
@@ -99,11 +115,15 @@ pub(super) async fn count(
         .map(drop)
 }
 
-/// Statements that remove a sender's address (`$1`) from the counts. The domain's totals stay the same.
-pub(super) const ANONYMIZE: [&str; 2] = [
-    "INSERT INTO usage_counts (domain, month, sender, shard, mails, sms) \
-     SELECT domain, month, '', shard, mails, sms FROM usage_counts WHERE sender = $1 \
-     ON CONFLICT (domain, month, sender, shard) \
-     DO UPDATE SET mails = usage_counts.mails + excluded.mails, sms = usage_counts.sms + excluded.sms",
-    "DELETE FROM usage_counts WHERE sender = $1",
-];
+/// Statements that remove the addresses that match an SQL condition from the counts. The totals stay the same.
+pub(super) fn anonymize(senders: &str, tenure: Tenure) -> [String; 2] {
+    let closed = tenure.closed.map_or(0, super::millis);
+    let rows = format!("FROM usage_counts WHERE {senders} AND shard / {SHARDS} = {closed}");
+    let add = format!(
+        "INSERT INTO usage_counts (domain, month, sender, shard, mails, sms) \
+         SELECT domain, month, '', shard, SUM(mails), SUM(sms) {rows} GROUP BY domain, month, shard \
+         ON CONFLICT (domain, month, sender, shard) \
+         DO UPDATE SET mails = usage_counts.mails + excluded.mails, sms = usage_counts.sms + excluded.sms"
+    );
+    [add, format!("DELETE {rows}")]
+}

@@ -101,14 +101,14 @@ impl WebhookStore {
 
     /// An owner's endpoints, the oldest first.
     pub(crate) async fn list(&self, owner: &AddressOrDomain) -> sqlx::Result<Vec<Endpoint>> {
-        let query = "SELECT * FROM api_webhooks WHERE owner = $1 ORDER BY created, id";
+        let query = select!(api_webhooks, "WHERE owner = $1 ORDER BY created, id");
         let rows = self.database.fetch_all(sqlx::query(query).bind(owner.to_string())).await?;
         rows.iter().map(Endpoint::from_row).collect()
     }
 
     /// The endpoint with this id.
     pub(crate) async fn get(&self, id: &str) -> sqlx::Result<Option<Endpoint>> {
-        let row = sqlx::query("SELECT * FROM api_webhooks WHERE id = $1").bind(id);
+        let row = sqlx::query(select!(api_webhooks, "WHERE id = $1")).bind(id);
         self.database.fetch_optional(row).await?.as_ref().map(Endpoint::from_row).transpose()
     }
 
@@ -159,8 +159,11 @@ impl WebhookStore {
             return Ok(known);
         }
         // Without a key the owner is no customer of this API any more.
-        let query = "SELECT * FROM api_webhooks WHERE lower(owner) IN ($1, $2) AND disabled = 0 \
-                     AND EXISTS (SELECT 1 FROM api_keys WHERE api_keys.owner = api_webhooks.owner)";
+        let query = select!(
+            api_webhooks,
+            "WHERE lower(owner) IN ($1, $2) AND disabled = 0 \
+                     AND EXISTS (SELECT 1 FROM api_keys WHERE api_keys.owner = api_webhooks.owner)"
+        );
         let query = sqlx::query(query).bind(sender.as_str().to_ascii_lowercase()).bind(domain(sender));
         let rows = self.database.fetch_all(query).await?;
         let endpoints = rows.iter().map(Endpoint::from_row).collect::<sqlx::Result<Vec<_>>>()?;
@@ -188,7 +191,7 @@ impl WebhookStore {
     }
 
     pub(crate) async fn known_calls(&self, event: &str) -> sqlx::Result<Vec<PendingDelivery>> {
-        let rows = sqlx::query("SELECT * FROM api_calls WHERE event = $1").bind(event);
+        let rows = sqlx::query(select!(api_calls, "WHERE event = $1")).bind(event);
         self.database.fetch_all(rows).await?.iter().map(PendingDelivery::from_row).collect()
     }
 
@@ -250,5 +253,49 @@ impl WebhookStore {
         let query = sqlx::query("UPDATE api_calls SET due = $2 WHERE webhook = $1").bind(webhook);
         self.database.execute(query.bind(OVER)).await?;
         Ok(())
+    }
+}
+
+/// An endpoint as the provider sees it.
+#[derive(Clone, Debug, serde::Serialize)]
+pub struct Webhook {
+    pub id: String,
+    /// An address or a domain.
+    pub owner: String,
+    pub url: String,
+    pub created: String,
+    pub disabled: bool,
+}
+
+impl Database {
+    /// All customers' endpoints, the oldest first.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read.
+    pub async fn webhooks(&self) -> sqlx::Result<Vec<Webhook>> {
+        let query =
+            sqlx::query("SELECT id, owner, url, created, disabled FROM api_webhooks ORDER BY created, id");
+        let read = |row: &AnyRow| {
+            Ok(Webhook {
+                id: row.try_get("id")?,
+                owner: row.try_get("owner")?,
+                url: row.try_get("url")?,
+                created: time(row.try_get("created")?).to_string(),
+                disabled: row.try_get::<i64, _>("disabled")? > 0,
+            })
+        };
+        self.fetch_all(query).await?.iter().map(read).collect()
+    }
+
+    /// Removes anybody's endpoint, and cancels its pending deliveries. Returns `false` if there is none.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be written.
+    pub async fn remove_webhook(&self, id: &str) -> sqlx::Result<bool> {
+        let removed = self.execute(sqlx::query("DELETE FROM api_webhooks WHERE id = $1").bind(id)).await?;
+        WebhookStore { database: self.clone() }.end_all(id).await?;
+        Ok(removed > 0)
     }
 }

@@ -34,7 +34,7 @@ pub(super) async fn stage(gateway: &Gateway, mail: Mail, stage: Stage) -> anyhow
     let is_first = !stage.is_end()
         || !gateway
             .store
-            .timeline(&mail.exchange)
+            .steps(&mail.exchange)
             .await?
             .iter()
             .any(|entry| entry.step == TimelineEventKind::Invited);
@@ -178,6 +178,9 @@ async fn sent<'n>(gateway: &'n Gateway, mail: &'n Mail, is_small: bool) -> anyho
 
 /// Sends the certificate of posting that missed the first notification.
 pub(super) async fn posted(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
+    if mail.options.is_silent {
+        return Ok(TaskOutcome::Done);
+    }
     let is_pending = gateway.store.has_task(&Task::Post { mail: mail.id.clone() }).await?;
     let Some(certificate) = evidence::posting_certificate(gateway, &mail, false).await? else {
         return Ok(if is_pending {

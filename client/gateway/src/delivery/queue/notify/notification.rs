@@ -36,7 +36,7 @@ impl<'n> Notification<'n> {
     /// subject.
     pub(super) fn new(gateway: &'n Gateway, mail: &'n Mail, topic: &str, outcome: &str) -> Self {
         let ((brand, texts), domain) =
-            (gateway.presentation(Some(&mail.sender), &mail.language), &gateway.config.domain);
+            (gateway.presentation(mail.customer(), &mail.language), &gateway.config.domain);
         let subject =
             if mail.subject.is_empty() { texts.get("read-no-subject") } else { mail.subject.clone() };
         let subject =

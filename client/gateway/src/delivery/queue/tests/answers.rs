@@ -9,7 +9,7 @@ use super::verdicts::Post;
 use crate::model::{Mail, MailForPickup, Stage, Task, TimelineEventKind};
 use crate::testing::stored_file;
 
-const PICKUP: &str =
+pub(super) const PICKUP: &str =
     "[pickup]\nlisten = '127.0.0.1:0'\nurl = 'https://pickup.example.org'\nauthority = 'ca'\n";
 
 impl Post {

@@ -1,9 +1,12 @@
 mod answers;
 mod evidence;
+mod growth;
 mod lost_files;
 mod openings;
 mod outages;
 mod retention;
 mod runner;
 mod undecidable;
+mod upgrade;
 mod verdicts;
+mod withdrawals;

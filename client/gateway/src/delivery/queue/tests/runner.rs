@@ -68,3 +68,31 @@ async fn what_was_hurried_meanwhile_comes_again() {
         store.put_back(&taken[0], now, is_failed).await.unwrap();
     }
 }
+
+#[tokio::test]
+async fn busy_workers_leave_room_for_awaited_tasks() {
+    let (mut attempts, mut running) = (Attempts::default(), JoinSet::<()>::new());
+    let invitation = LeasedTask { task: Task::Deliver { mail: "1".to_owned() }, tries: 1 };
+    attempts.start(&invitation, || running.spawn(std::future::pending()));
+    for (running, expected) in [(1, [16, 2, 16]), (40, [8, 0, 0]), (48, [0, 0, 0])] {
+        let Capacity { total, bulk_mails, background } = attempts.capacity(running, 3);
+        assert_eq!([total, bulk_mails, background], expected);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_relays_rate_delays_only_bulk_mails() {
+    let (mut post, first) = super::verdicts::Post::invited("", "").await;
+    let mut config = crate::Config::clone(&post.gateway.config);
+    config.relay.mails_per_minute = Some(std::num::NonZeroU32::MIN);
+    post.gateway = Gateway::open(config).await.unwrap();
+    for number in 0..12 {
+        crate::testing::send(&post.gateway, "anna@example.org", "ida@example.net", &number.to_string()).await;
+    }
+    post.accept(&first).await;
+    let working = tokio::spawn(work(Arc::clone(&post.gateway), || {}));
+    while !post.inbox.recv().await.unwrap().to.contains("ben@") {}
+    post.gateway.stop();
+    working.await.unwrap();
+    assert!(post.number("SELECT COUNT(*) FROM mails WHERE stage = 'sealed'").await > 0);
+}

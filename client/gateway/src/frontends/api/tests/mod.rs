@@ -1,11 +1,13 @@
 //! Tests of the HTTP API from a client's side. Every response is validated against the OpenAPI document.
 
+mod abuse;
 mod conformance;
 mod evidence;
 mod example;
 mod features;
 mod idempotency;
 mod large_files;
+mod leaving;
 mod listing;
 mod polling;
 mod postgresql;

@@ -60,7 +60,7 @@ impl Receiver {
         self.calls.lock().await.recv().await.unwrap()
     }
 
-    async fn is_quiet(&self) -> bool {
+    pub(super) async fn is_quiet(&self) -> bool {
         self.calls.lock().await.try_recv().is_err()
     }
 }

@@ -184,7 +184,8 @@ async fn a_real_s3_server_keeps_files() {
     for name in &names {
         files.put(&format!("listed/{name}"), vec![0]).await.unwrap();
     }
-    assert!(files.list("listed").await.unwrap() == names && files.list("list").await.unwrap().is_empty());
+    let stored = EncryptedFiles::new(files.clone(), crate::testing::vault());
+    assert!(stored.list("listed").await.unwrap() == names && stored.list("list").await.unwrap().is_empty());
     let large = b"0123456789abcde".repeat(s3::MAX_DOWNLOADED as usize / 14);
     files.put("large", large.clone()).await.unwrap();
     assert!(content(&files, "large").await.unwrap() == large);

@@ -2,6 +2,7 @@ mod confirmations;
 mod encryption;
 mod erasure;
 mod evidence;
+mod fairness;
 mod promises;
 mod schema;
 mod sessions;

@@ -78,3 +78,28 @@ async fn connections_to_a_standby_are_replaced() {
     assert!(database.remove_api_key("key").await.is_err());
     assert!(!database.remove_api_key("key").await.unwrap());
 }
+
+#[test]
+fn running_gateways_name_their_columns() {
+    // Commands that read older schemas, and subqueries that name theirs.
+    let allowed = [
+        ("columns.rs", 1),
+        ("outages.rs", 2),
+        ("snapshot.rs", 2),
+        ("statistics.rs", 1),
+        ("undecidable.rs", 1),
+    ];
+    let store = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("src/storage/store");
+    for path in
+        crate::testing::files_with(&store, "*").iter().filter(|path| !path.starts_with(store.join("tests")))
+    {
+        let source = std::fs::read_to_string(path).unwrap();
+        let stars: usize =
+            ["SELECT *", "RETURNING *", ".* FROM"].iter().map(|star| source.matches(star).count()).sum();
+        assert_eq!(
+            stars,
+            allowed.iter().find(|(name, _)| path.ends_with(name)).map_or(0, |found| found.1),
+            "{path:?}"
+        );
+    }
+}

@@ -1,0 +1,84 @@
+//! `fairpost-gateway webhook`.
+
+use anyhow::ensure;
+use clap::Subcommand;
+use fairpost_gateway::api::keys::read_owner;
+use fairpost_gateway::model::AddressOrDomain;
+use fairpost_gateway::store::Database;
+use fairpost_gateway::store::webhooks::Webhook;
+
+use super::output::OutputFormat;
+use super::{Configured, Exit, block_on};
+
+/// The version of the JSON form.
+const VERSION: u32 = 1;
+
+/// List and remove the webhooks that customers' programs have registered.
+#[derive(Debug, Subcommand)]
+pub(super) enum Subcommands {
+    /// List webhooks, without their secrets.
+    #[command(after_help = "Example:\n  fairpost-gateway webhook list example.org")]
+    List {
+        #[command(flatten)]
+        config: Configured,
+        /// An address, or a domain with all its addresses [default: all].
+        owner: Option<String>,
+        #[command(flatten)]
+        form: OutputFormat,
+    },
+    /// Remove a webhook, and cancel its pending events.
+    #[command(after_help = "Example:\n  fairpost-gateway webhook remove whk_1f0e2d3c4b5a")]
+    Remove {
+        #[command(flatten)]
+        config: Configured,
+        /// The webhook's id, as `webhook list` shows it.
+        id: String,
+    },
+}
+
+impl Subcommands {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
+        block_on(async {
+            match self {
+                Self::List { config, owner, form } => {
+                    let owner = owner.as_deref().map(read_owner).transpose()?;
+                    let webhooks = match Database::inspect(&config.read_storage()?.database()).await? {
+                        Some(database) => list(&database, owner.as_ref()).await?,
+                        None => Vec::new(),
+                    };
+                    form.print(&serde_json::json!({"version": VERSION, "webhooks": webhooks}), |_| {
+                        text(&webhooks)
+                    })
+                }
+                Self::Remove { config, id } => {
+                    ensure!(
+                        Database::open(&config.read_storage()?.database()).await?.remove_webhook(&id).await?,
+                        "there is no webhook {id:?}: `fairpost-gateway webhook list` lists all"
+                    );
+                    Ok(())
+                }
+            }
+        })?;
+        Ok(Exit::Done)
+    }
+}
+
+pub(super) async fn list(
+    database: &Database,
+    owner: Option<&AddressOrDomain>,
+) -> anyhow::Result<Vec<Webhook>> {
+    let mut webhooks = database.webhooks().await?;
+    if let Some(owner) = owner.map(ToString::to_string) {
+        webhooks.retain(|hook| {
+            hook.owner.eq_ignore_ascii_case(&owner) || hook.owner.ends_with(&format!("@{owner}"))
+        });
+    }
+    Ok(webhooks)
+}
+
+pub(super) fn text(webhooks: &[Webhook]) -> String {
+    let line = |Webhook { id, owner, url, created, disabled }: &Webhook| {
+        format!("{id}  {owner}  {url:?}  created {created}{}\n", if *disabled { ", disabled" } else { "" })
+    };
+    webhooks.iter().map(line).collect()
+}

@@ -1,0 +1,159 @@
+//! Tests of gateways under the schema of a later version.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use fairpost_fixtures::mock_cluster::Behaviour::Honest;
+use sqlx::Executor as _;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use super::answers::PICKUP;
+use super::evidence::days_later;
+use super::verdicts::Post;
+use crate::admin::{backup, run};
+use crate::delivery::queue::cleanup;
+use crate::model::{Mail, Stage};
+use crate::storage::store::schema::{CURRENT, NewerSchema, apply_next};
+use crate::testing::{Provider, postgres, send};
+use crate::{Config, Gateway};
+
+const NEXT: &str = "ALTER TABLE mails ADD COLUMN paper BIGINT NOT NULL DEFAULT 0; \
+    ALTER TABLE deliveries ADD COLUMN paper TEXT; ALTER TABLE timeline ADD COLUMN paper TEXT; \
+    ALTER TABLE customers ADD COLUMN paper TEXT; ALTER TABLE pickup_codes ADD COLUMN paper TEXT; \
+    ALTER TABLE tasks ADD COLUMN paper TEXT; INSERT INTO tasks (name, due, tries) VALUES ('print:1', 0, 0)";
+
+impl Post {
+    /// A provider with pages on this server, and a mail that it has yet to send.
+    pub(super) async fn on(server: &postgres::Server) -> (Self, Mail) {
+        let mut post = Self::new([Honest; 4], 86_400, usize::MAX).await;
+        let path = post.gateway.config.path();
+        let text = format!(
+            "database = '{}'\n{}",
+            server.address("postgres"),
+            std::fs::read_to_string(path).unwrap()
+        );
+        std::fs::write(path, text).unwrap();
+        let mail = post.submit(&format!("{PICKUP}[evidence]\nkeep_days = 3650\n"), "").await;
+        (post, mail)
+    }
+
+    pub(super) async fn number(&self, query: &str) -> i64 {
+        sqlx::query_scalar(query).fetch_one(&*self.gateway.store.database().pool()).await.unwrap()
+    }
+}
+
+/// A gateway with all its loops and its own connections.
+struct Running(oneshot::Sender<()>, JoinHandle<anyhow::Result<()>>);
+
+impl Running {
+    async fn start(config: &Arc<Config>) -> Self {
+        let ((stop, stopped), (ready, is_ready)) = (oneshot::channel(), oneshot::channel());
+        let (config, runtime) = (Config::clone(config), tokio::runtime::Handle::current());
+        let running = tokio::task::spawn_blocking(move || {
+            runtime.block_on(run::run(config, || ready.send(()).unwrap(), async { drop(stopped.await) }))
+        });
+        is_ready.await.unwrap();
+        Self(stop, running)
+    }
+
+    async fn stop(self) {
+        drop(self.0);
+        self.1.await.unwrap().unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
+async fn gateways_on_postgresql_upgrade_in_turn() {
+    let server = postgres::Server::start();
+    let (mut post, first) = Post::on(&server).await;
+    let (config, address) = (Arc::clone(&post.gateway.config), server.address("postgres"));
+    let gateways = [Running::start(&config).await, Running::start(&config).await];
+    let (count, mut counted) = tokio::sync::watch::channel(0);
+    let sending = async {
+        while !count.is_closed() {
+            let to = format!("{}@example.net", *count.borrow());
+            send(&post.gateway, "anna@example.org", &to, "Notice").await;
+            count.send_modify(|count| *count += 1);
+            // A sender without a limit would outrun the gateways.
+            while post.number("SELECT COUNT(*) FROM mails WHERE stage = 'sealed'").await > 8 {
+                tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+            }
+        }
+    };
+    let upgrading = async {
+        let mut more_mails = async move || {
+            let target = *counted.borrow() + 12;
+            counted.wait_for(|count| *count >= target).await.unwrap();
+        };
+        more_mails().await;
+        let refusal = apply_next(&address, NEXT, CURRENT + 1).await.unwrap_err();
+        assert!(refusal.to_string().contains("Stop all gateways"), "{refusal:#}");
+        // Mails go on while the migration waits for a backup.
+        let mut backup = post.gateway.store.database().pool().begin().await.unwrap();
+        backup
+            .execute("SET LOCAL idle_in_transaction_session_timeout = 0; SELECT 1 FROM mails")
+            .await
+            .unwrap();
+        let release = async {
+            more_mails().await;
+            backup.rollback().await.unwrap();
+        };
+        tokio::join!(apply_next(&address, NEXT, CURRENT), release).0.unwrap();
+        let mut restarted = Vec::new();
+        for gateway in gateways {
+            more_mails().await;
+            gateway.stop().await;
+            restarted.push(Running::start(&config).await);
+        }
+        more_mails().await;
+        restarted
+    };
+    let ((), gateways) = tokio::join!(Box::pin(sending), Box::pin(upgrading));
+    for gateway in gateways {
+        gateway.stop().await;
+    }
+    post.run_due().await;
+
+    let sent = *count.borrow() + 1;
+    let received: Vec<_> = std::iter::from_fn(|| post.inbox.try_recv().ok()).map(|mail| mail.to).collect();
+    let invited: Vec<_> = received.iter().filter(|to| to.contains("example.net")).collect();
+    assert_eq!(
+        [invited.len(), BTreeSet::from_iter(&invited).len(), received.len() - invited.len()],
+        [sent; 3]
+    );
+    assert_eq!(post.number("SELECT COUNT(*) FROM mails WHERE stage = 'sent'").await, sent as i64);
+    assert_eq!(post.number("SELECT due + tries FROM tasks WHERE name = 'print:1'").await, 0);
+    assert!(post.accept(&first).await.contains("The lease ends."));
+    post.wait(1).await;
+    assert_eq!(post.current(&first).await.stage, Stage::Accepted);
+    assert_eq!(post.gateway.store.outage_records().await.unwrap(), []);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_newer_schema_loses_nothing_to_maintenance() {
+    let (mut post, mail) = Post::invited("", "").await;
+    post.accept(&mail).await;
+    post.wait(1).await;
+    let (config, directory) = (Config::clone(&post.gateway.config), tempfile::tempdir().unwrap());
+    let (saved, provider) = (directory.path().join("before"), Provider::new());
+    backup::save(&config, &saved).await.unwrap();
+    let empty = provider.config("");
+    for config in [&config, &empty] {
+        apply_next(&config.database(), NEXT, CURRENT).await.unwrap();
+    }
+    let gateway = Gateway::open(config.clone()).await.unwrap();
+    for refusal in [
+        backup::save(&config, &directory.path().join("after")).await.unwrap_err(),
+        backup::restore(&empty, &saved).await.unwrap_err(),
+        gateway.store.erase(&mail.sender).await.unwrap_err(),
+        gateway.store.close_account("example.org").await.unwrap_err(),
+        cleanup::remove_old(&gateway, days_later(9000)).await.unwrap_err(),
+    ] {
+        assert!(refusal.is::<NewerSchema>(), "{refusal:#}");
+    }
+    assert!(gateway.store.files().exists(&mail.sealed_file()).await.unwrap());
+    post.sql("UPDATE schema_compatibility SET oldest = version").await;
+    assert!(Gateway::open(config).await.err().unwrap().to_string().contains("upgrade this program"));
+}

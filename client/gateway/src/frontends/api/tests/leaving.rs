@@ -1,0 +1,120 @@
+//! Tests of a domain that changes its owner.
+
+use axum::http::Method;
+use fairpost::now;
+use serde_json::json;
+
+use super::Site;
+use super::idempotency::{new_mail, send};
+use super::webhooks::{Receiver, add, tell};
+use crate::model::{AddressOrDomain, Mail, Stage, Task, TaskOutcome};
+use crate::storage::store::closed_accounts::Closing;
+use crate::storage::store::paginated_queries::MailFilter;
+use crate::storage::store::personal_data_erasure::PersonalData;
+use crate::testing::postgres::Server;
+
+const DOMAIN: &str = "example.org";
+
+/// Sends a mail, always with the same idempotency key.
+async fn sent(site: &Site) -> Mail {
+    site.gateway.store.mail(&send(site, "1", &new_mail()).await.text("id")).await.unwrap().unwrap()
+}
+
+async fn check_new_owner(database: &str) {
+    let (old_hook, new_hook) = (Receiver::new().await, Receiver::new().await);
+    let mut site =
+        Site::on(database, &format!("internal_webhooks = {:?}", [&old_hook.url, &new_hook.url])).await;
+    let gateway = site.gateway.clone();
+    let (store, owner) = (&gateway.store, AddressOrDomain::Domain(DOMAIN.to_owned()));
+    add(&site, &old_hook, json!([])).await;
+    site.key_for("anna@example.org").await;
+    site.key_for("example.com").await;
+    let old = sent(&site).await;
+    let neighbour = crate::testing::send(&gateway, "carl@example.com", "anna@example.org", "Rent").await;
+    let old_key = gateway.customers.identity(&old.sender).await.unwrap().key_id();
+    let untouched = store.preview_closing("example.com").await.unwrap();
+    let expected =
+        Closing { api_keys: 2, webhooks: 1, identities: 1, mails: 1, open_mails: 1, ..Closing::default() };
+    assert_eq!(store.preview_closing(DOMAIN).await.unwrap(), expected);
+    assert_eq!(store.preview_closing("ample.org").await.unwrap(), Closing::default());
+    store.erase_in(&owner, store.tenure(DOMAIN, 0).await.unwrap()).await.unwrap_err();
+
+    store.close_account(DOMAIN).await.unwrap();
+    assert_eq!(site.get("/v1/mails").await.status, 401);
+    assert_eq!(store.preview_closing(DOMAIN).await.unwrap(), Closing::default());
+    let former = store.choose_tenure(DOMAIN, false, None).await.unwrap();
+
+    site.key = site.key_for(DOMAIN).await;
+    add(&site, &new_hook, json!([])).await;
+    let (old, new) = (store.mail(&old.id).await.unwrap().unwrap(), sent(&site).await);
+    for mail in [&old, &new] {
+        let reached = TaskOutcome::Reached { stage: Stage::Sent, at: None };
+        store.complete(&Task::Deliver { mail: mail.id.clone() }, &reached).await.unwrap();
+        tell(&site, mail, Stage::Sent, now()).await;
+    }
+    assert!(String::from_utf8_lossy(&new_hook.call().await.1).contains(&new.id));
+    assert!(old_hook.is_quiet().await && new_hook.is_quiet().await);
+    for list in ["/v1/mails", "/v1/events"] {
+        let text = site.get(list).await.json().to_string();
+        assert!(text.contains(&new.id) && !text.contains(&old.id), "{text}");
+    }
+    for (method, below) in [(Method::GET, ""), (Method::GET, "/opening"), (Method::POST, "/withdraw")] {
+        assert_eq!(site.ask(method, &format!("/v1/mails/{}{below}", old.id), &[], "").await.status, 404);
+    }
+    assert_eq!(site.get("/v1/usage").await.json()["usage"][0]["mails"], 1);
+    assert_ne!(gateway.customers.identity(&old.sender).await.unwrap().key_id(), old_key);
+
+    // Neither owner's erasure touches the other's evidence.
+    store.erase(&new.sender).await.unwrap();
+    let filter = MailFilter { tenure: Some(former), ..MailFilter::default() };
+    let new = sent(&site).await;
+    let [kept] = store.mails_of(&owner, &filter, None, 9).await.unwrap().try_into().unwrap();
+    assert!(kept.id == old.id && gateway.customers.with_key(&old.sender, old_key).await.unwrap().is_some());
+    assert_eq!(store.choose_tenure(DOMAIN, false, None).await.unwrap().closed, None);
+    assert_eq!(store.choose_tenure(DOMAIN, true, Some(1)).await.unwrap(), former);
+    store.erase_in(&owner, former).await.unwrap();
+    let left = PersonalData { mails_of_others: 1, ..PersonalData::default() };
+    assert_eq!(store.personal_data_in(&owner, former).await.unwrap(), left);
+    assert!(gateway.customers.with_key(&old.sender, old_key).await.unwrap().is_none());
+    for (mail, is_kept) in [(old, false), (new, true), (neighbour, true)] {
+        assert_eq!(store.files().exists(&mail.sealed_file()).await.unwrap(), is_kept);
+    }
+    assert_eq!(store.usage(Some(&owner), None).await.unwrap().iter().map(|row| row.mails).sum::<u64>(), 3);
+    assert_eq!(store.preview_closing("example.com").await.unwrap(), untouched);
+}
+
+#[tokio::test]
+async fn a_domains_owners_share_nothing() {
+    Box::pin(check_new_owner("")).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_domains_owners_share_nothing_on_postgresql() {
+    let server = Server::start();
+    Box::pin(check_new_owner(&format!("database = '{}'", server.address("postgres")))).await;
+}
+
+#[tokio::test]
+async fn a_removed_customer_only_reads_and_withdraws() {
+    let site = Site::new().await;
+    let (mail, path) = (sent(&site).await, site.gateway.config.path());
+    std::fs::write(path, std::fs::read_to_string(path).unwrap().replace("'example.org', ", "")).unwrap();
+    site.gateway.reload().unwrap();
+    for (method, below, status) in
+        [(Method::GET, "", 200), (Method::POST, "/remind", 403), (Method::POST, "/withdraw", 202)]
+    {
+        assert_eq!(site.ask(method, &format!("/v1/mails/{}{below}", mail.id), &[], "").await.status, status);
+    }
+}
+
+#[tokio::test]
+async fn the_provider_removes_a_thiefs_webhook() {
+    let thief = Receiver::new().await;
+    let site = Site::with(&format!("internal_webhooks = {:?}", [&thief.url])).await;
+    let (database, (id, _)) = (site.gateway.store.database(), add(&site, &thief, json!([])).await);
+    assert_eq!(database.webhooks().await.unwrap()[0].id, id);
+    assert!(database.remove_webhook(&id).await.unwrap() && !database.remove_webhook(&id).await.unwrap());
+    tell(&site, &sent(&site).await, Stage::Sent, now()).await;
+    assert!(thief.is_quiet().await);
+}

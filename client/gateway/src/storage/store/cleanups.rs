@@ -1,0 +1,68 @@
+//! What the steps of the hourly cleanup share, and when it last completed on any gateway.
+
+use fairpost::Span;
+use sqlx::Row as _;
+
+use super::{Database, Result, Store, millis, placeholders, time};
+
+impl Store {
+    /// Deletes the rows that match `condition` with this `$1`, in statements that each end within the time limit.
+    pub(super) async fn remove_in_batches(
+        &self,
+        table: &str,
+        key: &str,
+        condition: &str,
+        value: i64,
+    ) -> Result<()> {
+        // The outer condition spares a row that has just been renewed.
+        let delete = format!(
+            "DELETE FROM {table} WHERE {condition} AND {key} IN (SELECT {key} FROM {table} WHERE {condition} LIMIT 10000)"
+        );
+        while self.database.execute(sqlx::query(&delete).bind(value)).await? > 0 {}
+        Ok(())
+    }
+
+    /// Of a table's next rows whose `column` is below `before`, the exchanges that have no mail, which the caller must
+    /// remove. The others are marked, so that no cleanup reads them again. `None` at the end.
+    pub(super) async fn without_mail(
+        &self,
+        table: &str,
+        column: &str,
+        before: i64,
+    ) -> Result<Option<Vec<String>>> {
+        let query = format!(
+            "SELECT exchange, (SELECT COUNT(*) FROM mails WHERE exchange = {table}.exchange) AS number FROM {table} \
+             WHERE has_mail = 0 AND {column} < $1 ORDER BY {column} LIMIT 256"
+        );
+        let rows = self.database.fetch_all(sqlx::query(&query).bind(before)).await?;
+        let (mut with, mut without) = (Vec::<String>::new(), Vec::new());
+        for row in &rows {
+            let list = if row.try_get::<i64, _>("number")? > 0 { &mut with } else { &mut without };
+            list.push(row.try_get("exchange")?);
+        }
+        if !with.is_empty() {
+            let mark =
+                format!("UPDATE {table} SET has_mail = 1 WHERE exchange IN ({})", placeholders(with.len()));
+            self.database
+                .execute(with.iter().fold(sqlx::query(&mark), |mark, exchange| mark.bind(exchange)))
+                .await?;
+        }
+        Ok((!rows.is_empty()).then_some(without))
+    }
+}
+
+impl Database {
+    /// The start of the first cleanup counts too, so that one that never completes is noticed.
+    pub(crate) async fn record_cleanup(&self, is_complete: bool) -> Result<()> {
+        let otherwise = if is_complete { "UPDATE SET completed = $1" } else { "NOTHING" };
+        let write =
+            format!("INSERT INTO cleanups (id, completed) VALUES (1, $1) ON CONFLICT (id) DO {otherwise}");
+        self.execute(sqlx::query(&write).bind(millis(self.now().await?))).await.map(drop)
+    }
+
+    pub(crate) async fn cleanup_age(&self) -> Result<Span> {
+        let row = self.fetch_optional(sqlx::query("SELECT completed FROM cleanups")).await?;
+        let now = self.now().await?;
+        Ok(now.distance(row.map_or(Ok(now), |row| row.try_get("completed").map(time))?))
+    }
+}

@@ -1,0 +1,142 @@
+//! The order in which due tasks are leased: weighted fair queuing, with its state in the rows, so that all gateways
+//! share it (`tests::fairness`).
+//!
+//! A task that has fallen due joins a *lane* of its customer's domain. Its *turn* is one step after its lane's last, or
+//! after the first of its class if the lane is empty. So a long lane delays only itself, and a lease reads only the
+//! heads of an index. Tasks of a newer version are not touched.
+
+use fairpost::Timestamp;
+use sqlx::Row as _;
+
+use super::tasks::{LEASE, LeasedTask};
+use super::{Result, Store, millis};
+use crate::model::Task;
+
+/// How many tasks one statement puts into lanes.
+const BATCH: u64 = 1000;
+/// The assignments that take a task out of its lane.
+pub(super) const DEQUEUE: &str = "class = NULL, lane = NULL, turn = NULL";
+
+/// A task's kind of lane, by the first `word` of its name. Its first character is the class: 0 if a person waits for
+/// it, 1 for other mail through the relay, and 2 for the rest. The second is its step, so a domain sends three
+/// invitations for each notice.
+const KIND: &str = "CASE \
+    WHEN {word} IN ('accepted', 'unfinished', 'resend') OR awaited = 1 AND {word} IN ('withdraw', 'follow') \
+        OR {word} IN ('notify', 'call') AND (name LIKE '%:accepted' OR name LIKE '%:refused') THEN '01' \
+    WHEN {word} IN ('deliver', 'retry') THEN '11' \
+    WHEN {word} IN ('notify', 'report', 'copy', 'remind') THEN '13' \
+    WHEN {word} IN ('post', 'call', 'call-report') THEN '21' \
+    WHEN {word} IN ('follow', 'withdraw') THEN '22' \
+    WHEN {word} = 'reissue' THEN '24' END";
+
+/// How many tasks a gateway can start.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Capacity {
+    pub(crate) total: u32,
+    /// Of those, how many may be mails that nobody waits for.
+    pub(crate) bulk_mails: u32,
+    /// How many may be other tasks that nobody waits for.
+    pub(crate) background: u32,
+}
+
+impl From<u32> for Capacity {
+    fn from(total: u32) -> Self {
+        Self { total, bulk_mails: total, background: total }
+    }
+}
+
+impl Store {
+    /// Leases up to `limit` tasks that are due: no other worker gets them within [`LEASE`].
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be written.
+    pub async fn take_tasks(&self, now: Timestamp, limit: u32) -> Result<Vec<LeasedTask>> {
+        self.lease_tasks(now, limit.into()).await
+    }
+
+    pub(crate) async fn lease_tasks(&self, now: Timestamp, capacity: Capacity) -> Result<Vec<LeasedTask>> {
+        let dialect = if self.database.is_sqlite() { SQLITE } else { POSTGRES };
+        let (enqueue, lease) = (dialect.enqueue(), dialect.lease(capacity.total.next_power_of_two()));
+        let (until, now) = (millis(now.plus(LEASE)), millis(now));
+        // All of them: the last may be another customer's.
+        while self.database.execute(sqlx::query(&enqueue).bind(now)).await? == BATCH {}
+        let limits = [capacity.total, capacity.bulk_mails, capacity.background].map(i64::from);
+        let lease =
+            [now, until].into_iter().chain(limits).fold(sqlx::query(&lease), |query, n| query.bind(n));
+        let mut taken = Vec::new();
+        for row in self.database.execute_returning(lease).await? {
+            let tries = u32::try_from(row.try_get::<i64, _>("tries")?).unwrap_or(u32::MAX);
+            taken.extend(Task::from_name(row.try_get("name")?).map(|task| LeasedTask { task, tries }));
+        }
+        Ok(taken)
+    }
+}
+
+struct Dialect {
+    /// The first and the second word of a task's name.
+    words: [&'static str; 2],
+    /// Leaves to another gateway what it takes at this moment.
+    lock: &'static str,
+    /// With an array, PostgreSQL can't choose a join that reads the whole table.
+    is_in: [&'static str; 2],
+}
+
+const POSTGRES: Dialect = Dialect {
+    words: ["split_part(name, ':', 1)", "split_part(name, ':', 2)"],
+    lock: "FOR UPDATE SKIP LOCKED",
+    is_in: ["= ANY (ARRAY(", "))"],
+};
+const SQLITE: Dialect = Dialect {
+    words: [
+        "substr(name, 1, instr(name, ':') - 1)",
+        "substr(name, instr(name, ':') + 1, instr(substr(name, instr(name, ':') + 1) || ':', ':') - 1)",
+    ],
+    lock: "",
+    is_in: ["IN (", ")"],
+};
+
+impl Dialect {
+    /// The upsert only updates. Unlike a join, it always finds its rows by their key.
+    fn enqueue(&self) -> String {
+        let Self { words: [word, id], lock, .. } = self;
+        let kind = KIND.replace("{word}", word);
+        format!(
+            "WITH arrived AS MATERIALIZED (\
+                 SELECT name, due, {kind} || COALESCE((SELECT domain FROM mails WHERE id = {id}), '') AS lane \
+                 FROM tasks WHERE class IS NULL AND due <= $1 AND {kind} IS NOT NULL \
+                 ORDER BY due LIMIT {BATCH} {lock}), \
+             lanes AS MATERIALIZED (\
+                 SELECT lane, class, COALESCE(\
+                     (SELECT turn FROM tasks WHERE lane = named.lane ORDER BY turn DESC LIMIT 1), \
+                     (SELECT turn FROM tasks WHERE class = named.class ORDER BY turn LIMIT 1), 0) AS last_turn \
+                 FROM (SELECT DISTINCT lane, CAST(substr(lane, 1, 1) AS BIGINT) AS class FROM arrived) AS named) \
+             INSERT INTO tasks (name, due, tries, class, lane, turn) \
+             SELECT name, due, 0, class, lane, \
+                 last_turn + CAST(substr(lane, 2, 1) AS BIGINT) * ROW_NUMBER() OVER (PARTITION BY lane ORDER BY due) \
+             FROM arrived JOIN lanes USING (lane) WHERE true \
+             ON CONFLICT (name) DO UPDATE SET class = excluded.class, lane = excluded.lane, turn = excluded.turn"
+        )
+    }
+
+    /// Each class gets one place, and they share the others as 8 to 2 to 1. With `most` as a constant, PostgreSQL can
+    /// keep its plan.
+    fn lease(&self, most: u32) -> String {
+        let Self { words: [word, _], lock, is_in: [is_in, end] } = self;
+        let kind = KIND.replace("{word}", word);
+        let heads = [(0, 3, "$3"), (1, 12, "$4"), (2, 24, "$5")].map(|(class, step, limit)| {
+            format!(
+                "SELECT name, {class} + {step} * (place - 1) AS place FROM (\
+                     SELECT name, ROW_NUMBER() OVER (ORDER BY turn) AS place FROM (\
+                         SELECT name, turn FROM tasks WHERE class = {class} AND {limit} > 0 AND due + 0 <= $1 \
+                         AND {kind} IS NOT NULL ORDER BY turn LIMIT {most} {lock}) AS head\
+                 ) AS numbered WHERE place <= {limit}"
+            )
+        });
+        format!(
+            "UPDATE tasks SET due = $2, tries = tries + 1, {DEQUEUE} WHERE name \
+             {is_in}SELECT name FROM ({}) AS heads ORDER BY place LIMIT $3{end} RETURNING name, tries",
+            heads.join(" UNION ALL ")
+        )
+    }
+}

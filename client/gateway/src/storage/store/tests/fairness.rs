@@ -1,0 +1,126 @@
+//! Tests of the order in which tasks are leased. They count tasks, and never time.
+
+use std::collections::{BTreeMap, HashSet};
+
+use fairpost::now;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom as _;
+use rand::{Rng as _, SeedableRng as _};
+use sqlx::Executor as _;
+
+use crate::Gateway;
+use crate::model::{Mail, Stage, Task, TaskOutcome};
+use crate::storage::store::Store;
+use crate::storage::store::task_order::Capacity;
+use crate::testing::{Provider, postgres, send};
+
+const BULK: [&str; 7] = ["deliver", "post", "follow", "reissue", "report", "call-report", "withdraw"];
+
+/// A mail of each customer, and an empty queue.
+async fn customers(provider: &Provider, database: &str) -> (Store, [Mail; 2]) {
+    let gateway = Gateway::open(provider.config(database)).await.unwrap();
+    let utility = send(&gateway, "bills@example.org", "ben@example.net", "Bill").await;
+    let clinic = send(&gateway, "desk@example.com", "ida@example.net", "Result").await;
+    sql(&gateway.store, "DELETE FROM tasks").await;
+    (gateway.store.clone(), [utility, clinic])
+}
+
+async fn sql(store: &Store, statement: &str) -> u64 {
+    store.database.pool().execute(statement).await.unwrap().rows_affected()
+}
+
+/// Adds tasks that have long been due.
+async fn flood(store: &Store, word: &str, mail: &Mail, count: u32) {
+    let insert = format!(
+        "WITH RECURSIVE numbers (n) AS (SELECT 1 UNION ALL SELECT n + 1 FROM numbers WHERE n < {count}) \
+         INSERT INTO tasks (name, due, tries) SELECT '{word}:{}:{}' || n, 0, 0 FROM numbers",
+        mail.id,
+        rand::random::<u32>()
+    );
+    sql(store, &insert).await;
+}
+
+async fn lease(store: &Store, capacity: impl Into<Capacity>) -> Vec<Task> {
+    let taken = store.lease_tasks(now(), capacity.into()).await.unwrap();
+    sql(store, "DELETE FROM tasks WHERE class IS NULL AND due > 0 AND tries > 0").await;
+    taken.into_iter().map(|taken| taken.task).collect()
+}
+
+async fn check_turns(database: &str, sizes: [u32; 2]) {
+    let provider = Provider::new();
+    let (store, [utility, clinic]) = customers(&provider, database).await;
+    for size in sizes {
+        flood(&store, "deliver", &utility, size).await;
+        let letter = Task::Deliver { mail: clinic.id.clone() };
+        for _ in 0..2 {
+            store.add_task_at(letter.clone(), now()).await.unwrap();
+            assert!(lease(&store, 8).await.contains(&letter), "behind {size}");
+            assert_eq!(lease(&store, 16).await.len(), 16, "a mailing alone gets all workers");
+        }
+    }
+    for word in BULK {
+        flood(&store, word, &utility, 100).await;
+    }
+    let mail = || utility.id.clone();
+    let notice = Task::Notify { mail: mail(), stage: Stage::Accepted };
+    store.add_task_at(notice.clone(), now()).await.unwrap();
+    store.hurry_exchange(&utility.exchange).await.unwrap();
+    store.hurry(&Task::Withdraw { mail: mail() }).await.unwrap();
+    let awaited =
+        HashSet::from([notice.clone(), Task::Follow { mail: mail() }, Task::Withdraw { mail: mail() }]);
+    let spare = Capacity { total: 8, bulk_mails: 0, background: 0 };
+    assert_eq!(HashSet::from_iter(lease(&store, spare).await), awaited);
+    store.add_task_at(notice.clone(), now()).await.unwrap();
+    assert_eq!(lease(&store, 1).await, [notice]);
+    assert_eq!(lease(&store, Capacity { bulk_mails: 2, ..spare }).await.len(), 2);
+}
+
+#[tokio::test]
+async fn a_letter_overtakes_another_customers_mailing() {
+    check_turns("", [500, 5000]).await;
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn customers_take_turns_on_postgresql() {
+    let server = postgres::Server::start();
+    check_turns(&format!("database = '{}'", server.address("postgres")), [5000, 50_000]).await;
+}
+
+#[tokio::test]
+async fn random_floods_starve_no_lane() {
+    let seed = std::env::var("FAIRPOST_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
+    let (provider, mut random) = (Provider::new(), StdRng::seed_from_u64(seed));
+    let (store, mails) = customers(&provider, "").await;
+    // For each lane, how many tasks it has, and the last round in which it was served or empty.
+    let mut lanes = BTreeMap::<String, (u32, u32)>::new();
+    for round in 0..150 {
+        let word = ["resend", "deliver", "report", "post", "follow", "reissue"].choose(&mut random).unwrap();
+        let (mail, count) = (mails.choose(&mut random).unwrap(), *[1, 5, 100].choose(&mut random).unwrap());
+        flood(&store, word, mail, count).await;
+        lanes.entry(format!("{word}:{}", mail.id)).or_insert((0, round)).0 += count;
+        let (limit, due) = (random.gen_range(8..=16), lanes.values().map(|lane| lane.0).sum::<u32>());
+        let taken = lease(&store, limit).await;
+        assert_eq!(taken.len() as u32, due.min(limit), "seed {seed}");
+        for task in taken {
+            let (_, lane) = lanes.iter_mut().find(|(name, _)| task.name().starts_with(*name)).unwrap();
+            *lane = (lane.0 - 1, round);
+        }
+        lanes.retain(|_, lane| lane.0 > 0);
+        assert!(lanes.values().all(|lane| round - lane.1 <= 25), "seed {seed}, round {round}: {lanes:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_newer_versions_tasks_are_left_alone() {
+    let provider = Provider::new();
+    let (store, [mail, _]) = customers(&provider, "").await;
+    flood(&store, "print", &mail, 20).await;
+    sql(&store, "UPDATE tasks SET class = 1, lane = '11example.org', turn = 0").await;
+    flood(&store, "print", &mail, 1100).await;
+    let letter = Task::Deliver { mail: mail.id };
+    store.add_task_at(letter.clone(), now()).await.unwrap();
+    assert_eq!(store.take_tasks(now(), 8).await.unwrap().len(), 1);
+    store.complete(&letter, &TaskOutcome::Done).await.unwrap();
+    assert_eq!(sql(&store, "DELETE FROM tasks WHERE due = 0 AND tries = 0").await, 1120);
+}

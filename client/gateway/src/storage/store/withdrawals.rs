@@ -1,0 +1,58 @@
+//! Withdrawals that a sender or the support desk has asked for. One is pending for as long as its task exists.
+
+use fairpost::Timestamp;
+
+use super::staff_actions::SUPPORT;
+use super::{Result, Store, millis, number, tasks};
+use crate::model::{AddressOrDomain, Mail};
+
+impl Store {
+    /// The mail of this exchange as it is now, if it has such a withdrawal or has ended.
+    pub(crate) async fn stopped_mail(&self, exchange: &str) -> Result<Option<Mail>> {
+        let query = select!(
+            mails,
+            "WHERE exchange = $1 AND (stage NOT IN ('sealed', 'sent') \
+                     OR (SELECT awaited FROM tasks WHERE name = 'withdraw:' || mails.id) = 1)"
+        );
+        Ok(self.fetch_mails(sqlx::query(query).bind(exchange)).await?.pop())
+    }
+
+    /// Has the support desk withdraw all open mails that these senders submitted at or after `since`, in one
+    /// transaction. Returns their number.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be written.
+    pub async fn withdraw_all(
+        &self,
+        senders: &AddressOrDomain,
+        since: Timestamp,
+        is_dry_run: bool,
+    ) -> Result<u64> {
+        let mails = "FROM mails WHERE domain = $1 AND $2 IN (domain, lower(sender)) AND stage IN ('sealed', 'sent') \
+                     AND undecidable IS NULL AND created >= $3 AND expires > $4";
+        let count = format!("SELECT COUNT(*) AS number {mails}");
+        let queue = format!(
+            "INSERT INTO tasks (name, due, tries, awaited) SELECT 'withdraw:' || id, $4, 0, 1 {mails} {}",
+            tasks::or_hurry()
+        );
+        let record = format!(
+            "INSERT INTO timeline (exchange, step, happened, detail) \
+             SELECT exchange, 'staff_withdraw', $4, '{SUPPORT}' {mails} ON CONFLICT DO NOTHING"
+        );
+        let [count, queue, record] = [&count, &queue, &record].map(|text| {
+            let query =
+                sqlx::query(text).bind(senders.domain()).bind(senders.to_string().to_ascii_lowercase());
+            // Mails are dated in whole seconds.
+            query.bind(millis(since) / 1000 * 1000).bind(millis(fairpost::now()))
+        });
+        if is_dry_run {
+            return number(&self.database.scan(count).await?);
+        }
+        let mut transaction = self.database.begin().await?;
+        record.execute(&mut *transaction).await?;
+        let queued = queue.execute(&mut *transaction).await?.rows_affected();
+        transaction.commit().await?;
+        Ok(queued)
+    }
+}
