@@ -143,8 +143,36 @@ groups:
           description: "A customer's mail may be refused, or sent with other settings."
           runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaycustomersdiffer"
 
+      - alert: FairpostGatewayCleanupFails
+        expr: max by (job) (fairpost_gateway_cleanup_age_seconds) > 86400
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: "No cleanup of {{ $labels.job }} has completed for a day"
+          description: "Content and evidence may be kept beyond their retention."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaycleanupfails"
+
+      - alert: FairpostGatewayMailsPaced
+        expr: >-
+          max by (job) (fairpost_gateway_tasks_overdue) > 0
+          and max by (job) (max_over_time(fairpost_gateway_relay_interval_seconds[5m])) > 0
+        for: 1h
+        labels:
+          severity: warning
+        annotations:
+          summary: "Mails of {{ $labels.job }} have been waiting for the relay for an hour"
+          description: "The relay or relay.mails_per_minute limits their rate, while their deadlines are running."
+          runbook_url: "{{ with $externalLabels.fairpost_incidents }}{{ . }}{{ else }}file:///usr/share/doc/fairpost/incidents.md{{ end }}#fairpostgatewaymailspaced"
+
       - alert: FairpostGatewayTasksOverdue
-        expr: max by (job) (fairpost_gateway_tasks_overdue) > 0
+        # A mailing that leaves at the relay's rate is overdue too.
+        expr: >-
+          max by (job) (fairpost_gateway_tasks_overdue) > 0 unless (
+            max by (job) (max_over_time(fairpost_gateway_relay_interval_seconds[5m])) > 0
+            and sum by (job) (rate(fairpost_gateway_task_seconds_count{task=~"deliver|remind|notify"}[5m])) > 0
+            and sum by (job) (rate(fairpost_gateway_relayed_total{result="taken"}[5m])) > 0
+          )
         for: 10m
         labels:
           severity: critical

@@ -265,3 +265,54 @@ tests:
       - eval_time: 45m
         alertname: FairpostGatewayFactorServiceFails
         exp_alerts: []
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_gateway_cleanup_age_seconds{job="mail-gateway", instance="g1"}', values: '85500+15x200'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: FairpostGatewayCleanupFails
+        exp_alerts: []
+      - eval_time: 30m
+        alertname: FairpostGatewayCleanupFails
+        exp_alerts:
+          - exp_labels: {job: mail-gateway, severity: warning}
+            exp_annotations:
+              summary: "No cleanup of mail-gateway has completed for a day"
+              description: "Content and evidence may be kept beyond their retention."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaycleanupfails"
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_gateway_tasks_overdue{job="mail-gateway", instance="g1"}', values: '3x300'}
+      - {series: 'fairpost_gateway_relay_interval_seconds{job="mail-gateway", instance="g1"}', values: '2x300'}
+      - {series: 'fairpost_gateway_task_seconds_count{job="mail-gateway", instance="g1", task="deliver"}', values: '0+7x300'}
+      - {series: 'fairpost_gateway_relayed_total{job="mail-gateway", instance="g1", result="taken"}', values: '0+7x300'}
+    alert_rule_test:
+      - eval_time: 30m
+        alertname: FairpostGatewayTasksOverdue
+        exp_alerts: []
+      - eval_time: 30m
+        alertname: FairpostGatewayMailsPaced
+        exp_alerts: []
+      - eval_time: 65m
+        alertname: FairpostGatewayMailsPaced
+        exp_alerts:
+          - exp_labels: {job: mail-gateway, severity: warning}
+            exp_annotations:
+              summary: "Mails of mail-gateway have been waiting for the relay for an hour"
+              description: "The relay or relay.mails_per_minute limits their rate, while their deadlines are running."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaymailspaced"
+  - interval: 15s
+    input_series:
+      - {series: 'fairpost_gateway_tasks_overdue{job="mail-gateway", instance="g1"}', values: '3x300'}
+      - {series: 'fairpost_gateway_relay_interval_seconds{job="mail-gateway", instance="g1"}', values: '2x300'}
+      - {series: 'fairpost_gateway_task_seconds_count{job="mail-gateway", instance="g1", task="deliver"}', values: '0+7x300'}
+      - {series: 'fairpost_gateway_relayed_total{job="mail-gateway", instance="g1", result="taken"}', values: '7x300'}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: FairpostGatewayTasksOverdue
+        exp_alerts:
+          - exp_labels: {job: mail-gateway, severity: critical}
+            exp_annotations:
+              summary: "The task queue of mail-gateway is not being processed"
+              description: "3 tasks are more than five minutes overdue: sealed mails and notifications are not being sent."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostgatewaytasksoverdue"
