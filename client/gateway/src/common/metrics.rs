@@ -14,7 +14,8 @@ const BUCKETS: [f64; 14] = [1e-3, 3e-3, 10e-3, 30e-3, 0.1, 0.2, 0.3, 0.5, 1.0, 2
 /// The answers over LMTP that there usually are: a counter that begins with its first event hides that one.
 const ANSWERS: [u16; 8] = [250, 451, 452, 550, 552, 553, 554, 555];
 /// The kinds of tasks, as label values.
-pub(crate) const TASKS: [&str; 7] = ["deliver", "post", "remind", "follow", "withdraw", "notify", "call"];
+pub(crate) const TASKS: [&str; 8] =
+    ["deliver", "post", "remind", "follow", "withdraw", "notify", "call", "mailing"];
 
 /// What recipients do on their pages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

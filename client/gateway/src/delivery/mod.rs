@@ -7,6 +7,7 @@ pub mod certify_mail;
 pub mod evidence;
 pub mod gateway;
 pub(crate) mod health;
+pub(crate) mod mailing;
 pub(crate) mod message;
 pub mod queue;
 pub(crate) mod retention;

@@ -43,6 +43,9 @@ pub struct MailOptions {
     /// In columns of its own, which the cleanup searches.
     #[serde(skip)]
     pub opening: OpeningRetention,
+    /// Set if the mail is a row of a mailing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mailing: Option<super::MailingPlace>,
     /// Who gets a copy of the outcome.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub copy_to: Vec<String>,
@@ -96,6 +99,11 @@ impl MailOptions {
             .filter(|file| file.bytes == 0)
             .filter_map(|file| file.name.clone())
             .collect()
+    }
+
+    /// Whether a mailing's summaries replace the mail's notifications.
+    pub(crate) fn is_summarized(&self) -> bool {
+        self.mailing.as_ref().is_some_and(|place| place.is_summarized)
     }
 
     /// Whether the mail can be answered only on this gateway's pages, which enforce these options.

@@ -8,6 +8,7 @@ mod delivery_report;
 mod json;
 mod mail;
 mod mail_options;
+pub(crate) mod mailing;
 mod outage;
 mod outgoing;
 pub(crate) mod reference;
@@ -33,6 +34,7 @@ pub use mail_options::{
     SecondFactor, WaivedAuthFactor,
 };
 pub(crate) use mail_options::{Repetition, is_same_passphrase};
+pub use mailing::MailingPlace;
 pub(crate) use outage::RESTART;
 pub use outage::{Outage, OutageKind, OutageRecord};
 pub use outgoing::Attempt;

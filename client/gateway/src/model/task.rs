@@ -51,6 +51,10 @@ pub enum Task {
     NotifyUnfinished { exchange: String },
     /// Issue a mail's certificates again. The occasion keeps it apart from such a task that is already running.
     Reissue { mail: String, occasion: u64 },
+    /// Certify a row of a mailing, and queue the next. `start` is when sending was started, in milliseconds.
+    SendRow { mailing: String, start: u64, number: u32 },
+    /// Watch a mailing, and mail its summaries.
+    Summarize { mailing: String, watcher: i64 },
     /// Remind the recipient.
     Remind {
         /// The mail's id.
@@ -110,6 +114,8 @@ impl Task {
             Self::NotifyAcceptance { exchange } => format!("accepted:{exchange}"),
             Self::NotifyUnfinished { exchange } => format!("unfinished:{exchange}"),
             Self::Reissue { mail, occasion } => format!("reissue:{mail}:{occasion}"),
+            Self::SendRow { mailing, start, number } => format!("row:{mailing}:{start}:{number}"),
+            Self::Summarize { mailing, watcher } => format!("summary:{mailing}:{watcher}"),
             Self::Follow { mail } => format!("follow:{mail}"),
             Self::Withdraw { mail } => format!("withdraw:{mail}"),
             Self::Notify { mail, stage } => format!("notify:{mail}:{}", stage.name()),
@@ -138,6 +144,12 @@ impl Task {
             ("accepted", None) => Self::NotifyAcceptance { exchange: mail },
             ("unfinished", None) => Self::NotifyUnfinished { exchange: mail },
             ("reissue", None) => Self::Reissue { mail, occasion: last?.parse().ok()? },
+            ("row", None) => Self::SendRow {
+                mailing: mail,
+                start: last?.parse().ok()?,
+                number: words.next()?.parse().ok()?,
+            },
+            ("summary", None) => Self::Summarize { mailing: mail, watcher: last?.parse().ok()? },
             ("follow", None) => Self::Follow { mail },
             ("withdraw", None) => Self::Withdraw { mail },
             ("notify", Some(stage)) => Self::Notify { mail, stage },
@@ -154,6 +166,7 @@ impl Task {
             Self::Withdraw { .. } => "withdraw",
             Self::Post { .. } => "post",
             Self::Remind { .. } => "remind",
+            Self::SendRow { .. } => "mailing",
             Self::Notify { .. }
             | Self::NotifyPosted { .. }
             | Self::NotifyCertificate { .. }
@@ -162,12 +175,13 @@ impl Task {
             | Self::NotifyAcceptance { .. }
             | Self::NotifyUnfinished { .. }
             | Self::Reissue { .. }
+            | Self::Summarize { .. }
             | Self::Report { .. } => "notify",
             Self::Call { .. } | Self::CallReport { .. } => "call",
         }
     }
 
-    /// The id of its mail, or the exchange.
+    /// The id of its mail or mailing, or the exchange.
     pub fn mail(&self) -> &str {
         match self {
             Self::Deliver { mail }
@@ -183,6 +197,8 @@ impl Task {
             | Self::NotifyAcceptance { exchange: mail }
             | Self::NotifyUnfinished { exchange: mail }
             | Self::Reissue { mail, .. }
+            | Self::SendRow { mailing: mail, .. }
+            | Self::Summarize { mailing: mail, .. }
             | Self::Follow { mail }
             | Self::Withdraw { mail }
             | Self::Notify { mail, .. }

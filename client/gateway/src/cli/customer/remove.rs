@@ -126,7 +126,8 @@ fn text(report: &Report) -> String {
         (data.webhooks, "webhooks".to_owned()),
         (
             data.portal_records,
-            "sessions, linked accounts, drafts, files and names in timelines in the portal".to_owned(),
+            "sessions, linked accounts, drafts, mailings, files and names in timelines in the portal"
+                .to_owned(),
         ),
     ] {
         text.push_str(&format!("{number:>8}  {what}\n"));

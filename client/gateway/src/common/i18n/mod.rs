@@ -1,7 +1,7 @@
 //! The texts of mails and pages, in [Project Fluent](https://projectfluent.org).
 //!
-//! `texts/CODE.ftl` and `texts/portal/CODE.ftl` are compiled in. A provider's `CODE.ftl` overrides single texts of
-//! both, or adds a language. Missing texts fall back to English.
+//! The files `CODE.ftl` in and below `texts` are compiled in. A provider's `CODE.ftl` overrides single texts of any of
+//! them, or adds a language. Missing texts fall back to English.
 
 mod dates;
 #[cfg(test)]
@@ -26,7 +26,9 @@ macro_rules! built_in {
         concat!(
             include_str!(concat!("../../../texts/", $code, ".ftl")),
             "\n",
-            include_str!(concat!("../../../texts/portal/", $code, ".ftl"))
+            include_str!(concat!("../../../texts/portal/", $code, ".ftl")),
+            "\n",
+            include_str!(concat!("../../../texts/mailing/", $code, ".ftl"))
         )
     };
 }
@@ -165,6 +167,11 @@ impl LocalizedTexts {
             _ => (name, value.to_owned()),
         });
         self.render(id, &shown.collect())
+    }
+
+    /// A text whose grammar depends on its variable `count`.
+    pub(crate) fn counted(&self, id: &str, count: usize) -> String {
+        self.render(id, &[("count", count)].into_iter().collect())
     }
 
     fn render(&self, id: &str, variables: &FluentArgs<'_>) -> String {

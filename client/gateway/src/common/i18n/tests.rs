@@ -41,6 +41,7 @@ fn every_id_in_the_sources_has_a_text() {
     let sources = [
         "common/i18n",
         "delivery/brand.rs",
+        "delivery/mailing",
         "delivery/message",
         "delivery/queue",
         "frontends/pages",

@@ -136,7 +136,7 @@ pub(crate) async fn submit(
     {
         return Ok((mail, None));
     }
-    // The same mail came by another connection meanwhile.
+    // The same mail came by another connection meanwhile, or its row of a mailing no longer waits.
     store.discard_submission(&mail.exchange).await?;
     let known =
         store.mail_by_fingerprint(&fingerprint).await.context("cannot look up the mail in the database")?;
@@ -329,9 +329,8 @@ async fn seal(
         sealing.await.context("sealing")?.context("sealing")?;
 
     let exchange = sealed.exchange.to_string();
-    let needs_opening = gateway.config.evidence.opening_days > 0
-        || !plan.options.is_silent
-        || gateway.config.keeps_content(&sender);
+    let keeps_opening = gateway.config.keeps_content(&sender) || plan.options.is_summarized();
+    let needs_opening = gateway.config.evidence.opening_days > 0 || !plan.options.is_silent || keeps_opening;
     let (sealed_name, opening_name) = (sealed_file(&exchange), opening_file(&exchange));
     let store_opening =
         async { if needs_opening { files.put_written(&opening_name, opening).await } else { Ok(()) } };
@@ -345,7 +344,7 @@ async fn seal(
         gateway.store.discard_submission(&exchange).await?;
         return Err(refusal);
     }
-    let days = (!gateway.config.keeps_content(&sender)).then_some(gateway.config.evidence.opening_days);
+    let days = (!keeps_opening).then_some(gateway.config.evidence.opening_days);
     let opening = crate::model::OpeningRetention { days, is_unmailed: true };
     let mail = Mail {
         id: random_id(),

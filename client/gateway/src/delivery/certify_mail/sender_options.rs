@@ -45,6 +45,8 @@ pub struct RequestedOptions {
     pub waive: Option<WaivedAuthFactor>,
     /// Whether the sender gets notifications by mail.
     pub notify: Option<bool>,
+    /// The row of a mailing that the mail is made of. It is stored only while that row waits to be sent.
+    pub mailing: Option<crate::model::MailingPlace>,
     /// Lists of addresses that get a copy of the outcome.
     pub copy_to: Vec<String>,
     /// The sender's own reference.
@@ -279,6 +281,7 @@ impl RequestedOptions {
             factor,
             confirmer,
             is_silent,
+            mailing: self.mailing,
             copy_to: check_copies(&self.copy_to, recipient)?,
             reference,
             metadata,

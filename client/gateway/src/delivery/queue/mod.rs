@@ -47,6 +47,7 @@ use tokio::time::{sleep, timeout};
 
 use crate::common::metrics;
 use crate::delivery::gateway::Gateway;
+use crate::delivery::mailing;
 use crate::model::{Attempt, EventTopic, Mail, Task, TaskOutcome};
 use crate::storage::store::tasks::{LEASE, LeasedTask};
 
@@ -193,11 +194,20 @@ async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::
         (Task::NotifyUnfinished { exchange }, _) => {
             return Box::pin(answer_notices::unfinished(gateway, exchange)).await;
         }
+        (Task::SendRow { mailing: id, start, number }, _) => {
+            return Box::pin(mailing::send_row(gateway, id, *start, *number)).await;
+        }
+        (Task::Summarize { mailing: id, watcher }, _) => {
+            return Box::pin(mailing::summarize(gateway, id, *watcher, fairpost::now())).await;
+        }
         (_, None) => return Ok(TaskOutcome::Done),
         (_, Some(mail)) => mail,
     };
     match task {
-        Task::NotifyAcceptance { .. } | Task::NotifyUnfinished { .. } => Ok(TaskOutcome::Done),
+        Task::NotifyAcceptance { .. }
+        | Task::NotifyUnfinished { .. }
+        | Task::SendRow { .. }
+        | Task::Summarize { .. } => Ok(TaskOutcome::Done),
         Task::Reissue { .. } => Box::pin(notify::reissue(gateway, mail)).await,
         Task::Deliver { .. } => deliver::deliver(gateway, mail, Attempt::default()).await,
         Task::Retry { attempt, .. } => deliver::deliver(gateway, mail, *attempt).await,

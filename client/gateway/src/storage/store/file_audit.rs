@@ -41,6 +41,7 @@ impl Store {
     ///
     /// When the database or the bucket can't be read.
     pub async fn find_unreadable_files(&self, found: &mut Vec<String>) -> anyhow::Result<()> {
+        self.find_unreadable_mailing_files(found).await?;
         let mut after = String::new();
         loop {
             let files = self.database.files_after(&after).await?;

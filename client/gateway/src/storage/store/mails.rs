@@ -51,7 +51,8 @@ impl Store {
         .transpose()?;
         let change = self.database.change(|connection| {
             Box::pin(async move {
-                let is_new = insert(connection, &mail, subject, options).await?;
+                let is_new = super::mailings::claim_row(connection, &mail).await?
+                    && insert(connection, &mail, subject, options).await?;
                 if is_new {
                     if let Some(header) = header {
                         header.execute(&mut *connection).await?;

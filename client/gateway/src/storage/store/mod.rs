@@ -22,6 +22,7 @@
 //! | `reference_terms`, `secrets` | a keyed hash by which a mail's reference is found; the key of those hashes |
 //! | `portal_sessions`, `portal_accounts` | a sender's browser; the OpenID account of her address |
 //! | `portal_drafts`, `portal_files` | a draft in the portal; one of its files |
+//! | `mailings`, `mailing_rows` | a letter to the rows of a table; one row, and the mail that it became |
 //! | `directories` | when another provider's card directory last answered |
 //!
 //! SQLite and PostgreSQL get the same SQL: times are milliseconds since 1970 in a `BIGINT`, and placeholders are `$1`.
@@ -50,6 +51,7 @@ pub(crate) mod idempotent_requests;
 mod key_directories;
 mod logins;
 mod mail_sizes;
+pub(crate) mod mailings;
 mod mails;
 mod mails_for_pickup;
 mod notices;

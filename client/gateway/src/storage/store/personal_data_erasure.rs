@@ -22,7 +22,7 @@ pub struct PersonalData {
     pub api_keys: u64,
     /// Webhooks for this address alone.
     pub webhooks: u64,
-    /// Sessions, linked accounts, drafts, drafts' files and names in timelines in the portal.
+    /// Sessions, linked accounts, drafts, mailings, their files and names in timelines in the portal.
     pub portal_records: u64,
     /// Mails that other customers sent to this address. They are their senders' evidence, and are not erased.
     pub mails_of_others: u64,
@@ -45,6 +45,7 @@ impl Store {
         for table in ["sessions", "accounts", "drafts", "files"] {
             portal_records += count(&format!("portal_{table} WHERE address = $1"), &lower).await?;
         }
+        portal_records += count("mailings WHERE lower(sender) = $1 OR lower(author) = $1", &lower).await?;
         Ok(PersonalData {
             portal_records,
             identities: count("customers WHERE hash = $1", &hash).await?
@@ -80,6 +81,7 @@ impl Store {
             "DELETE FROM api_requests WHERE lower(substr(name, 1, length($1) + 1)) = $1 || ' '",
         ];
         self.delete(access.map(|statement| (statement, lower.clone())).into()).await?;
+        self.erase_mailings(address).await?;
         self.remove_draft_files_by("address", &lower).await?;
         loop {
             let sent = sqlx::query("SELECT * FROM mails WHERE lower(sender) = $1 LIMIT $2");

@@ -14,6 +14,7 @@ use sqlx::any::AnyRow;
 
 use super::database::Query;
 use super::{Database, Result, Store, address, millis, number, time};
+pub(crate) use crate::model::mailing::StoredFile as DraftFile;
 use crate::model::{domain, random_id};
 use crate::storage::files::EncryptingWriter;
 
@@ -66,13 +67,8 @@ pub(crate) struct Progress {
     /// The revision that was tried last, and the field and message of its failure.
     pub(crate) revision: u64,
     pub(crate) problems: Vec<(String, String)>,
-}
-
-#[derive(Clone, Debug)]
-pub(crate) struct DraftFile {
-    pub(crate) id: String,
-    pub(crate) name: String,
-    pub(crate) size: u64,
+    /// The id of the mailing that it has become.
+    pub(crate) mailing: Option<String>,
 }
 
 pub(crate) fn draft_file_name(id: &str) -> String {
@@ -182,9 +178,30 @@ impl Store {
         self.remove_draft_files_by("draft", id).await
     }
 
+    /// The files that all recipients get.
     pub(crate) async fn draft_files(&self, draft: &str) -> Result<Vec<DraftFile>> {
+        self.draft_files_where(draft, "personal IS NULL").await
+    }
+
+    /// The files that only the row of a mailing gets that names them.
+    pub(crate) async fn personal_files(&self, draft: &str) -> Result<Vec<DraftFile>> {
+        self.draft_files_where(draft, "personal IS NOT NULL").await
+    }
+
+    /// The digests and sizes of the personal files.
+    pub(crate) async fn personal_digests(&self, draft: &str) -> Result<BTreeMap<String, u64>> {
         let query =
-            sqlx::query("SELECT * FROM portal_files WHERE draft = $1 ORDER BY created, id").bind(draft);
+            sqlx::query("SELECT personal, size FROM portal_files WHERE draft = $1 AND personal IS NOT NULL");
+        let read =
+            |row: &AnyRow| Ok((row.try_get("personal")?, row.try_get::<i64, _>("size")?.unsigned_abs()));
+        self.database.fetch_all(query.bind(draft)).await?.iter().map(read).collect()
+    }
+
+    async fn draft_files_where(&self, draft: &str, condition: &'static str) -> Result<Vec<DraftFile>> {
+        let query = format!(
+            "SELECT id, name, size FROM portal_files WHERE draft = $1 AND {condition} ORDER BY created, id"
+        );
+        let query = sqlx::query(&query).bind(draft);
         let read = |row: &AnyRow| {
             let name = self.decrypt_json(&row.try_get::<Vec<u8>, _>("name")?)?;
             Ok(DraftFile {
@@ -211,12 +228,30 @@ impl Store {
         size: u64,
         content: EncryptingWriter,
     ) -> anyhow::Result<bool> {
+        self.add_file(draft, name, size, content, None).await
+    }
+
+    /// Like `add_draft_file`. With a digest, the file is a personal one.
+    pub(crate) async fn add_file(
+        &self,
+        draft: &Draft,
+        name: &str,
+        size: u64,
+        content: EncryptingWriter,
+        personal: Option<String>,
+    ) -> anyhow::Result<bool> {
         let (id, size) = (random_id(), i64::try_from(size)?);
-        let insert = "INSERT INTO portal_files (id, draft, address, domain, created, size, name) \
-                      VALUES ($1, '', $2, $3, $4, $5, $6)";
+        let insert = "INSERT INTO portal_files (id, draft, address, domain, created, size, name, personal) \
+                      VALUES ($1, '', $2, $3, $4, $5, $6, $7)";
         let insert = sqlx::query(insert).bind(&id).bind(draft.author.as_str()).bind(domain(&draft.author));
         self.database
-            .execute(insert.bind(millis(fairpost::now())).bind(size).bind(self.encrypt_json(&name)?))
+            .execute(
+                insert
+                    .bind(millis(fairpost::now()))
+                    .bind(size)
+                    .bind(self.encrypt_json(&name)?)
+                    .bind(personal),
+            )
             .await?;
         let attach = async {
             self.files.put_written(&draft_file_name(&id), content).await?;
@@ -238,6 +273,15 @@ impl Store {
         Ok(())
     }
 
+    pub(crate) async fn remove_personal_files(&self, draft: &Draft) -> anyhow::Result<()> {
+        // No draft has this id, so the cleanup finishes the job after a crash.
+        let nobody = format!("removed {}", draft.id);
+        let detach =
+            sqlx::query("UPDATE portal_files SET draft = $2 WHERE draft = $1 AND personal IS NOT NULL");
+        self.edit_draft(draft, None, detach.bind(draft.id.clone()).bind(nobody.clone())).await?;
+        self.remove_draft_files_by("draft", &nobody).await
+    }
+
     pub(super) async fn remove_draft_files_by(
         &self,
         column: &'static str,
@@ -256,7 +300,7 @@ impl Store {
         Ok(())
     }
 
-    /// Removes expired sessions, old drafts, and the files that belong to no unsent draft.
+    /// Removes expired sessions, old drafts and mailings, and the files that neither can send any more.
     pub(crate) async fn remove_old_portal_data(&self, now: Timestamp) -> anyhow::Result<()> {
         let ago = |span| millis(now) - millis(Timestamp::EPOCH.plus(span));
         self.database
@@ -264,8 +308,11 @@ impl Store {
             .await?;
         let drafts = sqlx::query("DELETE FROM portal_drafts WHERE changed < $1 AND lease < $1");
         self.database.execute(drafts.bind(ago(KEPT))).await?;
+        self.remove_old_mailings(now).await?;
         let files = "SELECT id FROM portal_files WHERE (draft <> '' OR created < $1) AND NOT EXISTS \
-                     (SELECT 1 FROM portal_drafts WHERE portal_drafts.id = portal_files.draft AND sent = 0)";
+                     (SELECT 1 FROM portal_drafts WHERE portal_drafts.id = portal_files.draft AND sent = 0) \
+                     AND NOT EXISTS (SELECT 1 FROM mailings WHERE mailings.id = portal_files.draft \
+                     AND letter IS NOT NULL)";
         self.remove_draft_files(sqlx::query(files).bind(ago(LONGEST_WRITE))).await
     }
 }

@@ -195,6 +195,7 @@ fn content_deletions(mail: &Mail) -> Vec<(&'static str, String)> {
     deletions.push((super::mail_sizes::DELETE, mail.exchange.clone()));
     deletions.push(("DELETE FROM reports WHERE mail = $1", mail.id.clone()));
     deletions.push(("DELETE FROM return_paths WHERE mail = $1", mail.id.clone()));
+    deletions.extend(super::mailings::DELETE_ROW.map(|statement| (statement, mail.id.clone())));
     // The queue drops tasks whose mail is gone, but nothing would drop their webhook calls.
     for stage in [Stage::Sent, mail.stage] {
         deletions

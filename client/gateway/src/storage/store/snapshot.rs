@@ -64,6 +64,7 @@ impl Database {
     pub(crate) async fn load(&self, snapshot: &Self) -> anyhow::Result<()> {
         // A session that was ended after the backup must not come back.
         snapshot.execute(sqlx::query("DELETE FROM portal_sessions")).await?;
+        snapshot.execute(sqlx::query(super::mailings::STOP_AFTER_RESTORE)).await?;
         // The backup has no marker file.
         snapshot.execute(sqlx::query("DELETE FROM file_store")).await?;
         // A lower retention may have been called off since.

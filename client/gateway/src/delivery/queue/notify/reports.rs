@@ -4,9 +4,9 @@ use fairpost::Span;
 use fairpost_mime::dsn::Cause;
 
 use super::notification::Notification;
-use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::deliver::NEVER_SENT;
+use crate::delivery::{evidence, mailing};
 use crate::model::{DeliveryReport, Mail, Obstacle, Outage, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::storage::store::delivery_reports::NewReport;
 
@@ -85,7 +85,7 @@ pub(in crate::delivery::queue) async fn report(
         gateway.store.hurry(&Task::reissue(&mail.id)).await?;
         is_reissued = false;
     }
-    if mail.options.is_silent {
+    if mail.options.is_silent && !mailing::defer_report(gateway, &mail, &report).await? {
         return Ok(TaskOutcome::Done);
     }
     let outcome = match report {

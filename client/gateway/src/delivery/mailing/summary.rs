@@ -1,0 +1,210 @@
+//! The summaries that replace the notifications of a mailing's mails: when all have left, after new obstacles, and when
+//! all have ended.
+//!
+//! One task watches a mailing until it has ended. Only a crash repeats a summary, with the same Message-ID.
+
+use fairpost::{Span, Timestamp};
+use sha2::{Digest as _, Sha256};
+use tokio::task::spawn_blocking;
+
+use crate::common::i18n::LocalizedTexts;
+use crate::common::idn::readable;
+use crate::delivery::gateway::Gateway;
+use crate::delivery::message::{Message, TextBlock};
+use crate::model::mailing::{Mailing, Phase, RowProgress, RowState, count, counts};
+use crate::model::{DeliveryReport, Mail, Stage, TaskOutcome, is_same};
+use crate::services::smtp::ReturnPath;
+use crate::storage::store::mailings::Watch;
+
+/// Obstacles are collected for so long after a summary. With `LONGEST_POLL` it stays well below an hour.
+const QUIET: Span = Span::from_seconds(30 * 60);
+const LONGEST_POLL: Span = Span::from_seconds(10 * 60);
+const SHORTEST_POLL: Span = Span::from_seconds(1);
+const MAX_LISTED: usize = 20;
+
+/// Leaves a report to the next summary, if the mail's notifications are summarized. Returns whether the report is to be
+/// mailed all the same, because it came with a message that the sender can read nowhere else.
+pub(crate) async fn defer_report(
+    gateway: &Gateway,
+    mail: &Mail,
+    report: &DeliveryReport,
+) -> anyhow::Result<bool> {
+    let Some(place) = mail.options.mailing.as_ref().filter(|place| place.is_summarized) else {
+        return Ok(false);
+    };
+    if matches!(report, DeliveryReport::AutoReply | DeliveryReport::Unknown) {
+        return Ok(gateway.config.setting(&mail.sender, |profile| profile.notify) != Some(false));
+    }
+    if report.timeline_entry().0.is_problem() || report.is_about_outage() {
+        gateway.store.note_row_report(place, fairpost::now().plus(LONGEST_POLL)).await?;
+    }
+    Ok(false)
+}
+
+pub(crate) async fn summarize(
+    gateway: &Gateway,
+    id: &str,
+    watcher: i64,
+    now: Timestamp,
+) -> anyhow::Result<TaskOutcome> {
+    let store = &gateway.store;
+    // Before the rows, so that any later news keeps the watch from ending.
+    let watch = store.mailing_watch(id, watcher).await?;
+    let Some((watch, mailing)) = watch.zip(store.mailing(id).await?) else { return Ok(TaskOutcome::Done) };
+    let rows = store.mailing_progress(id).await?;
+    let phase = Phase::of(&rows);
+    // A mail that has notifications of its own needs no summary, but an unsent row has none.
+    let is_covered = |row: &&RowProgress| mailing.about.is_summarized || row.state.is_unsent();
+    let mut news: Vec<_> = rows.iter().filter(is_covered).filter(|row| row.obstacles() > row.told).collect();
+    if phase > watch.told || !news.is_empty() && watch.told_at.plus(QUIET) <= now {
+        let is_wanted = gateway.config.is_customer(&mailing.sender)
+            && gateway.config.setting(&mailing.sender, |profile| profile.notify) != Some(false);
+        if is_wanted && (mailing.about.is_summarized || !news.is_empty()) {
+            let summary =
+                Summary { gateway, mailing: &mailing, watch: &watch, rows: &rows, news: &news, phase };
+            Box::pin(summary.send(now)).await?;
+        }
+        store.record_summary(&watch, phase, &news, now).await?;
+        news.clear();
+    }
+    if phase == Phase::Ended && news.is_empty() && store.end_watch(&watch).await? {
+        return Ok(TaskOutcome::Done);
+    }
+    let pause =
+        (now.distance(mailing.started).millis() / 10).clamp(SHORTEST_POLL.millis(), LONGEST_POLL.millis());
+    Ok(TaskOutcome::Again(now.plus(Span::from_millis(pause))))
+}
+
+/// Until when all of these rows' mails keep their content. `None` without a mail, or if their openings are not kept.
+pub(crate) async fn filing_end(
+    gateway: &Gateway,
+    mailing: &Mailing,
+    rows: &[RowProgress],
+) -> anyhow::Result<Option<Timestamp>> {
+    let first = rows.iter().filter_map(|row| row.expires.zip(row.mail.as_deref())).min();
+    let Some((_, id)) = first.filter(|_| mailing.about.is_summarized) else { return Ok(None) };
+    Ok(gateway.store.mail(id).await?.map(|mail| gateway.config.content_kept_until(&mail)))
+}
+
+struct Summary<'s> {
+    gateway: &'s Gateway,
+    mailing: &'s Mailing,
+    watch: &'s Watch,
+    rows: &'s [RowProgress],
+    /// The rows with obstacles that no summary has had.
+    news: &'s [&'s RowProgress],
+    phase: Phase,
+}
+
+impl Summary<'_> {
+    async fn send(&self, now: Timestamp) -> anyhow::Result<()> {
+        let Self { gateway, mailing, .. } = self;
+        let config = &gateway.config;
+        // A shared mailbox's user must not learn the subject of a letter to herself.
+        let is_private = self.rows.iter().any(|row| {
+            !is_same(&row.recipient, &mailing.sender)
+                && config.may_use_mailbox(&row.recipient, &mailing.sender)
+        });
+        let Some(to) = (if is_private { mailing.author.as_ref() } else { Some(&mailing.sender) }) else {
+            return Ok(());
+        };
+        let (brand, texts) = gateway.presentation(Some(&mailing.sender), &mailing.about.language);
+        let (outcome, introduction) = self.topic();
+        let variables = [("outcome", &*texts.get(outcome)), ("subject", &mailing.about.subject)];
+        let subject = texts.format("notify-subject", &variables);
+        // A mailbox drops a second mail with one Message-ID, so a retry that says more needs another.
+        let news: Vec<_> = self.news.iter().map(|row| (row.number, row.obstacles())).collect();
+        let digest = Sha256::digest(format!("{} {} {outcome} {news:?}", mailing.id, self.watch.told_at));
+        let message = Message {
+            trace: Vec::new(),
+            from: (texts.get("service-name"), format!("receipts@{}", config.domain)),
+            to: to.clone(),
+            title: subject.clone(),
+            subject,
+            date: now,
+            id: format!("{:.32}@{}", hex::encode(digest), config.domain),
+            fields: vec![("Auto-Submitted", "auto-generated".to_owned())],
+            blocks: self.blocks(&texts, introduction).await?,
+            attachments: Vec::new(),
+        };
+        let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
+        // Mail services refuse the null sender.
+        let from = config.relay.host.as_ref().map(|_| ReturnPath::Ignored.address(config));
+        Ok(gateway.relay.send(from.as_deref(), to, written).await?)
+    }
+
+    /// The ids of the subject's beginning and of the first paragraph.
+    fn topic(&self) -> (&'static str, &'static str) {
+        let unsent = count(self.rows, RowState::is_unsent);
+        if self.phase <= self.watch.told {
+            ("mailing-outcome-obstacles", "mailing-summary-obstacles")
+        } else if self.phase == Phase::Ended && unsent < self.rows.len() {
+            ("mailing-outcome-ended", "mailing-summary-ended")
+        } else if unsent > 0 {
+            ("mailing-outcome-incomplete", "mailing-summary-incomplete")
+        } else {
+            ("mailing-outcome-sent", "mailing-summary-sent")
+        }
+    }
+
+    async fn blocks(&self, texts: &LocalizedTexts, introduction: &str) -> anyhow::Result<Vec<TextBlock>> {
+        let Self { gateway, mailing, rows, news, phase, .. } = *self;
+        let say = |id: &str| TextBlock::Paragraph(texts.get(id));
+        let mut facts: Vec<_> =
+            counts(rows).into_iter().map(|(_, text, number)| (texts.get(text), number.to_string())).collect();
+        let deadline = rows.iter().filter(|row| row.state.is_open()).filter_map(|row| row.expires).max();
+        facts.extend(deadline.map(|deadline| (texts.get("label-until"), texts.date(deadline))));
+        let mut blocks = vec![say(introduction), TextBlock::Facts(facts)];
+        if !news.is_empty() {
+            let mut listed = Vec::new();
+            for row in news.iter().take(MAX_LISTED) {
+                let number = texts.format("mailing-row", &[("number", &row.number.to_string())]);
+                let label = format!("{number}, {}", readable(row.recipient.as_str()));
+                listed.push((label, self.obstacle(texts, row).await?));
+            }
+            blocks.extend([say("mailing-summary-news"), TextBlock::Facts(listed)]);
+        }
+        if news.len() > MAX_LISTED {
+            let more = (news.len() - MAX_LISTED).to_string();
+            blocks.push(TextBlock::Paragraph(texts.format("mailing-summary-more", &[("count", &more)])));
+        }
+        if mailing.about.has_passphrases && self.watch.told == Phase::Sending && phase != Phase::Ended {
+            blocks.push(say("mailing-passphrases-hint"));
+        }
+        if mailing.about.is_summarized && count(rows, RowState::needs_paper) > 0 {
+            blocks.push(say("mailing-summary-paper"));
+        }
+        if phase == Phase::Ended
+            && let Some(end) = filing_end(gateway, mailing, rows).await?
+        {
+            blocks.push(TextBlock::Paragraph(
+                texts.format("mailing-file-until", &[("time", &texts.date(end))]),
+            ));
+        }
+        blocks.extend(gateway.config.portal_url_for(&mailing.sender).map(|portal| TextBlock::Link {
+            label: texts.get("notify-portal-button"),
+            introduction: texts.get("mailing-summary-link"),
+            url: format!("{portal}/mailings/{}", mailing.id),
+        }));
+        blocks.push(TextBlock::Note(texts.get("notify-footer")));
+        Ok(blocks)
+    }
+
+    /// The row's latest obstacle, in words.
+    async fn obstacle(&self, texts: &LocalizedTexts, row: &RowProgress) -> anyhow::Result<String> {
+        let store = &self.gateway.store;
+        if let RowState::Unsent(reason) = row.state {
+            let stored = store.mailing_rows(&self.mailing.id, &[row.number]).await?.pop();
+            let detail = stored.map(|(_, detail)| detail).unwrap_or_default();
+            return Ok(texts.format(&reason.text_id(), &[("reason", &detail)]));
+        }
+        let mail = store.mail(row.mail.as_deref().unwrap_or_default()).await?;
+        let timeline = match mail.filter(|mail| !matches!(mail.stage, Stage::Refused | Stage::Undeliverable))
+        {
+            Some(mail) => store.timeline(&mail.exchange).await?,
+            None => Vec::new(),
+        };
+        let problem = timeline.iter().rfind(|entry| entry.step.is_problem());
+        Ok(texts.get(&problem.map_or_else(|| row.state.text_id().to_owned(), |entry| entry.step.text_id())))
+    }
+}

@@ -1,0 +1,194 @@
+//! Gives each row of a table its files, and finds all that is wrong with either.
+//!
+//! A row gets a file only if a cell is that file's whole name, no other file has that name, and no other row names it
+//! (`tests`).
+
+use std::collections::{BTreeMap, HashMap};
+
+use unicode_normalization::UnicodeNormalization as _;
+
+use super::columns::Columns;
+use super::table::{self, Line, Table, TooLarge};
+use crate::frontends::portal::upload::MAX_FILES;
+use crate::model::mailing::{Row, RowContent, StoredFile};
+use crate::model::{display_line, spelling};
+use crate::storage::store::portal_drafts::Fields;
+
+pub(super) const MAX_REFERENCE_CHARS: usize = 200;
+const MAX_NAME_CHARS: usize = 79;
+
+/// What keeps a row, and so the mailing, from being sent.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Fault {
+    StrayQuote,
+    NoAddress,
+    BadAddress(String),
+    BadPhone,
+    LongReference,
+    NoFile,
+    MissingFile(String),
+    AmbiguousFile(String),
+    /// With another row that names it.
+    SharedFile(String, u32),
+    /// It is among the attachments for everybody.
+    CommonFile(String),
+    EmptyFile(String),
+    TooLarge,
+    TooManyFiles,
+    SameAs(u32),
+}
+
+#[derive(Default)]
+pub(super) struct Plan {
+    pub(super) table: Table,
+    pub(super) columns: Columns,
+    /// The rows without a fault.
+    pub(super) rows: Vec<Row>,
+    /// By the row's number.
+    pub(super) faults: BTreeMap<u32, Vec<Fault>>,
+    /// The files that no row names.
+    pub(super) unused: Vec<StoredFile>,
+    /// The files that a row names, but that are empty or share their name.
+    pub(super) unusable: Vec<StoredFile>,
+}
+
+/// Equal for names that differ only in letter case or Unicode normalization. `ß` is not `ss`, and `ü` is not `u`.
+fn key(name: &str) -> String {
+    name.nfd().flat_map(char::to_lowercase).map(|letter| if letter == 'ς' { 'σ' } else { letter }).nfc().collect()
+}
+
+fn by_key(files: &[StoredFile]) -> HashMap<String, Vec<&StoredFile>> {
+    let mut found = HashMap::<_, Vec<_>>::new();
+    for file in files {
+        found.entry(key(&file.name)).or_default().push(file);
+    }
+    found
+}
+
+fn file_cells(line: &Line, columns: Columns) -> Vec<&str> {
+    let mut cells = vec![line.cell(columns.file), line.cell(columns.second_file)];
+    cells.retain(|cell| !cell.is_empty());
+    cells.dedup_by_key(|cell| key(cell));
+    cells
+}
+
+impl Plan {
+    /// `max_bytes` is the limit on the files of one mail.
+    pub(super) fn new(
+        fields: &Fields,
+        personal: &[StoredFile],
+        common: &[StoredFile],
+        max_bytes: u64,
+    ) -> Result<Self, TooLarge> {
+        let (personal_keys, common_keys) = (by_key(personal), by_key(common));
+        let is_uploaded = |cell: &str| personal_keys.contains_key(&key(cell));
+        let is_file = |cell: &str| {
+            let key = key(cell);
+            personal_keys.contains_key(&key) || common_keys.contains_key(&key) || key.ends_with(".pdf")
+        };
+        let table = Table::read(fields.typed("table"), is_file)?;
+        let mut columns = Columns::saved(fields.get("columns"), &table)
+            .unwrap_or_else(|| Columns::guess(&table, is_file, is_uploaded));
+        columns.phone = columns.phone.filter(|_| fields.get("factor") == "sms");
+        let mut naming = HashMap::<_, Vec<_>>::new();
+        for line in &table.rows {
+            for cell in file_cells(line, columns) {
+                naming.entry(key(cell)).or_default().push(line.number);
+            }
+        }
+        let mut plan = Self { columns, ..Self::default() };
+        for file in personal {
+            let key = key(&file.name);
+            if !naming.contains_key(&key) {
+                plan.unused.push(file.clone());
+            } else if file.size == 0 || personal_keys.get(&key).is_some_and(|files| files.len() > 1) {
+                plan.unusable.push(file.clone());
+            }
+        }
+        let matcher = Matcher { fields, columns, common, max_bytes, personal_keys, common_keys, naming };
+        let mut seen = HashMap::new();
+        for line in &table.rows {
+            let row = matcher.row(line).and_then(|row| {
+                let RowContent { name, reference, files, .. } = row.content.clone();
+                let files: Vec<_> = files.into_iter().map(|file| file.id).collect();
+                let letter = (row.recipient.as_str().to_ascii_lowercase(), name, reference, files);
+                let first = *seen.entry(letter).or_insert(row.number);
+                if first == row.number { Ok(row) } else { Err(vec![Fault::SameAs(first)]) }
+            });
+            match row {
+                Ok(row) => plan.rows.push(row),
+                Err(faults) => _ = plan.faults.insert(line.number, faults),
+            }
+        }
+        Ok(Self { table, ..plan })
+    }
+}
+
+struct Matcher<'m> {
+    fields: &'m Fields,
+    columns: Columns,
+    common: &'m [StoredFile],
+    max_bytes: u64,
+    personal_keys: HashMap<String, Vec<&'m StoredFile>>,
+    common_keys: HashMap<String, Vec<&'m StoredFile>>,
+    /// The rows that name each key.
+    naming: HashMap<String, Vec<u32>>,
+}
+
+impl Matcher<'_> {
+    fn row(&self, line: &Line) -> Result<Row, Vec<Fault>> {
+        if line.has_stray_quote {
+            return Err(vec![Fault::StrayQuote]);
+        }
+        let columns = self.columns;
+        let typed = line.cell(columns.address);
+        let recipient = table::address(typed);
+        let mut faults = match recipient {
+            Some(_) => Vec::new(),
+            None if typed.is_empty() => vec![Fault::NoAddress],
+            None => vec![Fault::BadAddress(typed.to_owned())],
+        };
+        let named = file_cells(line, columns);
+        let mut files = Vec::new();
+        for name in &named {
+            match self.file(line.number, name) {
+                Ok(file) => files.push(file),
+                Err(fault) => faults.push(fault),
+            }
+        }
+        let phone = spelling::phone_number(line.cell(columns.phone));
+        let reference = Some(line.cell(columns.reference)).filter(|cell| !cell.is_empty());
+        let reference = display_line(reference.unwrap_or(self.fields.get("reference")), MAX_REFERENCE_CHARS);
+        let bytes: u64 = files.iter().chain(self.common).map(|file| file.size).sum();
+        for (applies, fault) in [
+            (named.is_empty() && columns.file.or(columns.second_file).is_some(), Fault::NoFile),
+            (phone.is_none() && self.fields.get("factor") == "sms", Fault::BadPhone),
+            (reference.chars().count() > MAX_REFERENCE_CHARS, Fault::LongReference),
+            (bytes > self.max_bytes, Fault::TooLarge),
+            (files.len() + self.common.len() > MAX_FILES, Fault::TooManyFiles),
+        ] {
+            faults.extend(applies.then_some(fault));
+        }
+        let name = display_line(&[line.cell(columns.name), line.cell(columns.surname)].join(" "), MAX_NAME_CHARS);
+        let content = RowContent { name, reference, phone: phone.unwrap_or_default(), files };
+        let recipient = recipient.filter(|_| faults.is_empty()).ok_or(faults)?;
+        Ok(Row { number: line.number, recipient, content })
+    }
+
+    fn file(&self, row: u32, name: &str) -> Result<StoredFile, Fault> {
+        let key = key(name);
+        let name = name.to_owned();
+        if self.common_keys.contains_key(&key) {
+            return Err(Fault::CommonFile(name));
+        }
+        if let Some(other) = self.naming.get(&key).into_iter().flatten().find(|other| **other != row) {
+            return Err(Fault::SharedFile(name, *other));
+        }
+        match self.personal_keys.get(&key).map(Vec::as_slice).unwrap_or_default() {
+            [] => Err(Fault::MissingFile(name)),
+            [file] if file.size == 0 => Err(Fault::EmptyFile(name)),
+            [file] => Ok((*file).clone()),
+            _ => Err(Fault::AmbiguousFile(name)),
+        }
+    }
+}

@@ -1,0 +1,158 @@
+//! Reads a table as it is pasted from a spreadsheet or a CSV file.
+//!
+//! No line is dropped unseen: each is empty, a row, or among those that the review shows as skipped.
+
+use fairpost::Address;
+
+use crate::model::{display_line, read_address_list};
+
+pub(in crate::frontends::portal) const MAX_ROWS: usize = 1000;
+pub(super) const MAX_COLUMNS: usize = 100;
+/// For titles and headings.
+const MAX_SKIPPED: usize = 100;
+/// More than any address, name, reference or file name may have.
+const MAX_CELL_CHARS: usize = 400;
+/// How many lines decide on the separator.
+const SAMPLE: usize = 200;
+/// Without all that is no letter.
+#[rustfmt::skip]
+const ADDRESS_HEADINGS: [&str; 16] = [
+    "email", "mail", "emailaddress", "address", "emailadresse", "mailadresse", "adresse", "courriel", "adresseemail",
+    "adresseélectronique", "indirizzo", "indirizzoemail", "postaelettronica", "correo", "correoelectrónico",
+    "dirección",
+];
+
+#[derive(Clone, Debug)]
+pub(super) struct Line {
+    /// As a spreadsheet counts: from 1, with empty rows, and without line breaks inside cells.
+    pub(super) number: u32,
+    pub(super) cells: Vec<String>,
+    /// Whether a quotation mark has drawn other rows into one of its cells.
+    pub(super) has_stray_quote: bool,
+}
+
+#[derive(Debug, Default)]
+pub(in crate::frontends::portal) struct Table {
+    /// Titles and headings.
+    pub(super) skipped: Vec<Line>,
+    pub(super) headings: Vec<String>,
+    pub(super) rows: Vec<Line>,
+}
+
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the table has too many rows or columns")]
+pub(in crate::frontends::portal) struct TooLarge;
+
+impl Line {
+    pub(super) fn cell(&self, column: Option<usize>) -> &str {
+        column.and_then(|column| self.cells.get(column)).map_or("", String::as_str)
+    }
+
+    fn has(&self, is_wanted: impl Fn(&str) -> bool) -> bool {
+        self.cells.iter().any(|cell| is_wanted(cell))
+    }
+
+    /// For a message.
+    pub(super) fn quoted(&self) -> String {
+        let filled: Vec<_> = self.cells.iter().map(String::as_str).filter(|cell| !cell.is_empty()).collect();
+        display_line(&filled.join(" · "), 120)
+    }
+}
+
+impl Table {
+    /// A line in which `is_file` finds a file's name is never taken for a title.
+    pub(in crate::frontends::portal) fn read(text: &str, is_file: impl Fn(&str) -> bool) -> Result<Self, TooLarge> {
+        let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+        let separator = separator(&text);
+        let mut skipped: Vec<_> = lines(&text, separator).take(MAX_ROWS + MAX_SKIPPED + 1).collect();
+        if skipped.len() > MAX_ROWS + MAX_SKIPPED || skipped.iter().any(|line| line.cells.len() > MAX_COLUMNS) {
+            return Err(TooLarge);
+        }
+        let rest = skipped.split_off(first_row(&skipped, is_file));
+        let is_narrow = rest.iter().all(|line| line.cells.len() == 1);
+        let headings = skipped.last().filter(|line| is_narrow || line.cells.len() > 1);
+        let headings = headings.map(|line| line.cells.clone()).unwrap_or_default();
+        // A printed list repeats its headings on each page.
+        let (repeated, rows): (Vec<_>, Vec<_>) = rest.into_iter().partition(|line| line.cells == headings);
+        skipped.extend(repeated);
+        if rows.len() > MAX_ROWS { Err(TooLarge) } else { Ok(Self { skipped, headings, rows }) }
+    }
+
+    pub(super) fn width(&self) -> usize {
+        self.rows.iter().map(|line| line.cells.len()).max().unwrap_or(0).max(self.headings.len())
+    }
+
+    /// The cells of a column that are not empty.
+    pub(super) fn column(&self, column: usize) -> impl Iterator<Item = &str> {
+        self.rows.iter().map(move |line| line.cell(Some(column))).filter(|cell| !cell.is_empty())
+    }
+}
+
+/// The address in a cell that has exactly one.
+pub(super) fn address(cell: &str) -> Option<Address> {
+    read_address_list(cell.contains('@').then_some(cell)?, 1).ok()?.pop()
+}
+
+pub(super) fn letters(heading: &str) -> String {
+    heading.chars().filter(|letter| letter.is_alphabetic()).flat_map(char::to_lowercase).collect()
+}
+
+/// The one that sets an address apart in most lines. Commas are frequent inside cells, so they lose a tie.
+fn separator(text: &str) -> u8 {
+    let score = |separator: &u8| {
+        let split = lines(text, *separator).take(SAMPLE).filter(|line| line.cells.len() > 1);
+        split.filter(|line| line.has(|cell| address(cell).is_some())).count()
+    };
+    [b',', b';', b'\t'].into_iter().max_by_key(score).unwrap_or(b'\t')
+}
+
+/// The lines that are not empty, each without the empty cells at its end, and with at most one cell too many.
+fn lines(text: &str, separator: u8) -> impl Iterator<Item = Line> {
+    let mut builder = csv::ReaderBuilder::new();
+    let reader = builder.delimiter(separator).has_headers(false).flexible(true).from_reader(text.as_bytes());
+    let mut number = 0;
+    // Text in memory, with any number of cells, gives no errors.
+    let lines = reader.into_records().flatten().map(move |record| {
+        let start = record.position().and_then(|position| text.get(usize::try_from(position.byte()).ok()?..));
+        let empty_lines = start.unwrap_or_default().bytes().take_while(|byte| *byte == b'\n').count();
+        number += 1 + empty_lines;
+        let width = record.len() - record.iter().rev().take_while(|cell| display_line(cell, 1).is_empty()).count();
+        let has_rows =
+            |cell: &str| cell.contains('\n') && cell.contains('@') && cell.contains(char::from(separator));
+        Line {
+            number: u32::try_from(number).unwrap_or(u32::MAX),
+            cells: record.iter().take(width.min(MAX_COLUMNS + 1)).map(clean).collect(),
+            has_stray_quote: record.iter().any(has_rows),
+        }
+    });
+    lines.filter(|line| !line.cells.is_empty())
+}
+
+/// After a space, the CSV reader leaves a cell's quotation marks in place.
+fn clean(cell: &str) -> String {
+    let quoted = cell.strip_prefix(" \"").and_then(|rest| rest.strip_suffix('"'));
+    display_line(quoted.unwrap_or(cell), MAX_CELL_CHARS)
+}
+
+/// How many lines are titles and headings.
+fn first_row(lines: &[Line], is_file: impl Fn(&str) -> bool) -> usize {
+    let is_like_address = |cell: &str| cell.contains('@') && (!cell.contains(' ') || address(cell).is_some());
+    let top: Vec<_> =
+        lines.iter().take(MAX_SKIPPED).take_while(|line| !line.has(&is_file) && !line.has_stray_quote).collect();
+    let is_headings = |line: &&Line| {
+        !line.has(is_like_address) && line.has(|cell| ADDRESS_HEADINGS.contains(&letters(cell).as_str()))
+    };
+    let with_address = top.iter().position(|line| line.has(is_like_address)).unwrap_or(top.len());
+    // A title may have the firm's own address, but is narrower than the headings.
+    let has_only_titles_above = |(place, headings): &(usize, &&Line)| {
+        top.iter().take(*place).all(|line| !line.has(is_like_address) || line.cells.len() + 1 < headings.cells.len())
+    };
+    let width = |line: &Line| line.cells.len();
+    // Of several candidates, such as a title "Address: …" above the headings, the first of the widest.
+    let candidates = top.iter().enumerate().filter(|(_, line)| is_headings(line)).filter(has_only_titles_above);
+    match candidates.rev().max_by_key(|(_, line)| width(line)) {
+        Some((place, _)) => place + 1,
+        None if with_address == lines.len() => 0,
+        None => with_address,
+    }
+}

@@ -1,0 +1,245 @@
+//! A mailing: one letter for the rows of a table, each of which becomes a certified mail with files of its own.
+
+use fairpost::{Address, Span, Timestamp};
+use serde::{Deserialize, Serialize};
+
+use super::{DelayAfterSubmission, SecondFactor, Stage, WaivedAuthFactor};
+
+/// For how long after a start the unsent rows can still be sent.
+pub(crate) const UNSENT_KEPT: Span = Span::from_seconds(30 * 86_400);
+
+/// The row that a mail was made of.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MailingPlace {
+    pub mailing: String,
+    pub number: u32,
+    /// Whether summaries replace the mail's notifications. Its opening is then kept as long as its content.
+    pub is_summarized: bool,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Mailing {
+    pub(crate) id: String,
+    pub(crate) sender: Address,
+    /// The user who wrote it, unless she has been erased.
+    pub(crate) author: Option<Address>,
+    pub(crate) created: Timestamp,
+    /// When sending was last started.
+    pub(crate) started: Timestamp,
+    pub(crate) about: About,
+    /// Whether its [`CommonLetter`] is still stored.
+    pub(crate) has_letter: bool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct About {
+    pub(crate) subject: String,
+    /// The language in which its author used the portal.
+    pub(crate) language: String,
+    pub(crate) is_summarized: bool,
+    pub(crate) has_passphrases: bool,
+}
+
+/// What all rows share, besides the subject.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct CommonLetter {
+    pub(crate) sender_name: String,
+    pub(crate) text: String,
+    pub(crate) files: Vec<StoredFile>,
+    pub(crate) language: String,
+    pub(crate) last_day: Option<String>,
+    /// Without `last_day`: how many days after a row is sent its last day is.
+    pub(crate) days: Option<u64>,
+    pub(crate) reminders: Option<Vec<DelayAfterSubmission>>,
+    /// Each row replaces its passphrase or number.
+    pub(crate) factor: Option<SecondFactor>,
+    pub(crate) confirmer: Option<String>,
+    pub(crate) waive: Option<WaivedAuthFactor>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct StoredFile {
+    pub(crate) id: String,
+    pub(crate) name: String,
+    pub(crate) size: u64,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Row {
+    /// Its place in the pasted table, counting headings and empty rows as a spreadsheet does.
+    pub(crate) number: u32,
+    pub(crate) recipient: Address,
+    pub(crate) content: RowContent,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(crate) struct RowContent {
+    pub(crate) name: String,
+    pub(crate) reference: String,
+    pub(crate) phone: String,
+    pub(crate) files: Vec<StoredFile>,
+}
+
+/// Why a row was not sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Unsent {
+    Stopped,
+    StoppedByProvider,
+    /// It may have been sent after the backup was taken.
+    Restored,
+    NotPermitted,
+    FileLost,
+    Quota,
+    Deadline,
+    Unavailable,
+    Refused,
+}
+
+impl Unsent {
+    pub(crate) const ALL: [Self; 9] = [
+        Self::Stopped,
+        Self::StoppedByProvider,
+        Self::Restored,
+        Self::NotPermitted,
+        Self::FileLost,
+        Self::Quota,
+        Self::Deadline,
+        Self::Unavailable,
+        Self::Refused,
+    ];
+
+    /// Its name in the database.
+    pub(crate) const fn name(self) -> &'static str {
+        match self {
+            Self::Stopped => "stopped",
+            Self::StoppedByProvider => "provider",
+            Self::Restored => "restored",
+            Self::NotPermitted => "sender",
+            Self::FileLost => "file",
+            Self::Quota => "quota",
+            Self::Deadline => "deadline",
+            Self::Unavailable => "unavailable",
+            Self::Refused => "refused",
+        }
+    }
+
+    /// The text may use the variable `reason`.
+    pub(crate) fn text_id(self) -> String {
+        format!("mailing-unsent-{}", self.name())
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RowState {
+    Waiting,
+    Unsent(Unsent),
+    Sent(Stage),
+    /// Sent, but the cluster can no longer decide it.
+    Undecidable,
+}
+
+/// The statuses by which rows are counted, each with the id of its text.
+pub(crate) const STATUSES: [(&str, &str); 9] = [
+    ("waiting", "mailing-status-waiting"),
+    ("sent", "portal-status-sent"),
+    ("accepted", "outcome-accepted"),
+    ("refused", "outcome-refused"),
+    ("expired", "outcome-expired"),
+    ("undeliverable", "outcome-undeliverable"),
+    ("undecidable", "outcome-undecidable"),
+    ("withdrawn", "outcome-withdrawn"),
+    ("unsent", "outcome-not-sent"),
+];
+
+impl RowState {
+    /// One of [`STATUSES`].
+    pub(crate) const fn status(self) -> &'static str {
+        match self {
+            Self::Waiting | Self::Sent(Stage::Sealed) => "waiting",
+            Self::Unsent(_) => "unsent",
+            Self::Sent(stage) => stage.name(),
+            Self::Undecidable => "undecidable",
+        }
+    }
+
+    pub(crate) fn text_id(self) -> &'static str {
+        STATUSES.into_iter().find(|(status, _)| *status == self.status()).unwrap_or_default().1
+    }
+
+    pub(crate) const fn is_waiting(self) -> bool {
+        matches!(self, Self::Waiting)
+    }
+
+    /// Whether its invitation is still to leave.
+    pub(crate) const fn is_leaving(self) -> bool {
+        matches!(self, Self::Waiting | Self::Sent(Stage::Sealed))
+    }
+
+    pub(crate) const fn is_unsent(self) -> bool {
+        matches!(self, Self::Unsent(_))
+    }
+
+    pub(crate) const fn is_open(self) -> bool {
+        matches!(self, Self::Sent(Stage::Sealed | Stage::Sent))
+    }
+
+    /// Whether its letter has failed for good, although its sender stands by it.
+    pub(crate) const fn needs_paper(self) -> bool {
+        matches!(self, Self::Sent(Stage::Refused | Stage::Expired | Stage::Undeliverable))
+    }
+}
+
+/// What is known of a row without decrypting anything.
+#[derive(Clone, Debug)]
+pub(crate) struct RowProgress {
+    pub(crate) number: u32,
+    pub(crate) recipient: Address,
+    pub(crate) state: RowState,
+    pub(crate) mail: Option<String>,
+    pub(crate) expires: Option<Timestamp>,
+    pub(crate) needs_attention: bool,
+    pub(crate) reports: i64,
+    /// How many of its obstacles the sender has been told.
+    pub(crate) told: i64,
+}
+
+impl RowProgress {
+    /// Its reports, and one more for a failure.
+    pub(crate) fn obstacles(&self) -> i64 {
+        let has_failed = match self.state {
+            RowState::Unsent(reason) => reason != Unsent::Stopped,
+            state => matches!(state, RowState::Sent(Stage::Refused | Stage::Undeliverable)),
+        };
+        self.reports + i64::from(has_failed)
+    }
+}
+
+pub(crate) fn count(rows: &[RowProgress], is_counted: impl Fn(RowState) -> bool) -> usize {
+    rows.iter().filter(|row| is_counted(row.state)).count()
+}
+
+/// Those of the [`STATUSES`] that occur, and how often.
+pub(crate) fn counts(rows: &[RowProgress]) -> Vec<(&'static str, &'static str, usize)> {
+    let all = STATUSES.map(|(status, text)| (status, text, count(rows, |state| state.status() == status)));
+    all.into_iter().filter(|(.., number)| *number > 0).collect()
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Phase {
+    Sending = 0,
+    Open = 1,
+    Ended = 2,
+}
+
+impl Phase {
+    pub(crate) fn of(rows: &[RowProgress]) -> Self {
+        match (count(rows, RowState::is_leaving), count(rows, RowState::is_open)) {
+            (0, 0) => Self::Ended,
+            (0, _) => Self::Open,
+            _ => Self::Sending,
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! Mailings and their rows.
+//!
+//! # Guarantees
+//!
+//! - One transaction closes a draft and makes a mailing of it, so a draft gives at most one.
+//! - One transaction stores a mail and takes its row out of `waiting`. So no row gives two mails, and none gives a mail
+//!   once it has been stopped (`portal::tests::mailing::random`).
+//! - A sent row is deleted with its mail's content, and the mailing after its last such row.
+
+mod cleanup;
+mod rows;
+mod summaries;
+
+use fairpost::{Address, Timestamp};
+use sqlx::any::AnyRow;
+use sqlx::{AnyConnection, Row as _};
+
+use super::portal_drafts::{Draft, Fields, Progress};
+use super::{Result, Store, address, millis, tasks, time};
+use crate::model::mailing::{CommonLetter, Mailing, Row, UNSENT_KEPT, Unsent};
+use crate::model::{AddressOrDomain, Task, domain};
+pub(super) use cleanup::{DELETE_ROW, STOP_AFTER_RESTORE};
+pub(super) use rows::claim_row;
+pub(crate) use summaries::Watch;
+
+const SELECT: &str = "SELECT id, sender, author, created, started, about, \
+                      CAST(CASE WHEN letter IS NULL THEN 0 ELSE 1 END AS BIGINT) AS has_letter FROM mailings";
+const ROWS_PER_INSERT: usize = 100;
+
+impl Store {
+    /// Makes a mailing of this revision of a draft, and starts it. Returns `false` if the draft has changed or is sent.
+    pub(crate) async fn start_mailing(
+        &self,
+        draft: &Draft,
+        mailing: &Mailing,
+        letter: &CommonLetter,
+        rows: &[Row],
+    ) -> Result<bool> {
+        let close = "UPDATE portal_drafts SET sent = 1, fields = $3, progress = $4 \
+                     WHERE id = $1 AND changed = $2 AND sent = 0";
+        let progress = Progress { mailing: Some(mailing.id.clone()), ..Progress::default() };
+        let close = sqlx::query(close).bind(draft.id.clone()).bind(millis(draft.changed));
+        let close = close.bind(self.encrypt_json(&Fields::default())?).bind(self.encrypt_json(&progress)?);
+        let insert = sqlx::query(
+            "INSERT INTO mailings (id, sender, domain, author, created, about, letter, started, revision, watcher, \
+             told, told_at, cleanup_due) VALUES ($1, $2, $3, $4, $5, $6, $7, 0, 0, 0, 0, 0, 0)",
+        )
+        .bind(mailing.id.clone())
+        .bind(mailing.sender.to_string())
+        .bind(domain(&mailing.sender).to_owned())
+        .bind(draft.author.to_string())
+        .bind(millis(mailing.created))
+        .bind(self.encrypt_json(&mailing.about)?)
+        .bind(self.encrypt_json(letter)?);
+        let take_files = sqlx::query("UPDATE portal_files SET draft = $2 WHERE draft = $1");
+        let take_files = take_files.bind(draft.id.clone()).bind(mailing.id.clone());
+        let mut encrypted = Vec::new();
+        for row in rows {
+            encrypted.push((
+                i64::from(row.number),
+                row.recipient.to_string(),
+                self.encrypt_json(&row.content)?,
+            ));
+            tokio::task::yield_now().await;
+        }
+        let id = mailing.id.clone();
+        let change = self.database.change(move |connection| {
+            Box::pin(async move {
+                if close.execute(&mut *connection).await?.rows_affected() == 0 {
+                    return Ok(false);
+                }
+                insert.execute(&mut *connection).await?;
+                take_files.execute(&mut *connection).await?;
+                for rows in encrypted.chunks(ROWS_PER_INSERT) {
+                    rows::insert(connection, &id, rows).await?;
+                }
+                start(connection, &id, Timestamp::EPOCH).await
+            })
+        });
+        change.await.inspect(|_| self.announce_task())
+    }
+
+    /// Queues the unsent rows again. Returns `false` if the letter is gone, or the mailing was started since `started`.
+    pub(crate) async fn resume_mailing(&self, id: &str, started: Timestamp) -> Result<bool> {
+        let id = id.to_owned();
+        let change = self
+            .database
+            .change(move |connection| Box::pin(async move { start(connection, &id, started).await }));
+        change.await.inspect(|_| self.announce_task())
+    }
+
+    /// Stops, in the provider's name, all mailings from or by these senders, and returns how many rows stay unsent
+    /// because of that. No further mail of them is stored once it has returned.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be written.
+    pub async fn stop_mailings(&self, owner: &AddressOrDomain) -> Result<u64> {
+        let update = format!(
+            "UPDATE mailing_rows SET state = $2 WHERE state = 'waiting' AND mailing IN \
+             (SELECT id FROM mailings WHERE letter IS NOT NULL AND ({} = $1 OR lower(author) = $1))",
+            owner_column(owner)
+        );
+        let update = sqlx::query(&update).bind(owner.to_string().to_ascii_lowercase());
+        self.database.execute(update.bind(Unsent::StoppedByProvider.name())).await
+    }
+
+    pub(crate) async fn mailing(&self, id: &str) -> Result<Option<Mailing>> {
+        let query = format!("{SELECT} WHERE id = $1");
+        let row = self.database.fetch_optional(sqlx::query(&query).bind(id)).await?;
+        row.map(|row| self.read_mailing(&row)).transpose()
+    }
+
+    /// The newest of those before this time and id.
+    pub(crate) async fn mailings_of(
+        &self,
+        owner: &AddressOrDomain,
+        (created, id): (i64, &str),
+        limit: u32,
+    ) -> Result<Vec<Mailing>> {
+        let query = format!(
+            "{SELECT} WHERE {} = $1 AND (created, id) < ($2, $3) ORDER BY created DESC, id DESC LIMIT $4",
+            owner_column(owner)
+        );
+        let query = sqlx::query(&query).bind(owner.to_string().to_ascii_lowercase()).bind(created).bind(id);
+        let rows = self.database.fetch_all(query.bind(i64::from(limit))).await?;
+        rows.iter().map(|row| self.read_mailing(row)).collect()
+    }
+
+    pub(crate) async fn mailing_letter(&self, id: &str) -> Result<Option<CommonLetter>> {
+        let query = sqlx::query("SELECT letter FROM mailings WHERE id = $1 AND letter IS NOT NULL").bind(id);
+        let row = self.database.fetch_optional(query).await?;
+        row.map(|row| self.decrypt_json(&row.try_get::<Vec<u8>, _>("letter")?)).transpose()
+    }
+
+    fn read_mailing(&self, row: &AnyRow) -> Result<Mailing> {
+        Ok(Mailing {
+            id: row.try_get("id")?,
+            sender: address(row, "sender")?,
+            author: Address::parse(row.try_get("author")?).ok(),
+            created: time(row.try_get("created")?),
+            started: time(row.try_get("started")?),
+            about: self.decrypt_json(&row.try_get::<Vec<u8>, _>("about")?)?,
+            has_letter: row.try_get::<i64, _>("has_letter")? == 1,
+        })
+    }
+}
+
+const fn owner_column(owner: &AddressOrDomain) -> &'static str {
+    match owner {
+        AddressOrDomain::Address(_) => "lower(sender)",
+        AddressOrDomain::Domain(_) => "domain",
+    }
+}
+
+/// Each start has tasks with names of its own, since a task of the last one may be just about to end.
+async fn start(connection: &mut AnyConnection, id: &str, last_start: Timestamp) -> Result<bool> {
+    let now = fairpost::now();
+    let started = millis(now).max(millis(last_start) + 1);
+    let update = "UPDATE mailings SET started = $3, watcher = 0, told = 0, told_at = $3, cleanup_due = $4 \
+                  WHERE id = $1 AND started = $2 AND letter IS NOT NULL";
+    let update = sqlx::query(update).bind(id).bind(millis(last_start)).bind(started);
+    if update.bind(millis(now.plus(UNSENT_KEPT))).execute(&mut *connection).await?.rows_affected() == 0 {
+        return Ok(false);
+    }
+    let requeue = "UPDATE mailing_rows SET state = 'waiting', detail = NULL, failing_since = NULL, told = 0 \
+                   WHERE mailing = $1 AND state NOT IN ('waiting', 'sent')";
+    sqlx::query(requeue).bind(id).execute(&mut *connection).await?;
+    // No row has this number, so its task only queues the first one.
+    let first = Task::SendRow { mailing: id.to_owned(), start: started.unsigned_abs(), number: 0 };
+    tasks::insert(connection, &[first], now).await?;
+    summaries::wake(connection, id, now).await?;
+    Ok(true)
+}

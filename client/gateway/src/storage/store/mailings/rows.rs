@@ -1,0 +1,151 @@
+//! A mailing's rows, and the changes of their states.
+
+use fairpost::Timestamp;
+use sqlx::any::AnyRow;
+use sqlx::{AnyConnection, Row as _};
+
+use crate::model::mailing::{Row, RowProgress, RowState, Unsent};
+use crate::model::{Mail, Stage};
+use crate::storage::store::{Result, Store, address, millis, time, unreadable};
+
+impl Store {
+    /// Of all rows, in their order.
+    pub(crate) async fn mailing_progress(&self, id: &str) -> Result<Vec<RowProgress>> {
+        let query = "SELECT r.number, r.recipient, r.state, r.mail, r.reports, r.told, m.stage, m.expires, \
+                     m.attention, m.undecidable FROM mailing_rows r LEFT JOIN mails m ON m.id = r.mail \
+                     WHERE r.mailing = $1 ORDER BY r.number";
+        self.database.fetch_all(sqlx::query(query).bind(id)).await?.iter().map(read_progress).collect()
+    }
+
+    /// These rows, each with the words of its refusal, which may be empty.
+    pub(crate) async fn mailing_rows(&self, id: &str, numbers: &[u32]) -> Result<Vec<(Row, String)>> {
+        let query = format!(
+            "SELECT number, recipient, content, detail FROM mailing_rows WHERE mailing = $1 AND number IN ({}) \
+             ORDER BY number",
+            list(numbers)
+        );
+        let read = |row: &AnyRow| {
+            let detail: Option<Vec<u8>> = row.try_get("detail")?;
+            let detail = detail.map(|detail| self.decrypt_json(&detail)).transpose()?;
+            Ok((self.read_row(row)?, detail.unwrap_or_default()))
+        };
+        self.database.fetch_all(sqlx::query(&query).bind(id)).await?.iter().map(read).collect()
+    }
+
+    /// The first row from this number on that waits to be sent.
+    pub(crate) async fn waiting_row(&self, id: &str, from: u32) -> Result<Option<Row>> {
+        let query = "SELECT number, recipient, content FROM mailing_rows \
+                     WHERE mailing = $1 AND number >= $2 AND state = 'waiting' ORDER BY number LIMIT 1";
+        let row = self.database.fetch_optional(sqlx::query(query).bind(id).bind(i64::from(from))).await?;
+        row.map(|row| self.read_row(&row)).transpose()
+    }
+
+    /// Gives up those of these rows that are still waiting.
+    pub(crate) async fn leave_unsent(
+        &self,
+        id: &str,
+        numbers: &[u32],
+        reason: Unsent,
+        detail: &str,
+    ) -> Result<()> {
+        let update = format!(
+            "UPDATE mailing_rows SET state = $2, detail = $3 WHERE mailing = $1 AND state = 'waiting' \
+             AND number IN ({})",
+            list(numbers)
+        );
+        let update = sqlx::query(&update).bind(id).bind(reason.name()).bind(self.encrypt_json(&detail)?);
+        self.database.execute(update).await.map(drop)
+    }
+
+    /// Returns the time of the row's first failure; `None` if it no longer waits.
+    pub(crate) async fn note_row_failure(
+        &self,
+        id: &str,
+        number: u32,
+        now: Timestamp,
+    ) -> Result<Option<Timestamp>> {
+        let update = "UPDATE mailing_rows SET failing_since = COALESCE(failing_since, $3) \
+                      WHERE mailing = $1 AND number = $2 AND state = 'waiting' RETURNING failing_since";
+        let update = sqlx::query(update).bind(id.to_owned()).bind(i64::from(number)).bind(millis(now));
+        let change = self.database.change(|connection| {
+            Box::pin(async move {
+                update.fetch_optional(connection).await?.map(|row| row.try_get(0).map(time)).transpose()
+            })
+        });
+        change.await
+    }
+
+    fn read_row(&self, row: &AnyRow) -> Result<Row> {
+        Ok(Row {
+            number: number(row)?,
+            recipient: address(row, "recipient")?,
+            content: self.decrypt_json(&row.try_get::<Vec<u8>, _>("content")?)?,
+        })
+    }
+}
+
+/// SQL has no empty list, and no row has the number 0.
+pub(super) fn list(numbers: &[u32]) -> String {
+    numbers.iter().fold("0".to_owned(), |list, number| list + "," + &number.to_string())
+}
+
+fn number(row: &AnyRow) -> Result<u32> {
+    row.try_get::<i64, _>("number")?.try_into().map_err(|_| unreadable("number"))
+}
+
+fn read_progress(row: &AnyRow) -> Result<RowProgress> {
+    let is_undecidable = row.try_get::<Option<i64>, _>("undecidable")?.is_some();
+    let state = match row.try_get::<&str, _>("state")? {
+        "waiting" => RowState::Waiting,
+        "sent" => match Stage::from_name(row.try_get("stage")?).ok_or_else(|| unreadable("stage"))? {
+            stage if is_undecidable && !stage.is_end() => RowState::Undecidable,
+            stage => RowState::Sent(stage),
+        },
+        // A later version may know more reasons.
+        name => RowState::Unsent(
+            Unsent::ALL.into_iter().find(|one| one.name() == name).unwrap_or(Unsent::Refused),
+        ),
+    };
+    Ok(RowProgress {
+        number: number(row)?,
+        recipient: address(row, "recipient")?,
+        state,
+        mail: row.try_get("mail")?,
+        expires: row.try_get::<Option<i64>, _>("expires")?.map(time),
+        needs_attention: row.try_get::<Option<i64>, _>("attention")? == Some(1),
+        reports: row.try_get("reports")?,
+        told: row.try_get("told")?,
+    })
+}
+
+/// Each row is its number, its recipient and its encrypted content.
+pub(super) async fn insert(
+    connection: &mut AnyConnection,
+    id: &str,
+    rows: &[(i64, String, Vec<u8>)],
+) -> Result<()> {
+    let values: Vec<_> = (0..rows.len())
+        .map(|index| format!("($1, ${}, ${}, ${}, 'waiting')", 3 * index + 2, 3 * index + 3, 3 * index + 4))
+        .collect();
+    let insert = format!(
+        "INSERT INTO mailing_rows (mailing, number, recipient, content, state) VALUES {}",
+        values.join(", ")
+    );
+    let mut insert = sqlx::query(&insert).bind(id);
+    for (number, recipient, content) in rows {
+        insert = insert.bind(*number).bind(recipient.as_str()).bind(content.as_slice());
+    }
+    insert.execute(connection).await.map(drop)
+}
+
+/// Marks the mail's row as sent, if it has one. After `false` the mail must not be stored.
+pub(in crate::storage::store) async fn claim_row(
+    connection: &mut AnyConnection,
+    mail: &Mail,
+) -> Result<bool> {
+    let Some(place) = &mail.options.mailing else { return Ok(true) };
+    let update = "UPDATE mailing_rows SET state = 'sent', mail = $3 \
+                  WHERE mailing = $1 AND number = $2 AND state = 'waiting'";
+    let update = sqlx::query(update).bind(&place.mailing).bind(i64::from(place.number)).bind(&mail.id);
+    Ok(update.execute(connection).await?.rows_affected() > 0)
+}
