@@ -167,6 +167,15 @@ pub(crate) fn unpack(zip: &[u8], offset: u64) -> BTreeMap<String, Vec<u8>> {
     let mut python = std::process::Command::new("python3");
     python.args(["-m", "zipfile", "-e"]).args([file.path(), directory.path()]);
     assert!(python.status().unwrap().success());
-    let files = std::fs::read_dir(&directory).unwrap().map(Result::unwrap);
-    files.map(|file| (file.file_name().into_string().unwrap(), std::fs::read(file.path()).unwrap())).collect()
+    let mut files = BTreeMap::new();
+    let mut pending = vec![directory.path().to_owned()];
+    while let Some(path) = pending.pop() {
+        if path.is_dir() {
+            pending.extend(std::fs::read_dir(path).unwrap().map(|entry| entry.unwrap().path()));
+        } else {
+            let name = path.strip_prefix(&directory).unwrap().to_str().unwrap().to_owned();
+            files.insert(name, std::fs::read(path).unwrap());
+        }
+    }
+    files
 }

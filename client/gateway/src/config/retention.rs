@@ -67,6 +67,7 @@ impl Config {
         let period = opening.days.filter(|_| !self.keeps_content(&mail.sender))?.max(current);
         let until = match opening.is_unmailed {
             true if period > 0 => mail.decided?.plus(days(period)),
+            false if current > 0 && opening.counts_from_outcome => mail.decided?.plus(days(period)),
             false if current > 0 => mail.created.plus(days(period)),
             _ => mail.created,
         };

@@ -16,7 +16,7 @@ pub struct DeliveryEvidenceConfig {
     pub keep_references: bool,
     /// Fonts for the characters that the certificates' own font lacks.
     pub fonts: Vec<PathBuf>,
-    /// How many days a mail's opening is kept: after submission if it was mailed, and else after the outcome.
+    /// How many days a mail's opening is kept after the outcome.
     pub opening_days: u32,
 }
 

@@ -107,6 +107,11 @@ impl Mail {
         self.undecidable.filter(|_| !self.stage.is_end())
     }
 
+    /// The language of the notifications. `language` is that of the invitation and the certificates.
+    pub(crate) fn sender_language(&self) -> &str {
+        self.options.sender_language.as_deref().unwrap_or(&self.language)
+    }
+
     /// The name of the file with its sealed part.
     pub fn sealed_file(&self) -> String {
         sealed_file(&self.exchange)

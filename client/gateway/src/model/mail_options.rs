@@ -23,6 +23,12 @@ pub struct MailOptions {
     pub sender_name: String,
     /// Whether the display name was left out because it imitates an address.
     pub is_name_dropped: bool,
+    /// What the sender calls the recipient; may be empty. Nobody has verified it, so no certificate has it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub recipient_name: String,
+    /// The language in which the sender used the portal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sender_language: Option<String>,
     /// What the evidence does not cover.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<ContentWarning>,
@@ -111,6 +117,8 @@ pub struct OpeningRetention {
     pub days: Option<u32>,
     /// Whether the sender has got no copy by mail. Then the period begins with the outcome.
     pub is_unmailed: bool,
+    /// Whether the period of a mailed opening begins with the outcome too, and not with the submission as before 0.5.0.
+    pub counts_from_outcome: bool,
 }
 
 /// Which protection to give up, since a recipient's own key and a second factor exclude each other.

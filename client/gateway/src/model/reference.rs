@@ -9,6 +9,7 @@ use super::spelling::{fold, is_dash};
 
 /// The key in a mail's metadata under which the portal names the user of a shared mailbox.
 pub(crate) const SENT_BY: &str = "sent_by";
+const NUMBER_DIGITS: usize = 16;
 const MAX_WORDS: usize = 8;
 /// File systems allow 255 bytes, and Windows 260 characters for the whole path.
 const MAX_PREFIX_BYTES: usize = 80;
@@ -17,6 +18,22 @@ const MAX_PREFIX_BYTES: usize = 80;
 /// later mail that has metadata also has `sent_by`.
 pub(crate) fn sent_by(mail: &Mail) -> Option<&str> {
     mail.options.sent_by.as_ref().or(mail.options.metadata.get(SENT_BY)).map(String::as_str)
+}
+
+/// The address of the person who wrote the mail. An API key counts as the sender.
+pub(crate) fn author(mail: &Mail) -> &str {
+    sent_by(mail).filter(|actor| actor.contains('@')).unwrap_or(mail.sender.as_str())
+}
+
+/// The beginning of an exchange's id, by which people name the mail.
+pub(crate) fn number(exchange: &str) -> &str {
+    exchange.get(..NUMBER_DIGITS).unwrap_or(exchange)
+}
+
+/// The digits of a mail's number or of its exchange's id, if that is what was typed.
+pub(crate) fn read_number(typed: &str) -> Option<String> {
+    Some(fold(typed))
+        .filter(|digits| digits.len() >= NUMBER_DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 fn words(text: &str) -> impl Iterator<Item = String> {

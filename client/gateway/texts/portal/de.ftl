@@ -170,6 +170,14 @@ portal-zip = Nachweise (ZIP)
 portal-zip-remark = Bemerkung
 portal-zip-open = Noch kein Ergebnis
 portal-zip-missing = Nachweis fehlt
+portal-zip-folder = vertraulich-mit-Briefinhalt
+portal-zip-content = Inhaltsnachweis: { $name }
+portal-zip-content-missing = Einlieferungsbeleg oder Inhaltsnachweis fehlt
+portal-zip-content-gone =
+    Mit unseren Dateien lässt sich der Inhalt nicht mehr belegen. Verwenden Sie die früher gespeicherten oder per E-Mail
+    erhaltenen.
+portal-zip-content-inside = Auch der Nachweis kann das Schreiben offenlegen
+portal-zip-no-posting = Für dieses Einschreiben gibt es keinen Einlieferungsbeleg
 portal-zip-incomplete =
     Fehlende Nachweise: { $count }. Sie sind in index.csv vermerkt. Versuchen Sie es später erneut, oder wenden Sie sich
     an unseren Support.
@@ -196,6 +204,9 @@ portal-status-sent = Annahme ausstehend
 portal-status-problem = Zustellung prüfen
 portal-ends = Frist endet { $remaining }
 portal-decided = Datum des Ergebnisses
+portal-recipient-name = Name des Empfängers
+portal-day-sent = Versandtag
+portal-day-decided = Tag des Ergebnisses
 
 ## The portal: one mail
 

@@ -150,8 +150,15 @@ portal-zip = Certificates (ZIP)
 portal-zip-remark = Remark
 portal-zip-open = No outcome yet
 portal-zip-missing = Certificate missing
+portal-zip-folder = confidential-discloses-letters
+portal-zip-content = Proof of content: { $name }
+portal-zip-content-missing = Proof of posting or of content missing
+portal-zip-content-gone =
+    The content can no longer be proved with our files. Use those that you saved or received by e-mail.
+portal-zip-content-inside = The certificate may also disclose the letter
+portal-zip-no-posting = This mail has no proof of posting
 portal-zip-incomplete =
-    Missing certificates: { $count }. They are marked in index.csv. Please try again later, or contact our support.
+    Missing documents: { $count }. They are marked in index.csv. Please try again later, or contact our support.
 portal-whole-firm = Whole organisation
 portal-sender = Sender
 portal-bad-colleague = Enter a full address in your organisation.
@@ -175,6 +182,9 @@ portal-status-sent = Awaiting acceptance
 portal-status-problem = Check delivery
 portal-ends = Deadline { $remaining }
 portal-decided = Date of outcome
+portal-recipient-name = Recipient's name
+portal-day-sent = Day sent
+portal-day-decided = Day of outcome
 
 ## The portal: one mail
 

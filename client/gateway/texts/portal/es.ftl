@@ -154,8 +154,15 @@ portal-zip = Certificados (ZIP)
 portal-zip-remark = Observación
 portal-zip-open = Aún sin resultado
 portal-zip-missing = Falta el certificado
+portal-zip-folder = confidencial-contenido-de-las-cartas
+portal-zip-content = Prueba del contenido: { $name }
+portal-zip-content-missing = Falta la prueba de envío o del contenido
+portal-zip-content-gone =
+    Nuestros archivos ya no acreditan el contenido. Utilice los que guardó o recibió por correo electrónico.
+portal-zip-content-inside = El certificado también puede revelar la carta
+portal-zip-no-posting = Este correo no tiene prueba de envío
 portal-zip-incomplete =
-    Certificados que faltan: { $count }. Se indican en index.csv. Inténtelo más tarde o contacte con nuestro soporte.
+    Documentos que faltan: { $count }. Se indican en index.csv. Inténtelo más tarde o contacte con nuestro soporte.
 portal-whole-firm = Toda la organización
 portal-sender = Remitente
 portal-bad-colleague = Indique una dirección completa de su organización.
@@ -179,6 +186,9 @@ portal-status-sent = Pendiente de aceptación
 portal-status-problem = Revisar la entrega
 portal-ends = Vence { $remaining }
 portal-decided = Fecha del resultado
+portal-recipient-name = Nombre del destinatario
+portal-day-sent = Día de envío
+portal-day-decided = Día del resultado
 
 ## The portal: one mail
 

@@ -166,8 +166,15 @@ portal-zip = Attestations (ZIP)
 portal-zip-remark = Remarque
 portal-zip-open = Pas encore d'issue
 portal-zip-missing = Attestation manquante
+portal-zip-folder = confidentiel-contenu-des-courriers
+portal-zip-content = Preuve du contenu : { $name }
+portal-zip-content-missing = Preuve de dépôt ou du contenu manquante
+portal-zip-content-gone =
+    Nos fichiers ne prouvent plus le contenu. Utilisez ceux que vous avez enregistrés ou reçus par e-mail.
+portal-zip-content-inside = L'attestation peut aussi révéler le courrier
+portal-zip-no-posting = Ce courrier n'a pas de preuve de dépôt
 portal-zip-incomplete =
-    Attestations manquantes : { $count }. Elles sont signalées dans index.csv. Réessayez plus tard ou contactez notre
+    Pièces manquantes : { $count }. Elles sont signalées dans index.csv. Réessayez plus tard ou contactez notre
     assistance.
 portal-whole-firm = Toute l'organisation
 portal-sender = Expéditeur
@@ -192,6 +199,9 @@ portal-status-sent = En attente d'acceptation
 portal-status-problem = Distribution à vérifier
 portal-ends = Échéance { $remaining }
 portal-decided = Date du résultat
+portal-recipient-name = Nom du destinataire
+portal-day-sent = Jour d'envoi
+portal-day-decided = Jour du résultat
 
 ## The portal: one mail
 

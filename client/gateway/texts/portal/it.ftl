@@ -156,8 +156,14 @@ portal-zip = Certificati (ZIP)
 portal-zip-remark = Nota
 portal-zip-open = Ancora nessun esito
 portal-zip-missing = Certificato mancante
+portal-zip-folder = riservato-contenuto-delle-lettere
+portal-zip-content = Prova del contenuto: { $name }
+portal-zip-content-missing = Manca la prova di invio o del contenuto
+portal-zip-content-gone = I nostri file non provano più il contenuto. Usi quelli che ha salvato o ricevuto per e-mail.
+portal-zip-content-inside = Anche il certificato può rivelare la lettera
+portal-zip-no-posting = Questa raccomandata non ha una prova di invio
 portal-zip-incomplete =
-    Certificati mancanti: { $count }. Sono indicati in index.csv. Riprovi più tardi o contatti la nostra assistenza.
+    Documenti mancanti: { $count }. Sono indicati in index.csv. Riprovi più tardi o contatti la nostra assistenza.
 portal-whole-firm = Tutta l'organizzazione
 portal-sender = Mittente
 portal-bad-colleague = Indichi un indirizzo completo della sua organizzazione.
@@ -181,6 +187,9 @@ portal-status-sent = In attesa di accettazione
 portal-status-problem = Verificare la consegna
 portal-ends = Scade { $remaining }
 portal-decided = Data dell'esito
+portal-recipient-name = Nome del destinatario
+portal-day-sent = Giorno di invio
+portal-day-decided = Giorno dell'esito
 
 ## The portal: one mail
 

@@ -346,7 +346,7 @@ async fn seal(
         return Err(refusal);
     }
     let days = (!gateway.config.keeps_content(&sender)).then_some(gateway.config.evidence.opening_days);
-    let opening = crate::model::OpeningRetention { days, is_unmailed: true };
+    let opening = crate::model::OpeningRetention { days, is_unmailed: true, counts_from_outcome: true };
     let mail = Mail {
         id: random_id(),
         fingerprint,

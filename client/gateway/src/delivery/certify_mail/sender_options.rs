@@ -53,6 +53,10 @@ pub struct RequestedOptions {
     pub metadata: BTreeMap<String, String>,
     /// The id of the API key that submits the mail.
     pub api_key: Option<String>,
+    /// The recipient's name for the sender's records; by default the one in the mail's header.
+    pub recipient_name: Option<String>,
+    /// The language of the notifications; by default the mail's.
+    pub sender_language: Option<String>,
 }
 
 /// An option's names in a mail's header and in the API.
@@ -282,6 +286,11 @@ impl RequestedOptions {
             copy_to: check_copies(&self.copy_to, recipient)?,
             reference,
             metadata,
+            recipient_name: self
+                .recipient_name
+                .and_then(|name| display_name(&name, recipient))
+                .unwrap_or_default(),
+            sender_language: self.sender_language,
             ..MailOptions::default()
         };
         Ok(ResolvedMailOptions { deadline, waive, options, missing_factor })
@@ -390,12 +399,12 @@ fn is_line(text: &str, min_chars: usize, max_chars: usize) -> bool {
     (min_chars..=max_chars).contains(&text.chars().count()) && !text.chars().any(char::is_control)
 }
 
-/// Sanitizes a display name for showing next to the sender's address; `None` if it imitates another address.
-pub(super) fn display_name(name: &str, sender: &Address) -> Option<String> {
+/// Sanitizes a display name for showing next to its owner's address; `None` if it imitates another address.
+pub(super) fn display_name(name: &str, owner: &Address) -> Option<String> {
     let name = display_line(name, MAX_NAME_CHARS);
     // NFKC turns the wide and the small at sign into the usual one.
     let folded = name.nfkc().collect::<String>().to_lowercase();
-    if folded.trim_matches(['\'', '"', '<', '>']).eq_ignore_ascii_case(sender.as_str()) {
+    if folded.trim_matches(['\'', '"', '<', '>']).eq_ignore_ascii_case(owner.as_str()) {
         return Some(String::new());
     }
     let is_address = folded.split_once('@').is_some_and(|(_, domain)| domain.contains(['.', '\u{3002}']));

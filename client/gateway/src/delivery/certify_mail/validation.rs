@@ -76,6 +76,7 @@ pub(super) fn examine(
     }
     check_from(&header, &parsed, &sender)?;
     let mut requested = requested.with_header(&header)?;
+    requested.recipient_name = requested.recipient_name.or_else(|| addressee_name(&parsed, &recipient));
     let sms_tag = SmsTag::find(&fairpost_mime::mime::subject(&bytes));
     if let Some(tag) = &sms_tag {
         // A number is one person's. Without it the mail is refused, with advice.
@@ -134,6 +135,13 @@ pub(super) fn examine(
         size,
         message_id,
         fingerprint,
+    })
+}
+
+fn addressee_name(parsed: &Message<'_>, recipient: &Address) -> Option<String> {
+    [parsed.to(), parsed.cc()].into_iter().flatten().flat_map(|list| list.iter()).find_map(|named| {
+        let address = address::read(named.address()?).ok()?;
+        named.name().filter(|_| crate::model::is_same(&address, recipient)).map(str::to_owned)
     })
 }
 

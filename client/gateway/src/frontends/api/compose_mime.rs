@@ -130,7 +130,7 @@ impl NewMail {
             copy_to: std::mem::take(&mut self.copy_to),
             reference: self.reference.take(),
             metadata: std::mem::take(&mut self.metadata),
-            api_key: None,
+            ..RequestedOptions::default()
         })
     }
 

@@ -157,14 +157,14 @@ fn future_date(user: &User, at: Option<Timestamp>) -> Option<String> {
     at.filter(|at| user.now < *at).map(|at| user.texts.date(at))
 }
 
-/// With enough of the mail's number that no two of a day's mails share it.
 pub(super) fn file_name(user: &User, mail: &Mail, kind: &str, extension: &str) -> String {
-    let (day, number) = (user.local(mail.created).date(), &mail.exchange);
-    reference::file_name(mail, &format!("{kind}-{day}-{number:.16}.{extension}"))
+    let day = user.local(mail.created).date();
+    let number = reference::number(&mail.exchange);
+    reference::file_name(mail, &format!("{kind}-{day}-{number}.{extension}"))
 }
 
 /// Whether the proof of posting is still to come.
-async fn is_posting(user: &User, mail: &Mail) -> Result<bool, Failure> {
+pub(super) async fn is_posting(user: &User, mail: &Mail) -> anyhow::Result<bool> {
     Ok(mail.posted.is_none() && user.store().has_task(&Task::Post { mail: mail.id.clone() }).await?)
 }
 

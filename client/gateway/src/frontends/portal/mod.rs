@@ -6,7 +6,7 @@
 //! | `drafts`, `draft_state`, `compose_page`, `upload` | saves what is typed and attached |
 //! | `letter`, `deadline`, `send` | turns a draft into submissions, and certifies them once |
 //! | `preview`, `doubts` | shows them before that, with warnings |
-//! | `search`, `list`, `export` | the sent mails, also as CSV and as a ZIP file of certificates |
+//! | `search`, `list`, `export`, `archive` | the sent mails, also as CSV and as a ZIP file of certificates |
 //! | `mail`, `timeline`, `documents` | one mail with its evidence |
 //! | `stored_letter`, `own_letter`, `send_again` | reads its letter; shows it; makes a draft of it |
 //!
@@ -14,10 +14,12 @@
 //!
 //! - A user sees the mails of her own address and her shared mailboxes, a manager also those of her domain, and
 //!   everybody only her own drafts. Anything else looks as if it did not exist (`tests::access`).
+//! - That excludes what somebody else wrote to her or to one of her mailboxes, until it is accepted.
 //! - Each request takes the user's rights from the configuration; a session holds none.
 //! - All state is in the database and the file store, so any gateway can answer any request.
 //! - Every page works without scripts. The only script saves drafts and shows the progress of uploads.
 
+mod archive;
 mod compose_page;
 mod deadline;
 mod documents;
@@ -105,7 +107,7 @@ fn private_routes() -> Vec<(&'static str, MethodRouter)> {
     vec![
         ("/", get(list::show)),
         ("/export.csv", get(export::list)),
-        ("/certificates.zip", get(export::certificates)),
+        ("/certificates.zip", get(archive::certificates)),
         ("/signed-in", get(session::signed_in)),
         ("/new", get(drafts::new)),
         ("/drafts", get(drafts::list)),

@@ -1,7 +1,7 @@
 //! The mails that a request's query selects, for the list and its exports.
 //!
 //! A page is read from an index at a cursor, and nothing is counted, so its cost does not grow with the mailbox. Only
-//! the search for a part of an address reads on until it has filled the page.
+//! the search for a name or a part of an address reads on until it has filled the page.
 
 use fairpost::{Timestamp, address};
 use jiff::civil::Date;
@@ -71,13 +71,31 @@ impl Search {
         Ok(Self { owner, filter })
     }
 
-    pub(super) async fn page(&self, user: &User, after: Option<Cursor>, limit: u32) -> store::Result<Found> {
-        let mut mails = user.store().mails_of(&self.owner, &self.filter, after, limit + 1).await?;
+    /// Neither its length nor its cursor betrays a mail that the user may not see.
+    pub(super) async fn page(
+        &self,
+        user: &User,
+        mut after: Option<Cursor>,
+        limit: u32,
+    ) -> store::Result<Found> {
+        let mut mails = Vec::new();
+        while mails.len() <= limit as usize {
+            let batch = user.store().mails_of(&self.owner, &self.filter, after, limit + 1).await?;
+            after = batch.get(limit as usize).map(cursor);
+            mails.extend(batch.into_iter().filter(|mail| user.may_see(mail)));
+            if after.is_none() {
+                break;
+            }
+        }
         let has_more = mails.len() > limit as usize;
         mails.truncate(limit as usize);
-        let next = mails.last().filter(|_| has_more).map(|last| (millis(last.created), last.id.clone()));
+        let next = mails.last().filter(|_| has_more).map(cursor);
         Ok(Found { marked: user.store().needing_attention(&mails).await?, mails, next })
     }
+}
+
+fn cursor(mail: &Mail) -> Cursor {
+    (millis(mail.created), mail.id.clone())
 }
 
 /// The mail of this exchange, if the user may see and handle it.
@@ -85,9 +103,5 @@ pub(super) async fn visible(user: &User, exchange: &str) -> Result<Mail, Failure
     if !exchange.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Err(Failure::NotFound);
     }
-    user.store()
-        .mail_by_exchange(exchange)
-        .await?
-        .filter(|mail| user.scopes().iter().any(|scope| scope.owns(&mail.sender)))
-        .ok_or(Failure::NotFound)
+    user.store().mail_by_exchange(exchange).await?.filter(|mail| user.may_see(mail)).ok_or(Failure::NotFound)
 }

@@ -13,7 +13,7 @@ use super::Portal;
 use crate::common::i18n::LocalizedTexts;
 use crate::delivery::brand::Brand;
 use crate::delivery::gateway::Gateway;
-use crate::model::{AddressOrDomain, domain, is_same};
+use crate::model::{AddressOrDomain, Mail, Stage, domain, is_same, reference};
 use crate::storage::store::Store;
 use crate::storage::store::portal_drafts::Fields;
 use crate::storage::store::portal_sessions::PortalSession;
@@ -133,10 +133,21 @@ impl Visit {
 }
 
 impl User {
-    /// Whose mails she may see and handle.
+    /// Whose mails are listed for her, as far as [`Self::may_see`] allows.
     pub(super) fn scopes(&self) -> Vec<AddressOrDomain> {
         let firm = self.is_manager.then(|| AddressOrDomain::Domain(domain(&self.address).to_owned()));
         firm.into_iter().chain(self.mailboxes.iter().cloned().map(AddressOrDomain::Address)).collect()
+    }
+
+    /// Whether she may see and handle this mail.
+    pub(super) fn may_see(&self, mail: &Mail) -> bool {
+        self.scopes().iter().any(|scope| scope.owns(&mail.sender))
+            && (mail.stage == Stage::Accepted || !self.must_accept(&mail.recipient, reference::author(mail)))
+    }
+
+    /// Whether somebody else wrote this letter to her, so that no role on the sender's side may show it to her.
+    pub(super) fn must_accept(&self, recipient: &Address, author: &str) -> bool {
+        self.owns(recipient) && !author.eq_ignore_ascii_case(self.address.as_str())
     }
 
     pub(super) fn require_sender(&self) -> Result<(), Failure> {

@@ -194,9 +194,9 @@ async fn insert(
     let added = sqlx::query(
         "INSERT INTO mails (id, fingerprint, sender, recipient, encrypted_subject, message_id, language, cluster, \
          exchange, protocol, created, expires, stage, detail, domain, plain_subject, options, reference_hash, \
-         opening_days, opening_expires, opening_unmailed, held_until) \
+         opening_days, opening_expires, opening_unmailed, opening_from_outcome, held_until) \
          VALUES ($1, $2, $3, $4, $5, $6, $7, $8, $9, $10, $11, $12, $13, $14, $15, '', $16, $17, $18, $19, $20, \
-         $21) ON CONFLICT DO NOTHING",
+         $21, $22) ON CONFLICT DO NOTHING",
     )
     .bind(&mail.id)
     .bind(&mail.fingerprint)
@@ -218,6 +218,7 @@ async fn insert(
     .bind(mail.options.opening.days.map(i64::from))
     .bind(i64::from(mail.options.opening.days.is_some()))
     .bind(i64::from(mail.options.opening.is_unmailed))
+    .bind(i64::from(mail.options.opening.counts_from_outcome))
     .bind(mail.options.keep_days.map_or(0, |days| millis(mail.expires) + i64::from(days) * 86_400_000));
     Ok(added.execute(connection).await?.rows_affected() > 0)
 }

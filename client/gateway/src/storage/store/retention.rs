@@ -97,7 +97,7 @@ impl Store {
     pub(crate) async fn remove_old_openings(&self, now: Timestamp, days: u32) -> anyhow::Result<()> {
         let query = "SELECT * FROM mails WHERE opening_expires = 1 AND archived = 0 AND created < $1 - $3 * 86400000 \
                      AND ($3 = 0 AND (opening_unmailed = 0 OR opening_days = 0) \
-                     OR CASE WHEN opening_unmailed = 1 THEN decided ELSE created END \
+                     OR CASE WHEN opening_unmailed = 1 OR opening_from_outcome = 1 THEN decided ELSE created END \
                      + CASE WHEN opening_days > $3 THEN opening_days ELSE $3 END * 86400000 < $1) \
                      AND stage <> 'sealed' AND NOT EXISTS (SELECT 1 FROM tasks WHERE name IN \
                      ('notify:' || mails.id || ':sent', 'notify:' || mails.id || ':' || mails.stage)) LIMIT $2";
@@ -184,7 +184,11 @@ impl Store {
 
 pub(super) fn opening(row: &sqlx::any::AnyRow) -> sqlx::Result<OpeningRetention> {
     let days = row.try_get::<Option<i64>, _>("opening_days")?.and_then(|days| days.try_into().ok());
-    Ok(OpeningRetention { days, is_unmailed: row.try_get::<i64, _>("opening_unmailed")? == 1 })
+    Ok(OpeningRetention {
+        days,
+        is_unmailed: row.try_get::<i64, _>("opening_unmailed")? == 1,
+        counts_from_outcome: row.try_get::<i64, _>("opening_from_outcome")? == 1,
+    })
 }
 
 const DELETE_HEADER: &str = "DELETE FROM sealed_headers WHERE exchange = $1";

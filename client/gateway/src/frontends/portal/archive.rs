@@ -1,0 +1,208 @@
+//! The ZIP file for a firm's records: all that the gateway can prove of some mails today, with an index.
+//!
+//! # Guarantees
+//!
+//! - The index says what a mail lacks. If a later download may have it, so does a file of its own (`tests::filing`).
+//! - Any other failure breaks the download off, so that no part passes for the whole.
+//! - The files that prove an unaccepted letter, and so disclose it, are in a folder of their own.
+
+use std::io::Write as _;
+
+use anyhow::{Context as _, ensure};
+use axum::Extension;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::IntoResponse as _;
+use fairpost::delivery_certificate;
+use tokio::task::spawn_blocking;
+
+use super::search::Search;
+use super::visit::{Answer, User};
+use super::{documents, export};
+use crate::delivery::evidence;
+use crate::frontends::http_transfer::zip::{ZipEntry, ZipStream};
+use crate::model::{Mail, Stage};
+use crate::storage::files::SpooledBuffer;
+
+pub(super) async fn certificates(Extension(user): Extension<User>) -> Answer {
+    let search = export::requested(&user)?;
+    let (zip, body) = ZipStream::new();
+    let disposition = format!("attachment; filename=\"certificates-{}.zip\"", user.local(user.now).date());
+    tokio::spawn(async move {
+        if let Err(error) = Box::pin(write(&user, &search, zip)).await {
+            tracing::warn!("a download of certificates was cut short: {error:#}");
+        }
+    });
+    Ok(([(CONTENT_TYPE, "application/zip"), (CONTENT_DISPOSITION, disposition.as_str())], body)
+        .into_response())
+}
+
+async fn write(user: &User, search: &Search, zip: ZipStream) -> anyhow::Result<()> {
+    let mut archive = Archive::new(user, zip)?;
+    let mut page = Some(None);
+    while let Some(after) = page {
+        let found = search.page(user, after, export::BATCH).await?;
+        archive.add(&found.mails, &found.marked).await?;
+        page = found.next.map(Some);
+    }
+    archive.finish().await
+}
+
+pub(super) struct Archive<'a> {
+    user: &'a User,
+    zip: ZipStream,
+    index: SpooledBuffer,
+    missing: u64,
+}
+
+impl<'a> Archive<'a> {
+    pub(super) fn new(user: &'a User, zip: ZipStream) -> anyhow::Result<Self> {
+        let mut index = SpooledBuffer::new();
+        index.write_all(&export::head(user, &["portal-evidence-certificate", "portal-zip-remark"])?)?;
+        Ok(Self { user, zip, index, missing: 0 })
+    }
+
+    /// Adds mails that the user may see. `marked` has the ids of those that need attention.
+    pub(super) async fn add(&mut self, mails: &[Mail], marked: &[String]) -> anyhow::Result<()> {
+        let user = self.user;
+        for mail in mails {
+            let mut record = Record { user, mail, files: Vec::new(), remarks: Vec::new() };
+            let certificate = Box::pin(record.add_certificate()).await;
+            let name = self.write(&mut record, certificate, "portal-zip-missing").await?;
+            let content = Box::pin(record.add_content()).await;
+            self.write(&mut record, content, "portal-zip-content-missing").await?;
+            let row = export::row(user, mail, marked, &[name, record.remarks.join(" | ")]);
+            self.index.write_all(&export::lines(user, vec![row])?)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the files that a step has gathered, and remarks on its failure.
+    async fn write<T: Default>(
+        &mut self,
+        record: &mut Record<'_>,
+        result: anyhow::Result<T>,
+        remark: &str,
+    ) -> anyhow::Result<T> {
+        let time = self.user.local(record.mail.decided.unwrap_or(record.mail.created)).datetime();
+        for (name, file) in std::mem::take(&mut record.files) {
+            self.zip.add(&name, time, file).await?;
+        }
+        Ok(result.unwrap_or_else(|error| {
+            tracing::warn!(mail = record.mail.id, "a ZIP file lacks evidence: {error:#}");
+            self.missing += 1;
+            record.remark(remark);
+            T::default()
+        }))
+    }
+
+    pub(super) async fn finish(self) -> anyhow::Result<()> {
+        let Self { user, mut zip, index, missing } = self;
+        let now = user.local(user.now).datetime();
+        if missing > 0 {
+            let text = format!("\u{feff}{}\r\n", user.say_with("portal-zip-incomplete", "count", missing));
+            zip.add("INCOMPLETE.txt", now, ZipEntry::read(text.into_bytes().into()).await?).await?;
+        }
+        zip.add("index.csv", now, ZipEntry::read(index).await?).await?;
+        zip.finish().await
+    }
+}
+
+/// One mail's files, and what the index says of them.
+struct Record<'r> {
+    user: &'r User,
+    mail: &'r Mail,
+    files: Vec<(String, ZipEntry)>,
+    remarks: Vec<String>,
+}
+
+impl Record<'_> {
+    fn remark(&mut self, id: &str) {
+        self.remarks.push(self.user.say(id));
+    }
+
+    /// Returns its name, which is empty for a mail without an outcome.
+    async fn add_certificate(&mut self) -> anyhow::Result<String> {
+        let Self { user, mail, .. } = *self;
+        if !mail.stage.is_end() {
+            self.remark("portal-zip-open");
+            return Ok(String::new());
+        }
+        let pdf = Box::pin(evidence::certificate(user.gateway(), mail)).await?;
+        let name = documents::file_name(user, mail, "certificate", "pdf");
+        self.files
+            .push((name.clone(), ZipEntry::read(pdf.context("its proof is missing or damaged")?).await?));
+        Ok(name)
+    }
+
+    /// Adds what proves the content besides the delivery certificate.
+    async fn add_content(&mut self) -> anyhow::Result<()> {
+        if !self.mail.is_archived {
+            let is_accepted = self.mail.stage == Stage::Accepted;
+            if is_accepted && Box::pin(self.add_sealed()).await? || Box::pin(self.add_opening()).await? {
+                return Ok(());
+            }
+            // The files of a share that is not mounted have not been deleted.
+            self.user.store().expect_own_files().await?;
+        }
+        self.remark("portal-zip-content-gone");
+        Ok(())
+    }
+
+    /// Returns whether the sealed mail is now in the ZIP file, inside its certificate or beside it.
+    async fn add_sealed(&mut self) -> anyhow::Result<bool> {
+        let Self { user, mail, .. } = *self;
+        let files = user.store().files();
+        let Some(sealed) = files.read_usable(&mail.sealed_file()).await? else {
+            let Some(pdf) = files.read_usable(&mail.certificate_file()).await? else { return Ok(false) };
+            let inside = spawn_blocking(|| delivery_certificate::read(pdf)).await??;
+            return Ok(inside.is_some_and(|inside| inside.sealed.is_some()));
+        };
+        if !evidence::can_embed(&sealed) {
+            let name = documents::file_name(user, mail, "sealed", "fairpost");
+            self.files.push((name.clone(), ZipEntry::read(sealed).await?));
+            self.remarks.push(format!("{} {name}", user.say("portal-keep-sealed")));
+        }
+        Ok(true)
+    }
+
+    /// Adds the proof of posting, and the opening unless it is inside. Returns `false` if the opening is gone.
+    async fn add_opening(&mut self) -> anyhow::Result<bool> {
+        let Self { user, mail, .. } = *self;
+        let files = user.store().files();
+        if !files.exists(&mail.opening_file()).await? {
+            return Ok(false);
+        }
+        if mail.stage.is_end() && user.gateway().config.keeps_content(&mail.sender) {
+            self.remark("portal-zip-content-inside");
+        }
+        // In this order: the task ends after it has stored the proof.
+        let is_pending = documents::is_posting(user, mail).await?;
+        let posting = Box::pin(evidence::posting_certificate(user.gateway(), mail, true)).await;
+        // Also if the seal has failed: the opening may be gone before the next download.
+        if !matches!(&posting, Ok(Some(posting)) if posting.has_opening) {
+            let opening = files.read_intact(&mail.opening_file()).await?.context("its opening is damaged")?;
+            self.add_confidential("opening", "opening", opening).await?;
+        }
+        if let Some(posting) = posting? {
+            self.add_confidential("posting", "pdf", posting.pdf.into()).await?;
+        } else {
+            ensure!(!is_pending && mail.posted.is_none(), "its proof of posting is not ready");
+            self.remark("portal-zip-no-posting");
+        }
+        Ok(true)
+    }
+
+    async fn add_confidential(
+        &mut self,
+        kind: &str,
+        extension: &str,
+        file: SpooledBuffer,
+    ) -> anyhow::Result<()> {
+        let Self { user, mail, .. } = *self;
+        let folder = user.say("portal-zip-folder").replace(|letter: char| !letter.is_alphanumeric(), "-");
+        let name = format!("{folder}/{}", documents::file_name(user, mail, kind, extension));
+        self.files.push((name.clone(), ZipEntry::read(file).await?));
+        self.remarks.push(user.say_with("portal-zip-content", "name", name));
+        Ok(())
+    }
+}
