@@ -345,7 +345,7 @@ async fn seal(
         return Err(refusal);
     }
     let days = (!keeps_opening).then_some(gateway.config.evidence.opening_days);
-    let opening = crate::model::OpeningRetention { days, is_unmailed: true };
+    let opening = crate::model::OpeningRetention { days, is_unmailed: true, counts_from_outcome: true };
     let mail = Mail {
         id: random_id(),
         fingerprint,

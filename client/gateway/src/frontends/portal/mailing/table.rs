@@ -6,7 +6,7 @@ use fairpost::Address;
 
 use crate::model::{display_line, read_address_list};
 
-pub(in crate::frontends::portal) const MAX_ROWS: usize = 1000;
+pub(super) const MAX_ROWS: usize = 1000;
 pub(super) const MAX_COLUMNS: usize = 100;
 /// For titles and headings.
 const MAX_SKIPPED: usize = 100;
@@ -32,7 +32,7 @@ pub(super) struct Line {
 }
 
 #[derive(Debug, Default)]
-pub(in crate::frontends::portal) struct Table {
+pub(super) struct Table {
     /// Titles and headings.
     pub(super) skipped: Vec<Line>,
     pub(super) headings: Vec<String>,
@@ -41,7 +41,7 @@ pub(in crate::frontends::portal) struct Table {
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error("the table has too many rows or columns")]
-pub(in crate::frontends::portal) struct TooLarge;
+pub(super) struct TooLarge;
 
 impl Line {
     pub(super) fn cell(&self, column: Option<usize>) -> &str {
@@ -61,7 +61,7 @@ impl Line {
 
 impl Table {
     /// A line in which `is_file` finds a file's name is never taken for a title.
-    pub(in crate::frontends::portal) fn read(text: &str, is_file: impl Fn(&str) -> bool) -> Result<Self, TooLarge> {
+    pub(super) fn read(text: &str, is_file: impl Fn(&str) -> bool) -> Result<Self, TooLarge> {
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
         let separator = separator(&text);
         let mut skipped: Vec<_> = lines(&text, separator).take(MAX_ROWS + MAX_SKIPPED + 1).collect();
