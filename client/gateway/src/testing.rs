@@ -179,3 +179,11 @@ pub(crate) fn unpack(zip: &[u8], offset: u64) -> BTreeMap<String, Vec<u8>> {
     }
     files
 }
+
+/// A generator whose seed is printed, and can be set with `FAIRPOST_TEST_SEED`.
+pub(crate) fn seeded() -> rand::rngs::StdRng {
+    let seed =
+        std::env::var("FAIRPOST_TEST_SEED").map_or_else(|_| rand::random(), |seed| seed.parse().unwrap());
+    eprintln!("FAIRPOST_TEST_SEED={seed}");
+    rand::SeedableRng::seed_from_u64(seed)
+}

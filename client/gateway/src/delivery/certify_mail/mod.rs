@@ -51,7 +51,7 @@ use deadline::Deadline;
 use header_tap::HeaderTap;
 pub(crate) use letter::{Letter, LetterFile, Mailbox, room_for_files};
 pub(crate) use preview::{Preview, preview};
-pub(crate) use quota::{check_quota, quota_left};
+pub(crate) use quota::{check_quota, check_quota_for_all, quota_left};
 pub use rejection::{SmtpStatus, SubmissionRejection};
 pub(crate) use sender_options::NEEDS_NUMBER;
 pub use sender_options::{MailOptionName, RequestedOptions};

@@ -42,6 +42,16 @@ pub(crate) async fn check_quota(
     if bytes.saturating_mul(copies) > left { Err(SubmissionRejection::Quota { left, quota }) } else { Ok(()) }
 }
 
+/// Like `check_quota`, for mails of these sizes.
+pub(crate) async fn check_quota_for_all(
+    gateway: &Gateway,
+    domain: &str,
+    sizes: &[u64],
+) -> Result<(), SubmissionRejection> {
+    let limited = sizes.iter().filter(|bytes| quota_for(&gateway.config, domain, **bytes).is_some()).sum();
+    check_quota(gateway, domain, limited, 1).await
+}
+
 /// Counts a mail whose files are about to be stored. After an error the caller must discard it.
 pub(super) async fn reserve(
     gateway: &Gateway,

@@ -148,6 +148,8 @@ pub(crate) async fn submission(
         waive: letter.waive,
         notify: is_summarized.then_some(false),
         reference: filled(&row.content.reference),
+        recipient_name: filled(&row.content.name),
+        sender_language: Some(mailing.about.language.clone()),
         metadata: sent_by.into_iter().collect(),
         mailing: Some(MailingPlace { mailing: mailing.id.clone(), number: row.number, is_summarized }),
         ..RequestedOptions::default()

@@ -178,7 +178,7 @@ impl Summary<'_> {
             && let Some(end) = filing_end(gateway, mailing, rows).await?
         {
             blocks.push(TextBlock::Paragraph(
-                texts.format("mailing-file-until", &[("time", &texts.date(end))]),
+                texts.format("mailing-file-until", &[("time", &texts.last_whole_day(fairpost::now(), end))]),
             ));
         }
         blocks.extend(gateway.config.portal_url_for(&mailing.sender).map(|portal| TextBlock::Link {

@@ -3,6 +3,9 @@
 const find = (selector) => document.querySelector(selector);
 const form = find("#compose");
 const draft = form.getAttribute("action");
+const inputs = [...form.querySelectorAll("[type=file]")];
+// An element that belongs to a file input.
+const part = (input, selector) => find(`#${input.dataset.prefix ?? ""}${selector}`);
 // Requests go one after the other, so that older text never overwrites newer text.
 let queue = Promise.resolve();
 let timer;
@@ -13,28 +16,30 @@ let isUnsaved = isOutdated;
 let isLeaving = false;
 
 // Posts the form with these files. Resolves to an error message, which is empty after a success.
-function post(files) {
+function post(files, input) {
   const data = new FormData(form);
-  data.delete("files");
-  for (const file of files) data.append("files", file);
+  for (const { name } of inputs) data.delete(name);
+  for (const file of files) data.append(input.name, file);
   const request = new XMLHttpRequest();
   request.open("POST", `${draft}?script=1`);
   request.responseType = "document";
   request.timeout = files.length ? 0 : 60_000;
   if (files.length) {
-    showProgress(0);
-    request.upload.onprogress = ({ loaded, total }) => showProgress(loaded / total);
-    find("#upload button").onclick = () => request.abort();
+    showProgress(input, 0);
+    request.upload.onprogress = ({ loaded, total }) => showProgress(input, loaded / total);
+    part(input, "upload button").onclick = () => request.abort();
   }
   isUnsaved = false;
   request.send(data);
   return new Promise((resolve) => {
     request.onloadend = () => {
-      const attached = request.response?.querySelector("#attached");
-      if (attached && files.length) find("#attached").replaceWith(attached);
+      if (input) {
+        const attached = request.response?.getElementById(part(input, "attached").id);
+        if (attached) part(input, "attached").replaceWith(attached);
+        part(input, "upload").hidden = true;
+      }
       find("#revision").value = (request.response?.querySelector("#revision") ?? find("#revision")).value;
       isOutdated = request.status === 409;
-      find("#upload").hidden = true;
       find("#renew").hidden = request.status !== 403;
       isUnsaved ||= request.status !== 200;
       const fallback = files.length ? form.dataset.failed : form.dataset.offline;
@@ -43,10 +48,10 @@ function post(files) {
   });
 }
 
-function showProgress(fraction) {
-  find("#upload").hidden = false;
-  find("#upload progress").value = fraction;
-  find("#upload output").value = `${Math.floor(fraction * 100)} %`;
+function showProgress(input, fraction) {
+  part(input, "upload").hidden = false;
+  part(input, "upload progress").value = fraction;
+  part(input, "upload output").value = `${Math.floor(fraction * 100)} %`;
 }
 
 async function save() {
@@ -56,12 +61,13 @@ async function save() {
   return error;
 }
 
-async function upload(files) {
-  const { room, refusal } = find("#attached").dataset;
+async function upload(files, input) {
+  const { room, refusal } = part(input, "attached").dataset;
   const isTooLarge = files.reduce((sum, file) => sum + file.size, 0) > Number(room);
   // Saving first finds an expired session before the files are sent.
-  const error = isTooLarge ? refusal : (await save()) || (await post(files));
-  if (error) find("#refusal").textContent = `${files.map((file) => file.name).join(", ")}: ${error}`;
+  const error = isTooLarge ? refusal : (await save()) || (await post(files, input));
+  const names = files.length > 5 ? "" : `${files.map((file) => file.name).join(", ")}: `;
+  if (error) part(input, "refusal").textContent = names + error;
   uploads -= 1;
 }
 
@@ -73,12 +79,13 @@ form.addEventListener("input", ({ target }) => {
   timer = setTimeout(() => (queue = queue.then(save)), 1500);
 });
 
-find("#files").addEventListener("change", ({ target }) => {
+form.addEventListener("change", ({ target }) => {
+  if (target.type !== "file") return;
   const files = [...target.files];
   target.value = "";
-  find("#refusal").textContent = "";
+  part(target, "refusal").textContent = "";
   uploads += 1;
-  queue = queue.then(() => upload(files));
+  queue = queue.then(() => upload(files, target));
 });
 
 // The page is left only once its text and its files are stored, or for the page that keeps them and offers a choice.
@@ -89,7 +96,8 @@ form.addEventListener("submit", (event) => {
   const wasUploading = uploads > 0;
   queue = queue.then(async () => {
     if (event.submitter?.name === "replace") find("#revision").value = event.submitter.value;
-    if ((wasUploading && find("#refusal").textContent) || ((await save()) && !isOutdated)) return;
+    const isRefused = wasUploading && inputs.some((input) => part(input, "refusal").textContent);
+    if (isRefused || ((await save()) && !isOutdated)) return;
     isLeaving = true;
     form.action = action;
     form.submit();

@@ -6,6 +6,8 @@ use maud::{Markup, PreEscaped, html};
 
 use super::draft_state::{self, Version};
 use super::form::{FormView, Problem};
+use super::mailing::compose::recipients;
+use super::mailing::personal_files::PersonalFiles;
 use super::upload::Room;
 use super::visit::User;
 use super::{deadline, layout, letter, send_again};
@@ -19,14 +21,21 @@ pub(super) async fn render(
     version: &Version,
     problems: &[Problem],
 ) -> Response {
-    let files = match draft_state::own(user, &draft.id).await {
+    let is_mailing = draft.fields.is_mailing();
+    let own = draft_state::own(user, &draft.id).await;
+    let files = match &own {
         Ok(own) => user.store().draft_files(&own.id).await.unwrap_or_default(),
         Err(_) => Vec::new(),
+    };
+    let personal = match &own {
+        Ok(own) if is_mailing => PersonalFiles::of(user, own).await.unwrap_or_default(),
+        _ => PersonalFiles::default(),
     };
     let room = Room::of(user, &files).await.unwrap_or_else(|_| Room::in_mail(user, &files));
     let sent = draft_state::sent_mails(user, draft).await.unwrap_or_default();
     let form = FormView { visit: user, fields: &draft.fields, problems };
-    let (title, path) = (user.say("portal-new"), format!("/drafts/{}", draft.id));
+    let title = user.say(if is_mailing { "mailing-new" } else { "portal-new" });
+    let path = format!("/drafts/{}", draft.id);
     let senders: Vec<_> =
         user.mailboxes.iter().map(|mailbox| (mailbox.to_string(), mailbox.to_string())).collect();
     let content = html! {
@@ -55,13 +64,19 @@ pub(super) async fn render(
                     (form.select("from", "label-from", None, &senders))
                     (form.input("sender_name", "text", "portal-name", None))
                 }
-                (form.textarea("to", 2, "label-to", Some("portal-to-hint")))
+                @if !is_mailing { (form.textarea("to", 2, "label-to", Some("portal-to-hint"))) }
+                @if !is_mailing && sent.is_empty() {
+                    button.link.convert formaction={ (path) "?stay=1&mailing=1" } { (user.say("mailing-convert")) }
+                }
                 (form.input("subject", "text", "portal-subject", None))
                 (form.textarea("text", 10, "portal-text", Some("portal-text-hint")))
             }
             section.card.side { (options(user, &form)) }
             // After all other fields, so that those have arrived when a file is refused.
-            section.card { (attachments(user, &form, &path, &files, &room)) }
+            div {
+                @if is_mailing { section.card { (recipients(user, &form, &path, &personal)) } }
+                section.card { (attachments(user, &form, &path, &files, &room)) }
+            }
             .actions {
                 button { (user.say("portal-review")) }
                 button.second formaction={ (path) "?stay=1" } { (user.say("portal-save")) }
@@ -98,29 +113,37 @@ fn options(user: &User, form: &FormView<'_>) -> Markup {
         .iter()
         .map(|texts| (texts.code().to_owned(), texts.get("language-name")))
         .collect();
+    let is_mailing = form.fields.is_mailing();
     let default_days = user.say_with("portal-last-day-hint", "days", deadline::default_days(user, sender));
     html! {
         h2 { (user.say("portal-options")) }
         (form.explained_input("last_day", "date", "portal-last-day", Some(default_days)))
         (form.input("reminders", "text", "portal-reminders", Some("portal-reminders-hint")))
-        @if config.pickup_url().is_some() {
+        @if config.pickup_url().is_some() && is_mailing {
+            (form.select("factor", "portal-factor", Some("mailing-factor-hint"), &factors))
+        } @else if config.pickup_url().is_some() {
             (form.select("factor", "portal-factor", Some("portal-factor-hint"), &factors))
             (form.input("passphrase", "text", "factor-passphrase-label", Some("portal-passphrase-hint")))
             @if config.sms.is_some() { (form.input("phone", "tel", "portal-phone", None)) }
         }
         @if !config.confirmers.is_empty() { (form.select("confirmer", "portal-confirmer", None, &confirmers)) }
-        @if form.problem("waive").or(form.fields.filled("waive")).is_some() {
+        @if form.problem("waive").or(form.fields.filled("waive")).or(user.query.filled("waive")).is_some() {
             (form.select("waive", "portal-waive", Some("portal-waive-hint"), &waivers))
         }
         (form.select("language", "portal-language", None, &languages))
-        (form.input("reference", "text", "portal-reference", Some("portal-reference-hint")))
-        (form.textarea("copy_to", 1, "portal-copy", Some("portal-copy-hint")))
+        @if is_mailing {
+            (form.input("reference", "text", "portal-reference", Some("mailing-reference-hint")))
+        } @else {
+            (form.input("reference", "text", "portal-reference", Some("portal-reference-hint")))
+            (form.textarea("copy_to", 1, "portal-copy", Some("portal-copy-hint")))
+        }
     }
 }
 
 fn attachments(user: &User, form: &FormView<'_>, path: &str, files: &[DraftFile], room: &Room) -> Markup {
+    let label = if form.fields.is_mailing() { "mailing-common-files" } else { "read-files" };
     html! {
-        h2 { label for="files" { (user.say("read-files")) } }
+        h2 { label for="files" { (user.say(label)) } }
         ul #attached .rows data-room=(room.bytes) data-refusal=(room.refusal) {
             @for file in files {
                 li {

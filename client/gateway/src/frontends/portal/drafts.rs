@@ -14,7 +14,7 @@ use super::form::{self, Problem};
 use super::letter::blank;
 use super::upload::Upload;
 use super::visit::{Answer, Failure, User, redirect};
-use super::{compose_page, layout, send};
+use super::{compose_page, layout, mailing, send};
 use crate::model::{display_line, random_id};
 use crate::storage::store::portal_drafts::{Draft, draft_file_name};
 
@@ -24,7 +24,13 @@ pub(super) async fn new(Extension(user): Extension<User>) -> Answer {
 }
 
 pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
-    let draft = find(&user, &id).await?.unwrap_or_else(|| blank(&user, id));
+    let draft = find(&user, &id).await?.unwrap_or_else(|| {
+        let mut draft = blank(&user, id);
+        if user.query.is_mailing() {
+            mailing::compose::convert(&mut draft.fields);
+        }
+        draft
+    });
     if !is_editable(&user, &draft) {
         return send::result(&user, &draft).await;
     }
@@ -40,6 +46,9 @@ pub(super) async fn save(
     request: Request,
 ) -> Answer {
     let (mut fields, upload) = form::read(request).await?;
+    if user.query.is_mailing() {
+        mailing::compose::convert(&mut fields);
+    }
     let (base, replaced) = (fields.0.remove("revision"), fields.0.remove("replace"));
     let mut version = Version { base: replaced.or(base).unwrap_or_default(), newer: None };
     let (mut draft, has_files) = (Draft { fields, ..blank(&user, id) }, upload.has_more());
@@ -79,8 +88,10 @@ async fn store(
     if let Some(problem) = store_fields(user, draft, version).await? {
         return Ok(Some((String::new(), problem)));
     }
-    if let Some(file) = user.query.filled("remove") {
-        user.store().remove_draft_file(draft, file).await?;
+    match user.query.filled("remove") {
+        Some("personal") => user.store().remove_personal_files(draft).await?,
+        Some(file) => user.store().remove_draft_file(draft, file).await?,
+        None => {}
     }
     let saved = draft.fields.clone();
     let refusal = upload.attach(user, draft).await?;
@@ -89,7 +100,7 @@ async fn store(
     {
         return Ok(Some((String::new(), problem)));
     }
-    Ok(refusal.map(|refusal| ("files".to_owned(), refusal)))
+    Ok(refusal.map(|refusal| (upload.last_field().to_owned(), refusal)))
 }
 
 /// Stores the fields and advances `version`, or says why not.
@@ -147,7 +158,8 @@ pub(super) async fn download(
     Path((id, file)): Path<(String, String)>,
 ) -> Answer {
     let files = user.store().draft_files(&own(&user, &id).await?.id).await?;
-    let file = files.into_iter().find(|known| known.id == file).ok_or(Failure::NotFound)?;
+    let personal = user.store().personal_files(&id).await?;
+    let file = files.into_iter().chain(personal).find(|known| known.id == file).ok_or(Failure::NotFound)?;
     let content = user.store().files().read(&draft_file_name(&file.id)).await?.ok_or(Failure::NotFound)?;
     Ok(crate::frontends::http_transfer::download(
         &user.headers,
@@ -172,6 +184,7 @@ pub(super) async fn list(Extension(user): Extension<User>) -> Answer {
                             a.strong href={ "/drafts/" (draft.id) } {
                                 (layout::subject(&user, &display_line(draft.fields.get("subject"), 120)))
                             }
+                            @if draft.fields.is_mailing() { p.hint { (user.say("mailing-draft")) } }
                             p.hint { (display_line(draft.fields.get("to"), 120)) }
                             p.hint { (user.texts.date(draft.changed)) }
                         }

@@ -12,7 +12,7 @@ use super::visit::{Visit, local_path};
 use crate::delivery::brand::Brand;
 use crate::model::{Mail, Stage};
 
-const STYLE: &str = include_str!("style.css");
+const STYLE: &str = concat!(include_str!("style.css"), include_str!("mailing/style.css"));
 pub(super) const SCRIPT: &str = include_str!("compose.js");
 
 pub(super) fn page(visit: &Visit, status: StatusCode, title: &str, content: &Markup) -> Response {
@@ -67,10 +67,17 @@ pub(super) fn logo_and_name(brand: &Brand) -> Markup {
 }
 
 fn header(visit: &Visit) -> Markup {
-    let pages = [("/", "portal-sent-mail"), ("/drafts", "portal-drafts"), ("/new", "portal-new-short")];
+    let pages = [
+        ("/", "portal-sent-mail"),
+        ("/mailings", "mailing-list"),
+        ("/drafts", "portal-drafts"),
+        ("/new", "portal-new-short"),
+    ];
+    let pages = pages.into_iter().filter(|(path, _)| ["/", "/mailings"].contains(path) || visit.may_send());
     let current = match visit.uri.path() {
         path if path.starts_with("/drafts/") => "/new",
         path if path.starts_with("/mails/") => "/",
+        path if path.starts_with("/mailings/") => "/mailings",
         path => path,
     };
     html! {
@@ -78,7 +85,7 @@ fn header(visit: &Visit) -> Markup {
             a.brand href="/" { (logo_and_name(&visit.brand)) }
             @if let Some(session) = &visit.session {
                 nav aria-label=(visit.say("service-name")) {
-                    @for (path, label) in pages.into_iter().filter(|(path, _)| *path == "/" || visit.may_send()) {
+                    @for (path, label) in pages {
                         a href=(path) aria-current=[(path == current).then_some("true")] { (visit.say(label)) }
                     }
                 }

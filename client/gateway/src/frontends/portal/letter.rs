@@ -77,7 +77,7 @@ impl Letter {
             recipients.len() as u64,
         );
         if let Err(rejection) = quota.await {
-            return Ok(Err(vec![explain(user, &letter, &letter.sender, &rejection)]));
+            return Ok(Err(vec![explain(user, &letter.subject, &letter.sender, &rejection)]));
         }
         for recipient in recipients {
             // Their names are enough for the warnings.
@@ -86,7 +86,9 @@ impl Letter {
             let submission = letter.submission(user, draft, &recipient, files).await?;
             match Box::pin(certify_mail::preview(user.gateway(), submission, file_bytes)).await {
                 Ok(preview) => letter.recipients.push((recipient, preview)),
-                Err(rejection) => return Ok(Err(vec![explain(user, &letter, &recipient, &rejection)])),
+                Err(rejection) => {
+                    return Ok(Err(vec![explain(user, &letter.subject, &recipient, &rejection)]));
+                }
             }
         }
         Ok(Ok(letter))
@@ -151,7 +153,7 @@ fn line(fields: &Fields, name: &str) -> String {
 }
 
 /// Returns the sender and the recipients, or all that is wrong.
-fn check_fields(
+pub(super) fn check_fields(
     user: &User,
     fields: &Fields,
     files: &[DraftFile],
@@ -159,7 +161,9 @@ fn check_fields(
     let mut problems = Vec::new();
     let [recipients, copies] = [("to", MAX_RECIPIENTS), ("copy_to", MAX_COPIES)].map(|(name, limit)| {
         let problem = match read_address_list(fields.get(name), limit) {
-            Ok(list) if list.is_empty() && name == "to" => user.say("portal-no-recipient"),
+            Ok(list) if list.is_empty() && name == "to" && !fields.is_mailing() => {
+                user.say("portal-no-recipient")
+            }
             Ok(list) => return list,
             Err(AddressListError::Invalid(entry)) => user.say_with("portal-bad-address", "entry", entry),
             Err(AddressListError::TooMany(limit)) => {
@@ -174,7 +178,11 @@ fn check_fields(
     for (is_wrong, name, id) in [
         (sender.is_none(), "from", "portal-bad-sender"),
         (line(fields, "subject").is_empty(), "subject", "portal-no-subject"),
-        (fields.get("text").is_empty() && files.is_empty(), "text", "portal-no-content"),
+        (
+            fields.get("text").is_empty() && files.is_empty() && !fields.is_mailing(),
+            "text",
+            "portal-no-content",
+        ),
         (reminders(fields).is_none(), "reminders", "portal-bad-reminders"),
         (fields.get("factor") == "sms" && recipients.len() > 1, "to", "portal-sms-one-recipient"),
         (copies.iter().any(is_recipient), "copy_to", "portal-copy-is-recipient"),
@@ -198,7 +206,7 @@ fn reminders(fields: &Fields) -> Option<Vec<DelayAfterSubmission>> {
     words.map(|word| word.parse().or_else(|_| format!("{word}d").parse()).ok()).collect()
 }
 
-fn requested(fields: &Fields) -> RequestedOptions {
+pub(super) fn requested(fields: &Fields) -> RequestedOptions {
     let text = |name| fields.filled(name).map(str::to_owned);
     let factor = fields.filled("factor").map(|factor| match factor {
         // The mail's page shows it, so it needs no notification.
@@ -229,12 +237,12 @@ fn requested(fields: &Fields) -> RequestedOptions {
 
 pub(super) fn explain(
     user: &User,
-    letter: &Letter,
+    subject: &str,
     recipient: &Address,
     rejection: &SubmissionRejection,
 ) -> Problem {
     if matches!(rejection, SubmissionRejection::Option { name, .. } if name.field == "factor.sms")
-        && let Some(tag) = certify_mail::SmsTag::find(&letter.subject)
+        && let Some(tag) = certify_mail::SmsTag::find(subject)
     {
         return ("subject".to_owned(), user.say_with("portal-bad-sms-tag", "tag", tag.text));
     }

@@ -49,6 +49,9 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
         (result_of_action(&user, &mail, &entries))
         .heading {
             div { h1 { bdi { (title) } } p { (layout::badge(&user, &mail, needs_attention)) } }
+            @if let Some(place) = &mail.options.mailing {
+                a.button.second href={ "/mailings/" (place.mailing) } { (user.say("mailing-open")) }
+            }
             @if documents.has_letter {
                 a.button.second href={ (path) "/letter" } { (user.say("portal-letter")) }
                 (send_again::button(&user, &mail))
@@ -135,7 +138,7 @@ pub(super) fn option_facts(
     ]
 }
 
-async fn record(user: &User, mail: &Mail, action: StaffAction) -> Result<(), Failure> {
+pub(super) async fn record(user: &User, mail: &Mail, action: StaffAction) -> Result<(), Failure> {
     tracing::info!(user = %user.address, mail = mail.id, ?action, "a user of the portal acts on a mail");
     Ok(user.store().record_action(mail, action, user.address.as_str()).await?)
 }

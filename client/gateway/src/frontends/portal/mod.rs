@@ -9,6 +9,7 @@
 //! | `search`, `list`, `export`, `archive` | the sent mails, also as CSV and as a ZIP file of certificates |
 //! | `mail`, `timeline`, `documents` | one mail with its evidence |
 //! | `stored_letter`, `own_letter`, `send_again` | reads its letter; shows it; makes a draft of it |
+//! | `mailing` | a draft with a table, whose rows get files of their own |
 //!
 //! # Guarantees
 //!
@@ -32,6 +33,7 @@ mod layout;
 mod letter;
 mod list;
 mod mail;
+mod mailing;
 mod openid;
 mod own_letter;
 mod preview;
@@ -116,6 +118,21 @@ fn private_routes() -> Vec<(&'static str, MethodRouter)> {
         ("/drafts/{id}/discard", post(drafts::discard)),
         ("/drafts/{id}/preview", get(preview::show)),
         ("/drafts/{id}/send", post(send::send)),
+        ("/drafts/{id}/mailing", get(mailing::review::show).post(mailing::review::submit)),
+        ("/drafts/{id}/mailing/{number}", get(mailing::review::row)),
+        ("/mailings", get(mailing::list::show)),
+        ("/mailings/{mailing}", get(mailing::page::show)),
+        ("/mailings/{mailing}/list.csv", get(mailing::downloads::list)),
+        ("/mailings/{mailing}/passphrases.csv", get(mailing::downloads::passphrases)),
+        ("/mailings/{mailing}/certificates.zip", get(mailing::downloads::certificates)),
+        ("/mailings/{mailing}/paper.zip", get(mailing::paper::download)),
+        ("/mailings/{mailing}/stop", post(mailing::actions::stop)),
+        ("/mailings/{mailing}/resume", post(mailing::actions::resume)),
+        ("/mailings/{mailing}/remind", post(mailing::actions::remind)),
+        (
+            "/mailings/{mailing}/withdraw",
+            get(mailing::actions::confirm_withdrawal).post(mailing::actions::withdraw),
+        ),
         ("/mails/{id}", get(mail::show)),
         ("/mails/{id}/evidence/{kind}", get(documents::download)),
         ("/mails/{id}/letter", get(own_letter::show)),

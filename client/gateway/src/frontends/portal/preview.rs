@@ -19,6 +19,9 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     if !draft_state::is_editable(&user, &draft) {
         return Ok(redirect(&path));
     }
+    if draft.fields.is_mailing() {
+        return Ok(redirect(&user.link_with(&format!("{path}/mailing"), &[])));
+    }
     let letter = match Box::pin(Letter::read(&user, &draft)).await? {
         Ok(letter) => letter,
         Err(problems) => {
@@ -50,7 +53,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
                 @if let Some((recipient, preview)) = letter.recipients.first() {
                     section.card {
                         h2 { (user.say("portal-preview-invitation")) }
-                        (invitation(&user, &letter, recipient, preview))
+                        (invitation(&user, &letter.sender, &letter.language, recipient, preview))
                     }
                 }
                 section.card {
@@ -77,13 +80,19 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     Ok(layout::page(&user, StatusCode::OK, &title, &content))
 }
 
-fn invitation(user: &User, letter: &Letter, recipient: &Address, preview: &Preview) -> Markup {
+pub(super) fn invitation(
+    user: &User,
+    sender: &Address,
+    language: &str,
+    recipient: &Address,
+    preview: &Preview,
+) -> Markup {
     let (config, (brand, texts)) =
-        (&user.gateway().config, user.gateway().presentation(Some(&letter.sender), &letter.language));
+        (&user.gateway().config, user.gateway().presentation(Some(sender), language));
     let invitation = RecipientInvitationMail {
         config,
         texts: &texts,
-        sender: &letter.sender,
+        sender,
         recipient,
         options: &preview.options,
         created: user.now,

@@ -38,7 +38,7 @@ pub(super) async fn send(
 ) -> Answer {
     let (fields, _) = form::read(request).await?;
     let (draft, lease) = (draft_state::own(&user, &id).await?, fairpost::now().plus(LEASE));
-    if fields.get("revision") != draft.changed.millis().to_string() {
+    if fields.get("revision") != draft.changed.millis().to_string() || draft.fields.is_mailing() {
         return Ok(redirect(&format!("/drafts/{id}/preview?changed=1")));
     }
     // The preview was of an earlier day, and has not warned of that.
@@ -105,7 +105,7 @@ async fn certify_all(user: &User, draft: &mut Draft) -> Result<Vec<Problem>, Fai
                     // Nothing of this mail was stored, so a later attempt can have its own date.
                     draft.progress.date = 0;
                 }
-                return Ok(vec![super::letter::explain(user, &letter, recipient, &rejection)]);
+                return Ok(vec![super::letter::explain(user, &letter.subject, recipient, &rejection)]);
             }
         }
         user.store().save_draft_progress(draft).await?;
@@ -115,6 +115,9 @@ async fn certify_all(user: &User, draft: &mut Draft) -> Result<Vec<Problem>, Fai
 
 /// The page of a draft that is being sent, or was.
 pub(super) async fn result(user: &User, draft: &Draft) -> Answer {
+    if let Some(mailing) = &draft.progress.mailing {
+        return Ok(redirect(&format!("/mailings/{mailing}")));
+    }
     if !draft.is_sent {
         let mut page = layout::notice(user, StatusCode::ACCEPTED, "portal-status-sealed", "portal-sending");
         page.headers_mut().insert(REFRESH, HeaderValue::from_static("2"));

@@ -114,7 +114,8 @@ fn fields(user: &User, mail: &Mail, outline: &Outline) -> Fields {
     let has_options = reminders.split_terminator(',').count() == options.reminders.len()
         && options.reply_to.is_none()
         && options.metadata.keys().all(|key| key == reference::SENT_BY)
-        && options.is_silent == (config.setting(sender, |profile| profile.notify) == Some(false));
+        && (options.is_summarized()
+            || options.is_silent == (config.setting(sender, |profile| profile.notify) == Some(false)));
     set("lost_options", if has_options { "" } else { "1" });
     let mut has_checks = match &options.factor {
         None => !options.is_check_waived,

@@ -13,6 +13,7 @@ use futures::{StreamExt as _, stream};
 use multer::{Field, Multipart};
 use tokio::task::spawn_blocking;
 
+use super::mailing::personal_files::PersonalFiles;
 use super::visit::{Failure, User};
 use crate::delivery::certify_mail::{quota_left, room_for_files};
 use crate::model::{display_line, domain};
@@ -37,6 +38,8 @@ pub(super) struct Upload {
     announced_bytes: u64,
     text_bytes: usize,
     text_parts: usize,
+    /// Whether the last file was for one row of a mailing.
+    is_personal: bool,
     /// What the parser has taken since it last returned something.
     buffered: Arc<AtomicUsize>,
 }
@@ -88,6 +91,11 @@ impl Upload {
         self.next_file.is_some()
     }
 
+    /// The field of the last file.
+    pub(super) const fn last_field(&self) -> &'static str {
+        if self.is_personal { "personal" } else { "files" }
+    }
+
     /// Reads text fields up to the next file.
     pub(super) async fn read_fields(&mut self, fields: &mut Fields) -> Result<(), Failure> {
         let Some(parts) = &mut self.parts else { return Ok(()) };
@@ -121,7 +129,24 @@ impl Upload {
     /// Adds the files to the draft, and reads the fields among them. Returns the message for a file that is refused.
     pub(super) async fn attach(&mut self, user: &User, draft: &mut Draft) -> Result<Option<String>, Failure> {
         let mut announced = self.announced_bytes.saturating_sub(self.text_bytes as u64 + OVERHEAD_BYTES);
+        let mut personal = PersonalFiles::default();
+        if draft.fields.is_mailing() && self.has_more() {
+            personal = PersonalFiles::of(user, draft).await?;
+        }
         while let Some(mut part) = self.next_file.take() {
+            self.is_personal = part.name() == Some("personal");
+            if self.is_personal {
+                draft.fields.is_mailing().then_some(()).ok_or(Failure::BadForm)?;
+                // The form's length says nothing about the attachments that follow.
+                announced = 0;
+                let buffered = &self.buffered;
+                let received = personal.receive(user, draft, part, || buffered.store(0, Ordering::Relaxed));
+                if let Some(refusal) = Box::pin(received).await? {
+                    return Ok(Some(refusal));
+                }
+                self.read_fields(&mut draft.fields).await?;
+                continue;
+            }
             let files = user.store().draft_files(&draft.id).await?;
             let room = Room::of(user, &files).await?;
             if files.len() >= MAX_FILES {

@@ -38,6 +38,11 @@ impl Fields {
         self.0.get(name).map_or("", String::as_str)
     }
 
+    /// Whether these are the fields of a draft that has a table in place of recipients.
+    pub(crate) fn is_mailing(&self) -> bool {
+        self.filled("mailing").is_some()
+    }
+
     pub(crate) fn filled(&self, name: &str) -> Option<&str> {
         Some(self.get(name)).filter(|value| !value.is_empty())
     }

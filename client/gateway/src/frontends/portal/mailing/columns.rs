@@ -11,7 +11,8 @@ const FIRST_NAMES: &[&str] = &["first", "given", "vorname", "prénom"];
 const SURNAMES: &[&str] = &["surname", "lastname", "family", "nachname", "cognome", "apellido"];
 const NAMES: &[&str] = &["name", "nom"];
 const REFERENCES: &[&str] = &["ref", "réf", "rif", "zeichen"];
-const FILES: &[&str] = &["filename", "attachment", "datei", "anhang", "fichier", "allegato", "archivo", "adjunto"];
+const FILES: &[&str] =
+    &["filename", "attachment", "datei", "anhang", "fichier", "allegato", "archivo", "adjunto"];
 const MOBILES: &[&str] = &["mobil", "handy", "natel", "sms", "portable", "cell", "móvil"];
 const PHONES: &[&str] = &["phone", "telef", "teléf"];
 
@@ -47,7 +48,8 @@ impl Columns {
     }
 
     pub(super) fn fields(self) -> Fields {
-        let field = |(role, _, column): (&str, _, Option<usize>)| Some((role.to_owned(), column?.to_string()));
+        let field =
+            |(role, _, column): (&str, _, Option<usize>)| Some((role.to_owned(), column?.to_string()));
         Fields(self.roles().into_iter().filter_map(field).collect())
     }
 
@@ -62,12 +64,17 @@ impl Columns {
         (fields.get("shape") == shape(table)).then(|| Self::from_fields(&fields))
     }
 
-    pub(super) fn guess(table: &Table, is_file: impl Fn(&str) -> bool, is_uploaded: impl Fn(&str) -> bool) -> Self {
+    pub(super) fn guess(
+        table: &Table,
+        is_file: impl Fn(&str) -> bool,
+        is_uploaded: impl Fn(&str) -> bool,
+    ) -> Self {
         let mut free = Free { table, columns: (0..table.width()).collect() };
         let has_digit = |cell: &str| cell.contains(|letter: char| letter.is_ascii_digit());
         // The leftmost, since an owner's or agent's address is often more complete than the tenant's.
         let address = free.mostly(|cell| table::address(cell).is_some());
-        let address = address.or_else(|| free.first(|column| table.column(column).any(|cell| cell.contains('@'))));
+        let address =
+            address.or_else(|| free.first(|column| table.column(column).any(|cell| cell.contains('@'))));
         let file = free.mostly(&is_uploaded).or_else(|| free.mostly(&is_file)).or_else(|| free.headed(FILES));
         let second_file = free.mostly(&is_uploaded).or_else(|| free.mostly(&is_file));
         let phone = free.headed(MOBILES).or_else(|| free.headed(PHONES));

@@ -54,7 +54,11 @@ pub(super) struct Plan {
 
 /// Equal for names that differ only in letter case or Unicode normalization. `ß` is not `ss`, and `ü` is not `u`.
 fn key(name: &str) -> String {
-    name.nfd().flat_map(char::to_lowercase).map(|letter| if letter == 'ς' { 'σ' } else { letter }).nfc().collect()
+    name.nfd()
+        .flat_map(char::to_lowercase)
+        .map(|letter| if letter == 'ς' { 'σ' } else { letter })
+        .nfc()
+        .collect()
 }
 
 fn by_key(files: &[StoredFile]) -> HashMap<String, Vec<&StoredFile>> {
@@ -169,7 +173,8 @@ impl Matcher<'_> {
         ] {
             faults.extend(applies.then_some(fault));
         }
-        let name = display_line(&[line.cell(columns.name), line.cell(columns.surname)].join(" "), MAX_NAME_CHARS);
+        let name =
+            display_line(&[line.cell(columns.name), line.cell(columns.surname)].join(" "), MAX_NAME_CHARS);
         let content = RowContent { name, reference, phone: phone.unwrap_or_default(), files };
         let recipient = recipient.filter(|_| faults.is_empty()).ok_or(faults)?;
         Ok(Row { number: line.number, recipient, content })

@@ -65,7 +65,8 @@ impl Table {
         let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
         let separator = separator(&text);
         let mut skipped: Vec<_> = lines(&text, separator).take(MAX_ROWS + MAX_SKIPPED + 1).collect();
-        if skipped.len() > MAX_ROWS + MAX_SKIPPED || skipped.iter().any(|line| line.cells.len() > MAX_COLUMNS) {
+        if skipped.len() > MAX_ROWS + MAX_SKIPPED || skipped.iter().any(|line| line.cells.len() > MAX_COLUMNS)
+        {
             return Err(TooLarge);
         }
         let rest = skipped.split_off(first_row(&skipped, is_file));
@@ -116,7 +117,8 @@ fn lines(text: &str, separator: u8) -> impl Iterator<Item = Line> {
         let start = record.position().and_then(|position| text.get(usize::try_from(position.byte()).ok()?..));
         let empty_lines = start.unwrap_or_default().bytes().take_while(|byte| *byte == b'\n').count();
         number += 1 + empty_lines;
-        let width = record.len() - record.iter().rev().take_while(|cell| display_line(cell, 1).is_empty()).count();
+        let width =
+            record.len() - record.iter().rev().take_while(|cell| display_line(cell, 1).is_empty()).count();
         let has_rows =
             |cell: &str| cell.contains('\n') && cell.contains('@') && cell.contains(char::from(separator));
         Line {
@@ -137,19 +139,25 @@ fn clean(cell: &str) -> String {
 /// How many lines are titles and headings.
 fn first_row(lines: &[Line], is_file: impl Fn(&str) -> bool) -> usize {
     let is_like_address = |cell: &str| cell.contains('@') && (!cell.contains(' ') || address(cell).is_some());
-    let top: Vec<_> =
-        lines.iter().take(MAX_SKIPPED).take_while(|line| !line.has(&is_file) && !line.has_stray_quote).collect();
+    let top: Vec<_> = lines
+        .iter()
+        .take(MAX_SKIPPED)
+        .take_while(|line| !line.has(&is_file) && !line.has_stray_quote)
+        .collect();
     let is_headings = |line: &&Line| {
         !line.has(is_like_address) && line.has(|cell| ADDRESS_HEADINGS.contains(&letters(cell).as_str()))
     };
     let with_address = top.iter().position(|line| line.has(is_like_address)).unwrap_or(top.len());
     // A title may have the firm's own address, but is narrower than the headings.
     let has_only_titles_above = |(place, headings): &(usize, &&Line)| {
-        top.iter().take(*place).all(|line| !line.has(is_like_address) || line.cells.len() + 1 < headings.cells.len())
+        top.iter()
+            .take(*place)
+            .all(|line| !line.has(is_like_address) || line.cells.len() + 1 < headings.cells.len())
     };
     let width = |line: &Line| line.cells.len();
     // Of several candidates, such as a title "Address: …" above the headings, the first of the widest.
-    let candidates = top.iter().enumerate().filter(|(_, line)| is_headings(line)).filter(has_only_titles_above);
+    let candidates =
+        top.iter().enumerate().filter(|(_, line)| is_headings(line)).filter(has_only_titles_above);
     match candidates.rev().max_by_key(|(_, line)| width(line)) {
         Some((place, _)) => place + 1,
         None if with_address == lines.len() => 0,

@@ -8,6 +8,7 @@ mod firm;
 mod fuzzing;
 mod letters;
 mod listing;
+mod mailing;
 mod notices;
 mod sending;
 mod signing_in;

@@ -249,7 +249,7 @@ impl Browser {
             parts.headers.get_all("set-cookie").iter().for_each(|cookie| self.keep(cookie.to_str().unwrap()));
             if let Some(location) = parts.headers.get("location") {
                 path = location.to_str().unwrap().to_owned();
-            } else if parts.headers.contains_key("refresh") {
+            } else if parts.headers.contains_key("refresh") && !path.starts_with("/mailings/") {
                 tokio::time::sleep(Duration::from_millis(50)).await;
             } else {
                 let bytes = to_bytes(body, usize::MAX).await.unwrap().to_vec();

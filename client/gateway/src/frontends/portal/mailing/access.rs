@@ -1,0 +1,89 @@
+//! A mailing as one user may see and handle it. Every page, action and download starts from here.
+//!
+//! Each row follows the rule for a single mail, also before it is sent: one to the user herself is left out until she
+//! has accepted it, unless she wrote it.
+
+use fairpost::Address;
+
+use crate::frontends::portal::visit::{Failure, User};
+use crate::model::mailing::{Mailing, RowContent, RowProgress, RowState, count};
+use crate::model::{Mail, Stage, is_same};
+use crate::storage::store;
+
+pub(super) struct View {
+    pub(super) mailing: Mailing,
+    pub(super) rows: Vec<RowProgress>,
+}
+
+/// A row with all that is known of it.
+pub(super) struct Entry {
+    pub(super) row: RowProgress,
+    pub(super) content: RowContent,
+    pub(super) mail: Option<Mail>,
+    /// Why it was not sent; otherwise empty.
+    pub(super) reason: String,
+}
+
+impl View {
+    pub(super) async fn open(user: &User, id: &str) -> Result<Self, Failure> {
+        if !id.bytes().all(|byte| byte.is_ascii_alphanumeric()) {
+            return Err(Failure::NotFound);
+        }
+        let mailing = user.store().mailing(id).await?.ok_or(Failure::NotFound)?;
+        Self::of(user, mailing).await?.ok_or(Failure::NotFound)
+    }
+
+    /// `None` if she may see none of its rows.
+    pub(super) async fn of(user: &User, mailing: Mailing) -> store::Result<Option<Self>> {
+        if !user.scopes().iter().any(|scope| scope.owns(&mailing.sender)) {
+            return Ok(None);
+        }
+        let author = mailing.author.as_ref().map_or("", Address::as_str);
+        let mut rows = user.store().mailing_progress(&mailing.id).await?;
+        rows.retain(|row| {
+            row.state == RowState::Sent(Stage::Accepted) || !user.must_accept(&row.recipient, author)
+        });
+        Ok((!rows.is_empty()).then_some(Self { mailing, rows }))
+    }
+
+    pub(super) fn path(&self) -> String {
+        format!("/mailings/{}", self.mailing.id)
+    }
+
+    pub(super) fn count(&self, is_counted: impl Fn(RowState) -> bool) -> usize {
+        count(&self.rows, is_counted)
+    }
+
+    pub(super) fn select(&self, is_wanted: impl Fn(RowState) -> bool) -> Vec<RowProgress> {
+        self.rows.iter().filter(|row| is_wanted(row.state)).cloned().collect()
+    }
+
+    /// The rows are sent in their author's name, so nobody else can start them again.
+    pub(super) fn may_resume(&self, user: &User) -> bool {
+        let Mailing { author, sender, has_letter, .. } = &self.mailing;
+        let is_author = author.as_ref().is_some_and(|author| is_same(author, &user.address));
+        *has_letter
+            && is_author
+            && user.may_send()
+            && user.owns(sender)
+            && self.count(RowState::is_unsent) > 0
+    }
+
+    /// Reads a page or a batch of its rows.
+    pub(super) async fn entries(&self, user: &User, rows: &[RowProgress]) -> store::Result<Vec<Entry>> {
+        let numbers: Vec<_> = rows.iter().map(|row| row.number).collect();
+        let ids: Vec<_> = rows.iter().filter_map(|row| row.mail.as_deref()).collect();
+        let mails = user.store().mails_by_id(&ids).await?;
+        let stored = user.store().mailing_rows(&self.mailing.id, &numbers).await?;
+        let entries = stored.into_iter().filter_map(|(stored, detail)| {
+            let row = rows.iter().find(|row| row.number == stored.number)?.clone();
+            let mail = mails.iter().find(|mail| row.mail.as_ref() == Some(&mail.id)).cloned();
+            let reason = match row.state {
+                RowState::Unsent(reason) => user.say_with(&reason.text_id(), "reason", detail),
+                _ => String::new(),
+            };
+            Some(Entry { row, content: stored.content, mail, reason })
+        });
+        Ok(entries.collect())
+    }
+}

@@ -1,0 +1,134 @@
+//! Stops or resumes a mailing, and reminds or withdraws its open mails. Each request can be repeated.
+
+use axum::Extension;
+use axum::extract::{Path, Request};
+use axum::http::StatusCode;
+use axum::response::Response;
+use futures::future::try_join_all;
+use maud::html;
+
+use super::access::View;
+use crate::delivery::queue::requests::{self, MAX_REASON_CHARS, Reminder};
+use crate::frontends::portal::form::{self, FormView, Problem};
+use crate::frontends::portal::visit::{Answer, Failure, User, redirect};
+use crate::frontends::portal::{layout, mail};
+use crate::model::mailing::{RowProgress, RowState, Unsent};
+use crate::model::{Mail, display_line};
+use crate::storage::store::portal_drafts::Fields;
+use crate::storage::store::staff_actions::StaffAction;
+
+/// So many mails share a commit, and leave connections to others.
+const AT_ONCE: usize = 8;
+
+async fn stop_rows(user: &User, view: &View) -> Result<(), Failure> {
+    tracing::info!(user = %user.address, mailing = view.mailing.id, "a user of the portal stops a mailing");
+    let numbers: Vec<_> = view.rows.iter().map(|row| row.number).collect();
+    Ok(user.store().leave_unsent(&view.mailing.id, &numbers, Unsent::Stopped, "").await?)
+}
+
+async fn mails(user: &User, rows: &[RowProgress]) -> Result<Vec<Mail>, Failure> {
+    let ids: Vec<_> = rows.iter().filter_map(|row| row.mail.as_deref()).collect();
+    Ok(user.store().mails_by_id(&ids).await?)
+}
+
+pub(in crate::frontends::portal) async fn stop(
+    Extension(user): Extension<User>,
+    Path(id): Path<String>,
+) -> Answer {
+    let view = View::open(&user, &id).await?;
+    stop_rows(&user, &view).await?;
+    Ok(redirect(&view.path()))
+}
+
+pub(in crate::frontends::portal) async fn resume(
+    Extension(user): Extension<User>,
+    Path(id): Path<String>,
+) -> Answer {
+    let view = View::open(&user, &id).await?;
+    let started = view.mailing.started;
+    if view.may_resume(&user) && user.query.get("seen") == started.millis().to_string() {
+        user.store().resume_mailing(&id, started).await?;
+    }
+    Ok(redirect(&view.path()))
+}
+
+pub(in crate::frontends::portal) async fn remind(
+    Extension(user): Extension<User>,
+    Path(id): Path<String>,
+) -> Answer {
+    let view = View::open(&user, &id).await?;
+    let open = view.select(RowState::is_open);
+    let mut reminded = 0;
+    for rows in open.chunks(AT_ONCE) {
+        let reminders = mails(&user, rows).await?.into_iter().map(|mail| remind_one(&user, mail));
+        reminded += try_join_all(reminders).await?.into_iter().filter(|is_queued| *is_queued).count();
+    }
+    Ok(redirect(&format!("{}?reminded={reminded}&spared={}", view.path(), open.len() - reminded)))
+}
+
+async fn remind_one(user: &User, mail: Mail) -> Result<bool, Failure> {
+    let is_queued = matches!(requests::remind(user.store(), &mail, user.now).await?, Reminder::Queued);
+    if is_queued {
+        mail::record(user, &mail, StaffAction::Remind).await?;
+    }
+    Ok(is_queued)
+}
+
+pub(in crate::frontends::portal) async fn confirm_withdrawal(
+    Extension(user): Extension<User>,
+    Path(id): Path<String>,
+) -> Answer {
+    Ok(withdrawal_page(&user, &View::open(&user, &id).await?, &Fields::default(), &[]))
+}
+
+fn withdrawal_page(user: &User, view: &View, fields: &Fields, problems: &[Problem]) -> Response {
+    let facts = [
+        ("portal-subject", view.mailing.about.subject.clone()),
+        ("portal-status-sent", user.texts.counted("mailing-letter-count", view.count(RowState::is_open))),
+    ];
+    let form = FormView { visit: user, fields, problems };
+    let content = html! {
+        p { (user.say("mailing-withdraw-meaning")) }
+        (layout::facts(user, &facts))
+        form method="post" {
+            label.check { input type="checkbox" name="notify" checked; (user.say("mailing-withdraw-notify")) }
+            (form.textarea("reason", 3, "portal-reason", Some("portal-reason-hint")))
+            .actions {
+                button.danger { (user.say("mailing-withdraw")) }
+                a.button.second href=(view.path()) { (user.say("portal-cancel")) }
+            }
+        }
+    };
+    let status = if problems.is_empty() { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY };
+    layout::dialog(user, status, "mailing-withdraw-title", &content)
+}
+
+pub(in crate::frontends::portal) async fn withdraw(
+    Extension(user): Extension<User>,
+    Path(id): Path<String>,
+    request: Request,
+) -> Answer {
+    let (fields, _) = form::read(request).await?;
+    let view = View::open(&user, &id).await?;
+    let notice = fields.filled("notify").map(|_| display_line(fields.get("reason"), usize::MAX));
+    if notice.as_ref().is_some_and(|reason| reason.chars().count() > MAX_REASON_CHARS) {
+        let problem = ("reason".to_owned(), user.say_with("portal-too-long", "limit", MAX_REASON_CHARS));
+        return Ok(withdrawal_page(&user, &view, &fields, &[problem]));
+    }
+    stop_rows(&user, &view).await?;
+    // Only now are all its mails known.
+    let view = View::open(&user, &id).await?;
+    for rows in view.select(RowState::is_open).chunks(AT_ONCE) {
+        let mails = mails(&user, rows).await?;
+        try_join_all(mails.into_iter().map(|mail| withdraw_one(&user, mail, notice.as_deref()))).await?;
+    }
+    Ok(redirect(&format!("{}?done=withdrawal", view.path())))
+}
+
+async fn withdraw_one(user: &User, mail: Mail, notice: Option<&str>) -> Result<(), Failure> {
+    if !mail.stage.is_end() {
+        mail::record(user, &mail, StaffAction::Withdraw).await?;
+        requests::withdraw(user.store(), &mail, notice).await?;
+    }
+    Ok(())
+}

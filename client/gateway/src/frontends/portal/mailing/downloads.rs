@@ -1,0 +1,149 @@
+//! A mailing's list, its passphrases, and the ZIP file of its evidence. Only the second has the passphrases.
+
+use std::io::{Seek as _, Write as _};
+
+use axum::Extension;
+use axum::body::Body;
+use axum::extract::Path;
+use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
+use axum::response::{IntoResponse as _, Response};
+
+use super::access::{Entry, View};
+use crate::common::idn::readable;
+use crate::frontends::http_transfer::zip::{ZipEntry, ZipStream};
+use crate::frontends::portal::archive::Archive;
+use crate::frontends::portal::export;
+use crate::frontends::portal::visit::{Answer, Failure, User};
+use crate::model::SecondFactor;
+use crate::storage::files::SpooledBuffer;
+
+pub(super) const BATCH: usize = 50;
+const COLUMNS: [&str; 7] = [
+    "mailing-column-row",
+    "label-to",
+    "portal-recipient-name",
+    "portal-reference",
+    "mailing-files",
+    "portal-status",
+    "label-number",
+];
+
+/// A CSV file of rows, with a last column that depends on its purpose.
+pub(super) struct List(SpooledBuffer);
+
+impl List {
+    pub(super) fn new(user: &User, last: &str) -> anyhow::Result<Self> {
+        let labels = COLUMNS.into_iter().chain([last]).map(|label| user.say(label)).collect();
+        let mut file = SpooledBuffer::new();
+        // Excel needs the byte order mark to read UTF-8.
+        file.write_all(&["\u{feff}".as_bytes(), &export::lines(user, vec![labels])?].concat())?;
+        Ok(Self(file))
+    }
+
+    pub(super) fn add(&mut self, user: &User, entry: &Entry, last: &str) -> anyhow::Result<()> {
+        let Entry { row, content, mail, .. } = entry;
+        let cells = vec![
+            row.number.to_string(),
+            readable(row.recipient.as_str()),
+            content.name.clone(),
+            content.reference.clone(),
+            content.files.iter().map(|file| file.name.as_str()).collect::<Vec<_>>().join(" | "),
+            user.say(row.state.text_id()),
+            mail.as_ref().map(|mail| mail.exchange.clone()).unwrap_or_default(),
+            last.to_owned(),
+        ];
+        Ok(self.0.write_all(&export::lines(user, vec![cells])?)?)
+    }
+
+    pub(super) fn finish(mut self) -> anyhow::Result<SpooledBuffer> {
+        self.0.rewind()?;
+        Ok(self.0)
+    }
+
+    /// Of the rows for which `last` has a cell.
+    async fn of(
+        user: &User,
+        view: &View,
+        label: &str,
+        last: fn(&Entry) -> Option<&str>,
+    ) -> anyhow::Result<SpooledBuffer> {
+        let mut list = Self::new(user, label)?;
+        for rows in view.rows.chunks(BATCH) {
+            for entry in view.entries(user, rows).await? {
+                if let Some(cell) = last(&entry) {
+                    list.add(user, &entry, cell)?;
+                }
+            }
+        }
+        list.finish()
+    }
+
+    async fn of_all(user: &User, view: &View) -> anyhow::Result<SpooledBuffer> {
+        Self::of(user, view, "portal-zip-remark", |entry| Some(&entry.reason)).await
+    }
+}
+
+pub(super) async fn requested(user: &User, id: &str) -> Result<View, Failure> {
+    let view = View::open(user, id).await?;
+    tracing::info!(user = %user.address, file = user.uri.path(), "exporting from the portal");
+    Ok(view)
+}
+
+pub(super) fn respond(user: &User, view: &View, name: &str, body: Body) -> Response {
+    let day = user.local(view.mailing.created).date();
+    let disposition = format!("attachment; filename=\"mailing-{day}-{name}\"");
+    let media_type = if name.ends_with(".zip") { "application/zip" } else { "text/csv; charset=utf-8" };
+    ([(CONTENT_TYPE, media_type), (CONTENT_DISPOSITION, disposition.as_str())], body).into_response()
+}
+
+pub(in crate::frontends::portal) async fn list(
+    Extension(user): Extension<User>,
+    Path(id): Path<String>,
+) -> Answer {
+    let view = requested(&user, &id).await?;
+    let list = std::io::read_to_string(List::of_all(&user, &view).await?)?;
+    Ok(respond(&user, &view, "list.csv", list.into()))
+}
+
+pub(in crate::frontends::portal) async fn passphrases(
+    Extension(user): Extension<User>,
+    Path(id): Path<String>,
+) -> Answer {
+    let view = requested(&user, &id).await?;
+    let list = List::of(&user, &view, "factor-passphrase-label", |entry| {
+        match &entry.mail.as_ref()?.options.factor {
+            Some(SecondFactor::Passphrase { passphrase, is_generated: true }) => Some(passphrase),
+            _ => None,
+        }
+    });
+    let list = std::io::read_to_string(list.await?)?;
+    Ok(respond(&user, &view, "passphrases.csv", list.into()))
+}
+
+pub(in crate::frontends::portal) async fn certificates(
+    Extension(user): Extension<User>,
+    Path(id): Path<String>,
+) -> Answer {
+    let view = requested(&user, &id).await?;
+    let (zip, body) = ZipStream::new();
+    let response = respond(&user, &view, "certificates.zip", body);
+    tokio::spawn(async move {
+        if let Err(error) = Box::pin(write_evidence(&user, &view, zip)).await {
+            tracing::warn!("a download of certificates was cut short: {error:#}");
+        }
+    });
+    Ok(response)
+}
+
+async fn write_evidence(user: &User, view: &View, mut zip: ZipStream) -> anyhow::Result<()> {
+    // The index has only mails, whereas this has the unsent rows too.
+    let list = ZipEntry::read(List::of_all(user, view).await?).await?;
+    zip.add("mailing.csv", user.local(user.now).datetime(), list).await?;
+    let mut archive = Archive::new(user, zip)?;
+    for rows in view.rows.chunks(BATCH) {
+        let mails: Vec<_> =
+            view.entries(user, rows).await?.into_iter().filter_map(|entry| entry.mail).collect();
+        archive.add(&mails, &user.store().needing_attention(&mails).await?).await?;
+    }
+    archive.finish().await
+}

@@ -1,0 +1,27 @@
+//! Mailings: a draft with a table, whose rows each become a certified mail with files of their own.
+//!
+//! | module | its job |
+//! |---|---|
+//! | `compose`, `personal_files` | the table and the files in a draft's form |
+//! | `table`, `columns`, `plan` | reads the table, and gives each row its files |
+//! | `check`, `review` | finds all problems; shows them, previews rows, and starts the mailing |
+//! | `access`, `list`, `page` | the mailings and rows that a user may see |
+//! | `actions`, `downloads`, `paper` | acts on all of those rows, and exports them |
+//!
+//! The queue sends the rows: see `delivery::mailing`.
+
+mod access;
+pub(super) mod actions;
+mod check;
+mod columns;
+pub(super) mod compose;
+pub(super) mod downloads;
+pub(super) mod list;
+pub(super) mod page;
+pub(super) mod paper;
+pub(super) mod personal_files;
+mod plan;
+pub(super) mod review;
+mod table;
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,210 @@
+//! A mailing's page: its progress, its rows by status, and all that can be done with them.
+
+use axum::Extension;
+use axum::extract::Path;
+use axum::http::header::REFRESH;
+use axum::http::{HeaderValue, StatusCode};
+use fairpost::Timestamp;
+use maud::{Markup, html};
+
+use super::access::{Entry, View};
+use super::list;
+use crate::common::idn::readable;
+use crate::delivery::mailing::filing_end;
+use crate::frontends::portal::layout;
+use crate::frontends::portal::visit::{Answer, User, link};
+use crate::model::mailing::{RowProgress, RowState, UNSENT_KEPT, Unsent, counts};
+
+const PAGE: usize = 50;
+
+const fn has_problem(row: &RowProgress) -> bool {
+    row.needs_attention && row.state.is_open()
+}
+
+pub(in crate::frontends::portal) async fn show(
+    Extension(user): Extension<User>,
+    Path(id): Path<String>,
+) -> Answer {
+    let view = View::open(&user, &id).await?;
+    let path = view.path();
+    let status = user.query.get("status");
+    let is_listed = |row: &&RowProgress| {
+        status.is_empty() || status == row.state.status() || status == "problem" && has_problem(row)
+    };
+    let skipped: usize = user.query.get("skip").parse().unwrap_or(0);
+    let mut listed = view.rows.iter().filter(is_listed).skip(skipped).cloned();
+    let shown: Vec<_> = listed.by_ref().take(PAGE).collect();
+    let pages = [
+        ("mailing-previous", (skipped > 0).then(|| skipped.saturating_sub(PAGE))),
+        ("mailing-next", listed.next().map(|_| skipped + PAGE)),
+    ];
+    let entries = view.entries(&user, &shown).await?;
+    let filing_end = filing_end(user.gateway(), &view.mailing, &view.rows).await?;
+    let open = view.count(RowState::is_open);
+    let title = &view.mailing.about.subject;
+    let content = html! {
+        (result_of_action(&user, open))
+        .heading {
+            div { h1 { bdi { (title) } } p.soft { (list::origin(&user, &view)) } }
+            @if open > 0 {
+                form method="post" action={ (path) "/remind" } { button.second { (user.say("mailing-remind")) } }
+                a.button.second href={ (path) "/withdraw" } { (user.say("mailing-withdraw")) }
+            }
+        }
+        (progress(&user, &view))
+        (unsent(&user, &view))
+        (tiles(&user, &view, status))
+        .columns {
+            section.card.side { (downloads(&user, &view, filing_end)) }
+            section #letters .card.flush {
+                @if entries.is_empty() { .empty { h2 { (user.say("portal-no-match")) } } } @else { (table(&user, &entries)) }
+                p.pages {
+                    @for (label, skip) in pages {
+                        @if let Some(skip) = skip {
+                            a href=(link(&path, &[("status", status), ("skip", &skip.to_string())])) { (user.say(label)) }
+                        }
+                    }
+                }
+            }
+        }
+    };
+    let mut page = layout::page(&user, StatusCode::OK, title, &content);
+    let is_changing =
+        view.count(RowState::is_leaving) > 0 || open > 0 && user.query.get("done") == "withdrawal";
+    page.headers_mut().extend(is_changing.then(|| (REFRESH, HeaderValue::from_static("5"))));
+    Ok(page)
+}
+
+fn result_of_action(user: &User, open: usize) -> Markup {
+    let number = |name| user.query.get(name).parse().ok().filter(|count| *count > 0);
+    html! {
+        @if let Some(count) = number("reminded") {
+            p.success role="status" { (user.texts.counted("mailing-reminded", count)) }
+        }
+        @if let Some(count) = number("spared") {
+            p.note role="status" { (user.texts.counted("mailing-not-reminded", count)) }
+        }
+        @if open > 0 && user.query.get("done") == "withdrawal" {
+            p.note role="status" { (user.say("portal-withdrawing")) }
+        }
+    }
+}
+
+fn progress(user: &User, view: &View) -> Markup {
+    let total = view.count(|state| !state.is_unsent());
+    let sent = total - view.count(RowState::is_leaving);
+    let numbers = [("count", &*sent.to_string()), ("total", &total.to_string())];
+    html! {
+        @if sent < total {
+            form.card.sending method="post" action={ (view.path()) "/stop" } {
+                div {
+                    label for="progress" { (user.texts.format("mailing-progress", &numbers)) }
+                    progress #progress max=(total) value=(sent) {}
+                    p.hint { (user.say("mailing-progress-hint")) }
+                }
+                @if view.count(RowState::is_waiting) > 0 { button.second { (user.say("mailing-stop")) } }
+            }
+        }
+    }
+}
+
+fn unsent(user: &User, view: &View) -> Markup {
+    let count = view.count(RowState::is_unsent);
+    let started = view.mailing.started;
+    let until = user.texts.last_whole_day(user.now, started.plus(UNSENT_KEPT));
+    html! {
+        @if count > 0 {
+            form.warning method="post" action={ (view.path()) "/resume?seen=" (started.millis()) } {
+                span {
+                    (user.texts.counted("mailing-unsent", count))
+                    @if view.count(|state| state == RowState::Unsent(Unsent::Restored)) > 0 {
+                        " " (user.say(&Unsent::Restored.text_id()))
+                    }
+                    @if view.may_resume(user) { " " (user.say_with("mailing-resume-until", "time", until)) }
+                }
+                @if view.may_resume(user) { button.second { (user.texts.counted("mailing-send", count)) } }
+            }
+        }
+    }
+}
+
+fn tiles(user: &User, view: &View, current: &str) -> Markup {
+    let mut tiles = vec![("", "portal-all", view.rows.len())];
+    tiles.extend(counts(&view.rows));
+    let problems = view.rows.iter().filter(|row| has_problem(row)).count();
+    tiles.extend((problems > 0).then_some(("problem", "portal-status-problem", problems)));
+    html! {
+        nav.tiles aria-label=(user.say("portal-status")) {
+            @for (status, text, count) in tiles {
+                a class=(status) href=(link(&view.path(), &[("status", status)]))
+                    aria-current=[(status == current).then_some("true")] { b { (count) } " " (user.say(text)) }
+            }
+        }
+    }
+}
+
+fn downloads(user: &User, view: &View, filing_end: Option<Timestamp>) -> Markup {
+    let has_mails = view.rows.iter().any(|row| row.mail.is_some());
+    let downloads = [
+        ("passphrases.csv", "mailing-passphrases", has_mails && view.mailing.about.has_passphrases),
+        ("paper.zip", "mailing-paper", view.count(RowState::needs_paper) > 0),
+        ("certificates.zip", "mailing-zip", has_mails),
+        ("list.csv", "mailing-csv", true),
+    ];
+    let deadline = view.rows.iter().filter(|row| row.state.is_open()).filter_map(|row| row.expires).max();
+    let author = view.mailing.author.as_ref().filter(|author| **author != view.mailing.sender);
+    let facts = [
+        ("portal-sent-by", author.map(|author| readable(author.as_str()))),
+        ("label-until", deadline.map(|at| user.texts.date(at))),
+        ("portal-content-until", filing_end.map(|end| user.texts.last_whole_day(user.now, end))),
+    ];
+    html! {
+        h2 { (user.say("mailing-downloads")) }
+        ul.rows {
+            @for (file, label, is_offered) in downloads {
+                @if is_offered {
+                    li { div {
+                        b { a href={ (view.path()) "/" (file) } { (user.say(label)) } }
+                        p.hint { (user.say(&format!("{label}-hint"))) }
+                    } }
+                }
+            }
+        }
+        (layout::facts(user, &facts.map(|(label, value)| (label, value.unwrap_or_default()))))
+    }
+}
+
+fn table(user: &User, entries: &[Entry]) -> Markup {
+    html! {
+        table.outcomes {
+            thead { tr {
+                @for label in ["portal-recipient", "portal-reference", "portal-status"] { th { (user.say(label)) } }
+            } }
+            tbody {
+                @for Entry { row, content, mail, reason } in entries {
+                    @let recipient = readable(row.recipient.as_str());
+                    tr {
+                        td {
+                            @match mail {
+                                Some(mail) => a.strong href={ "/mails/" (mail.exchange) } { (recipient) },
+                                None => b { (recipient) },
+                            }
+                            p.hint {
+                                (user.say_with("mailing-row", "number", row.number))
+                                @if !content.name.is_empty() { " · " bdi { (content.name) } }
+                            }
+                        }
+                        td { (content.reference) }
+                        td {
+                            @match mail {
+                                Some(mail) => (layout::badge(user, mail, row.needs_attention)),
+                                None => span.badge.(row.state.status()) { (user.say(row.state.text_id())) },
+                            }
+                            @if !reason.is_empty() { p.hint { (reason) } }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,99 @@
+//! The ZIP file of the letters that have to go by post: those that expired, were declined or were undeliverable.
+//!
+//! Each is read from its opening, and so is what was certified. Its files begin with its row's number, in one folder,
+//! so that all print in order. The list names every row that was not accepted, and says which are not included.
+
+use std::io;
+
+use axum::Extension;
+use axum::extract::Path;
+use tokio::task::spawn_blocking;
+
+use super::access::View;
+use super::downloads::{self, BATCH, List};
+use crate::common::idn::readable;
+use crate::frontends::http_transfer::zip::{ZipEntry, ZipStream};
+use crate::frontends::portal::stored_letter::StoredLetter;
+use crate::frontends::portal::visit::{Answer, User};
+use crate::model::mailing::RowState;
+use crate::model::{Mail, Stage, sender_label};
+use crate::storage::files::SpooledBuffer;
+
+/// Windows allows 260 characters for a whole path.
+const MAX_NAME_BYTES: usize = 150;
+
+pub(in crate::frontends::portal) async fn download(
+    Extension(user): Extension<User>,
+    Path(id): Path<String>,
+) -> Answer {
+    let view = downloads::requested(&user, &id).await?;
+    let (zip, body) = ZipStream::new();
+    let response = downloads::respond(&user, &view, "paper.zip", body);
+    tokio::spawn(async move {
+        if let Err(error) = Box::pin(write(&user, &view, zip)).await {
+            tracing::warn!("a download of letters was cut short: {error:#}");
+        }
+    });
+    Ok(response)
+}
+
+async fn write(user: &User, view: &View, mut zip: ZipStream) -> anyhow::Result<()> {
+    let now = user.local(user.now).datetime();
+    let mut list = List::new(user, "portal-zip-remark")?;
+    let mut missing = 0;
+    for rows in view.select(|state| state != RowState::Sent(Stage::Accepted)).chunks(BATCH) {
+        for entry in view.entries(user, rows).await? {
+            let Some(mail) = entry.mail.as_ref().filter(|_| entry.row.state.needs_paper()) else {
+                list.add(user, &entry, &format!("{} {}", user.say("mailing-paper-listed"), entry.reason))?;
+                continue;
+            };
+            let files = Box::pin(files(user, mail)).await.unwrap_or_else(|error| {
+                tracing::warn!(mail = mail.id, "a ZIP file lacks a letter: {error:#}");
+                Vec::new()
+            });
+            missing += usize::from(files.is_empty());
+            let remark = if files.is_empty() { "mailing-paper-missing" } else { "mailing-paper-included" };
+            list.add(user, &entry, &user.say(remark))?;
+            for (place, (name, content)) in files.into_iter().enumerate() {
+                let name = format!("{:04}-{place}_{}", entry.row.number, portable(&name));
+                zip.add(&name, now, ZipEntry::read(content).await?).await?;
+            }
+        }
+    }
+    if missing > 0 {
+        let text = format!("\u{feff}{}\r\n", user.texts.counted("mailing-paper-incomplete", missing));
+        zip.add("INCOMPLETE.txt", now, ZipEntry::read(text.into_bytes().into()).await?).await?;
+    }
+    zip.add("index.csv", now, ZipEntry::read(list.finish()?).await?).await?;
+    zip.finish().await
+}
+
+/// The message, and then its attachments; none if the letter is no longer kept.
+async fn files(user: &User, mail: &Mail) -> anyhow::Result<Vec<(String, SpooledBuffer)>> {
+    let Some(mut letter) = StoredLetter::open(user.gateway(), mail).await? else { return Ok(Vec::new()) };
+    // The recipient gets this page, so it is in his language and has no reference.
+    let (_, texts) = user.gateway().presentation(Some(&mail.sender), &mail.language);
+    let head = [
+        ("label-from", sender_label(&mail.sender, &mail.options)),
+        ("label-to", readable(mail.recipient.as_str())),
+        ("label-sent", texts.date(mail.created)),
+        ("portal-subject", mail.subject.clone()),
+    ];
+    let head = head.map(|(label, value)| format!("{}: {value}\r\n", texts.get(label))).concat();
+    let name = format!("{}.txt", user.say("portal-text"));
+    let read = move || {
+        let outline = letter.outline()?;
+        let mut files = vec![(name, format!("\u{feff}{head}\r\n{}\r\n", outline.text).into_bytes().into())];
+        for part in outline.files {
+            files.push((part.name.clone(), SpooledBuffer::of(letter.decode(&part)?)?));
+        }
+        io::Result::Ok(files)
+    };
+    Ok(spawn_blocking(read).await??)
+}
+
+/// A name that every system can unpack. A long one keeps its end, which has the extension.
+fn portable(name: &str) -> String {
+    let end = (name.len().saturating_sub(MAX_NAME_BYTES)..).find_map(|start| name.get(start..));
+    end.unwrap_or_default().replace(['/', '\\', ':', '*', '?', '"', '<', '>', '|'], "_")
+}

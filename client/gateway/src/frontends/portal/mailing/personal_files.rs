@@ -1,0 +1,90 @@
+//! Receives the files that each go to one row.
+//!
+//! A file that the draft already has is skipped, so an interrupted upload can simply be repeated. Another file of the
+//! same name replaces nothing: the review then asks which is meant.
+
+use std::collections::BTreeSet;
+use std::io::Write as _;
+
+use multer::Field;
+use sha2::{Digest as _, Sha256};
+use tokio::task::spawn_blocking;
+
+use crate::delivery::certify_mail::{quota_left, room_for_files};
+use crate::frontends::portal::visit::{Failure, User};
+use crate::model::{display_line, domain};
+use crate::storage::store::portal_drafts::Draft;
+
+/// The limit on the texts and files of all letters together.
+pub(super) const MAX_MAILING_BYTES: u64 = 2_000_000_000;
+const MAX_FILES: usize = 2000;
+/// No file system has longer names, so none is cut.
+const MAX_NAME_CHARS: usize = 255;
+
+#[derive(Default)]
+pub(in crate::frontends::portal) struct PersonalFiles {
+    digests: BTreeSet<String>,
+    bytes: u64,
+}
+
+impl PersonalFiles {
+    pub(in crate::frontends::portal) async fn of(user: &User, draft: &Draft) -> Result<Self, Failure> {
+        let sizes = user.store().personal_digests(&draft.id).await?;
+        Ok(Self { bytes: sizes.values().sum(), digests: sizes.into_keys().collect() })
+    }
+
+    pub(super) fn count(&self) -> usize {
+        self.digests.len()
+    }
+
+    pub(super) const fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
+    /// Adds a part of a form to the draft. Returns the message if it is refused.
+    pub(in crate::frontends::portal) async fn receive(
+        &mut self,
+        user: &User,
+        draft: &Draft,
+        mut part: Field<'static>,
+        on_chunk: impl Fn(),
+    ) -> Result<Option<String>, Failure> {
+        let path = part.file_name().unwrap_or_default().replace("%22", "\"");
+        let name = display_line(path.rsplit(['/', '\\']).next().unwrap_or_default(), MAX_NAME_CHARS);
+        let refuse = |id: &str, bytes: u64| {
+            let variables =
+                [("name", &*name), ("size", &user.size(bytes)), ("limit", &MAX_FILES.to_string())];
+            Ok(Some(user.texts.format(id, &variables)))
+        };
+        let max_bytes = user.portal.settings.max_bytes;
+        let mut content = user.store().files().writer(max_bytes)?;
+        let mut digest = Sha256::new().chain_update(&draft.id).chain_update(Sha256::digest(&name));
+        let mut size = 0;
+        while let Some(chunk) = part.chunk().await.map_err(|_| Failure::BadForm)? {
+            on_chunk();
+            size += chunk.len() as u64;
+            if size > max_bytes {
+                return refuse("mailing-file-too-large", max_bytes);
+            }
+            digest.update(&chunk);
+            content = spawn_blocking(move || content.write_all(&chunk).map(|()| content)).await??;
+        }
+        let digest = hex::encode(digest.finalize());
+        if self.digests.contains(&digest) {
+            return Ok(None);
+        }
+        if self.count() >= MAX_FILES || self.bytes + size > MAX_MAILING_BYTES {
+            return refuse("mailing-files-too-many", MAX_MAILING_BYTES);
+        }
+        let room = room_for_files(quota_left(user.gateway(), domain(&user.address)).await?);
+        if user.store().draft_bytes(&user.address).await? + size > room {
+            return Ok(Some(user.say("portal-quota")));
+        }
+        if !Box::pin(user.store().add_file(draft, &name, size, content, Some(digest.clone()))).await? {
+            return Ok(Some(user.say("portal-already-sent")));
+        }
+        self.digests.insert(digest);
+        self.bytes += size;
+        Ok(None)
+    }
+}

@@ -1,0 +1,304 @@
+//! The review of a mailing: its columns, all its problems, each row's preview, and the button that starts it.
+//!
+//! Only the revision and the columns that the page has shown are sent.
+
+use axum::Extension;
+use axum::extract::{Path, Request};
+use axum::http::StatusCode;
+use axum::response::Response;
+use maud::{Markup, html};
+
+use super::check::{Findings, Proposal};
+use super::columns::{Columns, column_name};
+use super::plan::Plan;
+use crate::common::idn::readable;
+use crate::frontends::portal::compose_page::{self, file_link};
+use crate::frontends::portal::draft_state::{self, MAX_DRAFTS, Version};
+use crate::frontends::portal::form::{self, FormView};
+use crate::frontends::portal::visit::{Answer, Failure, User, link, redirect};
+use crate::frontends::portal::{deadline, layout, mail, preview};
+use crate::model::display_line;
+use crate::model::mailing::{Row, StoredFile};
+use crate::storage::store::portal_drafts::Draft;
+
+const PAGE: usize = 50;
+
+/// The inner error is the page to which the user belongs instead.
+async fn open(user: &User, id: &str) -> Result<Result<(Draft, Proposal), Response>, Failure> {
+    let draft = draft_state::own(user, id).await?;
+    if !draft_state::is_editable(user, &draft) || !draft.fields.is_mailing() {
+        return Ok(Err(redirect(&format!("/drafts/{id}"))));
+    }
+    Ok(match Proposal::read(user, &draft).await? {
+        Ok(proposal) => Ok((draft, proposal)),
+        Err(problems) => {
+            let status = StatusCode::UNPROCESSABLE_ENTITY;
+            Err(compose_page::render(user, status, &draft, &Version::of(&draft), &problems).await)
+        }
+    })
+}
+
+pub(in crate::frontends::portal) async fn show(
+    Extension(user): Extension<User>,
+    Path(id): Path<String>,
+) -> Answer {
+    let (draft, proposal) = match Box::pin(open(&user, &id)).await? {
+        Ok(opened) => opened,
+        Err(page) => return Ok(page),
+    };
+    let found = Box::pin(proposal.check(&user, &draft.fields)).await?;
+    let path = format!("/drafts/{id}");
+    let plan = &proposal.plan;
+    let title = user.say("portal-review");
+    let content = html! {
+        .heading { h1 { (title) } }
+        @if user.query.filled("changed").is_some() { p.alert role="alert" { (user.say("portal-changed")) } }
+        @for doubt in &found.doubts { p.warning { (doubt) } }
+        form.columns method="post" action={ (path) "/mailing" } autocomplete="off" {
+            // The Enter key presses a form's first button.
+            button.default tabindex="-1" aria-hidden="true" {}
+            input type="hidden" name="revision" value=(draft.changed.millis());
+            @if deadline::is_short(&user, &draft.fields) { input type="hidden" name="short" value="1"; }
+            div {
+                (problems(&user, plan, &found))
+                (files(&user, &path, "mailing-unusable", &plan.unusable))
+                (files(&user, &path, "mailing-unused", &plan.unused))
+                section.card { (columns(&user, plan, draft.fields.get("factor") == "sms")) }
+            }
+            section.card.side { (details(&user, &path, &proposal, &found)) }
+            @if !plan.rows.is_empty() { section #letters .card.flush { (letters(&user, &path, &plan.rows)) } }
+        }
+    };
+    let status = if found.problems.is_empty() { StatusCode::OK } else { StatusCode::UNPROCESSABLE_ENTITY };
+    Ok(layout::page(&user, status, &title, &content))
+}
+
+fn problems(user: &User, plan: &Plan, found: &Findings) -> Markup {
+    let count = found.problems.values().map(Vec::len).sum();
+    html! {
+        @if count > 0 {
+            section.card.flush.findings.blocking {
+                h2 { (user.texts.counted("mailing-problems", count)) }
+                ul.rows {
+                    @for problem in found.problems.get(&0).into_iter().flatten() { li { (problem) } }
+                    @for line in &plan.table.rows {
+                        @if let Some(problems) = found.problems.get(&line.number) {
+                            li {
+                                b { (user.say_with("mailing-row", "number", line.number)) }
+                                div { @for problem in problems { div { (problem) } } p.hint { (line.quoted()) } }
+                            }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn files(user: &User, path: &str, title: &str, files: &[StoredFile]) -> Markup {
+    html! {
+        @if !files.is_empty() {
+            section.card.flush.findings.urgent {
+                h2 { (user.say(title)) }
+                ul.rows {
+                    @for file in files {
+                        li {
+                            (file_link(user, path, file))
+                            button.link name="remove" value=(file.id) { (user.say("portal-remove")) }
+                        }
+                    }
+                }
+            }
+        }
+    }
+}
+
+fn columns(user: &User, plan: &Plan, needs_phone: bool) -> Markup {
+    let table = &plan.table;
+    let mut choices = vec![(String::new(), user.say("mailing-no-column"))];
+    choices.extend((0..table.width()).map(|column| {
+        let heading = table.headings.get(column).map(String::as_str).filter(|heading| !heading.is_empty());
+        let sample = heading.or_else(|| table.column(column).next()).unwrap_or_default();
+        (column.to_string(), format!("{}: {}", column_name(column), display_line(sample, 40)))
+    }));
+    let form = FormView { visit: user, fields: &plan.columns.fields(), problems: &[] };
+    html! {
+        h2 { (user.say("mailing-columns")) }
+        .roles {
+            @for (role, label, _) in plan.columns.roles() {
+                @if role != "phone" || needs_phone { (form.select(role, label, None, &choices)) }
+            }
+        }
+        @if !table.skipped.is_empty() {
+            p.skipped.hint {
+                (user.say("mailing-skipped"))
+                @for line in &table.skipped {
+                    br; b { (user.say_with("mailing-row", "number", line.number)) } " " (line.quoted())
+                }
+            }
+        }
+        .actions { button.second { (user.say("mailing-apply")) } }
+    }
+}
+
+fn details(user: &User, path: &str, proposal: &Proposal, found: &Findings) -> Markup {
+    let Proposal { mailing, letter, plan } = proposal;
+    let common: Vec<_> = letter.files.iter().map(|file| file.name.as_str()).collect();
+    let mut facts = vec![
+        ("label-from", readable(mailing.sender.as_str())),
+        ("portal-subject", mailing.about.subject.clone()),
+        ("mailing-common-files", common.join("\n")),
+    ];
+    if let Some(preview) = &found.preview {
+        for (label, value) in mail::option_facts(user, user.now, preview.expires, &preview.options) {
+            // The reference and the number are the first row's.
+            match label {
+                "portal-reference" => {}
+                "portal-factor" if plan.columns.phone.is_some() => {
+                    facts.push((label, user.say("portal-factor-sms")))
+                }
+                _ => facts.push((label, value)),
+            }
+        }
+    }
+    let is_ready = found.problems.is_empty();
+    html! {
+        h2 { (user.say("portal-details")) }
+        (layout::facts(user, &facts))
+        .actions {
+            @if is_ready { button name="send" value="1" { (user.texts.counted("mailing-send", plan.rows.len())) } }
+            a.button.second[is_ready] href=(link(path, &[("waive", if found.needs_waiver { "1" } else { "" })])) {
+                (user.say("portal-edit"))
+            }
+        }
+    }
+}
+
+fn letters(user: &User, path: &str, rows: &[Row]) -> Markup {
+    let shown = if user.query.filled("all").is_some() { rows.len() } else { PAGE };
+    html! {
+        h2.inset { (user.texts.counted("mailing-letter-count", rows.len())) }
+        table.letters {
+            thead { tr {
+                @for label in ["portal-recipient", "portal-reference", "mailing-files", "mailing-preview"] {
+                    th { (user.say(label)) }
+                }
+            } }
+            tbody {
+                @for Row { number, recipient, content } in rows.iter().take(shown) {
+                    tr {
+                        td {
+                            b { (readable(recipient.as_str())) }
+                            p.hint { bdi { (content.name) } " " (content.phone) }
+                        }
+                        td { (content.reference) }
+                        td { @for file in &content.files { div { bdi { (file.name) } } } }
+                        td { a href={ (path) "/mailing/" (number) } { (user.say_with("mailing-row", "number", number)) } }
+                    }
+                }
+            }
+        }
+        p.pages { @if shown < rows.len() { a href="?all=1#letters" { (user.say("portal-show-all")) } } }
+    }
+}
+
+/// Changes the columns, removes a file, or starts the mailing.
+pub(in crate::frontends::portal) async fn submit(
+    Extension(user): Extension<User>,
+    Path(id): Path<String>,
+    request: Request,
+) -> Answer {
+    let (fields, _) = form::read(request).await?;
+    let (mut draft, proposal) = match Box::pin(open(&user, &id)).await? {
+        Ok(opened) => opened,
+        Err(page) => return Ok(page),
+    };
+    let Proposal { mailing, letter, plan } = &proposal;
+    let store = user.store();
+    let review =
+        |is_changed| redirect(&format!("/drafts/{id}/mailing{}", if is_changed { "?changed=1" } else { "" }));
+    if fields.get("revision") != draft.changed.millis().to_string() {
+        return Ok(review(true));
+    }
+    if let Some(file) = fields.filled("remove") {
+        store.remove_draft_file(&draft, file).await?;
+        return Ok(review(false));
+    }
+    let columns = Columns::from_fields(&fields);
+    let is_sending = fields.filled("send").is_some();
+    if fields.0.contains_key("address") && columns != plan.columns {
+        draft.fields.0.insert("columns".to_owned(), columns.save(&plan.table));
+        return Ok(review(!store.save_draft(&draft, MAX_DRAFTS).await? || is_sending));
+    }
+    // A review of an earlier day has not warned of that.
+    let is_unwarned = deadline::is_short(&user, &draft.fields) && fields.filled("short").is_none();
+    if !is_sending
+        || is_unwarned
+        || !Box::pin(proposal.check(&user, &draft.fields)).await?.problems.is_empty()
+    {
+        return Ok(review(false));
+    }
+    if !store.start_mailing(&draft, mailing, letter, &plan.rows).await? {
+        return Ok(review(true));
+    }
+    tracing::info!(user = %user.address, mailing = mailing.id, rows = plan.rows.len(), "started a mailing");
+    Ok(redirect(&format!("/mailings/{}", mailing.id)))
+}
+
+pub(in crate::frontends::portal) async fn row(
+    Extension(user): Extension<User>,
+    Path((id, number)): Path<(String, String)>,
+) -> Answer {
+    let (_, proposal) = match Box::pin(open(&user, &id)).await? {
+        Ok(opened) => opened,
+        Err(page) => return Ok(page),
+    };
+    let Proposal { mailing, letter, plan } = &proposal;
+    let path = format!("/drafts/{id}");
+    let row = plan.rows.iter().find(|row| row.number.to_string() == number).ok_or(Failure::NotFound)?;
+    let Ok(planned) = Box::pin(proposal.preview(&user, row)).await else {
+        return Ok(redirect(&format!("{path}/mailing")));
+    };
+    let mut facts = vec![
+        ("label-from", readable(mailing.sender.as_str())),
+        ("label-to", readable(row.recipient.as_str())),
+        ("portal-recipient-name", row.content.name.clone()),
+    ];
+    facts.extend(mail::option_facts(&user, user.now, planned.expires, &planned.options));
+    let neighbours = [
+        ("mailing-previous", plan.rows.iter().rfind(|other| other.number < row.number)),
+        ("mailing-next", plan.rows.iter().find(|other| other.number > row.number)),
+    ];
+    let title = user.say_with("mailing-preview-title", "number", row.number);
+    let content = html! {
+        .heading {
+            h1 { (title) }
+            @for (label, other) in neighbours {
+                @if let Some(other) = other {
+                    a.button.second href={ (path) "/mailing/" (other.number) } { (user.say(label)) }
+                }
+            }
+            a.button href={ (path) "/mailing" } { (user.say("mailing-back")) }
+        }
+        .columns {
+            section.card.side { h2 { (user.say("portal-details")) } (layout::facts(&user, &facts)) }
+            section.card {
+                h2 { (user.say("portal-preview-invitation")) }
+                (preview::invitation(&user, &mailing.sender, &letter.language, &row.recipient, &planned))
+            }
+            section.card {
+                h2 { (user.say("portal-preview-mail")) }
+                .sheet {
+                    h3 dir="auto" { (mailing.about.subject) }
+                    p.plain { (letter.text) }
+                    ul.rows {
+                        @for file in row.content.files.iter().chain(&letter.files) {
+                            li { (file_link(&user, &path, file)) }
+                        }
+                    }
+                }
+            }
+        }
+    };
+    Ok(layout::page(&user, StatusCode::OK, &title, &content))
+}

@@ -1,0 +1,179 @@
+//! Tables and their files, without a gateway. `portal::tests::mailing` has the pages and the sending.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use fairpost_hostile::{Target, run};
+use rand::Rng as _;
+use rand::rngs::StdRng;
+use rand::seq::SliceRandom as _;
+use unicode_normalization::UnicodeNormalization as _;
+
+use super::plan::{Fault, Plan};
+use super::table::TooLarge;
+use crate::model::mailing::StoredFile;
+use crate::storage::store::portal_drafts::Fields;
+
+fn file(id: &str, name: &str) -> StoredFile {
+    StoredFile { id: id.to_owned(), name: name.to_owned(), size: 1 }
+}
+
+fn plan(table: &str, files: &[StoredFile]) -> Result<Plan, TooLarge> {
+    Plan::new(&Fields([("table".to_owned(), table.to_owned())].into()), files, &[], 100)
+}
+
+fn faults(table: &str, names: &[&str]) -> Vec<(u32, Fault)> {
+    let files: Vec<_> = names.iter().map(|name| file(name, name)).collect();
+    let faults = plan(table, &files).unwrap().faults.into_iter();
+    faults.flat_map(|(row, faults)| faults.into_iter().map(move |fault| (row, fault))).collect()
+}
+
+#[test]
+fn similar_file_names_do_not_match() {
+    for (cell, name) in [
+        ("1.pdf", "11.pdf"),
+        ("12", "12.pdf"),
+        ("2025/12.pdf", "12.pdf"),
+        ("Muller.pdf", "Müller.pdf"),
+        ("Mueller.pdf", "Müller.pdf"),
+        ("Weiss.pdf", "Weiß.pdf"),
+        ("1-2.pdf", "12.pdf"),
+        ("1².pdf", "12.pdf"),
+    ] {
+        let table = format!("a@example.net\ta.pdf\nb@example.net\t{cell}");
+        assert_eq!(faults(&table, &["a.pdf", name]), [(2, Fault::MissingFile(cell.to_owned()))]);
+    }
+}
+
+#[test]
+fn no_recipient_disappears_among_headings_or_quotes() {
+    for (table, fault) in [
+        ("Ida\t\ti.pdf\nBen\tb@example.net\tb.pdf", (1, Fault::NoAddress)),
+        ("Name;E-Mail\nIda;\nBen;b@example.net", (2, Fault::NoAddress)),
+        ("Ben;b@example.net\nName;E-Mail\nIda;i@example.net", (2, Fault::BadAddress("E-Mail".to_owned()))),
+        ("b@example.net\t\"top floor\ni@example.net\tcellar\n", (1, Fault::StrayQuote)),
+        ("\"Ben\tb@example.net\nIda\ti@example.net\n", (1, Fault::StrayQuote)),
+        ("b@example.net\nB@example.net", (2, Fault::SameAs(1))),
+    ] {
+        let files: Vec<_> = ["i.pdf", "b.pdf"].into_iter().filter(|name| table.contains(name)).collect();
+        assert_eq!(faults(table, &files), [fault], "{table}");
+    }
+}
+
+#[test]
+fn split_names_and_second_files_are_recognized() {
+    let table = "Exported by;office@example.org\nName;Vorname;E-Mail;Brief;Beilage\n\
+                 Berg;Ida;i@example.net;a.pdf;b.xlsx\nName;Vorname;E-Mail;Brief;Beilage\nRoth;;r@example.net;c.pdf";
+    let files = ["a.pdf", "b.xlsx", "c.pdf"].map(|name| file(name, name));
+    let plan = plan(table, &files).unwrap();
+    let rows: Vec<_> = plan.rows.iter().map(|row| (&*row.content.name, &*row.content.files)).collect();
+    assert_eq!(rows, [("Ida Berg", &files[..2]), ("Roth", &files[2..])]);
+    assert_eq!((plan.faults.len(), plan.table.skipped.len()), (0, 3));
+}
+
+#[test]
+fn tables_end_at_their_limits() {
+    let rows =
+        |count| (0..count).fold("E-mail\n".to_owned(), |all, row| all + &format!("t{row}@example.net\n\n"));
+    assert_eq!(plan(&rows(1000), &[]).unwrap().rows.len(), 1000);
+    assert!(plan(&rows(1001), &[]).is_err());
+    let wide = |count| format!("a@example.net{}{}", "\tx".repeat(count), "\t".repeat(500));
+    assert!(plan(&wide(99), &[]).is_ok() && plan(&wide(100), &[]).is_err());
+}
+
+fn respell(random: &mut StdRng, name: &str) -> String {
+    let name = if random.gen_bool(0.5) { name.to_uppercase() } else { name.to_owned() };
+    if random.gen_bool(0.5) { name.nfd().collect() } else { name }
+}
+
+/// Writes rows as some spreadsheet would. Also returns their numbers there.
+fn export(random: &mut StdRng, rows: &[[String; 4]]) -> (String, Vec<u32>) {
+    let separator = *["\t", ";", ","].choose(random).unwrap();
+    let mut order = [0, 1, 2, 3];
+    order.shuffle(random);
+    let quotes_all = random.gen_bool(0.3);
+    let quote = |cell: &str| match quotes_all || cell.contains(separator) || cell.contains(['"', '\n']) {
+        true => format!("\"{}\"", cell.replace('"', "\"\"")),
+        false => cell.to_owned(),
+    };
+    let line = |cells: [&str; 4]| order.map(|column| quote(cells[column])).join(separator);
+    let headings = [
+        ["E-mail", "Name", "Reference", "File"],
+        ["E-Mail-Adresse", "Mieter", "Wohnung", "Dateiname"],
+        ["Contact", "Nom", "Réf.", "Nom du fichier"],
+    ];
+    let mut lines =
+        Vec::from_iter(random.gen_bool(0.5).then(|| "Tenants, March; by office@example.org".to_owned()));
+    lines.extend(random.gen_bool(0.3).then(String::new));
+    lines.extend(headings.get(random.gen_range(0..4)).copied().map(line));
+    let mut numbers = Vec::new();
+    for row in rows {
+        while random.gen_bool(0.2) {
+            lines.push(separator.repeat(random.gen_range(0..4)));
+        }
+        lines.push(line(row.each_ref().map(String::as_str)));
+        numbers.push(lines.len().try_into().unwrap());
+    }
+    let text = lines.join(*["\n", "\r\n", "\r"].choose(random).unwrap());
+    (["", "\u{feff}"].choose(random).unwrap().to_string() + &text, numbers)
+}
+
+#[test]
+fn random_tables_give_each_row_its_file() {
+    let random = &mut crate::testing::seeded();
+    let names = ["Meier, Ben", "Ida \"Idi\" Berg", "Roth; Urs", "Zoë\nKeller", "O'Neil"];
+    for _ in 0..400 {
+        let stem = *["", "Müller, é; ", "οδός "].choose(random).unwrap();
+        // Names of which each is a part of the next.
+        let name = |row: usize| format!("{stem}{}.pdf", "1".repeat(row + 1));
+        let mut rows = Vec::new();
+        let mut files = vec![file("spare", &name(20))];
+        let mut spoiled = BTreeSet::new();
+        for row in 0..random.gen_range(1..12) {
+            let mut address = format!("t{}@example.net", random.gen_range(0..5));
+            let mut cell = respell(random, &name(row));
+            files.push(file(&row.to_string(), &respell(random, &name(row))));
+            spoiled.insert(row);
+            match random.gen_range(0..20) {
+                0 => _ = files.pop(),
+                1 => files.push(file("twin", &respell(random, &name(row)))),
+                2 if row > 0 => address.clear(),
+                3 if row > 0 => {
+                    cell = respell(random, &name(0));
+                    spoiled.insert(0);
+                }
+                _ => _ = spoiled.remove(&row),
+            }
+            rows.push([address, names.choose(random).unwrap().to_string(), format!("00{row}/7"), cell]);
+        }
+        files.shuffle(random);
+        let (text, numbers) = export(random, &rows);
+        let plan = plan(&text, &files).unwrap();
+        let faulty: Vec<_> = spoiled.iter().map(|row| numbers[*row]).collect();
+        assert_eq!(Vec::from_iter(plan.faults.keys().copied()), faulty, "{text:?}: {:?}", plan.faults);
+        let mut expected = BTreeMap::new();
+        for (row, [address, name, reference, _]) in rows.into_iter().enumerate() {
+            if !spoiled.contains(&row) {
+                expected.insert(numbers[row], [address, name.replace('\n', " "), reference, row.to_string()]);
+            }
+        }
+        let found = plan.rows.into_iter().map(|row| {
+            let ids = row.content.files.into_iter().map(|file| file.id).collect();
+            (row.number, [row.recipient.to_string(), row.content.name, row.content.reference, ids])
+        });
+        assert_eq!(BTreeMap::from_iter(found), expected, "{text:?}");
+        assert!(plan.unused.iter().any(|file| file.id == "spare"));
+    }
+}
+
+#[test]
+fn fuzzing_tables() {
+    let read = |text: &[u8]| plan(&String::from_utf8_lossy(text), &[file("a", "a.pdf")]).map(drop);
+    let seed =
+        "Tenants\r\nName;E-mail;File\r\n\r\n\"Meier; \"\"Ben\"\"\";ben@example.net;a.pdf\r\n".to_owned();
+    run(vec![
+        Target::new("mailing-tables", read)
+            .seed(seed)
+            .dictionary(b"\"|;|,|\t|@|\n|.pdf")
+            .memory(128, 1 << 20),
+    ]);
+}

@@ -1,0 +1,93 @@
+use super::super::site::{ANNA, BEN, CLERK, MANAGER, PARTNER, Site, address};
+use super::{id, resume, send, start, watch, write};
+use crate::frontends::portal::private_routes;
+use crate::model::mailing::RowState;
+use crate::model::{AddressOrDomain, Stage, Task};
+
+fn routes(path: &str) -> Vec<String> {
+    let routes =
+        private_routes().into_iter().filter_map(|(route, _)| route.strip_prefix("/mailings/{mailing}"));
+    routes.map(|rest| format!("{path}{rest}")).collect()
+}
+
+#[tokio::test]
+async fn others_reach_nothing_of_a_mailing() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let path = start(&anna, &["carla@example.org", BEN], &[]).await;
+    let review = write(&anna, &[BEN], &[]).await;
+    let paths = [routes(&path), vec![review.path.clone(), format!("{}/1", review.path)]].concat();
+    for user in ["carla@example.org", "anna@law.example", "manager@bank.example"] {
+        let other = site.user(user).await;
+        other.get("/mailings").await.expect(200, "No mailings yet");
+        for path in &paths {
+            assert_eq!(
+                [other.get(path).await.status, other.post(path, &[]).await.status],
+                [404; 2],
+                "{path}"
+            );
+        }
+    }
+    site.user(MANAGER).await.get("/mailings").await.expect(200, &path).expect(200, "Waiting to be sent · 2");
+}
+
+#[tokio::test]
+async fn a_manager_handles_all_rows_but_hers() {
+    let site = Site::new().await;
+    let store = &site.gateway.store;
+    let anna = site.user(ANNA).await;
+    let manager = site.user(MANAGER).await;
+    let path = start(&anna, &[MANAGER, MANAGER, MANAGER, BEN, BEN], &[("factor", "passphrase")]).await;
+    let mails = send(&site.gateway, &path, [1, 2, 4]).await;
+    site.end(&mails[1], Stage::Refused).await;
+    for route in routes(&path) {
+        let pages = [manager.get(&route).await, manager.post(&route, &[]).await];
+        assert!(pages.iter().any(|page| page.status == 200), "{route}");
+        for secret in ["Flat 1", "Flat 2", "Flat 3", "Rent 2", &mails[0].exchange[..16]] {
+            assert!(pages.iter().all(|page| !page.text.contains(secret)), "{route}: {secret}");
+        }
+    }
+    for (mail, is_handled) in [(&mails[0], false), (&mails[2], true)] {
+        let mail = || mail.id.clone();
+        for task in [Task::Withdraw { mail: mail() }, Task::Remind { mail: mail(), number: 5 }] {
+            assert_eq!(store.has_task(&task).await.unwrap(), is_handled, "{task:?}");
+        }
+    }
+    let started = store.mailing(id(&path)).await.unwrap().unwrap().started.millis();
+    manager.post(&format!("{path}/resume?seen={started}"), &[]).await;
+    let rows = store.mailing_progress(id(&path)).await.unwrap();
+    assert!(rows[2].state == RowState::Waiting && rows[4].state.is_unsent());
+    site.end(&mails[0], Stage::Accepted).await;
+    manager.get(&path).await.expect(200, "Flat 1");
+    assert_eq!(manager.get(&start(&anna, &[MANAGER], &[]).await).await.status, 404);
+    manager.get(&start(&manager, &[MANAGER], &[]).await).await.expect(200, "Flat 1");
+}
+
+#[tokio::test]
+async fn sending_ends_with_the_senders_rights() {
+    let site = Site::new().await;
+    let clerk = site.user(CLERK).await;
+    let path = start(&clerk, &[BEN; 4], &[("from", PARTNER)]).await;
+    let gone = site.second(|config| config.customers = Default::default()).await;
+    let unshared = site.second(|config| config.portal.as_mut().unwrap().domains.clear()).await;
+    send(&gone, &path, [1]).await;
+    send(&unshared, &path, [2]).await;
+    send(&site.gateway, &path, [3]).await;
+    for (owner, rows) in
+        [(AddressOrDomain::Address(address(ANNA)), 0), (AddressOrDomain::Domain("law.example".into()), 1)]
+    {
+        assert_eq!(site.gateway.store.stop_mailings(&owner).await.unwrap(), rows);
+    }
+    let mails = send(&site.gateway, &path, 1..=4).await;
+    assert_eq!((mails.len(), mails[0].options.sent_by.as_deref()), (1, Some(CLERK)));
+    let page = clerk.get(&path).await;
+    assert_eq!(page.expect(200, "Your provider stopped").text.matches("no longer permitted").count(), 2);
+    site.end(&mails[0], Stage::Sent).await;
+    let summary = watch(&site, &path, PARTNER, 0).await;
+    assert!(
+        summary.starts_with("Mailing incomplete") && summary.contains("no longer permitted"),
+        "{summary}"
+    );
+    resume(&clerk, &path).await;
+    assert_eq!(send(&site.gateway, &path, 1..=4).await.len(), 4);
+}

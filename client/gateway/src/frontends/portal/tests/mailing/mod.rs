@@ -1,0 +1,103 @@
+//! Mailings. A test that does not start the queue runs their tasks itself, and so chooses their order and their time.
+
+mod access;
+mod outcomes;
+mod random;
+mod review;
+mod storage;
+
+use fairpost::Span;
+use mail_parser::MessageParser;
+
+use super::site::{Browser, MULTIPART, Page, Site, multipart};
+use crate::delivery::gateway::Gateway;
+use crate::delivery::mailing::{send_row, summarize};
+use crate::model::{Mail, TaskOutcome};
+use crate::testing::stored_file;
+
+type Pairs<'p> = &'p [(&'p str, &'p str)];
+
+/// Submits a draft's form. Files whose names begin with `all` are for everybody.
+async fn submit(browser: &Browser, draft: &str, fields: Pairs<'_>, files: Pairs<'_>) -> Page {
+    let form = browser.get(draft).await;
+    let defaults =
+        [("mailing", "1"), ("subject", "New rent"), ("text", "The rent rises."), form.revision()[0]];
+    let body = multipart(&[&defaults, fields].concat(), files)
+        .replace("\"files\";", "\"personal\";")
+        .replace("\"personal\"; filename=\"all", "\"files\"; filename=\"all");
+    browser.request("POST", draft, &[MULTIPART], body.into()).await
+}
+
+/// Returns the review of a mailing whose row N has the reference `Flat N`, and a file that says `Rent N`.
+async fn write(browser: &Browser, recipients: &[&str], fields: Pairs<'_>) -> Page {
+    let rows = recipients.iter().zip(1..).map(|(to, row)| format!("{to}\tIda Berg\tFlat {row}\t{row}.pdf\n"));
+    let table: String = rows.collect();
+    let own: Vec<_> =
+        (1..=recipients.len()).map(|row| (format!("{row}.pdf"), format!("Rent {row}"))).collect();
+    let mut files: Vec<_> = own.iter().map(|(name, content)| (name.as_str(), content.as_str())).collect();
+    files.extend([("spare.pdf", "Spare"), ("all.pdf", "Rules")]);
+    submit(browser, &browser.get("/new").await.path, &[&[("table", &*table)], fields].concat(), &files).await
+}
+
+async fn press_send(browser: &Browser, review: &Page) -> Page {
+    browser.post(&review.path, &[review.revision()[0], ("send", "1")]).await
+}
+
+/// Returns the path of its page.
+async fn start(browser: &Browser, recipients: &[&str], fields: Pairs<'_>) -> String {
+    let page = press_send(browser, &write(browser, recipients, fields).await).await;
+    assert!(page.path.starts_with("/mailings/"), "{page:?}");
+    page.path
+}
+
+fn id(path: &str) -> &str {
+    path.strip_prefix("/mailings/").unwrap()
+}
+
+async fn run_row(gateway: &Gateway, path: &str, number: u32) -> anyhow::Result<TaskOutcome> {
+    let start = gateway.store.mailing(id(path)).await?.unwrap().started.millis();
+    Box::pin(send_row(gateway, id(path), start, number)).await
+}
+
+/// Sends these rows, and returns all mails of the mailing in their order.
+async fn send(gateway: &Gateway, path: &str, numbers: impl IntoIterator<Item = u32>) -> Vec<Mail> {
+    for number in numbers {
+        run_row(gateway, path, number).await.unwrap();
+    }
+    let mut mails = Vec::new();
+    for row in gateway.store.mailing_progress(id(path)).await.unwrap() {
+        mails.extend(gateway.store.mail(&row.mail.unwrap_or_default()).await.unwrap());
+    }
+    mails
+}
+
+async fn resume(browser: &Browser, path: &str) {
+    if let Some((_, rest)) = browser.get(path).await.text.split_once("/resume") {
+        browser.post(&format!("{path}/resume{}", rest.split('"').next().unwrap()), &[]).await;
+    }
+}
+
+/// Runs the mailing's watcher so many minutes from now, and returns what it has mailed to this address.
+async fn watch(site: &Site, path: &str, to: &str, minutes: u64) -> String {
+    let query = sqlx::query_scalar("SELECT watcher FROM mailings WHERE id = $1").bind(id(path));
+    let watcher: i64 = query.fetch_one(&*site.gateway.store.database().pool()).await.unwrap();
+    let then = fairpost::now().plus(Span::from_seconds(minutes * 60));
+    let before = site.mailboxes.of(to).len();
+    if watcher > 0
+        && let TaskOutcome::Again(next) = summarize(&site.gateway, id(path), watcher, then).await.unwrap()
+    {
+        assert!(next <= then.plus(Span::from_seconds(15 * 60)));
+    }
+    let text = |bytes: &[u8]| {
+        let mail = MessageParser::new().parse(bytes).unwrap();
+        format!("{}\n{}", mail.subject().unwrap(), mail.body_text(0).unwrap())
+    };
+    site.mailboxes.of(to)[before..].iter().map(|(_, stored)| text(&stored.mail)).collect()
+}
+
+/// What the attachments of a certified mail say.
+async fn attachments(gateway: &Gateway, mail: &Mail) -> Vec<String> {
+    let opening = stored_file(gateway, &mail.opening_file()).await.unwrap();
+    let letter = MessageParser::new().parse(&opening[fairpost::content_proof::HEADER_BYTES..]).unwrap();
+    letter.attachments().map(|file| String::from_utf8_lossy(file.contents()).into_owned()).collect()
+}

@@ -1,0 +1,129 @@
+use fairpost::Span;
+
+use super::super::site::{ANNA, BEN, Site};
+use super::{id, send, start, watch};
+use crate::delivery::mailing::defer_report;
+use crate::delivery::queue::cleanup;
+use crate::model::mailing::Unsent;
+use crate::model::{DeliveryReport, Stage};
+use crate::testing::unpack;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn summaries_replace_the_notifications() {
+    let mut site = Site::new().await;
+    site.start_queue();
+    let store = &site.gateway.store;
+    let anna = site.user(ANNA).await;
+    let path = start(&anna, &[BEN, "ida@example.net"], &[("language", "en")]).await;
+    site.mail_to(ANNA, "Mailing sent: New rent").await;
+    assert_eq!(site.accept(BEN).await.1.attachment(0).unwrap().contents(), b"Rent 1");
+    let mails = send(&site.gateway, &path, []).await;
+    assert_eq!(mails[1].options.recipient_name, "Ida Berg");
+    store.add_report(&mails[1].id, &DeliveryReport::Delayed("451 later".to_owned()), None).await.unwrap();
+    store.add_report(&mails[1].id, &DeliveryReport::AutoReply, Some(b"Subject: Away\r\n\r\n")).await.unwrap();
+    site.mail_to(ANNA, "Automatic reply").await;
+    while store.mailing_progress(id(&path)).await.unwrap()[1].reports == 0 {
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
+    anna.post(&format!("{path}/withdraw"), &[("notify", "on"), ("reason", "Wrong sum")]).await;
+    site.mail_to("ida@example.net", "Wrong sum").await;
+    let last = site.mail_to(ANNA, "Mailing finished").await.body_text(0).unwrap().into_owned();
+    let end = site.gateway.config.content_kept_until(&mails[0]);
+    let until = site.gateway.texts.get("en").last_whole_day(fairpost::now(), end);
+    for words in ["Accepted: 1", "Withdrawn: 1", "Row 2, ida@example.net", &until, &path] {
+        assert!(last.contains(words), "{words}: {last}");
+    }
+    assert_eq!(site.mailboxes.of(ANNA).len(), 3);
+
+    // On the last day that the summary has named.
+    Box::pin(cleanup::remove_old(&site.gateway, end)).await.unwrap();
+    let files = unpack(&site.user(ANNA).await.get(&format!("{path}/certificates.zip")).await.bytes, 0);
+    for start in
+        ["Flat-1_certificate", "Flat-2_certificate", "confidential-discloses-letters/Flat-2_", "mailing.csv"]
+    {
+        assert!(files.keys().any(|name| name.starts_with(start)), "{start}: {:?}", files.keys());
+    }
+    assert_eq!(site.stored_draft_files(), 0);
+}
+
+#[tokio::test]
+async fn obstacles_are_told_once_within_an_hour() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let path = start(&anna, &[BEN; 3], &[("language", "it")]).await;
+    let mails = send(&site.gateway, &path, 1..=3).await;
+    let summary = async |minutes| watch(&site, &path, ANNA, minutes).await;
+    let rows = |text: String| [1, 2, 3].map(|row| text.contains(&format!("Row {row}")));
+    let report = DeliveryReport::Delayed("451".to_owned());
+    for mail in &mails {
+        assert_eq!(summary(0).await, "");
+        site.end(mail, Stage::Sent).await;
+    }
+    assert!(summary(0).await.starts_with("Mailing sent"));
+    site.end(&mails[0], Stage::Undeliverable).await;
+    assert_eq!(summary(1).await, "");
+    defer_report(&site.gateway, &mails[1], &report).await.unwrap();
+    assert_eq!(rows(summary(45).await), [true, true, false]);
+    assert_eq!(summary(5000).await, "");
+    site.end(&mails[1], Stage::Expired).await;
+    site.end(&mails[2], Stage::Expired).await;
+    assert!(summary(5001).await.starts_with("Mailing finished"));
+    defer_report(&site.gateway, &mails[2], &report).await.unwrap();
+    assert_eq!(summary(5002).await, "");
+    assert_eq!(rows(summary(5046).await), [false, false, true]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn without_kept_openings_each_mail_notifies() {
+    let mut site = Site::with("evidence.opening_days = 0").await;
+    let path = start(&site.user(ANNA).await, &[BEN], &[]).await;
+    let mail = send(&site.gateway, &path, [1]).await.remove(0);
+    assert_eq!(mail.options.opening.days, Some(0));
+    site.end(&mail, Stage::Sent).await;
+    assert_eq!(watch(&site, &path, ANNA, 0).await, "");
+    site.start_queue();
+    assert!(site.mail_to(ANNA, "Sent: New rent").await.attachment(0).is_some());
+}
+
+#[tokio::test]
+async fn only_failed_letters_are_printed() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let path = start(&anna, &[BEN; 8], &[]).await;
+    let mails = send(&site.gateway, &path, 1..=7).await;
+    for (mail, stage) in mails.iter().zip(Stage::ALL).skip(1) {
+        site.end(mail, stage).await;
+    }
+    anna.get(&path).await.expect(200, "Sent: 6 of 8");
+    anna.post(&format!("{path}/stop"), &[])
+        .await
+        .expect(200, "<b>1</b> Not sent")
+        .expect(200, "<b>1</b> Declined");
+    assert_eq!(
+        anna.get(&format!("{path}?status=expired")).await.expect(200, "Flat 5").text.matches("Flat").count(),
+        1
+    );
+    let later = mails[0].expires.plus(Span::from_seconds(40 * 86_400));
+    Box::pin(cleanup::remove_old(&site.gateway, later)).await.unwrap();
+
+    let anna = site.user(ANNA).await;
+    let download = async || unpack(&anna.get(&format!("{path}/paper.zip")).await.bytes, 0);
+    let files = download().await;
+    let text = |name: &str| String::from_utf8_lossy(&files[name]);
+    assert_eq!(files.len(), 3 * 3 + 1, "{:?}", files.keys());
+    for row in [4, 5, 7] {
+        assert_eq!(text(&format!("000{row}-1_{row}.pdf")), format!("Rent {row}"));
+        assert!(text(&format!("000{row}-0_Message.txt")).contains("The rent rises."));
+    }
+    let index = text("index.csv");
+    assert_eq!(index.lines().skip(1).map(|line| &line[..1]).collect::<String>(), "1245678");
+    assert!(index.matches("Not included").count() == 4 && index.contains("Sending was stopped"), "{index}");
+    site.gateway.store.files().remove(&mails[3].opening_file()).await.unwrap();
+    assert!(download().await.contains_key("INCOMPLETE.txt"));
+    for reason in Unsent::ALL {
+        assert_ne!(
+            site.gateway.texts.get("en").format(&reason.text_id(), &[("reason", "")]),
+            reason.text_id()
+        );
+    }
+}

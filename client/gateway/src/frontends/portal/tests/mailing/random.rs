@@ -1,0 +1,89 @@
+//! Two gateways run a mailing's tasks in any order, at once, and cut off at any point, while its sender clicks.
+
+use std::sync::Arc;
+use std::task::Poll;
+
+use rand::Rng as _;
+
+use super::super::site::{ANNA, BEN, Site};
+use super::{attachments, id, press_send, resume, run_row, write};
+use crate::delivery::queue;
+use crate::model::mailing::{RowState, count};
+use crate::testing::{postgres, seeded};
+
+const ROWS: u32 = 12;
+
+/// Drops the work after so many of its waits, as a crash would.
+async fn cut_off(mut waits: u32, work: impl Future) {
+    let mut work = Box::pin(work);
+    std::future::poll_fn(|context| {
+        waits -= 1;
+        if waits == 0 { Poll::Ready(()) } else { work.as_mut().poll(context).map(drop) }
+    })
+    .await;
+}
+
+async fn check_exactly_once(mut site: Site) {
+    let mut random = seeded();
+    let second = site.second(|_| ()).await;
+    let anna = site.user(ANNA).await;
+    let other_tab = anna.at(&second);
+    let review = write(&anna, &[BEN; ROWS as usize], &[]).await;
+    let (one, other) = tokio::join!(press_send(&anna, &review), press_send(&other_tab, &review));
+    assert_eq!(one.path, other.path);
+    let path = one.path;
+    let stop = format!("{path}/stop");
+    for _ in 0..ROWS {
+        let row = random.gen_range(1..=ROWS);
+        let [first_waits, second_waits, delay] = [150, 150, 12].map(|most| random.gen_range(1..most));
+        let stops = random.gen_bool(0.4);
+        let click = async {
+            stops.then_some(())?;
+            for _ in 0..delay {
+                second.store.database().ping().await.unwrap();
+            }
+            anna.post(&stop, &[]).await.expect(200, "");
+            Some(site.mails_of(ANNA).await.len())
+        };
+        let (at_stop, (), ()) = tokio::join!(
+            click,
+            cut_off(first_waits, run_row(&site.gateway, &path, row)),
+            cut_off(second_waits, run_row(&second, &path, row)),
+        );
+        if let Some(mails) = at_stop {
+            assert_eq!(site.mails_of(ANNA).await.len(), mails, "a mail was sent after the stop");
+            tokio::join!(resume(&anna, &path), resume(&other_tab, &path));
+        }
+    }
+    assert_eq!(press_send(&anna, &review).await.path, path);
+    site.start_queue();
+    let worker = tokio::spawn(queue::work(Arc::clone(&second), || ()));
+    site.mail_to(ANNA, "Mailing sent").await;
+    worker.abort();
+    let mails = site.mails_of(ANNA).await;
+    let rows = second.store.mailing_progress(id(&path)).await.unwrap();
+    assert_eq!(
+        [mails.len(), count(&rows, RowState::is_open), site.mailboxes.of(BEN).len()],
+        [ROWS as usize; 3]
+    );
+    for row in rows {
+        let mail = mails.iter().find(|mail| row.mail.as_ref() == Some(&mail.id)).unwrap();
+        assert_eq!(mail.options.reference, Some(format!("Flat {}", row.number)));
+        assert_eq!(attachments(&second, mail).await, [&format!("Rent {}", row.number), "Rules"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_row_is_sent_exactly_once() {
+    Box::pin(check_exactly_once(Site::new().await)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
+async fn each_row_is_sent_once_on_postgresql() {
+    let server = postgres::Server::start();
+    Box::pin(check_exactly_once(
+        Site::with(&format!("database = '{}'", server.database("rows").await)).await,
+    ))
+    .await;
+}

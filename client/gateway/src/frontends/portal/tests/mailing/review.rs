@@ -1,0 +1,130 @@
+use super::super::site::{ANNA, BEN, LETTER, MAX_BYTES, Site};
+use super::{attachments, press_send, send, start, submit, write};
+use crate::model::SecondFactor;
+
+#[tokio::test]
+async fn one_page_lists_every_problem() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let table = "Tenants <img src=x>\nE-mail;File\na@example.net;a.pdf\n;b.pdf\nc@example;c.pdf\nd@example.net;d.pdf\n\
+                 e@example.net;e.pdf\nf@example.net;E.pdf\ng@example.net;g.pdf\nh@example.net;all.pdf\n\
+                 i@example.net;\nj@example.net;j.pdf\nk@example.net;k.pdf";
+    let large = "x".repeat(MAX_BYTES);
+    let mut files =
+        Vec::from(["a.pdf", "b.pdf", "c.pdf", "e.pdf", "g.pdf", "G.pdf", "z.pdf"].map(|name| (name, name)));
+    files.extend([("j.pdf", ""), ("k.pdf", &large), ("all.pdf", "Rules")]);
+    let draft = anna.get("/new").await.path;
+    let review = submit(&anna, &draft, &[("table", table)], &files).await;
+    review.expect(422, "10 problems").expect(422, "<b>Row 1</b> Tenants &lt;img");
+    let problems = [
+        "address is missing",
+        "not a valid",
+        "No file is named",
+        "Row 8 also",
+        "Row 7 also",
+        "Several files",
+        "for everybody",
+        "name is missing",
+        "is empty",
+        "may not exceed",
+    ];
+    for (problem, row) in problems.into_iter().zip(4..) {
+        assert!(review.between(&format!("<b>Row {row}</b>"), "</li>").contains(problem), "{row}: {review:?}");
+    }
+    assert!(
+        review.between("nobody will get", "</ul>").contains("z.pdf") && !review.text.contains("\"send\"")
+    );
+    press_send(&anna, &review).await.expect(422, "10 problems");
+    anna.post(&format!("{draft}/send"), &review.revision()).await.expect(422, "10 problems");
+
+    // The same files again change nothing, and one of two with a name can be removed.
+    let review =
+        submit(&anna, &draft, &[("table", "a@example.net;a.pdf\ng@example.net;g.pdf")], &files[..7]).await;
+    let twin = review.expect(422, "1 problem ").between("name=\"remove\" value=\"", "\"");
+    anna.post(&review.path, &[review.revision()[0], ("remove", twin)]).await.expect(200, "Send 2 letters");
+    let preview = anna.get(&format!("{}/1", review.path)).await;
+    assert_eq!(anna.get(&format!("{draft}/files/{}", preview.between("/files/", "\""))).await.text, "a.pdf");
+    submit(&anna, &format!("{draft}?remove=personal"), &[], &[]).await;
+    assert_eq!(site.stored_draft_files(), 1);
+    submit(&anna, &draft, &[], &[("x.pdf", &format!("{large}x"))]).await.expect(422, "x.pdf exceeds");
+}
+
+#[tokio::test]
+async fn only_what_the_review_showed_is_sent() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let old = write(&anna, &["owner@example.net\tben@example.net"], &[]).await;
+    old.expect(200, "Column B also has").expect(200, "<b>owner@example.net");
+    let new =
+        anna.post(&old.path, &[old.revision()[0], ("address", "1"), ("file", "4"), ("send", "1")]).await;
+    new.expect(200, "so it was not sent").expect(200, "<b>ben@example.net");
+    press_send(&anna, &old).await.expect(200, "so it was not sent");
+    let mails = send(&site.gateway, &press_send(&anna, &new).await.path, [1]).await;
+    assert_eq!(mails[0].recipient.as_str(), BEN);
+    assert_eq!(attachments(&site.gateway, &mails[0]).await, ["Rent 1", "Rules"]);
+    write(&anna, &[BEN], &[]).await.expect(200, "already started a mailing");
+}
+
+#[tokio::test]
+async fn an_ordinary_draft_becomes_a_mailing() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let draft = anna.get("/new").await.path;
+    let fields = [LETTER[1], LETTER[2], ("to", "a@example.net; b@example.net")];
+    anna.post(&format!("{draft}?mailing=1"), &fields).await.expect(200, "Send 2 letters");
+}
+
+#[tokio::test]
+async fn limits_apply_to_the_whole_mailing() {
+    let site = Site::with("provider.quota_bytes = 3_000_000").await;
+    let anna = site.user(ANNA).await;
+    let draft = anna.get("/new").await.path;
+    let text = "x".repeat(1_900_000);
+    let table = |rows| (0..rows).map(|row| format!("t{row}@example.net")).collect::<Vec<_>>().join("\n");
+    submit(&anna, &draft, &[], &[("all.pdf", &text[..MAX_BYTES])]).await.expect(422, "Paste a table");
+    for (rows, bytes, status, words) in [
+        (1000, 9, 200, "Send 1000 letters"),
+        (1001, 9, 422, "at most 1000 rows"),
+        (1000, text.len(), 422, "Together the letters exceed"),
+        (3, 500_000, 422, "enough storage"),
+        (2, 500_000, 200, "Send 2 letters"),
+    ] {
+        submit(&anna, &draft, &[("table", &table(rows)), ("text", &text[..bytes])], &[])
+            .await
+            .expect(status, words);
+    }
+}
+
+#[tokio::test]
+async fn no_two_rows_share_a_second_factor() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    let path = start(&anna, &[BEN, BEN], &[("factor", "passphrase"), ("passphrase", "one for all")]).await;
+    let mails = send(&site.gateway, &path, 1..=2).await;
+    assert_ne!(mails[0].options.factor, mails[1].options.factor);
+    let list = anna.get(&format!("{path}/passphrases.csv")).await.text;
+    assert_eq!(list.lines().count(), 3);
+    for (mail, line) in mails.iter().zip(list.lines().skip(1)) {
+        let Some(SecondFactor::Passphrase { passphrase, .. }) = &mail.options.factor else { panic!() };
+        assert!(line.ends_with(&format!("{},{passphrase}", mail.exchange)));
+        for file in ["certificates.zip", "paper.zip", "list.csv"] {
+            assert!(
+                !anna.get(&format!("{path}/{file}")).await.expect(200, "Flat 2").text.contains(passphrase)
+            );
+        }
+    }
+
+    let sms = [("factor", "sms"), ("phone", "+41790000000")];
+    let rows = ["a@example.net\t+41 79 111 11 11", "b@example.net\t0041792222222", "c@example.net\t"];
+    write(&anna, &rows, &sms).await.expect(422, "<b>Row 3</b><div><div>Enter the recipient's mobile");
+    let mails = send(&site.gateway, &start(&anna, &rows[..2], &sms).await, 1..=2).await;
+    let numbers =
+        ["+41791111111", "+41792222222"].map(|number| Some(SecondFactor::Sms { number: number.into() }));
+    assert_eq!(Vec::from_iter(mails.into_iter().map(|mail| mail.options.factor)), numbers);
+
+    // She has a key by now, with which she could accept without a passphrase.
+    let review = write(&anna, &[BEN, ANNA], &[("factor", "passphrase")]).await;
+    review.expect(422, "<b>Row 2</b>").expect(422, "?waive=1");
+    anna.get(&review.path.replace("/mailing", "?waive=1")).await.expect(200, "Deliver on our web page");
+    write(&anna, &[BEN, ANNA], &[("factor", "passphrase"), ("waive", "card")]).await.expect(200, "Send 2");
+}

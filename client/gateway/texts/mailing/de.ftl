@@ -1,0 +1,173 @@
+## Mailings: the draft
+
+mailing-list = Serienbriefe
+mailing-new = Neuer Serienbrief
+mailing-draft = Serienbrief
+mailing-none = Noch keine Serienbriefe
+mailing-none-hint =
+    Fügen Sie eine Tabelle mit Empfängern ein und für jeden eine Datei hinzu. Jede Zeile wird als eigenes Einschreiben
+    gesendet.
+mailing-convert = Für jeden Empfänger eine andere Datei? In Serienbrief umwandeln
+mailing-recipients = Empfänger und ihre Dateien
+mailing-table = Tabelle der Empfänger
+mailing-table-hint =
+    Aus Ihrer Tabellenkalkulation einfügen, eine Zeile pro Schreiben: E-Mail-Adresse, Name, Aktenzeichen und Dateiname,
+    in beliebiger Reihenfolge. Die Spalten prüfen Sie im nächsten Schritt.
+mailing-files = Persönliche Dateien
+mailing-files-hint = Auswählen oder hier ablegen. Jede geht nur an die Zeile, die sie nennt.
+mailing-file-count =
+    { $count ->
+        [one] { $count } Datei
+       *[other] { $count } Dateien
+    }
+mailing-remove-all = Alle entfernen
+mailing-common-files = Anhänge für alle
+mailing-limits = Ein Serienbrief kann bis zu { $limit } Schreiben mit insgesamt { $size } umfassen.
+mailing-factor-hint =
+    Jedes Schreiben erhält ein eigenes Kennwort, das Sie nach dem Senden herunterladen. Codes per SMS brauchen eine
+    Spalte mit Mobilnummern.
+mailing-reference-hint = Für Zeilen ohne eigenes Aktenzeichen. Die Empfänger sehen es nicht.
+mailing-file-too-large =
+    { $name } überschreitet die Grenze von { $size } pro Schreiben. Diese und die folgenden Dateien wurden nicht
+    hinzugefügt.
+mailing-files-too-many =
+    Ein Serienbrief kann höchstens { $limit } Dateien mit insgesamt { $size } haben. Teilen Sie ihn auf.
+mailing-no-rows = Fügen Sie eine Tabelle mit mindestens einem Empfänger ein.
+mailing-too-many-rows =
+    Die Tabelle darf höchstens { $limit } Zeilen und { $columns } Spalten haben. Teilen Sie sie auf mehrere Serienbriefe
+    auf, oder fügen Sie weniger Spalten ein.
+
+## Mailings: the review
+
+mailing-columns = Spalten Ihrer Tabelle
+mailing-column-address = E-Mail-Adresse
+mailing-column-name = Name
+mailing-column-surname = Nachname, falls getrennt
+mailing-column-file = Dateiname
+mailing-column-second-file = Zweite Datei
+mailing-column-phone = Mobilnummer
+mailing-column-row = Zeile
+mailing-no-column = Keine Spalte
+mailing-apply = Diese Spalten verwenden
+mailing-skipped = Als Titel oder Überschriften gewertet und nicht gesendet:
+mailing-row = Zeile { $number }
+mailing-letter-count = { $count } Schreiben
+mailing-send = { $count } Schreiben senden
+mailing-preview = Vorschau
+mailing-preview-title = Vorschau für Zeile { $number }
+mailing-previous = Zurück
+mailing-next = Weiter
+mailing-back = Zur Prüfung
+mailing-problems =
+    { $count ->
+        [one] { $count } Problem ist vor dem Senden zu beheben
+       *[other] { $count } Probleme sind vor dem Senden zu beheben
+    }
+mailing-unused = Keine Zeile nennt diese Dateien, daher erhält sie niemand
+mailing-unusable = Diese Dateien sind leer oder haben denselben Namen (älteste zuerst)
+mailing-no-file-column = Wählen Sie die Spalte mit den Dateinamen, oder entfernen Sie die persönlichen Dateien.
+mailing-too-large =
+    Die Schreiben überschreiten zusammen { $size }. Anhänge für alle zählen bei jedem Schreiben. Teilen Sie den
+    Serienbrief auf.
+mailing-stray-quote = Ein Anführungszeichen verbindet diese Zeile mit den folgenden. Entfernen Sie es.
+mailing-no-address = Die E-Mail-Adresse fehlt. Ergänzen Sie sie, oder löschen Sie die Zeile.
+mailing-bad-address = „{ $entry }“ ist keine gültige E-Mail-Adresse. Jede Zeile braucht genau eine.
+mailing-long-reference = Kürzen Sie das Aktenzeichen auf { $limit } Zeichen.
+mailing-no-file = Der Dateiname fehlt.
+mailing-missing-file =
+    Keine Datei heißt „{ $name }“. Fügen Sie sie hinzu, oder geben Sie den ganzen Namen mit Endung an.
+mailing-ambiguous-file = Mehrere Dateien heißen „{ $name }“. Behalten Sie unten nur die richtige.
+mailing-shared-file =
+    Auch Zeile { $number } nennt „{ $name }“. Sollen beide die Datei erhalten, fügen Sie eine Kopie mit anderem Namen
+    hinzu.
+mailing-common-file =
+    „{ $name }“ liegt bei den Anhängen für alle. Entfernen Sie die Datei dort, und fügen Sie sie den persönlichen
+    Dateien hinzu.
+mailing-empty-file = „{ $name }“ ist leer. Entfernen Sie die Datei unten, und fügen Sie sie neu hinzu.
+mailing-same-row =
+    Das ist dasselbe Schreiben wie in Zeile { $number }. Löschen Sie eines, oder vergeben Sie verschiedene Aktenzeichen.
+mailing-doubt-column =
+    Auch Spalte { $column } enthält E-Mail-Adressen. Diese erhalten kein Schreiben. Prüfen Sie, ob die richtige Spalte
+    gewählt ist.
+mailing-doubt-twin = Sie haben am { $time } bereits einen Serienbrief mit diesem Betreff gestartet.
+
+## Mailings: after the start
+
+mailing-open = Serienbrief anzeigen
+mailing-status-waiting = Wartet auf Versand
+mailing-progress = Gesendet: { $count } von { $total }
+mailing-progress-hint = Sie können diese Seite schließen. Der Versand läuft weiter.
+mailing-stop = Versand anhalten
+mailing-unsent =
+    { $count ->
+        [one] { $count } Schreiben wurde nicht gesendet.
+       *[other] { $count } Schreiben wurden nicht gesendet.
+    }
+mailing-resume-until = Sie können den Versand bis { $time } fortsetzen.
+mailing-unsent-stopped = Der Versand wurde angehalten.
+mailing-unsent-provider = Ihr Anbieter hat den Versand angehalten.
+mailing-unsent-restored =
+    Unsere Daten wurden aus einer Sicherung wiederhergestellt. Eine Einladung kann daher versandt sein, ohne hier zu
+    erscheinen. Bitte fragen Sie unseren Support, bevor Sie fortfahren.
+mailing-unsent-sender = Von dieser Adresse durfte nicht mehr gesendet werden.
+mailing-unsent-file = Eine Datei ist nicht mehr verfügbar. Senden Sie dieses Schreiben als neues Einschreiben.
+mailing-unsent-quota = Der Speicher Ihrer Organisation ist voll. Bitte wenden Sie sich an unseren Support.
+mailing-unsent-limit =
+    Ihre Organisation hat ihr Tageslimit erreicht. Fahren Sie morgen fort, oder wenden Sie sich an unseren Support.
+mailing-unsent-deadline =
+    Der letzte Tag für die Annahme ist vorbei oder zu nah. Senden Sie dieses Schreiben in einem neuen Serienbrief.
+mailing-unsent-unavailable =
+    Mehrere Versuche sind an einer technischen Störung gescheitert. Bitte versuchen Sie es später erneut.
+mailing-unsent-refused = Bitte nennen Sie unserem Support diese Meldung: { $reason }
+mailing-remind = Alle offenen erinnern
+mailing-reminded =
+    { $count ->
+        [one] { $count } Erinnerung ist unterwegs.
+       *[other] { $count } Erinnerungen sind unterwegs.
+    }
+mailing-not-reminded =
+    Schreiben ohne neue Erinnerung: { $count }. Bis zum Fristende sind eine pro Stunde und zehn pro Schreiben möglich.
+mailing-withdraw = Alle offenen zurückziehen
+mailing-withdraw-title = Alle offenen Schreiben zurückziehen?
+mailing-withdraw-meaning =
+    Es werden keine weiteren Schreiben gesendet, und die noch nicht angenommenen lassen sich nicht mehr öffnen. Das
+    Zurückziehen ist endgültig.
+mailing-withdraw-notify = Empfänger benachrichtigen
+mailing-downloads = Downloads
+mailing-passphrases = Kennwörter (CSV)
+mailing-passphrases-hint =
+    Jeder Empfänger braucht zur Annahme sein eigenes Kennwort. Laden Sie die Liste herunter, und teilen Sie die
+    Kennwörter per Telefon oder Brief mit.
+mailing-paper = Schreiben für den Postversand (ZIP)
+mailing-paper-hint = Zum Drucken: alle abgelehnten, unzustellbaren und nicht rechtzeitig angenommenen, mit Liste.
+mailing-paper-included = Enthalten. Die Dateinamen beginnen mit der Zeilennummer.
+mailing-paper-listed = Nicht enthalten.
+mailing-paper-missing = Fehlt: Unsere Kopie ist gelöscht oder nicht lesbar. Bitte drucken Sie Ihre eigene.
+mailing-paper-incomplete = Fehlende Schreiben: { $count }. Sie sind in index.csv markiert.
+mailing-zip = Nachweise (ZIP)
+mailing-zip-hint = Die Nachweise für Ihre Akten. Speichern Sie sie, sobald jedes Schreiben ein Ergebnis hat.
+mailing-csv = Liste (CSV)
+mailing-csv-hint = Alle Zeilen mit ihrem Status, für Ihre Tabellenkalkulation.
+
+## Mailings: summaries
+
+mailing-outcome-sent = Serienbrief gesendet
+mailing-outcome-incomplete = Serienbrief unvollständig
+mailing-outcome-obstacles = Serienbrief mit Handlungsbedarf
+mailing-outcome-ended = Serienbrief abgeschlossen
+mailing-summary-sent =
+    Alle Schreiben Ihres Serienbriefs sind gesendet. Wir melden uns wieder bei Problemen und sobald jedes Schreiben ein
+    Ergebnis hat.
+mailing-summary-incomplete =
+    Der Versand ist beendet, und Ihr Serienbrief enthält nicht gesendete Schreiben. Die Gründe stehen im Portal.
+mailing-summary-obstacles = Zu Ihrem Serienbrief gibt es neue Meldungen. Das ist der aktuelle Stand:
+mailing-summary-ended = Kein Schreiben Ihres Serienbriefs ist mehr offen. Das ist das Ergebnis:
+mailing-summary-news = Neue Probleme:
+mailing-summary-more = Weitere Schreiben mit neuen Problemen: { $count }.
+mailing-summary-paper =
+    Abgelehnte, unzustellbare und nicht rechtzeitig angenommene Schreiben liegen im Portal zum Druck für den Postversand
+    bereit.
+mailing-file-until =
+    Die Nachweise eines Serienbriefs kommen nicht per E-Mail. Bitte speichern Sie bis { $time } im Portal „Nachweise
+    (ZIP)“. Danach belegen nur noch Ihre gespeicherten Dateien, was Sie geschrieben haben.
+mailing-summary-link = Das Portal zeigt jedes Schreiben mit Status und Nachweisen:

@@ -1,0 +1,168 @@
+## Mailings: the draft
+
+mailing-list = Mailings
+mailing-new = New mailing
+mailing-draft = Mailing
+mailing-none = No mailings yet
+mailing-none-hint =
+    Paste a table of recipients and add a file for each of them. Every row is sent as a certified mail of its own.
+mailing-convert = A different file for each recipient? Make this a mailing
+mailing-recipients = Recipients and their files
+mailing-table = Table of recipients
+mailing-table-hint =
+    Paste from your spreadsheet, one row for each letter: e-mail address, name, reference and file name, in any order.
+    You check the columns in the next step.
+mailing-files = Personal files
+mailing-files-hint = Choose them or drop them here. Each goes only to the row that names it.
+mailing-file-count =
+    { $count ->
+        [one] { $count } file
+       *[other] { $count } files
+    }
+mailing-remove-all = Remove all
+mailing-common-files = Attachments for everybody
+mailing-limits = A mailing can have up to { $limit } letters, with { $size } in total.
+mailing-factor-hint =
+    Each letter gets a passphrase of its own, which you download after sending. Codes by SMS need a column of mobile
+    numbers.
+mailing-reference-hint = For rows without a reference of their own. Recipients do not see it.
+mailing-file-too-large =
+    { $name } exceeds the limit of { $size } for one letter. It was not added, nor were any files after it.
+mailing-files-too-many =
+    A mailing can have at most { $limit } files with { $size } in total. Divide it into several mailings.
+mailing-no-rows = Paste a table with at least one recipient.
+mailing-too-many-rows =
+    The table can have at most { $limit } rows and { $columns } columns. Divide it into several mailings, or paste fewer
+    columns.
+
+## Mailings: the review
+
+mailing-columns = Columns of your table
+mailing-column-address = E-mail address
+mailing-column-name = Name
+mailing-column-surname = Surname, if separate
+mailing-column-file = File name
+mailing-column-second-file = Second file
+mailing-column-phone = Mobile number
+mailing-column-row = Row
+mailing-no-column = No column
+mailing-apply = Use these columns
+mailing-skipped = Taken as a title or headings, and not sent:
+mailing-row = Row { $number }
+mailing-letter-count =
+    { $count ->
+        [one] { $count } letter
+       *[other] { $count } letters
+    }
+mailing-send =
+    { $count ->
+        [one] Send { $count } letter
+       *[other] Send { $count } letters
+    }
+mailing-preview = Preview
+mailing-preview-title = Preview of row { $number }
+mailing-previous = Previous
+mailing-next = Next
+mailing-back = Back to the review
+mailing-problems =
+    { $count ->
+        [one] { $count } problem to correct before sending
+       *[other] { $count } problems to correct before sending
+    }
+mailing-unused = No row names these files, so nobody will get them
+mailing-unusable = These files are empty or have the same name (oldest first)
+mailing-no-file-column = Select the column with the file names, or remove the personal files.
+mailing-too-large =
+    Together the letters exceed { $size }. Attachments for everybody count once for each letter. Divide the mailing.
+mailing-stray-quote = A quotation mark joins this row with the following ones. Remove it.
+mailing-no-address = The e-mail address is missing. Add it, or delete the row.
+mailing-bad-address = “{ $entry }” is not a valid e-mail address. Each row needs exactly one.
+mailing-long-reference = Shorten the reference to { $limit } characters.
+mailing-no-file = The file name is missing.
+mailing-missing-file = No file is named “{ $name }”. Add it, or enter its whole name with the ending.
+mailing-ambiguous-file = Several files are named “{ $name }”. Keep only the right one below.
+mailing-shared-file = Row { $number } also names “{ $name }”. If both are to get it, add a copy under another name.
+mailing-common-file =
+    “{ $name }” is among the attachments for everybody. Remove it there, and add it to the personal files.
+mailing-empty-file = “{ $name }” is empty. Remove it below, and add it again.
+mailing-same-row = This is the same letter as in row { $number }. Delete one, or give each its own reference.
+mailing-doubt-column =
+    Column { $column } also has e-mail addresses. They get no letter. Check that the right column is selected.
+mailing-doubt-twin = You already started a mailing with this subject on { $time }.
+
+## Mailings: after the start
+
+mailing-open = Show the mailing
+mailing-status-waiting = Waiting to be sent
+mailing-progress = Sent: { $count } of { $total }
+mailing-progress-hint = You can close this page. Sending continues.
+mailing-stop = Stop sending
+mailing-unsent =
+    { $count ->
+        [one] { $count } letter was not sent.
+       *[other] { $count } letters were not sent.
+    }
+mailing-resume-until = You can continue until { $time }.
+mailing-unsent-stopped = Sending was stopped.
+mailing-unsent-provider = Your provider stopped the sending.
+mailing-unsent-restored =
+    Our data was restored from a backup, so an invitation may have gone out without being shown here. Please ask our
+    support before you continue.
+mailing-unsent-sender = The author was no longer permitted to send from this address.
+mailing-unsent-file = A file is no longer available. Send this letter as a new mail.
+mailing-unsent-quota = Your organisation's storage is full. Please contact our support.
+mailing-unsent-limit = Your organisation has reached its daily limit. Continue tomorrow, or contact our support.
+mailing-unsent-deadline = The last day to accept has passed or is too close. Send this letter in a new mailing.
+mailing-unsent-unavailable = Several attempts failed because of a technical fault. Please try again later.
+mailing-unsent-refused = Please give our support this message: { $reason }
+mailing-remind = Remind all open
+mailing-reminded =
+    { $count ->
+        [one] { $count } reminder is on its way.
+       *[other] { $count } reminders are on their way.
+    }
+mailing-not-reminded =
+    Letters without a new reminder: { $count }. The limit is one per hour and ten per letter, until the deadline.
+mailing-withdraw = Withdraw all open
+mailing-withdraw-title = Withdraw all open letters?
+mailing-withdraw-meaning =
+    No further letters are sent, and those that nobody has accepted yet can no longer be opened. A withdrawal cannot be
+    undone.
+mailing-withdraw-notify = Notify the recipients
+mailing-downloads = Downloads
+mailing-passphrases = Passphrases (CSV)
+mailing-passphrases-hint =
+    Each recipient needs a personal passphrase to accept. Download the list, and pass them on by phone or letter.
+mailing-paper = Letters for the post (ZIP)
+mailing-paper-hint = For printing: all that were declined, undeliverable or not accepted in time, with a list.
+mailing-paper-included = Included. The names of its files begin with the row number.
+mailing-paper-listed = Not included.
+mailing-paper-missing = Missing: our copy has been deleted or cannot be read. Please print your own.
+mailing-paper-incomplete = Missing letters: { $count }. They are marked in index.csv.
+mailing-zip = Certificates (ZIP)
+mailing-zip-hint = The evidence for your records. Save it once every letter has an outcome.
+mailing-csv = List (CSV)
+mailing-csv-hint = Every row with its status, for your spreadsheet.
+
+## Mailings: summaries
+
+mailing-outcome-sent = Mailing sent
+mailing-outcome-incomplete = Mailing incomplete
+mailing-outcome-obstacles = Mailing needs attention
+mailing-outcome-ended = Mailing finished
+mailing-summary-sent =
+    All letters of your mailing have been sent. We will write again if there are problems, and when every letter has an
+    outcome.
+mailing-summary-incomplete =
+    Sending has ended, and your mailing has letters that were not sent. Its page in the portal gives the reasons.
+mailing-summary-obstacles = There are new reports on your mailing. This is its current state:
+mailing-summary-ended = No letter of your mailing is open any more. This is the result:
+mailing-summary-news = New problems:
+mailing-summary-more = Further letters with new problems: { $count }.
+mailing-summary-paper =
+    Letters that were declined, undeliverable or not accepted in time are ready in the portal, to be printed for the
+    post.
+mailing-file-until =
+    The evidence of a mailing is not sent by e-mail. Please save “Certificates (ZIP)” from the portal by { $time }.
+    After that, only your saved files prove what you wrote.
+mailing-summary-link = The portal shows each letter with its status and evidence:

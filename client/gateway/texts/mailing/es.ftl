@@ -1,0 +1,170 @@
+## Mailings: the draft
+
+mailing-list = Envíos en serie
+mailing-new = Nuevo envío en serie
+mailing-draft = Envío en serie
+mailing-none = Aún no hay envíos en serie
+mailing-none-hint =
+    Pegue una tabla de destinatarios y añada un archivo para cada uno. Cada fila se envía como un correo certificado
+    propio.
+mailing-convert = ¿Un archivo distinto para cada destinatario? Convertir en envío en serie
+mailing-recipients = Destinatarios y sus archivos
+mailing-table = Tabla de destinatarios
+mailing-table-hint =
+    Pegue desde su hoja de cálculo, una fila por carta: dirección de correo, nombre, referencia y nombre del archivo, en
+    cualquier orden. Revisará las columnas en el paso siguiente.
+mailing-files = Archivos personales
+mailing-files-hint = Elíjalos o suéltelos aquí. Cada uno va solo a la fila que lo nombra.
+mailing-file-count =
+    { $count ->
+        [one] { $count } archivo
+       *[other] { $count } archivos
+    }
+mailing-remove-all = Quitar todos
+mailing-common-files = Adjuntos para todos
+mailing-limits = Un envío en serie admite hasta { $limit } cartas, con { $size } en total.
+mailing-factor-hint =
+    Cada carta recibe su propia frase de acceso, que se descarga tras el envío. Los códigos por SMS requieren una
+    columna de móviles.
+mailing-reference-hint = Para las filas sin referencia propia. Los destinatarios no la ven.
+mailing-file-too-large =
+    { $name } supera el límite de { $size } por carta. No se han añadido ni este archivo ni los siguientes.
+mailing-files-too-many =
+    Un envío en serie admite como máximo { $limit } archivos, con { $size } en total. Divídalo en varios.
+mailing-no-rows = Pegue una tabla con al menos un destinatario.
+mailing-too-many-rows =
+    La tabla admite como máximo { $limit } filas y { $columns } columnas. Divídala en varios envíos o pegue menos
+    columnas.
+
+## Mailings: the review
+
+mailing-columns = Columnas de su tabla
+mailing-column-address = Dirección de correo
+mailing-column-name = Nombre
+mailing-column-surname = Apellidos, si van aparte
+mailing-column-file = Nombre del archivo
+mailing-column-second-file = Segundo archivo
+mailing-column-phone = Móvil
+mailing-column-row = Fila
+mailing-no-column = Ninguna columna
+mailing-apply = Usar estas columnas
+mailing-skipped = Se toman como título o encabezados, y no se envían:
+mailing-row = Fila { $number }
+mailing-letter-count =
+    { $count ->
+        [one] { $count } carta
+       *[other] { $count } cartas
+    }
+mailing-send =
+    { $count ->
+        [one] Enviar { $count } carta
+       *[other] Enviar { $count } cartas
+    }
+mailing-preview = Vista previa
+mailing-preview-title = Vista previa de la fila { $number }
+mailing-previous = Anterior
+mailing-next = Siguiente
+mailing-back = Volver a la revisión
+mailing-problems =
+    { $count ->
+        [one] { $count } problema que corregir antes de enviar
+       *[other] { $count } problemas que corregir antes de enviar
+    }
+mailing-unused = Ninguna fila nombra estos archivos, así que nadie los recibirá
+mailing-unusable = Estos archivos están vacíos o se llaman igual (el más antiguo primero)
+mailing-no-file-column = Seleccione la columna con los nombres de archivo, o quite los archivos personales.
+mailing-too-large =
+    En conjunto, las cartas superan { $size }. Los adjuntos para todos cuentan en cada carta. Divida el envío.
+mailing-stray-quote = Unas comillas unen esta fila con las siguientes. Quítelas.
+mailing-no-address = Falta la dirección de correo. Añádala o elimine la fila.
+mailing-bad-address = «{ $entry }» no es una dirección de correo válida. Cada fila necesita exactamente una.
+mailing-long-reference = Acorte la referencia a { $limit } caracteres.
+mailing-no-file = Falta el nombre del archivo.
+mailing-missing-file = Ningún archivo se llama «{ $name }». Añádalo, o indique su nombre completo con la extensión.
+mailing-ambiguous-file = Varios archivos se llaman «{ $name }». Conserve abajo solo el correcto.
+mailing-shared-file =
+    La fila { $number } también nombra «{ $name }». Si ambas deben recibirlo, añada una copia con otro nombre.
+mailing-common-file =
+    «{ $name }» está entre los adjuntos para todos. Quítelo de allí y añádalo a los archivos personales.
+mailing-empty-file = «{ $name }» está vacío. Quítelo abajo y vuelva a añadirlo.
+mailing-same-row = Es la misma carta que en la fila { $number }. Elimine una, o dé a cada una su referencia.
+mailing-doubt-column =
+    La columna { $column } también tiene direcciones de correo, que no reciben nada. Compruebe que ha elegido la columna
+    correcta.
+mailing-doubt-twin = Ya inició un envío en serie con este asunto el { $time }.
+
+## Mailings: after the start
+
+mailing-open = Ver el envío en serie
+mailing-status-waiting = Pendiente de envío
+mailing-progress = Enviadas: { $count } de { $total }
+mailing-progress-hint = Puede cerrar esta página. El envío continúa.
+mailing-stop = Detener el envío
+mailing-unsent =
+    { $count ->
+        [one] { $count } carta no se ha enviado.
+       *[other] { $count } cartas no se han enviado.
+    }
+mailing-resume-until = Puede reanudar el envío hasta el { $time }.
+mailing-unsent-stopped = Se detuvo el envío.
+mailing-unsent-provider = Su proveedor detuvo el envío.
+mailing-unsent-restored =
+    Nuestros datos se restauraron desde una copia de seguridad: puede haber salido una invitación que no figure aquí.
+    Consulte a nuestro soporte antes de continuar.
+mailing-unsent-sender = El autor ya no tenía permiso para enviar desde esta dirección.
+mailing-unsent-file = Un archivo ya no está disponible. Envíe esta carta como un correo nuevo.
+mailing-unsent-quota = El espacio de su organización está lleno. Contacte con nuestro soporte.
+mailing-unsent-limit = Su organización ha alcanzado su límite diario. Continúe mañana o contacte con nuestro soporte.
+mailing-unsent-deadline =
+    El último día para aceptar ha pasado o está demasiado cerca. Incluya esta carta en un nuevo envío.
+mailing-unsent-unavailable = Varios intentos fallaron por un problema técnico. Inténtelo más tarde.
+mailing-unsent-refused = Comunique este mensaje a nuestro soporte: { $reason }
+mailing-remind = Recordar las pendientes
+mailing-reminded =
+    { $count ->
+        [one] { $count } recordatorio está en camino.
+       *[other] { $count } recordatorios están en camino.
+    }
+mailing-not-reminded =
+    Cartas sin nuevo recordatorio: { $count }. El límite es uno por hora y diez por carta, hasta el fin del plazo.
+mailing-withdraw = Retirar las pendientes
+mailing-withdraw-title = ¿Retirar todas las cartas pendientes?
+mailing-withdraw-meaning =
+    No se envían más cartas, y las que aún no se han aceptado ya no podrán abrirse. La retirada es definitiva.
+mailing-withdraw-notify = Avisar a los destinatarios
+mailing-downloads = Descargas
+mailing-passphrases = Frases de acceso (CSV)
+mailing-passphrases-hint =
+    Cada destinatario necesita su frase de acceso para aceptar. Descargue la lista y comuníquelas por teléfono o por
+    carta.
+mailing-paper = Cartas para el correo postal (ZIP)
+mailing-paper-hint = Para imprimir: todas las rechazadas, no entregables o no aceptadas a tiempo, con una lista.
+mailing-paper-included = Incluida. Los nombres de sus archivos empiezan por el número de fila.
+mailing-paper-listed = No incluida.
+mailing-paper-missing = Falta: nuestra copia se ha eliminado o no se puede leer. Imprima la suya.
+mailing-paper-incomplete = Cartas que faltan: { $count }. Están marcadas en index.csv.
+mailing-zip = Certificados (ZIP)
+mailing-zip-hint = Las pruebas para su archivo. Guárdelas cuando todas las cartas tengan resultado.
+mailing-csv = Lista (CSV)
+mailing-csv-hint = Todas las filas con su estado, para su hoja de cálculo.
+
+## Mailings: summaries
+
+mailing-outcome-sent = Envío en serie realizado
+mailing-outcome-incomplete = Envío en serie incompleto
+mailing-outcome-obstacles = Envío en serie con incidencias
+mailing-outcome-ended = Envío en serie finalizado
+mailing-summary-sent =
+    Se han enviado todas las cartas. Le escribiremos si hay problemas y cuando todas tengan resultado.
+mailing-summary-incomplete = El envío ha terminado y hay cartas que no se han enviado. El portal indica los motivos.
+mailing-summary-obstacles = Hay nuevos avisos sobre su envío. Este es su estado actual:
+mailing-summary-ended = Ya no queda ninguna carta pendiente. Este es el resultado:
+mailing-summary-news = Problemas nuevos:
+mailing-summary-more = Otras cartas con problemas nuevos: { $count }.
+mailing-summary-paper =
+    Las cartas rechazadas, no entregables o no aceptadas a tiempo están en el portal, listas para imprimir y enviar por
+    correo postal.
+mailing-file-until =
+    Las pruebas de un envío en serie no llegan por correo. Guarde «Certificados (ZIP)» desde el portal a más tardar el
+    { $time }. Después, solo sus archivos probarán lo que escribió.
+mailing-summary-link = El portal muestra cada carta con su estado y sus pruebas:

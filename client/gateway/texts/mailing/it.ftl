@@ -1,0 +1,164 @@
+## Mailings: the draft
+
+mailing-list = Invii in serie
+mailing-new = Nuovo invio in serie
+mailing-draft = Invio in serie
+mailing-none = Ancora nessun invio in serie
+mailing-none-hint =
+    Incolli una tabella di destinatari e aggiunga un file per ciascuno. Ogni riga parte come raccomandata a sé.
+mailing-convert = Un file diverso per ogni destinatario? Passa all'invio in serie
+mailing-recipients = Destinatari e loro file
+mailing-table = Tabella dei destinatari
+mailing-table-hint =
+    Incolli dal foglio di calcolo, una riga per lettera: indirizzo e-mail, nome, riferimento e nome del file, in
+    qualsiasi ordine. Verificherà le colonne al passo successivo.
+mailing-files = File personali
+mailing-files-hint = Li scelga o li trascini qui. Ognuno va solo alla riga che lo indica.
+mailing-file-count = { $count } file
+mailing-remove-all = Rimuovi tutti
+mailing-common-files = Allegati per tutti
+mailing-limits = Un invio in serie può avere fino a { $limit } lettere, per { $size } in totale.
+mailing-factor-hint =
+    Ogni lettera riceve una propria parola d'ordine, da scaricare dopo l'invio. I codici via SMS richiedono una colonna
+    di numeri di cellulare.
+mailing-reference-hint = Per le righe senza un proprio riferimento. I destinatari non lo vedono.
+mailing-file-too-large =
+    { $name } supera il limite di { $size } per lettera. Questo file e i successivi non sono stati aggiunti.
+mailing-files-too-many =
+    Un invio in serie può avere al massimo { $limit } file, per { $size } in totale. Lo suddivida in più invii.
+mailing-no-rows = Incolli una tabella con almeno un destinatario.
+mailing-too-many-rows =
+    La tabella può avere al massimo { $limit } righe e { $columns } colonne. La suddivida in più invii o incolli meno
+    colonne.
+
+## Mailings: the review
+
+mailing-columns = Colonne della tabella
+mailing-column-address = Indirizzo e-mail
+mailing-column-name = Nome
+mailing-column-surname = Cognome, se separato
+mailing-column-file = Nome del file
+mailing-column-second-file = Secondo file
+mailing-column-phone = Cellulare
+mailing-column-row = Riga
+mailing-no-column = Nessuna colonna
+mailing-apply = Usa queste colonne
+mailing-skipped = Righe considerate titolo o intestazioni, e non inviate:
+mailing-row = Riga { $number }
+mailing-letter-count =
+    { $count ->
+        [one] { $count } lettera
+       *[other] { $count } lettere
+    }
+mailing-send =
+    { $count ->
+        [one] Invia { $count } lettera
+       *[other] Invia { $count } lettere
+    }
+mailing-preview = Anteprima
+mailing-preview-title = Anteprima della riga { $number }
+mailing-previous = Precedente
+mailing-next = Successivo
+mailing-back = Torna alla verifica
+mailing-problems =
+    { $count ->
+        [one] { $count } problema da correggere prima dell'invio
+       *[other] { $count } problemi da correggere prima dell'invio
+    }
+mailing-unused = Nessuna riga indica questi file, quindi nessuno li riceverà
+mailing-unusable = Questi file sono vuoti o hanno lo stesso nome (dal meno recente)
+mailing-no-file-column = Selezioni la colonna con i nomi dei file, oppure rimuova i file personali.
+mailing-too-large =
+    Insieme le lettere superano { $size }. Gli allegati per tutti contano per ogni lettera. Suddivida l'invio.
+mailing-stray-quote = Delle virgolette uniscono questa riga alle successive. Le rimuova.
+mailing-no-address = Manca l'indirizzo e-mail. Lo aggiunga o elimini la riga.
+mailing-bad-address = «{ $entry }» non è un indirizzo e-mail valido. Ne serve esattamente uno per riga.
+mailing-long-reference = Accorci il riferimento a { $limit } caratteri.
+mailing-no-file = Manca il nome del file.
+mailing-missing-file = Nessun file si chiama «{ $name }». Lo aggiunga, o indichi il nome completo di estensione.
+mailing-ambiguous-file = Più file si chiamano «{ $name }». Tenga solo quello giusto qui sotto.
+mailing-shared-file =
+    Anche la riga { $number } indica «{ $name }». Se è destinato a entrambe, aggiunga una copia con un altro nome.
+mailing-common-file = «{ $name }» è tra gli allegati per tutti. Lo rimuova da lì e lo aggiunga ai file personali.
+mailing-empty-file = «{ $name }» è vuoto. Lo rimuova qui sotto e lo aggiunga di nuovo.
+mailing-same-row = È la stessa lettera della riga { $number }. Ne elimini una, o dia a ciascuna un proprio riferimento.
+mailing-doubt-column =
+    Anche la colonna { $column } contiene indirizzi e-mail, che non ricevono nulla. Verifichi che sia selezionata la
+    colonna giusta.
+mailing-doubt-twin = Ha già avviato un invio in serie con questo oggetto in data { $time }.
+
+## Mailings: after the start
+
+mailing-open = Mostra l'invio in serie
+mailing-status-waiting = In attesa di invio
+mailing-progress = Inviate: { $count } di { $total }
+mailing-progress-hint = Può chiudere questa pagina. L'invio prosegue.
+mailing-stop = Interrompi l'invio
+mailing-unsent =
+    { $count ->
+        [one] { $count } lettera non è stata inviata.
+       *[other] { $count } lettere non sono state inviate.
+    }
+mailing-resume-until = Può riprendere l'invio fino al { $time }.
+mailing-unsent-stopped = L'invio è stato interrotto.
+mailing-unsent-provider = Il fornitore ha interrotto l'invio.
+mailing-unsent-restored =
+    I nostri dati sono stati ripristinati da un backup: un invito potrebbe essere partito senza comparire qui. Contatti
+    l'assistenza prima di riprendere.
+mailing-unsent-sender = L'autore non aveva più il permesso di inviare da questo indirizzo.
+mailing-unsent-file = Un file non è più disponibile. Invii questa lettera come nuova raccomandata.
+mailing-unsent-quota = Lo spazio della sua organizzazione è esaurito. Contatti l'assistenza.
+mailing-unsent-limit =
+    La sua organizzazione ha raggiunto il limite giornaliero. Riprenda domani o contatti l'assistenza.
+mailing-unsent-deadline =
+    L'ultimo giorno per accettare è passato o troppo vicino. Invii questa lettera con un nuovo invio in serie.
+mailing-unsent-unavailable = Più tentativi sono falliti per un problema tecnico. Riprovi più tardi.
+mailing-unsent-refused = Comunichi all'assistenza questo messaggio: { $reason }
+mailing-remind = Sollecita tutte le aperte
+mailing-reminded =
+    { $count ->
+        [one] { $count } promemoria è in viaggio.
+       *[other] { $count } promemoria sono in viaggio.
+    }
+mailing-not-reminded =
+    Lettere senza un nuovo promemoria: { $count }. Il limite è uno all'ora e dieci per lettera, fino alla scadenza.
+mailing-withdraw = Ritira tutte le aperte
+mailing-withdraw-title = Ritirare tutte le lettere aperte?
+mailing-withdraw-meaning =
+    Non partono altre lettere e quelle non ancora accettate non si potranno più aprire. Il ritiro è definitivo.
+mailing-withdraw-notify = Avvisa i destinatari
+mailing-downloads = Download
+mailing-passphrases = Parole d'ordine (CSV)
+mailing-passphrases-hint =
+    Per accettare, ogni destinatario ha bisogno della propria parola d'ordine. Scarichi l'elenco e le comunichi per
+    telefono o per lettera.
+mailing-paper = Lettere da spedire per posta (ZIP)
+mailing-paper-hint = Da stampare: tutte quelle rifiutate, non recapitabili o non accettate in tempo, con un elenco.
+mailing-paper-included = Inclusa. I nomi dei file iniziano con il numero di riga.
+mailing-paper-listed = Non inclusa.
+mailing-paper-missing = Mancante: la nostra copia è stata eliminata o non è leggibile. Stampi la sua.
+mailing-paper-incomplete = Lettere mancanti: { $count }. Sono indicate in index.csv.
+mailing-zip = Certificati (ZIP)
+mailing-zip-hint = Le prove per il suo archivio. Le salvi quando ogni lettera ha un esito.
+mailing-csv = Elenco (CSV)
+mailing-csv-hint = Tutte le righe con il loro stato, per il foglio di calcolo.
+
+## Mailings: summaries
+
+mailing-outcome-sent = Invio in serie partito
+mailing-outcome-incomplete = Invio in serie incompleto
+mailing-outcome-obstacles = Invio in serie da verificare
+mailing-outcome-ended = Invio in serie concluso
+mailing-summary-sent =
+    Tutte le lettere del suo invio sono partite. Le scriveremo in caso di problemi e quando ognuna avrà un esito.
+mailing-summary-incomplete = L'invio è terminato e ci sono lettere che non sono partite. Il portale ne indica i motivi.
+mailing-summary-obstacles = Ci sono nuove segnalazioni sul suo invio. Questo è lo stato attuale:
+mailing-summary-ended = Nessuna lettera del suo invio è più aperta. Questo è il risultato:
+mailing-summary-news = Nuovi problemi:
+mailing-summary-more = Altre lettere con nuovi problemi: { $count }.
+mailing-summary-paper =
+    Le lettere rifiutate, non recapitabili o non accettate in tempo sono pronte nel portale, da stampare per la posta.
+mailing-file-until =
+    Le prove di un invio in serie non arrivano per e-mail. Salvi «Certificati (ZIP)» dal portale entro il { $time }. In
+    seguito solo i file salvati proveranno ciò che ha scritto.
+mailing-summary-link = Il portale mostra ogni lettera con stato e prove:
