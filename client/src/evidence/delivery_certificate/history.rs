@@ -84,8 +84,14 @@ impl PageContentBuilder<'_> {
         lines.extend(posted.map(|time| (time, proved("posted-heading"))));
         lines.extend(facts.verdict.map(|(_, time)| (time, proved(&format!("{}-time", self.outcome())))));
         lines.sort_by_key(|(time, _)| *time);
-        let mut rows: Vec<_> =
-            lines.into_iter().map(|(time, value)| Row { name: self.moment(time), value }).collect();
+        let mut rows = Vec::new();
+        let mut last_day = String::new();
+        for (time, event) in lines {
+            let day = self.time("day", time);
+            let name = if day == last_day { String::new() } else { day.clone() };
+            rows.push(Row { name, value: format!("{} · {event}", self.time("clock", time)) });
+            last_day = day;
+        }
         if count > limit {
             let name = texts.get(if limit < MAX_EVENTS { "see-details" } else { "timeline" });
             rows.push(Row {

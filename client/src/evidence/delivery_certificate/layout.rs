@@ -16,9 +16,8 @@ pub(super) const PAGE: (f32, f32) = (595.28, 841.89);
 pub(super) const MARGIN: f32 = 54.0;
 const RIGHT: f32 = PAGE.0 - MARGIN;
 const BOTTOM: f32 = PAGE.1 - MARGIN;
-/// Where values begin, beside their names; and events, beside their times.
+/// Where values begin, beside their names.
 const VALUES: f32 = MARGIN + 138.0;
-const EVENTS: f32 = MARGIN + 256.0;
 /// From one line to the next, in sizes of its letters.
 const LEADING: f32 = 1.36;
 /// The most lines of one value, and of one sentence.
@@ -145,7 +144,8 @@ const LEAD: Style = Style { size: 12.5, is_bold: false, ink: TextStyle::Text, mo
 const HEADING: Style = Style { size: 11.0, is_bold: true, ink: TextStyle::Text, most: 2 };
 const BODY: Style = Style { size: 9.5, is_bold: false, ink: TextStyle::Text, most: MOST };
 const NAME: Style = Style { ink: TextStyle::Faint, ..BODY };
-const TIME: Style = Style { size: 8.5, ..NAME };
+/// Events quote mail servers.
+const EVENT: Style = Style { most: 4 * MOST, ..BODY };
 const CODE: Style = Style { is_bold: true, ..BODY };
 
 struct Pen<'f> {
@@ -188,10 +188,10 @@ impl<'f> Pen<'f> {
             LayoutBlock::Text(text) => AccessibilityTag::Paragraph(self.write(text, BODY, MARGIN, 3.0)),
             LayoutBlock::Note(text) => AccessibilityTag::Paragraph(self.write(text, NAME, MARGIN, 7.0)),
             LayoutBlock::Command(text) => AccessibilityTag::Code(self.write(text, CODE, MARGIN + 14.0, 4.0)),
-            LayoutBlock::Rows(rows) => self.table(rows, NAME, VALUES),
-            LayoutBlock::TimeLine(rows) => self.table(rows, TIME, EVENTS),
+            LayoutBlock::Rows(rows) => self.table(rows, BODY),
+            LayoutBlock::TimeLine(rows) => self.table(rows, EVENT),
             LayoutBlock::Points(points) => AccessibilityTag::List(
-                points.iter().map(|text| self.pair(("–", BODY), (text, MARGIN + 12.0))).collect(),
+                points.iter().map(|text| self.pair(("–", BODY), (text, BODY), MARGIN + 12.0)).collect(),
             ),
             LayoutBlock::PageBreak => return self.make_room(PAGE.1),
             LayoutBlock::Tinted(blocks) => return self.tinted(blocks),
@@ -257,9 +257,9 @@ impl<'f> Pen<'f> {
         }
     }
 
-    fn table(&mut self, rows: &[Row], names: Style, values: f32) -> AccessibilityTag {
+    fn table(&mut self, rows: &[Row], values: Style) -> AccessibilityTag {
         AccessibilityTag::Table(
-            rows.iter().map(|row| self.pair((&row.name, names), (&row.value, values))).collect(),
+            rows.iter().map(|row| self.pair((&row.name, NAME), (&row.value, values), VALUES)).collect(),
         )
     }
 
@@ -275,17 +275,14 @@ impl<'f> Pen<'f> {
     fn pair(
         &mut self,
         (name, style): (&str, Style),
-        (value, x): (&str, f32),
+        (value, body): (&str, Style),
+        x: f32,
     ) -> (DrawItemRange, DrawItemRange) {
-        // The column of events is narrow, and quotes mail servers.
-        let body = Style { most: if x < EVENTS { MOST } else { 4 * MOST }, ..BODY };
         let (name, value) =
             (self.wrap(name, style, x - 6.0 - MARGIN), self.wrap(value, body, self.right - x));
         self.y += 3.0 * self.scale;
         self.make_room(self.height(&name, style).max(self.height(&value, BODY)));
         let top = self.y;
-        // Both share their first baseline.
-        self.y += (BODY.size - style.size) * self.scale;
         let name = self.lines(name, style, MARGIN);
         let bottom = std::mem::replace(&mut self.y, top);
         let value = self.lines(value, BODY, x);

@@ -28,7 +28,7 @@ pub(super) enum LayoutBlock {
     Lead(String),
     /// Names and their values.
     Rows(Vec<Row>),
-    /// Times and what happened.
+    /// Days, each named once, and what happened at what time.
     TimeLine(Vec<Row>),
     /// A section heading.
     Heading(String),
@@ -82,7 +82,10 @@ impl PageContentBuilder<'_> {
             LayoutBlock::Rows(self.proved()),
             LayoutBlock::Note(match self.zone.name() {
                 "UTC" => texts.get("times-utc"),
-                zone => texts.with("times-local", &[("zone", zone)]),
+                zone => {
+                    let zone = format!("{zone}, {}", self.usual_offset().unwrap_or_default());
+                    texts.with("times-local", &[("zone", &zone)])
+                }
             }),
         ]);
         if let Some(summary) = &facts.summary {
@@ -94,14 +97,14 @@ impl PageContentBuilder<'_> {
         }
         blocks.extend(self.stated(events));
         blocks
+            .extend([LayoutBlock::Heading(texts.get("not-proved")), LayoutBlock::Points(self.not_proved())]);
+        blocks
     }
 
-    /// The limits, how to check the proof, and all IDs and hashes.
+    /// How to check the proof, and all IDs and hashes.
     fn details(&self, has_timeline: bool) -> Vec<LayoutBlock> {
         let texts = self.texts;
         let mut blocks = vec![
-            LayoutBlock::Heading(texts.get("not-proved")),
-            LayoutBlock::Points(self.not_proved()),
             LayoutBlock::Heading(texts.get("inside")),
             LayoutBlock::Text(self.inside()),
             self.verification(),
@@ -169,17 +172,32 @@ impl PageContentBuilder<'_> {
     }
 
     pub(super) fn moment(&self, time: Timestamp) -> String {
-        self.texts.moment(time, &self.zone)
+        self.time("moment", time)
+    }
+
+    pub(super) fn time(&self, id: &str, time: Timestamp) -> String {
+        self.texts.time(id, time, &self.zone, self.usual_offset().as_deref())
+    }
+
+    /// The offset that page 1 states. Only a time beyond a change of the clocks names its own.
+    fn usual_offset(&self) -> Option<String> {
+        self.zone.local(self.facts.created).map(|(_, offset)| offset)
     }
 
     fn proved(&self) -> Vec<Row> {
         let (facts, texts) = (self.facts, self.texts);
-        let mut rows = vec![self.row("from", facts.from.clone()), self.row("to", facts.to.clone())];
+        let mut rows = vec![
+            self.row("number", format!("{:.16}", facts.exchange)),
+            self.row("from", facts.from.clone()),
+            self.row("to", facts.to.clone()),
+        ];
         rows.extend(facts.posted.map(|time| self.row("posted-time", self.moment(time))));
         rows.extend(
             facts.verdict.map(|(_, time)| self.row(&format!("{}-time", self.outcome()), self.moment(time))),
         );
-        rows.push(self.row("deadline", texts.deadline(facts.expires, &self.zone)));
+        rows.push(
+            self.row("deadline", texts.deadline(facts.expires, &self.zone, self.usual_offset().as_deref())),
+        );
         rows
     }
 

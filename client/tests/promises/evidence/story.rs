@@ -51,12 +51,12 @@ async fn certificate_tells_the_story() {
         let pdf = branded(case.certificate(&case.proof(verdict)), &case.sealed);
         keep(&format!("{verdict}.pdf"), &pdf);
         let words = case.words(&pdf);
-        let (proved, stated) = words.split_once("Stated by the provider, not proved by the cluster").unwrap();
+        let (proved, stated) = words.split_once("Stated by the provider, not proved by the servers").unwrap();
         assert_has(
             proved,
             &[
                 "Example Post for Example Bank",
-                "Proved by the cluster",
+                "Proved by the certifying servers",
                 "Existed no later than",
                 "Europe/Rome",
             ],
@@ -125,15 +125,15 @@ async fn page_one_keeps_obstacles_in_a_flood() {
         let pdf = case.certificate(&proof).events(&events).undeliverable().write().unwrap();
         keep(&format!("flood-{verdict}.pdf"), &pdf);
         let words = case.words(&pdf);
-        let (page, rest) = words.split_once("Page 1 of").unwrap();
-        let (top, below) = page.split_once("Proved by the cluster").unwrap();
-        let end = Language::English.moment(at(500));
+        let (page, _) = words.split_once("Page 1 of").unwrap();
+        let (top, below) = page.split_once("Proved by the certifying servers").unwrap();
+        let end = Language::English.moment(at(500)).replace(" UTC", "");
         assert_has(
             below,
             &["sender@", "Kündigung", &end, "DNS", "sent late", "chose to accept", "more events"],
         );
         assert!(
-            page.split(|letter: char| !letter.is_ascii_hexdigit()).all(|digits| digits.len() < 16),
+            page.split(|letter: char| !letter.is_ascii_hexdigit()).all(|digits| digits.len() <= 16),
             "{page}"
         );
         for part in [&end, "invitation late", "was not completed"] {
@@ -144,7 +144,7 @@ async fn page_one_keeps_obstacles_in_a_flood() {
             );
         }
         assert_eq!(top.contains("kept it from showing"), verdict == Verdict::Released);
-        assert_eq!(rest.contains("why no answer was recorded"), verdict == Verdict::Expired);
+        assert_eq!(page.contains("why no answer was recorded"), verdict == Verdict::Expired);
     }
     events.push(Event::new(at(1), EventKind::Displayed));
     let proof = case.proof(Verdict::Released);
@@ -154,6 +154,34 @@ async fn page_one_keeps_obstacles_in_a_flood() {
     let (proof, events) = (case.proof(Verdict::Expired), [Event::new(now, EventKind::InvitationUnsent)]);
     let words = case.words(&case.certificate(&proof).events(&events).write().unwrap());
     assert_has(&words, &["could not send the invitation"]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn page_one_is_plain_and_can_be_cited() {
+    let case = Case::new().await;
+    let exchange = SealedMail::read(case.sealed.as_slice()).unwrap().terms().exchange().to_string();
+    let tokyo = TimeZone::new("Asia/Tokyo").unwrap();
+    let events = events();
+    for verdict in VERDICTS {
+        let proof = case.proof(verdict);
+        for language in Language::ALL {
+            let certificate = case.certificate(&proof).language(*language).time_zone(&tokyo).events(&events);
+            case.write("plain.pdf", certificate.write().unwrap());
+            let page = run(&case.folder, "pdftotext", "-l 1 plain.pdf -").stdout;
+            // The names of the cluster and the CA are in quotation marks.
+            let own: String = page.split(['“', '”', '„', '«', '»']).step_by(2).collect();
+            let is_jargon = |word| ["cluster", "Cluster", "clúster", "CA", "CAs", "AC"].contains(&word);
+            assert!(!own.split(|letter: char| !letter.is_alphabetic()).any(is_jargon), "{page}");
+            assert_eq!([&exchange[..16], "JST"].map(|words| page.matches(words).count()), [1, 1], "{page}");
+        }
+    }
+    // In winter and in summer.
+    let events = [1_799_000_000, 1_814_000_000]
+        .map(|time| Event::new(fairpost::Timestamp::from_seconds(time).unwrap(), EventKind::ReminderSent));
+    let rome = TimeZone::new("Europe/Rome").unwrap();
+    let pdf =
+        case.certificate(&case.proof(Verdict::Expired)).time_zone(&rome).events(&events).write().unwrap();
+    assert_has(&case.words(&pdf), &["CET (UTC+01:00)", "CEST (UTC+02:00)"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -28,9 +28,12 @@ fn certificate_names_anchors_in_every_language() {
     }
     let alone = confirmation::confirmed(&scene, (ANNA.0, PICKUP), BEN, CONFIRMER);
     let page = words(Certificate::new(&alone, &scene.world.trust));
-    for part in
-        ["No second provider", "One CA identified both", "any address", "specifically for example.net"]
-    {
+    for part in [
+        "No second provider",
+        "One identity service identified both",
+        "any address",
+        "specifically for example.net",
+    ] {
         assert!(page.contains(part), "{part}: {page}");
     }
     assert!(!page.contains(SECOND) && !page.contains("independent"), "{page}");

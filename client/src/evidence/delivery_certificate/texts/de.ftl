@@ -5,7 +5,7 @@ certificate-issued-for = Ausgestellt von { $provider } für { $customer }
 certificate-recipient-copy = Ausfertigung für den Empfänger
 certificate-code-points =
     Zeichen, die in den Schriften fehlen, sind als Unicode-Codepunkte in der Form [U+…] gedruckt.
-certificate-continued = Was nicht bewiesen ist und wie Sie prüfen: siehe nächste Seite
+certificate-continued = So prüfen Sie diesen Nachweis: siehe nächste Seite
 certificate-page = Seite { $page } von { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
@@ -22,18 +22,18 @@ certificate-released =
 certificate-released-time = Angenommen
 certificate-refused-heading = Annahme verweigert
 certificate-refused =
-    { $to } hat diese E-Mail von { $from } abgelehnt, laut einer im Namen des Empfängers signierten Erklärung. Der
-    Cluster gibt ihren Schlüssel nicht frei.
+    { $to } hat diese E-Mail von { $from } abgelehnt, laut einer im Namen des Empfängers signierten Erklärung. Die
+    Server geben sie nicht mehr frei.
 certificate-refused-time = Abgelehnt
 certificate-expired-heading = Nicht rechtzeitig angenommen
 certificate-expired =
-    Bis zum Ablauf der Frist wurde keine Annahme dieser E-Mail von { $from } an { $to } verzeichnet.
-    Der Cluster gibt ihren Schlüssel nicht frei.
+    Bis zum Ablauf der Frist wurde keine Annahme dieser E-Mail von { $from } an { $to } verzeichnet. Die Server geben
+    sie nicht mehr frei.
 certificate-expired-time = Abgelaufen
 certificate-withdrawn-heading = Zurückgezogen
 certificate-withdrawn =
-    Diese E-Mail von { $from } an { $to } wurde zurückgezogen, bevor sie angenommen wurde.
-    Der Cluster gibt ihren Schlüssel nicht frei.
+    Diese E-Mail von { $from } an { $to } wurde zurückgezogen, bevor sie angenommen wurde. Die Server geben sie nicht
+    mehr frei.
 certificate-withdrawn-time = Zurückgezogen
 certificate-undeliverable-heading = Als unzustellbar zurückgezogen
 certificate-undeliverable =
@@ -47,8 +47,9 @@ certificate-lead-confirmed = Bestätigt von „{ $authority }“ als zweitem Anb
 
 ## What the cluster proves
 
-certificate-proved = Vom Cluster bewiesen
+certificate-proved = Von den bescheinigenden Servern bewiesen
 certificate-proof-details = Einzelheiten des Beweises
+certificate-number = Sendungsnummer
 certificate-from = Von
 certificate-to = An
 certificate-deadline = Frist
@@ -64,8 +65,8 @@ certificate-servers = { $names }: { $count } der { $members } Server von „{ $c
 certificate-exchange = Vorgang
 certificate-cluster = Cluster
 certificate-times-utc = Alle Zeiten in UTC (Weltzeit). In Mitteleuropa ist es eine Stunde später, im Sommer zwei.
-certificate-times-local = Alle Zeiten in der Zeitzone { $zone }.
-certificate-relies = Die Zertifizierungsstellen (CAs), auf denen dieser Beweis beruht
+certificate-times-local = Zeitzone, wo keine andere genannt ist: { $zone }.
+certificate-relies = Die Identifizierungsstellen (Zertifizierungsstellen, CAs), auf denen dieser Beweis beruht
 certificate-ca-powers = Was diese CA kann
 certificate-ca-as-sender = Ihr Betreiber hätte im Namen des Absenders signieren können.
 certificate-ca-as-recipient = Ihr Betreiber hätte im Namen des Empfängers signieren können.
@@ -75,9 +76,11 @@ certificate-ca-only-more = Sie darf nur bestimmte Domains zertifizieren: { $doma
 certificate-ca-only-some = Sie darf nur bestimmte Domains zertifizieren (insgesamt { $count }).
 certificate-ca-fingerprint = Ihr Fingerabdruck
 certificate-caution = Achtung
-certificate-ca-bypassed = Der Cluster hat eine CA eigens für { $domain }, die nicht verwendet wurde.
+certificate-ca-bypassed =
+    Die Server kennen eine Identifizierungsstelle eigens für { $domain }, die nicht verwendet wurde.
 certificate-ca-same =
-    Dieselbe CA hat beide Parteien identifiziert. Ihr Betreiber hätte diesen Beweis allein erzeugen können.
+    Dieselbe Identifizierungsstelle hat beide Parteien identifiziert. Ihr Betreiber hätte diesen Beweis allein erzeugen
+    können.
 certificate-confirmer = Bestätigt von
 certificate-confirmer-value =
     { $authority }; hat nach eigener Angabe das Postfach des Empfängers geprüft und dieselbe Antwort erhalten am
@@ -97,7 +100,7 @@ certificate-more-attachments = { $count } weitere, die hier nicht aufgeführt si
 
 ## The provider's word
 
-certificate-stated = Angaben des Anbieters, nicht vom Cluster bewiesen
+certificate-stated = Angaben des Anbieters, nicht von den Servern bewiesen
 certificate-stated-subject = (laut Absender; nicht bewiesen) { $subject }
 certificate-event-proved = { $event } (oben bewiesen)
 certificate-event-submitted = Vom Absender entgegengenommen
@@ -182,17 +185,17 @@ certificate-not-proved = Was er nicht beweist
 certificate-not-read = dass jemand die E-Mail gelesen hat oder ihr zustimmt
 certificate-not-known = dass der Empfänger den Inhalt kannte
 certificate-not-who =
-    welche Person geantwortet hat oder wer den Signaturschlüssel besaß: Eine CA zertifiziert nur eine Adresse
+    welche Person geantwortet hat oder wer den Signaturschlüssel besaß: Bescheinigt ist nur eine Adresse
 certificate-not-confirmer = dass das Zertifikat des bestätigenden Anbieters nicht widerrufen war
-certificate-not-owners = dass die Server und CAs verschiedene Eigentümer haben
+certificate-not-owners = dass die Server und Identifizierungsstellen verschiedene Eigentümer haben
 certificate-not-silence =
     warum keine Antwort verzeichnet wurde, oder dass der Dienst für den Empfänger stets erreichbar war
 certificate-not-sent = dass die E-Mail abgeschickt wurde oder ankam
 certificate-not-arrived = dass die E-Mail im Postfach des Empfängers ankam
 certificate-not-why = wer die E-Mail zurückgezogen hat und warum: Das ist die Angabe des Anbieters
 certificate-not-opened =
-    dass sich die versiegelte E-Mail zu diesem Inhalt geöffnet hätte: Die Offenlegung beweist nur, dass sich der
-    Absender auf ihn festgelegt hat
+    dass die versiegelte E-Mail beim Öffnen diesen Inhalt gezeigt hätte: Bewiesen ist nur, dass der Absender ihn
+    signiert hat
 
 ## Embedded files
 
@@ -227,5 +230,7 @@ certificate-help = Hilfe
 ## Dates. The lists begin with Monday and January
 
 certificate-moment = { $weekday }, { $day }. { $month } { $year }, { $time } Uhr { $zone }
+certificate-day = { $day }. { $month } { $year }
+certificate-clock = { $time } { $zone }
 certificate-weekdays = Montag Dienstag Mittwoch Donnerstag Freitag Samstag Sonntag
 certificate-months = Januar Februar März April Mai Juni Juli August September Oktober November Dezember

@@ -5,7 +5,7 @@ certificate-issued-for = Issued by { $provider } for { $customer }
 certificate-recipient-copy = Recipient's copy
 certificate-code-points =
     Characters that the fonts lack are printed as their Unicode code points, in the form [U+…].
-certificate-continued = What this does not prove, and how to check it: see the next page
+certificate-continued = How to check this certificate: see the next page
 certificate-page = Page { $page } of { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
@@ -21,17 +21,17 @@ certificate-released =
 certificate-released-time = Accepted
 certificate-refused-heading = Refused
 certificate-refused =
-    { $to } declined this mail from { $from }, according to a refusal signed in the recipient's name. The cluster will
-    not release its key.
+    { $to } declined this mail from { $from }, according to a refusal signed in the recipient's name. The servers will
+    not unlock it.
 certificate-refused-time = Refused
 certificate-expired-heading = Not accepted in time
 certificate-expired =
-    No acceptance of this mail from { $from } to { $to } was recorded before the deadline.
-    The cluster will not release its key.
+    No acceptance of this mail from { $from } to { $to } was recorded before the deadline. The servers will not unlock
+    it.
 certificate-expired-time = Expired
 certificate-withdrawn-heading = Withdrawn
 certificate-withdrawn =
-    This mail from { $from } to { $to } was withdrawn before it was accepted. The cluster will not release its key.
+    This mail from { $from } to { $to } was withdrawn before it was accepted. The servers will not unlock it.
 certificate-withdrawn-time = Withdrawn
 certificate-undeliverable-heading = Withdrawn as undeliverable
 certificate-undeliverable =
@@ -45,8 +45,9 @@ certificate-lead-confirmed = Confirmed by “{ $authority }”, as second provid
 
 ## What the cluster proves
 
-certificate-proved = Proved by the cluster
+certificate-proved = Proved by the certifying servers
 certificate-proof-details = Details of the proof
+certificate-number = Mail number
 certificate-from = From
 certificate-to = To
 certificate-deadline = Deadline
@@ -62,8 +63,8 @@ certificate-servers = { $names }: { $count } of the { $members } servers of “{
 certificate-exchange = Exchange
 certificate-cluster = Cluster
 certificate-times-utc = All times are in UTC. Local clocks may differ from it by hours.
-certificate-times-local = All times are in the time zone { $zone }.
-certificate-relies = The certificate authorities (CAs) that this proof relies on
+certificate-times-local = Time zone, unless a time names another: { $zone }.
+certificate-relies = The identity services (certificate authorities, CAs) that this proof relies on
 certificate-ca-powers = What this CA can do
 certificate-ca-as-sender = Its operator could have signed in the sender's name.
 certificate-ca-as-recipient = Its operator could have signed in the recipient's name.
@@ -73,8 +74,8 @@ certificate-ca-only-more = It may certify only certain domains: { $domain } and 
 certificate-ca-only-some = It may certify only certain domains ({ $count } in all).
 certificate-ca-fingerprint = Its fingerprint
 certificate-caution = Caution
-certificate-ca-bypassed = The cluster has a CA specifically for { $domain }, which was not used.
-certificate-ca-same = One CA identified both parties. Its operator could have made this proof alone.
+certificate-ca-bypassed = The servers know an identity service specifically for { $domain }, which was not used.
+certificate-ca-same = One identity service identified both parties. Its operator could have made this proof alone.
 certificate-confirmer = Confirmed by
 certificate-confirmer-value =
     { $authority }, which states that it checked the recipient's mailbox and got the same answer on { $time }
@@ -93,7 +94,7 @@ certificate-more-attachments = { $count } more, which are not listed here
 
 ## The provider's word
 
-certificate-stated = Stated by the provider, not proved by the cluster
+certificate-stated = Stated by the provider, not proved by the servers
 certificate-stated-subject = (as the sender states it; not proved) { $subject }
 certificate-event-proved = { $event } (proved above)
 certificate-event-submitted = Received from the sender
@@ -176,16 +177,16 @@ certificate-published = Cluster ID published at
 certificate-not-proved = What it does not prove
 certificate-not-read = that anybody has read the mail, or agrees with it
 certificate-not-known = that the recipient knew what the mail says
-certificate-not-who = which person answered, or who held the signing key: a CA certifies only an address
+certificate-not-who = which person answered, or who held the signing key: only an address is certified
 certificate-not-confirmer = that the confirming provider's certificate had not been revoked
-certificate-not-owners = that the servers and CAs have different owners
+certificate-not-owners = that the servers and identity services have different owners
 certificate-not-silence = why no answer was recorded, or that the recipient could reach the service at all times
 certificate-not-sent = that the mail was sent, or that it arrived
 # Unused, but providers' overrides may name it.
 certificate-not-arrived = that the mail arrived in the recipient's mailbox
 certificate-not-why = who withdrew the mail, and why: that is the provider's statement
 certificate-not-opened =
-    that the sealed mail would have opened to this content: the opening proves only that the sender committed to it
+    that the sealed mail would have opened to this content: it proves only that the sender signed this content
 
 ## Embedded files
 
@@ -220,5 +221,7 @@ certificate-help = Help
 ## Dates. The lists begin with Monday and January
 
 certificate-moment = { $weekday }, { $day } { $month } { $year }, { $time } { $zone }
+certificate-day = { $day } { $month } { $year }
+certificate-clock = { $time } { $zone }
 certificate-weekdays = Monday Tuesday Wednesday Thursday Friday Saturday Sunday
 certificate-months = January February March April May June July August September October November December

@@ -5,7 +5,7 @@ certificate-issued-for = Emitido por { $provider } para { $customer }
 certificate-recipient-copy = Copia para el destinatario
 certificate-code-points =
     Los caracteres que faltan en las fuentes se imprimen como puntos de código Unicode, con la forma [U+…].
-certificate-continued = Qué no se prueba y cómo verificarlo: véase la página siguiente
+certificate-continued = Cómo verificar este certificado: véase la página siguiente
 certificate-page = Página { $page } de { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
@@ -21,17 +21,17 @@ certificate-released =
 certificate-released-time = Aceptado
 certificate-refused-heading = Rechazado
 certificate-refused =
-    { $to } rechazó este correo de { $from }, según un rechazo firmado en nombre del destinatario. El clúster no
-    liberará su clave.
+    { $to } rechazó este correo de { $from }, según un rechazo firmado en nombre del destinatario. Los servidores no lo
+    desbloquearán.
 certificate-refused-time = Rechazado
 certificate-expired-heading = No aceptado a tiempo
 certificate-expired =
-    No se registró ninguna aceptación de este correo de { $from } a { $to } dentro del plazo.
-    El clúster no liberará su clave.
+    No se registró ninguna aceptación de este correo de { $from } a { $to } dentro del plazo. Los servidores no lo
+    desbloquearán.
 certificate-expired-time = Vencido
 certificate-withdrawn-heading = Retirado
 certificate-withdrawn =
-    Este correo de { $from } a { $to } se retiró antes de ser aceptado. El clúster no liberará su clave.
+    Este correo de { $from } a { $to } se retiró antes de ser aceptado. Los servidores no lo desbloquearán.
 certificate-withdrawn-time = Retirado
 certificate-undeliverable-heading = Retirado por entrega imposible
 certificate-undeliverable =
@@ -45,8 +45,9 @@ certificate-lead-confirmed = Confirmado por «{ $authority }», como segundo pro
 
 ## What the cluster proves
 
-certificate-proved = Probado por el clúster
+certificate-proved = Probado por los servidores de certificación
 certificate-proof-details = Detalles de la prueba
+certificate-number = Número de envío
 certificate-from = De
 certificate-to = Para
 certificate-deadline = Plazo
@@ -62,8 +63,8 @@ certificate-servers = { $names }: { $count } de los { $members } servidores de �
 certificate-exchange = Intercambio
 certificate-cluster = Clúster
 certificate-times-utc = Todas las horas están en UTC. La hora local puede ser distinta.
-certificate-times-local = Todas las horas están en la zona horaria { $zone }.
-certificate-relies = Las autoridades de certificación (AC) en las que se basa esta prueba
+certificate-times-local = Zona horaria, salvo que se indique otra: { $zone }.
+certificate-relies = Los servicios de identificación (autoridades de certificación, AC) de esta prueba
 certificate-ca-powers = Qué puede hacer esta AC
 certificate-ca-as-sender = Su operador podría haber firmado en nombre del remitente.
 certificate-ca-as-recipient = Su operador podría haber firmado en nombre del destinatario.
@@ -73,8 +74,11 @@ certificate-ca-only-more = Solo puede certificar ciertos dominios: { $domain } y
 certificate-ca-only-some = Solo puede certificar ciertos dominios ({ $count } en total).
 certificate-ca-fingerprint = Su huella digital
 certificate-caution = Atención
-certificate-ca-bypassed = El clúster tiene una AC específica para { $domain }, que no se utilizó.
-certificate-ca-same = Una sola AC identificó a ambas partes. Su operador podría haber creado esta prueba por sí solo.
+certificate-ca-bypassed =
+    Los servidores conocen un servicio de identificación específico para { $domain }, que no se utilizó.
+certificate-ca-same =
+    Un solo servicio de identificación identificó a ambas partes. Su operador podría haber creado esta prueba por sí
+    solo.
 certificate-confirmer = Confirmado por
 certificate-confirmer-value =
     { $authority }, que declara haber comprobado el buzón del destinatario y recibido la misma respuesta el { $time }
@@ -93,7 +97,7 @@ certificate-more-attachments = { $count } más, que no figuran aquí
 
 ## The provider's word
 
-certificate-stated = Declarado por el proveedor, no probado por el clúster
+certificate-stated = Declarado por el proveedor, no probado por los servidores
 certificate-stated-subject = (según el remitente; no probado) { $subject }
 certificate-event-proved = { $event } (probado arriba)
 certificate-event-submitted = Recibido del remitente
@@ -176,16 +180,15 @@ certificate-published = ID del clúster publicado en
 certificate-not-proved = Lo que no prueba
 certificate-not-read = que alguien haya leído el correo o esté de acuerdo con él
 certificate-not-known = que el destinatario conociera el contenido
-certificate-not-who = qué persona respondió ni quién tenía la clave de firma: una AC solo certifica una dirección
+certificate-not-who = qué persona respondió ni quién tenía la clave de firma: solo se certifica una dirección
 certificate-not-confirmer = que el certificado del proveedor que confirma no estuviera revocado
-certificate-not-owners = que los servidores y las AC tengan propietarios distintos
+certificate-not-owners = que los servidores y los servicios de identificación tengan propietarios distintos
 certificate-not-silence =
     por qué no se registró una respuesta, ni que el destinatario pudiera acceder siempre al servicio
 certificate-not-sent = que el correo se enviara o llegara
 certificate-not-arrived = que el correo llegara al buzón del destinatario
 certificate-not-why = quién retiró el correo y por qué: es una declaración del proveedor
-certificate-not-opened =
-    que el correo sellado habría mostrado este contenido: la apertura solo prueba que el remitente se comprometió con él
+certificate-not-opened = que el correo sellado habría mostrado este contenido: solo se prueba que el remitente lo firmó
 
 ## Embedded files
 
@@ -221,5 +224,7 @@ certificate-help = Ayuda
 ## Dates. The lists begin with Monday and January
 
 certificate-moment = { $weekday }, { $day } de { $month } de { $year }, { $time } { $zone }
+certificate-day = { $day } de { $month } de { $year }
+certificate-clock = { $time } { $zone }
 certificate-weekdays = lunes martes miércoles jueves viernes sábado domingo
 certificate-months = enero febrero marzo abril mayo junio julio agosto septiembre octubre noviembre diciembre

@@ -5,7 +5,7 @@ certificate-issued-for = Émise par { $provider } pour { $customer }
 certificate-recipient-copy = Exemplaire du destinataire
 certificate-code-points =
     Les caractères absents des polices sont imprimés comme points de code Unicode, sous la forme [U+…].
-certificate-continued = Ce qui n'est pas prouvé, et comment vérifier : voir la page suivante
+certificate-continued = Comment vérifier ce document : voir la page suivante
 certificate-page = Page { $page } sur { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
@@ -21,17 +21,17 @@ certificate-released =
 certificate-released-time = Accepté
 certificate-refused-heading = Refusé
 certificate-refused =
-    { $to } a refusé cet e-mail de { $from }, selon un refus signé au nom du destinataire. Le cluster n'en libérera pas
-    la clé.
+    { $to } a refusé cet e-mail de { $from }, selon un refus signé au nom du destinataire. Les serveurs ne le
+    déverrouilleront pas.
 certificate-refused-time = Refusé
 certificate-expired-heading = Non accepté dans le délai
 certificate-expired =
-    Aucune acceptation de cet e-mail de { $from } à { $to } n'a été enregistrée avant l'échéance.
-    Le cluster n'en libérera pas la clé.
+    Aucune acceptation de cet e-mail de { $from } à { $to } n'a été enregistrée avant l'échéance. Les serveurs ne le
+    déverrouilleront pas.
 certificate-expired-time = Expiré
 certificate-withdrawn-heading = Retiré
 certificate-withdrawn =
-    Cet e-mail de { $from } à { $to } a été retiré avant d'être accepté. Le cluster n'en libérera pas la clé.
+    Cet e-mail de { $from } à { $to } a été retiré avant d'être accepté. Les serveurs ne le déverrouilleront pas.
 certificate-withdrawn-time = Retiré
 certificate-undeliverable-heading = Retiré car non distribuable
 certificate-undeliverable =
@@ -46,8 +46,9 @@ certificate-lead-confirmed = Confirmé par « { $authority } », en tant que sec
 
 ## What the cluster proves
 
-certificate-proved = Prouvé par le cluster
+certificate-proved = Prouvé par les serveurs de certification
 certificate-proof-details = Détails de la preuve
+certificate-number = Numéro de l'envoi
 certificate-from = De
 certificate-to = À
 certificate-deadline = Échéance
@@ -63,8 +64,8 @@ certificate-servers = { $names } : { $count } des { $members } serveurs de « { 
 certificate-exchange = Échange
 certificate-cluster = Cluster
 certificate-times-utc = Toutes les heures sont en UTC. L'heure locale peut en différer.
-certificate-times-local = Toutes les heures sont dans le fuseau horaire { $zone }.
-certificate-relies = Les autorités de certification (AC) sur lesquelles repose cette preuve
+certificate-times-local = Fuseau horaire, sauf mention contraire : { $zone }.
+certificate-relies = Les services d'identification (autorités de certification, AC) de cette preuve
 certificate-ca-powers = Ce que peut cette AC
 certificate-ca-as-sender = Son exploitant aurait pu signer au nom de l'expéditeur.
 certificate-ca-as-recipient = Son exploitant aurait pu signer au nom du destinataire.
@@ -74,8 +75,10 @@ certificate-ca-only-more = Elle ne peut certifier que certains domaines : { $dom
 certificate-ca-only-some = Elle ne peut certifier que certains domaines ({ $count } au total).
 certificate-ca-fingerprint = Son empreinte
 certificate-caution = Attention
-certificate-ca-bypassed = Le cluster a une AC propre à { $domain }, qui n'a pas été utilisée.
-certificate-ca-same = Une seule AC a identifié les deux parties. Son exploitant aurait pu produire cette preuve seul.
+certificate-ca-bypassed =
+    Les serveurs connaissent un service d'identification propre à { $domain }, qui n'a pas été utilisé.
+certificate-ca-same =
+    Un seul service d'identification a identifié les deux parties. Son exploitant aurait pu produire cette preuve seul.
 certificate-confirmer = Confirmé par
 certificate-confirmer-value =
     { $authority }, qui déclare avoir vérifié la boîte du destinataire et reçu la même réponse le { $time }
@@ -94,7 +97,7 @@ certificate-more-attachments = { $count } autres, non énumérées ici
 
 ## The provider's word
 
-certificate-stated = Déclaré par le prestataire, non prouvé par le cluster
+certificate-stated = Déclaré par le prestataire, non prouvé par les serveurs
 certificate-stated-subject = (selon l'expéditeur ; non prouvé) { $subject }
 certificate-event-proved = { $event } (prouvé ci-dessus)
 certificate-event-submitted = Reçu de l'expéditeur
@@ -179,16 +182,16 @@ certificate-published = ID du cluster publié sur
 certificate-not-proved = Ce qu'elle ne prouve pas
 certificate-not-read = que quelqu'un a lu l'e-mail ou en approuve le contenu
 certificate-not-known = que le destinataire en connaissait le contenu
-certificate-not-who = quelle personne a répondu, ni qui détenait la clé de signature : une AC ne certifie qu'une adresse
+certificate-not-who = quelle personne a répondu, ni qui détenait la clé de signature : seule une adresse est certifiée
 certificate-not-confirmer = que le certificat du prestataire qui confirme n'était pas révoqué
-certificate-not-owners = que les serveurs et les AC ont des propriétaires distincts
+certificate-not-owners = que les serveurs et les services d'identification ont des propriétaires distincts
 certificate-not-silence =
     pourquoi aucune réponse n'a été enregistrée, ni que le destinataire a toujours pu joindre le service
 certificate-not-sent = que l'e-mail a été envoyé ou qu'il est arrivé
 certificate-not-arrived = que l'e-mail est arrivé dans la boîte du destinataire
 certificate-not-why = qui a retiré l'e-mail et pourquoi : c'est une déclaration du prestataire
 certificate-not-opened =
-    que l'e-mail scellé aurait révélé ce contenu : l'ouverture prouve seulement que l'expéditeur s'y est engagé
+    que l'e-mail scellé aurait révélé ce contenu : il est seulement prouvé que l'expéditeur l'a signé
 
 ## Embedded files
 
@@ -223,5 +226,7 @@ certificate-help = Assistance
 ## Dates. The lists begin with Monday and January
 
 certificate-moment = { $weekday } { $day } { $month } { $year }, { $time } { $zone }
+certificate-day = { $day } { $month } { $year }
+certificate-clock = { $time } { $zone }
 certificate-weekdays = lundi mardi mercredi jeudi vendredi samedi dimanche
 certificate-months = janvier février mars avril mai juin juillet août septembre octobre novembre décembre

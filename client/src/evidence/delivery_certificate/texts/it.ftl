@@ -5,7 +5,7 @@ certificate-issued-for = Emesso da { $provider } per { $customer }
 certificate-recipient-copy = Copia per il destinatario
 certificate-code-points =
     I caratteri che mancano nei font sono stampati come punti di codice Unicode, nella forma [U+…].
-certificate-continued = Che cosa non è provato e come verificare: vedere la pagina seguente
+certificate-continued = Come verificare questo certificato: vedere la pagina seguente
 certificate-page = Pagina { $page } di { $pages }
 
 ## Outcomes: heading, sentence, and the label of the recorded time
@@ -21,18 +21,17 @@ certificate-released =
 certificate-released-time = Accettata
 certificate-refused-heading = Rifiutata
 certificate-refused =
-    { $to } ha rifiutato questa e-mail di { $from }, secondo un rifiuto firmato a nome del destinatario. Il cluster non
-    ne rilascerà la chiave.
+    { $to } ha rifiutato questa e-mail di { $from }, secondo un rifiuto firmato a nome del destinatario. I server non la
+    sbloccheranno.
 certificate-refused-time = Rifiutata
 certificate-expired-heading = Non accettata in tempo
 certificate-expired =
-    Prima della scadenza non è stata registrata alcuna accettazione di questa e-mail di { $from } a { $to }.
-    Il cluster non ne rilascerà la chiave.
+    Prima della scadenza non è stata registrata alcuna accettazione di questa e-mail di { $from } a { $to }. I server
+    non la sbloccheranno.
 certificate-expired-time = Scaduta
 certificate-withdrawn-heading = Ritirata
 certificate-withdrawn =
-    Questa e-mail da { $from } a { $to } è stata ritirata prima che fosse accettata.
-    Il cluster non ne rilascerà la chiave.
+    Questa e-mail da { $from } a { $to } è stata ritirata prima che fosse accettata. I server non la sbloccheranno.
 certificate-withdrawn-time = Ritirata
 certificate-undeliverable-heading = Ritirata perché non recapitabile
 certificate-undeliverable =
@@ -47,8 +46,9 @@ certificate-lead-confirmed = Confermato da «{ $authority }», come secondo forn
 
 ## What the cluster proves
 
-certificate-proved = Provato dal cluster
+certificate-proved = Provato dai server di certificazione
 certificate-proof-details = Dettagli della prova
+certificate-number = Numero dell'invio
 certificate-from = Da
 certificate-to = A
 certificate-deadline = Scadenza
@@ -64,8 +64,8 @@ certificate-servers = { $names }: { $count } dei { $members } server di «{ $clu
 certificate-exchange = Scambio
 certificate-cluster = Cluster
 certificate-times-utc = Tutti gli orari sono in UTC. In Italia è un'ora più tardi, d'estate due.
-certificate-times-local = Tutti gli orari sono nel fuso orario { $zone }.
-certificate-relies = Le autorità di certificazione (CA) su cui si basa questa prova
+certificate-times-local = Fuso orario, salvo diversa indicazione: { $zone }.
+certificate-relies = I servizi di identificazione (autorità di certificazione, CA) su cui si basa questa prova
 certificate-ca-powers = Che cosa può fare la CA
 certificate-ca-as-sender = Il suo gestore avrebbe potuto firmare a nome del mittente.
 certificate-ca-as-recipient = Il suo gestore avrebbe potuto firmare a nome del destinatario.
@@ -75,9 +75,11 @@ certificate-ca-only-more = Può certificare solo determinati domini: { $domain }
 certificate-ca-only-some = Può certificare solo determinati domini ({ $count } in tutto).
 certificate-ca-fingerprint = La sua impronta
 certificate-caution = Attenzione
-certificate-ca-bypassed = Il cluster ha una CA specifica per { $domain }, che non è stata usata.
+certificate-ca-bypassed =
+    I server conoscono un servizio di identificazione specifico per { $domain }, che non è stato usato.
 certificate-ca-same =
-    Una sola CA ha identificato entrambe le parti. Il suo gestore avrebbe potuto creare questa prova da solo.
+    Un solo servizio di identificazione ha identificato entrambe le parti. Il suo gestore avrebbe potuto creare questa
+    prova da solo.
 certificate-confirmer = Confermato da
 certificate-confirmer-value =
     { $authority }, che dichiara di aver verificato la casella del destinatario e ricevuto la stessa risposta { $time }
@@ -96,7 +98,7 @@ certificate-more-attachments = altri { $count }, non elencati qui
 
 ## The provider's word
 
-certificate-stated = Dichiarato dal fornitore, non provato dal cluster
+certificate-stated = Dichiarato dal fornitore, non provato dai server
 certificate-stated-subject = (secondo il mittente; non provato) { $subject }
 certificate-event-proved = { $event } (provato sopra)
 certificate-event-submitted = Ricevuta dal mittente
@@ -180,16 +182,15 @@ certificate-published = ID del cluster pubblicato su
 certificate-not-proved = Che cosa non prova
 certificate-not-read = che qualcuno abbia letto l'e-mail o ne condivida il contenuto
 certificate-not-known = che il destinatario conoscesse il contenuto
-certificate-not-who = quale persona abbia risposto o chi avesse la chiave di firma: una CA certifica solo un indirizzo
+certificate-not-who = quale persona abbia risposto o chi avesse la chiave di firma: è certificato solo un indirizzo
 certificate-not-confirmer = che il certificato del fornitore che conferma non fosse revocato
-certificate-not-owners = che i server e le CA abbiano proprietari diversi
+certificate-not-owners = che i server e i servizi di identificazione abbiano proprietari diversi
 certificate-not-silence = perché non sia stata registrata una risposta, né che il servizio fosse sempre raggiungibile
 certificate-not-sent = che l'e-mail sia stata spedita o sia arrivata
 certificate-not-arrived = che l'e-mail sia arrivata nella casella del destinatario
 certificate-not-why = chi abbia ritirato l'e-mail e perché: è una dichiarazione del fornitore
 certificate-not-opened =
-    che l'e-mail sigillata, una volta aperta, avrebbe avuto questo contenuto: l'apertura prova solo che il mittente vi
-    si è vincolato
+    che l'e-mail sigillata avrebbe mostrato questo contenuto: è provato solo che il mittente lo ha firmato
 
 ## Embedded files
 
@@ -225,5 +226,7 @@ certificate-help = Assistenza
 ## Dates. The lists begin with Monday and January
 
 certificate-moment = { $weekday } { $day } { $month } { $year }, ore { $time } { $zone }
+certificate-day = { $day } { $month } { $year }
+certificate-clock = { $time } { $zone }
 certificate-weekdays = lunedì martedì mercoledì giovedì venerdì sabato domenica
 certificate-months = gennaio febbraio marzo aprile maggio giugno luglio agosto settembre ottobre novembre dicembre

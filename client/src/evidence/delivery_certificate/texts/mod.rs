@@ -144,33 +144,51 @@ impl Texts {
 
     /// Formats `time` for display: "Thursday, 24 December 2026, 07:33:04 CET (UTC+01:00)".
     pub fn moment(&self, time: Timestamp, zone: &TimeZone) -> String {
-        self.moment_as(time, zone, "%H:%M:%S")
+        self.time("moment", time, zone, None)
+    }
+
+    /// Formats `time` with the message `id`. The zone is left out if it is `usual`, which the page then states once.
+    pub(super) fn time(&self, id: &str, time: Timestamp, zone: &TimeZone, usual: Option<&str>) -> String {
+        self.time_as(id, time, zone, usual, "%H:%M:%S")
     }
 
     /// Like `moment`, but midnight is 24:00, so that a deadline names its last day.
-    pub(super) fn deadline(&self, time: Timestamp, zone: &TimeZone) -> String {
+    pub(super) fn deadline(&self, time: Timestamp, zone: &TimeZone, usual: Option<&str>) -> String {
         let before = Timestamp::from_millis(time.millis().saturating_sub(1)).unwrap_or(time);
         let day = |time| zone.local(time).map(|(date, _)| date.day());
-        if day(before) == day(time) { self.moment(time, zone) } else { self.moment_as(before, zone, "24:00") }
+        if day(before) == day(time) {
+            self.time("moment", time, zone, usual)
+        } else {
+            self.time_as("moment", before, zone, usual, "24:00")
+        }
     }
 
-    fn moment_as(&self, time: Timestamp, zone: &TimeZone, clock: &str) -> String {
+    fn time_as(
+        &self,
+        id: &str,
+        time: Timestamp,
+        zone: &TimeZone,
+        usual: Option<&str>,
+        clock: &str,
+    ) -> String {
         let Some((date, zone)) = zone.local(time) else { return time.to_string() };
         let nth = |id, place: i8| {
             let place = usize::try_from(place).unwrap_or_default();
             self.get(id).split_whitespace().nth(place).unwrap_or_default().to_owned()
         };
-        self.with(
-            "moment",
+        let text = self.with(
+            id,
             &[
                 ("weekday", &nth("weekdays", date.weekday().to_monday_zero_offset())),
                 ("day", &date.day().to_string()),
                 ("month", &nth("months", date.month() - 1)),
                 ("year", &date.year().to_string()),
                 ("time", &date.strftime(clock).to_string()),
-                ("zone", &zone),
+                ("zone", if usual == Some(zone.as_str()) { "" } else { &zone }),
             ],
-        )
+        );
+        // A provider's own wording may have the zone in brackets.
+        text.replace("()", "").trim_end().to_owned()
     }
 
     pub(super) fn code(&self) -> &str {
@@ -249,7 +267,7 @@ mod tests {
     fn a_deadline_at_midnight_names_its_day() {
         let (time, texts) =
             (Timestamp::from_seconds(1_799_017_200).unwrap(), Texts::builtin(Language::English));
-        let deadline = |zone| texts.deadline(time, &TimeZone::new(zone).unwrap());
+        let deadline = |zone| texts.deadline(time, &TimeZone::new(zone).unwrap(), None);
         assert_eq!(deadline("Europe/Berlin"), "Sunday, 3 January 2027, 24:00 CET (UTC+01:00)");
         assert_eq!(deadline("UTC"), "Sunday, 3 January 2027, 23:00:00 UTC");
     }
