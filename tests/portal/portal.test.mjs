@@ -36,10 +36,22 @@ async function download(page, name) {
   return file.path();
 }
 
+async function expectOnFirstScreen(page, name) {
+  // A small phone, without the browser's bars.
+  await page.setViewportSize({ width: 375, height: 550 });
+  const bottom = await page.getByRole("button", { name }).evaluate((button) => button.offsetTop + button.offsetHeight);
+  assert.ok(bottom <= 550, `${name} ends at ${bottom}`);
+}
+
 async function enterCode(recipient) {
   const page = await newPage();
   await page.goto(await mailTo(recipient, /http:[^"]*\/m\/\w+/));
-  await page.click("form[action$='/code'] button");
+  await expectOnFirstScreen(page, "Send me the code");
+  await inspect(page, "recipient-landing", "What accepting means");
+  await press(page, "Send me the code");
+  await expectOnFirstScreen(page, /^Accept/);
+  assert.match(await page.textContent("form[action$='/accept']"), /Acceptance is final/);
+  await inspect(page, "recipient-code", "Enter the code");
   await page.fill("#code", await mailTo(recipient, /(?<=code: )\d{6}/));
   return page;
 }
@@ -173,6 +185,8 @@ await test("an accepted mail has a certificate that verifies", async () => {
   await press(ben, /^Accept/);
   assert.ok(readFileSync(await download(ben, LEASE.name)).equals(LEASE.buffer));
   await inspect(ben, "recipient", "available here until");
+  const widths = await ben.locator("button, .button").evaluateAll((all) => all.map((button) => button.offsetWidth));
+  assert.equal(new Set(widths).size, 1);
   await ben.context().close();
   await mailTo(ANNA, /Accepted:/);
   await anna.reload();

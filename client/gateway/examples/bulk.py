@@ -4,14 +4,14 @@
     export FAIRPOST_API=https://certified.example.org FAIRPOST_KEY=fp_...
     python3 bulk.py --campaign rent-2027 --sender anna@example.org --subject 'Your rent, $name' rows.csv letter.txt
 
-The first row names the columns, in any letter case; one of them is `email`. In subject and letter, $name and
-${first_name} stand for the columns "Name" and "First name", and $$ for a dollar sign.
+The first row names the columns, in any letter case; one of them is `email`. In subject, letter and reference, $name
+and ${first_name} stand for the columns "Name" and "First name", and $$ for a dollar sign.
 
 Nothing is sent unless every row has an address and fills the letter. Look at the letters with --dry-run first.
 
 Run the same command again after any failure or kill. Within a campaign, a row is skipped if its address already got the
 same letter, or one from the same cells. So you may reorder or add rows and columns, or correct the template, between
-runs. A change to a cell that the letter uses produces a new letter.
+runs. A change to a cell that the letter uses produces a new letter. A change to the reference does not.
 """
 
 import argparse
@@ -34,6 +34,7 @@ from typing import Any
 
 MAX_TRIES = 20
 MAX_SUBJECT_BYTES = 900
+MAX_REFERENCE_CHARS = 200
 # #N/A and #DIV/0! in any language, a column that was too narrow, LibreOffice's Err:502, and digits lost to 1.2E+11.
 ERROR_VALUE = re.compile(r"#(N/[ABD]|NV|I/T|SAKNAS|Н/Д|[^\s#]+[!?]|#{2,})|(Err|Fehler) ?:\d{3}|NaN|\d([.,]\d+)?E\+\d\d")
 ADDRESS = re.compile(r"(?a:[\w!#$%&'*+/=?^`{|}~-]+(\.[\w!#$%&'*+/=?^`{|}~-]+)*)@([^\W_]+(-+[^\W_]+)*\.)+[^\W\d_][\w-]+")
@@ -96,17 +97,33 @@ def digest(*values: object) -> str:
     return hashlib.sha256(json.dumps(values, sort_keys=True).encode()).hexdigest()
 
 
+def cells_for(columns: list[str], row: Row, optional: list[str]) -> Row:
+    cells = {name: row.get(column_name(name), "") for name in columns}
+    for name, cell in cells.items():
+        if ERROR_VALUE.fullmatch(cell):
+            raise ValueError(f"column `{name}` has {cell}, a spreadsheet's error or shortened value")
+        if not cell and column_name(name) not in optional:
+            raise ValueError(f"column `{name}` is empty (if it may be, give --optional {name})")
+    return cells
+
+
+def one_line(text: str) -> str:
+    return re.sub(r"[\s\x00-\x1f\x7f-\x9f]+", " ", text).strip()
+
+
+def reference(row: Row, arguments: argparse.Namespace) -> str | None:
+    text = one_line(arguments.reference.substitute(cells_for(arguments.reference.columns(), row, arguments.optional)))
+    if len(text) > MAX_REFERENCE_CHARS:
+        raise ValueError(f"the reference must have at most {MAX_REFERENCE_CHARS} characters")
+    return text or one_line(arguments.campaign)[:MAX_REFERENCE_CHARS] or None
+
+
 def compose(row: Row, letter: Text, arguments: argparse.Namespace) -> Mail:
     named = re.fullmatch(r"[^<>@\r\n]*<(.*)>", row.get("email", ""))
     address = (named[1] if named else row.get("email", "")).lower()
     if not ADDRESS.fullmatch(address):
         raise ValueError(f"column `email` has {address!r}, not one address (delete any row of totals)")
-    cells = {name: row.get(column_name(name), "") for name in arguments.subject.columns() + letter.columns()}
-    for name, cell in cells.items():
-        if ERROR_VALUE.fullmatch(cell):
-            raise ValueError(f"column `{name}` has {cell}, a spreadsheet's error or shortened value")
-        if not cell and column_name(name) not in arguments.optional:
-            raise ValueError(f"column `{name}` is empty (if it may be, give --optional {name})")
+    cells = cells_for(arguments.subject.columns() + letter.columns(), row, arguments.optional)
     subject, text = arguments.subject.substitute(cells), letter.substitute(cells)
     if re.search(r"[\x00-\x1f\x7f-\x9f]", subject) or len(subject.encode()) > MAX_SUBJECT_BYTES:
         raise ValueError(f"the subject must be one line of at most {MAX_SUBJECT_BYTES} bytes")
@@ -118,9 +135,10 @@ def compose(row: Row, letter: Text, arguments: argparse.Namespace) -> Mail:
         "subject": subject,
         "text": text,
         **({"last_day": arguments.last_day} if arguments.last_day else {}),
-        "reference": digest(arguments.campaign, row),
+        "reference": reference(row, arguments),
         "metadata": {
             "campaign": arguments.campaign,
+            "row": digest(arguments.campaign, row),
             "letter": digest(arguments.campaign, address, subject.split(), text.split()),
             "cells": digest(arguments.campaign, address, plain),
         },
@@ -129,7 +147,7 @@ def compose(row: Row, letter: Text, arguments: argparse.Namespace) -> Mail:
 
 def compose_all(arguments: argparse.Namespace) -> dict[int, Mail]:
     letter = Text(read_text(arguments.letter, arguments.encoding))
-    used = [column_name(name) for name in arguments.subject.columns() + letter.columns()]
+    used = [column_name(name) for text in (arguments.subject, letter, arguments.reference) for name in text.columns()]
     mails, problems = {}, []
     for number, row in read_rows(read_text(arguments.rows, arguments.encoding), used).items():
         try:
@@ -143,7 +161,9 @@ def compose_all(arguments: argparse.Namespace) -> dict[int, Mail]:
 
 def marks(mail: Mail) -> set[str]:
     """Two mails that share any of these are the same letter."""
-    return {mail["reference"], mail["metadata"].get("letter"), mail["metadata"].get("cells")} - {None}
+    metadata = mail["metadata"]
+    # Earlier versions of this script had the row's digest as the reference.
+    return {metadata.get("row", mail["reference"]), metadata.get("letter"), metadata.get("cells")} - {None}
 
 
 def sent_to(address: str) -> dict[str, Mail]:
@@ -186,6 +206,9 @@ def main() -> None:
     parser.add_argument("--campaign", required=True, help="a name that no other mailing of yours has")
     parser.add_argument("--sender", required=True)
     parser.add_argument("--subject", required=True, type=Text)
+    parser.add_argument(
+        "--reference", default="", type=Text, help="for your records, such as 'rent $flat'; by default the campaign"
+    )
     parser.add_argument("--last-day", metavar="DATE", help="the last day for accepting, such as 2027-03-29")
     parser.add_argument(
         "--optional", metavar="COLUMN", action="append", default=[], type=column_name, help="a column that may be empty"
@@ -210,7 +233,8 @@ def main() -> None:
         if sent:
             print(f"row {number}: already sent to {sent['to']} as {sent['id']}", flush=True)
         elif arguments.dry_run:
-            print(f"row {number}: would be sent to {mail['to']}\nSubject: {mail['subject']}\n\n{mail['text']}\n")
+            print(f"row {number}: would be sent to {mail['to']}\nReference: {mail['reference']}")
+            print(f"Subject: {mail['subject']}\n\n{mail['text']}\n")
             known |= {mark: {**mail, "id": f"row {number}"} for mark in marks(mail)}
         else:
             try:

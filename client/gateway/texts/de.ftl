@@ -72,6 +72,7 @@ answer-accepted =
     Sie gilt ab dem unten genannten Zeitpunkt, auch wenn die Seite einen Fehler angezeigt hat. Falls Sie die E-Mail noch
     nicht gelesen haben, tun Sie das bitte jetzt.
 answer-readable-until = Abrufbar bis
+answer-reply = Eine Antwort geht als gewöhnliche E-Mail an { $address }, ohne Zustellnachweis.
 answer-unfinished-subject = Bitte schließen Sie Ihre Antwort auf das Einschreiben von { $sender } ab
 answer-unfinished =
     Sie haben begonnen, das Einschreiben von { $sender } zu beantworten, doch uns liegt keine abgeschlossene Antwort
@@ -275,6 +276,8 @@ read-event-end = Ende
 read-event-place = Ort
 read-event-organizer = Organisiert von
 read-event-recurring = Dieser Termin wiederholt sich. Alle Daten stehen in der Kalenderdatei.
+read-time-later = Der Zeitpunkt steht in Ihrem Nachweis.
+read-reply = Mit gewöhnlicher E-Mail antworten
 read-keep = E-Mail speichern
 read-whole = Ganze E-Mail herunterladen
 read-whole-help = Als EML-Datei für Ihr E-Mail-Programm.
@@ -472,6 +475,8 @@ notify-advice-provider =
 notify-opening-kept-outcome =
     Wir bewahren eine Kopie für Sie auf, solange das Einschreiben offen ist, und für begrenzte Zeit danach.
 notify-opening-kept = Wir bewahren bis { $date } eine Kopie für Sie auf.
+notify-letter-kept =
+    Bis { $date } können Sie das Schreiben im Portal lesen, erneut senden und den Inhaltsnachweis herunterladen.
 notify-opening-fetch =
     Die Datei message.opening, die den Inhalt Ihrer Nachricht nachweist, konnte nicht angehängt werden. Bitte laden Sie
     sie herunter oder fordern Sie sie bei uns an, und bewahren Sie sie auf.
@@ -479,6 +484,7 @@ notify-portal-button = Im Portal öffnen
 notify-portal =
     Das Portal zeigt den Status und alle Nachweise. Solange das Einschreiben offen ist, können Sie dort daran erinnern
     oder es zurückziehen:
+notify-portal-ended = Das Portal zeigt den Status und alle Nachweise:
 notify-linked-file =
     Wichtig: Ihre Nachricht verweist auf eine Datei in einem Cloud-Dienst. Nachgewiesen wird nur der Link, nicht die
     Datei. Um ihren Inhalt nachzuweisen, senden Sie die Datei als Anhang.

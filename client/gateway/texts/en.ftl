@@ -68,6 +68,7 @@ answer-accepted =
     Your acceptance of the certified mail from { $sender } has been recorded, and the sender receives proof of it. It
     counts from the time below, even if the page showed an error. If you have not read the mail yet, please do so now.
 answer-readable-until = Can be read until
+answer-reply = A reply goes to { $address } as an ordinary e-mail, without proof of delivery.
 answer-unfinished-subject = Please complete your answer to the certified mail from { $sender }
 answer-unfinished =
     You began to answer the certified mail from { $sender }, but we have no record that your answer was completed.
@@ -255,6 +256,8 @@ read-event-end = End
 read-event-place = Place
 read-event-organizer = Organizer
 read-event-recurring = This appointment repeats. The calendar file has all dates.
+read-time-later = Your certificate states the time.
+read-reply = Reply by ordinary e-mail
 read-keep = Save the mail
 read-whole = Download the whole mail
 read-whole-help = An .eml file, which you can open in your e-mail program.
@@ -426,12 +429,15 @@ notify-advice-provider =
     The cause lies with our service, not with the address. Please contact us before you send the mail again.
 notify-opening-kept-outcome = We keep a copy for you while the mail is open, and for a limited time afterwards.
 notify-opening-kept = We keep a copy for you until { $date }.
+notify-letter-kept =
+    Until { $date }, you can read the letter in the portal, send it again, and download the proof of its content.
 notify-opening-fetch =
     The file message.opening, which proves what you wrote, could not be attached. Please download it or request it from
     us, and keep it.
 notify-portal-button = Open in the portal
 notify-portal =
     The portal shows the status and all evidence. While the mail is open, you can send a reminder or withdraw it there:
+notify-portal-ended = The portal shows the status and all evidence:
 notify-linked-file =
     Important: your mail links to a file in a cloud service. Only the link is certified, not the file. To prove its
     content, send the file as an attachment.

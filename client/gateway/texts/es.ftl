@@ -69,6 +69,7 @@ answer-accepted =
     Su aceptación del correo certificado de { $sender } ha quedado registrada y el remitente recibe la prueba. Cuenta
     desde el momento indicado abajo, aunque la página mostrara un error. Si aún no ha leído el correo, hágalo ahora.
 answer-readable-until = Disponible hasta el
+answer-reply = Una respuesta llega a { $address } como correo ordinario, sin prueba de entrega.
 answer-unfinished-subject = Complete su respuesta al correo certificado de { $sender }
 answer-unfinished =
     Empezó a responder al correo certificado de { $sender }, pero no nos consta que su respuesta se completara. Abra de
@@ -252,6 +253,8 @@ read-event-end = Fin
 read-event-place = Lugar
 read-event-organizer = Organizador
 read-event-recurring = Esta cita se repite. El archivo de calendario contiene todas las fechas.
+read-time-later = La hora figura en su certificado.
+read-reply = Responder por correo ordinario
 read-keep = Conservar el correo
 read-whole = Descargar el correo completo
 read-whole-help = Archivo .eml, que puede abrir con su programa de correo.
@@ -428,6 +431,8 @@ notify-advice-provider =
     envío.
 notify-opening-kept-outcome = Conservamos una copia mientras el correo esté pendiente y, después, por tiempo limitado.
 notify-opening-kept = Conservamos una copia para usted hasta el { $date }.
+notify-letter-kept =
+    Hasta el { $date } puede leer la carta en el portal, enviarla de nuevo y descargar la prueba del contenido.
 notify-opening-fetch =
     No se ha podido adjuntar el archivo message.opening, que acredita el contenido del mensaje. Descárguelo o
     solicítenoslo, y consérvelo.
@@ -435,6 +440,7 @@ notify-portal-button = Abrir en el portal
 notify-portal =
     El portal muestra el estado y todas las pruebas. Mientras el envío esté pendiente, puede mandar un recordatorio o
     retirarlo:
+notify-portal-ended = El portal muestra el estado y todas las pruebas:
 notify-linked-file =
     Importante: su mensaje enlaza a un archivo en la nube. Solo se certifica el enlace, no el archivo. Para acreditar su
     contenido, envíelo como adjunto.

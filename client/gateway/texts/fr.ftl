@@ -72,6 +72,7 @@ answer-accepted =
     partir de la date ci-dessous, même si la page a affiché une erreur. Si vous n'avez pas encore lu le courrier,
     veuillez le faire maintenant.
 answer-readable-until = Consultable jusqu'au
+answer-reply = Une réponse est envoyée à { $address } par e-mail ordinaire, sans preuve de remise.
 answer-unfinished-subject = Veuillez terminer votre réponse au recommandé de { $sender }
 answer-unfinished =
     Vous avez commencé à répondre au recommandé de { $sender }, mais nous n'avons pas trace d'une réponse complète.
@@ -262,6 +263,8 @@ read-event-end = Fin
 read-event-place = Lieu
 read-event-organizer = Organisateur
 read-event-recurring = Ce rendez-vous se répète. Le fichier de calendrier contient toutes les dates.
+read-time-later = L'heure figure sur votre attestation.
+read-reply = Répondre par e-mail ordinaire
 read-keep = Conserver le courrier
 read-whole = Télécharger le courrier complet
 read-whole-help = Fichier .eml, à ouvrir dans votre logiciel de messagerie.
@@ -449,6 +452,8 @@ notify-advice-provider =
 notify-opening-kept-outcome =
     Nous en conservons une copie tant que le courrier est en attente, puis pour une durée limitée.
 notify-opening-kept = Nous en conservons une copie pour vous jusqu’au { $date }.
+notify-letter-kept =
+    Jusqu'au { $date }, vous pouvez lire le courrier sur le portail, le renvoyer et télécharger la preuve du contenu.
 notify-opening-fetch =
     Le fichier message.opening, qui prouve le contenu de votre courrier, n’a pas pu être joint. Veuillez le télécharger
     ou nous le demander, et le conserver.
@@ -456,6 +461,7 @@ notify-portal-button = Ouvrir dans le portail
 notify-portal =
     Le portail affiche l’état et toutes les preuves. Tant que le courrier est en attente, vous pouvez y envoyer un
     rappel ou le retirer :
+notify-portal-ended = Le portail affiche l'état et toutes les preuves :
 notify-linked-file =
     Important : votre courrier renvoie à un fichier hébergé en ligne. Seul le lien est certifié, pas le fichier. Pour en
     prouver le contenu, envoyez-le en pièce jointe.

@@ -71,6 +71,7 @@ answer-accepted =
     momento indicato sotto, anche se la pagina ha mostrato un errore. Se non ha ancora letto il messaggio, La preghiamo
     di farlo ora.
 answer-readable-until = Consultabile fino al
+answer-reply = Una risposta arriva a { $address } come e-mail ordinaria, senza prova di consegna.
 answer-unfinished-subject = Completi la Sua risposta alla raccomandata di { $sender }
 answer-unfinished =
     Ha iniziato a rispondere alla raccomandata di { $sender }, ma la risposta non ci risulta completata. Riapra la
@@ -258,6 +259,8 @@ read-event-end = Fine
 read-event-place = Luogo
 read-event-organizer = Organizzato da
 read-event-recurring = Questo appuntamento si ripete. Tutte le date sono nel file del calendario.
+read-time-later = L'ora è indicata nel certificato.
+read-reply = Rispondi con e-mail ordinaria
 read-keep = Conservare il messaggio
 read-whole = Scarica l'intero messaggio
 read-whole-help = File .eml, da aprire con il Suo programma di posta.
@@ -432,6 +435,8 @@ notify-advice-provider =
     Il problema riguarda il nostro servizio, non l’indirizzo. Ci contatti prima di ripetere l’invio.
 notify-opening-kept-outcome = Ne conserviamo una copia finché il messaggio è in attesa, e poi per un periodo limitato.
 notify-opening-kept = Ne conserviamo una copia per lei fino al { $date }.
+notify-letter-kept =
+    Fino al { $date } può leggere la lettera nel portale, inviarla di nuovo e scaricare la prova del contenuto.
 notify-opening-fetch =
     Non è stato possibile allegare il file message.opening, che prova il contenuto del messaggio. Lo scarichi o ce lo
     richieda, e lo conservi.
@@ -439,6 +444,7 @@ notify-portal-button = Apri nel portale
 notify-portal =
     Il portale mostra lo stato e tutte le prove. Finché la raccomandata è in attesa, può inviare un promemoria o
     ritirarla:
+notify-portal-ended = Il portale mostra lo stato e tutte le prove:
 notify-linked-file =
     Importante: il messaggio rimanda a un file in un servizio cloud. È certificato solo il link, non il file. Per
     provarne il contenuto, lo invii come allegato.

@@ -46,7 +46,7 @@ pub(super) enum Subcommands {
 pub(super) struct OneMail {
     #[command(flatten)]
     config: Configured,
-    /// The mail's id or exchange.
+    /// The mail's id, its exchange, or the number that its pages show.
     id: String,
 }
 

@@ -87,7 +87,7 @@ pub async fn find(store: &Store, recipient: &Address) -> Result<Vec<SupportMail>
     Ok(mails)
 }
 
-/// The mail with this id or exchange.
+/// The mail with this id, number or exchange.
 ///
 /// # Errors
 ///
@@ -170,5 +170,8 @@ async fn open_mail(store: &Store, id: &str) -> Result<Mail, Refusal> {
 }
 
 async fn sent_mail(store: &Store, id: &str) -> Result<Option<Mail>> {
+    if let [only] = store.ids_by_number(id).await?.as_slice() {
+        return store.mail(only).await;
+    }
     Ok(store.mail_by_exchange(id).await?.or(store.mail(id).await?))
 }

@@ -1,5 +1,7 @@
 //! Lists of addresses as people paste them from Outlook, Gmail or a spreadsheet.
 
+use std::collections::BTreeMap;
+
 use fairpost::{Address, address};
 
 use super::{display_line, domain, is_same};
@@ -50,6 +52,56 @@ pub(crate) fn ambiguous_words(text: &str) -> Vec<&str> {
         }
     }
     found
+}
+
+/// The lines without an at sign, each with its place among the lines that are not empty.
+pub(crate) fn rows_without_address(text: &str) -> impl Iterator<Item = (usize, String)> {
+    let lines = text.split(['\n', '\r']).filter(|line| !read_line(line).is_ok_and(|found| found.is_empty()));
+    let lines = lines.enumerate().filter(|(_, line)| !line.contains('@'));
+    lines.map(|(place, line)| (place, display_line(line, MAX_QUOTED_CHARS)))
+}
+
+/// Whether the rows of a spreadsheet have addresses in more than one column.
+pub(crate) fn has_several_address_columns(text: &str) -> bool {
+    let rows = text.split(['\n', '\r']).filter(|line| row(line).is_some());
+    let cells = rows.flat_map(|line| line.split('\t').enumerate());
+    let mut columns = cells.filter(|(_, cell)| cell.contains('@')).map(|(column, _)| column);
+    columns.next().is_some_and(|first| columns.any(|column| column != first))
+}
+
+/// The names in a valid list, by their addresses in lower case.
+pub(crate) fn names(text: &str) -> BTreeMap<String, String> {
+    let mut names = BTreeMap::new();
+    let mut add = |address: &Address, name: &str| {
+        let name = name.trim_matches([' ', '"']);
+        if !name.is_empty() && !name.contains('@') {
+            names.entry(address.as_str().to_ascii_lowercase()).or_insert_with(|| name.to_owned());
+        }
+    };
+    for line in text.split(['\n', '\r']) {
+        let addresses = row(line);
+        for cell in line.split(|character| character == '\t' && addresses.is_some()) {
+            for entry in entries(&display_line(cell, usize::MAX)) {
+                let entry = entry.trim_matches([';', ',', ' ']);
+                let parts = entry.split_once('<').or_else(|| entry.rsplit_once(['(', '[']));
+                if let Some((address, (before, inside))) = named(entry).zip(parts) {
+                    add(
+                        &address,
+                        if inside.contains('@') { before } else { inside.trim_end_matches([')', ']']) },
+                    );
+                }
+            }
+        }
+        // Cells with digits are flats, streets or amounts. After the address, only a single cell passes for a name.
+        if let Some(first) = addresses.iter().flatten().next() {
+            let is_pair = line.trim().matches('\t').count() == 1;
+            let cells = line.split('\t').take_while(|cell| is_pair || !cell.contains('@'));
+            let cells =
+                cells.filter(|cell| !cell.contains(|letter: char| letter == '@' || letter.is_numeric()));
+            add(first, &cells.collect::<Vec<_>>().join(" "));
+        }
+    }
+    names
 }
 
 /// The addresses in a row of a spreadsheet, whose other cells may hold anything.
@@ -170,6 +222,22 @@ mod tests {
                 list.iter().map(Address::as_str).collect::<Vec<_>>(),
                 ["a@example.net", "b@example.net"]
             );
+        }
+    }
+
+    #[test]
+    fn names_stay_with_their_addresses() {
+        for (text, name) in [
+            ("Ben <b@example.net>; Berg, Ida <I@example.net>", "Berg, Ida"),
+            ("\"Berg; Ida\" <i@example.net<mailto:i@example.net>>", "Berg; Ida"),
+            ("i@example.net (Ida)", "Ida"),
+            ("Flat 3\tIda\tBerg\ti@example.net\tBern", "Ida Berg"),
+            ("i@example.net\tIda", "Ida"),
+            ("Bern\tIda <i@example.net>", "Ida"),
+            ("Ben\tb@example.net\ti@example.net", ""),
+            ("Ben <b@example.net>, i@example.net", ""),
+        ] {
+            assert_eq!(names(text).remove("i@example.net").unwrap_or_default(), name, "{text}");
         }
     }
 

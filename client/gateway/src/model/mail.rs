@@ -206,6 +206,11 @@ pub struct MailForPickup {
 }
 
 impl MailForPickup {
+    /// Where a reply to the invitation goes. `mail` is `None` if it came from another provider.
+    pub(crate) fn reply_address<'a>(&'a self, mail: Option<&'a Mail>) -> &'a str {
+        mail.and_then(|mail| mail.options.reply_to.as_deref()).unwrap_or(self.sender.as_str())
+    }
+
     /// The name of the file with the recipient's delivery certificate, for a mail from another provider.
     pub fn certificate_file(&self) -> String {
         format!("certificates/{}.pdf", self.exchange)

@@ -8,6 +8,7 @@ mod delivery_report;
 mod json;
 mod mail;
 mod mail_options;
+pub(crate) mod mistyped_domain;
 mod outage;
 mod outgoing;
 pub(crate) mod reference;

@@ -1,16 +1,18 @@
-//! What a firm files a mail by: its reference, and who sent it.
+//! What a firm files a mail by: its number, its reference, its recipient's name, and who sent it.
 
 use std::collections::BTreeSet;
 
 use unicode_normalization::UnicodeNormalization as _;
 
-use super::Mail;
 use super::spelling::{fold, is_dash};
+use super::{Mail, display_line};
 
 /// The key in a mail's metadata under which the portal names the user of a shared mailbox.
 pub(crate) const SENT_BY: &str = "sent_by";
 const NUMBER_DIGITS: usize = 16;
-const MAX_WORDS: usize = 8;
+const MAX_COMPOUNDS: usize = 8;
+/// Bounds the size of a query.
+const MAX_SEARCH_TERMS: usize = 32;
 /// File systems allow 255 bytes, and Windows 260 characters for the whole path.
 const MAX_PREFIX_BYTES: usize = 80;
 
@@ -36,29 +38,58 @@ pub(crate) fn read_number(typed: &str) -> Option<String> {
         .filter(|digits| digits.len() >= NUMBER_DIGITS && digits.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
-fn words(text: &str) -> impl Iterator<Item = String> {
-    text.split(|letter: char| letter.is_whitespace() || ",;:()".contains(letter))
-        .map(fold)
-        .filter(|word| !word.is_empty())
+fn split(text: &str, is_gap: impl Fn(char) -> bool) -> Vec<String> {
+    let text: String = display_line(text, usize::MAX).nfc().collect();
+    text.split(is_gap).map(fold).filter(|word| !word.is_empty()).collect()
 }
 
-/// What is looked up for a search.
-pub(crate) fn term(typed: &str) -> String {
-    words(typed).collect()
+fn words(text: &str) -> Vec<String> {
+    split(text, |letter| !letter.is_alphanumeric())
 }
 
-/// The terms that find a reference: all of it, each of its first words, and all up to such a word.
+/// Words with the slashes and dots between them, as in a file number.
+fn compounds(text: &str) -> Vec<String> {
+    split(text, |letter| letter.is_whitespace() || ",;:()".contains(letter))
+}
+
+/// No word has a space, so `1/23` and `12/3` stay apart.
+fn pairs(words: &[String]) -> Vec<String> {
+    words.windows(2).map(|pair| pair.join(" ")).collect()
+}
+
+/// A reference matches what was typed if it has all terms of one of these lists.
+pub(crate) fn searches(typed: &str) -> Vec<Vec<String>> {
+    let words = words(typed);
+    let phrase = if words.len() > 1 { pairs(&words) } else { words };
+    // The first term selects the candidates, and a firm's references tend to differ at their end.
+    let phrase = phrase.into_iter().rev().take(MAX_SEARCH_TERMS).collect();
+    let mut searches = vec![vec![compounds(typed).concat()], phrase];
+    searches.retain(|terms| !terms.is_empty());
+    searches.dedup();
+    searches
+}
+
+/// The terms that find a reference: each word and each two adjacent ones. For those who leave out spaces and hyphens,
+/// also all of it, each of its first compounds, and all up to such a compound.
 pub(crate) fn terms(reference: &str) -> BTreeSet<String> {
-    let mut terms = BTreeSet::from([term(reference)]);
+    let words = words(reference);
+    let mut terms = BTreeSet::from([compounds(reference).concat()]);
+    terms.extend(pairs(&words));
+    terms.extend(words);
     // A hyphen may join the parts of a number, or stand between words.
     for text in [reference.to_owned(), reference.replace(is_dash, " ")] {
         let mut start = String::new();
-        for word in words(&text).take(MAX_WORDS) {
-            start += &word;
-            terms.extend([start.clone(), word]);
+        for compound in compounds(&text).into_iter().take(MAX_COMPOUNDS) {
+            start += &compound;
+            terms.extend([start.clone(), compound]);
         }
     }
     terms
+}
+
+/// The terms of a recipient's name, whether stored or searched for. No reference has any of them.
+pub(crate) fn name_terms(name: &str) -> Vec<String> {
+    words(name).iter().rev().take(MAX_SEARCH_TERMS).map(|word| format!(" {word}")).collect()
 }
 
 /// Puts the letters and digits of the mail's reference before a name. Never use it for a recipient's file.

@@ -103,6 +103,9 @@ portal-sending =
 
 portal-no-recipient = Geben Sie mindestens einen Empfänger an.
 portal-bad-address = „{ $entry }“ ist keine gültige E-Mail-Adresse. Mit Namen schreiben Sie: Ben Meier <ben@example.net>
+portal-rows-without-address = Ergänzen oder löschen Sie die Zeilen ohne E-Mail-Adresse: { $rows }.
+portal-possible-heading = Die erste Zeile ist vielleicht eine Überschrift.
+portal-quoted = „{ $text }“
 portal-too-many-addresses = Geben Sie höchstens { $limit } Adressen an.
 portal-copy-is-recipient = Ein Empfänger kann nicht zugleich eine Kopie des Ergebnisses erhalten.
 portal-bad-sender = Sie dürfen nicht von dieser Adresse senden.
@@ -155,6 +158,15 @@ portal-doubt-words = Bitte prüfen Sie die Adressen. Folgendes gilt nicht als ei
 portal-doubt-file = Mehrere Anhänge haben den Namen { $name }.
 portal-doubt-bounced = Das letzte Einschreiben an { $recipient } war unzustellbar. Bitte prüfen Sie die Adresse.
 portal-doubt-unchecked = { $recipient } kann ohne die zusätzliche Prüfung oder Bestätigung annehmen.
+portal-doubt-columns =
+    Mehrere Spalten Ihrer Liste enthalten Adressen, und jede Adresse erhält das Einschreiben. Zahl der Empfänger:
+    { $count }.
+portal-doubt-domain = Bitte prüfen Sie { $address }. Meinten Sie { $domain }?
+portal-doubt-colleague =
+    Sie schreiben an Ihre eigene Organisation. Diese kann das Einschreiben lesen und zurückziehen, ohne es anzunehmen.
+    Wenn es darauf ankommt, senden Sie es von einer externen Adresse.
+portal-doubt-open = Ein Einschreiben mit diesem Betreff und Aktenzeichen ist bereits an { $recipient } unterwegs.
+portal-doubt-open-link = Einschreiben anzeigen
 portal-interrupted =
     Der Versand wurde unterbrochen. Senden Sie den Entwurf unverändert erneut: Niemand erhält ihn doppelt.
 portal-partly-sent = Bereits gesendet an { $recipients }. Diese Empfänger erhalten es nicht erneut.
@@ -187,6 +199,7 @@ portal-bad-colleague = Geben Sie eine vollständige Adresse Ihrer Organisation a
 portal-attention = Handlungsbedarf
 portal-show-all = Alle anzeigen
 portal-recipient = Empfänger
+portal-reference-or-number = Aktenzeichen, Nr.
 portal-since = Ab Datum
 portal-until = Bis Datum
 portal-status = Status
@@ -198,7 +211,8 @@ portal-older = Ältere
 portal-no-mails = Noch keine Einschreiben
 portal-no-mails-hint = Alles, was Sie senden, erscheint hier mit Status und Nachweisen.
 portal-no-match = Keine passenden Einschreiben
-portal-no-match-hint = Geben Sie das ganze Aktenzeichen, seine ersten Wörter oder ein ganzes Wort daraus ein.
+portal-no-match-hint =
+    Geben Sie ganze Wörter des Aktenzeichens in ihrer Reihenfolge oder alle 16 Zeichen der Sendungsnummer ein.
 portal-status-sealed = Wird gesendet
 portal-status-sent = Annahme ausstehend
 portal-status-problem = Zustellung prüfen
@@ -211,6 +225,7 @@ portal-day-decided = Tag des Ergebnisses
 ## The portal: one mail
 
 portal-details = Details
+portal-deadline = Frist
 portal-sent-by = Gesendet von
 portal-timeline = Verlauf
 portal-submitted = Eingeliefert und verschlüsselt
@@ -249,6 +264,7 @@ portal-evidence-posting-certificate-hint = Belegt, wann Ihr signiertes Einschrei
 portal-evidence-opening = Inhaltsnachweis
 portal-evidence-opening-hint = Belegt zusammen mit einem Nachweis, was Sie geschrieben haben, auch ohne Annahme.
 portal-kept-until = Verfügbar bis { $time }.
+portal-kept-unanswered = { $time } (das Datum ändert sich bei einem Ergebnis vor Fristende)
 portal-content-until = Inhalt aufbewahrt bis
 portal-evidence-until = Nachweise aufbewahrt bis
 portal-opening-unmailed =

@@ -95,6 +95,9 @@ portal-sending = Your mail is being encrypted. Large files can take a few minute
 
 portal-no-recipient = Enter at least one recipient.
 portal-bad-address = “{ $entry }” is not a valid e-mail address. With a name, write: Ben Meier <ben@example.net>
+portal-rows-without-address = Complete or delete the rows that have no e-mail address: { $rows }.
+portal-possible-heading = The first row may be a heading.
+portal-quoted = “{ $text }”
 portal-too-many-addresses = Enter at most { $limit } addresses.
 portal-copy-is-recipient = A recipient cannot also get a copy of the outcome.
 portal-bad-sender = You are not permitted to send from this address.
@@ -137,6 +140,14 @@ portal-doubt-words = Please check the addresses. The following does not count as
 portal-doubt-file = More than one attachment is named { $name }.
 portal-doubt-bounced = The last mail to { $recipient } could not be delivered. Please check the address.
 portal-doubt-unchecked = { $recipient } can accept without the additional check or confirmation.
+portal-doubt-columns =
+    Several columns of your list have addresses, and each address gets the mail. Number of recipients: { $count }.
+portal-doubt-domain = Please check { $address }. Did you mean { $domain }?
+portal-doubt-colleague =
+    You are writing to your own organisation. It can read and withdraw this mail without accepting it. If that matters,
+    send it from an address elsewhere.
+portal-doubt-open = A mail with this subject and reference is already on its way to { $recipient }.
+portal-doubt-open-link = Show that mail
 portal-interrupted = Sending was interrupted. Send the draft again unchanged: nobody will receive it twice.
 portal-partly-sent = Already sent to { $recipients }. These recipients will not receive it again.
 portal-refused = The mail cannot be sent. Please give our support this message: { $reason }
@@ -165,6 +176,7 @@ portal-bad-colleague = Enter a full address in your organisation.
 portal-attention = Needs attention
 portal-show-all = Show all
 portal-recipient = Recipient
+portal-reference-or-number = Reference or no.
 portal-since = From date
 portal-until = To date
 portal-status = Status
@@ -176,7 +188,7 @@ portal-older = Older
 portal-no-mails = No certified mail yet
 portal-no-mails-hint = Everything you send appears here with its status and evidence.
 portal-no-match = No mail matches your search
-portal-no-match-hint = Enter the whole reference, its first words, or one whole word of it.
+portal-no-match-hint = Enter whole words of the reference in their order, or all 16 characters of the mail number.
 portal-status-sealed = Sending
 portal-status-sent = Awaiting acceptance
 portal-status-problem = Check delivery
@@ -189,6 +201,7 @@ portal-day-decided = Day of outcome
 ## The portal: one mail
 
 portal-details = Details
+portal-deadline = Deadline
 portal-sent-by = Sent by
 portal-timeline = Timeline
 portal-submitted = Submitted and encrypted
@@ -221,6 +234,7 @@ portal-evidence-posting-certificate-hint = Proves by when your signed mail exist
 portal-evidence-opening = Proof of content
 portal-evidence-opening-hint = Together with a certificate, proves what you wrote, even if the mail is not accepted.
 portal-kept-until = Available until { $time }.
+portal-kept-unanswered = { $time } (this date changes if the mail ends before its deadline)
 portal-content-until = Content kept until
 portal-evidence-until = Evidence kept until
 portal-opening-unmailed =

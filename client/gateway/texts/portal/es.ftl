@@ -97,6 +97,9 @@ portal-sending =
 portal-no-recipient = Indique al menos un destinatario.
 portal-bad-address =
     «{ $entry }» no es una dirección de correo válida. Con un nombre, escriba: Ana García <ana@example.net>
+portal-rows-without-address = Complete o elimine las filas sin dirección de correo: { $rows }.
+portal-possible-heading = La primera fila puede ser un encabezado.
+portal-quoted = «{ $text }»
 portal-too-many-addresses = Indique como máximo { $limit } direcciones.
 portal-copy-is-recipient = Un destinatario no puede recibir además una copia del resultado.
 portal-bad-sender = No tiene permiso para enviar desde esta dirección.
@@ -141,6 +144,15 @@ portal-doubt-words = Compruebe las direcciones. Lo siguiente no cuenta como un d
 portal-doubt-file = Varios adjuntos tienen el nombre { $name }.
 portal-doubt-bounced = El último correo a { $recipient } no se pudo entregar. Compruebe la dirección.
 portal-doubt-unchecked = { $recipient } puede aceptar sin la comprobación ni la confirmación adicionales.
+portal-doubt-columns =
+    Varias columnas de su lista contienen direcciones, y cada dirección recibirá el correo. Número de destinatarios:
+    { $count }.
+portal-doubt-domain = Compruebe { $address }. ¿Quería decir { $domain }?
+portal-doubt-colleague =
+    Escribe a su propia organización, que puede leer y retirar este correo sin aceptarlo. Si eso importa, envíelo desde
+    una dirección externa.
+portal-doubt-open = Ya hay un correo con este asunto y esta referencia en camino a { $recipient }.
+portal-doubt-open-link = Ver ese correo
 portal-interrupted = El envío se ha interrumpido. Envíe de nuevo el borrador sin cambios: nadie lo recibirá dos veces.
 portal-partly-sent = Ya enviado a { $recipients }. Estos destinatarios no lo recibirán de nuevo.
 portal-refused = No se puede enviar el correo. Comunique este mensaje a nuestro soporte: { $reason }
@@ -169,6 +181,7 @@ portal-bad-colleague = Indique una dirección completa de su organización.
 portal-attention = Requiere atención
 portal-show-all = Mostrar todos
 portal-recipient = Destinatario
+portal-reference-or-number = Referencia o n.º
 portal-since = Desde
 portal-until = Hasta
 portal-status = Estado
@@ -180,7 +193,7 @@ portal-older = Anteriores
 portal-no-mails = Aún no hay correos certificados
 portal-no-mails-hint = Todo lo que envíe aparecerá aquí con su estado y sus pruebas.
 portal-no-match = Ningún correo coincide con la búsqueda
-portal-no-match-hint = Indique la referencia completa, sus primeras palabras o una de sus palabras entera.
+portal-no-match-hint = Indique palabras enteras de la referencia, en su orden, o los 16 caracteres del número de envío.
 portal-status-sealed = Enviando
 portal-status-sent = Pendiente de aceptación
 portal-status-problem = Revisar la entrega
@@ -193,6 +206,7 @@ portal-day-decided = Día del resultado
 ## The portal: one mail
 
 portal-details = Detalles
+portal-deadline = Plazo
 portal-sent-by = Enviado por
 portal-timeline = Historial
 portal-submitted = Depositado y cifrado
@@ -227,6 +241,7 @@ portal-evidence-posting-certificate-hint = Acredita en qué momento existía ya 
 portal-evidence-opening = Prueba del contenido
 portal-evidence-opening-hint = Junto con un certificado, acredita lo que escribió, aunque no se acepte el correo.
 portal-kept-until = Disponible hasta el { $time }.
+portal-kept-unanswered = { $time } (la fecha cambia si hay un resultado antes del plazo)
 portal-content-until = Contenido conservado hasta el
 portal-evidence-until = Pruebas conservadas hasta el
 portal-opening-unmailed =

@@ -104,6 +104,9 @@ portal-sending =
 portal-no-recipient = Indiquez au moins un destinataire.
 portal-bad-address =
     « { $entry } » n'est pas une adresse e-mail valide. Avec un nom, écrivez : Paul Martin <paul@example.net>
+portal-rows-without-address = Complétez ou supprimez les lignes sans adresse e-mail : { $rows }.
+portal-possible-heading = La première ligne est peut-être un en-tête.
+portal-quoted = « { $text } »
 portal-too-many-addresses = Indiquez au plus { $limit } adresses.
 portal-copy-is-recipient = Un destinataire ne peut pas aussi recevoir une copie du résultat.
 portal-bad-sender = Vous n'avez pas l'autorisation d'envoyer depuis cette adresse.
@@ -152,6 +155,15 @@ portal-doubt-words = Veuillez vérifier les adresses. Ceci ne compte pas comme u
 portal-doubt-file = Plusieurs pièces jointes portent le nom { $name }.
 portal-doubt-bounced = Le dernier courrier à { $recipient } n'a pas pu être distribué. Veuillez vérifier l'adresse.
 portal-doubt-unchecked = { $recipient } peut accepter sans la vérification ni la confirmation supplémentaires.
+portal-doubt-columns =
+    Plusieurs colonnes de votre liste contiennent des adresses, et chaque adresse recevra le courrier. Nombre de
+    destinataires : { $count }.
+portal-doubt-domain = Veuillez vérifier { $address }. Vouliez-vous dire { $domain } ?
+portal-doubt-colleague =
+    Vous écrivez à votre propre organisation. Elle peut lire et retirer ce courrier sans l'accepter. Si cela importe,
+    envoyez-le depuis une adresse extérieure.
+portal-doubt-open = Un courrier avec cet objet et cette référence est déjà en route vers { $recipient }.
+portal-doubt-open-link = Afficher ce courrier
 portal-interrupted =
     L'envoi a été interrompu. Renvoyez le brouillon sans le modifier : personne ne le recevra deux fois.
 portal-partly-sent = Déjà envoyé à { $recipients }. Ces destinataires ne le recevront pas une seconde fois.
@@ -182,6 +194,7 @@ portal-bad-colleague = Indiquez une adresse complète de votre organisation.
 portal-attention = À traiter
 portal-show-all = Tout afficher
 portal-recipient = Destinataire
+portal-reference-or-number = Référence ou nº
 portal-since = Du
 portal-until = Au
 portal-status = Statut
@@ -193,7 +206,8 @@ portal-older = Plus anciens
 portal-no-mails = Aucun recommandé pour l'instant
 portal-no-mails-hint = Tous vos envois apparaissent ici avec leur statut et leurs preuves.
 portal-no-match = Aucun courrier ne correspond
-portal-no-match-hint = Saisissez la référence entière, ses premiers mots ou l'un de ses mots en entier.
+portal-no-match-hint =
+    Saisissez des mots entiers de la référence, dans l'ordre, ou les 16 caractères du numéro de l'envoi.
 portal-status-sealed = Envoi en cours
 portal-status-sent = En attente d'acceptation
 portal-status-problem = Distribution à vérifier
@@ -206,6 +220,7 @@ portal-day-decided = Jour du résultat
 ## The portal: one mail
 
 portal-details = Détails
+portal-deadline = Échéance
 portal-sent-by = Envoyé par
 portal-timeline = Historique
 portal-submitted = Déposé et chiffré
@@ -241,6 +256,7 @@ portal-evidence-posting-certificate-hint = Prouve à quelle date votre courrier 
 portal-evidence-opening = Preuve du contenu
 portal-evidence-opening-hint = Avec une attestation, prouve ce que vous avez écrit, même sans acceptation.
 portal-kept-until = Disponible jusqu'au { $time }.
+portal-kept-unanswered = { $time } (cette date change en cas de résultat avant l'échéance)
 portal-content-until = Contenu conservé jusqu'au
 portal-evidence-until = Preuves conservées jusqu'au
 portal-opening-unmailed =

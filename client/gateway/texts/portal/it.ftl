@@ -97,6 +97,9 @@ portal-sending =
 
 portal-no-recipient = Indichi almeno un destinatario.
 portal-bad-address = «{ $entry }» non è un indirizzo e-mail valido. Con un nome, scriva: Mario Rossi <mario@example.net>
+portal-rows-without-address = Completi o elimini le righe senza indirizzo e-mail: { $rows }.
+portal-possible-heading = La prima riga potrebbe essere un'intestazione.
+portal-quoted = «{ $text }»
 portal-too-many-addresses = Indichi al massimo { $limit } indirizzi.
 portal-copy-is-recipient = Un destinatario non può ricevere anche una copia dell'esito.
 portal-bad-sender = Non ha il permesso di inviare da questo indirizzo.
@@ -143,6 +146,15 @@ portal-doubt-words = Verifichi gli indirizzi. Quanto segue non conta come destin
 portal-doubt-file = Più allegati hanno il nome { $name }.
 portal-doubt-bounced = L'ultima raccomandata a { $recipient } non è stata recapitata. Verifichi l'indirizzo.
 portal-doubt-unchecked = { $recipient } può accettare senza la verifica o la conferma aggiuntiva.
+portal-doubt-columns =
+    Più colonne dell'elenco contengono indirizzi, e ogni indirizzo riceve la raccomandata. Numero di destinatari:
+    { $count }.
+portal-doubt-domain = Verifichi { $address }. Intendeva { $domain }?
+portal-doubt-colleague =
+    Sta scrivendo alla sua organizzazione, che può leggere e ritirare questa raccomandata senza accettarla. Se ciò è
+    rilevante, la invii da un indirizzo esterno.
+portal-doubt-open = Una raccomandata con questo oggetto e riferimento è già in viaggio verso { $recipient }.
+portal-doubt-open-link = Mostra la raccomandata
 portal-interrupted = L'invio è stato interrotto. Invii di nuovo la bozza senza modifiche: nessuno la riceverà due volte.
 portal-partly-sent = Già inviata a { $recipients }. Questi destinatari non la riceveranno di nuovo.
 portal-refused = Impossibile inviare la raccomandata. Comunichi questo messaggio alla nostra assistenza: { $reason }
@@ -170,6 +182,7 @@ portal-bad-colleague = Indichi un indirizzo completo della sua organizzazione.
 portal-attention = Richiede attenzione
 portal-show-all = Mostra tutte
 portal-recipient = Destinatario
+portal-reference-or-number = Riferimento o n.
 portal-since = Dal
 portal-until = Al
 portal-status = Stato
@@ -181,7 +194,7 @@ portal-older = Meno recenti
 portal-no-mails = Ancora nessuna raccomandata
 portal-no-mails-hint = Tutto ciò che invia compare qui con stato e prove.
 portal-no-match = Nessuna raccomandata corrisponde
-portal-no-match-hint = Inserisca l'intero riferimento, le sue prime parole o una sua parola intera.
+portal-no-match-hint = Inserisca parole intere del riferimento, nel loro ordine, o i 16 caratteri del numero dell'invio.
 portal-status-sealed = Invio in corso
 portal-status-sent = In attesa di accettazione
 portal-status-problem = Verificare la consegna
@@ -194,6 +207,7 @@ portal-day-decided = Giorno dell'esito
 ## The portal: one mail
 
 portal-details = Dettagli
+portal-deadline = Scadenza
 portal-sent-by = Inviata da
 portal-timeline = Cronologia
 portal-submitted = Presa in carico e cifrata
@@ -229,6 +243,7 @@ portal-evidence-posting-certificate-hint = Prova entro quando esisteva la sua ra
 portal-evidence-opening = Prova del contenuto
 portal-evidence-opening-hint = Insieme a un certificato prova ciò che ha scritto, anche senza accettazione.
 portal-kept-until = Disponibile fino al { $time }.
+portal-kept-unanswered = { $time } (la data cambia in caso di esito prima della scadenza)
 portal-content-until = Contenuto conservato fino al
 portal-evidence-until = Prove conservate fino al
 portal-opening-unmailed =

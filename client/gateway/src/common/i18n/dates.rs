@@ -24,6 +24,15 @@ impl LocalizedTexts {
         )
     }
 
+    /// Names the end of a period by its last whole day, since readers overlook an hour. On the day of the end itself,
+    /// it is the exact time.
+    pub(crate) fn last_whole_day(&self, now: Timestamp, end: Timestamp) -> String {
+        let midnight = self.zoned(end).date().to_zoned_datetime(self.zone.clone()).ok();
+        let midnight = midnight
+            .and_then(|start| Timestamp::from_seconds(start.timestamp().as_second().try_into().ok()?));
+        self.date(midnight.filter(|midnight| now < *midnight).unwrap_or(end))
+    }
+
     /// A calendar day.
     pub(crate) fn day(&self, date: time::Date) -> String {
         let (day, month, year) =

@@ -101,6 +101,9 @@ fn dates_follow_language_and_time_zone() {
     let (english, rome) = (catalog.get("en"), TimeZone::get("Europe/Rome").unwrap());
     assert_eq!(english.date(at), "24 December 2026, 14:05 UTC");
     assert_eq!(catalog.get("it").in_zone(&rome).date(at), "24 dicembre 2026, ore 15:05 (CET)");
+    let last_day =
+        |hours: u64| english.in_zone(&rome).last_whole_day(at, at.plus(Span::from_seconds(hours * 3600)));
+    assert_eq!([1, 9].map(last_day), ["24 December 2026, 16:05 CET", "24 December 2026, 24:00 CET"]);
     let remaining = |seconds| english.remaining(at, at.plus(Span::from_seconds(seconds)));
     assert_eq!([259_200, 7_200, 60, 0].map(remaining), ["in 3 days", "in 2 hours", "in 1 minute", ""]);
 }

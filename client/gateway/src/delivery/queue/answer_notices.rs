@@ -112,8 +112,7 @@ pub(super) async fn unfinished(gateway: &Gateway, exchange: &str) -> anyhow::Res
         && fairpost::now() < delivery.expires
         && mail.as_ref().is_none_or(|mail| mail.is_open())
     {
-        send(gateway, &delivery, mail.as_ref(), "answer-unfinished", &[("label-until", delivery.expires)])
-            .await?;
+        send(gateway, &delivery, mail.as_ref(), "answer-unfinished", None).await?;
     }
     Ok(TaskOutcome::Done)
 }
@@ -124,9 +123,7 @@ async fn send_acceptance(
     mail: Option<&Mail>,
     decided: Timestamp,
 ) -> anyhow::Result<Option<String>> {
-    let until = gateway.config.readable_until(delivery, mail);
-    let times = [("outcome-accepted", decided), ("answer-readable-until", until)];
-    send(gateway, delivery, mail, "answer-accepted", &times).await
+    send(gateway, delivery, mail, "answer-accepted", Some(decided)).await
 }
 
 /// Returns the relay's reason if it refuses the notice for good. A retry has the same Message-ID.
@@ -135,18 +132,29 @@ async fn send(
     delivery: &MailForPickup,
     mail: Option<&Mail>,
     id: &str,
-    times: &[(&str, Timestamp)],
+    accepted: Option<Timestamp>,
 ) -> anyhow::Result<Option<String>> {
     let (brand, texts) = gateway.presentation(mail.map(|mail| &mail.sender), &delivery.language);
     let (domain, sender) = (&gateway.config.domain, [("sender", delivery.sender.as_str())]);
     let subject = texts.format(&format!("{id}-subject"), &sender);
-    let facts = times.iter().map(|(label, time)| (texts.get(label), texts.date(*time))).collect();
+    let facts = match accepted {
+        Some(time) => {
+            let until = texts.last_whole_day(fairpost::now(), gateway.config.readable_until(delivery, mail));
+            vec![
+                (texts.get("outcome-accepted"), texts.date(time)),
+                (texts.get("answer-readable-until"), until),
+            ]
+        }
+        None => vec![(texts.get("label-until"), texts.date(delivery.expires))],
+    };
+    let reply_to = delivery.reply_address(mail);
     let mut blocks = vec![TextBlock::Paragraph(texts.format(id, &sender)), TextBlock::Facts(facts)];
     blocks.extend(smtp::page(&gateway.config, &delivery.link).map(|url| TextBlock::Link {
         label: texts.get("invitation-button"),
         introduction: texts.get("invitation-page"),
         url,
     }));
+    blocks.push(TextBlock::Note(texts.format("answer-reply", &[("address", reply_to)])));
     let message = Message {
         trace: Vec::new(),
         from: (
@@ -158,7 +166,7 @@ async fn send(
         subject,
         date: fairpost::now(),
         id: format!("{:.32}@{domain}", hex::encode(Sha256::digest(format!("{id} {}", delivery.link)))),
-        fields: vec![("Auto-Submitted", "auto-generated".to_owned())],
+        fields: vec![("Auto-Submitted", "auto-generated".to_owned()), ("Reply-To", format!("<{reply_to}>"))],
         blocks,
         attachments: Vec::new(),
     };

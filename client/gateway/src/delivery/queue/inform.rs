@@ -17,7 +17,8 @@ use crate::storage::files::SpooledBuffer;
 
 pub(super) async fn copy(gateway: &Gateway, mail: Mail, number: usize) -> anyhow::Result<TaskOutcome> {
     let Some(to) = mail.options.copy_to.get(number) else { return Ok(TaskOutcome::Done) };
-    let (to, (_, texts)) = (Address::parse(to)?, gateway.presentation(Some(&mail.sender), &mail.language));
+    let (to, (_, texts)) =
+        (Address::parse(to)?, gateway.presentation(Some(&mail.sender), mail.sender_language()));
     let write =
         |certificate, explanation| copy_message(gateway, &mail, &texts, &to, certificate, explanation);
     if mail.stage == Stage::Accepted {
@@ -25,12 +26,12 @@ pub(super) async fn copy(gateway: &Gateway, mail: Mail, number: usize) -> anyhow
         let room = gateway.config.receipts.max_bytes as u64 / 10 * 7;
         let whole = evidence::certificate(gateway, &mail).await?;
         let whole = whole.filter(|pdf| pdf.size().is_ok_and(|size| size <= room));
-        if whole.is_some() && send(gateway, &mail, write(whole, "inform-copy-whole")).await? {
+        if whole.is_some() && send(gateway, &mail, &texts, write(whole, "inform-copy-whole")).await? {
             return Ok(TaskOutcome::Done);
         }
     }
     let certificate = evidence::certificate_without_content(gateway, &mail).await?;
-    send(gateway, &mail, write(certificate, "inform-copy-without-content")).await?;
+    send(gateway, &mail, &texts, write(certificate, "inform-copy-without-content")).await?;
     Ok(TaskOutcome::Done)
 }
 
@@ -83,7 +84,7 @@ pub(super) async fn withdrawal(gateway: &Gateway, mail: Mail) -> anyhow::Result<
     if !reason.is_empty() {
         message.blocks.push(TextBlock::Facts(vec![(say("inform-withdrawn-reason"), reason.to_owned())]));
     }
-    send(gateway, &mail, message).await?;
+    send(gateway, &mail, &texts, message).await?;
     Ok(TaskOutcome::Done)
 }
 
@@ -108,8 +109,13 @@ fn envelope(gateway: &Gateway, mail: &Mail, to: &Address, subject: String) -> Me
 }
 
 /// Returns `false` if Postfix refuses the message for good.
-async fn send(gateway: &Gateway, mail: &Mail, message: Message) -> anyhow::Result<bool> {
-    let ((brand, texts), to) = (gateway.presentation(Some(&mail.sender), &mail.language), message.to.clone());
+async fn send(
+    gateway: &Gateway,
+    mail: &Mail,
+    texts: &LocalizedTexts,
+    message: Message,
+) -> anyhow::Result<bool> {
+    let ((brand, texts), to) = (gateway.presentation(Some(&mail.sender), texts.code()), message.to.clone());
     let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
     let from = ReturnPath::Ignored.address(&gateway.config);
     match gateway.relay.send(Some(&from), &to, written).await {

@@ -30,6 +30,7 @@ pub(super) fn buttons(visit: &MailPageContext, standing: MailState) -> Markup {
         _ => "code-accept",
     };
     html! {
+        @if standing == MailState::Open { p.meaning { (visit.say("look-sender-proves")) } }
         div {
             button { (visit.say(accept)) }
             @if standing == MailState::Open { button.second formaction=(visit.path("/refuse")) { (visit.say("code-decline")) } }

@@ -56,7 +56,8 @@ async fn content(visit: &MailPageContext, problem: Option<FormError>) -> anyhow:
         MailState::Ended(verdict) => return Ok(ended(visit, verdict)),
         MailState::Undecidable => {
             let title = visit.say("end-undecidable-title");
-            let content = html! { h1 { (title) } p { (visit.say("end-undecidable")) } };
+            let content =
+                html! { h1 { (title) } p { (visit.say("end-undecidable")) } (parts::details(visit, false)) };
             return Ok((title, content));
         }
         MailState::Open => "look-title",
@@ -67,11 +68,14 @@ async fn content(visit: &MailPageContext, problem: Option<FormError>) -> anyhow:
     // Without the server's words: they might quote the code, and this page is for anybody who has the link.
     let bounced =
         code.as_ref().filter(|code| code.is_bounced).map(|_| FormError::Sending(visit.say("code-bounced")));
+    let made = code.map(|code| code.made);
+    let steps = steps(visit, standing, made, problem.or(bounced));
     let content = html! {
         h1 { (title) }
-        (summary(visit))
-        @if standing == MailState::Open { p { (visit.say("look-nothing-yet")) } }
-        (steps(visit, standing, code.map(|code| code.made), problem.or(bounced)))
+        // Whoever has asked for a code has seen the summary.
+        @if made.is_some() { section.step { (steps) } .details { (summary(visit)) } }
+        @else { (summary(visit)) section.step { (steps) } }
+        (parts::details(visit, made.is_some() && visit.factor().is_none()))
         @if standing == MailState::Open { (parts::sealed_link(visit)) }
     };
     Ok((title, content))
@@ -87,7 +91,9 @@ fn ended(visit: &MailPageContext, verdict: Verdict) -> (String, Markup) {
         Verdict::Released | Verdict::Expired => "end-expired",
     };
     let title = visit.say(&format!("{id}-title"));
-    let content = html! { h1 { (title) } p { (visit.say(id)) } (delivery_certificate::link(visit)) };
+    let content = html! {
+        h1 { (title) } p { (visit.say(id)) } (delivery_certificate::link(visit)) (parts::details(visit, false))
+    };
     (title, content)
 }
 
@@ -108,8 +114,8 @@ fn steps(
             h2 { (visit.say("code-first")) }
             @if let Some(problem) = code_problem.or(sending_problem) { p.bad role="alert" { (problem) } }
             p { (visit.say("code-why")) }
-            (forms::notice(visit))
             form method="post" action=(visit.path("/code")) { button { (visit.say("code-send")) } }
+            (forms::notice(visit))
         };
     };
     let (texts, recipient) = (&visit.reader.texts, visit.delivery.recipient.as_str());

@@ -63,7 +63,7 @@ pub(super) fn document(
 ) -> Response {
     let (texts, brand, heading) = (&reader.texts, &reader.brand, reader.brand.heading());
     let (color, ink) = (brand.css_color(), brand.css_text_color());
-    // The colour may be any, so it only fills. Links and outlines keep colours that are legible on both backgrounds.
+    // The colour may be any, so it only fills. Links and outlines have the text's colour.
     let style = format!(
         "{STYLE}main{{border-top:.4rem solid {color}}}\
          button:not(.second,.final),.button:not(.second){{background:{color};color:{ink};border-color:{color}}}\

@@ -153,6 +153,7 @@ async fn finish(
             input type="hidden" name="factor" value=(ticket);
             (forms::buttons(&visit, visit.standing()))
         }
+        (parts::details(&visit, true))
     };
     Ok(Some(parts::page(&visit, StatusCode::OK, &title, "", &content)))
 }

@@ -20,7 +20,7 @@ pub(super) fn write(visit: &MailPageContext, code: &str) -> anyhow::Result<Spool
         subject: visit.say("code-mail-subject"),
         date: visit.now,
         id: format!("{}@{domain}", random_id()),
-        // Out-of-office programs don't answer it (RFC 3834).
+        // Out-of-office programs don't answer it (RFC 3834). No Reply-To: the sender must never be quoted the code.
         fields: vec![("Auto-Submitted", "auto-generated".to_owned())],
         title: visit.say("code-mail-subject"),
         blocks: vec![
@@ -32,6 +32,7 @@ pub(super) fn write(visit: &MailPageContext, code: &str) -> anyhow::Result<Spool
             },
             TextBlock::Paragraph(visit.say("code-mail-validity")),
             TextBlock::Note(visit.say("code-mail-warning")),
+            TextBlock::Note(visit.say("notify-footer")),
         ],
         attachments: Vec::new(),
     };

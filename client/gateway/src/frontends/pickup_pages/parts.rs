@@ -7,6 +7,7 @@ use maud::{Markup, html};
 use super::layout::document;
 use super::request_context::{MailPageContext, MailState};
 use crate::common::idn::readable;
+use crate::model::reference;
 
 /// Renders a page of one mail. `below` is the path under the mail's link to which the language links point.
 pub(super) fn page(
@@ -24,7 +25,7 @@ pub(super) fn go(visit: &MailPageContext, below: &str) -> Response {
     Redirect::to(&visit.path(below)).into_response()
 }
 
-/// Sender, recipient and deadline, and an explanation of what accepting means.
+/// Sender and deadline. It is short, so that a button below it is on a phone's first screen.
 pub(super) fn summary(visit: &MailPageContext) -> Markup {
     let (texts, delivery, standing) = (&visit.reader.texts, &visit.delivery, visit.standing());
     let name = visit.mail.as_ref().map_or("", |mail| &mail.options.sender_name);
@@ -36,8 +37,6 @@ pub(super) fn summary(visit: &MailPageContext) -> Markup {
                 @if !name.is_empty() { bdi { (name) } br; }
                 (readable(delivery.sender.as_str())) " " small { "(" (texts.get("label-verified")) ")" }
             }
-            dt { (texts.get("label-to")) } dd { (readable(delivery.recipient.as_str())) }
-            dt { (texts.get("label-sent")) } dd { (texts.date(delivery.created)) }
             @if standing == MailState::Open {
                 dt { (texts.get("label-until")) }
                 dd { (texts.date(delivery.expires)) @if !remaining.is_empty() { " (" (remaining) ")" } }
@@ -46,14 +45,31 @@ pub(super) fn summary(visit: &MailPageContext) -> Markup {
         @match standing {
             MailState::Accepted => p { (visit.say("look-read-again")) },
             MailState::Late => p { (visit.say("look-late-help")) },
-            MailState::Ended(_) | MailState::Undecidable => {},
-            MailState::Open => {
-                h2 { (visit.say("look-meaning")) }
-                ul { @for id in ["look-you-read", "look-sender-proves", "look-otherwise"] { li { (visit.say(id)) } } }
-                @if let Some(name) = visit.confirmer().map(|name| visit.pickup.gateway.config.confirmer_label(name)) {
-                    p { (texts.format("confirm-notice", &[("provider", name)])) }
-                }
+            _ => {},
+        }
+    }
+}
+
+/// What follows a page's form. `has_buttons` says that the form accepts, and so has explained the proof itself.
+pub(super) fn details(visit: &MailPageContext, has_buttons: bool) -> Markup {
+    let texts = &visit.reader.texts;
+    html! {
+        @if visit.standing() == MailState::Open {
+            h2 { (visit.say("look-meaning")) }
+            ul {
+                li { (visit.say("look-you-read")) }
+                @if !has_buttons { li { (visit.say("look-sender-proves")) } }
+                li { (visit.say("look-otherwise")) }
             }
+            @if let Some(name) = visit.confirmer().map(|name| visit.pickup.gateway.config.confirmer_label(name)) {
+                p { (texts.format("confirm-notice", &[("provider", name)])) }
+            }
+            p { (visit.say("look-nothing-yet")) }
+        }
+        dl.details {
+            dt { (texts.get("label-to")) } dd { (readable(visit.delivery.recipient.as_str())) }
+            dt { (texts.get("label-sent")) } dd { (texts.date(visit.delivery.created)) }
+            dt { (texts.get("label-number")) } dd { (reference::number(&visit.delivery.exchange)) }
         }
     }
 }

@@ -1,11 +1,13 @@
 //! The opened mail: read on the page, downloaded, or delivered to the recipient's mailbox.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::extract::Path;
 use axum::http::StatusCode;
 use axum::http::header::{HeaderValue, SET_COOKIE};
 use axum::response::Response;
+use fairpost::Timestamp;
 use fairpost::spool::Spool;
 use fairpost_mime::mail_viewer::render::{Body as Text, RenderedMail};
 use fairpost_mime::mail_viewer::{
@@ -13,19 +15,24 @@ use fairpost_mime::mail_viewer::{
 };
 use fairpost_mime::mime;
 use maud::{Markup, html};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use tokio::task::spawn_blocking;
 
 use super::mail_access::{ReadError, answer, open, sealed_file};
 use super::opened_mails::OpenedMail;
 use super::parts::{self, note, sealed_link};
 use super::request_context::{MailPageContext, no_mail};
-use super::{delivery_certificate, layout, sessions};
+use super::{delivery_certificate, layout, sessions, sign_receipt_or_refusal};
 use crate::frontends::http_transfer::Download;
 use crate::frontends::pages;
-use crate::model::{Task, TimelineEventKind};
+use crate::model::{Task, TimelineEventKind, reference};
 
 /// How far into a mail its subject is looked for, to name the download.
 const MAX_HEADER: u64 = 256 << 10;
+/// How long the page waits for the time of the acceptance.
+const TIME_PATIENCE: Duration = Duration::from_secs(3);
+/// An address may have `?` and `&`, which would add fields to a `mailto` link (RFC 6068 §2).
+const MAILTO: &AsciiSet = &NON_ALPHANUMERIC.remove(b'@').remove(b'.').remove(b'-').remove(b'_');
 
 /// `GET /m/LINK/mail`: the mail on a page.
 pub(super) async fn show(visit: MailPageContext) -> Response {
@@ -103,9 +110,10 @@ async fn whole_page(visit: &MailPageContext) -> Result<Response, ReadError> {
     if let Err(error) = record_display(visit).await {
         tracing::warn!(%error, "cannot record that an accepted mail was shown");
     }
+    let accepted = Box::pin(acceptance_time(visit, &mail)).await;
+    let below = html! { (receipt(visit, accepted)) .choices { (keep(visit, &mail)) } };
     let (Some(rendered), Some(outline)) = (rendered, &mail.structure) else {
-        let content =
-            html! { h1 { (&no_subject) } p.note { (visit.say("read-unreadable")) } (keep(visit, &mail)) };
+        let content = html! { h1 { (&no_subject) } p.note { (visit.say("read-unreadable")) } (below) };
         return Ok(parts::page(visit, StatusCode::OK, &no_subject, "/mail", &content));
     };
     let subject = &outline.heading.subject;
@@ -117,7 +125,7 @@ async fn whole_page(visit: &MailPageContext) -> Result<Response, ReadError> {
         @for event in &outline.events { (event.render(texts)) }
         (body(visit, outline, &rendered))
         (files(visit, &outline.files, &rendered))
-        (keep(visit, &mail))
+        (below)
     };
     Ok(parts::page(visit, StatusCode::OK, subject, "/mail", &content))
 }
@@ -193,10 +201,40 @@ fn files(visit: &MailPageContext, files: &[Attachment], rendered: &RenderedMail)
     }
 }
 
+/// The time that the certificate has. The cluster is asked if the queue has not recorded it, as right after accepting.
+async fn acceptance_time(visit: &MailPageContext, opened: &OpenedMail) -> Option<Timestamp> {
+    let mail = visit.pickup.gateway.store.mail_by_exchange(&visit.delivery.exchange).await.ok()?;
+    let recorded = mail.and_then(|mail| mail.decided);
+    // Asking reads the whole sealed mail.
+    if recorded.is_some() || !can_be_mailed(visit, opened) {
+        return recorded;
+    }
+    let proof = Box::pin(sign_receipt_or_refusal::prove(&visit.pickup, &visit.delivery));
+    Some(tokio::time::timeout(TIME_PATIENCE, proof).await.ok()?.ok()?.certificate.leaf().time)
+}
+
+/// Since when the mail counts as accepted, and how to answer it.
+fn receipt(visit: &MailPageContext, accepted: Option<Timestamp>) -> Markup {
+    let texts = &visit.reader.texts;
+    let address = visit.delivery.reply_address(visit.mail.as_ref());
+    html! {
+        h2 { (visit.say("look-accepted")) }
+        dl {
+            dt { (texts.get("outcome-accepted")) }
+            dd { (accepted.map_or_else(|| texts.get("read-time-later"), |time| texts.date(time))) }
+            dt { (texts.get("label-number")) } dd { (reference::number(&visit.delivery.exchange)) }
+        }
+        p {
+            a href={ "mailto:" (utf8_percent_encode(address, MAILTO)) } { (texts.get("read-reply")) } br;
+            span.soft { (texts.format("answer-reply", &[("address", address)])) }
+        }
+    }
+}
+
 /// What can be done with the mail.
 fn keep(visit: &MailPageContext, mail: &OpenedMail) -> Markup {
     let (config, texts) = (&visit.pickup.gateway.config, &visit.reader.texts);
-    let until = texts.date(config.readable_until(&visit.delivery, visit.mail.as_ref()));
+    let until = texts.last_whole_day(visit.now, config.readable_until(&visit.delivery, visit.mail.as_ref()));
     html! {
         h2 { (visit.say("read-keep")) }
         p { (texts.format("inform-readable-until", &[("time", &until)])) }

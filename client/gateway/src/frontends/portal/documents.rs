@@ -107,16 +107,22 @@ impl Documents {
         }
     }
 
-    /// The earliest possible end, while that depends on the first notification or on the outcome.
-    fn opening_end(&self, user: &User, mail: &Mail) -> Timestamp {
-        let (config, mut mail) = (&user.gateway().config, mail.clone());
+    /// Until when the opening is kept. For an open mail, that assumes that nobody answers.
+    fn opening_end(&self, user: &User, mail: &Mail) -> Option<String> {
+        let config = &user.gateway().config;
+        let mut mail = mail.clone();
         mail.options.opening.is_unmailed &= self.is_only_copy;
-        mail.decided = mail.decided.or((!mail.stage.is_end()).then_some(user.now));
-        config.opening_kept_until(&mail).unwrap_or_else(|| config.content_kept_until(&mail))
+        let decided = mail.decided;
+        let [earliest, unanswered] = [user.now, mail.expires.max(user.now)].map(|outcome| {
+            mail.decided = decided.or(mail.is_open().then_some(outcome));
+            config.opening_kept_until(&mail).unwrap_or_else(|| config.content_kept_until(&mail))
+        });
+        let date = future_date(user, unanswered)?;
+        Some(if earliest < unanswered { user.say_with("portal-kept-unanswered", "time", date) } else { date })
     }
 
     fn opening_kept_until(&self, user: &User, mail: &Mail) -> String {
-        let date = future_date(user, Some(self.opening_end(user, mail)));
+        let date = self.opening_end(user, mail);
         date.map(|date| user.say_with("portal-kept-until", "time", date)).unwrap_or_default()
     }
 
@@ -128,9 +134,15 @@ impl Documents {
             .evidence_days()
             .map(|days| content.max(mail.expires.plus(Span::from_seconds(u64::from(days) * 86_400))));
         // Nothing but its opening reveals a mail that was not accepted.
-        let letter = if mail.stage == Stage::Accepted { content } else { self.opening_end(user, mail) };
-        [("portal-content-until", self.has_letter.then_some(letter)), ("portal-evidence-until", evidence)]
-            .map(|(label, at)| (label, future_date(user, at).unwrap_or_default()))
+        let letter = if mail.stage == Stage::Accepted {
+            future_date(user, content)
+        } else {
+            self.opening_end(user, mail)
+        };
+        [
+            ("portal-content-until", letter.filter(|_| self.has_letter).unwrap_or_default()),
+            ("portal-evidence-until", evidence.and_then(|end| future_date(user, end)).unwrap_or_default()),
+        ]
     }
 }
 
@@ -153,8 +165,8 @@ fn link(user: &User, mail: &Mail, kind: &str) -> Markup {
     html! { a href={ "/mails/" (mail.exchange) "/evidence/" (kind) } { (label) } }
 }
 
-fn future_date(user: &User, at: Option<Timestamp>) -> Option<String> {
-    at.filter(|at| user.now < *at).map(|at| user.texts.date(at))
+fn future_date(user: &User, end: Timestamp) -> Option<String> {
+    (user.now < end).then(|| user.texts.last_whole_day(user.now, end))
 }
 
 pub(super) fn file_name(user: &User, mail: &Mail, kind: &str, extension: &str) -> String {

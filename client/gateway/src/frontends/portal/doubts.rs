@@ -2,28 +2,39 @@
 
 use std::collections::BTreeSet;
 
+use fairpost::Address;
+use maud::{Markup, html};
+
 use super::letter::Letter;
+use super::search::Search;
 use super::visit::{Failure, User};
 use super::{deadline, send_again};
 use crate::common::idn::readable;
-use crate::model::address_list::ambiguous_words;
-use crate::model::{AddressOrDomain, Stage, display_line, domain};
+use crate::model::address_list::{ambiguous_words, has_several_address_columns};
+use crate::model::{AddressOrDomain, Mail, Stage, display_line, domain, mistyped_domain};
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::storage::store::portal_drafts::Fields;
 
 const MAX_QUOTED_CHARS: usize = 500;
+/// How many of the newest open mails to a recipient are compared with the letter.
+const MAX_COMPARED: u32 = 200;
 
-pub(super) async fn find(user: &User, fields: &Fields, letter: &Letter) -> Result<Vec<String>, Failure> {
+pub(super) async fn find(user: &User, fields: &Fields, letter: &Letter) -> Result<Markup, Failure> {
     let mut doubts = send_again::warnings(user, fields);
     let words = ["to", "copy_to"].map(|name| ambiguous_words(fields.get(name))).concat().join("; ");
     if !words.is_empty() {
         doubts.push(user.say_with("portal-doubt-words", "words", display_line(&words, MAX_QUOTED_CHARS)));
+    }
+    if has_several_address_columns(fields.typed("to")) {
+        doubts.push(user.say_with("portal-doubt-columns", "count", letter.recipients.len()));
     }
     if let Some((_, preview)) = letter.recipients.first() {
         if deadline::is_short(user, fields) {
             doubts.push(user.say_with("portal-doubt-deadline", "time", user.texts.date(preview.expires)));
         }
         doubts.extend(preview.options.warnings.iter().map(|warning| user.say(warning.text_id())));
+        let copies = preview.options.copy_to.iter().filter_map(|copy| Address::parse(copy).ok());
+        doubts.extend(copies.filter_map(|copy| mistyped(user, &copy)));
         doubts.extend(preview.options.is_name_dropped.then(|| user.say("portal-doubt-name")));
     }
     let mut names = BTreeSet::new();
@@ -36,9 +47,13 @@ pub(super) async fn find(user: &User, fields: &Fields, letter: &Letter) -> Resul
         true => AddressOrDomain::Domain(domain(&user.address).to_owned()),
         false => AddressOrDomain::Address(letter.sender.clone()),
     };
+    let mut twins = Vec::new();
     for (recipient, preview) in &letter.recipients {
+        doubts.extend(of_address(user, &letter.sender, recipient));
+        twins
+            .extend(open_twin(user, recipient, &letter.subject, preview.options.reference.as_deref()).await?);
         let filter = MailFilter { recipient: Some(recipient.clone()), ..MailFilter::default() };
-        let last = user.store().mails_of(&owner, &filter, None, 1).await?.pop();
+        let last = Search { owner: owner.clone(), filter }.page(user, None, 1).await?.mails.pop();
         for (applies, id) in [
             (last.is_some_and(|mail| mail.stage == Stage::Undeliverable), "portal-doubt-bounced"),
             (preview.options.is_check_waived, "portal-doubt-unchecked"),
@@ -46,5 +61,59 @@ pub(super) async fn find(user: &User, fields: &Fields, letter: &Letter) -> Resul
             doubts.extend(applies.then(|| user.say_with(id, "recipient", readable(recipient.as_str()))));
         }
     }
-    Ok(doubts)
+    let mut said = BTreeSet::new();
+    doubts.retain(|doubt| said.insert(doubt.clone()));
+    Ok(html! {
+        @for doubt in &doubts { p.warning { (doubt) } }
+        @for mail in &twins {
+            p.warning {
+                span { (user.say_with("portal-doubt-open", "recipient", &mail.recipient)) }
+                a href={ "/mails/" (mail.exchange) } { (user.say("portal-doubt-open-link")) }
+            }
+        }
+    })
+}
+
+/// What the two addresses alone give reason for. Several recipients can have the same warning.
+pub(super) fn of_address(user: &User, sender: &Address, recipient: &Address) -> Vec<String> {
+    let is_colleague =
+        domain(sender) == domain(recipient) || user.gateway().config.may_use_mailbox(recipient, sender);
+    mistyped(user, recipient)
+        .into_iter()
+        .chain(is_colleague.then(|| user.say("portal-doubt-colleague")))
+        .collect()
+}
+
+fn mistyped(user: &User, address: &Address) -> Option<String> {
+    let provider = mistyped_domain::intended(domain(address))?;
+    Some(user.texts.format("portal-doubt-domain", &[("address", address.as_str()), ("domain", provider)]))
+}
+
+/// An open mail with this recipient, subject and reference, among all that the user may see.
+async fn open_twin(
+    user: &User,
+    recipient: &Address,
+    subject: &str,
+    reference: Option<&str>,
+) -> Result<Option<Mail>, Failure> {
+    let is_twin = |mail: &Mail| {
+        mail.is_open()
+            && user.now < mail.expires
+            && mail.subject == subject
+            && mail.options.reference.as_deref() == reference
+    };
+    for owner in user.scopes() {
+        for stage in [Stage::Sealed, Stage::Sent] {
+            let filter = MailFilter {
+                recipient: Some(recipient.clone()),
+                stage: Some(stage),
+                ..MailFilter::default()
+            };
+            let found = Search { owner: owner.clone(), filter }.page(user, None, MAX_COMPARED).await?;
+            if let Some(twin) = found.mails.into_iter().find(is_twin) {
+                return Ok(Some(twin));
+            }
+        }
+    }
+    Ok(None)
 }

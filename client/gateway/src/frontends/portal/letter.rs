@@ -12,7 +12,7 @@ use super::{deadline, draft_state};
 use crate::delivery::certify_mail::{
     self, LetterFile, Mailbox, Preview, RequestedOptions, SubmissionRejection, SubmittedMail,
 };
-use crate::model::address_list::AddressListError;
+use crate::model::address_list::{self, AddressListError};
 use crate::model::reference::SENT_BY;
 use crate::model::{
     DelayAfterSubmission, SecondFactor, WaivedAuthFactor, display_line, domain, is_same, read_address_list,
@@ -21,6 +21,8 @@ use crate::storage::files::SpooledBuffer;
 use crate::storage::store::portal_drafts::{Draft, DraftFile, Fields, Progress, draft_file_name};
 
 const MAX_RECIPIENTS: usize = 100;
+/// With a heading, a list of the greatest length has no more.
+const MAX_QUOTED_ROWS: usize = MAX_RECIPIENTS + 1;
 const MAX_COPIES: usize = 10;
 const MAX_CHARS: [(&str, usize); 3] = [("sender_name", 80), ("subject", 300), ("reference", 200)];
 
@@ -32,6 +34,8 @@ pub(super) struct Letter {
     pub(super) subject: String,
     pub(super) language: String,
     pub(super) files: Vec<DraftFile>,
+    /// The recipients' names, by their addresses in lower case.
+    pub(super) names: BTreeMap<String, String>,
 }
 
 pub(super) fn required_factor<'u>(user: &'u User, sender: &Address) -> Option<&'u str> {
@@ -69,7 +73,8 @@ impl Letter {
         let (subject, language) =
             (line(fields, "subject"), user.gateway().texts.get(fields.get("language")).code().to_owned());
         let file_bytes = files.iter().map(|file| file.size / 57 * 78).sum::<u64>();
-        let mut letter = Self { sender, recipients: Vec::new(), subject, language, files };
+        let names = address_list::names(fields.get("to"));
+        let mut letter = Self { sender, recipients: Vec::new(), subject, language, files, names };
         let quota = certify_mail::check_quota(
             user.gateway(),
             domain(&letter.sender),
@@ -127,6 +132,9 @@ impl Letter {
         let mail = spawn_blocking(move || letter.write(&mut files)).await??;
         let mut requested = requested(fields);
         requested.last_day = requested.last_day.or_else(|| deadline::default_last_day(user, &self.sender));
+        // Not in the letter's header: what stood beside an address may not be meant for its owner.
+        requested.recipient_name = self.names.get(&recipient.as_str().to_ascii_lowercase()).cloned();
+        requested.sender_language = Some(user.texts.code().to_owned());
         if !is_same(&self.sender, &user.address) {
             requested.metadata.insert(SENT_BY.to_owned(), user.address.to_string());
         }
@@ -161,7 +169,7 @@ fn check_fields(
         let problem = match read_address_list(fields.get(name), limit) {
             Ok(list) if list.is_empty() && name == "to" => user.say("portal-no-recipient"),
             Ok(list) => return list,
-            Err(AddressListError::Invalid(entry)) => user.say_with("portal-bad-address", "entry", entry),
+            Err(AddressListError::Invalid(entry)) => explain_list(user, fields.get(name), &entry),
             Err(AddressListError::TooMany(limit)) => {
                 user.say_with("portal-too-many-addresses", "limit", limit)
             }
@@ -190,6 +198,23 @@ fn check_fields(
         problems.push(("files".to_owned(), super::upload::Room::in_mail(user, files).refusal));
     }
     sender.filter(|_| problems.is_empty()).map(|sender| (sender.clone(), recipients)).ok_or(problems)
+}
+
+/// Names all rows without an address, so that one round corrects them. `entry` is the first thing that is wrong.
+fn explain_list(user: &User, list: &str, entry: &str) -> String {
+    let bad_entry = user.say_with("portal-bad-address", "entry", entry);
+    let mut rows: Vec<_> = address_list::rows_without_address(list).take(MAX_QUOTED_ROWS + 1).collect();
+    if rows.is_empty() || !list.contains(['\n', '\r']) {
+        return bad_entry;
+    }
+    if let Some((_, beyond)) = rows.get_mut(MAX_QUOTED_ROWS) {
+        "…".clone_into(beyond);
+    }
+    let quoted: Vec<_> = rows.iter().map(|(_, row)| user.say_with("portal-quoted", "text", row)).collect();
+    let mut sentences = vec![user.say_with("portal-rows-without-address", "rows", quoted.join(", "))];
+    sentences.extend(matches!(rows.first(), Some((0, _))).then(|| user.say("portal-possible-heading")));
+    sentences.extend(rows.iter().all(|(_, row)| !row.contains(entry)).then_some(bad_entry));
+    sentences.join(" ")
 }
 
 /// A number without a unit counts days.

@@ -143,7 +143,7 @@ fn filters(user: &User, scope: &AddressOrDomain, problems: &[Problem], is_filter
             (form.hidden("mailbox"))
             @if is_firm { (form.input("from", "search", "portal-sender", None)) }
             (form.input("to", "search", "portal-recipient", None))
-            (form.input("reference", "search", "portal-reference", None))
+            (form.input("reference", "search", "portal-reference-or-number", None))
             (form.input("since", "date", "portal-since", None))
             (form.input("until", "date", "portal-until", None))
             (form.select("status", "portal-status", None, &statuses))
@@ -174,7 +174,11 @@ pub(super) fn table(user: &User, mails: &[Mail], marked: &[String]) -> Markup {
                             a.strong href={ "/mails/" (mail.exchange) } {
                                 bdi { (layout::title(user, mail)) }
                             }
-                            p.hint { (readable(mail.recipient.as_str())) }
+                            p.hint {
+                                @let name = &mail.options.recipient_name;
+                                @if !name.is_empty() { bdi { (name) } " · " }
+                                (readable(mail.recipient.as_str()))
+                            }
                         }
                         td { (mail.options.reference.as_deref().unwrap_or_default()) }
                         td.soft {

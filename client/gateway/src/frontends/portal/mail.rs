@@ -16,7 +16,7 @@ use super::{layout, send_again, timeline};
 use crate::common::idn::readable;
 use crate::delivery::queue::requests::{self, MAX_REASON_CHARS, Reminder};
 use crate::model::{
-    Mail, MailOptions, SecondFactor, Stage, Task, TimelineEntry, TimelineEventKind, display_line,
+    Mail, MailOptions, SecondFactor, Stage, Task, TimelineEntry, TimelineEventKind, display_line, reference,
 };
 use crate::storage::store::portal_drafts::Fields;
 use crate::storage::store::staff_actions::StaffAction;
@@ -37,14 +37,21 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
         ("label-from", readable(mail.sender.as_str()).to_string()),
         ("portal-sent-by", timeline::sent_by(&mail).unwrap_or_default()),
         ("label-to", readable(mail.recipient.as_str()).to_string()),
+        ("portal-recipient-name", mail.options.recipient_name.clone()),
     ];
-    facts.extend(option_facts(&user, mail.created, mail.expires, &mail.options));
+    let can_be_accepted = is_open && user.now < mail.expires;
+    facts.extend(option_facts(&user, mail.created, mail.expires, &mail.options).map(|fact| match fact {
+        ("label-until", time) if !can_be_accepted => ("portal-deadline", time),
+        // The timeline has those that were sent.
+        (label @ "portal-reminders", _) if !can_be_accepted => (label, String::new()),
+        fact => fact,
+    }));
     let files: Vec<_> =
         mail.options.attachments.files.iter().filter_map(|file| file.name.as_deref()).collect();
     facts.push(("read-files", files.join("\n")));
     facts.push(("inform-withdrawn-reason", mail.options.withdrawal_notice.clone().unwrap_or_default()));
     facts.extend(documents.retention(&user, &mail));
-    facts.push(("label-number", mail.exchange.clone()));
+    facts.push(("label-number", reference::number(&mail.exchange).to_owned()));
     let content = html! {
         (result_of_action(&user, &mail, &entries))
         .heading {
@@ -53,7 +60,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
                 a.button.second href={ (path) "/letter" } { (user.say("portal-letter")) }
                 (send_again::button(&user, &mail))
             }
-            @if is_open && !is_withdrawing && user.now < mail.expires {
+            @if can_be_accepted && !is_withdrawing {
                 form method="post" action={ (path) "/remind" } { button.second { (user.say("portal-remind")) } }
                 a.button.second href={ (path) "/withdraw" } { (user.say("portal-withdraw")) }
             }

@@ -13,7 +13,7 @@ use super::visit::{Answer, Failure, User};
 use super::{documents, layout, search, send_again};
 use crate::common::idn::readable;
 use crate::frontends::http_transfer::{self, Download};
-use crate::model::sender_label;
+use crate::model::{reference, sender_label};
 use crate::storage::files::SpooledBuffer;
 
 pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String>) -> Answer {
@@ -24,7 +24,7 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
         ("label-to", readable(mail.recipient.as_str())),
         ("label-sent", user.texts.date(mail.created)),
         ("portal-reference", mail.options.reference.clone().unwrap_or_default()),
-        ("label-number", mail.exchange.clone()),
+        ("label-number", reference::number(&mail.exchange).to_owned()),
     ];
     let content = html! {
         .heading {

@@ -39,12 +39,12 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     if let Some((_, preview)) = letter.recipients.first() {
         facts.extend(mail::option_facts(&user, user.now, preview.expires, &preview.options));
     }
-    let doubts = doubts::find(&user, &draft.fields, &letter).await?;
+    let doubts = Box::pin(doubts::find(&user, &draft.fields, &letter)).await?;
     let content = html! {
         .heading { h1 { (title) } }
         @if user.query.filled("changed").is_some() { p.alert role="alert" { (user.say("portal-changed")) } }
         (draft_state::partly_sent(&user, &sent))
-        @for doubt in &doubts { p.warning { (doubt) } }
+        (doubts)
         .columns {
             div {
                 @if let Some((recipient, preview)) = letter.recipients.first() {

@@ -103,7 +103,11 @@ fn fields(user: &User, mail: &Mail, outline: &Outline) -> Fields {
     if user.owns(&mail.sender) && author.eq_ignore_ascii_case(user.address.as_str()) {
         set("sender_name", &options.sender_name);
     }
-    set("to", &readable(mail.recipient.as_str()));
+    let recipient = readable(mail.recipient.as_str());
+    match options.recipient_name.replace(['"', '<', '>'], "").as_str() {
+        "" => set("to", &recipient),
+        name => set("to", &format!("\"{name}\" <{recipient}>")),
+    }
     set("subject", &mail.subject);
     set("text", &outline.text);
     set("language", &mail.language);

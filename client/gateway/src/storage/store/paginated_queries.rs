@@ -17,18 +17,27 @@ pub struct MailFilter {
     pub stage: Option<Stage>,
     /// To this address, in any letter case.
     pub recipient: Option<Address>,
-    /// To an address that contains this, in any letter case.
+    /// To an address that contains this, or to a name with these words, in any letter case.
     pub recipient_part: Option<String>,
     /// With a failure or a report that the sender has not dismissed.
     pub needs_attention: bool,
     /// With exactly this reference.
     pub reference: Option<String>,
-    /// With a reference that has this word or begins with these words, in any letter case and spacing.
+    /// With a reference that has these words in a row, in any letter case; or with this number. `reference` overrides it.
     pub reference_words: Option<String>,
     /// Submitted at or after this time.
     pub created_from: Option<Timestamp>,
     /// Submitted before this time.
     pub created_before: Option<Timestamp>,
+}
+
+/// One way in which a mail can match a filter. A query for each lets all of them follow an index.
+#[derive(Default)]
+struct Lookup {
+    id: Option<String>,
+    reference_hash: Option<String>,
+    /// All of these, not hashed yet.
+    terms: Vec<String>,
 }
 
 /// An event as it is stored.
@@ -57,13 +66,9 @@ impl Store {
         after: Option<Cursor>,
         limit: u32,
     ) -> Result<Vec<Mail>> {
-        let Some(reference) = &filter.reference else {
-            return self.select_mails(owner, filter, None, after, limit).await;
-        };
-        // An archived mail has the keyed hash. One query for each lets both follow the index's order.
-        let (keyed, mut mails) = (self.reference_key().await?.hash(domain_of(owner), reference), Vec::new());
-        for hash in [reference_hash(reference), keyed] {
-            mails.extend(self.select_mails(owner, filter, Some(hash), after.clone(), limit).await?);
+        let mut mails = Vec::new();
+        for lookup in self.lookups(owner, filter).await? {
+            mails.extend(self.select_mails(owner, filter, lookup, after.clone(), limit).await?);
         }
         mails.sort_by(|one, other| (other.created, &other.id).cmp(&(one.created, &one.id)));
         mails.dedup_by(|one, other| one.id == other.id);
@@ -71,22 +76,54 @@ impl Store {
         Ok(mails)
     }
 
+    async fn lookups(&self, owner: &AddressOrDomain, filter: &MailFilter) -> Result<Vec<Lookup>> {
+        let mut lookups = Vec::new();
+        if let Some(reference) = &filter.reference {
+            // An archived mail has the keyed hash.
+            let keyed = self.reference_key().await?.hash(domain_of(owner), reference);
+            for hash in [reference_hash(reference), keyed] {
+                lookups.push(Lookup { reference_hash: Some(hash), ..Lookup::default() });
+            }
+        } else if let Some(typed) = &filter.reference_words {
+            for terms in reference::searches(typed) {
+                lookups.push(Lookup { terms, ..Lookup::default() });
+            }
+            for id in self.ids_by_number(typed).await? {
+                lookups.push(Lookup { id: Some(id), ..Lookup::default() });
+            }
+        } else {
+            lookups.push(Lookup::default());
+        }
+        Ok(lookups)
+    }
+
+    /// The ids of the mails with this number, whoever sent them; none if that is not a mail's number.
+    pub(crate) async fn ids_by_number(&self, typed: &str) -> Result<Vec<String>> {
+        let Some(digits) = reference::read_number(typed) else { return Ok(Vec::new()) };
+        let query = sqlx::query("SELECT id FROM mails WHERE exchange BETWEEN $1 AND $2");
+        let query = query.bind(format!("{digits:0<64}")).bind(format!("{digits:f<64}"));
+        self.database.fetch_all(query).await?.iter().map(|row| row.try_get("id")).collect()
+    }
+
     async fn select_mails(
         &self,
         owner: &AddressOrDomain,
         filter: &MailFilter,
-        hash: Option<String>,
+        lookup: Lookup,
         after: Option<Cursor>,
         limit: u32,
     ) -> Result<Vec<Mail>> {
-        let (term, source, time, key) = match &filter.reference_words {
-            Some(words) => {
-                Box::pin(self.index_references(Some(domain_of(owner)))).await?;
-                let term = self.reference_key().await?.hash(domain_of(owner), &reference::term(words));
-                // CROSS JOIN makes SQLite start with the terms.
-                (Some(term), "reference_terms CROSS JOIN mails WHERE id = mail AND", "submitted", "mail")
-            }
-            None => (None, "mails WHERE", "created", "id"),
+        let mut terms = lookup.terms;
+        let mut names = filter.recipient_part.as_deref().map(reference::name_terms).unwrap_or_default();
+        if !terms.is_empty() || !names.is_empty() {
+            Box::pin(self.index_references(Some(domain_of(owner)))).await?;
+            let key = self.reference_key().await?;
+            terms.iter_mut().chain(&mut names).for_each(|term| *term = key.hash(domain_of(owner), term));
+        }
+        let (source, time, key) = match terms.is_empty() {
+            // CROSS JOIN makes SQLite start with the terms.
+            false => ("reference_terms CROSS JOIN mails WHERE id = mail AND", "submitted", "mail"),
+            true => ("mails WHERE", "created", "id"),
         };
         let conditions = [
             (owner_column(owner, "lower(sender)"), Some(owner.to_string().to_ascii_lowercase())),
@@ -95,17 +132,31 @@ impl Store {
                 "lower(recipient)",
                 filter.recipient.as_ref().map(|address| address.as_str().to_ascii_lowercase()),
             ),
-            ("reference_hash", hash),
-            ("term", term),
+            ("id", lookup.id),
+            ("reference_hash", lookup.reference_hash),
+            ("term", terms.first().cloned()),
         ];
         let end = (filter.created_before.map_or(i64::MAX, millis), String::new());
         let (created, id) = after.map_or(end.clone(), |after| after.min(end));
         let (mut clause, mut values) = equalities(conditions, 5);
+        let mut place = |value: &str| {
+            values.push(value.to_owned());
+            4 + values.len()
+        };
+        let has_term = |place: usize| {
+            format!(
+                "EXISTS (SELECT 1 FROM reference_terms AS own WHERE own.mail = mails.id AND own.term = ${place})"
+            )
+        };
+        for term in terms.iter().skip(1) {
+            clause += &format!(" AND {}", has_term(place(term)));
+        }
         if let Some(part) = &filter.recipient_part {
+            let name: Vec<_> = names.iter().map(|term| has_term(place(term))).collect();
+            let name = if name.is_empty() { "FALSE".to_owned() } else { name.join(" AND ") };
+            let part = place(&part.to_ascii_lowercase());
             // Unlike LIKE, this has no wildcards.
-            clause +=
-                &format!(" AND replace(lower(recipient), ${}, '') <> lower(recipient)", 5 + values.len());
-            values.push(part.to_ascii_lowercase());
+            clause += &format!(" AND (replace(lower(recipient), ${part}, '') <> lower(recipient) OR {name})");
         }
         if filter.needs_attention {
             clause += " AND attention = 1";

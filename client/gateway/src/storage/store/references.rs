@@ -1,9 +1,10 @@
-//! Finds mails by their encrypted references, also after they were archived.
+//! Finds mails by their encrypted references and recipients' names, also after they were archived.
 //!
 //! # Guarantees
 //!
 //! - The terms, and the hash of an archived mail's reference, are keyed, so the database alone confirms no guess.
 //! - A search first indexes what the hourly cleanup has not, so it misses no mail, and a submission costs nothing more.
+//! - The references that 0.4.0 has indexed get today's terms in the background, and keep their old ones meanwhile.
 //! - All of it can be made again from the references, which happens if no key decrypts its secret.
 //! - A reference that is erased leaves no term (`portal::tests::filing`).
 
@@ -16,6 +17,13 @@ use super::{Result, Store, millis, unreadable};
 use crate::model::{Mail, MailOptions, domain, random_id, reference};
 
 pub(super) const DELETE: &str = "DELETE FROM reference_terms WHERE mail = $1";
+/// Bounds how long indexing an archive again delays the next cleanup.
+const MAX_REINDEXED_BATCHES: usize = 500;
+
+/// The `reference_hash` of a mail without a reference. An empty one matches no search, but has the mail indexed.
+pub(super) fn name_only(options: &MailOptions) -> Option<String> {
+    (!options.recipient_name.is_empty()).then(String::new)
+}
 
 #[derive(Clone)]
 pub(super) struct ReferenceKey {
@@ -27,6 +35,11 @@ impl ReferenceKey {
     pub(super) fn hash(&self, domain: &str, text: &str) -> String {
         let mac = self.mac.clone().chain_update(format!("{domain} {text}"));
         format!("{:.32}", hex::encode(mac.finalize().into_bytes()))
+    }
+
+    /// The `reference_hash` of an archived mail; `None` if these options have nothing to index.
+    fn archived_hash(&self, domain: &str, options: &MailOptions) -> Option<String> {
+        options.reference.as_ref().map(|text| self.hash(domain, text)).or_else(|| name_only(options))
     }
 }
 
@@ -85,29 +98,64 @@ impl Store {
         let mut after = (only.unwrap_or_default().to_owned(), String::new());
         loop {
             let mails = self.fetch_mails(sqlx::query(&query).bind(after.0).bind(after.1).bind(BATCH)).await?;
-            let Some(last) = mails.last() else { return Ok(()) };
+            let Some(last) = mails.last() else { break };
             after = (domain(&last.sender).to_owned(), last.id.clone());
             self.add_terms(key.clone(), mails).await?;
         }
+        if only.is_none() {
+            for _ in 0..MAX_REINDEXED_BATCHES {
+                if !self.reindex_batch(&key).await? {
+                    break;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds today's terms for one batch of the mails that 0.4.0 has indexed. Returns whether more may remain.
+    async fn reindex_batch(&self, key: &ReferenceKey) -> Result<bool> {
+        let cursor = self.database.fetch_optional(sqlx::query("SELECT last_mail FROM reindexing")).await?;
+        let Some(cursor) = cursor else { return Ok(false) };
+        let after: String = cursor.try_get("last_mail")?;
+        let select =
+            sqlx::query("SELECT DISTINCT mail FROM reference_terms WHERE mail > $1 ORDER BY mail LIMIT $2");
+        let rows = self.database.fetch_all(select.bind(&after).bind(BATCH)).await?;
+        let ids = rows.iter().map(|row| row.try_get("mail")).collect::<Result<Vec<&str>>>()?;
+        let Some(last) = ids.last() else {
+            self.database.execute(sqlx::query("DELETE FROM reindexing")).await?;
+            tracing::info!("finished indexing the references of an earlier gateway version");
+            return Ok(false);
+        };
+        let mut mails = self.mails_by_id(&ids).await?;
+        // Two gateways then lock the rows in the same order.
+        mails.sort_by(|one, other| one.id.cmp(&other.id));
+        self.add_terms(key.clone(), mails).await?;
+        let advance = sqlx::query("UPDATE reindexing SET last_mail = $2 WHERE last_mail = $1");
+        // If another gateway was quicker, the rest is left to it.
+        Ok(self.database.execute(advance.bind(&after).bind(*last)).await? > 0)
     }
 
     async fn add_terms(&self, key: ReferenceKey, mails: Vec<Mail>) -> Result<()> {
         let claim = "UPDATE mails SET has_terms = 1, \
                      reference_hash = CASE WHEN archived = 1 THEN $2 ELSE reference_hash END \
-                     WHERE id = $1 AND has_terms = 0 AND reference_hash IS NOT NULL \
+                     WHERE id = $1 AND reference_hash IS NOT NULL \
                      AND EXISTS (SELECT 1 FROM secrets WHERE secret = $3)";
-        let insert = "INSERT INTO reference_terms (mail, term, submitted) VALUES ($1, $2, $3)";
+        let insert =
+            "INSERT INTO reference_terms (mail, term, submitted) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING";
         let change = self.database.change(move |connection| {
             Box::pin(async move {
                 for mail in mails {
                     // Options that no key decrypts today get another try.
-                    let Some(text) = &mail.options.reference else { continue };
-                    let claim = sqlx::query(claim).bind(&mail.id).bind(key.hash(domain(&mail.sender), text));
+                    let Some(hash) = key.archived_hash(domain(&mail.sender), &mail.options) else { continue };
+                    let claim = sqlx::query(claim).bind(&mail.id).bind(hash);
                     if claim.bind(key.encrypted.clone()).execute(&mut *connection).await?.rows_affected() == 0
                     {
                         continue;
                     }
-                    for term in reference::terms(text) {
+                    let mut terms =
+                        mail.options.reference.as_deref().map(reference::terms).unwrap_or_default();
+                    terms.extend(reference::name_terms(&mail.options.recipient_name));
+                    for term in terms {
                         let insert =
                             sqlx::query(insert).bind(&mail.id).bind(key.hash(domain(&mail.sender), &term));
                         insert.bind(millis(mail.created)).execute(&mut *connection).await?;
@@ -119,16 +167,17 @@ impl Store {
         change.await
     }
 
-    /// Erases what a mail's row says about its content, except, on request, its reference and who sent it.
+    /// Erases what a mail's row says about its content, except, on request, what its firm files it by.
     pub(super) async fn mark_archived(&self, mail: &Mail, keeps_reference: bool) -> Result<()> {
         let kept = MailOptions {
             reference: mail.options.reference.clone().filter(|_| keeps_reference),
             sent_by: reference::sent_by(mail).filter(|_| keeps_reference).map(str::to_owned),
+            recipient_name: if keeps_reference { mail.options.recipient_name.clone() } else { String::new() },
             ..MailOptions::default()
         };
         let hash = match &kept.reference {
             Some(text) => Some(self.reference_key().await?.hash(domain(&mail.sender), text)),
-            None => None,
+            None => name_only(&kept),
         };
         let options = (kept != MailOptions::default()).then(|| self.encrypt_json(&kept)).transpose()?;
         let delete = hash.is_none().then(|| sqlx::query(DELETE).bind(mail.id.clone()));

@@ -249,7 +249,12 @@ async fn point_to_opening(
             notification.state_retention();
         }
         None if is_unmailed => {}
-        _ => notification.say("notify-content-in-posting"),
+        file => {
+            notification.say("notify-content-in-posting");
+            if file.is_some() || !is_opening_kept(gateway, mail) {
+                notification.state_retention();
+            }
+        }
     }
     Ok(())
 }

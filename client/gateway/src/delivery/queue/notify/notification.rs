@@ -9,7 +9,7 @@ use crate::common::i18n::LocalizedTexts;
 use crate::delivery::brand::Brand;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Attachment, Message, TextBlock};
-use crate::model::{Mail, Purpose, SecondFactor, display_line, random_id, reference};
+use crate::model::{Mail, Purpose, SecondFactor, Stage, display_line, random_id, reference};
 use crate::services::smtp::{self, Relay, ReturnPath};
 use crate::storage::files::SpooledBuffer;
 
@@ -36,7 +36,7 @@ impl<'n> Notification<'n> {
     /// subject.
     pub(super) fn new(gateway: &'n Gateway, mail: &'n Mail, topic: &str, outcome: &str) -> Self {
         let ((brand, texts), domain) =
-            (gateway.presentation(Some(&mail.sender), &mail.language), &gateway.config.domain);
+            (gateway.presentation(Some(&mail.sender), mail.sender_language()), &gateway.config.domain);
         let subject =
             if mail.subject.is_empty() { texts.get("read-no-subject") } else { mail.subject.clone() };
         let subject =
@@ -104,10 +104,19 @@ impl<'n> Notification<'n> {
     pub(super) fn state_retention(&mut self) {
         let mut mail = self.mail.clone();
         mail.options.opening.is_unmailed &= !self.has_opening;
-        match self.gateway.config.opening_kept_until(&mail) {
+        let config = &self.gateway.config;
+        let has_failed = mail.stage.is_end() && mail.stage != Stage::Accepted;
+        let has_portal = config.portal_url_for(&mail.sender).is_some();
+        match config
+            .opening_kept_until(&mail)
+            .or_else(|| has_failed.then(|| config.content_kept_until(&mail)))
+        {
             Some(until) if until <= self.message.date => self.say("notify-opening-only-copy"),
-            Some(until) => self.say_with("notify-opening-kept", "date", &self.texts.date(until)),
-            None if !self.has_opening && !mail.stage.is_end() => self.say("notify-opening-kept-outcome"),
+            Some(until) => {
+                let id = if has_failed && has_portal { "notify-letter-kept" } else { "notify-opening-kept" };
+                self.say_with(id, "date", &self.texts.last_whole_day(self.message.date, until));
+            }
+            None if !mail.stage.is_end() => self.say("notify-opening-kept-outcome"),
             None => {}
         }
     }
@@ -164,7 +173,9 @@ impl<'n> Notification<'n> {
             message.blocks.push(TextBlock::Link { label, introduction, url });
         }
         if let Some(url) = gateway.config.portal_mail_url(mail) {
-            let (label, introduction) = (texts.get("notify-portal-button"), texts.get("notify-portal"));
+            let label = texts.get("notify-portal-button");
+            let introduction =
+                texts.get(if mail.is_open() { "notify-portal" } else { "notify-portal-ended" });
             message.blocks.push(TextBlock::Link { label, introduction, url });
         }
         let from = if is_tracked {

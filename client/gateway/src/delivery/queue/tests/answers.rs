@@ -96,7 +96,8 @@ async fn an_unseen_acceptance_is_noticed_and_mailed() {
 
         let [notice] = &post.mails_for("ben@")[..] else { panic!("one notice") };
         let texts = post.gateway.presentation(None, "en").1;
-        let mut times = vec![mail.expires.plus(fairpost::Span::from_seconds(90 * 86_400))];
+        let mut times =
+            vec![fairpost::Timestamp::from_seconds((mail.expires.seconds() / 86_400 + 90) * 86_400).unwrap()];
         times.extend(post.gateway.store.mail(&mail.id).await.unwrap().map(|mail| mail.decided.unwrap()));
         for part in times.into_iter().map(|time| texts.date(time)).chain([post.delivery(&mail).await.link]) {
             assert!(notice.text.contains(&part), "{part}: {}", notice.text);
@@ -198,4 +199,14 @@ async fn a_failure_after_reading_alarms_nobody() {
     post.run_due().await;
     assert!(post.steps(&mail).await.ends_with(&["displayed", "display_failed"]));
     assert!(post.mails_for("").is_empty());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_opened_mail_has_time_and_reply_link() {
+    let (mut post, mail) = Post::invited("", "Reply-To: a?cc=b@example.org\r\n").await;
+    let page = post.accept(&mail).await;
+    assert!(page.contains("href=\"mailto:a%3Fcc%3Db@example.org\">Reply by ordinary e-mail"), "{page}");
+    post.wait(1).await;
+    let time = post.gateway.texts.get("en").date(post.current(&mail).await.decided.unwrap());
+    assert!(page.contains(&format!("<dt>Accepted</dt><dd>{time}")), "{page}");
 }

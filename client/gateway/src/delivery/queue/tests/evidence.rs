@@ -113,7 +113,7 @@ async fn first_notification_proves_posting_and_content() {
         );
         let inside = contents(&first.files[0].1);
         assert_eq!(post.written(&inside.proof, &inside.opening.unwrap()), MAIL);
-        assert_eq!(first.text.contains("We keep a copy for you until"), !keeps_content);
+        assert!(first.text.contains("We keep a copy for you while the mail is open"));
 
         post.run(Task::Withdraw { mail: mail.id.clone() }).await;
         let last = contents(&post.mails_for("anna@")[0].files[0].1);

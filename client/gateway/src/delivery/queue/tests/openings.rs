@@ -21,6 +21,7 @@ async fn later_settings_delete_no_only_copy() {
         ("[evidence]\nopening_days = 0", "", 0, 1, false),
     ] {
         let (post, mail) = Post::invited(tables, fields).await;
+        post.sql("UPDATE mails SET stage = 'withdrawn', decided = created WHERE opening_unmailed = 0").await;
         let mut config = Config::clone(&post.gateway.config);
         config.domains.clear();
         config.evidence.opening_days = later_days;
@@ -50,5 +51,18 @@ async fn an_unmailed_opening_outlasts_the_outcome() {
     for (day, is_kept) in [(6, true), (8, false)] {
         cleanup::remove_old(&post.gateway, days_later(day)).await.unwrap();
         assert_eq!(post.gateway.store.files().exists(&mail.opening_file()).await.unwrap(), is_kept);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_new_openings_wait_for_the_outcome() {
+    for (tables, is_new, is_kept) in
+        [("", 1, true), ("", 0, false), ("[evidence]\nopening_days = 0", 1, false)]
+    {
+        let (post, mail) = Post::invited(tables, "Fairpost-Days: 30\r\n").await;
+        post.sql(&format!("UPDATE mails SET opening_from_outcome = opening_from_outcome * {is_new}")).await;
+        cleanup::remove_old(&post.gateway, days_later(8)).await.unwrap();
+        assert_eq!(post.gateway.store.files().exists(&mail.opening_file()).await.unwrap(), is_kept);
+        assert_eq!(post.gateway.config.opening_kept_until(&post.current(&mail).await).is_none(), is_kept);
     }
 }

@@ -104,7 +104,7 @@ async fn a_prolonged_opening_outlasts_its_setting() {
         let provider = Provider::new();
         let first = provider.gateway().await;
         let mail = send(&first, "anna@example.org", "ben@example.net", "Lease").await;
-        sql(&first, "UPDATE mails SET stage = 'sent', opening_unmailed = 0").await;
+        sql(&first, "UPDATE mails SET stage = 'withdrawn', decided = created, opening_unmailed = 0").await;
         start(&provider, keys, 0).await;
         start(&provider, "", 20).await;
         assert_eq!(first.store.files().exists(&mail.opening_file()).await.unwrap(), is_kept, "{keys}");

@@ -56,3 +56,21 @@ async fn edited_spreadsheets_send_each_letter_once() {
         assert!(is_done && values(&site, "/v1/mails", "mails", "to").await.len() == total, "{printed}");
     }
 }
+
+#[tokio::test]
+async fn a_readable_reference_identifies_no_letter() {
+    let site = Site::new().await;
+    // Ben's row, as released versions of the script referred to it.
+    let digest = "694f2c44de3ddfaad1ba50c48b1b32be4abe3ad051f2c3cc2c905ec49c263c87";
+    let old = serde_json::json!({
+        "from": "anna@example.org", "to": "ben@example.net", "subject": "a", "text": "b", "reference": digest
+    });
+    site.post("/v1/mails", &old).await;
+    let rows =
+        "Name,Email,Amount,Flat\nBen,ben@example.net,5,1\nIda,ida@example.net,6,2\nIda,ida@example.net,7,3";
+    assert!(bulk(&site, rows, &[]).await.0);
+    assert!(bulk(&site, format!("{rows}\nIda,ida@example.net,8,4"), &["--reference", "flat $flat"]).await.0);
+    let mut references = values(&site, "/v1/mails", "mails", "reference").await;
+    references.sort();
+    assert_eq!(references, [digest, "flat 4", "rent", "rent"]);
+}

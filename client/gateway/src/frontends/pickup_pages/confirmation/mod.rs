@@ -25,15 +25,11 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 
 use crate::common::i18n::LocalizedTexts;
+use crate::model::reference;
 
 /// The key of a request's one-time code.
 fn code_key(nro: &Signed<Nro>) -> String {
     format!("confirm:{}", nro.digest())
-}
-
-/// Short enough to compare between the two providers' pages.
-fn mail_number(exchange: &str) -> &str {
-    exchange.get(..12).unwrap_or(exchange)
 }
 
 /// What the confirming provider knows about a mail, with labels.
@@ -42,7 +38,7 @@ fn facts(nro: &Signed<Nro>, texts: &LocalizedTexts) -> Vec<(String, String)> {
     vec![
         (texts.get("label-from"), crate::common::idn::readable(terms.sender.address.as_str())),
         (texts.get("label-to"), crate::common::idn::readable(terms.recipient.address.as_str())),
-        (texts.get("label-number"), mail_number(&terms.exchange().to_string()).to_owned()),
+        (texts.get("label-number"), reference::number(&terms.exchange().to_string()).to_owned()),
         (texts.get("label-until"), texts.date(terms.expires)),
     ]
 }

@@ -81,9 +81,10 @@ pub(in crate::frontends::pickup_pages) async fn check(
     let content = html! {
         h1 { (title) }
         p.bad[!status.is_success()] role="status" { (texts.format(id, &facts)) }
-        dl { dt { (texts.get("label-number")) } dd { (super::mail_number(&mail.exchange)) } }
+        dl { dt { (texts.get("label-number")) } dd { (crate::model::reference::number(&mail.exchange)) } }
         form method="post" action=(visit.path(action)) {
             (forms::hidden(&[("code", &typed.code), ("factor", &typed.factor), ("sure", &typed.sure)]))
+            @if !is_declining { p { (visit.say("look-sender-proves")) } }
             button { (texts.get(button)) }
             @if status != StatusCode::CONFLICT {
                 button.second name="resend" value="yes" { (texts.get("confirm-again")) }

@@ -2,6 +2,7 @@ use axum::body::Body;
 
 use super::site::{ANNA, BEN, CLERK, LETTER, MANAGER, PARTNER, Site, address};
 use crate::frontends::portal::private_routes;
+use crate::model::{Stage, Task};
 
 const EVIDENCE: [&str; 6] = ["certificate", "posting-certificate", "opening", "proof", "posting", "sealed"];
 
@@ -80,6 +81,85 @@ async fn routes_serve_only_the_sender_and_her_managers() {
         accepted.expect(200, &path);
         assert!(anna.get(&path).await.headers["content-disposition"].as_bytes().starts_with(b"attachment"));
     }
+}
+
+#[tokio::test]
+async fn no_route_serves_a_recipient_before_acceptance() {
+    let site = Site::new().await;
+    let [desk, board] = ["desk@example.org", "board@example.org"];
+    let [carla, other_manager] = ["carla@example.org", "owner@example.org"];
+    let gateway = site.second(|config| {
+        let firm = config.portal.as_mut().unwrap().domains.get_mut("example.org").unwrap();
+        firm.managers = vec![MANAGER.to_owned(), other_manager.to_owned()].try_into().unwrap();
+        firm.mailboxes.insert(desk.to_owned(), vec![ANNA.to_owned(), carla.to_owned()]);
+        firm.mailboxes.insert(board.to_owned(), vec![MANAGER.to_owned()]);
+        // Without the index of the first gateway's mailboxes.
+        config.portal = serde_json::from_value(serde_json::to_value(&config.portal).unwrap()).unwrap();
+    });
+    let gateway = gateway.await;
+    let anna = site.user(ANNA).await.at(&gateway);
+    for (from, to, reader) in [
+        (ANNA, "Manager@example.org", MANAGER),
+        (ANNA, board, MANAGER),
+        (desk, carla, carla),
+        (desk, desk, carla),
+    ] {
+        let fields = [("from", from), ("to", to), ("reference", "114")];
+        let path =
+            anna.send(&fields, &[("a.txt", "Termination")]).await.expect(200, "Termination").mail_path();
+        let mail = site.mail_at(&path).await;
+        let mailbox = if reader == MANAGER { "example.org" } else { desk };
+        let reader = site.user(reader).await.at(&gateway);
+        for (route, _) in private_routes().into_iter().filter(|(route, _)| route.starts_with("/mails/")) {
+            for kind in EVIDENCE {
+                let route =
+                    route.replace("{id}", &mail.exchange).replace("{kind}", kind).replace("{number}", "0");
+                assert_eq!(
+                    [reader.get(&route).await.status, reader.post(&route, &[]).await.status],
+                    [404; 2]
+                );
+            }
+        }
+        assert!(!gateway.store.has_task(&Task::Withdraw { mail: mail.id.clone() }).await.unwrap());
+        assert!(!reader.write(&fields[1..], &[]).await.1.expect(200, "").text.contains(&path));
+        site.user(other_manager).await.at(&gateway).get(&path).await.expect(200, "Termination");
+        for stage in [Stage::Sent, Stage::Refused, Stage::Accepted] {
+            let update = sqlx::query("UPDATE mails SET stage = $1, attention = 1 WHERE id = $2");
+            update
+                .bind(stage.name())
+                .bind(&mail.id)
+                .execute(&*gateway.store.database().pool())
+                .await
+                .unwrap();
+            let is_shown = stage == Stage::Accepted;
+            assert_eq!(reader.get(&format!("{path}/letter")).await.status == 200, is_shown);
+            for list in ["/", "/export.csv", "/certificates.zip"] {
+                for reference in ["", "114", &mail.exchange[..16]] {
+                    let page = reader.get(&format!("{list}?mailbox={mailbox}&reference={reference}")).await;
+                    assert_eq!(
+                        page.expect(200, "").text.contains(&mail.exchange),
+                        is_shown,
+                        "{to}: {page:?}"
+                    );
+                }
+            }
+        }
+    }
+    site.user(MANAGER).await.send(&[("to", MANAGER)], &[]).await.expect(200, "Read the letter");
+}
+
+#[tokio::test]
+async fn hidden_mails_do_not_end_the_list() {
+    let site = Site::new().await;
+    crate::testing::send(&site.gateway, ANNA, BEN, "Oldest").await;
+    let mut hidden = crate::testing::send(&site.gateway, ANNA, MANAGER, "Complaint").await;
+    hidden.created = hidden.created.plus(fairpost::Span::from_seconds(1));
+    for number in 0..60 {
+        [hidden.id, hidden.fingerprint] = [number.to_string(), number.to_string()];
+        site.gateway.store.add_mail(&hidden, &[]).await.unwrap();
+    }
+    let page = site.user(MANAGER).await.get("/").await;
+    assert!(!page.expect(200, "Oldest").text.contains("after="));
 }
 
 #[tokio::test]

@@ -71,5 +71,53 @@ async fn the_default_deadline_counts_from_the_sending() {
     // As from a preview of the day before.
     anna.post(&send, &[revision]).await.expect(200, "less than a day");
     anna.post(&send, &[revision, ("short", "1")]).await.expect(200, "on its way");
-    anna.get("/export.csv").await.expect(200, &format!(",{today} 24:00:00"));
+    anna.get("/export.csv")
+        .await
+        .expect(200, &format!(",{today} 24:00:00"))
+        .expect(200, &format!(",{today},,{today}\r\n"));
+}
+
+#[tokio::test]
+async fn valid_but_suspicious_addresses_get_a_warning() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    for (to, warning) in [
+        ("Ben\tb@example.net\to@example.com\r\nIda\ti@example.net\to@example.com", "recipients: 3."),
+        ("\tb@example.net\r\nIda\ti@example.net\tBern", ""),
+        ("ben@GMIAL.com, ben@gmail.com", "ben@gmial.com. Did you mean gmail.com?"),
+        ("carla@example.org, dora@example.org", "read and withdraw this mail without accepting"),
+    ] {
+        let (_, page) = anna.write(&[("to", to)], &[]).await;
+        let count = page.expect(200, warning).text.matches("class=\"warning\"").count();
+        assert_eq!(count, usize::from(!warning.is_empty()), "{page:?}");
+    }
+}
+
+#[tokio::test]
+async fn one_message_names_all_rows_without_address() {
+    let site = Site::new().await;
+    let anna = site.user(ANNA).await;
+    for (to, message) in [
+        ("Name\tE-mail\r\nBen\tb@example.net", ": “Name E-mail”. The first row may be a heading.<"),
+        ("Ben\tb@example.net\r\nIda\t\r\n\t\r\nUrs\t", ": “Ida”, “Urs”.<"),
+        ("b@example\nIda", ": “Ida”. “b@example” is not a valid"),
+    ] {
+        anna.write(&[("to", to)], &[]).await.1.expect(422, message);
+    }
+}
+
+#[tokio::test]
+async fn the_preview_links_to_the_same_open_letter() {
+    let site = Site::new().await;
+    let path = site.user(ANNA).await.send(&[], &[]).await.mail_path();
+    let warns = async |user: &str, fields: &[(&str, &str)]| {
+        site.user(user).await.write(fields, &[]).await.1.expect(200, "").text.contains(&path)
+    };
+    assert!(warns(ANNA, &[]).await && warns(super::site::MANAGER, &[]).await);
+    assert!(!warns("carla@example.org", &[]).await);
+    for field in ["to", "subject", "reference"] {
+        assert!(!warns(ANNA, &[(field, "other@example.net")]).await, "{field}");
+    }
+    site.end(&site.mails_of(ANNA).await[0], Stage::Expired).await;
+    assert!(!warns(ANNA, &[]).await);
 }

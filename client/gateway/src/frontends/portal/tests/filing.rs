@@ -12,11 +12,11 @@ use crate::model::{AddressOrDomain, Mail, Stage};
 use crate::storage::store::paginated_queries::MailFilter;
 use crate::testing::{files_with, postgres, unpack, vault};
 
-const KEPT: &str = "evidence = { keep_days = 3653, keep_references = true }";
+pub(super) const KEPT: &str = "evidence = { keep_days = 3653, keep_references = true }";
 const REFERENCE: &str = "KP-2026/114 Müller";
 
 /// Runs the cleanup so many days after the mail's deadline, and returns what is left of the mail. All sessions end.
-async fn after(gateway: &Gateway, mail: &Mail, days: u64) -> Option<Mail> {
+pub(super) async fn after(gateway: &Gateway, mail: &Mail, days: u64) -> Option<Mail> {
     let then = mail.expires.plus(Span::from_seconds(days * 86_400));
     Box::pin(crate::delivery::queue::cleanup::remove_old(gateway, then)).await.unwrap();
     gateway.store.mail(&mail.id).await.unwrap()
@@ -98,7 +98,11 @@ async fn no_later_configuration_shortens_a_domains_period() {
         for mail in [&held, &other] {
             site.end(mail, Stage::Accepted).await;
         }
-        let until = site.gateway.texts.get("en").date(held.expires.plus(Span::from_seconds(730 * 86_400)));
+        let until = site
+            .gateway
+            .texts
+            .get("en")
+            .last_whole_day(held.created, held.expires.plus(Span::from_seconds(730 * 86_400)));
         let page = site.user(ANNA).await.get(&format!("/mails/{}", held.exchange)).await;
         page.expect(200, &format!("Content kept until</dt><dd>{until}"));
         for (mail, days, is_kept) in [(&other, 500, false), (&held, 729, true), (&held, 731, false)] {
@@ -175,17 +179,21 @@ async fn the_zip_file_accounts_for_every_mail() {
     assert_eq!(notification.attachment(0).unwrap().attachment_name(), Some("A-B-7_certificate.pdf"));
     let mut mail = after(&site.gateway, &site.mails_of(ANNA).await[0], 500).await.unwrap();
     let (anna, manager) = (site.user(ANNA).await, site.user(MANAGER).await);
-    anna.send(&fields, &[]).await;
+    let open = anna.send(&fields, &[]).await.mail_path();
+    site.mail_to(ANNA, &open).await;
     anna.send(&[], &[]).await;
 
     let download = async || unpack(&manager.get("/certificates.zip?reference=7&lang=de").await.bytes, 0);
     let mut files = download().await;
     let index = String::from_utf8(files.remove("index.csv").unwrap()).unwrap();
     let (name, pdf) = files.pop_first().unwrap();
+    assert!(files.pop_last().unwrap().0.starts_with("vertraulich-mit-Briefinhalt/A-B-7_posting-"));
     assert!(files.is_empty() && name.starts_with("A-B-7_certificate-"), "{name}");
     assert!(pdf == manager.get(&format!("{path}/evidence/certificate")).await.bytes);
     assert_eq!(index.lines().count(), 3);
-    for cells in [";../=A,'=B 7;", &format!(";{name};\r\n"), ";;Noch kein Ergebnis\r\n"] {
+    for cells in
+        [";../=A,'=B 7;", &format!(";{name};Mit unseren Dateien"), ";;Noch kein Ergebnis | Inhaltsnachweis"]
+    {
         assert!(index.contains(cells), "{cells}: {index}");
     }
 

@@ -97,3 +97,33 @@ async fn the_api_notifies_the_recipient_only_on_request() {
     }
     site.mail_to(BEN, "A correction follows.").await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn notifications_have_the_portals_language() {
+    let mut site = Site::new().await;
+    site.start_queue();
+    let anna = site.user(ANNA).await;
+    anna.get("/?lang=de").await;
+    let path = anna.send(&[("language", "it"), ("copy_to", COUNSEL)], &[]).await.mail_path();
+    assert_eq!(site.mail_to(ANNA, "Termination").await.subject(), Some("Gesendet: Termination"));
+    anna.post(&format!("{path}/withdraw"), &[]).await;
+    assert!(site.mail_to(COUNSEL, BEN).await.subject().unwrap().contains("Einschreiben"));
+    assert!(site.mail_to(BEN, "/m/").await.body_text(0).unwrap().contains("raccomandata"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn replies_reach_the_sender_except_to_codes() {
+    let mut site = Site::new().await;
+    site.start_queue();
+    for (recipient, field, expected) in
+        [(BEN, "", ANNA), ("carl@example.net", "Reply-To: desk@example.org\r\n", "desk@example.org")]
+    {
+        submit(&site.gateway, ANNA, recipient, &format!("From: {ANNA}\r\n{field}\r\nText\r\n"))
+            .await
+            .unwrap();
+        site.accept(recipient).await;
+        let notice = site.mail_to(recipient, "You have accepted").await;
+        assert_eq!(notice.reply_to().unwrap().first().unwrap().address(), Some(expected));
+        assert!(site.mail_to(recipient, "Your code").await.reply_to().is_none());
+    }
+}

@@ -40,7 +40,7 @@ pub(super) struct Site {
     pub(super) directory: PathBuf,
     pub(super) api: String,
     servers: JoinSet<()>,
-    _world: Arc<World>,
+    pub(super) world: Arc<World>,
 }
 
 pub(super) fn address(text: &str) -> Address {
@@ -90,7 +90,7 @@ impl Site {
         let pages = Box::pin(pickup_pages::serve(Arc::clone(&gateway), pickup));
         let calls = Box::pin(api::serve(Arc::clone(&gateway), api_listener));
         servers.spawn(async { _ = tokio::try_join!(pages, calls).unwrap() });
-        Self { gateway, mailboxes, directory, api: format!("http://{api}/v1"), servers, _world: world }
+        Self { gateway, mailboxes, directory, api: format!("http://{api}/v1"), servers, world }
     }
 
     pub(super) fn start_queue(&mut self) {
@@ -123,6 +123,10 @@ impl Site {
     pub(super) async fn mails_of(&self, sender: &str) -> Vec<Mail> {
         let owner = AddressOrDomain::Address(address(sender));
         self.gateway.store.mails_of(&owner, &Default::default(), None, 1000).await.unwrap()
+    }
+
+    pub(super) async fn mail_at(&self, path: &str) -> Mail {
+        self.gateway.store.mail_by_exchange(&path["/mails/".len()..]).await.unwrap().unwrap()
     }
 
     /// Ends a mail without the cluster, and so without a proof.
