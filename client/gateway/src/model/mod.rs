@@ -9,6 +9,7 @@ mod json;
 mod mail;
 mod mail_options;
 pub(crate) mod mailing;
+pub(crate) mod mistyped_domain;
 mod outage;
 mod outgoing;
 pub(crate) mod reference;
