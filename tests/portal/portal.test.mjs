@@ -6,6 +6,7 @@ import { readFileSync, truncateSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 
+import { download, enterCode, follow, press, shows } from "./site.mjs";
 import { demo, directory, inspect, issuer, mailTo, newPage, portal, run, stop } from "./site.mjs";
 
 const ANNA = "anna@example.org";
@@ -13,10 +14,6 @@ const LEASE = { name: "Lease – Hafenstraße 12.pdf", mimeType: "application/pd
 const TEXT = "Dear Sir or Madam,\n\nWe hereby terminate the lease with effect from 30 June.\n\nYours faithfully";
 const anna = await newPage();
 const dora = await newPage();
-
-const press = (page, name) => page.getByRole("button", { name }).click();
-const follow = (page, name) => page.getByRole("link", { name }).first().click();
-const shows = (page, text) => page.getByText(text).first().waitFor();
 
 async function signIn(page, account) {
   await page.getByLabel("Work e-mail address").fill(ANNA);
@@ -31,29 +28,11 @@ async function compose(page, fields) {
   for (const [name, value] of Object.entries({ text: TEXT, ...fields })) await page.fill(`#${name}`, value);
 }
 
-async function download(page, name) {
-  const [file] = await Promise.all([page.waitForEvent("download"), follow(page, name)]);
-  return file.path();
-}
-
 async function expectOnFirstScreen(page, name) {
   // A small phone, without the browser's bars.
   await page.setViewportSize({ width: 375, height: 550 });
   const bottom = await page.getByRole("button", { name }).evaluate((button) => button.offsetTop + button.offsetHeight);
   assert.ok(bottom <= 550, `${name} ends at ${bottom}`);
-}
-
-async function enterCode(recipient) {
-  const page = await newPage();
-  await page.goto(await mailTo(recipient, /http:[^"]*\/m\/\w+/));
-  await expectOnFirstScreen(page, "Send me the code");
-  await inspect(page, "recipient-landing", "What accepting means");
-  await press(page, "Send me the code");
-  await expectOnFirstScreen(page, /^Accept/);
-  assert.match(await page.textContent("form[action$='/accept']"), /Acceptance is final/);
-  await inspect(page, "recipient-code", "Enter the code");
-  await page.fill("#code", await mailTo(recipient, /(?<=code: )\d{6}/));
-  return page;
 }
 
 await test("a clerk signs in at her provider", async () => {

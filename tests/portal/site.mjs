@@ -59,13 +59,27 @@ export const issuer = await start(
 writeFileSync(join(directory, "secret"), client.client_secret, { mode: 0o600 });
 const oidc = `{issuer="${issuer}",label="Example",client_id="portal",client_secret_file="${directory}/secret"}`;
 const firm = `{oidc=${oidc},managers=["manager@example.org"]}`;
-export const demo = await start("fairpost-gateway", ["demo", "--dir", join(directory, "demo")], /http:.*(?=\/anna$)/, {
+const settings = {
   FAIRPOST_GATEWAY_CUSTOMERS: '["example.org","example.com"]',
   FAIRPOST_GATEWAY_PORTAL__LISTEN: listen,
   FAIRPOST_GATEWAY_PORTAL__URL: portal,
   FAIRPOST_GATEWAY_PORTAL__DOMAINS: `{"example.org"=${firm},"example.com"={code=true}}`,
   FAIRPOST_GATEWAY_DOMAINS: '{"example.com"={notify=false}}',
-});
+};
+const startDemo = () =>
+  start("fairpost-gateway", ["demo", "--dir", join(directory, "demo")], /http:.*(?=\/anna$)/, settings);
+export let demo = await startDemo();
+
+// The demo's cluster, Postfix and mailboxes end with its gateway.
+export async function kill(signal) {
+  const gateway = children.pop();
+  gateway.kill(signal);
+  await once(gateway, "exit");
+}
+
+export async function restart() {
+  demo = await startDemo();
+}
 
 const browser = await chromium.launch({
   executablePath: execFileSync("sh", ["-c", 'command -v "${CHROMIUM:-chromium}"'], { encoding: "utf8" }).trim(),
@@ -118,4 +132,26 @@ export async function inspect(page, name, text) {
     );
     assert.ok((await page.evaluate("document.documentElement.scrollWidth")) <= width, `${name} overflows at ${width}`);
   }
+}
+
+export const press = (page, name) => page.getByRole("button", { name }).click();
+export const follow = (page, name) => page.getByRole("link", { name }).first().click();
+export const shows = (page, text) => page.getByText(text).first().waitFor();
+
+export async function download(page, name) {
+  const [file] = await Promise.all([page.waitForEvent("download"), follow(page, name)]);
+  return file.path();
+}
+
+export async function enterCode(recipient) {
+  const page = await newPage();
+  await page.goto(await mailTo(recipient, /http:[^"]*\/m\/\w+/));
+  await expectOnFirstScreen(page, "Send me the code");
+  await inspect(page, "recipient-landing", "What accepting means");
+  await press(page, "Send me the code");
+  await expectOnFirstScreen(page, /^Accept/);
+  assert.match(await page.textContent("form[action$='/accept']"), /Acceptance is final/);
+  await inspect(page, "recipient-code", "Enter the code");
+  await page.fill("#code", await mailTo(recipient, /(?<=code: )\d{6}/));
+  return page;
 }

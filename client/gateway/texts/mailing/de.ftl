@@ -24,8 +24,8 @@ mailing-remove-all = Alle entfernen
 mailing-common-files = Anhänge für alle
 mailing-limits = Ein Serienbrief kann bis zu { $limit } Schreiben mit insgesamt { $size } umfassen.
 mailing-factor-hint =
-    Jedes Schreiben erhält ein eigenes Kennwort, das Sie nach dem Senden herunterladen. Codes per SMS brauchen eine
-    Spalte mit Mobilnummern.
+    Bei „Kennwort“ erhält jedes Schreiben ein eigenes, das Sie nach dem Senden herunterladen. Codes per SMS brauchen
+    eine Spalte mit Mobilnummern.
 mailing-reference-hint = Für Zeilen ohne eigenes Aktenzeichen. Die Empfänger sehen es nicht.
 mailing-file-too-large =
     { $name } überschreitet die Grenze von { $size } pro Schreiben. Diese und die folgenden Dateien wurden nicht
@@ -102,6 +102,11 @@ mailing-unsent =
     { $count ->
         [one] { $count } Schreiben wurde nicht gesendet.
        *[other] { $count } Schreiben wurden nicht gesendet.
+    }
+mailing-failed =
+    { $count ->
+        [one] { $count } Schreiben wurde nicht angenommen. Senden Sie es bei Bedarf per Post.
+       *[other] { $count } Schreiben wurden nicht angenommen. Senden Sie sie bei Bedarf per Post.
     }
 mailing-resume-until = Sie können den Versand bis { $time } fortsetzen.
 mailing-unsent-stopped = Der Versand wurde angehalten.

@@ -23,7 +23,7 @@ mailing-remove-all = Remove all
 mailing-common-files = Attachments for everybody
 mailing-limits = A mailing can have up to { $limit } letters, with { $size } in total.
 mailing-factor-hint =
-    Each letter gets a passphrase of its own, which you download after sending. Codes by SMS need a column of mobile
+    With a passphrase, each letter gets its own, which you download after sending. Codes by SMS need a column of mobile
     numbers.
 mailing-reference-hint = For rows without a reference of their own. Recipients do not see it.
 mailing-file-too-large =
@@ -101,6 +101,11 @@ mailing-unsent =
     { $count ->
         [one] { $count } letter was not sent.
        *[other] { $count } letters were not sent.
+    }
+mailing-failed =
+    { $count ->
+        [one] { $count } letter was not accepted. You may need to send it by post.
+       *[other] { $count } letters were not accepted. You may need to send them by post.
     }
 mailing-resume-until = You can continue until { $time }.
 mailing-unsent-stopped = Sending was stopped.

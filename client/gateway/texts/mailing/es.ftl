@@ -24,7 +24,7 @@ mailing-remove-all = Quitar todos
 mailing-common-files = Adjuntos para todos
 mailing-limits = Un envío en serie admite hasta { $limit } cartas, con { $size } en total.
 mailing-factor-hint =
-    Cada carta recibe su propia frase de acceso, que se descarga tras el envío. Los códigos por SMS requieren una
+    Con frase de acceso, cada carta recibe la suya, que se descarga tras el envío. Los códigos por SMS requieren una
     columna de móviles.
 mailing-reference-hint = Para las filas sin referencia propia. Los destinatarios no la ven.
 mailing-file-too-large =
@@ -104,6 +104,11 @@ mailing-unsent =
     { $count ->
         [one] { $count } carta no se ha enviado.
        *[other] { $count } cartas no se han enviado.
+    }
+mailing-failed =
+    { $count ->
+        [one] { $count } carta no se ha aceptado. Envíela por correo postal si es necesario.
+       *[other] { $count } cartas no se han aceptado. Envíelas por correo postal si es necesario.
     }
 mailing-resume-until = Puede reanudar el envío hasta el { $time }.
 mailing-unsent-stopped = Se detuvo el envío.

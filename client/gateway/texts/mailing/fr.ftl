@@ -24,8 +24,8 @@ mailing-remove-all = Tout supprimer
 mailing-common-files = Pièces jointes pour tous
 mailing-limits = Un publipostage peut compter jusqu'à { $limit } courriers, pour { $size } au total.
 mailing-factor-hint =
-    Chaque courrier reçoit sa propre phrase secrète, à télécharger après l'envoi. Les codes par SMS demandent une
-    colonne de numéros de mobile.
+    Avec une phrase secrète, chaque courrier reçoit la sienne, à télécharger après l'envoi. Les codes par SMS demandent
+    une colonne de numéros de mobile.
 mailing-reference-hint = Pour les lignes sans référence propre. Les destinataires ne la voient pas.
 mailing-file-too-large =
     { $name } dépasse la limite de { $size } par courrier. Ce fichier et les suivants n'ont pas été ajoutés.
@@ -107,6 +107,11 @@ mailing-unsent =
     { $count ->
         [one] { $count } courrier n'a pas été envoyé.
        *[other] { $count } courriers n'ont pas été envoyés.
+    }
+mailing-failed =
+    { $count ->
+        [one] { $count } courrier n'a pas été accepté. Envoyez-le par la poste si nécessaire.
+       *[other] { $count } courriers n'ont pas été acceptés. Envoyez-les par la poste si nécessaire.
     }
 mailing-resume-until = Vous pouvez reprendre l'envoi jusqu'au { $time }.
 mailing-unsent-stopped = L'envoi a été arrêté.

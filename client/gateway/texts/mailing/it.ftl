@@ -19,8 +19,8 @@ mailing-remove-all = Rimuovi tutti
 mailing-common-files = Allegati per tutti
 mailing-limits = Un invio in serie può avere fino a { $limit } lettere, per { $size } in totale.
 mailing-factor-hint =
-    Ogni lettera riceve una propria parola d'ordine, da scaricare dopo l'invio. I codici via SMS richiedono una colonna
-    di numeri di cellulare.
+    Con la parola d'ordine, ogni lettera riceve la propria, da scaricare dopo l'invio. I codici via SMS richiedono una
+    colonna di numeri di cellulare.
 mailing-reference-hint = Per le righe senza un proprio riferimento. I destinatari non lo vedono.
 mailing-file-too-large =
     { $name } supera il limite di { $size } per lettera. Questo file e i successivi non sono stati aggiunti.
@@ -98,6 +98,11 @@ mailing-unsent =
     { $count ->
         [one] { $count } lettera non è stata inviata.
        *[other] { $count } lettere non sono state inviate.
+    }
+mailing-failed =
+    { $count ->
+        [one] { $count } lettera non è stata accettata. Se occorre, la spedisca per posta.
+       *[other] { $count } lettere non sono state accettate. Se occorre, le spedisca per posta.
     }
 mailing-resume-until = Può riprendere l'invio fino al { $time }.
 mailing-unsent-stopped = L'invio è stato interrotto.

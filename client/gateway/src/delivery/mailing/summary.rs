@@ -12,7 +12,7 @@ use crate::common::idn::readable;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, TextBlock};
 use crate::model::mailing::{Mailing, Phase, RowProgress, RowState, count, counts};
-use crate::model::{DeliveryReport, Mail, Stage, TaskOutcome, is_same};
+use crate::model::{DeliveryReport, Mail, Stage, TaskOutcome};
 use crate::services::smtp::ReturnPath;
 use crate::storage::store::mailings::Watch;
 
@@ -100,11 +100,8 @@ impl Summary<'_> {
     async fn send(&self, now: Timestamp) -> anyhow::Result<()> {
         let Self { gateway, mailing, .. } = self;
         let config = &gateway.config;
-        // A shared mailbox's user must not learn the subject of a letter to herself.
-        let is_private = self.rows.iter().any(|row| {
-            !is_same(&row.recipient, &mailing.sender)
-                && config.may_use_mailbox(&row.recipient, &mailing.sender)
-        });
+        // A recipient who is a customer may read the shared mailbox, and must not learn of her letter there.
+        let is_private = self.rows.iter().any(|row| config.is_customer(&row.recipient));
         let Some(to) = (if is_private { mailing.author.as_ref() } else { Some(&mailing.sender) }) else {
             return Ok(());
         };

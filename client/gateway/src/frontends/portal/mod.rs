@@ -128,6 +128,7 @@ fn private_routes() -> Vec<(&'static str, MethodRouter)> {
         ("/mailings/{mailing}/paper.zip", get(mailing::paper::download)),
         ("/mailings/{mailing}/stop", post(mailing::actions::stop)),
         ("/mailings/{mailing}/resume", post(mailing::actions::resume)),
+        ("/mailings/{mailing}/dismiss", post(mailing::actions::dismiss)),
         ("/mailings/{mailing}/remind", post(mailing::actions::remind)),
         (
             "/mailings/{mailing}/withdraw",

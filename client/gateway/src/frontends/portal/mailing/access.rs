@@ -58,6 +58,11 @@ impl View {
         self.rows.iter().filter(|row| is_wanted(row.state)).cloned().collect()
     }
 
+    /// The failed letters that nobody has marked as handled.
+    pub(super) fn unhandled(&self) -> Vec<RowProgress> {
+        self.select(RowState::needs_paper).into_iter().filter(|row| row.needs_attention).collect()
+    }
+
     /// The rows are sent in their author's name, so nobody else can start them again.
     pub(super) fn may_resume(&self, user: &User) -> bool {
         let Mailing { author, sender, has_letter, .. } = &self.mailing;

@@ -1,4 +1,4 @@
-//! Stops or resumes a mailing, and reminds or withdraws its open mails. Each request can be repeated.
+//! Stops or resumes a mailing, and acts on all its open or failed mails. Each request can be repeated.
 
 use axum::Extension;
 use axum::extract::{Path, Request};
@@ -64,6 +64,24 @@ pub(in crate::frontends::portal) async fn remind(
         reminded += try_join_all(reminders).await?.into_iter().filter(|is_queued| *is_queued).count();
     }
     Ok(redirect(&format!("{}?reminded={reminded}&spared={}", view.path(), open.len() - reminded)))
+}
+
+/// An old page dismisses no failure that it has not shown.
+pub(in crate::frontends::portal) async fn dismiss(
+    Extension(user): Extension<User>,
+    Path(id): Path<String>,
+) -> Answer {
+    let view = View::open(&user, &id).await?;
+    if user.query.get("seen") != view.count(RowState::needs_paper).to_string() {
+        return Ok(redirect(&format!("{}?done=outdated", view.path())));
+    }
+    for rows in view.unhandled().chunks(AT_ONCE) {
+        for mail in mails(&user, rows).await? {
+            mail::record(&user, &mail, StaffAction::Dismiss).await?;
+            user.store().dismiss(&mail.id).await?;
+        }
+    }
+    Ok(redirect(&view.path()))
 }
 
 async fn remind_one(user: &User, mail: Mail) -> Result<bool, Failure> {

@@ -54,7 +54,14 @@ impl Findings {
 impl Proposal {
     /// The inner error is for the draft's form.
     pub(super) async fn read(user: &User, draft: &Draft) -> Result<Result<Self, Vec<Problem>>, Failure> {
-        let fields = &draft.fields;
+        let mut fields = draft.fields.clone();
+        // The form was made for another sender, or before the domain required the check.
+        let required =
+            user.mailbox(fields.get("from")).and_then(|sender| letter::required_factor(user, sender));
+        if let Some(factor) = required.filter(|_| fields.filled("factor").is_none()) {
+            fields.0.insert("factor".to_owned(), factor.to_owned());
+        }
+        let fields = &fields;
         let files = user.store().draft_files(&draft.id).await?;
         let personal = user.store().personal_files(&draft.id).await?;
         let subject = display_line(fields.get("subject"), usize::MAX);

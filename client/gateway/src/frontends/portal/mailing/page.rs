@@ -53,11 +53,16 @@ pub(in crate::frontends::portal) async fn show(
         }
         (progress(&user, &view))
         (unsent(&user, &view))
+        (unhandled(&user, &view))
         (tiles(&user, &view, status))
         .columns {
             section.card.side { (downloads(&user, &view, filing_end)) }
             section #letters .card.flush {
-                @if entries.is_empty() { .empty { h2 { (user.say("portal-no-match")) } } } @else { (table(&user, &entries)) }
+                @if entries.is_empty() {
+                    .empty { h2 { (user.say("portal-no-match")) } }
+                } @else {
+                    (table(&user, &entries))
+                }
                 p.pages {
                     @for (label, skip) in pages {
                         @if let Some(skip) = skip {
@@ -84,6 +89,7 @@ fn result_of_action(user: &User, open: usize) -> Markup {
         @if let Some(count) = number("spared") {
             p.note role="status" { (user.texts.counted("mailing-not-reminded", count)) }
         }
+        @if user.query.get("done") == "outdated" { p.alert role="alert" { (user.say("portal-outdated")) } }
         @if open > 0 && user.query.get("done") == "withdrawal" {
             p.note role="status" { (user.say("portal-withdrawing")) }
         }
@@ -123,6 +129,18 @@ fn unsent(user: &User, view: &View) -> Markup {
                     @if view.may_resume(user) { " " (user.say_with("mailing-resume-until", "time", until)) }
                 }
                 @if view.may_resume(user) { button.second { (user.texts.counted("mailing-send", count)) } }
+            }
+        }
+    }
+}
+
+fn unhandled(user: &User, view: &View) -> Markup {
+    let count = view.unhandled().len();
+    html! {
+        @if count > 0 {
+            form.warning method="post" action={ (view.path()) "/dismiss?seen=" (view.count(RowState::needs_paper)) } {
+                span { (user.texts.counted("mailing-failed", count)) }
+                button.second { (user.say("portal-dismiss")) }
             }
         }
     }

@@ -11,7 +11,7 @@ use super::columns::Columns;
 use super::table::{self, Line, Table, TooLarge};
 use crate::frontends::portal::upload::MAX_FILES;
 use crate::model::mailing::{Row, RowContent, StoredFile};
-use crate::model::{display_line, spelling};
+use crate::model::{address_list, display_line, spelling};
 use crate::storage::store::portal_drafts::Fields;
 
 pub(super) const MAX_REFERENCE_CHARS: usize = 200;
@@ -175,6 +175,10 @@ impl Matcher<'_> {
         }
         let name =
             display_line(&[line.cell(columns.name), line.cell(columns.surname)].join(" "), MAX_NAME_CHARS);
+        let name = match name.is_empty() && recipient.is_some() {
+            true => address_list::names(typed).into_values().next().unwrap_or_default(),
+            false => name,
+        };
         let content = RowContent { name, reference, phone: phone.unwrap_or_default(), files };
         let recipient = recipient.filter(|_| faults.is_empty()).ok_or(faults)?;
         Ok(Row { number: line.number, recipient, content })

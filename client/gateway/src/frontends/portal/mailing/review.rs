@@ -17,8 +17,8 @@ use crate::frontends::portal::draft_state::{self, MAX_DRAFTS, Version};
 use crate::frontends::portal::form::{self, FormView};
 use crate::frontends::portal::visit::{Answer, Failure, User, link, redirect};
 use crate::frontends::portal::{deadline, layout, mail, preview};
-use crate::model::display_line;
 use crate::model::mailing::{Row, StoredFile};
+use crate::model::{SecondFactor, display_line};
 use crate::storage::store::portal_drafts::Draft;
 
 const PAGE: usize = 50;
@@ -49,6 +49,7 @@ pub(in crate::frontends::portal) async fn show(
     let found = Box::pin(proposal.check(&user, &draft.fields)).await?;
     let path = format!("/drafts/{id}");
     let plan = &proposal.plan;
+    let needs_phone = matches!(proposal.letter.factor, Some(SecondFactor::Sms { .. }));
     let title = user.say("portal-review");
     let content = html! {
         .heading { h1 { (title) } }
@@ -63,7 +64,7 @@ pub(in crate::frontends::portal) async fn show(
                 (problems(&user, plan, &found))
                 (files(&user, &path, "mailing-unusable", &plan.unusable))
                 (files(&user, &path, "mailing-unused", &plan.unused))
-                section.card { (columns(&user, plan, draft.fields.get("factor") == "sms")) }
+                section.card { (columns(&user, plan, needs_phone)) }
             }
             section.card.side { (details(&user, &path, &proposal, &found)) }
             @if !plan.rows.is_empty() { section #letters .card.flush { (letters(&user, &path, &plan.rows)) } }

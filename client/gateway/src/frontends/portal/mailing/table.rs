@@ -119,8 +119,9 @@ fn lines(text: &str, separator: u8) -> impl Iterator<Item = Line> {
         number += 1 + empty_lines;
         let width =
             record.len() - record.iter().rev().take_while(|cell| display_line(cell, 1).is_empty()).count();
-        let has_rows =
-            |cell: &str| cell.contains('\n') && cell.contains('@') && cell.contains(char::from(separator));
+        let has_rows = |cell: &str| {
+            cell.lines().skip(1).any(|line| line.contains('@') && line.contains(char::from(separator)))
+        };
         Line {
             number: u32::try_from(number).unwrap_or(u32::MAX),
             cells: record.iter().take(width.min(MAX_COLUMNS + 1)).map(clean).collect(),

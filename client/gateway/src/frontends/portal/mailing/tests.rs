@@ -174,6 +174,7 @@ fn fuzzing_tables() {
         Target::new("mailing-tables", read)
             .seed(seed)
             .dictionary(b"\"|;|,|\t|@|\n|.pdf")
+            .places(&["rows"])
             .memory(128, 1 << 20),
     ]);
 }

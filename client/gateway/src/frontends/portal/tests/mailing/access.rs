@@ -91,3 +91,13 @@ async fn sending_ends_with_the_senders_rights() {
     resume(&clerk, &path).await;
     assert_eq!(send(&site.gateway, &path, 1..=4).await.len(), 4);
 }
+
+#[tokio::test]
+async fn no_summary_reaches_a_recipients_mailbox() {
+    let site = Site::new().await;
+    let path = start(&site.user(CLERK).await, &[PARTNER], &[("from", PARTNER), ("waive", "card")]).await;
+    site.end(&send(&site.gateway, &path, [1]).await[0], Stage::Sent).await;
+    // The domain requires passphrases.
+    assert!(watch(&site, &path, CLERK, 0).await.contains("personal passphrase"));
+    assert!(site.mailboxes.of(PARTNER).is_empty());
+}

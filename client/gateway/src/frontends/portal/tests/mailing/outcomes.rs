@@ -14,7 +14,7 @@ async fn summaries_replace_the_notifications() {
     site.start_queue();
     let store = &site.gateway.store;
     let anna = site.user(ANNA).await;
-    let path = start(&anna, &[BEN, "ida@example.net"], &[("language", "en")]).await;
+    let path = start(&anna, &[BEN, "ida@example.net"], &[]).await;
     site.mail_to(ANNA, "Mailing sent: New rent").await;
     assert_eq!(site.accept(BEN).await.1.attachment(0).unwrap().contents(), b"Rent 1");
     let mails = send(&site.gateway, &path, []).await;
@@ -103,6 +103,9 @@ async fn only_failed_letters_are_printed() {
         anna.get(&format!("{path}?status=expired")).await.expect(200, "Flat 5").text.matches("Flat").count(),
         1
     );
+    anna.post(&format!("{path}/dismiss?seen=2"), &[]).await.expect(200, "3 letters were not accepted");
+    anna.post(&format!("{path}/dismiss?seen=3"), &[]).await;
+    assert!(site.gateway.store.needing_attention(&mails).await.unwrap().is_empty());
     let later = mails[0].expires.plus(Span::from_seconds(40 * 86_400));
     Box::pin(cleanup::remove_old(&site.gateway, later)).await.unwrap();
 

@@ -1,0 +1,181 @@
+// A mailing in Chromium, step by step as in docs/gateway/mailing-guide.md. `tools/check-portal mailing` runs it.
+
+import assert from "node:assert/strict";
+import { spawnSync } from "node:child_process";
+import { randomBytes } from "node:crypto";
+import { readdirSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { setTimeout } from "node:timers/promises";
+
+import { download, enterCode, follow, press, shows } from "./site.mjs";
+import { demo, directory, inspect, kill, mailTo, newPage, restart, run, stop } from "./site.mjs";
+
+const ROWS = Number(process.env.ROWS ?? 300);
+const ANNA = "anna@example.org";
+const TEXT = "Please find enclosed your service charge statement for 2026.";
+const NAMES = ["Meier, Ben", "Berg, Ida", "Roth, Urs", "Keller, Zoë"];
+// Each file is one line of base64 in its mail.
+const pdf = (name) => ({ name, mimeType: "application/pdf", buffer: randomBytes(57) });
+const RULES = pdf("House rules.pdf");
+const tenants = Array.from({ length: ROWS }, (_, index) => ({
+  address: `tenant${index + 1}@example.net`,
+  name: NAMES[index % NAMES.length],
+  reference: `Harbour ${index + 1}`,
+  file: pdf(`Décompte ${index + 1}.pdf`),
+}));
+// The mailboxes keep only what arrives after the restart.
+const [accepting, declining, bouncing, ignoring] = [0, 1, 2, 3].map((kind) =>
+  tenants.slice(-8).slice(2 * kind, 2 * kind + 2),
+);
+// One tenant with two flats, to whom the demo gives a deadline of ten seconds.
+for (const tenant of ignoring) tenant.address = "expire@example.net";
+const rows = tenants.map(({ address, name, reference, file }) =>
+  [name, "1,250.00", reference, address, file.name].join("\t"),
+);
+const table = (lines) => ["Tenants of Harbour Street", "", "Name\tRent\tFlat\tE-mail\tStatement", ...lines].join("\n");
+const anna = await newPage();
+let mailing;
+
+async function act({ reference }, action) {
+  const [api, key] = run("sh", "-c", '. ./env; printf "%s %s" "$FAIRPOST_API" "$FAIRPOST_API_KEY"').split(" ");
+  const found = await fetch(`${api}/v1/mails?reference=${reference}`, { headers: { authorization: `Bearer ${key}` } });
+  const answer = await fetch(`${demo}/mails/${(await found.json()).mails[0].id}/${action}`, { method: "POST" });
+  assert.ok(answer.ok, await answer.text());
+}
+
+// Returns the paths of the files in it.
+async function unpack(link, folder) {
+  run("python3", "-m", "zipfile", "-e", await download(anna, link), join(directory, folder));
+  return readdirSync(join(directory, folder), { recursive: true }).map((name) => join(directory, folder, name));
+}
+
+async function inspectSummary(name, subject) {
+  const page = await newPage();
+  await page.goto(demo + (await mailTo(ANNA, new RegExp(`(?<=${subject}[^"]*")/mail/\\d+`))));
+  await inspect(page, name, subject);
+  await page.context().close();
+}
+
+function countMails() {
+  const count = "print(sqlite3.connect('gateway/data/gateway.db').execute('SELECT COUNT(*) FROM mails').fetchone()[0])";
+  return Number(run("python3", "-c", `import sqlite3; ${count}`));
+}
+
+await test("the review lists what is wrong", async () => {
+  const { headers } = await fetch(`${demo}/anna`, { redirect: "manual" });
+  const [name, value] = headers.get("set-cookie").split(/[=;]/);
+  await anna.context().addCookies([{ name, value, url: headers.get("location") }]);
+  await anna.goto("/");
+  await follow(anna, "Mailings");
+  await inspect(anna, "mailings-empty", "No mailings yet");
+  await follow(anna, "New mailing");
+  await anna.getByLabel("Subject").fill("Service charges 2026");
+  await anna.getByLabel("Message").fill(TEXT);
+  await anna
+    .getByLabel("Table of recipients")
+    .fill(table([...rows, `Weber, Eva\t980.00\tYard 1\t\t${tenants[1].file.name}`]));
+  const files = tenants.map(({ file }) => ({ ...file, name: file.name.toLowerCase().normalize("NFD") }));
+  await anna.setInputFiles("#personal", [...files.slice(1), pdf("Overview for the owner.pdf")]);
+  await anna.getByLabel("Attachments for everybody").setInputFiles(RULES);
+  await shows(anna, RULES.name);
+  await inspect(anna, "mailing-compose", `${ROWS} files`);
+  await press(anna, "Review and send");
+  await inspect(anna, "mailing-problems", "4 problems to correct");
+  await anna.getByLabel("Reference").selectOption("C: Flat");
+  await press(anna, "Use these columns");
+  await anna.getByRole("cell", { name: "Harbour 3", exact: true }).waitFor();
+  await follow(anna, "Edit");
+  await anna.getByLabel("Table of recipients").fill(table(rows));
+  await anna.setInputFiles("#personal", files);
+  await press(anna, "Review and send");
+  await inspect(anna, "mailing-review", `Send ${ROWS} letters`);
+  await follow(anna, "Row 5");
+  await inspect(anna, "mailing-preview", "Preview of row 5");
+  assert.ok(readFileSync(await download(anna, " 2.pdf")).equals(tenants[1].file.buffer));
+  await follow(anna, "Back to the review");
+});
+
+await test("sending outlasts a stop and a killed gateway", async () => {
+  await anna.getByRole("button", { name: `Send ${ROWS} letters` }).dblclick();
+  await shows(anna, "Sending continues");
+  mailing = anna.url();
+  const sending = await anna.content();
+  await press(anna, "Stop sending");
+  await shows(anna, "were not sent");
+  await anna.locator("#progress").waitFor({ state: "detached" });
+  await inspect(anna, "mailing-stopped", "were not sent");
+  await inspectSummary("summary-incomplete", "Mailing incomplete");
+  await press(anna, /Send \d+ letters/);
+  await shows(anna, "Sending continues");
+  await anna.goto("about:blank");
+  while (countMails() < ROWS / 2) await setTimeout(50);
+  await kill("SIGKILL");
+  console.log(`killed after ${countMails()} of ${ROWS} rows`);
+  assert.ok(countMails() <= ROWS - 8, "too late: use more ROWS");
+  // A copy, since the page itself reloads.
+  await anna.setContent(sending);
+  await inspect(anna, "mailing-sending", "Sending continues");
+  await restart();
+  await inspectSummary("summary-sent", "Mailing sent");
+  assert.equal(countMails(), ROWS);
+});
+
+await test("failed letters can be printed", async () => {
+  for (const { address, file } of accepting) {
+    const page = await enterCode(address);
+    await press(page, /^Accept/);
+    assert.ok(readFileSync(await download(page, "compte")).equals(file.buffer));
+    await page.context().close();
+  }
+  const actions = { accept: accepting, decline: declining, bounce: bouncing, expire: ignoring };
+  for (const [action, group] of Object.entries(actions)) for (const tenant of group) await act(tenant, action);
+  await anna.goto(mailing);
+  await press(anna, "Remind all open");
+  await inspect(anna, "mailing", `${ROWS - 8} reminders are on their way`);
+  const printed = (await unpack("Letters for the post", "paper")).filter((path) => path.includes("compte")).sort();
+  assert.deepEqual(
+    printed.map((path) => readFileSync(path)),
+    [...declining, ...bouncing, ...ignoring].map(({ file }) => file.buffer),
+  );
+  await anna.goto(`${mailing}?status=expired&lang=fr`);
+  await inspect(anna, "mailing-filtered", "Téléchargements");
+  await anna.goto("/mailings?lang=en");
+  await inspect(anna, "mailings", "Undeliverable · 2");
+});
+
+await test("filed evidence proves each letter without the gateway", async () => {
+  await follow(anna, "Service charges");
+  await follow(anna, "Withdraw all open");
+  await inspect(anna, "mailing-withdraw", "Withdraw all open letters?");
+  await press(anna, "Withdraw all open");
+  await inspectSummary("summary-finished", "Mailing finished");
+  assert.doesNotMatch(await mailTo(ANNA, /.*/s), /<strong>(?!Mailing)/);
+  await anna.goto(mailing);
+  const filed = await unpack("Certificates (ZIP)", "filed");
+  assert.ok(!filed.some((path) => path.includes("INCOMPLETE")));
+  await kill("SIGINT");
+  rmSync(join(directory, "demo/gateway"), { recursive: true });
+
+  for (const tenant of tenants) {
+    const proofs = filed.filter((path) => path.includes(`/${tenant.reference.replace(" ", "-")}_`)).sort();
+    const output = join(directory, `${tenant.reference}.eml`);
+    const trust = join(directory, "demo/cluster/cluster.trust");
+    const verified = spawnSync("fairpost", ["verify", "--cluster", trust, "--output", output, ...proofs], {
+      encoding: "utf8",
+    });
+    assert.ok(
+      verified.status === 0 && verified.stdout.includes(`for ${tenant.address}`),
+      verified.stdout + verified.stderr,
+    );
+    assert.equal(/Verdict +expired/.test(verified.stdout), ignoring.includes(tenant));
+    const letter = readFileSync(output, "utf8");
+    assert.ok(letter.includes(TEXT));
+    assert.deepEqual(
+      letter.match(/^[\w+/]{76}$/gm),
+      [tenant.file, RULES].map(({ buffer }) => buffer.toString("base64")),
+    );
+  }
+});
+
+await stop();
