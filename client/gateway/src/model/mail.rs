@@ -112,6 +112,11 @@ impl Mail {
         self.undecidable.filter(|_| !self.stage.is_end())
     }
 
+    /// The language of the notifications. `language` is that of the invitation and the certificates.
+    pub(crate) fn sender_language(&self) -> &str {
+        self.options.sender_language.as_deref().unwrap_or(&self.language)
+    }
+
     /// The name of the file with its sealed part.
     pub fn sealed_file(&self) -> String {
         sealed_file(&self.exchange)
@@ -206,6 +211,11 @@ pub struct MailForPickup {
 }
 
 impl MailForPickup {
+    /// Where a reply to the invitation goes. `mail` is `None` if it came from another provider.
+    pub(crate) fn reply_address<'a>(&'a self, mail: Option<&'a Mail>) -> &'a str {
+        mail.and_then(|mail| mail.options.reply_to.as_deref()).unwrap_or(self.sender.as_str())
+    }
+
     /// The name of the file with the recipient's delivery certificate, for a mail from another provider.
     pub fn certificate_file(&self) -> String {
         format!("certificates/{}.pdf", self.exchange)

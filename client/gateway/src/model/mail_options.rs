@@ -23,6 +23,12 @@ pub struct MailOptions {
     pub sender_name: String,
     /// Whether the display name was left out because it imitates an address.
     pub is_name_dropped: bool,
+    /// What the sender calls the recipient; may be empty. Nobody has verified it, so no certificate has it.
+    #[serde(skip_serializing_if = "String::is_empty")]
+    pub recipient_name: String,
+    /// The language in which the sender used the portal.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sender_language: Option<String>,
     /// What the evidence does not cover.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub warnings: Vec<ContentWarning>,
@@ -47,6 +53,9 @@ pub struct MailOptions {
     /// mailboxes may have a new owner.
     #[serde(skip)]
     pub is_account_closed: bool,
+    /// Set if the mail is a row of a mailing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub mailing: Option<super::MailingPlace>,
     /// Who gets a copy of the outcome.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub copy_to: Vec<String>,
@@ -102,6 +111,11 @@ impl MailOptions {
             .collect()
     }
 
+    /// Whether a mailing's summaries replace the mail's notifications.
+    pub(crate) fn is_summarized(&self) -> bool {
+        self.mailing.as_ref().is_some_and(|place| place.is_summarized)
+    }
+
     /// Whether the mail can be answered only on this gateway's pages, which enforce these options.
     pub(crate) const fn needs_one_time_key(&self) -> bool {
         self.factor.is_some() || self.confirmer.is_some()
@@ -115,6 +129,8 @@ pub struct OpeningRetention {
     pub days: Option<u32>,
     /// Whether the sender has got no copy by mail. Then the period begins with the outcome.
     pub is_unmailed: bool,
+    /// Whether the period of a mailed opening begins with the outcome too, and not with the submission as before 0.5.0.
+    pub counts_from_outcome: bool,
 }
 
 /// Which protection to give up, since a recipient's own key and a second factor exclude each other.

@@ -64,11 +64,21 @@ impl Close {
 }
 
 fn text(Report { domain, closed, closing, .. }: &Report) -> String {
-    let Closing { api_keys, webhooks, sessions, linked_accounts, drafts, identities, mails, open_mails } =
-        closing;
+    let Closing {
+        api_keys,
+        webhooks,
+        sessions,
+        linked_accounts,
+        drafts,
+        mailings,
+        identities,
+        mails,
+        open_mails,
+    } = closing;
     format!(
         "{} for {domain}:\n{api_keys:>8}  API keys\n{webhooks:>8}  webhooks\n{sessions:>8}  portal sessions\n\
-         {linked_accounts:>8}  linked accounts\n{drafts:>8}  drafts\n\n\
+         {linked_accounts:>8}  linked accounts\n{drafts:>8}  drafts\n\
+         {mailings:>8}  mailings, except their sent letters\n\n\
          Kept, and hidden from a later owner:\n{identities:>8}  identities\n{mails:>8}  mails\n\
          {open_mails:>8}  of them open: they can still be answered, but their senders are not notified\n\n\
          `fairpost-gateway export` hands over the evidence, and `customer remove {domain}` erases it.\n",

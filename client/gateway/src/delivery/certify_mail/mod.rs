@@ -53,7 +53,7 @@ use deadline::Deadline;
 use header_tap::HeaderTap;
 pub(crate) use letter::{Letter, LetterFile, Mailbox, room_for_files};
 pub(crate) use preview::{Preview, preview};
-pub(crate) use quota::{check_quota, quota_left};
+pub(crate) use quota::{check_quota, check_quota_for_all, quota_left};
 pub use rejection::{SmtpStatus, SubmissionRejection};
 pub(crate) use sender_options::NEEDS_NUMBER;
 pub use sender_options::{MailOptionName, RequestedOptions};
@@ -138,7 +138,7 @@ pub(crate) async fn submit(
     repeated(known.context("the mail was removed from the database in the meantime")?)
 }
 
-/// `None` if the same mail came by another connection meanwhile.
+/// `None` if the same mail came by another connection meanwhile, or its row of a mailing no longer waits.
 async fn seal_and_store(
     gateway: &Gateway,
     examined: ValidatedMail,
@@ -349,9 +349,8 @@ async fn seal(
         sealing.await.context("sealing")?.context("sealing")?;
 
     let exchange = sealed.exchange.to_string();
-    let needs_opening = gateway.config.evidence.opening_days > 0
-        || !plan.options.is_silent
-        || gateway.config.keeps_content(&sender);
+    let keeps_opening = gateway.config.keeps_content(&sender) || plan.options.is_summarized();
+    let needs_opening = gateway.config.evidence.opening_days > 0 || !plan.options.is_silent || keeps_opening;
     let (sealed_name, opening_name) = (sealed_file(&exchange), opening_file(&exchange));
     let store_opening =
         async { if needs_opening { files.put_written(&opening_name, opening).await } else { Ok(()) } };
@@ -365,8 +364,8 @@ async fn seal(
         gateway.store.discard_submission(&exchange).await?;
         return Err(refusal);
     }
-    let days = (!gateway.config.keeps_content(&sender)).then_some(gateway.config.evidence.opening_days);
-    let opening = crate::model::OpeningRetention { days, is_unmailed: true };
+    let days = (!keeps_opening).then_some(gateway.config.evidence.opening_days);
+    let opening = crate::model::OpeningRetention { days, is_unmailed: true, counts_from_outcome: true };
     let mail = Mail {
         id: random_id(),
         fingerprint,

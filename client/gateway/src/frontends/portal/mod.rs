@@ -6,18 +6,21 @@
 //! | `drafts`, `draft_state`, `compose_page`, `upload` | saves what is typed and attached |
 //! | `letter`, `deadline`, `send` | turns a draft into submissions, and certifies them once |
 //! | `preview`, `doubts` | shows them before that, with warnings |
-//! | `search`, `list`, `export` | the sent mails, also as CSV and as a ZIP file of certificates |
+//! | `search`, `list`, `export`, `archive` | the sent mails, also as CSV and as a ZIP file of certificates |
 //! | `mail`, `timeline`, `documents` | one mail with its evidence |
 //! | `stored_letter`, `own_letter`, `send_again` | reads its letter; shows it; makes a draft of it |
+//! | `mailing` | a draft with a table, whose rows get files of their own |
 //!
 //! # Guarantees
 //!
 //! - A user sees the mails of her own address and her shared mailboxes, a manager also those of her domain, and
 //!   everybody only her own drafts. Anything else looks as if it did not exist (`tests::access`).
+//! - That excludes what somebody else wrote to her or to one of her mailboxes, until it is accepted.
 //! - Each request takes the user's rights from the configuration; a session holds none.
 //! - All state is in the database and the file store, so any gateway can answer any request.
 //! - Every page works without scripts. The only script saves drafts and shows the progress of uploads.
 
+mod archive;
 mod compose_page;
 mod deadline;
 mod documents;
@@ -30,6 +33,7 @@ mod layout;
 mod letter;
 mod list;
 mod mail;
+mod mailing;
 mod openid;
 mod own_letter;
 mod preview;
@@ -105,7 +109,7 @@ fn private_routes() -> Vec<(&'static str, MethodRouter)> {
     vec![
         ("/", get(list::show)),
         ("/export.csv", get(export::list)),
-        ("/certificates.zip", get(export::certificates)),
+        ("/certificates.zip", get(archive::certificates)),
         ("/signed-in", get(session::signed_in)),
         ("/new", get(drafts::new)),
         ("/drafts", get(drafts::list)),
@@ -114,6 +118,22 @@ fn private_routes() -> Vec<(&'static str, MethodRouter)> {
         ("/drafts/{id}/discard", post(drafts::discard)),
         ("/drafts/{id}/preview", get(preview::show)),
         ("/drafts/{id}/send", post(send::send)),
+        ("/drafts/{id}/mailing", get(mailing::review::show).post(mailing::review::submit)),
+        ("/drafts/{id}/mailing/{number}", get(mailing::review::row)),
+        ("/mailings", get(mailing::list::show)),
+        ("/mailings/{mailing}", get(mailing::page::show)),
+        ("/mailings/{mailing}/list.csv", get(mailing::downloads::list)),
+        ("/mailings/{mailing}/passphrases.csv", get(mailing::downloads::passphrases)),
+        ("/mailings/{mailing}/certificates.zip", get(mailing::downloads::certificates)),
+        ("/mailings/{mailing}/paper.zip", get(mailing::paper::download)),
+        ("/mailings/{mailing}/stop", post(mailing::actions::stop)),
+        ("/mailings/{mailing}/resume", post(mailing::actions::resume)),
+        ("/mailings/{mailing}/dismiss", post(mailing::actions::dismiss)),
+        ("/mailings/{mailing}/remind", post(mailing::actions::remind)),
+        (
+            "/mailings/{mailing}/withdraw",
+            get(mailing::actions::confirm_withdrawal).post(mailing::actions::withdraw),
+        ),
         ("/mails/{id}", get(mail::show)),
         ("/mails/{id}/evidence/{kind}", get(documents::download)),
         ("/mails/{id}/letter", get(own_letter::show)),

@@ -19,6 +19,9 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     if !draft_state::is_editable(&user, &draft) {
         return Ok(redirect(&path));
     }
+    if draft.fields.is_mailing() {
+        return Ok(redirect(&user.link_with(&format!("{path}/mailing"), &[])));
+    }
     let letter = match Box::pin(Letter::read(&user, &draft)).await? {
         Ok(letter) => letter,
         Err(problems) => {
@@ -39,18 +42,18 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     if let Some((_, preview)) = letter.recipients.first() {
         facts.extend(mail::option_facts(&user, user.now, preview.expires, &preview.options));
     }
-    let doubts = doubts::find(&user, &draft.fields, &letter).await?;
+    let doubts = Box::pin(doubts::find(&user, &draft.fields, &letter)).await?;
     let content = html! {
         .heading { h1 { (title) } }
         @if user.query.filled("changed").is_some() { p.alert role="alert" { (user.say("portal-changed")) } }
         (draft_state::partly_sent(&user, &sent))
-        @for doubt in &doubts { p.warning { (doubt) } }
+        (doubts)
         .columns {
             div {
                 @if let Some((recipient, preview)) = letter.recipients.first() {
                     section.card {
                         h2 { (user.say("portal-preview-invitation")) }
-                        (invitation(&user, &letter, recipient, preview))
+                        (invitation(&user, &letter.sender, &letter.language, recipient, preview))
                     }
                 }
                 section.card {
@@ -77,13 +80,19 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     Ok(layout::page(&user, StatusCode::OK, &title, &content))
 }
 
-fn invitation(user: &User, letter: &Letter, recipient: &Address, preview: &Preview) -> Markup {
+pub(super) fn invitation(
+    user: &User,
+    sender: &Address,
+    language: &str,
+    recipient: &Address,
+    preview: &Preview,
+) -> Markup {
     let (config, (brand, texts)) =
-        (&user.gateway().config, user.gateway().presentation(Some(&letter.sender), &letter.language));
+        (&user.gateway().config, user.gateway().presentation(Some(sender), language));
     let invitation = RecipientInvitationMail {
         config,
         texts: &texts,
-        sender: &letter.sender,
+        sender,
         recipient,
         options: &preview.options,
         created: user.now,

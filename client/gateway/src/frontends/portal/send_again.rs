@@ -103,7 +103,11 @@ fn fields(user: &User, mail: &Mail, outline: &Outline) -> Fields {
     if user.owns(&mail.sender) && author.eq_ignore_ascii_case(user.address.as_str()) {
         set("sender_name", &options.sender_name);
     }
-    set("to", &readable(mail.recipient.as_str()));
+    let recipient = readable(mail.recipient.as_str());
+    match options.recipient_name.replace(['"', '<', '>'], "").as_str() {
+        "" => set("to", &recipient),
+        name => set("to", &format!("\"{name}\" <{recipient}>")),
+    }
     set("subject", &mail.subject);
     set("text", &outline.text);
     set("language", &mail.language);
@@ -114,7 +118,8 @@ fn fields(user: &User, mail: &Mail, outline: &Outline) -> Fields {
     let has_options = reminders.split_terminator(',').count() == options.reminders.len()
         && options.reply_to.is_none()
         && options.metadata.keys().all(|key| key == reference::SENT_BY)
-        && options.is_silent == (config.setting(sender, |profile| profile.notify) == Some(false));
+        && (options.is_summarized()
+            || options.is_silent == (config.setting(sender, |profile| profile.notify) == Some(false)));
     set("lost_options", if has_options { "" } else { "1" });
     let mut has_checks = match &options.factor {
         None => !options.is_check_waived,

@@ -32,6 +32,8 @@ pub struct Closing {
     pub sessions: u64,
     pub linked_accounts: u64,
     pub drafts: u64,
+    /// Their pages and unsent letters. The sent ones are among the mails.
+    pub mailings: u64,
     /// Identities that are retired, and still serve the old mails.
     pub identities: u64,
     /// Mails that are kept.
@@ -107,6 +109,7 @@ impl Store {
             sessions: count("portal_sessions", &address).await?,
             linked_accounts: count("portal_accounts", &address).await?,
             drafts: count("portal_drafts", &format!("{address} AND sent = 0")).await?,
+            mailings: count("mailings", "domain = $1").await?,
             identities: count("customers", &address).await?,
             mails: count("mails", &sent).await?,
             open_mails: count("mails", &format!("{sent} AND stage IN ('sealed', 'sent')")).await?,
@@ -139,6 +142,10 @@ impl Store {
             format!("DELETE FROM portal_sessions WHERE {address}"),
             format!("DELETE FROM portal_accounts WHERE {address}"),
             format!("DELETE FROM portal_drafts WHERE {address}"),
+            "DELETE FROM mailing_rows WHERE mailing IN (SELECT id FROM mailings WHERE domain = $1)"
+                .to_owned(),
+            "DELETE FROM mailings WHERE domain = $1".to_owned(),
+            format!("UPDATE mailings SET author = '', letter = NULL WHERE {}", in_domain("author")),
             format!("DELETE FROM pickup_logins WHERE link IN (SELECT 'portal:' || hash {users})"),
             format!(
                 "INSERT INTO retired_identities (hash, retired, identity) SELECT hash, {closed}, identity {users}"

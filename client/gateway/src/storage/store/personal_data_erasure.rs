@@ -24,7 +24,7 @@ pub struct PersonalData {
     pub api_keys: u64,
     /// Webhooks for this address alone.
     pub webhooks: u64,
-    /// Sessions, linked accounts, drafts, drafts' files and names in timelines in the portal.
+    /// Sessions, linked accounts, drafts, mailings, their files and names in timelines in the portal.
     pub portal_records: u64,
     /// Mails that other customers sent to this address. They are their senders' evidence, and are not erased.
     pub mails_of_others: u64,
@@ -120,6 +120,8 @@ impl Store {
             for table in ["sessions", "accounts", "drafts", "files"] {
                 data.portal_records += count(&format!("portal_{table} WHERE address = $1"), key).await?;
             }
+            data.portal_records +=
+                count("mailings WHERE lower(sender) = $1 OR lower(author) = $1", key).await?;
             data.identities += count("customers WHERE hash = $1", &address_hash(address)).await?;
             data.api_keys = count("api_keys WHERE lower(owner) = $1", key).await?;
             data.webhooks = count("api_webhooks WHERE lower(owner) = $1", key).await?;
@@ -148,7 +150,7 @@ impl Store {
         let scope = Scope::new(users, tenure);
         let key = &scope.key;
         if tenure.closed.is_none() {
-            anyhow::ensure!(scope.active().is_some(), "the account of {users} is not closed");
+            let Some(address) = scope.active() else { anyhow::bail!("the account of {users} is not closed") };
             // The keys go first, so that no program adds mails meanwhile.
             let access = [
                 "DELETE FROM portal_sessions WHERE address = $1",
@@ -160,6 +162,7 @@ impl Store {
                 "DELETE FROM api_requests WHERE lower(substr(name, 1, length($1) + 1)) = $1 || ' '",
             ];
             self.delete(access.map(|statement| (statement, key.clone())).into()).await?;
+            self.erase_mailings(address).await?;
             self.remove_draft_files_by("address", key).await?;
         }
         self.execute_all(&[format!("UPDATE timeline SET detail = '' WHERE {}", scope.acted())], key).await?;

@@ -91,14 +91,17 @@ impl Store {
     /// Deletes the openings that have been kept both for their own period and for `days`. With no `days`, it deletes
     /// all that their senders have by mail. An opening also stays while a notification is pending, or if one bounced.
     pub(crate) async fn remove_old_openings(&self, now: Timestamp, days: u32) -> anyhow::Result<()> {
-        let query = select!(
-            mails,
-            "WHERE opening_expires = 1 AND archived = 0 AND created < $1 - $3 * 86400000 \
-                     AND ($3 = 0 AND (opening_unmailed = 0 OR opening_days = 0) \
-                     OR CASE WHEN opening_unmailed = 1 THEN decided ELSE created END \
-                     + CASE WHEN opening_days > $3 THEN opening_days ELSE $3 END * 86400000 < $1) \
-                     AND stage <> 'sealed' AND NOT EXISTS (SELECT 1 FROM tasks WHERE name IN \
-                     ('notify:' || mails.id || ':sent', 'notify:' || mails.id || ':' || mails.stage)) LIMIT $2"
+        // No period begins before this indexed time, so openings that can't be due are not read.
+        let start = "CASE WHEN opening_from_outcome = 1 THEN decided ELSE created END";
+        let bound = if days == 0 { "created" } else { start };
+        let query = &format!(
+            "SELECT {MAIL} FROM mails WHERE opening_expires = 1 AND archived = 0 AND {bound} < $1 - $3 * 86400000 \
+             AND ($3 = 0 AND (opening_unmailed = 0 OR opening_days = 0) \
+             OR CASE WHEN opening_unmailed = 1 OR opening_from_outcome = 1 THEN decided ELSE created END \
+             + CASE WHEN opening_days > $3 THEN opening_days ELSE $3 END * 86400000 < $1) \
+             AND stage <> 'sealed' AND NOT EXISTS (SELECT 1 FROM tasks WHERE name IN \
+             ('notify:' || mails.id || ':sent', 'notify:' || mails.id || ':' || mails.stage)) \
+             ORDER BY {start} LIMIT $2"
         );
         loop {
             let mails = self
@@ -192,7 +195,11 @@ impl Store {
 
 pub(super) fn opening(row: &sqlx::any::AnyRow) -> sqlx::Result<OpeningRetention> {
     let days = row.try_get::<Option<i64>, _>("opening_days")?.and_then(|days| days.try_into().ok());
-    Ok(OpeningRetention { days, is_unmailed: row.try_get::<i64, _>("opening_unmailed")? == 1 })
+    Ok(OpeningRetention {
+        days,
+        is_unmailed: row.try_get::<i64, _>("opening_unmailed")? == 1,
+        counts_from_outcome: row.try_get::<i64, _>("opening_from_outcome")? == 1,
+    })
 }
 
 const DELETE_HEADER: &str = "DELETE FROM sealed_headers WHERE exchange = $1";
@@ -203,6 +210,7 @@ fn content_deletions(mail: &Mail) -> Vec<(&'static str, String)> {
     deletions.push((super::mail_sizes::DELETE, mail.exchange.clone()));
     deletions.push(("DELETE FROM reports WHERE mail = $1", mail.id.clone()));
     deletions.push(("DELETE FROM return_paths WHERE mail = $1", mail.id.clone()));
+    deletions.extend(super::mailings::DELETE_ROW.map(|statement| (statement, mail.id.clone())));
     // The queue drops tasks whose mail is gone, but nothing would drop their webhook calls.
     for stage in [Stage::Sent, mail.stage] {
         deletions

@@ -27,6 +27,7 @@ const KIND: &str = "CASE \
     WHEN {word} IN ('notify', 'report', 'copy', 'remind') THEN '13' \
     WHEN {word} IN ('post', 'call', 'call-report') THEN '21' \
     WHEN {word} IN ('follow', 'withdraw') THEN '22' \
+    WHEN {word} IN ('row', 'summary') THEN '23' \
     WHEN {word} = 'reissue' THEN '24' END";
 
 /// How many tasks a gateway can start.
@@ -103,7 +104,8 @@ impl Dialect {
         let kind = KIND.replace("{word}", word);
         format!(
             "WITH arrived AS MATERIALIZED (\
-                 SELECT name, due, {kind} || COALESCE((SELECT domain FROM mails WHERE id = {id}), '') AS lane \
+                 SELECT name, due, {kind} || COALESCE((SELECT domain FROM mails WHERE id = {id}), \
+                     (SELECT domain FROM mailings WHERE id = {id}), '') AS lane \
                  FROM tasks WHERE class IS NULL AND due <= $1 AND {kind} IS NOT NULL \
                  ORDER BY due LIMIT {BATCH} {lock}), \
              lanes AS MATERIALIZED (\

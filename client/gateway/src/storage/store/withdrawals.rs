@@ -18,7 +18,7 @@ impl Store {
     }
 
     /// Has the support desk withdraw all open mails that these senders submitted at or after `since`, in one
-    /// transaction. Returns their number.
+    /// transaction, and stops their mailings. Returns their number.
     ///
     /// # Errors
     ///
@@ -49,6 +49,7 @@ impl Store {
         if is_dry_run {
             return number(&self.database.scan(count).await?);
         }
+        self.stop_mailings(senders).await?;
         let mut transaction = self.database.begin().await?;
         record.execute(&mut *transaction).await?;
         let queued = queue.execute(&mut *transaction).await?.rows_affected();
