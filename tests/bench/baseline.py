@@ -5,6 +5,7 @@ import pathlib
 from statistics import mean, median
 
 import gateway
+import two_gateways
 from mail_site import Site
 from processes import Report, say
 from servers import Cluster
@@ -30,7 +31,16 @@ def gateway_run(build: pathlib.Path, directory: pathlib.Path, arguments: argpars
     return {"mails a minute": 60 / run["seconds"], **cpu, "memory (MB)": run["peak_bytes"] / 1e6}
 
 
-RUNS = {"cluster": cluster_run, "gateway": gateway_run}
+def postgres_run(build: pathlib.Path, directory: pathlib.Path, arguments: argparse.Namespace) -> Report:
+    """Returns the costs of a mail that is sent, polled 12 times and accepted."""
+    directory.mkdir()
+    run = two_gateways.measure(build, directory, arguments.open[:1], arguments.mails)["runs"][0]
+    total = {name: run["send"][name] + 12 * run["poll"][name] + run["accept"][name] for name in run["poll"]}
+    cpu = {f"{program} CPU (ms)": 1e3 * total[program] for program in ("database", "gateway", "cluster")}
+    return {"statements": total["statements"], **cpu, "sent a minute": 60 / run["send"]["seconds"]}
+
+
+RUNS = {"cluster": cluster_run, "gateway": gateway_run, "postgres": postgres_run}
 
 
 def compare(part: str, directory: pathlib.Path, arguments: argparse.Namespace) -> None:

@@ -65,6 +65,8 @@ struct Run {
     random: ChaCha8Rng,
     authorization: String,
     submitted: usize,
+    /// The recipients whose mails were withdrawn before they answered.
+    withdrawn: Vec<String>,
     /// The faults that lasted longer than a restart, each with a time in its middle.
     outages: Vec<(Fault, Timestamp)>,
     /// The conditions under which recipients could answer, each with its start and end.
@@ -81,18 +83,27 @@ impl Run {
         let key = key.split_whitespace().find(|word| word.starts_with("fp_")).unwrap();
         let (random, authorization) =
             (ChaCha8Rng::seed_from_u64(seed), format!("Authorization: Bearer {key}"));
-        Self { provider, random, authorization, submitted: 0, outages: Vec::new(), harmless: Vec::new() }
+        Self {
+            provider,
+            random,
+            authorization,
+            submitted: 0,
+            withdrawn: Vec::new(),
+            outages: Vec::new(),
+            harmless: Vec::new(),
+        }
     }
 
     async fn round(&mut self, fault: Fault) {
         let is_long = self.outages.is_empty() || self.random.gen_bool(0.6);
         let mut plans = Vec::new();
-        for address in self.submit(RECIPIENTS_PER_FAULT).await {
+        for address in self.submit(RECIPIENTS_PER_FAULT + 1).await {
             let link = self.link(&address).await;
             let code = if self.random.gen_bool(0.7) { self.code(&address, &link).await.ok() } else { None };
             let action = if self.random.gen_bool(0.8) { "accept" } else { "refuse" };
             plans.push((address, link, code, action, Duration::from_millis(self.random.gen_range(0..2000))));
         }
+        self.withdraw_behind_a_queue(&plans[0].0);
         self.lose_a_file();
         // The fault finds this one on its way, and nobody answers it.
         self.submit(1).await;
@@ -167,6 +178,14 @@ impl Run {
         }
     }
 
+    fn withdraw_behind_a_queue(&mut self, address: &str) {
+        self.provider.sql(&format!(
+            "INSERT INTO tasks (name, due, tries, awaited) SELECT 'withdraw:' || id, expires, 0, 1 FROM mails \
+             WHERE recipient = '{address}'"
+        ));
+        self.withdrawn.push(address.to_owned());
+    }
+
     fn lose_a_file(&mut self) {
         let kind =
             *["sealed", "sealed", "openings", "proofs", "certificates"].choose(&mut self.random).unwrap();
@@ -198,6 +217,12 @@ impl Run {
             self.judge_outages(&mail).await;
             self.wait_for_mail(SENDER, &[text(&mail["to"]), "certificate.pdf"]).await;
             match text(&mail["stage"]) {
+                stage if self.withdrawn.iter().any(|address| mail["to"] == **address) => {
+                    assert!(
+                        matches!(stage, "withdrawn" | "expired"),
+                        "an answer overtook the withdrawal: {mail}"
+                    );
+                }
                 "accepted" => self.judge_delivery(&mail).await,
                 "expired" | "refused" => {}
                 _ => panic!("no fault may withdraw a mail: {mail}"),

@@ -142,7 +142,7 @@ impl Provider {
     }
 
     /// The single value that a statement returns, if any.
-    fn sql(&self, statement: &str) -> String {
+    pub(crate) fn sql(&self, statement: &str) -> String {
         let script = "import sqlite3, sys; database = sqlite3.connect(sys.argv[1], 120, isolation_level=None); \
                       print(*database.execute(sys.argv[2]).fetchone() or [])";
         let output = match &self.postgres {

@@ -101,3 +101,25 @@ async fn no_summary_reaches_a_recipients_mailbox() {
     assert!(watch(&site, &path, CLERK, 0).await.contains("personal passphrase"));
     assert!(site.mailboxes.of(PARTNER).is_empty());
 }
+
+#[tokio::test]
+async fn a_new_owner_inherits_no_letter_or_mailing() {
+    let site = Site::new().await;
+    let (anna, store) = (site.user(ANNA).await, &site.gateway.store);
+    let (single, (draft, _)) = (anna.send(&[], &[]).await.mail_path(), anna.write(&[], &[]).await);
+    let path = start(&anna, &[BEN; 2], &[]).await;
+    send(&site.gateway, &path, [1]).await;
+    let domain = AddressOrDomain::Domain("example.org".into());
+    assert_eq!(store.withdraw_all(&domain, fairpost::Timestamp::EPOCH, false).await.unwrap(), 2);
+    assert_eq!(send(&site.gateway, &path, [2]).await.len(), 1);
+
+    store.close_account("example.org").await.unwrap();
+    assert_eq!((anna.get("/").await.path.as_str(), site.stored_draft_files()), ("/sign-in", 0));
+    let namesake = site.user(ANNA).await;
+    for path in [single, path, draft] {
+        assert_eq!(namesake.get(&path).await.status, 404, "{path}");
+    }
+    for list in ["/", "/export.csv", "/mailings"] {
+        assert!(!namesake.get(list).await.text.contains("Termination"), "{list}");
+    }
+}
