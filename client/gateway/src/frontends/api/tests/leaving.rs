@@ -67,7 +67,7 @@ async fn check_new_owner(database: &str) {
     // Neither owner's erasure touches the other's evidence.
     store.erase(&new.sender).await.unwrap();
     let filter = MailFilter { tenure: Some(former), ..MailFilter::default() };
-    let new = sent(&site).await;
+    let new = crate::testing::send(&gateway, "anna@example.org", "ben@example.net", "Later").await;
     let [kept] = store.mails_of(&owner, &filter, None, 9).await.unwrap().try_into().unwrap();
     assert!(kept.id == old.id && gateway.customers.with_key(&old.sender, old_key).await.unwrap().is_some());
     assert_eq!(store.choose_tenure(DOMAIN, false, None).await.unwrap().closed, None);
