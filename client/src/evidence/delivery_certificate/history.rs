@@ -88,8 +88,9 @@ impl PageContentBuilder<'_> {
         let mut last_day = String::new();
         for (time, event) in lines {
             let day = self.time("day", time);
-            let name = if day == last_day { String::new() } else { day.clone() };
-            rows.push(Row { name, value: format!("{} · {event}", self.time("clock", time)) });
+            rows.extend((day != last_day).then(|| Row { name: day.clone(), value: String::new() }));
+            // In a column of its own, so that no mail server's words can pass for another event.
+            rows.push(Row { name: self.time("clock", time), value: event });
             last_day = day;
         }
         if count > limit {

@@ -226,7 +226,7 @@ impl Run {
                 let found = timeline.iter().find(covers);
                 let found =
                     found.unwrap_or_else(|| panic!("{fault:?} at {at} is not in {timeline:?} of {mail}"));
-                expected.push(format!("{} · Service outage", &text(&found["timestamp"])[11..19]));
+                expected.push(format!("{} Service outage", &text(&found["timestamp"])[11..19]));
             }
         }
         if mail["stage"] == "expired" {

@@ -57,7 +57,7 @@ async fn content(visit: &MailPageContext, problem: Option<FormError>) -> anyhow:
         MailState::Undecidable => {
             let title = visit.say("end-undecidable-title");
             let content =
-                html! { h1 { (title) } p { (visit.say("end-undecidable")) } (parts::details(visit, false)) };
+                html! { h1 { (title) } p { (visit.say("end-undecidable")) } (parts::details(visit)) };
             return Ok((title, content));
         }
         MailState::Open => "look-title",
@@ -75,7 +75,7 @@ async fn content(visit: &MailPageContext, problem: Option<FormError>) -> anyhow:
         // Whoever has asked for a code has seen the summary.
         @if made.is_some() { section.step { (steps) } .details { (summary(visit)) } }
         @else { (summary(visit)) section.step { (steps) } }
-        (parts::details(visit, made.is_some() && visit.factor().is_none()))
+        (parts::details(visit))
         @if standing == MailState::Open { (parts::sealed_link(visit)) }
     };
     Ok((title, content))
@@ -92,7 +92,7 @@ fn ended(visit: &MailPageContext, verdict: Verdict) -> (String, Markup) {
     };
     let title = visit.say(&format!("{id}-title"));
     let content = html! {
-        h1 { (title) } p { (visit.say(id)) } (delivery_certificate::link(visit)) (parts::details(visit, false))
+        h1 { (title) } p { (visit.say(id)) } (delivery_certificate::link(visit)) (parts::details(visit))
     };
     (title, content)
 }

@@ -153,7 +153,7 @@ async fn finish(
             input type="hidden" name="factor" value=(ticket);
             (forms::buttons(&visit, visit.standing()))
         }
-        (parts::details(&visit, true))
+        (parts::details(&visit))
     };
     Ok(Some(parts::page(&visit, StatusCode::OK, &title, "", &content)))
 }

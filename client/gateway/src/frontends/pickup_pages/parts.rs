@@ -50,17 +50,13 @@ pub(super) fn summary(visit: &MailPageContext) -> Markup {
     }
 }
 
-/// What follows a page's form. `has_buttons` says that the form accepts, and so has explained the proof itself.
-pub(super) fn details(visit: &MailPageContext, has_buttons: bool) -> Markup {
+/// What follows a page's form: all that accepting means, and the remaining facts.
+pub(super) fn details(visit: &MailPageContext) -> Markup {
     let texts = &visit.reader.texts;
     html! {
         @if visit.standing() == MailState::Open {
             h2 { (visit.say("look-meaning")) }
-            ul {
-                li { (visit.say("look-you-read")) }
-                @if !has_buttons { li { (visit.say("look-sender-proves")) } }
-                li { (visit.say("look-otherwise")) }
-            }
+            ul { @for id in ["look-you-read", "look-sender-proves", "look-otherwise"] { li { (visit.say(id)) } } }
             @if let Some(name) = visit.confirmer().map(|name| visit.pickup.gateway.config.confirmer_label(name)) {
                 p { (texts.format("confirm-notice", &[("provider", name)])) }
             }

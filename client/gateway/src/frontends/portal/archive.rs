@@ -2,7 +2,9 @@
 //!
 //! # Guarantees
 //!
-//! - The index says what a mail lacks. If a later download may have it, so does a file of its own (`tests::unanswered`).
+//! Tested in `tests::unanswered` and `tests::filing`.
+//!
+//! - The index says what a mail lacks. If a later download may have it, so does `INCOMPLETE.txt`.
 //! - Any other failure breaks the download off, so that no part passes for the whole.
 //! - The files that prove an unaccepted letter, and so disclose it, are in a folder of their own.
 

@@ -10,6 +10,8 @@ use super::upload::{MAX_BYTES, MAX_FIELDS, Upload};
 use super::visit::{Failure, Visit};
 use crate::storage::store::portal_drafts::Fields;
 
+const MAX_GROWN_ROWS: usize = 12;
+
 /// A field's name, which is empty for the whole form, and what is wrong with it.
 pub(super) type Problem = (String, String);
 
@@ -86,6 +88,8 @@ impl FormView<'_> {
     }
 
     pub(super) fn textarea(&self, name: &str, rows: u8, label: &str, hint: Option<&str>) -> Markup {
+        // A pasted list has to be seen to be corrected.
+        let rows = self.fields.typed(name).lines().take(MAX_GROWN_ROWS).count().max(rows.into());
         // Browsers drop the first line break.
         let control = html! {
             textarea id=(name) name=(name) rows=(rows) dir="auto" aria-describedby={ (name) "-help" }

@@ -52,6 +52,8 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     facts.push(("inform-withdrawn-reason", mail.options.withdrawal_notice.clone().unwrap_or_default()));
     facts.extend(documents.retention(&user, &mail));
     facts.push(("label-number", reference::number(&mail.exchange).to_owned()));
+    // The recipient also needs it to read the mail again.
+    let factor = mail.options.factor.as_ref().filter(|_| is_open || mail.stage == Stage::Accepted);
     let content = html! {
         (result_of_action(&user, &mail, &entries))
         .heading {
@@ -66,18 +68,16 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
             }
         }
         @if is_withdrawing { p.note role="status" { (user.say("portal-withdrawing")) } }
-        @if mail.undecidable_since().is_some() {
-            p.warning { (user.say_with("report-undecidable", "recipient", &mail.recipient)) }
-        }
         @if needs_attention {
             form.warning method="post" action={ (path) "/dismiss?seen=" (latest_problem(&mail, &entries)) } {
-                @let has_failed = mail.stage.is_end() && mail.stage != Stage::Accepted;
-                span { (user.say(if has_failed { "portal-attention-ended" } else { "portal-attention-open" })) }
+                span { (advice(&user, &mail)) }
                 button.second { (user.say("portal-dismiss")) }
             }
+        } @else if mail.undecidable_since().is_some() {
+            p.warning { (advice(&user, &mail)) }
         }
         @for warning in &mail.options.warnings { p.warning { (user.say(warning.text_id())) } }
-        @if let Some(SecondFactor::Passphrase { passphrase, is_generated: true }) = &mail.options.factor {
+        @if let Some(SecondFactor::Passphrase { passphrase, is_generated: true }) = factor {
             p.note { (user.say_with("notify-passphrase", "recipient", &mail.recipient)) " " code { (passphrase) } }
         }
         (documents.requests(&user, &mail))
@@ -90,6 +90,14 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     let mut page = layout::page(&user, StatusCode::OK, &title, &content);
     page.headers_mut().extend(is_withdrawing.then(|| (REFRESH, HeaderValue::from_static("3"))));
     Ok(page)
+}
+
+fn advice(user: &User, mail: &Mail) -> String {
+    if mail.undecidable_since().is_some() {
+        return user.say_with("report-undecidable", "recipient", &mail.recipient);
+    }
+    let has_failed = mail.stage.is_end() && mail.stage != Stage::Accepted;
+    user.say(if has_failed { "portal-attention-ended" } else { "portal-attention-open" })
 }
 
 /// Changes with each reason for attention, so that an old page dismisses none that it has not shown.

@@ -23,7 +23,7 @@ pub struct MailFilter {
     pub needs_attention: bool,
     /// With exactly this reference.
     pub reference: Option<String>,
-    /// With a reference that has these words in a row, in any letter case; or with this number. `reference` overrides it.
+    /// With a reference that has these words in a row, or with this number. `reference` overrides it.
     pub reference_words: Option<String>,
     /// Submitted at or after this time.
     pub created_from: Option<Timestamp>,

@@ -259,7 +259,7 @@ async fn reports_and_openings_work_on_postgresql() {
 async fn lose_notification(database: &str) {
     let mut office = Office::new(&format!("{database}\n[provider]\nfactor = 'passphrase'")).await;
     let (mail, _) = office.invite(json!({})).await;
-    let first = office.letter("We keep a copy for you until").await;
+    let first = office.letter("We keep a copy for you while").await;
     assert!(
         office.report(&first, &input("invitation-too-large-bounce").replace("ben@example.net", ANNA)).await
     );

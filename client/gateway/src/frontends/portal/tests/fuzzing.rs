@@ -1,10 +1,14 @@
 use fairpost_hostile::{Target, run};
 
-use crate::model::read_address_list;
+use crate::model::{address_list, read_address_list};
 
 #[test]
 fn address_lists() {
-    let target = Target::new("address-lists", |text| read_address_list(&String::from_utf8_lossy(text), 100));
+    let target = Target::new("address-lists", |text| {
+        let text = String::from_utf8_lossy(text);
+        read_address_list(&text, 100)
+            .map(|_| (address_list::names(&text), address_list::has_several_address_columns(&text)))
+    });
     run(vec![
         target
             .seed(

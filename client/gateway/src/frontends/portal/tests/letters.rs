@@ -136,11 +136,13 @@ async fn the_timeline_words_an_outages_period() {
 #[tokio::test]
 async fn an_undecidable_mail_can_be_sent_again() {
     let site = Site::new().await;
-    let mail = crate::testing::send(&site.gateway, ANNA, BEN, "Notice").await;
-    site.gateway.store.mark_undecidable(&mail.exchange).await.unwrap();
     let anna = site.user(ANNA).await;
+    let sent = anna.send(&[("factor", "passphrase")], &[]).await;
+    let mail = site.mail_at(&sent.expect(200, "needs this passphrase").mail_path()).await;
+    site.gateway.store.mark_undecidable(&mail.exchange).await.unwrap();
     anna.get("/").await.expect(200, "Must be sent again");
     let page = anna.get(&format!("/mails/{}", mail.exchange)).await;
     assert!(page.text.contains("/again") && !page.text.contains("/remind"));
-    page.expect(200, "can no longer be accepted");
+    page.expect(200, "can no longer be accepted").expect(200, "<dt>Deadline");
+    assert!(!page.text.contains("needs this passphrase") && !page.text.contains("There is a report"));
 }
