@@ -28,13 +28,6 @@ async function compose(page, fields) {
   for (const [name, value] of Object.entries({ text: TEXT, ...fields })) await page.fill(`#${name}`, value);
 }
 
-async function expectOnFirstScreen(page, name) {
-  // A small phone, without the browser's bars.
-  await page.setViewportSize({ width: 375, height: 550 });
-  const bottom = await page.getByRole("button", { name }).evaluate((button) => button.offsetTop + button.offsetHeight);
-  assert.ok(bottom <= 550, `${name} ends at ${bottom}`);
-}
-
 await test("a clerk signs in at her provider", async () => {
   await anna.goto("/");
   await inspect(anna, "sign-in", "Work e-mail address");

@@ -143,6 +143,13 @@ export async function download(page, name) {
   return file.path();
 }
 
+async function expectOnFirstScreen(page, name) {
+  // A small phone, without the browser's bars.
+  await page.setViewportSize({ width: 375, height: 550 });
+  const bottom = await page.getByRole("button", { name }).evaluate((button) => button.offsetTop + button.offsetHeight);
+  assert.ok(bottom <= 550, `${name} ends at ${bottom}`);
+}
+
 export async function enterCode(recipient) {
   const page = await newPage();
   await page.goto(await mailTo(recipient, /http:[^"]*\/m\/\w+/));

@@ -89,6 +89,9 @@ mailing-same-row =
 mailing-doubt-column =
     Auch Spalte { $column } enthält E-Mail-Adressen. Diese erhalten kein Schreiben. Prüfen Sie, ob die richtige Spalte
     gewählt ist.
+mailing-doubt-common =
+    Jeder Empfänger erhält alle { $count } Anhänge. Sind sie für je einen Empfänger bestimmt, gehören sie zu den
+    persönlichen Dateien.
 mailing-doubt-twin = Sie haben am { $time } bereits einen Serienbrief mit diesem Betreff gestartet.
 
 ## Mailings: after the start

@@ -88,6 +88,9 @@ mailing-empty-file = “{ $name }” is empty. Remove it below, and add it again
 mailing-same-row = This is the same letter as in row { $number }. Delete one, or give each its own reference.
 mailing-doubt-column =
     Column { $column } also has e-mail addresses. They get no letter. Check that the right column is selected.
+mailing-doubt-common =
+    Every recipient gets all { $count } attachments. If they are meant for one recipient each, move them to the personal
+    files.
 mailing-doubt-twin = You already started a mailing with this subject on { $time }.
 
 ## Mailings: after the start

@@ -91,6 +91,9 @@ mailing-same-row = Es la misma carta que en la fila { $number }. Elimine una, o 
 mailing-doubt-column =
     La columna { $column } también tiene direcciones de correo, que no reciben nada. Compruebe que ha elegido la columna
     correcta.
+mailing-doubt-common =
+    Cada destinatario recibe los { $count } adjuntos. Si cada uno es para una sola persona, páselos a los archivos
+    personales.
 mailing-doubt-twin = Ya inició un envío en serie con este asunto el { $time }.
 
 ## Mailings: after the start

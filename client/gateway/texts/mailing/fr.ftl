@@ -94,6 +94,9 @@ mailing-same-row = C'est le même courrier qu'à la ligne { $number }. Supprimez
 mailing-doubt-column =
     La colonne { $column } contient aussi des adresses e-mail. Elles ne reçoivent rien. Vérifiez que la bonne colonne
     est choisie.
+mailing-doubt-common =
+    Chaque destinataire reçoit les { $count } pièces jointes. Si chacune est destinée à une seule personne, placez-les
+    dans les fichiers personnels.
 mailing-doubt-twin = Vous avez déjà lancé un publipostage avec cet objet le { $time }.
 
 ## Mailings: after the start

@@ -85,6 +85,9 @@ mailing-same-row = È la stessa lettera della riga { $number }. Ne elimini una, 
 mailing-doubt-column =
     Anche la colonna { $column } contiene indirizzi e-mail, che non ricevono nulla. Verifichi che sia selezionata la
     colonna giusta.
+mailing-doubt-common =
+    Ogni destinatario riceve tutti gli allegati ({ $count }). Se ognuno è per un solo destinatario, li sposti tra i file
+    personali.
 mailing-doubt-twin = Ha già avviato un invio in serie con questo oggetto in data { $time }.
 
 ## Mailings: after the start

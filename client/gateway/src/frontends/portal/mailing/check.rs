@@ -142,6 +142,8 @@ impl Proposal {
                 found.add(0, user.say("mailing-no-file-column"));
             } else if letter.text.trim().is_empty() && letter.files.is_empty() {
                 found.add(0, user.say("portal-no-content"));
+            } else if letter.files.len() > 1 {
+                found.doubts.push(user.texts.counted("mailing-doubt-common", letter.files.len()));
             }
         }
         let sizes: Vec<_> = plan.rows.iter().map(|row| self.mail_bytes(row)).collect();

@@ -50,6 +50,9 @@ pub(in crate::frontends::portal) async fn show(
     let path = format!("/drafts/{id}");
     let plan = &proposal.plan;
     let needs_phone = matches!(proposal.letter.factor, Some(SecondFactor::Sms { .. }));
+    let columns = html! { section.card { (columns(&user, plan, needs_phone)) } };
+    // A wrong column gives long lists, below which nobody would find its cause.
+    let are_columns_suspect = plan.faults.len().max(plan.unused.len()) > plan.table.rows.len() / 2;
     let title = user.say("portal-review");
     let content = html! {
         .heading { h1 { (title) } }
@@ -61,10 +64,11 @@ pub(in crate::frontends::portal) async fn show(
             input type="hidden" name="revision" value=(draft.changed.millis());
             @if deadline::is_short(&user, &draft.fields) { input type="hidden" name="short" value="1"; }
             div {
+                @if are_columns_suspect { (columns) }
                 (problems(&user, plan, &found))
                 (files(&user, &path, "mailing-unusable", &plan.unusable))
                 (files(&user, &path, "mailing-unused", &plan.unused))
-                section.card { (columns(&user, plan, needs_phone)) }
+                @if !are_columns_suspect { (columns) }
             }
             section.card.side { (details(&user, &path, &proposal, &found)) }
             @if !plan.rows.is_empty() { section #letters .card.flush { (letters(&user, &path, &plan.rows)) } }
@@ -194,7 +198,9 @@ fn letters(user: &User, path: &str, rows: &[Row]) -> Markup {
                         }
                         td { (content.reference) }
                         td { @for file in &content.files { div { bdi { (file.name) } } } }
-                        td { a href={ (path) "/mailing/" (number) } { (user.say_with("mailing-row", "number", number)) } }
+                        td data-label=(user.say("mailing-preview")) {
+                            a href={ (path) "/mailing/" (number) } { (user.say_with("mailing-row", "number", number)) }
+                        }
                     }
                 }
             }
@@ -282,7 +288,14 @@ pub(in crate::frontends::portal) async fn row(
             a.button href={ (path) "/mailing" } { (user.say("mailing-back")) }
         }
         .columns {
-            section.card.side { h2 { (user.say("portal-details")) } (layout::facts(&user, &facts)) }
+            section.card.side {
+                h2 { (user.say("portal-details")) }
+                (layout::facts(&user, &facts))
+                dl {
+                    @if !row.content.files.is_empty() { dt { (user.say("mailing-files")) } }
+                    @for file in &row.content.files { dd { (file_link(&user, &path, file)) } }
+                }
+            }
             section.card {
                 h2 { (user.say("portal-preview-invitation")) }
                 (preview::invitation(&user, &mailing.sender, &letter.language, &row.recipient, &planned))

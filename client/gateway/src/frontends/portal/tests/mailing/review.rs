@@ -72,6 +72,11 @@ async fn an_ordinary_draft_becomes_a_mailing() {
     let draft = anna.get("/new").await.path;
     let fields = [LETTER[1], LETTER[2], ("to", "a@example.net; b@example.net")];
     anna.post(&format!("{draft}?mailing=1"), &fields).await.expect(200, "Send 2 letters");
+    let table = [("table", "a@example.net\nb@example.net")];
+    submit(&anna, &draft, &table, &[("all-a", "A"), ("all-b", "B")])
+        .await
+        .expect(200, "gets all 2 attachments");
+    submit(&anna, &draft, &table, &[("a.pdf", "A")]).await.expect(422, "Select the column");
 }
 
 #[tokio::test]
