@@ -66,7 +66,9 @@ pub(in crate::frontends::portal) async fn show(
                 p.pages {
                     @for (label, skip) in pages {
                         @if let Some(skip) = skip {
-                            a href=(link(&path, &[("status", status), ("skip", &skip.to_string())])) { (user.say(label)) }
+                            a href=(link(&path, &[("status", status), ("skip", &skip.to_string())])) {
+                                (user.say(label))
+                            }
                         }
                     }
                 }

@@ -47,7 +47,8 @@ impl Store {
             let id: String = row.try_get("id")?;
             let change = self.database.change(move |connection| {
                 Box::pin(async move {
-                    let expire = "UPDATE mailings SET letter = NULL, cleanup_due = $3 WHERE id = $1 AND cleanup_due < $2";
+                    let expire = "UPDATE mailings SET letter = NULL, cleanup_due = $3 \
+                                  WHERE id = $1 AND cleanup_due < $2";
                     let expire = sqlx::query(expire).bind(&id).bind(millis(now)).bind(i64::MAX);
                     let sent = sqlx::query("SELECT 1 FROM mailing_rows WHERE mailing = $1 AND state = 'sent' LIMIT 1");
                     if expire.execute(&mut *connection).await?.rows_affected() > 0
