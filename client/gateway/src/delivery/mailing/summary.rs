@@ -29,7 +29,9 @@ pub(crate) async fn defer_report(
     mail: &Mail,
     report: &DeliveryReport,
 ) -> anyhow::Result<bool> {
-    let Some(place) = mail.options.mailing.as_ref().filter(|place| place.is_summarized) else {
+    let Some(place) =
+        mail.options.mailing.as_ref().filter(|place| place.is_summarized && mail.customer().is_some())
+    else {
         return Ok(false);
     };
     if matches!(report, DeliveryReport::AutoReply | DeliveryReport::Unknown) {

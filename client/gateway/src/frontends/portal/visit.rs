@@ -141,7 +141,7 @@ impl User {
 
     /// Whether she may see and handle this mail.
     pub(super) fn may_see(&self, mail: &Mail) -> bool {
-        self.scopes().iter().any(|scope| scope.owns(&mail.sender))
+        mail.customer().is_some_and(|sender| self.scopes().iter().any(|scope| scope.owns(sender)))
             && (mail.stage == Stage::Accepted || !self.must_accept(&mail.recipient, reference::author(mail)))
     }
 

@@ -72,7 +72,7 @@ async fn write(user: &User, view: &View, mut zip: ZipStream) -> anyhow::Result<(
 async fn files(user: &User, mail: &Mail) -> anyhow::Result<Vec<(String, SpooledBuffer)>> {
     let Some(mut letter) = StoredLetter::open(user.gateway(), mail).await? else { return Ok(Vec::new()) };
     // The recipient gets this page, so it is in his language and has no reference.
-    let (_, texts) = user.gateway().presentation(Some(&mail.sender), &mail.language);
+    let (_, texts) = user.gateway().presentation(mail.customer(), &mail.language);
     let head = [
         ("label-from", sender_label(&mail.sender, &mail.options)),
         ("label-to", readable(mail.recipient.as_str())),
