@@ -85,17 +85,17 @@ impl Attempts {
         self.0.retain(|_, (_, attempt)| !attempt.is_finished());
     }
 
-    /// What can be started beside `running` tasks, if the relay takes `allowance` more mails.
-    fn capacity(&self, running: usize, allowance: u32) -> Capacity {
-        let free = (AT_ONCE + SPARE).saturating_sub(running as u32);
-        if free < SPARE + LEAST {
-            return Capacity { total: free.min(SPARE), bulk_mails: 0, background: 0 };
+    /// What can be started while so many ordinary and spare workers are busy, and the relay takes `allowance` mails.
+    fn capacity(&self, running: usize, spare: usize, allowance: u32) -> Capacity {
+        let free = AT_ONCE.saturating_sub(running as u32);
+        if free < LEAST {
+            return Capacity { total: SPARE.saturating_sub(spare as u32), bulk_mails: 0, background: 0 };
         }
         let sends_mail = |task: &&Task| {
             matches!(task.kind(), "deliver" | "remind" | "notify") && !matches!(task, Task::Reissue { .. })
         };
         let bulk_mails = allowance.saturating_sub(self.0.keys().filter(sends_mail).count() as u32);
-        Capacity { bulk_mails, ..(free - SPARE).min(BATCH).into() }
+        Capacity { bulk_mails, ..free.min(BATCH).into() }
     }
 
     /// Starts the task unless an earlier try of it is running. A hurried task counts its tries from 1 again.
@@ -111,17 +111,21 @@ impl Attempts {
 pub async fn work(gateway: Arc<Gateway>, mut on_turn: impl FnMut()) {
     let mut stopping = std::pin::pin!(gateway.stopping());
     let (mut added, mut running) = (gateway.store.watch_tasks(), JoinSet::new());
+    // Apart from the others, so that slow tasks of this kind can't keep those from ever being free.
+    let mut spare = JoinSet::new();
     let mut attempts = Attempts::default();
     loop {
         on_turn();
         added.mark_unchanged();
         attempts.forget_finished();
-        let capacity = attempts.capacity(running.len(), gateway.relay.pace().allowance(Instant::now()));
+        let capacity =
+            attempts.capacity(running.len(), spare.len(), gateway.relay.pace().allowance(Instant::now()));
         let yields = gateway.condition.yields_tasks.load(std::sync::atomic::Ordering::Relaxed);
         let taken = if capacity.total == 0 || yields { Vec::new() } else { take(&gateway, capacity).await };
         let may_be_more = taken.len() == capacity.total as usize || capacity.background == 0;
+        let workers = if capacity.background == 0 { &mut spare } else { &mut running };
         for (taken, mail) in taken {
-            attempts.start(&taken.clone(), || running.spawn(attempt(gateway.current(), taken, mail)));
+            attempts.start(&taken.clone(), || workers.spawn(attempt(gateway.current(), taken, mail)));
         }
         let pace = gateway.relay.pace().interval(Instant::now());
         metrics::relay_paced(pace);
@@ -140,9 +144,9 @@ pub async fn work(gateway: Arc<Gateway>, mut on_turn: impl FnMut()) {
             () = &mut stopping => break,
             _ = timeout(POLL, is_ready) => {}
         }
-        while running.try_join_next().is_some() {}
+        while running.try_join_next().is_some() || spare.try_join_next().is_some() {}
     }
-    while running.join_next().await.is_some() {}
+    while running.join_next().await.is_some() || spare.join_next().await.is_some() {}
 }
 
 /// Leases tasks, each with its mail if that still exists.

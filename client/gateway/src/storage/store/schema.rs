@@ -143,12 +143,12 @@ pub(super) fn is_locked(error: &anyhow::Error) -> bool {
     matches!(error.downcast_ref(), Some(sqlx::Error::Database(error)) if error.code().as_deref() == Some("55P03"))
 }
 
-/// A gateway reads the schema's version only at its start. Its sessions show the last statement of its queue or probes.
+/// A gateway reads the schema's version only at its start. Its sessions are known by their last statements.
 async fn expect_no_gateway(connection: &mut AnyConnection, found: usize) -> anyhow::Result<()> {
     let query = "SELECT COALESCE(host(client_addr), 'the local socket') FROM pg_stat_activity \
                  WHERE datname = current_database() AND usename = current_user AND pid <> pg_backend_pid() \
                  AND state_change > clock_timestamp() - interval '1 minute' \
-                 AND query ~ '(tasks|heartbeats) (WHERE|SET) .*[$]1|mails WHERE id IN [(][$]1' LIMIT 1";
+                 AND query ~ ' (tasks|heartbeats|mails|deliveries|timeline) .*[$]1' LIMIT 1";
     let Some(row) = sqlx::query(query).fetch_optional(connection).await? else { return Ok(()) };
     anyhow::bail!(
         "the database was not migrated: a gateway with schema {found} is still connected from {}, and can't run beside \

@@ -74,8 +74,8 @@ async fn busy_workers_leave_room_for_awaited_tasks() {
     let (mut attempts, mut running) = (Attempts::default(), JoinSet::<()>::new());
     let invitation = LeasedTask { task: Task::Deliver { mail: "1".to_owned() }, tries: 1 };
     attempts.start(&invitation, || running.spawn(std::future::pending()));
-    for (running, expected) in [(1, [16, 2, 16]), (40, [8, 0, 0]), (48, [0, 0, 0])] {
-        let Capacity { total, bulk_mails, background } = attempts.capacity(running, 3);
+    for (running, spare, expected) in [(1, 0, [16, 2, 16]), (40, 3, [5, 0, 0]), (32, 8, [8, 2, 8])] {
+        let Capacity { total, bulk_mails, background } = attempts.capacity(running, spare, 3);
         assert_eq!([total, bulk_mails, background], expected);
     }
 }
