@@ -219,8 +219,11 @@ async fn a_bounced_notice_of_acceptance_is_reported() {
 }
 
 impl Office {
+    /// The days count from an outcome right after the submission.
     async fn has_opening_after(&self, mail: &Mail, days: u64) -> bool {
         self.finished(Task::Notify { mail: mail.id.clone(), stage: Stage::Sent }).await;
+        let end = sqlx::query("UPDATE mails SET stage = 'withdrawn', decided = created");
+        end.execute(&*self.gateway.store.database().pool()).await.unwrap();
         cleanup::remove_old(&self.gateway, fairpost::now().plus(Span::from_seconds(days * 86_400)))
             .await
             .unwrap();
@@ -241,7 +244,7 @@ async fn openings_are_kept_encrypted_for_seven_days() {
         let (mail, _) = office.invite(json!({"notify": notify})).await;
         assert!(office.has_opening_after(&mail, 6).await);
         assert!(files_with(office.provider.folder.path(), "The lease ends.").is_empty());
-        assert_eq!(office.has_opening_after(&mail, 8).await, keeps_content || !notify);
+        assert_eq!(office.has_opening_after(&mail, 8).await, keeps_content);
     }
 }
 
