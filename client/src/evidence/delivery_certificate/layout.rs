@@ -144,6 +144,7 @@ const LEAD: Style = Style { size: 12.5, is_bold: false, ink: TextStyle::Text, mo
 const HEADING: Style = Style { size: 11.0, is_bold: true, ink: TextStyle::Text, most: 2 };
 const BODY: Style = Style { size: 9.5, is_bold: false, ink: TextStyle::Text, most: MOST };
 const NAME: Style = Style { ink: TextStyle::Faint, ..BODY };
+const DAY: Style = Style { is_bold: true, ..BODY };
 /// Events quote mail servers.
 const EVENT: Style = Style { most: 4 * MOST, ..BODY };
 const CODE: Style = Style { is_bold: true, ..BODY };
@@ -188,8 +189,10 @@ impl<'f> Pen<'f> {
             LayoutBlock::Text(text) => AccessibilityTag::Paragraph(self.write(text, BODY, MARGIN, 3.0)),
             LayoutBlock::Note(text) => AccessibilityTag::Paragraph(self.write(text, NAME, MARGIN, 7.0)),
             LayoutBlock::Command(text) => AccessibilityTag::Code(self.write(text, CODE, MARGIN + 14.0, 4.0)),
-            LayoutBlock::Rows(rows) => self.table(rows, BODY),
-            LayoutBlock::TimeLine(rows) => self.table(rows, EVENT),
+            LayoutBlock::Rows(rows) => self.table(rows, |_| NAME, BODY),
+            LayoutBlock::TimeLine(rows) => {
+                self.table(rows, |row| if row.value.is_empty() { DAY } else { NAME }, EVENT)
+            }
             LayoutBlock::Points(points) => AccessibilityTag::List(
                 points.iter().map(|text| self.pair(("–", BODY), (text, BODY), MARGIN + 12.0)).collect(),
             ),
@@ -257,9 +260,9 @@ impl<'f> Pen<'f> {
         }
     }
 
-    fn table(&mut self, rows: &[Row], values: Style) -> AccessibilityTag {
+    fn table(&mut self, rows: &[Row], name: fn(&Row) -> Style, values: Style) -> AccessibilityTag {
         AccessibilityTag::Table(
-            rows.iter().map(|row| self.pair((&row.name, NAME), (&row.value, values), VALUES)).collect(),
+            rows.iter().map(|row| self.pair((&row.name, name(row)), (&row.value, values), VALUES)).collect(),
         )
     }
 

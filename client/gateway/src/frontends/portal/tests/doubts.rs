@@ -83,7 +83,7 @@ async fn valid_but_suspicious_addresses_get_a_warning() {
     let anna = site.user(ANNA).await;
     for (to, warning) in [
         ("Ben\tb@example.net\to@example.com\r\nIda\ti@example.net\to@example.com", "recipients: 3."),
-        ("\tb@example.net\r\nIda\ti@example.net\tBern", ""),
+        ("\tb@example.net\tBasel\r\nIda\ti@example.net\tBern", ""),
         ("ben@GMIAL.com, ben@gmail.com", "ben@gmial.com. Did you mean gmail.com?"),
         ("carla@example.org, dora@example.org", "read and withdraw this mail without accepting"),
     ] {
