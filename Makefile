@@ -38,7 +38,8 @@ gateway: build
 	$(TARGET)/debug/fairpost-gateway demo
 
 check: lint
-	$(CARGO) test --locked
+	$(CARGO) test --locked --workspace
+	@echo "Not run: the tests with real clusters (make test), and the ignored ones (make test-system)"
 
 test: setup
 	tools/test

@@ -107,6 +107,7 @@ fn printed(pdf: &[u8]) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs Poppler"]
 fn the_page_says_what_was_proved() {
     let headings = [
         (Verdict::Released, ["Delivered", "Zugestellt", "Consegnata"]),
@@ -144,6 +145,7 @@ fn the_page_says_what_was_proved() {
 }
 
 #[test]
+#[ignore = "needs Poppler"]
 fn any_subject_fits_on_the_page() {
     let case = Case::new(Verdict::Expired);
     let all: Vec<char> = (0..=0xFFFF).filter_map(char::from_u32).collect();
@@ -181,6 +183,7 @@ fn invalid_proofs_get_no_certificate() {
 }
 
 #[test]
+#[ignore = "needs Poppler"]
 fn pdfdetach_takes_the_files_out() {
     let case = Case::new(Verdict::Released);
     let folder = case.write_files(&case.pdf());

@@ -279,6 +279,7 @@ fn before_the_key_ceremony_every_command_says_that_it_is_next() {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn a_command_ends_while_a_name_is_still_looked_up() {
     // Whoever looks a name up reads /etc/hosts first, and here waits for somebody who writes to it.
     const SCRIPT: &str = r#"
@@ -429,6 +430,7 @@ fn agreed(folder: &Path) -> Proposal {
 }
 
 #[test]
+#[ignore = "needs the openssl command"]
 fn an_authority_is_bound_to_named_domains() {
     let folder = tempfile::tempdir().unwrap();
     let dir = folder.path().display().to_string();

@@ -79,6 +79,7 @@ fn an_ended_command_leaves_no_part_of_secrets() {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn a_file_is_written_also_without_proc() {
     let desk = Desk::new();
     let made = Command::new("unshare")

@@ -65,6 +65,7 @@ async fn where_no_mail_can_be_written_nothing_is_signed_and_it_can_be_opened_aga
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs user namespaces"]
 async fn a_write_protected_file_is_not_replaced_and_nothing_is_signed() {
     let (desk, _nodes) = served([Honest; 4]);
     desk.seal("cmp2");
@@ -85,6 +86,7 @@ async fn a_write_protected_file_is_not_replaced_and_nothing_is_signed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs user namespaces"]
 async fn a_file_that_is_a_mount_point_is_refused_before_anything_is_signed() {
     let (desk, _nodes) = served([Honest; 4]);
     desk.seal("cmp2");

@@ -139,6 +139,7 @@ fn a_proof_of_acceptance_alone_is_5_even_with_the_mail() {
 }
 
 #[test]
+#[ignore = "needs script(1)"]
 fn no_mail_steers_a_terminal_that_output_names() {
     let desk = Desk::new();
     desk.write("mail.eml", b"Subject: x\r\n\r\n\x1b[2Jforged\r\n");

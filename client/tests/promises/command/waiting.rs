@@ -106,6 +106,7 @@ async fn nobody_reached_is_75_and_no_quorum_3() {
 }
 
 #[test]
+#[ignore = "needs user namespaces"]
 fn a_command_ends_while_a_name_is_still_looked_up() {
     let desk = Desk::of(World::at("node.example"));
     desk.seal("cmp2");

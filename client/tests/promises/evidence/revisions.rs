@@ -32,6 +32,7 @@ fn inputs() -> TempDir {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs pyHanko"]
 async fn sealed_revisions_are_judged_as_by_pyhanko() {
     let folder = inputs();
     let verify = |line: String| run(folder.path(), env!("CARGO_BIN_EXE_fairpost"), &format!("verify {line}"));

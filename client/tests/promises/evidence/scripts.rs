@@ -10,6 +10,7 @@ const DEJAVU: &str = "/usr/share/fonts/truetype/dejavu/DejaVuSans.ttf";
 const NOTE: &str = "printed as their Unicode code points";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Poppler and the DejaVu fonts"]
 async fn no_character_is_lost() {
     let case = Case::new().await;
     case.write("mail.eml", include_str!("inputs/other-scripts.eml").replace("anna@", "sender@"));

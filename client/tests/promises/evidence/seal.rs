@@ -64,6 +64,7 @@ fn token(case: &Case, keys: &[&str]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs SoftHSM"]
 async fn validators_accept_a_seal_from_an_hsm() {
     let case = Case::new().await;
     let pki = Pki::start(&case.folder).await;
@@ -100,6 +101,7 @@ async fn validators_accept_a_seal_from_an_hsm() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs SoftHSM"]
 async fn tokens_with_restrictions_seal() {
     let case = Case::new().await;
     let pki = Pki::start(&case.folder).await;
@@ -152,6 +154,7 @@ async fn tokens_with_restrictions_seal() {
 
 /// SoftHSM2 reads its configuration from the environment, so the test runs a second time with that.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs SoftHSM"]
 async fn sealer_survives_an_hsm_outage() {
     let Some(configuration) = std::env::var_os("SOFTHSM2_CONF").filter(|_| Path::new("away").exists()) else {
         let (case, own) = (Case::new().await, pades::generate("Example Post").unwrap());
@@ -162,7 +165,7 @@ async fn sealer_survives_an_hsm_outage() {
         let again = run(
             &case.folder,
             std::env::current_exe().unwrap(),
-            "--exact evidence::seal::sealer_survives_an_hsm_outage",
+            "--ignored --exact evidence::seal::sealer_survives_an_hsm_outage",
         );
         return assert_has(&again.expect(0), &["1 passed"]);
     };
@@ -181,6 +184,7 @@ async fn sealer_survives_an_hsm_outage() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the openssl command"]
 async fn one_changed_letter_is_noticed() {
     let case = Case::new().await;
     let pki = Pki::start(&case.folder).await;
@@ -258,6 +262,7 @@ async fn verify_reports_the_seal_apart() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the openssl command"]
 async fn outages_differ_from_misconfiguration() {
     let case = Case::new().await;
     let (pki, pdf, tsa) = (Pki::start(&case.folder).await, unsealed(&case), TimestampServer::start().await);
@@ -300,6 +305,7 @@ async fn outages_differ_from_misconfiguration() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs pyHanko"]
 async fn seals_made_by_pyhanko_are_judged() {
     let case = Case::new().await;
     let (pki, tsa) = (Pki::start(&case.folder).await, TimestampServer::start().await);
@@ -326,6 +332,7 @@ async fn seals_made_by_pyhanko_are_judged() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the openssl command"]
 async fn key_files_are_read_as_saved() {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::start(folder.path()).await;

@@ -45,6 +45,7 @@ pub(super) fn branded(certificate: Certificate<'_>, sealed: &[u8]) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Poppler"]
 async fn certificate_tells_the_story() {
     let case = Case::new().await;
     for verdict in VERDICTS {
@@ -113,6 +114,7 @@ async fn certificate_tells_the_story() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Poppler"]
 async fn page_one_keeps_obstacles_in_a_flood() {
     let (case, now) = (Case::new().await, fairpost::now());
     let at = |minutes: u64| now.plus(Span::from_seconds(60 * minutes));
@@ -157,6 +159,7 @@ async fn page_one_keeps_obstacles_in_a_flood() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Poppler and ZBar"]
 async fn qr_code_leads_to_the_verification_page() {
     let case = Case::new().await;
     let proof = case.proof(Verdict::Expired);
@@ -169,6 +172,7 @@ async fn qr_code_leads_to_the_verification_page() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Poppler"]
 async fn recipient_copy_hides_unreleased_content() {
     let case = Case::new().await;
     let proofs = VERDICTS.map(|verdict| case.proof(verdict));
@@ -208,6 +212,7 @@ async fn posting_of_another_mail_is_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Poppler"]
 async fn authentication_is_read_from_the_receipt() {
     let case = Case::new().await;
     let (now, mail) = (fairpost::now(), SealedMail::read(case.sealed.as_slice()).unwrap());
@@ -239,6 +244,7 @@ async fn authentication_is_read_from_the_receipt() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Poppler"]
 async fn long_stories_are_cut_visibly() {
     let case = Case::new().await;
     let name = "x".repeat(500);

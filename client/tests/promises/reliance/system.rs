@@ -13,6 +13,7 @@ fn words(certificate: Certificate<'_>) -> String {
 }
 
 #[test]
+#[ignore = "needs Poppler"]
 fn certificate_names_anchors_in_every_language() {
     let scene = Scene::new();
     let proof = confirmation::confirmed(&scene, ANNA, (BEN.0, IMPOSTOR), CONFIRMER);
@@ -37,6 +38,7 @@ fn certificate_names_anchors_in_every_language() {
 }
 
 #[test]
+#[ignore = "needs Poppler"]
 fn only_the_senders_copy_identifies_the_letter() {
     let world = World::new();
     let proof = world.proof(&world.sealed_mail(Protocol::Cmp2), Verdict::Expired, Claim::Verdict);
@@ -55,6 +57,7 @@ fn only_the_senders_copy_identifies_the_letter() {
 }
 
 #[test]
+#[ignore = "needs Poppler"]
 fn certificate_names_no_other_customer() {
     let (cas, now) = (tempfile::tempdir().unwrap(), fairpost::now());
     let (folder, domains) =

@@ -5,6 +5,7 @@ use crate::testing::{Provider, files_with, postgres, released_gateway, send, sto
 const NO_CARDS: &str = "cards.ask_providers = false";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
 async fn a_backup_under_load_is_consistent() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     let postgresql = async |name| format!("database = '{}'", server.database(name).await);

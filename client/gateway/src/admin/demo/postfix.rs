@@ -160,6 +160,7 @@ mod system {
     use super::Postfix;
 
     #[tokio::test]
+    #[ignore = "needs Postfix"]
     async fn no_smtpd_outlives_the_demo() {
         let (folder, mailboxes) = (tempfile::tempdir().unwrap(), here().await.unwrap());
         let ports = free_ports(mailboxes.local_addr().unwrap()).await.unwrap().postfix;

@@ -81,6 +81,7 @@ async fn relay_and_cluster_fail_without_harming_health() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_postgresql_standby_is_unhealthy() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     let address = server.database("standby").await;

@@ -164,6 +164,7 @@ mod system {
     use super::*;
 
     #[tokio::test(flavor = "multi_thread")]
+    #[ignore = "needs the DejaVu fonts"]
     async fn certificates_use_the_fallback_fonts() {
         let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
         let fonts = "[evidence]\nfonts = ['/usr/share/fonts/truetype/dejavu/DejaVuSans.ttf']";

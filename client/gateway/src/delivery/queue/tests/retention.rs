@@ -61,6 +61,7 @@ async fn only_a_week_of_warnings_shortens_retention() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn retention_is_remembered_alike_in_postgresql() {
     let server = postgres::Server::start();
     check_periods(&format!("database = '{}'", server.address("postgres"))).await;
@@ -112,6 +113,7 @@ async fn a_prolonged_opening_outlasts_its_setting() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_clock_ahead_of_postgresql_destroys_nothing() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     let keys = format!("database = '{}?options[search_path]=public,pg_catalog'", server.address("postgres"));

@@ -71,6 +71,7 @@ async fn run(
 }
 
 #[tokio::test]
+#[ignore = "needs curl and jq"]
 async fn the_manuals_examples_work() {
     let receiver = Receiver::new().await;
     let site = Site::with(&format!("internal_webhooks = ['{}']", receiver.url)).await;

@@ -117,6 +117,7 @@ async fn drafts_are_encrypted_saved_erased_and_expired() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn drafts_are_kept_alike_in_postgresql() {
     let server = postgres::Server::start();
     let site = Site::with(&format!("database = '{}'", server.database("portal").await)).await;

@@ -79,6 +79,7 @@ async fn references_outlast_the_content_only_on_request() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn references_are_kept_alike_in_postgresql() {
     let server = postgres::Server::start();
     let site = Site::with(&format!("{KEPT}\ndatabase = '{}'", server.database("filing").await)).await;
@@ -120,6 +121,7 @@ fn pdf_text(pdf: &[u8]) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Poppler"]
 async fn the_reference_reaches_the_sender_alone() {
     let mut site = Site::with(KEPT).await;
     site.start_queue();

@@ -6,6 +6,7 @@ use crate::delivery::gateway::Gateway;
 use crate::testing::{Provider, postgres};
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn first_confirmation_stays_on_sqlite_and_postgresql() {
     let (provider, server) = (Provider::new(), postgres::Server::start());
     for database in [String::new(), format!("database = '{}'", server.database("confirmations").await)] {

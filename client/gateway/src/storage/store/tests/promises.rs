@@ -328,6 +328,7 @@ macro_rules! promises {
         }
 
         #[tokio::test(flavor = "multi_thread")]
+        #[ignore = "needs PostgreSQL"]
         async fn postgresql_keeps_the_same_promises() {
             let server = postgres::Server::start();
             let folder = tempfile::tempdir().unwrap();

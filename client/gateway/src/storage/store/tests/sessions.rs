@@ -9,6 +9,7 @@ use crate::storage::store::{Database, number};
 use crate::testing::postgres;
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn postgresql_frees_a_lost_gateways_locks() {
     let server = postgres::Server::start();
     let other = Database::open(&server.address("postgres")).await.unwrap();
@@ -25,6 +26,7 @@ async fn postgresql_frees_a_lost_gateways_locks() {
 }
 
 #[tokio::test]
+#[ignore = "needs PostgreSQL"]
 async fn a_missing_replica_multiplies_no_postgresql_sessions() {
     let server = postgres::Server::start();
     let admin = Database::open(&server.address("postgres")).await.unwrap();

@@ -113,6 +113,7 @@ async fn dump_dom(url: &str) -> String {
 }
 
 #[tokio::test]
+#[ignore = "needs Chromium"]
 async fn the_recipient_sees_what_the_sender_saw() {
     let (world, mut frames) = (World::new().await, Frames::default());
     let samples = ["font-many", "outlook-table", "rtl-html", "cid-link"].map(|name| {
