@@ -4,11 +4,13 @@ Many tests mostly wait for their servers, and others compute all the time. So th
 processors are idle, and falls back on a busy machine, where more would only make servers miss their timeouts.
 """
 
+import contextlib
 import os
 import re
 import signal
 import subprocess
 import time
+from collections import defaultdict
 from concurrent.futures import FIRST_COMPLETED, Future, ThreadPoolExecutor, wait
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -41,6 +43,7 @@ class Test:
     # With that of the processes that it has waited for.
     cpu_seconds: float = 0
     passed: bool = False
+    timed_out: bool = False
     process: subprocess.Popen[bytes] | None = None
 
     @property
@@ -73,6 +76,19 @@ class Test:
         print(*lines, sep="\n", flush=True)
 
 
+def kill_tree(root: int) -> None:
+    """Tests have no process groups of their own, so that Ctrl-C and CI's deadline reach their servers."""
+    children = defaultdict(list)
+    for process in Path("/proc").glob("[0-9]*"):
+        with contextlib.suppress(OSError):
+            children[int((process / "stat").read_bytes().rpartition(b")")[2].split()[1])].append(int(process.name))
+    left = [root]
+    while left:
+        left += children[pid := left.pop()]
+        with contextlib.suppress(OSError):
+            os.kill(pid, signal.SIGKILL)
+
+
 def idle_seconds() -> float:
     """How long each processor has been idle, on average."""
     rows = {row[0]: row for row in map(str.split, Path("/proc/stat").read_text().splitlines())}
@@ -80,8 +96,8 @@ def idle_seconds() -> float:
     return ticks / os.sysconf("SC_CLK_TCK") / len(PROCESSORS)
 
 
-def run(tests: list[Test]) -> None:
-    """Starts them in this order."""
+def run(tests: list[Test], limit: float) -> None:
+    """Starts them in this order, and kills any that runs for more than `limit` seconds."""
     waiting = list(tests)
     running: dict[Future[None], Test] = {}
 
@@ -110,8 +126,12 @@ def run(tests: list[Test]) -> None:
                 future.result()
                 if not (test := running.pop(future)).passed:
                     failed += 1
-                    test.show("FAILED")
+                    test.show("TIMED OUT" if test.timed_out else "FAILED")
             now = time.monotonic()
+            for test in running.values():
+                if test.process and test.process.returncode is None and now - test.started > limit:
+                    test.timed_out = True
+                    kill_tree(test.process.pid)
             if now - sampled >= 1:
                 before, idle = idle, idle_seconds()
                 width = len(running) + 1 if idle - before > IDLE * (now - sampled) else width - 1

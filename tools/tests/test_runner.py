@@ -2,8 +2,11 @@
 
 import contextlib
 import io
+import os
+import select
 import tempfile
 import unittest
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 from runner import programs, scheduler
@@ -63,7 +66,26 @@ class Results(unittest.TestCase):
         }
         with tempfile.TemporaryDirectory() as logs, contextlib.redirect_stdout(io.StringIO()) as output:
             tests = [scheduler.Test("p", name, ["sh", "-c", lines[name]], ROOT, Path(logs, name), []) for name in lines]
-            scheduler.run(tests)
+            scheduler.run(tests, 600)
         self.assertEqual([test.name for test in tests if test.passed], ["passes"])
         self.assertIn("loud", output.getvalue())
         self.assertNotIn("quiet", output.getvalue())
+
+    def test_a_hang_ends_with_output_and_servers(self):
+        with tempfile.TemporaryDirectory() as logs, contextlib.redirect_stdout(io.StringIO()) as output:
+            os.mkfifo(pipe := Path(logs, "pipe"))
+            command = ["sh", "-c", "echo stuck; sleep 120 > pipe & wait"]
+            test = scheduler.Test("p", "hangs", command, Path(logs), Path(logs, "log"), [])
+
+            def server_ends():
+                # This waits for the server, which keeps the pipe open while it lives.
+                with pipe.open() as reader:
+                    test.started -= 600
+                    return bool(select.select([reader], [], [], 60)[0])
+
+            with ThreadPoolExecutor() as threads:
+                ended = threads.submit(server_ends)
+                scheduler.run([test], 600)
+        self.assertTrue(ended.result())
+        self.assertFalse(test.passed)
+        self.assertRegex(output.getvalue(), "TIMED OUT .* hangs\nstuck")
