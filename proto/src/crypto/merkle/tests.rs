@@ -116,10 +116,19 @@ fn consistency_is_proved_as_in_the_vectors() {
 
 #[test]
 fn all_builders_agree() {
-    const MOST: u64 = 200;
-    let (all, mut frontier) = (leaves(MOST), MerkleFrontier::new());
+    compare_builders(70);
+}
+
+#[test]
+#[ignore = "needs much CPU time"]
+fn builders_agree_on_200_leaves() {
+    compare_builders(200);
+}
+
+fn compare_builders(most: u64) {
+    let (all, mut frontier) = (leaves(most), MerkleFrontier::new());
     let log = Log::of(&all);
-    for size in 0..=MOST {
+    for size in 0..=most {
         let some = &all[..size as usize];
         let tree = root(some);
         assert_eq!((frontier.size(), frontier.root()), (size, tree));

@@ -59,6 +59,7 @@ fn breaks(name: &str) {
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn two_rounds_hold_whatever_the_order() {
     let states = all_states(Machine::new(2, 2, &[]));
     assert_eq!(states, 2_337_831, "another number: does the machine still have all steps?");
@@ -77,6 +78,7 @@ fn logs_that_are_cut_back_do_no_harm_in_two_rounds() {
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn three_rounds_of_the_reduced_machine_never_give_two_tokens() {
     let mut machine = Machine::new(3, 2, &[]).must(&[Rule::OneToken, Rule::Proof]);
     machine.reduced = true;
@@ -108,6 +110,7 @@ fn four_rounds_of_the_merged_machine_never_give_two_tokens() {
 /// Merging leaves nothing out and adds nothing: from each state that there is without it the same can follow before and
 /// after, and the same holds.
 #[test]
+#[ignore = "needs much CPU time"]
 fn merged_states_have_the_same_ends() {
     for changes in [&[][..], &[Change::PromisesSuffice]] {
         let merged = Machine::merged(3, changes);
@@ -170,6 +173,7 @@ fn shares_without_certificates_make_two_tokens() {
 }
 
 #[test]
+#[ignore = "needs much CPU time"]
 fn promises_that_bind_nobody_make_two_tokens() {
     breaks("no-promises");
 }

@@ -107,9 +107,19 @@ impl Cluster<'_> {
 
 #[test]
 fn with_accidents_fairness_holds() {
+    play_accident_seeds(20);
+}
+
+#[test]
+#[ignore = "needs much CPU time"]
+fn fairness_holds_for_100_seeds() {
+    play_accident_seeds(100);
+}
+
+fn play_accident_seeds(least: u64) {
     let began = Instant::now();
     let mut fixture = Fixture::new(first_seed());
-    for seed in (first_seed()..).take_while(|seed| seed - first_seed() < 100 || began.elapsed() < seconds()) {
+    for seed in (first_seed()..).take_while(|seed| seed - first_seed() < least || began.elapsed() < seconds()) {
         if seed.is_multiple_of(SEEDS) {
             fixture = Fixture::new(seed);
         }

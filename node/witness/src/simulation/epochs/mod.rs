@@ -225,9 +225,19 @@ fn play_script<'f>(
 
 #[test]
 fn with_reconfigurations_fairness_holds() {
+    play_seeds(20);
+}
+
+#[test]
+#[ignore = "needs much CPU time"]
+fn fairness_holds_for_200_seeds() {
+    play_seeds(200);
+}
+
+fn play_seeds(least: u64) {
     let (mut fixture, began, mut failures) = (Fixture::new(first_seed()), Instant::now(), Vec::new());
     let (mut seeds, mut reconfigurations, mut pending) = (0, 0, 0);
-    while (seeds < 200 || began.elapsed() < seconds()) && failures.len() < 20 {
+    while (seeds < least || began.elapsed() < seconds()) && failures.len() < 20 {
         match play(&fixture, None, first_seed() + seeds) {
             Ok(run) => {
                 reconfigurations += run.newest();

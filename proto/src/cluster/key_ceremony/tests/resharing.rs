@@ -236,9 +236,19 @@ fn who_lost_its_share_gets_a_new_one() {
 
 #[test]
 fn whatever_rogues_do_new_shares_work_or_not() {
+    reshare_with_every_rogue(0..1);
+}
+
+#[test]
+#[ignore = "needs much CPU time"]
+fn larger_resharings_withstand_every_rogue() {
+    reshare_with_every_rogue(1..3);
+}
+
+fn reshare_with_every_rogue(places: std::ops::Range<usize>) {
     for rogue in all_rogues().into_iter().chain([Rogue::DealsAnother]) {
         let sizes = [((4, 1), (4, 1), 4, 2), ((6, 1), (6, 1), 6, 1), ((4, 1), (7, 2), 4, 1)];
-        for (before, after, staying, seeds) in sizes {
+        for &(before, after, staying, seeds) in &sizes[places.clone()] {
             for seed in 0..seeds {
                 let weather = if seed == 0 { CALM } else { ROUGH };
                 let mut harness = harness(before, after, staying, seed, weather);

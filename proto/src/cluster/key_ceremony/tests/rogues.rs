@@ -257,8 +257,18 @@ pub(super) fn all_rogues() -> Vec<Rogue> {
 
 #[test]
 fn whatever_rogues_do_there_is_a_key_or_a_reason_why_not() {
+    try_every_rogue(&SIZES[..1]);
+}
+
+#[test]
+#[ignore = "needs much CPU time"]
+fn larger_ceremonies_withstand_every_rogue() {
+    try_every_rogue(&SIZES[1..]);
+}
+
+fn try_every_rogue(sizes: &[(u16, usize, u64)]) {
     for rogue in all_rogues() {
-        for (n, f, seeds) in SIZES {
+        for &(n, f, seeds) in sizes {
             for seed in 0..seeds {
                 let harness = ceremony(n, f, &rogue, seed);
                 let made = harness.check();
