@@ -4,22 +4,23 @@ on:
   push:
     branches: [main]
   pull_request:
-  # For new advisories, and for the system tests that .ci/run leaves out.
+  # The steps below select themselves by these strings.
   schedule:
     - cron: "17 5 * * *"
+    - cron: "17 12 * * 6"
   workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.event_name }}-${{ github.ref }}
+  group: ${{ github.event_name }}-${{ github.event.schedule }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
   ci:
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 360
     # The tests require Debian, and root with namespaces, loop devices and /dev/net/tun.
     container:
       image: rust:1.95-bookworm
@@ -51,8 +52,21 @@ jobs:
           apt-get update -qq
       - run: .ci/run
         if: github.event_name != 'schedule'
-      - run: make test-system
-        if: github.event_name == 'schedule'
+      - name: Daily, all tests with the RocksDB that releases compile
+        if: github.event.schedule == '17 5 * * *'
+        run: make --keep-going test test-system
+        env:
+          ROCKSDB_COMPILE: 1
+      - name: Weekly, the long tier, shortened for the limit of six hours
+        if: github.event.schedule == '17 12 * * 6'
+        run: make test-long
+        env:
+          FAIRPOST_FUZZ_SECONDS: 15
+          FAIRPOST_SIMULATION_SECONDS: 300
+          FAIRPOST_FAULT_SECONDS: 600
+          FAIRPOST_FAIRNESS_SECONDS: 600
+          FAIRPOST_ACCIDENT_SECONDS: 600
+          FAIRPOST_ADVERSARY_MINUTES: 10
 
   advisories:
     runs-on: ubuntu-24.04
@@ -67,5 +81,6 @@ jobs:
           init-shell: none
       - run: make advisories
       - name: Audit the packages bundled in the verification page
+        if: ${{ !cancelled() }}
         working-directory: client/verify-page
         run: npm audit --omit=dev

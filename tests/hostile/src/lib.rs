@@ -20,8 +20,8 @@
 //! - not panic;
 //! - keep its peak memory below a small multiple of the input size plus a constant ([`Target::memory`]);
 //! - run in linear time ([`growth`]);
-//! - reject only with an error that has at most [`MAX_ERROR`] characters, has no terminal control characters, and names
-//!   the location ([`Target::places`]);
+//! - reject only with an error that has at most [`MAX_ERROR`] characters and no terminal control characters. Except for
+//!   mutations, it must also name the location ([`Target::places`]);
 //! - if the format has a canonical encoding, accept only input that re-encodes to the same bytes
 //!   ([`Target::one_encoding`]).
 //!

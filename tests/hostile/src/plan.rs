@@ -18,7 +18,7 @@ pub(crate) fn try_all(target: &Target, seeds: &[&[u8]], cases: u32, round: u64) 
     let plans = (any::<Index>(), prop::collection::vec(change(), 0..5));
     let outcome = runner.run(&plans, |(seed, changes)| {
         let bytes = make(target, seeds, &seed, &changes);
-        target.check(&bytes).map(drop).map_err(TestCaseError::fail)
+        target.check_mutation(&bytes).map(drop).map_err(TestCaseError::fail)
     });
     match outcome {
         Ok(()) => Ok(()),

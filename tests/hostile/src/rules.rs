@@ -101,6 +101,15 @@ fn quadratic_work_on_long_lists_is_found() {
 }
 
 #[test]
+fn mutations_may_fail_without_naming_a_place() {
+    let vague = Target::new("rules-vague", |_| Err::<(), _>("malformed"));
+    assert_eq!(crate::plan::try_all(&vague, &[], 10, 0), Ok(()));
+    assert!(vague.check(b"").is_err());
+    let steering = Target::new("rules-vague", |_| Err::<(), _>("\u{1b}"));
+    assert!(steering.check_mutation(b"").is_err());
+}
+
+#[test]
 fn errors_that_help_nobody_are_found() {
     for (error, complaint) in [
         (String::new(), "of 0 characters"),

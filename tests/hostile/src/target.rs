@@ -127,8 +127,18 @@ impl Target {
         (self.decode)(bytes).err()
     }
 
-    /// Decodes `bytes`. Returns whether they were accepted, or an error that names the violated rule.
+    /// Decodes a fixed input. Returns whether it was accepted, or an error that names the violated rule.
     pub(crate) fn check(&self, bytes: &[u8]) -> Result<bool, String> {
+        let Some(error) = self.check_mutation(bytes)? else { return Ok(true) };
+        if names_offset(&error) || self.places.iter().any(|place| error.contains(place)) {
+            return Ok(false);
+        }
+        Err(format!("an error that names no place: {error:?}"))
+    }
+
+    /// Decodes a random input, and returns the decoder's error, if any. That need not name a place, because no list of
+    /// words covers all errors.
+    pub(crate) fn check_mutation(&self, bytes: &[u8]) -> Result<Option<String>, String> {
         self.executions.set(self.executions.get() + 1);
         let mut outcome = None;
         let memory = allocation_counter::measure(|| {
@@ -154,12 +164,12 @@ impl Target {
                 let at = at.unwrap_or(written.len().min(bytes.len()));
                 Err(format!("taken, and written back in another way from byte {at} on"))
             }
-            Ok(_) => Ok(true),
-            Err(error) => self.check_error(&error).map(|()| false),
+            Ok(_) => Ok(None),
+            Err(error) => Self::check_error(&error).map(|()| Some(error)),
         }
     }
 
-    fn check_error(&self, error: &str) -> Result<(), String> {
+    fn check_error(error: &str) -> Result<(), String> {
         let length = error.chars().count();
         if !(1..=MAX_ERROR).contains(&length) {
             let start: String = error.chars().take(100).collect();
@@ -169,10 +179,7 @@ impl Target {
         if error.chars().any(|char| char.is_control() && char != '\n') {
             return Err(format!("an error with control characters: {error:?}"));
         }
-        if names_offset(error) || self.places.iter().any(|place| error.contains(place)) {
-            return Ok(());
-        }
-        Err(format!("an error that names no place: {error:?}"))
+        Ok(())
     }
 }
 
