@@ -59,6 +59,11 @@ class Layers(unittest.TestCase):
             for crate in CRATES:
                 self.assertIn(f"{crate}/low/base imports high::top", found, code)
 
+    def test_the_server_imports_only_downwards(self):
+        for code in ("use crate::{host::clock, api::admin};", "use super::super::api::admin;"):
+            self.assertIn("store/a imports api", problems({"node/src/store/a.rs": code}), code)
+            self.assertEqual(problems({"node/src/server/a.rs": code}), "")
+
     def test_a_module_at_the_root_is_refused(self):
         self.assertIn("stray is not a", problems({"proto/src/lib.rs": "mod stray;", "proto/src/stray.rs": ""}))
 

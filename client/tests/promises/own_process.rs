@@ -16,8 +16,11 @@ pub(crate) fn in_own_process<Test: FnOnce()>(rest: Test) {
     // The closure is named after the function that it stands in: promises::long_mail::a_long_mail::{{closure}}.
     let name = type_name::<Test>().split("::").skip(1).take_while(|part| !part.starts_with('{'));
     let name = name.collect::<Vec<_>>().join("::");
-    let output =
-        Command::new(current_exe().unwrap()).args(["--include-ignored", "--exact", &name]).env(ALONE, "1").output().unwrap();
+    let output = Command::new(current_exe().unwrap())
+        .args(["--include-ignored", "--exact", &name])
+        .env(ALONE, "1")
+        .output()
+        .unwrap();
     let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && said.contains("1 passed"), "{name} in its own process:\n{said}");
 }

@@ -184,7 +184,7 @@ impl Admin for AdminService {
         &self,
         request: Request<RevokeCertificateRequest>,
     ) -> GrpcResult<RevokeCertificateResponse> {
-        self.gate.operator(&request)?;
+        self.gate.operator_or_member(&request)?;
         let approved = request.into_inner().revocation;
         let certificate = revocation::revoke(&self.own.contact, approved.clone()).await?;
         self.own
@@ -207,7 +207,7 @@ impl Admin for AdminService {
     }
 
     async fn raise_level(&self, request: Request<RaiseLevelRequest>) -> GrpcResult<RaiseLevelResponse> {
-        self.gate.operator(&request)?;
+        self.gate.operator_or_member(&request)?;
         let level = feature_level::raise(&self.own.contact, request.into_inner().upgrade).await?;
         Ok(Response::new(RaiseLevelResponse { level: level.get().into() }))
     }

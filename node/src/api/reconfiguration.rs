@@ -79,7 +79,7 @@ impl ReconfigurationService {
     /// The epoch that waits for its shares, for an operator or a member.
     fn joining<T>(&self, request: &Request<T>) -> Result<JoiningServer, Status> {
         let pending = self.engines.pending();
-        pending.as_ref().map_or(&self.gate, |pending| &pending.gate).operator(request)?;
+        pending.as_ref().map_or(&self.gate, |pending| &pending.gate).operator_or_member(request)?;
         pending
             .and_then(|pending| pending.joining)
             .ok_or_else(|| not_now(&"this server has not received the reconfiguration yet"))
@@ -201,7 +201,7 @@ impl Epochs for ReconfigurationService {
             }
             return after_loss(joining, request.into_inner()).await;
         }
-        self.gate.operator(&request)?;
+        self.gate.operator_or_member(&request)?;
         let engine = match ApprovedChange::parse(&request.get_ref().change) {
             Ok(change) => self.ended_by(&change).ok_or_else(|| {
                 not_now(
@@ -212,7 +212,7 @@ impl Epochs for ReconfigurationService {
         }?;
         let caller = engine
             .gate
-            .operator(&request)?
+            .operator_or_member(&request)?
             .map_or(SignatureRequester::Operator, |_| SignatureRequester::Member);
         let (member, request) = (&engine.member, request.into_inner());
         let ends = Arc::clone(member);
@@ -234,8 +234,8 @@ impl Epochs for ReconfigurationService {
 
     async fn begin_epoch(&self, request: Request<BeginEpochRequest>) -> GrpcResult<BeginEpochResponse> {
         let pending = self.engines.pending();
-        let of_change = || pending.as_ref().map(|pending| pending.gate.operator(&request));
-        self.gate.operator(&request).or_else(|refused| of_change().unwrap_or(Err(refused)))?;
+        let of_change = || pending.as_ref().map(|pending| pending.gate.operator_or_member(&request));
+        self.gate.operator_or_member(&request).or_else(|refused| of_change().unwrap_or(Err(refused)))?;
         let BeginEpochRequest { trust, starts } = request.into_inner();
         let turn = self.announcements.lock(Digest::of(&trust)).await;
         let known = self.history.trust();

@@ -1,4 +1,6 @@
 //! The extent of a loss of proofs. It begins the text of a condition, an alarm, or an acknowledgement's comment.
+//!
+//! The sentence is a released format, which other servers and later versions parse. Never reword it.
 
 use std::fmt;
 
@@ -39,5 +41,19 @@ impl ProofLoss {
 impl fmt::Display for ProofLoss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} verdicts have no proof (up to Unix time {})", self.count, self.until)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_released_sentence_is_written_and_read() {
+        let text = "1 verdicts have no proof (up to Unix time 1798761600)";
+        let loss = ProofLoss { count: 1, until: 1_798_761_600 };
+        assert_eq!(loss.to_string(), text);
+        assert_eq!(ProofLoss::parse(&format!("{text}: a comment (with brackets)")), loss);
+        assert_eq!(ProofLoss::parse("a comment"), ProofLoss::default());
     }
 }

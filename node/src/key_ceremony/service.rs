@@ -186,7 +186,8 @@ impl Service for CeremonyService {
     type GetTranscriptStream = BoxStream<'static, Result<TranscriptPart, Status>>;
 
     async fn submit(&self, request: Request<SubmitRequest>) -> GrpcResult<SubmitResponse> {
-        let account = self.gate.operator(&request)?.map_or(ProbeRequester::Operators, ProbeRequester::Member);
+        let account =
+            self.gate.operator_or_member(&request)?.map_or(ProbeRequester::Operators, ProbeRequester::Member);
         let SubmitRequest { message, passed_on } = request.into_inner();
         let CeremonyStage::Running { orderer, .. } = &self.stage else { return Err(is_over()) };
         let (found, most) = (message.len(), orderer.most);
@@ -223,7 +224,7 @@ impl Service for CeremonyService {
     }
 
     async fn get_progress(&self, request: Request<GetProgressRequest>) -> GrpcResult<CeremonyProgress> {
-        self.gate.operator(&request)?;
+        self.gate.operator_or_member(&request)?;
         let node = self.name.clone();
         Ok(Response::new(match &self.stage {
             CeremonyStage::Finished { trust, has_share, .. } => CeremonyProgress {

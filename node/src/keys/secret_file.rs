@@ -107,7 +107,7 @@ pub(crate) fn write_secret(path: &Path, fresh: &Path, content: &[u8]) -> Result<
         Ok((new, old, swapped))
     });
     let (_new, old, swapped) = placed.map_err(|source| {
-        // What failed is said; what is left of it is a secret that nobody looks after.
+        // The temporary file may contain the secret. The caller gets the first error, even if this fails too.
         let _ = destroy(fresh);
         io(source)
     })?;

@@ -7,7 +7,7 @@
 //! # Guarantees
 //!
 //! A certificate is accepted for a member or operator only if that identity key signed its binding:
-//! [`Authenticator::member`], [`Authenticator::operator`], [`Authenticator::caller`],
+//! [`Authenticator::member`], [`Authenticator::operator_or_member`], [`Authenticator::caller`],
 //! [`Authenticator::operator_alone`].
 //!
 //! An auditor changes nothing, and reads personal data only with the consent of this server's owner:
@@ -183,8 +183,13 @@ impl Authenticator {
         }
     }
 
-    /// Requires the caller to be an operator or a member. Returns the member's index, or `None` for an operator.
+    #[deprecated(since = "0.5.0", note = "also admits members: use `operator_or_member` or `operator_alone`")]
     pub fn operator<T>(&self, request: &Request<T>) -> Result<Option<u16>, Status> {
+        self.operator_or_member(request)
+    }
+
+    /// Requires the caller to be an operator or a member. Returns the member's index, or `None` for an operator.
+    pub fn operator_or_member<T>(&self, request: &Request<T>) -> Result<Option<u16>, Status> {
         let certificate = certificate(request)?;
         let key = certificate.identity_key_id();
         match self.roster.load().operator(key) {
@@ -202,7 +207,7 @@ impl Authenticator {
 
     /// Requires the caller to be an operator or a member, and returns its key.
     pub fn caller<T>(&self, request: &Request<T>) -> Result<KeyId, Status> {
-        self.operator(request)?;
+        self.operator_or_member(request)?;
         Ok(certificate(request)?.identity_key_id())
     }
 

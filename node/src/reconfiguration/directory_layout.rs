@@ -11,6 +11,8 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use tracing::error;
+
 use super::gradual_file_deletion;
 use crate::keys::atomic_file;
 
@@ -20,17 +22,46 @@ pub const CONFIG: &str = "fairpostd.toml";
 /// The ports of retired epochs, which old trust files name, and on which the server therefore still listens.
 const FORMER_PORTS: &str = "former-ports";
 
-/// The directories of the epochs after the member's first, ascending.
+/// The readable directories of the epochs after the member's first, ascending. Logs an error if it may have missed any.
 pub fn later_epochs(data: &Path) -> Vec<(u32, PathBuf)> {
-    let mut found = Vec::new();
-    for (epoch, directory) in directories(data).unwrap_or_default() {
-        found.extend(later_epochs(&directory.join("data")));
-        if directory.join(CONFIG).exists() {
-            found.push((epoch, directory));
+    let LaterEpochs { found, error } = LaterEpochs::read(data);
+    if let Some(error) = error {
+        error!(%error, "cannot list all of this server's epochs");
+    }
+    found
+}
+
+/// The result of a search for the epochs after the member's first.
+#[derive(Default)]
+pub(crate) struct LaterEpochs {
+    /// Ascending.
+    pub(crate) found: Vec<(u32, PathBuf)>,
+    /// A path that could not be read, and why. An epoch that was not found may then still exist.
+    pub(crate) error: Option<String>,
+}
+
+impl LaterEpochs {
+    pub(crate) fn read(data: &Path) -> Self {
+        let mut epochs = Self::default();
+        epochs.search(data);
+        epochs.found.sort();
+        epochs
+    }
+
+    fn search(&mut self, data: &Path) {
+        let Some(directories) = self.note_error(&data.join(EPOCHS), directories(data)) else { return };
+        for (epoch, directory) in directories {
+            self.search(&directory.join("data"));
+            let config = directory.join(CONFIG);
+            if self.note_error(&config, config.try_exists()) == Some(true) {
+                self.found.push((epoch, directory));
+            }
         }
     }
-    found.sort();
-    found
+
+    fn note_error<T>(&mut self, path: &Path, read: io::Result<T>) -> Option<T> {
+        read.inspect_err(|error| self.error = Some(format!("{}: {error}", path.display()))).ok()
+    }
 }
 
 fn directories(data: &Path) -> io::Result<Vec<(u32, PathBuf)>> {
@@ -113,6 +144,24 @@ pub(crate) fn remove(path: &Path) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_unreadable_epoch_is_reported_beside_the_others() {
+        let root = tempfile::tempdir().unwrap();
+        let readable = root.path().join("epochs/2");
+        fs::create_dir_all(root.path().join("epochs/1/data")).unwrap();
+        fs::create_dir_all(&readable).unwrap();
+        fs::write(readable.join(CONFIG), "").unwrap();
+        for name in ["epochs/1/data/epochs", "epochs/1/fairpostd.toml"] {
+            let path = root.path().join(name);
+            std::os::unix::fs::symlink(&path, &path).unwrap();
+            let LaterEpochs { found, error } = LaterEpochs::read(root.path());
+            assert_eq!(found, [(2, readable.clone())]);
+            assert!(error.unwrap().contains(name));
+            fs::remove_file(path).unwrap();
+            assert_eq!(LaterEpochs::read(root.path()).error, None);
+        }
+    }
 
     #[test]
     fn pruning_deletes_nothing_that_it_cannot_read() {

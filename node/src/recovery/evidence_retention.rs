@@ -167,7 +167,7 @@ impl RetentionTask {
                     let deadlines = witness.deadlines(column, &from, most)?;
                     let (mut due, kept) = (Vec::new(), ledger.kept_from()?);
                     for (exchange, deadline) in deadlines.found {
-                        // What came after the ledger had dropped its own is not come by again above.
+                        // Evidence can arrive after its entry was erased, and `drop_due` visits each entry only once.
                         let is_over = |last: &RecordedMailOutcome| last.sequence < kept;
                         if is_erasable(deadline, retention, now)
                             && ledger.standing(&exchange)?.as_ref().is_none_or(is_over)

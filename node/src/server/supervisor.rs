@@ -34,6 +34,7 @@ use crate::api::epoch_routing::PendingEpoch;
 use crate::config::Config;
 use crate::history_replication::OpenDatabases;
 use crate::keys::Passphrase;
+use crate::reconfiguration::directory_layout::LaterEpochs;
 use crate::reconfiguration::epoch_files::EpochFilePaths;
 use crate::reconfiguration::joining::{self, JoinStage, JoiningServer};
 use crate::reconfiguration::{directory_layout, gradual_file_deletion};
@@ -105,11 +106,11 @@ impl Supervisor {
 
     pub(super) async fn run(mut self, mut stop: BoxFuture<'static, ()>) -> Result<StopReason, Error> {
         self.find_first()?;
-        self.find_later();
+        let mut search_again = self.find_later();
         if self.slots.is_empty() {
             return Err(Error::Fatal(
                 "this server's first cluster configuration (epoch) has been shut down permanently, and its \
-                 data directory has no later one"
+                 data directory has no later one that can be read"
                     .into(),
             ));
         }
@@ -146,7 +147,11 @@ impl Supervisor {
                 _ = &mut storage => break Ok(StopReason::ReplaceDatabase),
                 key = self.changed() => Some(key),
                 () = succession.changed.notified() => {
-                    self.find_later();
+                    search_again = self.find_later();
+                    None
+                }
+                () = &mut search_again => {
+                    search_again = self.find_later();
                     None
                 }
                 _ = newest.changed() => None,
@@ -232,9 +237,10 @@ impl Supervisor {
         }
     }
 
-    /// Brings the slots into line with the directories of later epochs.
-    fn find_later(&mut self) {
-        let found = directory_layout::later_epochs(&self.host.config().data);
+    /// Brings the slots into line with the directories of later epochs. After a read error it keeps the epochs that it
+    /// knows, and the returned future completes when the next attempt is due.
+    fn find_later(&mut self) -> BoxFuture<'static, ()> {
+        let LaterEpochs { found, error } = LaterEpochs::read(&self.host.config().data);
         let pending = self.host.engines.pending().and_then(|pending| pending.joining);
         let known = self.slots.len();
         self.slots.retain(|key, slot| {
@@ -242,7 +248,7 @@ impl Supervisor {
                 joining::change_of(&slot.config) == Some(joining.change().change().digest())
             };
             let is_pending = matches!(slot.state, EpochState::Pending(_));
-            let is_there = found.iter().any(|(epoch, _)| epoch == key);
+            let is_there = error.is_some() || found.iter().any(|(epoch, _)| epoch == key);
             slot.has_begun() || is_there && is_pending && pending.as_ref().is_some_and(is_same)
         });
         if self.slots.len() < known {
@@ -262,6 +268,9 @@ impl Supervisor {
                 }
             }
         }
+        let Some(error) = error else { return std::future::pending().boxed() };
+        error!(%error, "cannot list all of this server's epochs; keeping the known ones, and trying again");
+        sleep(RETRY).boxed()
     }
 
     fn add(&mut self, key: u32, epoch: u32, config: Config, directory: Option<PathBuf>) {
@@ -452,7 +461,10 @@ impl Supervisor {
             }
         }
         if let Some(store) = self.host.history.store() {
-            let _ = tokio::task::spawn_blocking(move || store.database().flush_logs()).await;
+            let flushed = tokio::task::spawn_blocking(move || store.database().flush_logs()).await;
+            if let Ok(Err(error)) = flushed {
+                error!(%error, "cannot flush the history before stopping");
+            }
         }
         info!("stopped");
         ended

@@ -222,6 +222,10 @@ impl SigningHandle {
     }
 
     /// Whether this server may have voted for an exchange that was created after this time.
+    #[deprecated(
+        since = "0.5.0",
+        note = "guards nothing: the witness checks its votes when it signs a start"
+    )]
     pub fn may_have_voted_since(&self, time: Timestamp, skew: Span) -> Result<bool, Error> {
         self.0.past.has_any_since(time, skew)
     }

@@ -202,7 +202,8 @@ impl<'t> Inventory<'t> {
         Ok(difference)
     }
 
-    /// Whether it may prove more than `other`. What `is_apart` is known to contradict, and that is never merged.
+    /// Whether these files may prove more than `other`. With `is_apart`, verdicts that contradict `other` do not
+    /// count, since they are never merged into it.
     pub(super) fn exceeds(&self, other: &Inventory<'_>, is_apart: bool) -> Result<bool, Error> {
         let is_new = |own: Parts, known: Parts| {
             if own.token & !known.token == 0 {

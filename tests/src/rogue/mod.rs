@@ -2,6 +2,15 @@
 //! test chooses.
 //!
 //! It uses the node's own codecs and the protocol's own signed types. The production code has no hooks for it.
+//!
+//! | In the attack tests | means |
+//! |---|---|
+//! | stage | a cluster in which the rogue has replaced a node, with a sender and a recipient |
+//! | reign | the rogue's term as Raft leader: [`Leadership`] |
+//! | page | a log entry that the rogue has made: [`BranchEntry`] |
+//! | show | to send one follower a page as committed |
+//! | lend | to give the rogue's vote or signature share to chosen nodes only |
+//! | face | to answer senders' and recipients' requests: [`Rogue::face`] |
 
 mod censorship;
 mod election;

@@ -3,8 +3,8 @@
 
 use fairpost_proto::evidence_log_leaf::{Leaf, VotingRound};
 use fairpost_proto::ids::{Digest, Verdict};
-use fairpost_tests::rogue::place;
-use fairpost_tests::{mail, open, prove};
+use fairpost_tests::rogue::{call, place};
+use fairpost_tests::{eventually, mail, open, prove};
 
 use crate::cell::{Ally, Role, Trace, play};
 
@@ -59,10 +59,12 @@ async fn a_vote_that_a_follower_keeps_until_b_has_opened_undoes_nothing() {
             last_log_id: Some(early),
         };
         for node in &stage.honest {
-            if let Ok((answer, _)) = fairpost_tests::rogue::call(&rogue.transport, *node as u64, &elect).await
-            {
-                anyhow::ensure!(!answer.vote_granted, "node {node} elects a log that ends too early");
-            }
+            let ask = async || {
+                let answer = call(&rogue.transport, *node as u64, &elect).await;
+                answer.inspect_err(|error| println!("node {node}: {error}")).ok()
+            };
+            let (answer, _) = eventually("an answer to the candidate", ask).await?;
+            anyhow::ensure!(!answer.vote_granted, "node {node} elects a log that ends too early");
         }
         trace.mails.push(sealed);
         Ok(trace)

@@ -46,8 +46,8 @@ async fn of_share(words: &str, input: &[u8]) -> CommandOutput {
     ctl(&format!("share {words} --timeout 60"), input).await
 }
 
-/// What a member answers that is to be drained, and is needed. The command waits for the others as long as for an
-/// answer: not for long.
+/// Tries to drain a member without which there is no quorum, and returns the refusal. The default timeout keeps
+/// the wait for the other members short.
 async fn needed(cluster: &Cluster, name: &str) -> CommandOutput {
     let ended = ctl(&format!("member drain {name} --dir {}", cluster.path().display()), b"").await;
     assert_eq!(ended.code, Some(2), "{ended:?}");

@@ -162,7 +162,7 @@ impl Handover for ReconfigurationService {
         &self,
         request: Request<GetEpochStartRequest>,
     ) -> GrpcResult<GetEpochStartResponse> {
-        self.gate.operator(&request)?;
+        self.gate.operator_or_member(&request)?;
         let starts =
             self.engines.get(request.get_ref().epoch).and_then(|engine| engine.member.hand_over.starts());
         let starts = starts.ok_or_else(|| not_now(&"this server does not know when that epoch began"))?;

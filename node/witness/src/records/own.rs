@@ -10,7 +10,7 @@ use fairpost_proto::vote::QuorumCertificate;
 use super::{assemble, better, is_proof, named_by};
 use crate::ledger::DecidedMailRecord;
 use crate::messages::quorum_certificate::QuorumCertificateBundle;
-use crate::signing::engine::{SignedMessageRebuilder, Storage};
+use crate::signing::engine::{LOG, SignedMessageRebuilder, Storage};
 
 impl<F: Storage> SignedMessageRebuilder<F> {
     /// Whether the token for the exchange's current verdict is stored here.
@@ -125,10 +125,15 @@ impl<F: Storage> SignedMessageRebuilder<F> {
     /// exchange whose token is in the history, so no other certificate would follow.
     fn certify_record(&self, bare: &VerdictRecord) -> Result<Option<VerdictRecord>, F::Error> {
         let id = &bare.leaf.exchange;
-        let Ok(Some(certificate)) = self.highest_certificate(id, &self.facts.rounds(id)?, false) else {
-            return Ok(None);
-        };
-        Ok(assemble(bare, &certificate, &self.evidence(id)?))
+        match self.find_highest_certificate(id, &self.facts.rounds(id)?, false) {
+            Ok(Ok(Some(certificate))) => Ok(assemble(bare, &certificate, &self.evidence(id)?)),
+            Ok(Ok(None) | Err(_)) => Ok(None),
+            // The bare record still has the token, so it is served all the same.
+            Err(error) => {
+                tracing::warn!(target: LOG, exchange = %id, ?error, "cannot read a mail's quorum certificate");
+                Ok(None)
+            }
+        }
     }
 
     fn record(

@@ -14,9 +14,10 @@ use super::{Stage, told};
 /// A cluster with a fork, the mail that its logs differ about, and those that one server alone was shown.
 type Forked = (Stage, SealedMail, Vec<SealedMail>);
 
-/// What each of the honest nodes is shown, in one place of the log, of one exchange; what the third alone is shown of
-/// further exchanges behind that, withdrawals or receipts whose deadline passes at once; and whether the rogue lends
-/// its vote to the first two.
+/// Forks the log: at one index, the three honest nodes get entries with the verdicts `kinds` for the same mail.
+///
+/// The third node alone then gets an entry for each of `more`: a new mail's withdrawal, or its receipt just before
+/// the deadline. If `lends`, the rogue also sends the first two nodes its vote for their entries.
 async fn forked(kinds: [Verdict; 3], more: &[Verdict], lends: bool) -> Forked {
     let stage = Stage::usurped(Settings::default()).await;
     let reign = stage.rogue.elected(stage.branch.last).await.unwrap();

@@ -49,7 +49,7 @@ pub use storage::{SigningDisabledError, Storage};
 pub use votes::{AddVoteResult, BATCH as VOTED_TOGETHER};
 
 /// The log target, which operators have in their filters.
-const LOG: &str = "fairpost_node::signing::engine";
+pub(crate) const LOG: &str = "fairpost_node::signing::engine";
 
 /// Sorts contested exchanges by log position: the entry's sequence, then the number of contested exchanges before it in
 /// that entry. The newest is the greatest.

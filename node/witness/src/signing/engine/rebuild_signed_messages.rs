@@ -130,14 +130,24 @@ impl<F: Storage> SignedMessageRebuilder<F> {
         rounds: &[DecidedMailRecord],
         may_sign: bool,
     ) -> Result<Option<QuorumCertificate>, F::Error> {
+        Ok(self.find_highest_certificate(id, rounds, may_sign)??)
+    }
+
+    /// Like [`Self::highest_certificate`], but keeps a refusal apart from a storage error.
+    pub(crate) fn find_highest_certificate(
+        &self,
+        id: &ExchangeId,
+        rounds: &[DecidedMailRecord],
+        may_sign: bool,
+    ) -> Result<Result<Option<QuorumCertificate>, RefusalToSign>, F::Error> {
         let (held, handed) = (self.facts.held(id)?, self.facts.received_bundle(id)?);
         if let Some(handed) = handed
             && held.is_none_or(|held| held.round <= handed.leaf().round)
         {
-            return Ok(Some(handed));
+            return Ok(Ok(Some(handed)));
         }
         let Some(QuorumCertificateLocation { round, sequence, entry, place }) = held else {
-            return Ok(self.facts.inherited(id)?.and_then(|inherited| inherited.certificate));
+            return Ok(Ok(self.facts.inherited(id)?.and_then(|inherited| inherited.certificate)));
         };
         let found = rounds.iter().find(|exchange| {
             (exchange.leaf.round, exchange.sequence, exchange.place) == (round, sequence, place)
@@ -147,17 +157,20 @@ impl<F: Storage> SignedMessageRebuilder<F> {
             None => None,
         };
         // A certificate that can't be shown may not be passed over either.
-        let elsewhere = || RefusalToSign::Elsewhere { round };
+        let elsewhere = RefusalToSign::Elsewhere { round };
         let block = match block.filter(|block| name(block) == entry) {
             Some(block) => block,
-            None => self.facts.left_block(sequence, &entry)?.ok_or_else(elsewhere)?,
+            None => match self.facts.left_block(sequence, &entry)? {
+                Some(block) => block,
+                None => return Ok(Err(elsewhere)),
+            },
         };
         let tally = self.tally(block, may_sign)?;
         let certificate = tally.certificate(&self.member.view, place as usize).filter(|certificate| {
             let leaf = certificate.leaf();
             (leaf.exchange, leaf.round) == (*id, round)
         });
-        Ok(Some(certificate.ok_or_else(elsewhere)?))
+        Ok(certificate.map(Some).ok_or(elsewhere))
     }
 
     /// All of this member's evidence for an exchange: from each of its rounds, from truncated forks, from certificate

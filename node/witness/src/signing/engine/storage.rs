@@ -38,10 +38,15 @@ pub trait Storage {
     #[cfg(test)]
     fn ignores_leaf_times(&self) -> bool;
 
+    // The epoch: which mails it decides, and whose certificates it refuses.
+
     fn tenure(&self) -> &Tenure<Self::Claims>;
     fn revocations(&self) -> &RevocationsInForce;
     /// What [`closing::status`](crate::epoch::closing::status), or [`crate::compat`], says of an older exchange.
     fn ownership(&self, exchange: &ExchangeId, created: Timestamp) -> InheritedMailStatus;
+
+    // The witness database: this member's own choices. Each is synced before it is signed, and must survive crashes,
+    // truncations and snapshots. A member that forgets one can sign its opposite.
 
     /// This member's signature counter: the number of its last signed message.
     fn number(&self) -> Result<u64, Self::Error>;
@@ -74,10 +79,11 @@ pub trait Storage {
         round: VotingRound,
     ) -> Result<Option<(u64, Digest)>, Self::Error>;
 
+    // The witness database: quorum certificates and evidence. They must survive the same, because a share that was
+    // given for them cannot be taken back. Only the end of the retention period erases evidence.
+
     /// The stored votes on an entry.
     fn votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Self::Error>;
-    /// The votes on this entry that arrived with a snapshot, if the snapshot ended at this entry.
-    fn checkpoint_votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Self::Error>;
     /// The stored acknowledgements of a quorum for an exchange and round.
     fn acknowledgements(
         &self,
@@ -97,7 +103,12 @@ pub trait Storage {
     fn left(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Self::Error>;
     /// The exchanges that have such evidence.
     fn all_left(&self) -> Result<Vec<ExchangeId>, Self::Error>;
+    /// The evidence that came with other members' quorum certificates.
     fn bundle_evidence(&self, exchange: &ExchangeId) -> Result<Vec<ClientCommand>, Self::Error>;
+    /// The exchange's state as imported from the closings of the previous epoch.
+    fn inherited(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Self::Error>;
+
+    // The witness database: the progress of recovery from forks, which outlasts the truncations that it causes.
 
     /// The last checkpoint on disk: the last entry whose log root a quorum has signed.
     fn checkpoint(&self) -> u64;
@@ -106,15 +117,22 @@ pub trait Storage {
     /// Each member's highest known signature number at the time of this member's last truncation.
     fn heard(&self) -> Result<BTreeMap<KeyId, u64>, Self::Error>;
 
+    // The ledger. A crash can lose its last writes, and a truncation or snapshot can replace entries. So a missing
+    // record here never shows that this member has signed nothing.
+
     /// The ledger's edition, which changes when a snapshot or a truncation may have replaced entries.
     fn edition(&self) -> u64;
+    /// The sequence of the last applied entry.
     fn last(&self) -> u64;
     /// The last entry that arrived in a snapshot.
     fn taken(&self) -> u64;
+    /// The votes on this entry that arrived with a snapshot, if the snapshot ended at this entry.
+    fn checkpoint_votes(&self, block: &AppliedEntryRecord) -> Result<Vec<CountedVote>, Self::Error>;
     /// The feature level that applies to the ledger's next entry.
     fn level(&self, view: &View) -> FeatureLevel;
     /// The record of an applied entry.
     fn block(&self, sequence: u64) -> Result<Option<AppliedEntryRecord>, Self::Error>;
+    /// The verdict that an exchange's last round proposes, and its place. It may lack a quorum certificate.
     fn standing(&self, exchange: &ExchangeId) -> Result<Option<RecordedMailOutcome>, Self::Error>;
     /// An exchange's record for each of its rounds.
     fn rounds(&self, exchange: &ExchangeId) -> Result<Vec<DecidedMailRecord>, Self::Error>;
@@ -127,7 +145,6 @@ pub trait Storage {
     ) -> Result<bool, Self::Error>;
     /// An exchange's record for its last round.
     fn exchange(&self, exchange: &ExchangeId) -> Result<Option<DecidedMailRecord>, Self::Error>;
-    fn inherited(&self, exchange: &ExchangeId) -> Result<Option<PreviousEpochMailState>, Self::Error>;
     /// The verified token for this verdict, if it is stored here.
     fn token(
         &self,
@@ -135,10 +152,15 @@ pub trait Storage {
         verdict: Verdict,
     ) -> Result<Option<[u8; Token::SIZE]>, Self::Error>;
 
+    // The Raft log, which loses entries to truncation and compaction.
+
     /// When the entry at this Raft index first arrived here.
     fn first_seen(&self, index: u64) -> Option<Timestamp>;
     /// The entry at this Raft index, if it is still in the log.
     fn entry(&self, index: u64) -> Option<Entry>;
+
+    // Memory, which a restart clears.
+
     /// The sequence up to which others may have entries that this member cannot get.
     fn beyond(&self) -> u64;
     /// Whether a task is waiting for this exchange.

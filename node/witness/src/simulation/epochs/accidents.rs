@@ -119,7 +119,8 @@ fn fairness_holds_for_100_seeds() {
 fn play_accident_seeds(least: u64) {
     let began = Instant::now();
     let mut fixture = Fixture::new(first_seed());
-    for seed in (first_seed()..).take_while(|seed| seed - first_seed() < least || began.elapsed() < seconds()) {
+    for seed in (first_seed()..).take_while(|seed| seed - first_seed() < least || began.elapsed() < seconds())
+    {
         if seed.is_multiple_of(SEEDS) {
             fixture = Fixture::new(seed);
         }
