@@ -33,7 +33,7 @@ pub fn table(report: &Report) -> String {
         quorum.quorum,
         quorum.members,
         quorum.usable,
-        quorum.margin_in_words(),
+        report.margin_in_words(),
         report.leader.as_deref().unwrap_or("none known"),
     );
     if quorum.faults == 0 {
@@ -119,7 +119,7 @@ pub fn line(report: &Report) -> String {
         "{}: {ready} of {} ready, {}, leader {}{first}",
         report.state,
         report.quorum.members,
-        report.quorum.margin_in_words(),
+        report.margin_in_words(),
         report.leader.as_deref().unwrap_or("none known"),
     )
 }
@@ -200,6 +200,16 @@ mod tests {
         let report = report((1..=4).map(well).collect(), ClusterHealth::Fine, 4);
         assert_eq!(line(&report), "fine: 4 of 4 ready, 1 more may fail, leader n2");
         assert!(table(&report).contains("2036-11-25   25 % free  yes"), "{}", table(&report));
+    }
+
+    #[test]
+    fn without_a_leader_no_margin_is_promised() {
+        let mut report = report((1..=4).map(well).collect(), ClusterHealth::NoQuorum, 4);
+        report.leader = None;
+        assert_eq!(line(&report), "no quorum: 4 of 4 ready, waiting for an election, leader none known");
+        assert!(!table(&report).contains("may fail"), "{}", table(&report));
+        report.quorum.margin = -1;
+        assert!(line(&report).contains("1 missing"));
     }
 
     #[test]

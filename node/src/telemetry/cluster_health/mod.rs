@@ -277,6 +277,14 @@ impl Report {
         }
     }
 
+    /// The margin, unless it would suggest that a cluster without a leader works.
+    pub fn margin_in_words(&self) -> String {
+        if self.leader.is_none() && self.quorum.margin >= 0 {
+            return "waiting for an election".into();
+        }
+        self.quorum.margin_in_words()
+    }
+
     /// Whether the cluster is degraded only by known problems: verdicts are reached, and every alarm is acknowledged.
     pub fn is_acknowledged(&self) -> bool {
         let mut alarms = self.alarm_details.iter();

@@ -50,7 +50,7 @@ impl Display for Summary<'_> {
             &format!("{} of {}", quorum.quorum, quorum.members),
             "signatures needed to decide a mail",
         )?;
-        figure(f, "Margin", &quorum.margin.max(0).to_string(), &quorum.margin_in_words())?;
+        figure(f, "Margin", &quorum.margin.max(0).to_string(), &report.margin_in_words())?;
         figure(f, "Leader", report.leader.as_deref().unwrap_or("none"), "orders the requests")?;
         let waiting = report.nodes.iter().filter_map(|node| node.uncertified).max().unwrap_or(0);
         figure(f, "Undecided", &FormattedNumber(waiting).to_string(), "mails waiting for signatures")?;
