@@ -4,18 +4,41 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use fairpost_ops::bench::{LongRunOptions, Options, Progress, StopCondition, run_with};
-use fairpost_tests::{Cluster, CommandOutput, Settings, run};
+use fairpost_tests::{Cluster, CommandOutput, Settings, binary};
 use serde_json::Value;
+use tokio::process::Command;
 
 async fn bench(cluster: &Cluster, arguments: &str) -> CommandOutput {
     let dir = cluster.path();
     // Other tests share the machine, and delay elections.
     let words = ["bench", "--dir", dir.to_str().unwrap(), "--people", "5", "--timeout", "30"];
-    run("fairpostctl", words.into_iter().chain(arguments.split_whitespace()), b"").await.unwrap()
+    // No timeout: a run takes as long as the machine needs for its exchanges, and gives up when none is answered.
+    let mut command = Command::new(binary("fairpostctl"));
+    let output = command.args(words).args(arguments.split_whitespace()).output().await.unwrap();
+    CommandOutput {
+        code: output.status.code(),
+        out: output.stdout,
+        err: String::from_utf8(output.stderr).unwrap(),
+    }
 }
 
 async fn report(cluster: &Cluster, arguments: &str) -> Value {
-    let ended = bench(cluster, arguments).await;
+    parsed(&bench(cluster, arguments).await)
+}
+
+/// Measures for two seconds, or longer if no answer falls into them. Also returns the log's size before that run.
+async fn shortest_run(cluster: &Cluster) -> (Value, u64) {
+    for seconds in [2, 4, 8] {
+        let before = log_size(cluster).await;
+        let ended = bench(cluster, &format!("--clients 4 --seconds {seconds} --warm-up 1 -o json")).await;
+        if !ended.err.contains("run the benchmark for longer") {
+            return (parsed(&ended), before);
+        }
+    }
+    panic!("no exchange was answered in any run");
+}
+
+fn parsed(ended: &CommandOutput) -> Value {
     assert_eq!(ended.code, Some(0), "{}", ended.err);
     assert_eq!(ended.err, "", "no progress where there is no terminal");
     serde_json::from_slice(&ended.out).unwrap()
@@ -58,11 +81,11 @@ fn near(a: f64, b: f64) -> bool {
 async fn the_bench_counts_what_the_cluster_has_decided_and_refuses_half_a_cluster() {
     let mut cluster = Cluster::start(Settings::default()).await.unwrap();
     let began = Instant::now();
-    let report = report(&cluster, "--clients 4 --seconds 2 --warm-up 1 -o json").await;
+    let (report, before) = shortest_run(&cluster).await;
     let whole = began.elapsed().as_secs_f64();
     assert_eq!((report["version"].as_u64(), report["clients"].as_u64()), (Some(1), Some(4)));
     let answered = report["answered"].as_u64().unwrap();
-    let (leaves, stated) = (log_size(&cluster).await, cluster.statements().await.unwrap());
+    let (leaves, stated) = (log_size(&cluster).await - before, cluster.statements().await.unwrap());
     assert!(
         (answered..=answered + stated).contains(&leaves),
         "{leaves} leaves, {answered} answers, {stated} statements for later rounds: nothing else is a leaf"
@@ -108,7 +131,7 @@ async fn the_bench_counts_what_the_cluster_has_decided_and_refuses_half_a_cluste
         4.0,
         "every member verifies it"
     );
-    assert_eq!(report["sustained"], Value::Null, "two seconds show no trend");
+    assert_eq!(report["sustained"], Value::Null, "a few seconds show no trend");
     // Without the disk: it may have been slow only while it was measured.
     assert_eq!(report["unavoidable"]["parts"][0]["part"], "sync");
     let computing =
@@ -148,7 +171,7 @@ async fn just_so_many(cluster: &Cluster) {
     let requests = requests.iter().find(|cost| cost["operation"] == "check a request").unwrap();
     assert_eq!(requests["per_exchange"], 1.0, "without proofs there is one request");
 
-    let table = bench(cluster, "--clients 2 --exchanges 10").await;
+    let table = bench(cluster, "--clients 10 --exchanges 10").await;
     let text = String::from_utf8(table.out).unwrap();
     for expected in ["exchanges/s", "by cryptography alone", "redeem: receipt to token", "n4"] {
         assert!(text.contains(expected), "no {expected:?} in:\n{text}");

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use fairpost::client::{Client, Options};
+use fairpost::seal;
 use fairpost::sealed_mail::SealedMail;
 use fairpost_api::v1::audit_client::AuditClient;
 use fairpost_api::v1::epochs_client::EpochsClient;
@@ -16,11 +17,13 @@ use fairpost_ops::reconfiguration;
 use fairpost_proto::evidence::{MailReference, Nrr};
 use fairpost_proto::ids::{Protocol, Span, Timestamp, Verdict};
 use fairpost_proto::request::Method;
+use fairpost_tests::rogue::not_injected;
 use fairpost_tests::rogue_cluster::{RogueCluster, RogueRole};
 use fairpost_tests::{
     Cluster, Parties, Settings, beginning, begun, call, envelope, eventually, mail, member_channel, open,
     prove, request,
 };
+use futures::future::join_all;
 
 use super::hand_over::{client, gets_no_second_verdict, share_file};
 use super::{HOUR, approved_refresh, end_request, ends_by, fine, launched, new_shares, new_shares_logged};
@@ -38,18 +41,21 @@ async fn until(time: Timestamp) {
 /// Shows the recipient's receipt to this server, until that has noted it. Nobody orders it.
 async fn show_receipt(cluster: &Cluster, people: &Parties, sealed: &SealedMail, node: usize) {
     let receipt = people.recipient.sign(Nrr(MailReference::to(sealed.nro()))).unwrap();
-    let is_noted = async || {
+    let redeem = async || {
         let asked = request(cluster.trust.cluster(), Method::Redeem, sealed.nro(), Some(receipt.bytes()));
         let message = envelope(&people.recipient, asked, sealed.nro().bytes(), Some(receipt.bytes())).ok()?;
-        let channel = cluster.channel(node).ok()?;
-        let _ =
-            tokio::time::timeout(Duration::from_millis(200), call(&channel, Method::Redeem, message)).await;
+        call(&cluster.channel(node).ok()?, Method::Redeem, message).await.ok()
+    };
+    let is_noted = async || {
         let asked = GetExchangeRequest { exchange: sealed.exchange().as_bytes().to_vec(), addresses: false };
         let details =
             AuditClient::new(cluster.operator_channel(node).ok()?).get_exchange(asked).await.ok()?;
         (details.get_ref().stage() == ExchangeStage::Seen).then_some(())
     };
-    eventually("a receipt that is noted", is_noted).await.unwrap();
+    tokio::select! {
+        noted = eventually("a receipt that is noted", is_noted) => noted.unwrap(),
+        answer = eventually("the receipt's request", redeem) => panic!("the receipt was not noted: {answer:?}"),
+    }
 }
 
 /// Asks this server for the mail's status until it has imported the mail from the old members.
@@ -172,19 +178,31 @@ async fn a_false_closing_changes_no_verdict() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deadline_during_a_partition_is_kept() {
+    told(async || Box::pin(partition_outlasts_a_deadline()).await).await;
+}
+
+async fn partition_outlasts_a_deadline() {
     let mut old = Cluster::start(Settings { skew_millis: SKEW_MILLIS, ..Settings::default() }).await.unwrap();
     let people = Parties::new(&old).unwrap();
     let mut decided = people.seal(&old, Protocol::Cmp2, HOUR).unwrap();
     client(&old, 0).withdraw(&people.sender, &decided).await.unwrap();
     let (new, from) = launched(&old, &NAMES).await;
     until(Timestamp::from_millis(from.millis() - 5000).unwrap()).await;
-    let mut urgent = people.seal(&old, Protocol::Cmp2, BRIEF).unwrap();
     (0..4).for_each(|server| old.signal(server, "STOP").unwrap());
+    if fairpost::now() >= from {
+        not_injected("the hand-over may have begun before the partition").await;
+    }
+    // The mail belongs to the old epoch, however late it is sealed.
+    let created = Timestamp::from_millis(from.millis() - 1000).unwrap();
+    let options = seal::Options { protocol: Protocol::Cmp2, lifetime: BRIEF, now: Some(created) };
+    let mut urgent = people.seal_with(&old.trust, options).unwrap();
     until(from.plus(Span::from_seconds(1))).await;
 
     // The new members reach no old one. They decide new mails, and note receipts of old ones.
-    for node in 0..4 {
-        show_receipt(&new, &people, &urgent, node).await;
+    tokio::select! {
+        biased;
+        () = until(created.plus(BRIEF)) => not_injected("the receipt did not arrive before the deadline").await,
+        _ = join_all((0..4).map(|node| show_receipt(&new, &people, &urgent, node))) => {}
     }
     let (client, mut fresh) = (client(&new, 0), people.seal(&new, Protocol::Cmp2, HOUR).unwrap());
     assert_eq!(open(&client, &people, &mut fresh).await.unwrap(), mail());

@@ -6,7 +6,7 @@ use fairpost_node::config::Config;
 use fairpost_node::ledger::{AppliedEntryRecord, DecidedMailRecord, LedgerState};
 use fairpost_node::store::{self, SnapshotRecord};
 use fairpost_proto::merkle::MerkleFrontier;
-use fairpost_tests::{Cluster, Settings, about, eventually, open_ledger, rogue_cluster};
+use fairpost_tests::{Cluster, Parties, Settings, about, eventually, open_ledger, rogue_cluster};
 use sha2::{Digest as _, Sha256};
 use tonic::{Code, Status};
 
@@ -155,6 +155,21 @@ async fn offer(
     client.install_snapshot(about(cluster.trust.cluster(), chunks)).await.map(drop)
 }
 
+/// Delivers mails until all logs end with an entry that has a leaf. The lies need one to alter. Also, members don't
+/// broadcast their votes on an empty entry, so the two other honest ones could not show a quorum's.
+async fn end_log_with_a_leaf(cluster: &Cluster, people: &Parties) {
+    let end = async || {
+        rogue_cluster::level(cluster, &[0, 1, 2, 3]).await.unwrap();
+        cluster.status(LIAR).await.unwrap().sequence
+    };
+    let takes_one_entry = async || {
+        let before = end().await;
+        opened(cluster, people, 0).await;
+        (end().await == before + 1).then_some(())
+    };
+    Box::pin(eventually("a mail that takes one entry", takes_one_entry)).await.unwrap();
+}
+
 type Lie<'a> = &'a dyn Fn(&mut Told);
 
 #[tokio::test(flavor = "multi_thread")]
@@ -163,8 +178,10 @@ async fn a_snapshot_that_does_not_hold_is_refused_and_the_node_goes_on() {
     for node in [0, 1, 2, 3] {
         opened(&cluster, &people, node).await;
     }
+    // As a client's retry does on a slow machine.
+    order_nothing(&cluster).await;
+    end_log_with_a_leaf(&cluster, &people).await;
     // The last member turns liar.
-    rogue_cluster::level(&cluster, &[0, 1, 2, 3]).await.unwrap();
     cluster.stop(3).await.unwrap();
     let whole = Told::of(&cluster, 3);
     let (block, exchange) = (whole.last(BLOCK), whole.last(EXCHANGE));
