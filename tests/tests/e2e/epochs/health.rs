@@ -22,6 +22,19 @@ async fn says(cluster: &Cluster, command: &str, code: i32, words: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn unreadable_epochs_are_logged_and_searched_again() {
+    let mut cluster = Cluster::start(Settings { nodes: 1, ..Settings::default() }).await.unwrap();
+    cluster.stop(0).await.unwrap();
+    // A link to itself cannot be read, even by root.
+    std::os::unix::fs::symlink("epochs", cluster.data(0).join("epochs")).unwrap();
+    cluster.launch(0).unwrap();
+    cluster.ready(0).await.unwrap();
+    let has_retried = async || cluster.log(0).matches("keeping the known ones").nth(1).map(drop);
+    eventually("a second search", has_retried).await.unwrap();
+    opened(&cluster, &Parties::new(&cluster).unwrap(), 0).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_half_signed_change_is_no_quorum() {
     let cluster = Cluster::start(Settings { skew_millis: 1000, ..Settings::default() }).await.unwrap();
     let change = approved_refresh(&cluster).await;
