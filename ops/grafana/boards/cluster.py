@@ -1,6 +1,6 @@
 """Overview of the cluster's health."""
 
-from .frame import ALL, NONE, panel, quantile, rate, series, stat
+from .frame import ALL, NONE, SOME, alerts, or_zero, panel, quantile, rate, series, stat
 
 TITLE = "Fairpost / Cluster"
 
@@ -11,17 +11,20 @@ def members(selected):
 
 
 PANELS = [
+    alerts(12),
     stat(
         "Members scraped",
         "Members that Prometheus currently scrapes successfully.",
         "none",
-        [(members(f"up{{{ALL}}}"), "up")],
+        [(or_zero(members(f"up{{{ALL}}}")), "up")],
+        steps=SOME,
     ),
     stat(
         "Ready",
         "Members that can serve requests: they have a leader, a usable key share and a writable disk.",
         "none",
-        [(members(series("fairpost_ready")), "ready")],
+        [(or_zero(members(series("fairpost_ready"))), "ready")],
+        steps=SOME,
     ),
     stat(
         "Quorum margin",
@@ -56,6 +59,20 @@ PANELS = [
         [(f"sum(max by (job, member) ({series('fairpost_convicted')}))", "convicted")],
         steps=NONE,
     ),
+    stat(
+        "Missing proofs",
+        "Verdicts without a complete proof, on the member with the most. Under load, a few are normal for seconds.",
+        "none",
+        [(f"max({series('fairpost_proofs_missing')})", "missing")],
+    ),
+    stat(
+        "Conditions",
+        "Members with a lasting problem, by kind. `fairpostctl status` describes each.",
+        "none",
+        [(f"sum by (kind) (max by (kind, instance) ({series('fairpost_conditions')} > bool 0))", "{{kind}}")],
+        width=8,
+        steps=NONE,
+    ),
     panel(
         "Ready, by member",
         "1 while the member can serve requests. `fairpostctl status` shows why it can't.",
@@ -73,7 +90,8 @@ PANELS = [
     ),
     panel(
         "Verdict latency",
-        "From admission of a request to the signed response, for exchanges without a verdict yet; over all members.",
+        "From admission of a request to the signed response, for exchanges without a verdict yet; over all members."
+        " Requests that time out or are cancelled are not measured, so under overload the slowest are missing.",
         "s",
         [
             (quantile(q, "fairpost_release_seconds", labels='stage="whole"'), legend)
@@ -92,6 +110,13 @@ PANELS = [
         "Cores that each member uses.",
         "none",
         [(rate("fairpost_process_cpu_seconds_total"), "{{instance}}")],
+        min=0,
+    ),
+    panel(
+        "CPU by stage",
+        "Cores that each stage uses, on its busiest member. More cores do not speed up the serial parts.",
+        "none",
+        [(f"max by (stage, part) ({rate('fairpost_stage_cpu_seconds_total')})", "{{stage}}, {{part}}")],
         min=0,
     ),
     panel(

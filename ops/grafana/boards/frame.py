@@ -5,6 +5,8 @@ SOURCE = {"type": "prometheus", "uid": "${datasource}"}
 ALL = 'job="$job", instance=~"$instance"'
 # Thresholds for values that should be 0.
 NONE = [("green", None), ("red", 1)]
+# For counts that must not be 0. More than that need not be enough, so it is not green.
+SOME = [("red", None), ("text", 1)]
 
 
 def series(name, labels=""):
@@ -47,7 +49,7 @@ def panel(title, description, unit, targets, kind="timeseries", size=(8, 8), **m
             "colorMode": "value" if steps else "none",
             "graphMode": "none",
             "reduceOptions": {"calcs": ["lastNotNull"], "fields": "", "values": False},
-            "textMode": "auto",
+            "textMode": "value_and_name" if "{{" in targets[0][1] else "auto",
         }
     queries = [
         {
@@ -74,8 +76,27 @@ def panel(title, description, unit, targets, kind="timeseries", size=(8, 8), **m
     }
 
 
-def stat(title, description, unit, targets, **more):
-    return panel(title, description, unit, targets, kind="stat", size=(4, 4), **more)
+def stat(title, description, unit, targets, width=4, **more):
+    return panel(title, description, unit, targets, kind="stat", size=(width, 4), **more)
+
+
+def or_zero(expression, label=None, name=None):
+    """Shows 0 instead of "No data", with this name if the panel has a value for each label."""
+    zero = f'label_replace(vector(0), "{label}", "{name}", "", "")' if label else "vector(0)"
+    return f"{expression} or on () {zero}"
+
+
+def alerts(width):
+    # Not by instance, which the alerts on a whole job lack.
+    firing = 'count by (alertname) (ALERTS{job="$job", alertstate="firing"})'
+    return stat(
+        "Firing alerts",
+        "This job's alerts, on all instances. Most fire after some minutes, and none without the rules in Prometheus.",
+        "none",
+        [(or_zero(firing, "alertname", "none"), "{{alertname}}")],
+        width=width,
+        steps=[("text", None), ("red", 1)],
+    )
 
 
 # Grafana preselects the first value.

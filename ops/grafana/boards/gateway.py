@@ -1,10 +1,11 @@
 """The mail gateway: pending mails, the task queue, recipients and clusters."""
 
-from .frame import ALL, NONE, increase, panel, quantile, rate, series, stat
+from .frame import ALL, NONE, SOME, alerts, increase, or_zero, panel, quantile, rate, series, stat
 
 TITLE = "Fairpost / Mail gateway"
 # Gateways that share a database are one job, and each of them counts all mails.
 JOBS = "mail-gateway.*"
+UNSENT = 'stage="sealed"'
 SENT = 'stage="sent"'
 
 
@@ -14,13 +15,35 @@ def counted(name: str, by: str = "") -> str:
 
 
 PANELS = [
-    stat("Gateways", "Gateways that Prometheus currently scrapes successfully.", "none", [(f"sum(up{{{ALL}}})", "up")]),
+    alerts(8),
     stat(
         "Healthy",
         "Gateways that can use their database, files and keys.",
         "none",
-        [(f"sum({series('fairpost_gateway_healthy')})", "healthy")],
+        [(or_zero(f"sum({series('fairpost_gateway_healthy')})"), "healthy")],
+        steps=SOME,
     ),
+    stat(
+        "Relay and clusters up",
+        "Whether any gateway reaches the relay, and a quorum of each cluster. Certificates state longer outages.",
+        "bool_yes_no",
+        [(or_zero(counted("fairpost_gateway_service_up", "service"), "service", "no gateway reports"), "{{service}}")],
+        steps=[("red", None), ("green", 1)],
+    ),
+    stat(
+        "Unsent mails",
+        "Mails that the gateway has taken, and not yet handed to the relay.",
+        "none",
+        [(f"max({series('fairpost_gateway_mails', UNSENT)})", "unsent")],
+    ),
+    stat(
+        "5xx responses",
+        "The current rate of server errors on the pickup pages, the portal and the API.",
+        "reqps",
+        [(f"sum({rate('fairpost_gateway_server_errors_total')})", "errors")],
+        steps=[("text", None), ("red", 0.0001)],
+    ),
+    stat("Gateways", "Gateways that Prometheus currently scrapes successfully.", "none", [(f"sum(up{{{ALL}}})", "up")]),
     stat(
         "Queued tasks",
         "Tasks that are due or scheduled: sealed mails, notifications, cluster queries and webhooks.",

@@ -1,6 +1,6 @@
 """Shares, votes, blame, certificates, and the view."""
 
-from .frame import NONE, increase, panel, rate, series, stat
+from .frame import NONE, SOME, increase, or_zero, panel, rate, series, stat
 
 TITLE = "Fairpost / Keys and views"
 USED_UP = series("fairpost_share_state", 'state="used_up"')
@@ -10,7 +10,8 @@ PANELS = [
         "Usable key shares",
         "Members whose key share can sign.",
         "none",
-        [(f"sum({series('fairpost_share_usable')})", "working")],
+        [(or_zero(f"sum({series('fairpost_share_usable')})"), "working")],
+        steps=SOME,
     ),
     stat(
         "Signing threshold",

@@ -48,7 +48,7 @@ async fn whatever_an_operator_looks_at_is_there() {
     a_cluster_that_is_down_has_a_margin(&mut cluster, &prometheus).await;
 }
 
-fn addresses(cluster: &Cluster) -> Vec<(String, SocketAddr)> {
+pub(super) fn addresses(cluster: &Cluster) -> Vec<(String, SocketAddr)> {
     let nodes = cluster.nodes.iter();
     nodes
         .map(|node| (node.name.clone(), Config::load(&node.config).unwrap().metrics_listen.unwrap()))

@@ -10,8 +10,16 @@
 
 mod dashboards;
 mod expression;
+mod first_row;
 mod live;
 mod metrics;
 mod prometheus;
 mod rules;
 mod traces;
+
+#[allow(dead_code, reason = "the gateway's suite uses the rest")]
+#[path = "../gateway/gateway.rs"]
+mod gateway;
+#[allow(dead_code, reason = "the gateway's suite uses the rest")]
+#[path = "../gateway/site.rs"]
+mod site;

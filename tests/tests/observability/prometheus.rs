@@ -3,7 +3,7 @@
 use std::fs::File;
 use std::io::Write as _;
 use std::net::{SocketAddr, TcpListener};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 pub(super) use fairpost_fixtures::files::root;
@@ -55,15 +55,18 @@ pub(super) struct Prometheus {
 
 impl Prometheus {
     pub(super) async fn start(targets: &[(String, SocketAddr)]) -> Self {
+        Self::with("fairpost", &root().join("ops/alerts/fairpost.rules.yml"), targets).await
+    }
+
+    pub(super) async fn with(job: &str, rules: &Path, targets: &[(String, SocketAddr)]) -> Self {
         let folder = tempfile::tempdir().unwrap();
-        let rules = root().join("ops/alerts/fairpost.rules.yml");
         // Nobody else takes it in the moment between.
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
         let mut config = format!(
             "global: {{scrape_interval: 1s, evaluation_interval: 1s}}\nrule_files: [\"{}\"]\n\
              scrape_configs:\n\
              - job_name: another\n  static_configs: [{{targets: [\"{address}\"]}}]\n\
-             - job_name: fairpost\n  static_configs:\n",
+             - job_name: {job}\n  static_configs:\n",
             rules.display()
         );
         for (name, address) in targets {
