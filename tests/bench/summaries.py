@@ -14,12 +14,14 @@ POLLS_IN_A_DAY = 12
 
 def headline(page: str) -> str:
     cluster, gateway = read(page, "Exchanges"), read(page, "Mail gateway")[-1]
+    pickup = read(page, "Two gateways on PostgreSQL")[0]["from accepting to reading, p50 (ms)"]
     ((cores, stored),) = re.findall(r"machine with (\d+) cores.*record takes (\S+) kB", " ".join(page.split()))
-    return wrapped(f"""With all four servers and the clients on one machine with {cores} cores, accepting a mail takes
-{cluster[0]["p50 (ms)"]} ms (the median without other load), and under load the cluster
+    return wrapped(f"""With all four servers and the clients on one machine with {cores} cores, the cluster answers a
+receipt in {cluster[0]["p50 (ms)"]} ms (the median without other load), and under load it
 [sustains]({PAGE}) {cluster[-1]["exchanges/s"]} mails a second.
 With Postfix on the same machine, the gateway sends {gateway["a minute"]} mails a minute, each with a sealed proof of
-posting. A mail's delivery record takes {stored} kB on each server's disk at that load, and up to about twice as much
+posting. On a busy pickup page, a recipient waits {pickup} ms from accepting to reading.
+A mail's delivery record takes {stored} kB on each server's disk under load, and up to about twice as much
 when mails come singly.""")
 
 

@@ -26,7 +26,8 @@ def number(cell: str) -> float:
 
 def ratio(dividend: str, divisor: str) -> str:
     """Divides printed figures, so that a reader gets the same result."""
-    return figure(number(dividend) / number(divisor))
+    value = number(dividend) / number(divisor)
+    return figure(value) if value >= 0.01 else rough(value)
 
 
 def table(rows: list[Row]) -> str:

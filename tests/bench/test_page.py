@@ -17,6 +17,7 @@ CPU = "CPU per server (ms)"
 
 class Figures(unittest.TestCase):
     def assert_ratio(self, printed: str, dividend: str, divisor: str) -> None:
+        self.assertGreater(number(printed), 0)
         digits = len(printed.partition(".")[2])
         self.assertEqual(number(printed), round(number(dividend) / number(divisor), digits), f"{dividend} ÷ {divisor}")
 
