@@ -124,10 +124,13 @@ async fn an_unusable_customer_ca_is_no_outage() {
     let (gateway, _) = with_mail(&provider, "api.listen = '127.0.0.1:0'").await;
     let beat = gateway.store.last_heartbeat().await.unwrap().unwrap();
     fs::remove_file(provider.folder.path().join("ca/ca.key")).unwrap();
-    let recorder = metrics::recorder().unwrap();
+    // Other tests' gateways set the same gauge in the global recorder.
+    let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+    let _recording = ::metrics::set_default_local_recorder(&recorder);
     probe_customer_ca(&gateway).await;
     assert!(
-        is_healthy(&gateway).await && recorder.render().contains("\nfairpost_gateway_customer_ca_failing 1")
+        is_healthy(&gateway).await
+            && recorder.handle().render().contains("\nfairpost_gateway_customer_ca_failing 1")
     );
     assert!(gateway.store.last_heartbeat().await.unwrap() > Some(beat));
 }
