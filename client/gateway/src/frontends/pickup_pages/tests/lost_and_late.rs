@@ -75,3 +75,19 @@ async fn domains_are_shown_as_owners_write_them() {
     let page = world.browser().await.get(&format!("/m/{link}")).await;
     assert!(page.text().contains("ben@bücher.example") && !page.text().contains("xn--"), "{}", page.text());
 }
+
+#[tokio::test]
+async fn a_domains_new_owner_gets_no_old_links() {
+    for (is_closed, mails) in [(false, 1), (true, 0)] {
+        let world = World::new().await;
+        let recipient = world.deliver_to_customer(MAIL).await.recipient;
+        if is_closed {
+            world.gateway.store.close_account(crate::model::domain(&recipient)).await.unwrap();
+        }
+        let pickup = Pickup::new(world.gateway.clone(), Box::new(world.outside.clone())).await.unwrap();
+        let mut browser = Browser { router: router(pickup.clone()), cookie: None, headers: vec![] };
+        browser.post("/", &format!("address={recipient}")).await;
+        drop(pickup.link_requests.acquire_many(lost_link::AT_ONCE as u32).await);
+        assert_eq!(world.outside.routes.lock().unwrap().len(), mails);
+    }
+}
