@@ -93,19 +93,21 @@ pub(crate) enum Unsent {
     NotPermitted,
     FileLost,
     Quota,
+    DailyLimit,
     Deadline,
     Unavailable,
     Refused,
 }
 
 impl Unsent {
-    pub(crate) const ALL: [Self; 9] = [
+    pub(crate) const ALL: [Self; 10] = [
         Self::Stopped,
         Self::StoppedByProvider,
         Self::Restored,
         Self::NotPermitted,
         Self::FileLost,
         Self::Quota,
+        Self::DailyLimit,
         Self::Deadline,
         Self::Unavailable,
         Self::Refused,
@@ -120,6 +122,7 @@ impl Unsent {
             Self::NotPermitted => "sender",
             Self::FileLost => "file",
             Self::Quota => "quota",
+            Self::DailyLimit => "limit",
             Self::Deadline => "deadline",
             Self::Unavailable => "unavailable",
             Self::Refused => "refused",

@@ -92,6 +92,12 @@ mailing-doubt-column =
 mailing-doubt-common =
     Jeder Empfänger erhält alle { $count } Anhänge. Sind sie für je einen Empfänger bestimmt, gehören sie zu den
     persönlichen Dateien.
+mailing-doubt-limit =
+    Das Tageslimit Ihrer Organisation von { $limit } reicht heute nicht für alle Schreiben. Die übrigen warten auf der
+    Seite des Serienbriefs, bis Sie sie senden.
+mailing-doubt-insider =
+    { $recipient } kann die anderen Schreiben im Portal öffnen und so die Nachricht und die Anhänge für alle ohne
+    Annahme lesen.
 mailing-doubt-twin = Sie haben am { $time } bereits einen Serienbrief mit diesem Betreff gestartet.
 
 ## Mailings: after the start

@@ -91,6 +91,12 @@ mailing-doubt-column =
 mailing-doubt-common =
     Every recipient gets all { $count } attachments. If they are meant for one recipient each, move them to the personal
     files.
+mailing-doubt-limit =
+    Your organisation's daily limit of { $limit } leaves no room for all letters today. The rest will wait on the
+    mailing's page until you send them.
+mailing-doubt-insider =
+    { $recipient } can open the other letters in the portal, and so read the message and the attachments for everybody
+    without accepting.
 mailing-doubt-twin = You already started a mailing with this subject on { $time }.
 
 ## Mailings: after the start

@@ -94,6 +94,12 @@ mailing-doubt-column =
 mailing-doubt-common =
     Cada destinatario recibe los { $count } adjuntos. Si cada uno es para una sola persona, páselos a los archivos
     personales.
+mailing-doubt-limit =
+    El límite diario de su organización ({ $limit }) no alcanza hoy para todas las cartas. El resto quedará en la página
+    del envío hasta que usted lo envíe.
+mailing-doubt-insider =
+    { $recipient } puede abrir las demás cartas en el portal, y así leer el mensaje y los adjuntos para todos sin
+    aceptar.
 mailing-doubt-twin = Ya inició un envío en serie con este asunto el { $time }.
 
 ## Mailings: after the start

@@ -97,6 +97,12 @@ mailing-doubt-column =
 mailing-doubt-common =
     Chaque destinataire reçoit les { $count } pièces jointes. Si chacune est destinée à une seule personne, placez-les
     dans les fichiers personnels.
+mailing-doubt-limit =
+    La limite quotidienne de votre organisation ({ $limit }) ne permet pas de tout envoyer aujourd'hui. Le reste
+    attendra sur la page du publipostage que vous l'envoyiez.
+mailing-doubt-insider =
+    { $recipient } peut ouvrir les autres courriers dans le portail, et donc lire le message et les pièces jointes pour
+    tous sans accepter.
 mailing-doubt-twin = Vous avez déjà lancé un publipostage avec cet objet le { $time }.
 
 ## Mailings: after the start

@@ -88,6 +88,12 @@ mailing-doubt-column =
 mailing-doubt-common =
     Ogni destinatario riceve tutti gli allegati ({ $count }). Se ognuno è per un solo destinatario, li sposti tra i file
     personali.
+mailing-doubt-limit =
+    Il limite giornaliero della sua organizzazione ({ $limit }) oggi non basta per tutte le lettere. Le altre restano
+    nella pagina dell'invio finché non le invia.
+mailing-doubt-insider =
+    { $recipient } può aprire le altre lettere nel portale, e quindi leggere il messaggio e gli allegati per tutti senza
+    accettare.
 mailing-doubt-twin = Ha già avviato un invio in serie con questo oggetto in data { $time }.
 
 ## Mailings: after the start

@@ -8,7 +8,7 @@ use crate::delivery::gateway::Gateway;
 use crate::model::{MailOptions, SecondFactor, domain};
 
 /// The limits that apply to one mail.
-pub(super) struct DailyLimit<'g> {
+pub(crate) struct DailyLimit<'g> {
     gateway: &'g Gateway,
     domain: String,
     at: Timestamp,
@@ -17,7 +17,7 @@ pub(super) struct DailyLimit<'g> {
 }
 
 impl<'g> DailyLimit<'g> {
-    pub(super) fn of(gateway: &'g Gateway, sender: &Address, options: &MailOptions) -> Self {
+    pub(crate) fn of(gateway: &'g Gateway, sender: &Address, options: &MailOptions) -> Self {
         let has_sms = matches!(options.factor, Some(SecondFactor::Sms { .. }));
         let limits = [
             gateway.config.setting(sender, |profile| profile.mails_per_day),
@@ -27,7 +27,7 @@ impl<'g> DailyLimit<'g> {
     }
 
     /// Refuses so many such mails if they would not all fit. It counts nothing.
-    pub(super) async fn check(&self, copies: u64) -> Result<(), SubmissionRejection> {
+    pub(crate) async fn check(&self, copies: u64) -> Result<(), SubmissionRejection> {
         if self.limits == [None; 2] {
             return Ok(());
         }

@@ -48,7 +48,7 @@ use crate::model::{
     Mail, MailForPickup, MailOptions, Repetition, Stage, Task, domain, opening_file, random_id, sealed_file,
 };
 use crate::storage::files::{EncryptingWriter, SpooledBuffer};
-use daily_limit::DailyLimit;
+pub(crate) use daily_limit::DailyLimit;
 use deadline::Deadline;
 use header_tap::HeaderTap;
 pub(crate) use letter::{Letter, LetterFile, Mailbox, room_for_files};

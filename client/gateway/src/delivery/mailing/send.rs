@@ -75,6 +75,7 @@ fn reason(rejection: &SubmissionRejection) -> Unsent {
         | SubmissionRejection::NotPermitted { .. }
         | SubmissionRejection::From { .. } => Unsent::NotPermitted,
         SubmissionRejection::Quota { .. } => Unsent::Quota,
+        SubmissionRejection::DailyLimit { .. } => Unsent::DailyLimit,
         SubmissionRejection::Option { name, .. } if matches!(name.field, "last_day" | "reminders") => {
             Unsent::Deadline
         }

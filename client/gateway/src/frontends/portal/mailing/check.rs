@@ -8,14 +8,14 @@ use super::columns::column_name;
 use super::personal_files::MAX_MAILING_BYTES;
 use super::plan::{Fault, MAX_REFERENCE_CHARS, Plan};
 use super::table::{MAX_COLUMNS, MAX_ROWS};
-use crate::delivery::certify_mail::{self, Preview, SmsTag, SubmissionRejection};
+use crate::delivery::certify_mail::{self, DailyLimit, Preview, SmsTag, SubmissionRejection};
 use crate::delivery::mailing::submission;
 use crate::frontends::portal::form::Problem;
 use crate::frontends::portal::upload::MAX_FILES;
 use crate::frontends::portal::visit::{Failure, User};
 use crate::frontends::portal::{deadline, doubts, letter, send_again};
 use crate::model::mailing::{About, CommonLetter, Mailing, Row};
-use crate::model::{AddressOrDomain, display_line, domain, random_id};
+use crate::model::{AddressOrDomain, display_line, domain, is_same, random_id};
 use crate::storage::files::SpooledBuffer;
 use crate::storage::store::portal_drafts::{Draft, Fields};
 
@@ -197,6 +197,13 @@ impl Proposal {
         let Self { mailing, plan, .. } = self;
         let doubts = &mut found.doubts;
         if let Some(preview) = &found.preview {
+            let limit = DailyLimit::of(user.gateway(), &mailing.sender, &preview.options);
+            match limit.check(plan.rows.len() as u64).await {
+                Err(SubmissionRejection::DailyLimit { limit, .. }) => {
+                    doubts.push(user.say_with("mailing-doubt-limit", "limit", limit));
+                }
+                checked => checked?,
+            }
             if deadline::is_short(user, fields) {
                 doubts.push(user.say_with("portal-doubt-deadline", "time", user.texts.date(preview.expires)));
             }
@@ -211,6 +218,15 @@ impl Proposal {
         doubts.extend(
             plan.rows.iter().flat_map(|row| doubts::of_address(user, &mailing.sender, &row.recipient)),
         );
+        let config = &user.gateway().config;
+        let managers = config.portal_domain(domain(&mailing.sender)).map(|settings| &settings.managers);
+        for Row { recipient, .. } in plan.rows.iter().filter(|row| !is_same(&row.recipient, &user.address)) {
+            let sees_others = managers.is_some_and(|managers| managers.contains(recipient))
+                || config.may_use_mailbox(recipient, &mailing.sender);
+            if sees_others && plan.rows.len() > 1 {
+                doubts.push(user.say_with("mailing-doubt-insider", "recipient", recipient));
+            }
+        }
         let sender = AddressOrDomain::Address(mailing.sender.clone());
         let earlier = user.store().mailings_of(&sender, (i64::MAX, ""), COMPARED).await?;
         let is_twin =

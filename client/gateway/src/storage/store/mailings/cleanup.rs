@@ -50,7 +50,9 @@ impl Store {
                     let expire = "UPDATE mailings SET letter = NULL, cleanup_due = $3 \
                                   WHERE id = $1 AND cleanup_due < $2";
                     let expire = sqlx::query(expire).bind(&id).bind(millis(now)).bind(i64::MAX);
-                    let sent = sqlx::query("SELECT 1 FROM mailing_rows WHERE mailing = $1 AND state = 'sent' LIMIT 1");
+                    let sent = sqlx::query(
+                        "SELECT 1 FROM mailing_rows WHERE mailing = $1 AND state = 'sent' LIMIT 1",
+                    );
                     if expire.execute(&mut *connection).await?.rows_affected() > 0
                         && sent.bind(&id).fetch_optional(&mut *connection).await?.is_none()
                     {

@@ -57,6 +57,8 @@ async fn a_manager_handles_all_rows_but_hers() {
     manager.post(&format!("{path}/resume?seen={started}"), &[]).await;
     let rows = store.mailing_progress(id(&path)).await.unwrap();
     assert!(rows[2].state == RowState::Waiting && rows[4].state.is_unsent());
+    write(&anna, &[MANAGER, BEN], &[]).await.expect(200, "can open the other letters");
+    assert!(!write(&manager, &[MANAGER, ANNA], &[]).await.text.contains("can open the other letters"));
     site.end(&mails[0], Stage::Accepted).await;
     manager.get(&path).await.expect(200, "Flat 1");
     assert_eq!(manager.get(&start(&anna, &[MANAGER], &[]).await).await.status, 404);

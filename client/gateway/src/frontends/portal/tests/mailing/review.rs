@@ -1,5 +1,5 @@
 use super::super::site::{ANNA, BEN, LETTER, MAX_BYTES, Site};
-use super::{attachments, press_send, send, start, submit, write};
+use super::{attachments, press_send, resume, send, start, submit, write};
 use crate::model::SecondFactor;
 
 #[tokio::test]
@@ -132,4 +132,18 @@ async fn no_two_rows_share_a_second_factor() {
     review.expect(422, "<b>Row 2</b>").expect(422, "?waive=1");
     anna.get(&review.path.replace("/mailing", "?waive=1")).await.expect(200, "Deliver on our web page");
     write(&anna, &[BEN, ANNA], &[("factor", "passphrase"), ("waive", "card")]).await.expect(200, "Send 2");
+}
+
+#[tokio::test]
+async fn rows_beyond_the_daily_limit_stay_unsent() {
+    let site = Site::with("provider.mails_per_day = 1").await;
+    let anna = site.user(ANNA).await;
+    assert!(!write(&anna, &[BEN], &[]).await.text.contains("daily limit"));
+    let path =
+        press_send(&anna, write(&anna, &[BEN; 3], &[]).await.expect(200, "daily limit of 1")).await.path;
+    send(&site.gateway, &path, 1..=3).await;
+    anna.get(&path).await.expect(200, "has reached its daily limit");
+    resume(&anna, &path).await;
+    let raised = site.second(|config| config.provider.mails_per_day = Some(3)).await;
+    assert_eq!(send(&raised, &path, 1..=3).await.len(), 3);
 }
