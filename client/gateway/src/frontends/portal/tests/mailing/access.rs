@@ -118,7 +118,7 @@ async fn a_new_owner_inherits_no_letter_or_mailing() {
     store.close_account("example.org").await.unwrap();
     assert_eq!((anna.get("/").await.path.as_str(), site.stored_draft_files()), ("/sign-in", 0));
     let namesake = site.user(ANNA).await;
-    for path in [single, path, draft] {
+    for path in [single, path, format!("{draft}/preview")] {
         assert_eq!(namesake.get(&path).await.status, 404, "{path}");
     }
     for list in ["/", "/export.csv", "/mailings"] {
