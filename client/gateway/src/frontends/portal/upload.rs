@@ -75,8 +75,15 @@ impl Upload {
         let chunks = stream::unfold(
             (request.into_body().into_data_stream(), Arc::clone(&buffered)),
             |(mut body, buffered)| async move {
-                // The parser takes all chunks that are ready before it returns any.
-                tokio::task::yield_now().await;
+                // The parser takes all chunks that are ready, whatever it still holds. So it gets one only after a turn
+                // in which it has returned nothing, or many small files would pile up in its buffer.
+                loop {
+                    buffered.fetch_max(1, Ordering::Relaxed);
+                    tokio::task::yield_now().await;
+                    if buffered.load(Ordering::Relaxed) > 0 {
+                        break;
+                    }
+                }
                 // A failure ends the stream: an error would also cost the fields that are still buffered.
                 let chunk = body.next().await?.ok()?;
                 let is_bounded = buffered.fetch_add(chunk.len(), Ordering::Relaxed) <= MAX_BUFFERED_BYTES;
@@ -99,6 +106,7 @@ impl Upload {
     /// Reads text fields up to the next file.
     pub(super) async fn read_fields(&mut self, fields: &mut Fields) -> Result<(), Failure> {
         let Some(parts) = &mut self.parts else { return Ok(()) };
+        self.buffered.store(0, Ordering::Relaxed);
         while let Some(mut part) = parts.next_field().await.map_err(|_| Failure::BadForm)? {
             self.buffered.store(0, Ordering::Relaxed);
             if part.file_name().is_some_and(|name| !name.is_empty()) {

@@ -1,4 +1,6 @@
-use super::super::site::{ANNA, BEN, LETTER, MAX_BYTES, Site};
+use axum::body::Body;
+
+use super::super::site::{ANNA, BEN, LETTER, MAX_BYTES, MULTIPART, Site, multipart};
 use super::{attachments, press_send, resume, send, start, submit, write};
 use crate::model::SecondFactor;
 
@@ -146,4 +148,22 @@ async fn rows_beyond_the_daily_limit_stay_unsent() {
     resume(&anna, &path).await;
     let raised = site.second(|config| config.provider.mails_per_day = Some(3)).await;
     assert_eq!(send(&raised, &path, 1..=3).await.len(), 3);
+}
+
+#[tokio::test]
+async fn uploads_are_read_no_faster_than_stored() {
+    let site = std::sync::Arc::new(Site::new().await);
+    let anna = site.user(ANNA).await;
+    let names: Vec<_> = (0..60).map(|number| format!("{number:02}.pdf")).collect();
+    let files: Vec<_> = names.iter().map(|name| (name.as_str(), "Rent")).collect();
+    let form = multipart(&[("mailing", "1")], &files).replace("\"files\"", "\"personal\"");
+    let chunks: Vec<_> = form.as_bytes().chunks(form.len().div_ceil(6)).map(<[u8]>::to_vec).collect();
+    let observed = std::sync::Arc::clone(&site);
+    let chunks = chunks.into_iter().enumerate().map(move |(taken, chunk)| {
+        assert!(observed.stored_draft_files() + 25 >= taken * 10, "chunk {taken} was read too early");
+        std::io::Result::Ok(chunk)
+    });
+    let draft = format!("{}?script=1", anna.get("/new").await.path);
+    let body = Body::from_stream(futures::stream::iter(chunks));
+    anna.request("POST", &draft, &[MULTIPART], body).await.expect(200, "60 files");
 }
