@@ -391,6 +391,7 @@ fn a_pdf_that_unpacks_for_ever_is_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Poppler"]
 async fn proof_makes_a_certificate() {
     let case = Case::new(Verdict::Released);
     let _nodes = case.world.serve([Honest; 4]);

@@ -89,6 +89,7 @@ async fn wrong_openings_are_rejected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Poppler"]
 async fn commands_prove_an_unanswered_mail() {
     let case = Case::new().await;
     case.write("letter.eml", LETTER);

@@ -73,6 +73,7 @@ async fn sealed_revisions_are_judged_as_by_pyhanko() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs pyHanko"]
 async fn only_archival_additions_are_accepted() {
     let (folder, tsa) = (inputs(), TimestampServer::start().await);
     fs::write(folder.path().join("stamp.py"), include_str!("stamp.py")).unwrap();
