@@ -5,7 +5,7 @@ CARGO ?= cargo
 TARGET = $(or $(CARGO_TARGET_DIR),target)
 DENY = $(TARGET)/tools/bin/cargo-deny --locked check
 
-.PHONY: help setup build demo gateway check test test-system test-long lint deny advisories docs bench deb dist
+.PHONY: help setup build demo gateway check test test-system test-long fuzz lint deny advisories docs bench deb dist
 
 help:
 	@echo "make demo        start a four-server cluster and send certified mails through it, step by step"
@@ -15,6 +15,7 @@ help:
 	@echo "make test        test each part of the product, with real clusters; needs no root"
 	@echo "make test-system run all other tests; needs root, and installs Postfix, PostgreSQL, Chromium and more"
 	@echo "make test-long   run fuzzers, models and fault injection for hours, with new seeds; needs the same"
+	@echo "make fuzz        run each fuzz target under libFuzzer for 30 seconds"
 	@echo "make lint        check formatting, clippy, dependencies, layers and Python"
 	@echo "make advisories  check the dependencies for known vulnerabilities; needs a network"
 	@echo "make docs        build the API documentation into $(TARGET)/doc"
@@ -47,6 +48,10 @@ test: setup
 test-system test-long:
 	tools/setup test
 	tools/test --$(@:test-%=%)
+
+fuzz:
+	@tools/setup fuzz
+	tools/fuzz
 
 lint: deny
 	$(CARGO) fmt --all --check

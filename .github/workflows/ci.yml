@@ -67,6 +67,17 @@ jobs:
           FAIRPOST_FAIRNESS_SECONDS: 600
           FAIRPOST_ACCIDENT_SECONDS: 600
           FAIRPOST_ADVERSARY_MINUTES: 10
+      - name: Weekly, libFuzzer
+        if: ${{ !cancelled() && github.event.schedule == '17 12 * * 6' }}
+        run: make fuzz
+      - name: Keep the fuzzers' failing inputs
+        if: ${{ failure() && github.event.schedule == '17 12 * * 6' }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: findings
+          path: |
+            target/fuzz/*/*/*-*
+            tests/corpus/*/found-*
 
   advisories:
     runs-on: ubuntu-24.04

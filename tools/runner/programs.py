@@ -37,12 +37,16 @@ class Program:
         return self.package == "fairpost-tests" and self.kind == "test"
 
     @cached_property
-    def source(self) -> str:
+    def texts(self) -> list[str]:
         files = [self.root]
         for module in MODULE.findall(self.root.read_text()):
             files += [*self.root.parent.glob(f"{module}.rs"), *self.root.parent.glob(f"{module}/**/*.rs")]
         files += [file.parent / path for file in files for path in re.findall(r'#\[path = "(.*)"', file.read_text())]
-        return "\n".join(file.read_text() for file in files if file.exists())
+        return [file.read_text() for file in files if file.exists()]
+
+    @cached_property
+    def source(self) -> str:
+        return "\n".join(self.texts)
 
     @cached_property
     def names(self) -> str:

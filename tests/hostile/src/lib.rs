@@ -1,7 +1,6 @@
 //! A mutation fuzzer for every decoder, which runs as an ordinary test.
 //!
-//! It is not coverage-guided: that needs a nightly compiler and hours, and a test that must be started by hand does not
-//! get run.
+//! Its own mutations are blind. `make fuzz` runs the same targets and rules under libFuzzer, which follows coverage.
 //!
 //! # Specification
 //!
@@ -50,6 +49,8 @@ mod cbor;
 mod change;
 mod corpus;
 pub mod growth;
+#[cfg(libfuzzer)]
+mod libfuzzer;
 pub mod plan;
 #[cfg(test)]
 mod rules;
@@ -63,6 +64,10 @@ pub use target::{MAX_ERROR, Target, panic_message};
 
 /// Fuzzes all targets, and panics if any of them violates a rule.
 pub fn run(targets: Vec<Target>) {
+    #[cfg(libfuzzer)]
+    if let Some(directory) = std::env::var_os("FAIRPOST_LIBFUZZER") {
+        return libfuzzer::run(targets, directory.as_ref());
+    }
     let effort = Effort::from_environment();
     let only = std::env::var("FAIRPOST_FUZZ_ONLY").unwrap_or_default();
     let chosen = targets.into_iter().filter(|target| target.name().contains(&only));
