@@ -119,7 +119,7 @@ async fn try_applying(database: &Database, migrations: &[&str], oldest: usize) -
         Some(_) if is_sqlite => {}
         Some(found) if found < oldest => expect_no_gateway(&mut transaction, found).await?,
         // Running gateways queue behind a wait for a lock. This one ends before they would detect a deadlock.
-        Some(_) => drop(transaction.execute("SET LOCAL lock_timeout = 200").await?),
+        Some(_) => transaction.execute("SET LOCAL lock_timeout = 200").await.map(drop)?,
     }
     for (version, migration) in (1_i64..).zip(migrations).skip(found.unwrap_or(0)) {
         let migration = migration.replace("{bytes}", if is_sqlite { "BLOB" } else { "BYTEA" });
