@@ -1,4 +1,4 @@
-//! Certifies a mailing's rows, one after the other, so that memory does not grow with their number.
+//! Certifies a mailing's rows, one after the other, so that it works on one letter at a time.
 //!
 //! A row's task queues the next row whatever comes of its own, so a failing row holds up no other. The task may run any
 //! number of times, also at once: the store takes only one mail for a row.
