@@ -134,9 +134,9 @@ fn read(path: &Path) -> Result<Vec<Acknowledgement>, String> {
     Ok(acknowledged)
 }
 
-/// What is about the whole cluster has no metric: each alert of that kind is about one member.
+/// Of the alarms about the whole cluster, only the one whose alert reads this metric has a series.
 fn show(member: &str, alarm: &str, until_millis: u64) {
-    if !member.is_empty() {
+    if !member.is_empty() || alarm == AlarmKind::OldServers.word() {
         let labels = [("member", member.to_owned()), ("alarm", alarm.to_owned())];
         gauge!(METRIC, &labels).set(until_millis as f64 / 1000.0);
     }
@@ -151,6 +151,19 @@ mod tests {
         let (member, by) = ("n4".into(), "07".repeat(32));
         let until_millis = after(until).millis();
         Acknowledgement { member, alarm: alarm.into(), until_millis, by, comment: "gone".into() }
+    }
+
+    #[test]
+    fn acknowledging_old_servers_reaches_their_alert() {
+        let (world, folder) = (World::new(), tempfile::tempdir().unwrap());
+        let recorder = metrics_exporter_prometheus::PrometheusBuilder::new().build_recorder();
+        let alarm = Acknowledgement { member: String::new(), ..known("old-servers", 10) };
+        metrics::with_local_recorder(&recorder, || {
+            Acknowledgements::open(folder.path(), &world.view).set(alarm, after(0)).unwrap();
+        });
+        assert!(
+            recorder.handle().render().contains(&format!("alarm=\"old-servers\"}} {}", after(10).seconds()))
+        );
     }
 
     #[test]
