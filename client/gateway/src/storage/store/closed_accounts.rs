@@ -1,13 +1,16 @@
 //! Domains whose owner has left. The time of each closing divides a domain's mails among its owners, so closing
 //! rewrites no mail (`api::tests::leaving`).
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use fairpost::{Span, Timestamp};
 use serde::Serialize;
 use sqlx::Row as _;
 
 use super::usage::SHARDS;
 use super::{Result, Store, millis, number, time};
+
+/// Closing waits for so long at most, until the time of the domain's newest mail has passed.
+const MAX_SKEW: Span = Span::from_seconds(60);
 
 /// The period in which a domain had one owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +70,7 @@ impl Store {
         Ok(tenures)
     }
 
-    /// The tenure that a command means: the latest owner's, or that of the `former`-th closed account, the newest first.
+    /// The tenure that a command means: the latest owner's, or that of the `former`-th newest closed account.
     ///
     /// # Errors
     ///
@@ -120,13 +123,19 @@ impl Store {
     ///
     /// # Errors
     ///
-    /// When the database can't be written, or has a newer schema.
+    /// When the database can't be written or has a newer schema, or a mail is dated in the future.
     pub async fn close_account(&self, domain: &str) -> anyhow::Result<()> {
         self.database.expect_known_schema().await?;
         // A gateway's clock may be ahead of this one.
         let newest = sqlx::query("SELECT COALESCE(MAX(created), 0) AS number FROM mails WHERE domain = $1");
-        let closed =
-            number(&self.database.fetch_all(newest.bind(domain)).await?)?.max(fairpost::now().millis());
+        let newest = time(number(&self.database.fetch_all(newest.bind(domain)).await?)?.try_into()?);
+        let now = self.database.earliest_now().await?;
+        ensure!(
+            newest <= now.plus(MAX_SKEW),
+            "{domain} has a mail dated {newest}, so closing would also hide a new owner's mails until then: correct \
+             this machine's clock, wait, or export that mail and erase its sender with `customer remove`"
+        );
+        let closed = newest.max(now).millis();
         let [owner, address] = ["owner", "address"].map(in_domain);
         let users = format!("FROM customers WHERE {address}");
         let find = if self.database.is_sqlite() { "instr" } else { "strpos" };
@@ -161,7 +170,8 @@ impl Store {
         ];
         self.execute_all(&statements, domain).await?;
         // A mail is dated in whole seconds, so a new owner's must not be of this one.
-        tokio::time::sleep(std::time::Duration::from_millis(1000 - closed % 1000)).await;
+        tokio::time::sleep(std::time::Duration::from_millis(closed / 1000 * 1000 + 1000 - now.millis()))
+            .await;
         // The cleanup removes them if the share is away now.
         if self.expect_own_files().await.is_ok() {
             self.remove_draft_files_by("domain", domain).await?;

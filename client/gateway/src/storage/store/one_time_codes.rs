@@ -43,8 +43,11 @@ impl Store {
         let changed = self.database.change(|connection| {
             Box::pin(async move {
                 // PostgreSQL locks a row for whoever updates it.
-                let lock = concat!("INSERT INTO pickup_codes (link, code, made, counted_from, sent, wrong, closed_until) \
-                            VALUES ($1, $2, 0, 0, 0, 0, 0) ON CONFLICT (link) DO UPDATE SET link = $1 RETURNING ", columns!(pickup_codes));
+                let lock = concat!(
+                    "INSERT INTO pickup_codes (link, code, made, counted_from, sent, wrong, closed_until) \
+                     VALUES ($1, $2, 0, 0, 0, 0, 0) ON CONFLICT (link) DO UPDATE SET link = $1 RETURNING ",
+                    columns!(pickup_codes)
+                );
                 let lock = sqlx::query(lock).bind(&link).bind(Vec::new());
                 let mut record = from_row(&lock.fetch_one(&mut *connection).await?)?;
                 let changed = change(&mut record);

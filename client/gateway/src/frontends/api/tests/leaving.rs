@@ -118,3 +118,13 @@ async fn the_provider_removes_a_thiefs_webhook() {
     tell(&site, &sent(&site).await, Stage::Sent, now()).await;
     assert!(thief.is_quiet().await);
 }
+
+#[tokio::test]
+async fn a_future_mail_hides_no_new_owners() {
+    let site = Site::new().await;
+    let (store, mail) =
+        (&site.gateway.store, site.add_mail("anna@example.org", Stage::Expired, 1 << 32).await);
+    assert!(store.close_account(DOMAIN).await.unwrap_err().to_string().contains("customer remove"));
+    store.erase(&mail.sender).await.unwrap();
+    store.close_account(DOMAIN).await.unwrap();
+}
