@@ -16,7 +16,8 @@ impl Store {
     ) -> Result<()> {
         // The outer condition spares a row that has just been renewed.
         let delete = format!(
-            "DELETE FROM {table} WHERE {condition} AND {key} IN (SELECT {key} FROM {table} WHERE {condition} LIMIT 10000)"
+            "DELETE FROM {table} WHERE {condition} \
+             AND {key} IN (SELECT {key} FROM {table} WHERE {condition} LIMIT 10000)"
         );
         while self.database.execute(sqlx::query(&delete).bind(value)).await? > 0 {}
         Ok(())
