@@ -189,7 +189,7 @@ impl RowState {
         matches!(self, Self::Sent(Stage::Sealed | Stage::Sent))
     }
 
-    /// Whether its letter has failed for good, although its sender stands by it.
+    /// Whether its letter has failed permanently, although its sender stands by it.
     pub(crate) const fn needs_paper(self) -> bool {
         matches!(self, Self::Sent(Stage::Refused | Stage::Expired | Stage::Undeliverable))
     }

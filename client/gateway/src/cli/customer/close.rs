@@ -11,7 +11,7 @@ use super::VERSION;
 use crate::cli::output::OutputFormat;
 use crate::cli::{Configured, Exit, block_on, mail};
 
-/// End a domain's access for good, and hide its mails from any later owner. The evidence stays.
+/// End a domain's access permanently, and hide its mails from any later owner. The evidence stays.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway customer close --dry-run law.example\n\n\
     This can't be undone. First remove the domain from the configuration, and reload every gateway.")]

@@ -63,7 +63,7 @@ impl Pace {
             }
             Some(_) => return,
         }
-        // Codes run up no debt, which could stop the queue for good.
+        // Codes run up no debt, which could stop the queue forever.
         if let Some(unused) = now.checked_duration_since(self.next) {
             self.next = self.next + unused.saturating_sub(BURST) + self.interval(now);
         }

@@ -6,7 +6,7 @@
 
 use sqlx::Row as _;
 
-use super::paginated_queries::{EventRecord, domain_of, event_conditions};
+use super::paginated_queries::{EventRecord, event_conditions};
 use super::{Result, Store, millis};
 use crate::model::AddressOrDomain;
 
@@ -31,7 +31,7 @@ impl Store {
         after: i64,
         limit: u32,
     ) -> Result<Vec<(i64, EventRecord)>> {
-        while Box::pin(self.number_events(domain_of(owner))).await? == u64::from(BATCH) {}
+        while Box::pin(self.number_events(owner.domain())).await? == u64::from(BATCH) {}
         let (clause, values) = event_conditions(owner, topic, mail, 3);
         let query = format!(
             "SELECT mail, stage, created, feed_number FROM api_events WHERE feed_number > $1 AND feed_number > 0\

@@ -7,7 +7,7 @@ use super::closed_accounts::Tenure;
 use super::columns::MAIL;
 use super::mails::reference_hash;
 use super::{Result, Store, millis, time, unreadable};
-use crate::model::{AddressOrDomain, EventTopic, Mail, Stage, domain, reference};
+use crate::model::{AddressOrDomain, EventTopic, Mail, Stage, reference};
 
 /// A pagination cursor: the time in milliseconds and the id of the last item of the previous page.
 pub(crate) type Cursor = (i64, String);
@@ -84,7 +84,7 @@ impl Store {
         let mut lookups = Vec::new();
         if let Some(reference) = &filter.reference {
             // An archived mail has the keyed hash.
-            let keyed = self.reference_key().await?.hash(domain_of(owner), reference);
+            let keyed = self.reference_key().await?.hash(owner.domain(), reference);
             for hash in [reference_hash(reference), keyed] {
                 lookups.push(Lookup { reference_hash: Some(hash), ..Lookup::default() });
             }
@@ -120,9 +120,9 @@ impl Store {
         let mut terms = lookup.terms;
         let mut names = filter.recipient_part.as_deref().map(reference::name_terms).unwrap_or_default();
         if !terms.is_empty() || !names.is_empty() {
-            Box::pin(self.index_references(Some(domain_of(owner)))).await?;
+            Box::pin(self.index_references(Some(owner.domain()))).await?;
             let key = self.reference_key().await?;
-            terms.iter_mut().chain(&mut names).for_each(|term| *term = key.hash(domain_of(owner), term));
+            terms.iter_mut().chain(&mut names).for_each(|term| *term = key.hash(owner.domain(), term));
         }
         let (source, time, key) = match terms.is_empty() {
             // CROSS JOIN makes SQLite start with the terms.
@@ -140,7 +140,10 @@ impl Store {
             ("reference_hash", lookup.reference_hash),
             ("term", terms.first().cloned()),
         ];
-        let tenure = filter.tenure.unwrap_or(self.tenure(domain_of(owner), 0).await?);
+        let tenure = match filter.tenure {
+            Some(tenure) => tenure,
+            None => self.tenure(owner.domain(), 0).await?,
+        };
         let first = millis(filter.created_from.unwrap_or(tenure.from).max(tenure.from));
         let closed = tenure.closed.map_or(i64::MAX, |closed| millis(closed) + 1);
         let end = (filter.created_before.map_or(i64::MAX, millis).min(closed), String::new());
@@ -219,13 +222,6 @@ pub(super) fn event_conditions(
     let is_own = " AND NOT EXISTS (SELECT 1 FROM closed_accounts WHERE closed_domain = api_events.domain \
                   AND closed >= (SELECT created FROM mails WHERE id = api_events.mail))";
     (clause + is_own, values)
-}
-
-pub(super) fn domain_of(owner: &AddressOrDomain) -> &str {
-    match owner {
-        AddressOrDomain::Address(address) => domain(address),
-        AddressOrDomain::Domain(name) => name,
-    }
 }
 
 pub(super) const fn owner_column(owner: &AddressOrDomain, sender: &'static str) -> &'static str {

@@ -20,7 +20,7 @@ async fn bucket_answering(status: StatusCode, code: &'static str) -> Bucket {
 async fn denied_read_names_the_missing_permission() {
     let log = tempfile::NamedTempFile::new().unwrap();
     let subscriber = tracing_subscriber::fmt().with_writer(log.reopen().unwrap()).finish();
-    // With a single dispatcher, tracing disables a log line for good if another test's thread reaches it first.
+    // With a single dispatcher, tracing disables a log line forever if another test's thread reaches it first.
     let _second = tracing::Dispatch::new(tracing_subscriber::registry());
     let _logging = tracing::subscriber::set_default(subscriber);
     let bucket = bucket_answering(StatusCode::FORBIDDEN, "AccessDenied").await;

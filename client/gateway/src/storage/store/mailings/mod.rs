@@ -15,6 +15,7 @@ use fairpost::{Address, Timestamp};
 use sqlx::any::AnyRow;
 use sqlx::{AnyConnection, Row as _};
 
+use super::paginated_queries::owner_column;
 use super::portal_drafts::{Draft, Fields, Progress};
 use super::{Result, Store, address, millis, tasks, time};
 use crate::model::mailing::{CommonLetter, Mailing, Row, UNSENT_KEPT, Unsent};
@@ -99,7 +100,7 @@ impl Store {
         let update = format!(
             "UPDATE mailing_rows SET state = $2 WHERE state = 'waiting' AND mailing IN \
              (SELECT id FROM mailings WHERE letter IS NOT NULL AND ({} = $1 OR lower(author) = $1))",
-            owner_column(owner)
+            owner_column(owner, "lower(sender)")
         );
         let update = sqlx::query(&update).bind(owner.to_string().to_ascii_lowercase());
         self.database.execute(update.bind(Unsent::StoppedByProvider.name())).await
@@ -120,7 +121,7 @@ impl Store {
     ) -> Result<Vec<Mailing>> {
         let query = format!(
             "{SELECT} WHERE {} = $1 AND (created, id) < ($2, $3) ORDER BY created DESC, id DESC LIMIT $4",
-            owner_column(owner)
+            owner_column(owner, "lower(sender)")
         );
         let query = sqlx::query(&query).bind(owner.to_string().to_ascii_lowercase()).bind(created).bind(id);
         let rows = self.database.fetch_all(query.bind(i64::from(limit))).await?;
@@ -143,13 +144,6 @@ impl Store {
             about: self.decrypt_json(&row.try_get::<Vec<u8>, _>("about")?)?,
             has_letter: row.try_get::<i64, _>("has_letter")? == 1,
         })
-    }
-}
-
-const fn owner_column(owner: &AddressOrDomain) -> &'static str {
-    match owner {
-        AddressOrDomain::Address(_) => "lower(sender)",
-        AddressOrDomain::Domain(_) => "domain",
     }
 }
 
