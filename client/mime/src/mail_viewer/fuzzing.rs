@@ -44,7 +44,12 @@ fn viewer(name: &'static str, start: &'static str) -> Target {
                 markup.split("</style").filter_map(|part| part.split("<style>").next()).collect();
             assert_eq!(ACTIVE.iter().find(|tag| markup.contains(**tag)), None);
             for tag in markup.split('<').filter_map(|rest| Some(rest.split_once('>')?.0)) {
-                assert!(!tag.contains(" onerror=\"") && !tag.contains(" href=\"javascript:"), "{tag}");
+                // Each value is quoted, and may look like an attribute itself.
+                let mut pieces = tag.split('"');
+                while let (Some(name), Some(value)) = (pieces.next(), pieces.next()) {
+                    let is_script = name.ends_with(" href=") && value.starts_with("javascript:");
+                    assert!(!name.contains(" on") && !is_script, "{tag}");
+                }
             }
         }
         for file in &mail.files {
