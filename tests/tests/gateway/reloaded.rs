@@ -7,6 +7,7 @@ use super::site::Site;
 
 const ANNA: &str = "anna@example.org";
 const BEN: &str = "ben@example.net";
+const CARL: &str = "carl@example.net";
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_customers_mail_still_ends() {
@@ -57,7 +58,7 @@ async fn a_removed_customers_mail_still_ends() {
     eventually("the reload", async || (!browser.read("").await.contains("Landlord")).then_some(()))
         .await
         .unwrap();
-    site.mails.submit(ANNA, &["carl@example.net"], &mail).await.unwrap();
+    site.mails.submit(ANNA, &[CARL], &mail).await.unwrap();
     told("Status: 5.7.1").await;
     assert!(browser.accept(&site, BEN).await.contains("It ends."));
     told("certificate.pdf").await;
@@ -65,4 +66,49 @@ async fn a_removed_customers_mail_still_ends() {
     let exported = site.command(&["export", "--out", out.to_str().unwrap(), "example.org"]).await;
     assert_eq!(exported.code, Some(0), "{exported:?}");
     assert!(std::fs::read_to_string(out.join("index.csv")).unwrap().contains(BEN));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn erasing_a_closed_account_spares_its_successor() {
+    let site = Site::start().await;
+    let directory = tempfile::tempdir().unwrap();
+    let command = async |code: i32, line: &str| {
+        let ended = site.command(&line.split(' ').collect::<Vec<_>>()).await;
+        assert_eq!(ended.code, Some(code), "{line}: {ended:?}");
+        String::from_utf8(ended.out).unwrap() + &ended.err
+    };
+    let change = async |from: &str, to: &str| {
+        site.edit(from, to);
+        let reloaded =
+            run("fairpost-gateway", ["reload", &site.gateway.pid().to_string()], b"").await.unwrap();
+        assert_eq!(reloaded.code, Some(0), "{reloaded:?}");
+    };
+    let deliver = async |to: &str, count: usize| {
+        site.mails.submit(ANNA, &[to], &format!("From: {ANNA}\r\n\r\nIt ends.\r\n")).await.unwrap();
+        Browser::visit(&site, to).await.accept(&site, to).await;
+        site.gateway.at_stage("accepted", count).await;
+        site.gateway.done().await;
+    };
+    let exported = async |name: &str, owner: &str| {
+        let out = directory.path().join(name);
+        command(0, &format!("export --out {} {owner}", out.display())).await;
+        let index = std::fs::read_to_string(out.join("index.csv")).unwrap();
+        [BEN, CARL].map(|recipient| index.contains(recipient))
+    };
+
+    deliver(BEN, 1).await;
+    assert!(command(1, "customer close example.org").await.contains("still a customer"));
+    change("['example.org', ", "[").await;
+    assert!(command(1, "customer remove example.org").await.contains("customer close example.org"));
+    command(0, "customer close example.org").await;
+    change("['example.com'", "['example.org', 'example.com'").await;
+    deliver(CARL, 2).await;
+    assert_eq!(exported("former", "--former 1 example.org").await, [true, false]);
+    assert_eq!(exported("latest", "example.org").await, [false, true]);
+
+    assert!(command(1, "customer remove example.org").await.contains("--former 1"));
+    command(0, "customer remove --former 1 example.org").await;
+    let status = command(0, "status -o json").await;
+    assert!(!status.contains(BEN) && status.contains(CARL), "{status}");
+    assert_eq!(exported("spared", "example.org").await, [false, true]);
 }
