@@ -3,7 +3,11 @@
 use proptest::prelude::*;
 use proptest::sample::Index;
 
+use crate::MAX_ERROR;
 use crate::cbor::{self, Edit};
+
+/// How many strings of a seed [`unquotable`] changes.
+const STRINGS: usize = 32;
 
 /// Numbers at which counting goes wrong.
 const EXTREMES: [u64; 16] = [
@@ -192,6 +196,19 @@ impl Change {
             }
         }
     }
+}
+
+/// Copies of a text in which one quoted string gains a control character, or outgrows an error. They stay valid JSON or
+/// TOML, which random mutations rarely do, and so reach the errors that quote a value.
+pub(crate) fn unquotable(seed: &[u8]) -> impl Iterator<Item = Vec<u8>> {
+    let quotes = str::from_utf8(seed).unwrap_or_default().match_indices(['"', '\'']);
+    quotes.step_by(2).take(STRINGS).flat_map(|(at, _)| {
+        ["\u{9b}".as_bytes(), &[b'a'; MAX_ERROR]].map(|text| {
+            let mut bytes = seed.to_vec();
+            splice(&mut bytes, at + 1, 0, text);
+            bytes
+        })
+    })
 }
 
 /// Puts `new` in the place of `count` bytes from `at` on, as far as there are so many.

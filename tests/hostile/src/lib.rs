@@ -9,7 +9,8 @@
 //!
 //! 1. its **corpus**: the files in `tests/corpus/NAME`. Files whose names begin with `valid` must be accepted, and
 //!    those with `refused` must be rejected. Every other file is a regression input, named after its bug;
-//! 2. its **seeds**, which must be accepted, and copies of them that understate the length of a CBOR list;
+//! 2. its **seeds**, which must be accepted, and copies of them that understate the length of a CBOR list, or have a
+//!    string that no error may quote as it is;
 //! 3. **mutations** of the seeds and the corpus ([`plan`]): byte edits, CBOR edits with corrected outer lengths, text
 //!    edits, keywords, and splices of two seeds. A failing input is shrunk and saved in the corpus;
 //! 4. **large inputs** ([`growth`]): 1 MiB, and a tenth of that.
@@ -131,6 +132,11 @@ impl Effort {
             for bytes in cbor::understated(seed) {
                 target.check(&bytes).map_err(|fault| {
                     format!("{}: seed {place} with a wrong length: {fault}", target.name())
+                })?;
+            }
+            for bytes in change::unquotable(seed) {
+                target.check_mutation(&bytes).map_err(|fault| {
+                    format!("{}: seed {place} with a changed string: {fault}", target.name())
                 })?;
             }
         }
