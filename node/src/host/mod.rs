@@ -5,6 +5,7 @@ pub mod clock;
 pub mod conditions;
 pub mod cores;
 pub(crate) mod drain;
+pub(crate) mod excerpt;
 pub(crate) mod fair_queue;
 pub(crate) mod fair_semaphore;
 pub(crate) mod keyed_lock;

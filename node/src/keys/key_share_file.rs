@@ -32,6 +32,7 @@ use super::passphrase::{self, Passphrase};
 use super::secret_file::{lock, read_private, sweep, write_private};
 use super::{KeyShareAvailability, KeyShareProvider};
 use crate::config::credential;
+use crate::host::excerpt::excerpt;
 
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
@@ -304,14 +305,14 @@ fn read(path: &Path, owner: &Owner) -> Result<(Content, Option<[u8; 16]>), Error
         // The line itself may be the secret, so only its number is shown.
         let before = error.span().and_then(|span| raw.get(..span.start)).unwrap_or_default();
         let line = before.matches('\n').count() + 1;
-        malformed(format!("line {line}: {}", shown(&error.message().replace('\n', ", "))))
+        malformed(format!("line {line}: {}", excerpt(&error.message().replace('\n', ", "), 80)))
     })?;
     if text.cluster != owner.cluster.to_string() {
-        let (expected, found) = (owner.cluster, shown(&text.cluster));
+        let (expected, found) = (owner.cluster, excerpt(&text.cluster, 80));
         return Err(Error::Cluster { path: path.to_owned(), expected, found });
     }
     if text.member != owner.member || text.epoch != owner.epoch {
-        let (expected, found, epoch) = (owner.member.clone(), shown(&text.member), text.epoch);
+        let (expected, found, epoch) = (owner.member.clone(), excerpt(&text.member, 80), text.epoch);
         return Err(Error::Member { path: path.to_owned(), expected, found, epoch });
     }
     let witness = match &text.witness {
@@ -395,11 +396,6 @@ fn write(path: &Path, text: &Text) -> Result<(), Error> {
     let rendered = toml::to_string(text)
         .map_err(|error| Error::Malformed { path: path.to_owned(), problem: error.to_string() })?;
     write_private(path, &Zeroizing::new(rendered))
-}
-
-/// Truncates and sanitizes text from the file for an error message.
-fn shown(text: &str) -> String {
-    text.chars().take(80).map(|char| if char.is_control() { '\u{FFFD}' } else { char }).collect()
 }
 
 impl KeyShareProvider for KeyShareFile {

@@ -10,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use tracing::info;
 
 use super::{ColumnFamilySpec, Database, DatabaseKind, Error, MemoryBudget, damage};
+use crate::host::excerpt::{excerpt, parse_json};
 
 /// The lock file, held while the directory is in use.
 const LOCK: &str = "lock";
@@ -122,12 +123,12 @@ impl DataDir {
         let corrupt = |reason: String| Error::Corrupt { path: path.clone(), reason };
         match read_file(&path)? {
             None => Ok(1),
-            Some(bytes) => match serde_json::from_slice(&bytes) {
+            Some(bytes) => match parse_json(&bytes) {
                 Ok(Current { generation: 0 }) => {
                     Err(corrupt("the ledger database's generation number is 0, expected 1 or more".into()))
                 }
                 Ok(Current { generation }) => Ok(generation),
-                Err(error) => Err(corrupt(error.to_string())),
+                Err(reason) => Err(corrupt(reason)),
             },
         }
     }
@@ -222,7 +223,7 @@ impl Stored {
         // The name first: what is left of another cluster may be removed, and only by the node that it is of.
         if self.node != identity.node {
             let expected = identity.node.clone();
-            return Err(Error::OtherNode { path: path(), expected, found: self.node });
+            return Err(Error::OtherNode { path: path(), expected, found: excerpt(&self.node, 80) });
         }
         if found != identity.cluster {
             return Err(Error::OtherCluster { path: path(), expected: identity.cluster, found });
@@ -253,20 +254,13 @@ pub(super) fn read_file(path: &Path) -> Result<Option<Vec<u8>>, Error> {
 fn read(folder: &Path) -> Result<Option<Stored>, Error> {
     let path = folder.join(IDENTITY);
     let Some(bytes) = read_file(&path)? else { return Ok(None) };
-    let corrupt = |error: serde_json::Error| {
-        // It quotes names that stand in the file, which must not steer a terminal.
-        let clean = |char: char| if char.is_control() { '\u{FFFD}' } else { char };
-        Error::Corrupt {
-            path: path.clone(),
-            reason: error.to_string().chars().take(300).map(clean).collect(),
-        }
-    };
+    let corrupt = |reason| Error::Corrupt { path: path.clone(), reason };
     // The version comes first: a newer format may have fields that this build would call damage.
-    let Versioned { format } = serde_json::from_slice(&bytes).map_err(corrupt)?;
+    let Versioned { format } = parse_json(&bytes).map_err(corrupt)?;
     if ![FORMAT, RAISED, WITH_HISTORY].contains(&format) {
         return Err(Error::Format { path: folder.to_owned(), expected: WITH_HISTORY, found: format });
     }
-    serde_json::from_slice(&bytes).map(Some).map_err(corrupt)
+    parse_json(&bytes).map(Some).map_err(corrupt)
 }
 
 fn write(folder: &Path, identity: &MemberAndClusterId, format: u32) -> Result<(), Error> {

@@ -56,6 +56,7 @@ use super::{
     ColumnFamilySpec, Database, Durability, Error, IdPage, Ledger, MemoryBudget, ScanOrder,
     WriteBatchSink as _, WriteOps, without_caching,
 };
+use crate::host::excerpt::parse_json;
 pub use hard_linked_ledgers::{LinkedLedger, MAX_LINKED_LEDGERS};
 pub use import::AppendPolicy;
 pub use salvage::{Salvage, SalvageExtent};
@@ -313,7 +314,7 @@ impl PastEpochStore {
         for stored in store.0.database.range(EPOCHS, &[], None, ScanOrder::Ascending)? {
             let (epoch, state) = stored?;
             let epoch = <[u8; 4]>::try_from(&*epoch).map_err(|error| store.corrupt(error))?;
-            let state = serde_json::from_slice(&state).map_err(|error| store.corrupt(error))?;
+            let state = parse_json(&state).map_err(|error| store.corrupt(error))?;
             store.0.epochs.write().insert(u32::from_be_bytes(epoch), state);
         }
         Ok(store)

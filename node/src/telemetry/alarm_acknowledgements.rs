@@ -15,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
 use super::cluster_health::{AlarmKind, MOST_ACKNOWLEDGED};
+use crate::host::excerpt::parse_json;
 use crate::keys::atomic_file;
 
 const FILE: &str = "acknowledged.json";
@@ -127,7 +128,7 @@ fn read(path: &Path) -> Result<Vec<Acknowledgement>, String> {
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(vec![]),
         read => read.map_err(|error| error.to_string())?,
     };
-    let Form { version, acknowledged } = serde_json::from_slice(&text).map_err(|error| error.to_string())?;
+    let Form { version, acknowledged } = parse_json(&text)?;
     if version != VERSION {
         return Err(format!("file format version {version}, expected {VERSION}"));
     }

@@ -64,6 +64,19 @@ fn an_ignored_length_is_found_without_luck() {
 }
 
 #[test]
+fn an_echoed_string_is_found_without_luck() {
+    let fault = |shown: fn(&str) -> String| {
+        let target = Target::new("rules-echo", move |bytes| match bytes {
+            b"name = 'a'" => Ok(()),
+            _ => Err(shown(&String::from_utf8_lossy(bytes))),
+        });
+        Effort { cases: 0, ..EFFORT }.spend(&target.seed("name = 'a'")).unwrap_err()
+    };
+    assert!(fault(|text| format!("{text:.20}")).contains("changed string: an error with control characters"));
+    assert!(fault(|text| format!("{text:?}")).contains("changed string: an error of"));
+}
+
+#[test]
 fn a_panic_behind_a_keyword_is_found() {
     let target = Target::lenient("rules-keyword", |bytes| assert!(bytes != b"<second>", "keyword"));
     let fault = fault(target.seed(*b"<>").dictionary(b"first|second"));
