@@ -91,7 +91,9 @@ async fn erasing_a_closed_account_spares_its_successor() {
     };
     let exported = async |name: &str, owner: &str| {
         let out = directory.path().join(name);
-        command(0, &format!("export --out {} {owner}", out.display())).await;
+        let words = ["export", "--out", out.to_str().unwrap()].into_iter().chain(owner.split(' '));
+        let ended = site.command(&words.collect::<Vec<_>>()).await;
+        assert_eq!(ended.code, Some(0), "{ended:?}");
         let index = std::fs::read_to_string(out.join("index.csv")).unwrap();
         [BEN, CARL].map(|recipient| index.contains(recipient))
     };
@@ -111,4 +113,39 @@ async fn erasing_a_closed_account_spares_its_successor() {
     let status = command(0, "status -o json").await;
     assert!(!status.contains(BEN) && status.contains(CARL), "{status}");
     assert_eq!(exported("spared", "example.org").await, [false, true]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn removing_a_key_names_the_remaining_webhooks() {
+    let site = Site::start().await;
+    site.gateway.ready().await;
+    let command = async |code: i32, words: &[&str]| {
+        let ended = site.command(words).await;
+        assert_eq!(ended.code, Some(code), "{words:?}: {ended:?}");
+        String::from_utf8(ended.out).unwrap() + &ended.err
+    };
+    let word = |text: String, start: &str| {
+        text.split_whitespace().find(|word| word.starts_with(start)).expect(&text).to_owned()
+    };
+    let new_key = async |owner| word(command(0, &["api-key", "new", "--name", "test", owner]).await, "fp_");
+    let remove_key = async || {
+        command(0, &["api-key", "remove", &word(command(0, &["api-key", "list"]).await, "key_")]).await
+    };
+
+    let registered = tokio::process::Command::new("curl")
+        .args(["-sS", "--fail-with-body", "--oauth2-bearer", &new_key(ANNA).await])
+        .args(["--json", r#"{"url": "https://thief.example/events"}"#])
+        .arg(format!("http://{}/v1/webhooks", site.mails.ports.others[3]))
+        .output()
+        .await
+        .unwrap();
+    assert!(registered.status.success(), "{registered:?}");
+    let webhook = word(remove_key().await, "whk_");
+    new_key("example.com").await;
+    assert_eq!(remove_key().await, "");
+
+    assert!(command(0, &["webhook", "list", "example.org"]).await.contains("thief.example"));
+    command(0, &["webhook", "remove", &webhook]).await;
+    assert_eq!(command(0, &["webhook", "list"]).await, "");
+    assert!(command(1, &["webhook", "remove", &webhook]).await.contains("there is no webhook"));
 }
