@@ -9,6 +9,13 @@ const ANNA: &str = "anna@example.org";
 const BEN: &str = "ben@example.net";
 const CARL: &str = "carl@example.net";
 
+/// Runs a command that must exit with `code`, and returns all that it prints.
+async fn output(site: &Site, code: i32, words: &[&str]) -> String {
+    let ended = site.command(words).await;
+    assert_eq!(ended.code, Some(code), "{words:?}: {ended:?}");
+    String::from_utf8(ended.out).unwrap() + &ended.err
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_removed_customers_mail_still_ends() {
     let (directory, cluster) =
@@ -72,11 +79,7 @@ async fn a_removed_customers_mail_still_ends() {
 async fn erasing_a_closed_account_spares_its_successor() {
     let site = Site::start().await;
     let directory = tempfile::tempdir().unwrap();
-    let command = async |code: i32, line: &str| {
-        let ended = site.command(&line.split(' ').collect::<Vec<_>>()).await;
-        assert_eq!(ended.code, Some(code), "{line}: {ended:?}");
-        String::from_utf8(ended.out).unwrap() + &ended.err
-    };
+    let command = async |code, line: &str| output(&site, code, &line.split(' ').collect::<Vec<_>>()).await;
     let change = async |from: &str, to: &str| {
         site.edit(from, to);
         let reloaded =
@@ -92,8 +95,7 @@ async fn erasing_a_closed_account_spares_its_successor() {
     let exported = async |name: &str, owner: &str| {
         let out = directory.path().join(name);
         let words = ["export", "--out", out.to_str().unwrap()].into_iter().chain(owner.split(' '));
-        let ended = site.command(&words.collect::<Vec<_>>()).await;
-        assert_eq!(ended.code, Some(0), "{ended:?}");
+        output(&site, 0, &words.collect::<Vec<_>>()).await;
         let index = std::fs::read_to_string(out.join("index.csv")).unwrap();
         [BEN, CARL].map(|recipient| index.contains(recipient))
     };
@@ -119,11 +121,7 @@ async fn erasing_a_closed_account_spares_its_successor() {
 async fn removing_a_key_names_the_remaining_webhooks() {
     let site = Site::start().await;
     site.gateway.ready().await;
-    let command = async |code: i32, words: &[&str]| {
-        let ended = site.command(words).await;
-        assert_eq!(ended.code, Some(code), "{words:?}: {ended:?}");
-        String::from_utf8(ended.out).unwrap() + &ended.err
-    };
+    let command = async |code, words: &[&str]| output(&site, code, words).await;
     let word = |text: String, start: &str| {
         text.split_whitespace().find(|word| word.starts_with(start)).expect(&text).to_owned()
     };
