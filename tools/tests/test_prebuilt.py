@@ -84,10 +84,10 @@ class Prebuilt(unittest.TestCase):
         self.assertTrue(self.compiles(CARGO_PKG_VERSION="0.1.0+1.0.0"))
         self.assertTrue(self.compiles(TARGET="aarch64-unknown-linux-gnu"))
 
-    def test_only_the_c_interface_is_visible(self):
+    def test_all_visible_symbols_have_its_prefix(self):
         self.fetch('asm(".pushsection .data; .type facet, %gnu_unique_object; facet: .byte 0; .popsection"); return 5;')
-        visible = self.shell("nm --extern-only --defined-only -j fairpost-rocksdb/*/rocksdb.o").stdout.split()
-        self.assertEqual(visible, [b"rocksdb_open"] if IS_OFFERED else [])
+        visible = self.shell("nm --extern-only --defined-only -P fairpost-rocksdb/*/rocksdb.o | cut -d' ' -f1").stdout
+        self.assertEqual(visible.split(), [b"rocksdb_facet", b"rocksdb_open"] if IS_OFFERED else [])
 
     def test_a_damaged_cache_is_not_used(self):
         self.fetch()
