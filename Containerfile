@@ -1,7 +1,7 @@
 # Fairpost's four programs, on glibc, libstdc++ and OpenSSL alone: no shell, no package manager. See
 # docs/operating/containers.md.
 #
-#   docker build -f Containerfile -t localhost/fairpost:0.5.0 .      (or: podman build)
+#   docker build -f Containerfile -t localhost/fairpost:0.6.0 .      (or: podman build)
 #
 # ops/packaging/image builds the final stage from programs that are already compiled, in place of the stage "build".
 
@@ -18,7 +18,7 @@ FROM scratch
 COPY --from=build /image/root/ /
 # A new named volume inherits the owner of its mount point.
 COPY --from=build --chown=65532:65532 /image/state/ /var/lib/
-ARG VERSION=0.5.0
+ARG VERSION=0.6.0
 ARG REVISION=""
 LABEL org.opencontainers.image.title="Fairpost" \
       org.opencontainers.image.description="A Byzantine-fault-tolerant trusted third party for certified e-mail" \
