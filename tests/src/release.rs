@@ -16,8 +16,10 @@ pub const RELEASED_WITH_EPOCHS: &str = "2a01ecd";
 pub const BEFORE_CONFIRMATIONS: &str = "a84b2e0";
 /// The commit of version 0.3.0, which knows no operator IDs.
 pub const BEFORE_OPERATOR_IDS: &str = "704580e";
+/// The commit of version 0.4.0, which knows no reinstatements.
+pub const BEFORE_REINSTATEMENTS: &str = "822a0e8";
 /// The commit of the latest release.
-pub const LATEST: &str = "822a0e8";
+pub const LATEST: &str = "61fdaeb";
 
 /// The directory with one version's binaries.
 #[derive(Clone, Debug, PartialEq, Eq)]

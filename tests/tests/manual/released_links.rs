@@ -1,5 +1,5 @@
 //! Tests that the pages and headings still exist to which the alerts, dashboards, systemd units and messages of
-//! releases 8b220a6, 2a01ecd, a84b2e03, 704580e7 and 822a0e89 link, and the files that their manuals' commands name.
+//! the releases up to 61fdaeb9 link, and the files that their manuals' commands name.
 
 use crate::page::anchor;
 use crate::pages::read;
@@ -10,15 +10,18 @@ const ANCHORS: &str = "\
     ended-certificates fairpostbackupoverdue fairpostbadshares fairpostcertificateexpiry fairpostclockskew \
     fairpostdamagefound fairpostdatadamaged fairpostdiskfilling fairpostdiskfull fairpostdiskfullsoon \
     fairpostepochhalfended fairpostepochnotretired fairpostepochproblem fairpostequivocation \
-    fairpostexchangesstuck fairpostforks fairpostgatewayauthorityexpiry fairpostgatewayclusterslow \
-    fairpostgatewaycodeswrong fairpostgatewaydeferred fairpostgatewaydown fairpostgatewayfactorservicefails \
-    fairpostgatewaymissing fairpostgatewayrelayrefuses fairpostgatewaysealexpiry fairpostgatewaysealfails \
-    fairpostgatewayservererrors fairpostgatewayservicedown fairpostgatewaytasksfail \
+    fairpostexchangesstuck fairpostforks fairpostgatewayauthorityexpiry fairpostgatewaycleanupfails \
+    fairpostgatewayclockskew fairpostgatewayclusterslow fairpostgatewaycodeswrong fairpostgatewayconfiginvalid \
+    fairpostgatewaycustomercafails fairpostgatewaycustomersdiffer fairpostgatewaydeferred fairpostgatewaydown \
+    fairpostgatewayfactorservicefails fairpostgatewaymailspaced fairpostgatewaymailsundecidable \
+    fairpostgatewaymissing fairpostgatewayrelayrefuses fairpostgatewayreloadfailed \
+    fairpostgatewayretentionlowered fairpostgatewayretentionunknown fairpostgatewaysealexpiry \
+    fairpostgatewaysealfails fairpostgatewayservererrors fairpostgatewayservicedown fairpostgatewaytasksfail \
     fairpostgatewaytasksoverdue fairpostgatewaytasksstuck fairpostgatewayunhealthy fairposthistoryatrisk \
     fairpostleaderchanges fairpostlinkdown fairpostmemberblamed fairpostmemberdown fairpostnewera \
-    fairpostnextserverfails fairpostnoleader fairpostnotready fairpostoverloaded fairpostproofslost \
-    fairpostproofsmissing fairpostquorummarginzero fairpostrejectedspike fairpostrestarts \
-    fairpostscruboverdue fairpostsharebackupstale fairpostshareclosed fairpostsharenoterased \
+    fairpostnextserverfails fairpostnoleader fairpostnotready fairpostnotvoting fairpostoldserversrunning \
+    fairpostoverloaded fairpostproofslost fairpostproofsmissing fairpostquorummarginzero fairpostrejectedspike \
+    fairpostrestarts fairpostscruboverdue fairpostsharebackupstale fairpostshareclosed fairpostsharenoterased \
     fairpostshareusedup fairpostslowfsync fairpostslowrelease fairpostsnapshotfork lost-history \
 ";
 const PAGES: &str = "gateway gateway-configuration metrics operating operators/day-2 runbooks";

@@ -18,7 +18,9 @@ mod site;
 
 use fairpost_proto::feature_level::FeatureLevel;
 use fairpost_tests::Cluster;
-use fairpost_tests::release::{BEFORE_CONFIRMATIONS, BEFORE_OPERATOR_IDS, LATEST, Release};
+use fairpost_tests::release::{
+    BEFORE_CONFIRMATIONS, BEFORE_OPERATOR_IDS, BEFORE_REINSTATEMENTS, LATEST, Release,
+};
 
 use site::ctl;
 
@@ -29,12 +31,18 @@ async fn servers_change_their_version_under_load() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_skip_a_version_under_load() {
-    let old = Release::of(BEFORE_OPERATOR_IDS).unwrap();
+    let old = Release::of(BEFORE_REINSTATEMENTS).unwrap();
     Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn servers_skip_two_versions_under_load() {
+    let old = Release::of(BEFORE_OPERATOR_IDS).unwrap();
+    Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn servers_skip_three_versions_under_load() {
     let old = Release::of(BEFORE_CONFIRMATIONS).unwrap();
     Box::pin(scenarios::versions_change_under_load(old, async |_| {})).await;
 }
@@ -42,6 +50,11 @@ async fn servers_skip_two_versions_under_load() {
 #[tokio::test(flavor = "multi_thread")]
 async fn released_clients_outlive_their_servers() {
     Box::pin(clients_outlive_their_servers(LATEST)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn earlier_clients_outlive_their_servers() {
+    Box::pin(clients_outlive_their_servers(BEFORE_REINSTATEMENTS)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
