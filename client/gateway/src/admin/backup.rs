@@ -1,7 +1,7 @@
 //! Backup and restore of database and files, while gateways run.
 //!
-//! A backup is a directory: `gateway.db` (SQLite, whatever the source is), `files/`, and the clusters' newest trust
-//! files. It needs no key and contains none.
+//! A backup is a directory: `gateway.db` (SQLite, whatever the source is), `files/`, the clusters' newest trust files,
+//! and its time in `taken`. It needs no key and contains none.
 //!
 //! # Guarantees
 //!
@@ -13,6 +13,7 @@
 mod tests;
 
 use std::fs::{self, DirBuilder, File};
+use std::io::Write as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
@@ -21,11 +22,13 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use serde::Serialize;
 
 use crate::config::Config;
+use crate::model::{Outage, parse_time};
 use crate::storage::files::Files;
 use crate::storage::store::Database;
 use crate::storage::store::snapshot::FileReference;
 
 const DATABASE: &str = "gateway.db";
+const TAKEN: &str = "taken";
 /// How many files are copied concurrently.
 const CONCURRENCY: usize = 16;
 
@@ -55,6 +58,9 @@ pub async fn save(config: &Config, directory: &Path) -> anyhow::Result<BackupSum
     let is_empty = fairpost_api::container_environment::first_entry(directory)?.is_none();
     ensure!(is_empty, "{} is not empty: each backup needs a new directory", directory.display());
 
+    let mut taken = File::create(directory.join(TAKEN))?;
+    writeln!(taken, "{}", database.now().await?)?;
+    taken.sync_all()?;
     let partial = directory.join(format!("{DATABASE}.partial"));
     let snapshot = database.snapshot(&partial).await?;
     let (from, to) = (Files::open(&config.files()).await?, files_in(directory).await?);
@@ -82,8 +88,8 @@ pub async fn restore(config: &Config, directory: &Path) -> anyhow::Result<Backup
     Box::pin(restore_after_failure(config, directory, None)).await
 }
 
-/// Like [`restore`]. If it is known when the service `failed`, certificates state an outage since then, in place of
-/// lost records since the backup.
+/// Like [`restore`]. If it is known when the service `failed`, certificates state lost records only until
+/// then, and an outage afterwards.
 ///
 /// # Errors
 ///
@@ -111,13 +117,34 @@ pub async fn restore_after_failure(
     let database = Database::open(&config.database()).await?;
     database.expect_known_schema().await?;
     database.expect_empty(&snapshot).await?;
-    snapshot.bridge_restore(failed, database.now().await?).await?;
+    // Without the time, more records count as lost.
+    let taken = fs::read_to_string(directory.join(TAKEN)).ok().and_then(|text| parse_time(text.trim()).ok());
+    snapshot.bridge_restore(taken, failed, database.now().await?).await?;
     let (from, to) = (Files::read_only(&directory.join("files")), Files::open(&config.files()).await?);
     let copied = copy_files(&snapshot, &from, &to, None).await?;
     copy_trust_files(directory, &config.data)?;
     database.load(&snapshot).await?;
     database.checkpoint().await?;
     Ok(copied)
+}
+
+/// Does for a database that other tools have restored what [`restore_after_failure`] does. Returns the period whose
+/// records are lost; `None` if the database has never been used.
+///
+/// # Errors
+///
+/// When the database is missing or can't be written, or `failed` is in the future or before its last records.
+pub async fn after_restore(
+    config: &Config,
+    failed: Option<fairpost::Timestamp>,
+) -> anyhow::Result<Option<Outage>> {
+    ensure!(
+        Database::inspect(&config.database()).await?.is_some(),
+        "the database is empty: restore it first, and check `database` in the configuration"
+    );
+    let database = Database::open(&config.database()).await?;
+    database.expect_known_schema().await?;
+    database.bridge_restore(None, failed, database.now().await?).await
 }
 
 /// Copies the files that `snapshot` names. Those of mails that have left the `live` database since are not missed.

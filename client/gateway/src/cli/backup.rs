@@ -1,4 +1,4 @@
-//! `fairpost-gateway backup` and `restore`.
+//! `fairpost-gateway backup`, `restore` and `after-restore`.
 
 use std::path::PathBuf;
 
@@ -6,7 +6,7 @@ use clap::Args;
 use fairpost_gateway::backup::{self, BackupSummary};
 use serde::Serialize;
 
-use super::output::OutputFormat;
+use super::output::{OutputFormat, print};
 use super::{Configured, Exit, block_on};
 
 /// The version of the JSON form.
@@ -45,10 +45,8 @@ pub(super) struct Restore {
     /// The directory that `backup` wrote.
     #[arg(value_name = "DIR")]
     backup: PathBuf,
-    /// When the service failed or was stopped, in RFC 3339. Certificates state an outage from then on. Without it, they
-    /// say that the records since the backup are lost.
-    #[arg(long, value_name = "TIME", value_parser = fairpost_gateway::model::parse_time)]
-    failed_at: Option<fairpost::Timestamp>,
+    #[command(flatten)]
+    failure: Failure,
     #[command(flatten)]
     form: OutputFormat,
 }
@@ -56,8 +54,39 @@ pub(super) struct Restore {
 impl Restore {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read_storage()?;
-        let restoring = backup::restore_after_failure(&config, &self.backup, self.failed_at);
+        let restoring = backup::restore_after_failure(&config, &self.backup, self.failure.failed_at);
         show(self.form, "restored", block_on(Box::pin(restoring))?)
+    }
+}
+
+#[derive(Debug, Args)]
+struct Failure {
+    /// When the service failed or was stopped, in RFC 3339. Certificates say that the records from the backup until
+    /// then are lost, and state an outage afterwards [default: now].
+    #[arg(long, value_name = "TIME", value_parser = fairpost_gateway::model::parse_time)]
+    failed_at: Option<fairpost::Timestamp>,
+}
+
+/// Record that the database was restored with other tools, such as PostgreSQL's or a file system's snapshot.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost-gateway after-restore --failed-at 2026-03-02T09:30:00Z\n\n\
+    Run it before any gateway starts. As `restore` does, it records which period is lost, ends the portal's sessions, \
+    stops running mailings, and has the gateways ask the cluster before they send a waiting invitation.")]
+pub(super) struct AfterRestore {
+    #[command(flatten)]
+    config: Configured,
+    #[command(flatten)]
+    failure: Failure,
+}
+
+impl AfterRestore {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
+        let config = self.config.read_storage()?;
+        print(&match block_on(Box::pin(backup::after_restore(&config, self.failure.failed_at)))? {
+            Some(lost) => format!("The records from {} until {} are lost.\n", lost.began, lost.ended),
+            None => "No gateway has run with this database.\n".to_owned(),
+        })?;
+        Ok(Exit::Done)
     }
 }
 

@@ -14,6 +14,8 @@ pub enum Task {
     },
     /// Submit the invitation again, after a refusal.
     Retry { mail: String, attempt: Attempt },
+    /// Like `Retry`, for an invitation that may have left already.
+    Reinvite { mail: String, attempt: Attempt },
     /// Send the invitation again, on request.
     Resend { mail: String },
     /// Call the webhooks for a [report](super::DeliveryReport).
@@ -103,6 +105,7 @@ impl Task {
         match self {
             Self::Deliver { mail } => format!("deliver:{mail}"),
             Self::Retry { mail, attempt } => format!("retry:{mail}:{attempt}"),
+            Self::Reinvite { mail, attempt } => format!("reinvite:{mail}:{attempt}"),
             Self::Resend { mail } => format!("resend:{mail}"),
             Self::CallReport { mail, report } => format!("call-report:{mail}:{report}"),
             Self::Post { mail } => format!("post:{mail}"),
@@ -133,6 +136,7 @@ impl Task {
             ("report", _) => Self::Report { mail, report: last?.to_owned() },
             ("deliver", None) => Self::Deliver { mail },
             ("retry", _) => Self::Retry { mail, attempt: Attempt::from_name(last?)? },
+            ("reinvite", _) => Self::Reinvite { mail, attempt: Attempt::from_name(last?)? },
             ("resend", None) => Self::Resend { mail },
             ("call-report", _) => Self::CallReport { mail, report: last?.to_owned() },
             ("post", None) => Self::Post { mail },
@@ -161,7 +165,9 @@ impl Task {
     /// What it is called in logs and metrics.
     pub const fn kind(&self) -> &'static str {
         match self {
-            Self::Deliver { .. } | Self::Retry { .. } | Self::Resend { .. } => "deliver",
+            Self::Deliver { .. } | Self::Retry { .. } | Self::Reinvite { .. } | Self::Resend { .. } => {
+                "deliver"
+            }
             Self::Follow { .. } => "follow",
             Self::Withdraw { .. } => "withdraw",
             Self::Post { .. } => "post",
@@ -186,6 +192,7 @@ impl Task {
         match self {
             Self::Deliver { mail }
             | Self::Retry { mail, .. }
+            | Self::Reinvite { mail, .. }
             | Self::Resend { mail }
             | Self::CallReport { mail, .. }
             | Self::Post { mail }

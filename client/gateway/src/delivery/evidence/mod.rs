@@ -35,6 +35,7 @@ use certificate_pdf::{CertifiedMailDetails, DeliveryCertificateInputs};
 pub(crate) use certificate_pdf::{SealUnavailable, method, promptly};
 pub(crate) use cluster_query::{MailOutcomeQuery, proof};
 pub(crate) use origin::Origin;
+pub(crate) use statements::is_certified_here;
 
 /// A larger opening is not put into a certificate, which is made in memory. It is a file of its own.
 const MAX_EMBEDDED_OPENING: u64 = 4 << 20;

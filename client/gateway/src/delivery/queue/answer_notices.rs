@@ -7,9 +7,7 @@ use std::io::{BufReader, Read as _};
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use fairpost::authentication::Authentication;
 use fairpost::client::ContentDisclosure;
-use fairpost::identification::Parties;
 use fairpost::{Proof, SealedMail, Timestamp, Verdict};
 use sha2::{Digest as _, Sha256};
 
@@ -22,7 +20,6 @@ use crate::model::{
     without_secrets,
 };
 use crate::services::smtp::{self, ReturnPath};
-use crate::services::user_certificate_ca;
 use crate::storage::files::SpooledBuffer;
 
 /// Says that the acceptance counts, and since when.
@@ -50,16 +47,10 @@ async fn was_answered_here(gateway: &Gateway, mail: &Mail) -> anyhow::Result<boo
     {
         return Ok(true);
     }
-    let (Some(pickup), Some(mut file)) = (&gateway.config.pickup, evidence::proof(gateway, mail).await?)
-    else {
-        return Ok(false);
-    };
+    let Some(mut file) = evidence::proof(gateway, mail).await? else { return Ok(false) };
     let mut bytes = Vec::new();
     file.read_to_end(&mut bytes)?;
-    let proof = Proof::parse(&bytes)?;
-    let own = user_certificate_ca::describe(&pickup.authority, proof.trust.view())?;
-    let recipient = Authentication::of_proof(&proof).and_then(|_| Parties::of_proof(&proof)?.recipient);
-    Ok(recipient.is_some_and(|recipient| recipient.ca.is_same(&own)))
+    evidence::is_certified_here(gateway, &Proof::parse(&bytes)?)
 }
 
 /// No other task asks for the verdict on another provider's mail.

@@ -5,12 +5,16 @@
 //! | the provider, or a link alone at its relay | an alert, and retries with backoff until the deadline |
 //! | size or content | a link alone, if the mail can be opened here |
 //! | anything else, or the link alone | the mail is withdrawn as undeliverable |
+//!
+//! An invitation that [may have left already](Doubt) is never called late or unsent, and its mail is not withdrawn: it
+//! gets the cluster's own verdict (`tests::restored`).
 
 use fairpost::Span;
 use fairpost::client::Reason;
 use fairpost_mime::dsn::Cause;
 use tokio::task::spawn_blocking;
 
+use super::poll_mail_outcome::is_settled;
 use super::withdraw::{self, Withdrawal};
 use crate::common::i18n::LocalizedTexts;
 use crate::common::metrics;
@@ -23,6 +27,7 @@ use crate::model::{
 };
 use crate::services::smtp::{Error, OutgoingMail, ReturnPath, message_id, page};
 use crate::storage::store::delivery_reports::NewReport;
+use crate::storage::store::doubts::Doubt;
 
 /// The reason for a mail that the relay never took.
 pub(super) const NEVER_SENT: &str = "the mail could not be sent before its deadline";
@@ -50,18 +55,11 @@ pub(super) async fn deliver(
     if mail.stage.is_end() || !is_unsent && (is_first || !mail.is_open() || !mail.detail.is_empty()) {
         return Ok(TaskOutcome::Done);
     }
+    let doubt = store.invitation_doubt(&mail).await?;
     if mail.expires <= fairpost::now() {
-        if store.reports(&mail.id).await?.contains(&DeliveryReport::Blocked(Obstacle::File, String::new())) {
-            if is_unsent {
-                let report =
-                    NewReport::new(DeliveryReport::Blocked(Obstacle::UnsentInvitation, String::new()), &[]);
-                store.file_report(&mail.id, NewReport { is_quiet: true, ..report }).await?;
-            }
-            // A missing file withdraws nothing.
-            store.hurry_exchange(&mail.exchange).await?;
-        } else if is_unsent {
-            store.mark_undeliverable(&mail.id, NEVER_SENT).await?;
-        }
+        return miss_deadline(gateway, &mail, doubt).await.map(|()| TaskOutcome::Done);
+    }
+    if doubt == Some(Doubt::Restored) && Box::pin(is_settled(gateway, &mail)).await? {
         return Ok(TaskOutcome::Done);
     }
     let mut message = compose(gateway, &mail, attempt.is_link_only).await?;
@@ -80,7 +78,10 @@ pub(super) async fn deliver(
                 (mail.expires.distance(mail.created).millis() / LATE_FRACTION).max(RESTART.millis());
             if mail.created.plus(Span::from_millis(allowed)) < fairpost::now() {
                 let report = DeliveryReport::Blocked(Obstacle::LateInvitation, String::new());
-                store.add_report(&mail.id, &report, None).await?;
+                match doubt {
+                    Some(doubt) => store.state_doubt(&mail, doubt).await?,
+                    None => _ = store.add_report(&mail.id, &report, None).await?,
+                }
             }
             // The change of stage records the first invitation.
             if attempt.is_link_only || !is_unsent {
@@ -93,9 +94,11 @@ pub(super) async fn deliver(
                 cause @ (Cause::Size | Cause::Filter) if attempt.is_link_only => cause.for_link_at_relay(),
                 cause => cause,
             };
-            refused(gateway, &mail, attempt, cause, reason).await?;
+            remedy_refusal(gateway, &mail, attempt, cause, reason, doubt).await?;
             Ok(TaskOutcome::Done)
         }
+        // Both reports would say that no invitation has arrived.
+        Err(error) if doubt.is_some() || store.invitation_doubt(&mail).await?.is_some() => Err(error.into()),
         Err(Error::Temporary(reason)) => {
             if reason.starts_with('5') {
                 store.add_report(&mail.id, &DeliveryReport::ProviderRefused(reason.clone()), None).await?;
@@ -118,10 +121,36 @@ pub(super) async fn deliver(
     }
 }
 
+async fn miss_deadline(gateway: &Gateway, mail: &Mail, doubt: Option<Doubt>) -> anyhow::Result<()> {
+    let (store, is_unsent) = (&gateway.store, mail.stage == Stage::Sealed);
+    if let Some(doubt) = doubt {
+        store.state_doubt(mail, doubt).await?;
+    } else if store.reports(&mail.id).await?.contains(&DeliveryReport::Blocked(Obstacle::File, String::new()))
+    {
+        // A missing file withdraws nothing.
+        if is_unsent {
+            let report =
+                NewReport::new(DeliveryReport::Blocked(Obstacle::UnsentInvitation, String::new()), &[]);
+            store.file_report(&mail.id, NewReport { is_quiet: true, ..report }).await?;
+        }
+    } else {
+        if is_unsent {
+            store.mark_undeliverable(&mail.id, NEVER_SENT).await?;
+        }
+        return Ok(());
+    }
+    Ok(store.hurry_exchange(&mail.exchange).await?)
+}
+
 /// Sends the invitation again on request: as a link if possible, since a filter may have dropped the first one.
 pub(super) async fn resend(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
     let now = fairpost::now();
     if mail.stage == Stage::Sent && mail.is_open() && mail.detail.is_empty() && now < mail.expires {
+        if gateway.store.invitation_doubt(&mail).await?.is_some()
+            && Box::pin(is_settled(gateway, &mail)).await?
+        {
+            return Ok(TaskOutcome::Done);
+        }
         let message = compose(gateway, &mail, true).await?;
         let (id, is_link_only) =
             (format!("again{}.{}", now.millis(), message.id), message.attachments.is_empty());
@@ -132,7 +161,7 @@ pub(super) async fn resend(gateway: &Gateway, mail: Mail) -> anyhow::Result<Task
     Ok(TaskOutcome::Done)
 }
 
-/// Applies the remedy for a permanent refusal of this attempt. Returns `false` if the refusal was known already.
+/// Applies the remedy for a bounce of this attempt. Returns `false` if the bounce was known already.
 pub(crate) async fn refused(
     gateway: &Gateway,
     mail: &Mail,
@@ -140,35 +169,60 @@ pub(crate) async fn refused(
     cause: Cause,
     reason: String,
 ) -> anyhow::Result<bool> {
+    // A bounce can overtake the record of the relay's answer.
+    let doubt = gateway.store.invitation_doubt(mail).await?.filter(|doubt| *doubt == Doubt::Restored);
+    remedy_refusal(gateway, mail, attempt, cause, reason, doubt).await
+}
+
+async fn remedy_refusal(
+    gateway: &Gateway,
+    mail: &Mail,
+    attempt: Attempt,
+    cause: Cause,
+    reason: String,
+    doubt: Option<Doubt>,
+) -> anyhow::Result<bool> {
     let store = &gateway.store;
     tracing::info!(mail = mail.id, ?cause, reason, "an invitation was refused");
-    // The advice to the sender is derived from this text, and a relay's words alone may read like a full mailbox.
-    let detail = if cause == Cause::Provider { format!("{NEVER_SENT}: {reason}") } else { reason.clone() };
-    if !has_remedy(gateway, mail, attempt, cause).await? {
-        return Ok(store.mark_undeliverable(&mail.id, &detail).await?
-            || mail.detail.is_empty()
-                && store.add_report(&mail.id, &DeliveryReport::FailedLate(reason), None).await?);
-    }
     let (mut next, mut due) = (Attempt { number: attempt.number + 1, ..attempt }, fairpost::now());
-    let report = if cause == Cause::Provider {
+    let mut is_final = !has_remedy(gateway, mail, attempt, cause).await?;
+    if cause == Cause::Provider && !is_final {
         metrics::relay_refused();
         let pause = FIRST_PAUSE_MILLIS.saturating_mul(3_u64.saturating_pow(attempt.number));
         due = due.plus(Span::from_millis(
             pause.min(mail.expires.distance(mail.created).millis() / PAUSES_PER_LIFETIME),
         ));
         // A mail whose every invitation bounced must not end as if it had been ignored.
-        if due >= mail.expires {
-            return Ok(store.mark_undeliverable(&mail.id, &detail).await?);
+        is_final = due >= mail.expires;
+    }
+    next.is_link_only |= cause != Cause::Provider;
+    let (report, task) = match doubt {
+        Some(doubt) => {
+            store.state_doubt(mail, doubt).await?;
+            store.hurry_exchange(&mail.exchange).await?;
+            (DeliveryReport::ReminderFailed(reason), Task::Reinvite { mail: mail.id.clone(), attempt: next })
         }
-        DeliveryReport::ProviderRefused(reason)
-    } else {
-        next.is_link_only = true;
-        DeliveryReport::Filtered(reason)
+        None if is_final => return give_up(gateway, mail, cause, reason).await,
+        None => {
+            let report = match cause {
+                Cause::Provider => DeliveryReport::ProviderRefused(reason),
+                _ => DeliveryReport::Filtered(reason),
+            };
+            (report, Task::Retry { mail: mail.id.clone(), attempt: next })
+        }
     };
-    let remedy = Some((Task::Retry { mail: mail.id.clone(), attempt: next }, due));
+    let remedy = (!is_final).then_some((task, due));
     Ok(store
         .file_report(&mail.id, NewReport { remedy, ..NewReport::new(report, &attempt.number.to_be_bytes()) })
         .await?)
+}
+
+async fn give_up(gateway: &Gateway, mail: &Mail, cause: Cause, reason: String) -> anyhow::Result<bool> {
+    // The advice to the sender is derived from this text, and a relay's words alone may read like a full mailbox.
+    let detail = if cause == Cause::Provider { format!("{NEVER_SENT}: {reason}") } else { reason.clone() };
+    Ok(gateway.store.mark_undeliverable(&mail.id, &detail).await?
+        || mail.detail.is_empty()
+            && gateway.store.add_report(&mail.id, &DeliveryReport::FailedLate(reason), None).await?)
 }
 
 /// Whether another attempt can succeed where this one was refused.
@@ -235,7 +289,7 @@ pub(super) async fn submit_reminder(
 enum Submission {
     /// Postfix's answer.
     Offered(Result<(), Error>),
-    /// The mail has ended, or is being withdrawn.
+    /// The mail has ended, is being withdrawn, or has lost its link.
     Withheld(TaskOutcome),
 }
 
@@ -247,32 +301,42 @@ async fn submit(
 ) -> anyhow::Result<Submission> {
     let (brand, texts) = gateway.presentation(mail.customer(), &mail.language);
     let written = spawn_blocking(move || message.write(&brand, &texts)).await??;
+    // A withdrawal may arrive during the wait for a connection.
+    let mut reservation = gateway.relay.reserve().await?;
+    if let Some(stopped) = gateway.store.stopped_mail(&mail.exchange).await? {
+        drop(reservation);
+        if !stopped.is_open() {
+            return Ok(Submission::Withheld(TaskOutcome::Done));
+        }
+        reservation = match Box::pin(withdraw::submit_now(gateway, &stopped)).await? {
+            Withdrawal::Decided(_) => return Ok(Submission::Withheld(TaskOutcome::Done)),
+            // Nobody can accept a revoked sender's mail. At the deadline it is reported as unsent.
+            Withdrawal::Rejected(Reason::Certificate) => {
+                return Ok(Submission::Withheld(TaskOutcome::Again(mail.expires)));
+            }
+            Withdrawal::Rejected(_) => gateway.relay.reserve().await?,
+            Withdrawal::Failed(error) => return Err((*error).into()),
+        };
+    }
     let is_first = matches!(purpose, Purpose::Invitation(Attempt { number: 0, .. }));
     let id = if is_first { mail.id.clone() } else { random_id() };
-    let envelope_id = gateway.store.add_return_path(&id, &mail.exchange, purpose).await?;
+    let offered = (mail.stage == Stage::Sealed).then(fairpost::now);
+    let Some(envelope_id) = gateway.store.add_offer(&id, mail, purpose, offered).await? else {
+        return Ok(Submission::Withheld(TaskOutcome::Done));
+    };
     let mut letter = OutgoingMail {
-        from: ReturnPath::Invitation(id).address(&gateway.config),
+        from: ReturnPath::Invitation(id.clone()).address(&gateway.config),
         to: mail.recipient.to_string(),
         is_utf8: false,
-        envelope_id: envelope_id.filter(|_| purpose != Purpose::Reminder),
+        envelope_id: Some(envelope_id).filter(|_| purpose != Purpose::Reminder),
         mail: written,
+        is_unanswered: false,
     };
-    // A withdrawal may arrive during the wait for a connection.
-    let reservation = gateway.relay.reserve().await?;
-    let Some(stopped) = gateway.store.stopped_mail(&mail.exchange).await? else {
-        return Ok(Submission::Offered(gateway.relay.submit(reservation, &mut letter).await));
-    };
-    drop(reservation);
-    if !stopped.is_open() {
-        return Ok(Submission::Withheld(TaskOutcome::Done));
+    let answer = gateway.relay.submit(reservation, &mut letter).await;
+    if let Some(offered) = offered.filter(|_| answer.is_err() && !letter.is_unanswered) {
+        gateway.store.take_back_offer(&id, offered).await?;
     }
-    Ok(match Box::pin(withdraw::submit_now(gateway, &stopped)).await? {
-        Withdrawal::Decided(_) => Submission::Withheld(TaskOutcome::Done),
-        // Nobody can accept a revoked sender's mail. At the deadline it is reported as unsent.
-        Withdrawal::Rejected(Reason::Certificate) => Submission::Withheld(TaskOutcome::Again(mail.expires)),
-        Withdrawal::Rejected(_) => Submission::Offered(Box::pin(gateway.relay.hand_over(letter)).await),
-        Withdrawal::Failed(error) => return Err((*error).into()),
-    })
+    Ok(Submission::Offered(answer))
 }
 
 pub(super) async fn invitation<'i>(

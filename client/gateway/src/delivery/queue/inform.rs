@@ -71,8 +71,10 @@ fn copy_message(
 
 pub(super) async fn withdrawal(gateway: &Gateway, mail: Mail) -> anyhow::Result<TaskOutcome> {
     let timeline = gateway.store.timeline(&mail.exchange).await?;
-    let is_invited = timeline.iter().any(|entry| entry.step == TimelineEventKind::Invited);
-    let Some(reason) = mail.options.withdrawal_notice.as_deref().filter(|_| is_invited) else {
+    let may_know = timeline
+        .iter()
+        .any(|entry| matches!(entry.step, TimelineEventKind::Invited | TimelineEventKind::RecordsLost));
+    let Some(reason) = mail.options.withdrawal_notice.as_deref().filter(|_| may_know) else {
         return Ok(TaskOutcome::Done);
     };
     let (_, texts) = gateway.presentation(mail.customer(), &mail.language);

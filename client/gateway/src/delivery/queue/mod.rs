@@ -241,7 +241,9 @@ async fn perform(gateway: &Gateway, task: &Task, mail: Option<Mail>) -> anyhow::
         | Task::Summarize { .. } => Ok(TaskOutcome::Done),
         Task::Reissue { .. } => Box::pin(notify::reissue(gateway, mail)).await,
         Task::Deliver { .. } => deliver::deliver(gateway, mail, Attempt::default()).await,
-        Task::Retry { attempt, .. } => deliver::deliver(gateway, mail, *attempt).await,
+        Task::Retry { attempt, .. } | Task::Reinvite { attempt, .. } => {
+            deliver::deliver(gateway, mail, *attempt).await
+        }
         Task::Resend { .. } => deliver::resend(gateway, mail).await,
         Task::CallReport { report, .. } => {
             gateway.webhooks.tell(&mail, EventTopic::Report(report.clone()), fairpost::now()).await

@@ -68,6 +68,19 @@ async fn ask(
     }
 }
 
+/// Asks the cluster whether the mail has a verdict or will never get one. If so, a poll follows at once.
+pub(super) async fn is_settled(gateway: &Gateway, mail: &Mail) -> anyhow::Result<bool> {
+    let MailOutcomeQuery { cluster, identity, header } = MailOutcomeQuery::open(gateway, mail).await?;
+    let is_settled = match cluster.ask_guarded(Box::pin(cluster.client.status(&identity, &header))).await? {
+        Err(error) if cluster.has_given_up(&error, &header).await => true,
+        verdict => verdict?.is_some(),
+    };
+    if is_settled {
+        gateway.store.hurry_exchange(&mail.exchange).await?;
+    }
+    Ok(is_settled)
+}
+
 /// When the recipient last answered on his page. A verdict is most likely soon afterwards.
 pub(super) async fn last_answer(gateway: &Gateway, exchange: &str) -> anyhow::Result<Option<Timestamp>> {
     let timeline = gateway.store.steps(exchange).await?;

@@ -5,7 +5,7 @@
 use fairpost::Span;
 
 use super::deliver::{invitation, submit_reminder};
-use super::poll_mail_outcome::MailOutcomeQuery;
+use super::poll_mail_outcome::is_settled;
 use crate::delivery::gateway::Gateway;
 use crate::model::{Mail, Stage, TaskOutcome, TimelineEventKind};
 
@@ -27,14 +27,7 @@ pub(super) async fn remind(gateway: &Gateway, mail: Mail, number: usize) -> anyh
         return Ok(TaskOutcome::Again(now.plus(INVITATION_WAIT)));
     }
     // The recipient may have answered elsewhere since the last poll, and only the cluster knows.
-    let MailOutcomeQuery { cluster, identity, header } = MailOutcomeQuery::open(gateway, &mail).await?;
-    let verdict = cluster.ask_guarded(Box::pin(cluster.client.status(&identity, &header))).await?;
-    let is_moot = match verdict {
-        Err(error) if cluster.has_given_up(&error, &header).await => true,
-        verdict => verdict?.is_some(),
-    };
-    if is_moot {
-        store.hurry_exchange(&mail.exchange).await?;
+    if Box::pin(is_settled(gateway, &mail)).await? {
         return Ok(TaskOutcome::Done);
     }
     let (_, texts) = gateway.presentation(mail.customer(), &mail.language);

@@ -39,6 +39,7 @@ pub(super) async fn take(gateway: &Gateway, envelope: &Envelope, to: &str, mail:
         envelope_id: None,
         is_utf8: envelope.is_utf8,
         mail,
+        is_unanswered: false,
     };
     match gateway.inbound_relay.hand_over(letter).await {
         Ok(()) => Reply::new(250, "2.0.0", "forwarded"),

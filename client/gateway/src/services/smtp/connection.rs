@@ -42,6 +42,8 @@ pub(crate) struct OutgoingMail {
     /// Requests a report of success too, which will quote this id (RFC 3461).
     pub(crate) envelope_id: Option<String>,
     pub(crate) mail: SpooledBuffer,
+    /// Set once its end has been sent without an answer, so that the server may have it.
+    pub(crate) is_unanswered: bool,
 }
 
 /// The step of an SMTP transaction that a reply belongs to.
@@ -155,11 +157,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
             }
         }
         self.content(&mut letter.mail).await.map_err(SmtpFailure::Early)?;
-        self.write(b".\r\n").await.map_err(SmtpFailure::Late)?;
-        match self.answer().await {
+        let ending = async {
+            self.write(b".\r\n").await?;
+            self.answer().await
+        };
+        match ending.await {
             Ok(answer) if answer.code / 100 == 2 => Ok(()),
             Ok(answer) => Err(SmtpFailure::Refused(TransactionStage::Content, answer)),
-            Err(error) => Err(SmtpFailure::Late(error)),
+            Err(error) => {
+                letter.is_unanswered = true;
+                Err(SmtpFailure::Late(error))
+            }
         }
     }
 

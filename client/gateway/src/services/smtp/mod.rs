@@ -212,7 +212,7 @@ impl Relay {
 
 fn envelope(from: Option<&str>, to: &Address, mail: SpooledBuffer) -> OutgoingMail {
     let from = from.unwrap_or_default().to_owned();
-    OutgoingMail { from, to: to.to_string(), envelope_id: None, is_utf8: false, mail }
+    OutgoingMail { from, to: to.to_string(), envelope_id: None, is_utf8: false, mail, is_unanswered: false }
 }
 
 /// The Message-ID, without angle brackets, of the mail that carries a sealed part. It is deterministic, and does not

@@ -4,14 +4,13 @@
 //! keep renewing theirs; a relay or a cluster has one only while it fails. A row that is older than a restart is an
 //! outage that still lasts, so a mail that expires before anybody has recorded the outage has it too.
 
-use anyhow::ensure;
 use fairpost::Timestamp;
 use sqlx::{AnyConnection, Row as _};
 
 use super::database::{Query, clock};
 use super::outages::record;
 use super::{Database, Result, Store, millis, time};
-use crate::model::{Outage, OutageKind, OutageRecord, RESTART};
+use crate::model::{Outage, OutageRecord, RESTART};
 
 /// What recipients need in order to answer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,46 +71,19 @@ impl Store {
 }
 
 impl Database {
-    async fn last_heartbeat(&self) -> Result<Option<Timestamp>> {
+    pub(super) async fn last_heartbeat(&self) -> Result<Option<Timestamp>> {
         let query = sqlx::query("SELECT began FROM heartbeats WHERE cluster = '' AND reason = ''");
         self.fetch_optional(query).await?.map(|row| row.try_get("began").map(time)).transpose()
     }
-
-    /// Keeps a snapshot's heartbeats from becoming outages since the backup. The service has been down since `failed`;
-    /// without that time, the period until `now` is recorded as unknown.
-    pub(crate) async fn bridge_restore(
-        &self,
-        failed: Option<Timestamp>,
-        now: Timestamp,
-    ) -> anyhow::Result<()> {
-        ensure!(failed.is_none_or(|failed| failed <= now), "--failed-at is in the future (it is {now})");
-        let Some(last) = self.last_heartbeat().await?.or(failed) else { return Ok(()) };
-        ensure!(
-            failed.is_none_or(|failed| last <= failed.plus(RESTART)),
-            "--failed-at is too early: the backup shows that the service worked at {last}"
-        );
-        let mut transaction = self.begin().await?;
-        for row in sqlx::query("SELECT cluster, reason FROM heartbeats").fetch_all(&mut *transaction).await? {
-            stop_clock(&mut transaction, row.try_get("cluster")?, row.try_get("reason")?, last).await?;
-        }
-        if failed.is_none() && last.plus(RESTART) < now {
-            let gap = OutageRecord::new(Outage { began: last, ended: now, reason: String::new() });
-            record(&mut transaction, &OutageRecord { kind: OutageKind::RecordsLost, ..gap }).await?;
-        }
-        start_clock(Service::Gateway, failed.map_or(now, |failed| failed.max(last)))
-            .execute(&mut *transaction)
-            .await?;
-        Ok(transaction.commit().await?)
-    }
 }
 
-fn start_clock(service: Service<'_>, now: Timestamp) -> Query<'static> {
+pub(super) fn start_clock(service: Service<'_>, now: Timestamp) -> Query<'static> {
     let insert = "INSERT INTO heartbeats (cluster, reason, began) VALUES ($1, $2, $3) ON CONFLICT DO NOTHING";
     let (cluster, reason) = service.key();
     sqlx::query(insert).bind(cluster).bind(reason).bind(millis(now))
 }
 
-async fn stop_clock(
+pub(super) async fn stop_clock(
     connection: &mut AnyConnection,
     cluster: &str,
     reason: &str,

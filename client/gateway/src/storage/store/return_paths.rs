@@ -1,8 +1,9 @@
 //! What was sent with each return path. Only the first invitation's id, which is the mail's, is known to both parties.
 
+use fairpost::Timestamp;
 use sqlx::Row as _;
 
-use super::{Result, Store};
+use super::{Result, Store, millis};
 use crate::model::{Attempt, Mail, Purpose, random_id};
 
 /// The meaning of a return path.
@@ -26,6 +27,29 @@ impl Store {
         let query = sqlx::query(query).bind(id.to_owned()).bind(exchange.to_owned());
         let query = query.bind(purpose.name()).bind(random_id());
         self.database.change_returning(query).await?.map(|row| row.try_get("envelope_id")).transpose()
+    }
+
+    /// Like `add_return_path`, for a mail that leads the recipient to his link. `None` if that link or the mail is
+    /// gone. An offer with a time casts a [doubt](super::doubts) until it is taken back.
+    pub(crate) async fn add_offer(
+        &self,
+        id: &str,
+        mail: &Mail,
+        purpose: Purpose,
+        at: Option<Timestamp>,
+    ) -> Result<Option<String>> {
+        let query = "INSERT INTO return_paths (id, mail, purpose, envelope_id, offered) SELECT $1, id, $3, $4, $5 \
+                     FROM mails WHERE id = $2 AND link_disabled = 0 ON CONFLICT (id) \
+                     DO UPDATE SET purpose = $3, offered = COALESCE(return_paths.offered, $5) RETURNING envelope_id";
+        let query = sqlx::query(query).bind(id.to_owned()).bind(mail.id.clone());
+        let query = query.bind(purpose.name()).bind(random_id()).bind(at.map(millis));
+        self.database.change_returning(query).await?.map(|row| row.try_get("envelope_id")).transpose()
+    }
+
+    /// Notes that the relay has not taken the offer of this time. An earlier doubt stays.
+    pub(crate) async fn take_back_offer(&self, id: &str, at: Timestamp) -> Result<()> {
+        let update = sqlx::query("UPDATE return_paths SET offered = NULL WHERE id = $1 AND offered = $2");
+        self.database.change_with(update.bind(id.to_owned()).bind(millis(at))).await
     }
 
     /// What was sent with this return path, unless its mail has been archived or removed.

@@ -65,13 +65,8 @@ impl Database {
 
     /// Adds all rows of a snapshot, in one transaction.
     pub(crate) async fn load(&self, snapshot: &Self) -> anyhow::Result<()> {
-        // A session that was ended after the backup must not come back.
-        snapshot.execute(sqlx::query("DELETE FROM portal_sessions")).await?;
-        snapshot.execute(sqlx::query(super::mailings::STOP_AFTER_RESTORE)).await?;
         // The backup has no marker file.
         snapshot.execute(sqlx::query("DELETE FROM file_store")).await?;
-        // A lower retention may have been called off since.
-        snapshot.execute(sqlx::query("UPDATE retention SET lowered_to = NULL, lowered_from = NULL")).await?;
         for table in PROBE_TABLES {
             self.execute(sqlx::query(&format!("DELETE FROM {table}"))).await?;
         }

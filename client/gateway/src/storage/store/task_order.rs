@@ -23,7 +23,7 @@ pub(super) const DEQUEUE: &str = "class = NULL, lane = NULL, turn = NULL";
 const KIND: &str = "CASE \
     WHEN {word} IN ('accepted', 'unfinished', 'resend') OR awaited = 1 AND {word} IN ('withdraw', 'follow') \
         OR {word} IN ('notify', 'call') AND (name LIKE '%:accepted' OR name LIKE '%:refused') THEN '01' \
-    WHEN {word} IN ('deliver', 'retry') THEN '11' \
+    WHEN {word} IN ('deliver', 'retry', 'reinvite') THEN '11' \
     WHEN {word} IN ('notify', 'report', 'copy', 'remind') THEN '13' \
     WHEN {word} IN ('post', 'call', 'call-report') THEN '21' \
     WHEN {word} IN ('follow', 'withdraw') THEN '22' \

@@ -7,7 +7,9 @@ use super::notification::Notification;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::deliver::NEVER_SENT;
 use crate::delivery::{evidence, mailing};
-use crate::model::{DeliveryReport, Mail, Obstacle, Outage, Stage, Task, TaskOutcome, TimelineEventKind};
+use crate::model::{
+    DeliveryReport, Mail, Obstacle, Outage, OutageKind, Stage, Task, TaskOutcome, TimelineEventKind,
+};
 use crate::storage::store::delivery_reports::NewReport;
 
 /// In place of a report's id: earlier versions' name for [`Task::Reissue`].
@@ -180,8 +182,10 @@ pub(super) async fn explain_silence(
     if let Some(entry) = timeline.iter().find(|entry| entry.step == TimelineEventKind::ConfirmationAwaited) {
         notification.say_with("report-confirmation-awaited", "provider", &entry.detail);
     }
-    for (kind, outage) in gateway.store.outages_of(&mail.exchange).await? {
-        describe(notification, &DeliveryReport::Blocked(kind.obstacle(), outage.detail()));
+    for entry in &timeline {
+        if let Some(kind) = OutageKind::of_step(entry.step) {
+            describe(notification, &DeliveryReport::Blocked(kind.obstacle(), entry.detail.clone()));
+        }
     }
     let mut reports = gateway.store.reports(&mail.id).await?;
     reports.dedup_by(|one, other| one.recurs() && one.kind() == other.kind());
