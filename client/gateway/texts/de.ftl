@@ -543,6 +543,13 @@ report-undecidable =
 report-undecidable-opening =
     Unsere Kopie der Datei message.opening, die den Inhalt Ihrer Nachricht nachweist, wird am { $date } gelöscht.
 report-was-undecidable = Aus technischen Gründen hatten wir keine Antwort auf dieses Einschreiben mehr entgegengenommen.
+report-link-disabled =
+    Wir haben den Link gesperrt, mit dem { $recipient } auf Ihr Einschreiben antwortet. Es kann auf unseren Seiten daher
+    nicht mehr angenommen werden. Wir senden keine weiteren Erinnerungen. Bitte wenden Sie sich auf anderem Weg an den
+    Empfänger.
+report-provider-withdrew =
+    Diese Rücknahme haben wir als Ihr Anbieter veranlasst. Bitte wenden Sie sich an uns, falls Sie sie nicht erwartet
+    haben.
 report-outage =
     Unser Dienst war ausgefallen, während Ihr Einschreiben offen war. Das kann { $recipient } an der Antwort gehindert
     haben: { $period }.
@@ -589,6 +596,8 @@ timeline-outage = Ausfall des Dienstes
 timeline-outage-corrected = Widerrufene Angabe: Ausfall des Dienstes
 timeline-records-lost = Aufzeichnungen des Anbieters verloren
 timeline-undecidable = Annahme aus technischen Gründen nicht mehr möglich
+timeline-link-disabled = Link des Empfängers vom Anbieter gesperrt
+timeline-provider-withdrew = Rücknahme vom Anbieter veranlasst
 timeline-invitation-late = Einladung verspätet versandt, dadurch weniger Zeit für die Antwort
 timeline-invitation-unsent = Einladung nicht vor Ablauf der Frist versandt
 timeline-page-failed = Die Seite des Empfängers zeigte einen technischen Fehler

@@ -491,6 +491,10 @@ report-undecidable =
 report-undecidable-opening =
     Our copy of the file message.opening, which proves what you wrote, will be deleted on { $date }.
 report-was-undecidable = For technical reasons, we had stopped taking an answer to this mail.
+report-link-disabled =
+    We have disabled the link with which { $recipient } answers your certified mail, so it can no longer be accepted on
+    our pages. We send no further reminders. Please contact the recipient in another way.
+report-provider-withdrew = We, as your provider, requested this withdrawal. Please contact us if you did not expect it.
 report-outage =
     Our service had an outage while your mail was open, which may have kept { $recipient } from answering: { $period }.
 report-invitation-late = We sent the invitation to { $recipient } late, which shortened the time to answer.
@@ -531,6 +535,8 @@ timeline-outage = Service outage
 timeline-outage-corrected = Retracted statement: service outage
 timeline-records-lost = Provider’s records lost
 timeline-undecidable = Acceptance no longer possible, for technical reasons
+timeline-link-disabled = Recipient's link disabled by the provider
+timeline-provider-withdrew = Withdrawal requested by the provider
 timeline-invitation-late = Invitation sent late, which shortened the time to answer
 timeline-invitation-unsent = Invitation not sent before the deadline
 timeline-page-failed = The recipient's page showed a technical error

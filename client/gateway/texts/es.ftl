@@ -497,6 +497,11 @@ report-undecidable =
 report-undecidable-opening =
     Nuestra copia del archivo message.opening, que acredita el contenido del mensaje, se eliminará el { $date }.
 report-was-undecidable = Por motivos técnicos, habíamos dejado de admitir una respuesta a este correo.
+report-link-disabled =
+    Hemos desactivado el enlace con el que { $recipient } responde a su correo certificado, por lo que ya no puede
+    aceptarse en nuestras páginas. No enviaremos más recordatorios. Contacte con el destinatario por otro medio.
+report-provider-withdrew =
+    Hemos sido nosotros, su proveedor, quienes solicitamos esta retirada. Contacte con nosotros si no la esperaba.
 report-outage =
     Nuestro servicio se interrumpió mientras su correo estaba pendiente, lo que pudo impedir que { $recipient }
     respondiera: { $period }.
@@ -540,6 +545,8 @@ timeline-outage = Interrupción del servicio
 timeline-outage-corrected = Declaración retirada: interrupción del servicio
 timeline-records-lost = Registros del proveedor perdidos
 timeline-undecidable = Aceptación ya imposible por motivos técnicos
+timeline-link-disabled = Enlace del destinatario desactivado por el proveedor
+timeline-provider-withdrew = Retirada solicitada por el proveedor
 timeline-invitation-late = Invitación enviada con retraso, lo que redujo el plazo de respuesta
 timeline-invitation-unsent = Invitación no enviada dentro del plazo
 timeline-page-failed = La página del destinatario mostró un error técnico

@@ -519,6 +519,12 @@ report-undecidable =
 report-undecidable-opening =
     Notre copie du fichier message.opening, qui prouve le contenu de votre courrier, sera supprimée le { $date }.
 report-was-undecidable = Pour des raisons techniques, nous ne recevions plus de réponse à ce courrier.
+report-link-disabled =
+    Nous avons désactivé le lien avec lequel { $recipient } répond à votre recommandé, qui ne peut donc plus être
+    accepté sur nos pages. Nous n'envoyons plus de rappels. Veuillez contacter le destinataire par un autre moyen.
+report-provider-withdrew =
+    C'est nous, votre prestataire, qui avons demandé ce retrait. Veuillez nous contacter si vous ne vous y attendiez
+    pas.
 report-outage =
     Notre service a été interrompu pendant que votre courrier était en attente, ce qui a pu empêcher { $recipient } de
     répondre : { $period }.
@@ -565,6 +571,8 @@ timeline-outage = Interruption du service
 timeline-outage-corrected = Déclaration retirée : interruption du service
 timeline-records-lost = Données du prestataire perdues
 timeline-undecidable = Acceptation devenue impossible pour des raisons techniques
+timeline-link-disabled = Lien du destinataire désactivé par le prestataire
+timeline-provider-withdrew = Retrait demandé par le prestataire
 timeline-invitation-late = Invitation envoyée en retard, ce qui a réduit le délai de réponse
 timeline-invitation-unsent = Invitation non envoyée avant la fin du délai
 timeline-page-failed = La page du destinataire a affiché une erreur technique

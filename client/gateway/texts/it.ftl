@@ -502,6 +502,10 @@ report-undecidable =
 report-undecidable-opening =
     La nostra copia del file message.opening, che prova il contenuto del messaggio, sarà eliminata il { $date }.
 report-was-undecidable = Per motivi tecnici non accoglievamo più una risposta a questo messaggio.
+report-link-disabled =
+    Abbiamo disattivato il link con cui { $recipient } risponde alla Sua raccomandata, che quindi non può più essere
+    accettata sulle nostre pagine. Non inviamo altri promemoria. Contatti il destinatario in un altro modo.
+report-provider-withdrew = Questo ritiro è stato richiesto da noi, il Suo fornitore. Ci contatti se non se lo aspettava.
 report-outage =
     Il nostro servizio è stato interrotto mentre il Suo messaggio era in attesa, il che può aver impedito a
     { $recipient } di rispondere: { $period }.
@@ -546,6 +550,8 @@ timeline-outage = Interruzione del servizio
 timeline-outage-corrected = Dichiarazione ritirata: interruzione del servizio
 timeline-records-lost = Registrazioni del fornitore perdute
 timeline-undecidable = Accettazione non più possibile per motivi tecnici
+timeline-link-disabled = Link del destinatario disattivato dal fornitore
+timeline-provider-withdrew = Ritiro richiesto dal fornitore
 timeline-invitation-late = Invito spedito in ritardo, con meno tempo per rispondere
 timeline-invitation-unsent = Invito non spedito entro la scadenza
 timeline-page-failed = La pagina del destinatario ha mostrato un errore tecnico

@@ -25,6 +25,9 @@ pub(super) enum Subcommands {
         config: Configured,
         /// The recipient's address, in any letter case.
         recipient: String,
+        /// Show all of them, as for a request for access to personal data.
+        #[arg(long)]
+        all: bool,
         #[command(flatten)]
         form: OutputFormat,
     },
@@ -72,8 +75,14 @@ impl Subcommands {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         block_on(async {
             match self {
-                Self::Find { config, recipient, form } => {
-                    report(form, &support::find(&open(&config).await?, &address::read(&recipient)?).await?)
+                Self::Find { config, recipient, all, form } => {
+                    let (store, recipient) = (open(&config).await?, address::read(&recipient)?);
+                    let mails = if all {
+                        support::find_newest(&store, &recipient, u32::MAX).await?
+                    } else {
+                        support::find(&store, &recipient).await?
+                    };
+                    report(form, &mails)
                 }
                 Self::Show { mail: OneMail { config, id }, form } => {
                     let mail = support::show(&open(&config).await?, &id).await?;

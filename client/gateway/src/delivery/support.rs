@@ -70,6 +70,10 @@ pub enum Refusal {
         "the invitation was sent {MAX_INVITATIONS} times within an hour: see the mail's history for the cause"
     )]
     TooOften,
+    #[error(
+        "the recipient's link was disabled, so an invitation would lead nowhere: the sender has to send a new mail"
+    )]
+    LinkDisabled,
     #[error(transparent)]
     Store(#[from] crate::storage::store::Error),
 }
@@ -80,8 +84,17 @@ pub enum Refusal {
 ///
 /// When the database can't be read.
 pub async fn find(store: &Store, recipient: &Address) -> Result<Vec<SupportMail>> {
+    find_newest(store, recipient, MAX_LISTED).await
+}
+
+/// Like [`find`], with another limit.
+///
+/// # Errors
+///
+/// The same.
+pub async fn find_newest(store: &Store, recipient: &Address, limit: u32) -> Result<Vec<SupportMail>> {
     let mut mails = Vec::new();
-    for exchange in store.exchanges_to(recipient, MAX_LISTED).await? {
+    for exchange in store.exchanges_to(recipient, limit).await? {
         mails.extend(show(store, &exchange).await?);
     }
     Ok(mails)
@@ -135,6 +148,9 @@ pub async fn show(store: &Store, id: &str) -> Result<Option<SupportMail>> {
 /// Any [`Refusal`].
 pub async fn resend(store: &Store, id: &str) -> Result<(), Refusal> {
     let (mail, now) = (open_mail(store, id).await?, fairpost::now());
+    if mail.is_link_disabled {
+        return Err(Refusal::LinkDisabled);
+    }
     let mut recent = store.timeline(&mail.exchange).await?;
     recent.retain(|entry| {
         matches!(entry.step, TimelineEventKind::Invited | TimelineEventKind::LinkSent)

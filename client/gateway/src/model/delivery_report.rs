@@ -37,6 +37,8 @@ pub enum Obstacle {
     RecordsLost,
     /// The cluster said that it can no longer decide the mail.
     Undecidable,
+    /// The provider has disabled the recipient's link.
+    LinkDisabled,
 }
 
 /// An event during a mail's delivery.
@@ -135,6 +137,7 @@ impl DeliveryReport {
             Self::Blocked(Obstacle::OutageCorrected, reason) => (Kind::OutageCorrected, reason),
             Self::Blocked(Obstacle::RecordsLost, reason) => (Kind::RecordsLost, reason),
             Self::Blocked(Obstacle::Undecidable, reason) => (Kind::Undecidable, reason),
+            Self::Blocked(Obstacle::LinkDisabled, reason) => (Kind::LinkDisabled, reason),
         };
         (kind, detail.to_owned())
     }

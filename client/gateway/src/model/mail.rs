@@ -92,6 +92,8 @@ pub struct Mail {
     pub is_archived: bool,
     /// When its cluster said that it can no longer decide it. A restored proof can still end it.
     pub undecidable: Option<Timestamp>,
+    /// Whether the provider has disabled the recipient's link while it was open. He is then sent nothing more.
+    pub is_link_disabled: bool,
     /// What its sender or the configuration chose for it.
     pub options: MailOptions,
 }

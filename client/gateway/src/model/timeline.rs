@@ -96,10 +96,14 @@ pub enum TimelineEventKind {
     RecordsLost,
     /// The cluster said that it can no longer decide the mail.
     Undecidable,
+    /// The provider has disabled the recipient's link.
+    LinkDisabled,
+    /// The provider, and not the sender, has asked for the withdrawal.
+    ProviderWithdrew,
 }
 
 impl TimelineEventKind {
-    pub const ALL: [Self; 37] = [
+    pub const ALL: [Self; 39] = [
         Self::Invited,
         Self::Delayed,
         Self::Bounced,
@@ -137,6 +141,8 @@ impl TimelineEventKind {
         Self::OutageCorrected,
         Self::RecordsLost,
         Self::Undecidable,
+        Self::LinkDisabled,
+        Self::ProviderWithdrew,
     ];
 
     /// Its name in the database and in the API.
@@ -179,6 +185,8 @@ impl TimelineEventKind {
             Self::OutageCorrected => "outage_corrected",
             Self::RecordsLost => "records_lost",
             Self::Undecidable => "undecidable",
+            Self::LinkDisabled => "link_disabled",
+            Self::ProviderWithdrew => "provider_withdrew",
         }
     }
 

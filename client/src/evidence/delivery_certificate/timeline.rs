@@ -80,6 +80,10 @@ pub enum EventKind {
     RecordsLost,
     /// The cluster said that it can no longer decide the mail.
     Undecidable,
+    /// It disabled the recipient's link while the mail was open.
+    LinkDisabled,
+    /// It asked for the withdrawal itself.
+    ProviderWithdrew,
 }
 
 impl EventKind {
@@ -122,6 +126,8 @@ impl EventKind {
             Self::OutageCorrected => "event-outage-corrected",
             Self::RecordsLost => "event-records-lost",
             Self::Undecidable => "event-undecidable",
+            Self::LinkDisabled => "event-link-disabled",
+            Self::ProviderWithdrew => "event-provider-withdrew",
         }
     }
 
@@ -140,6 +146,8 @@ impl EventKind {
             Self::OutageCorrected => Some("obstacle-outage-corrected"),
             Self::RecordsLost => Some("obstacle-records-lost"),
             Self::Undecidable => Some("obstacle-undecidable"),
+            Self::LinkDisabled => Some("obstacle-link-disabled"),
+            Self::ProviderWithdrew => Some("obstacle-provider-withdrew"),
             _ => None,
         }
     }

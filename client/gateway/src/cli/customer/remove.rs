@@ -12,7 +12,8 @@ use super::VERSION;
 use crate::cli::output::OutputFormat;
 use crate::cli::{Configured, Exit, Owner, block_on};
 
-/// Erase a customer's identities, mails, drafts, certificates, API keys and webhooks, and say what is kept elsewhere.
+/// Erase a customer's identities, mails, drafts, certificates, API keys and webhooks, or a recipient's links, and say
+/// what is kept elsewhere.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway customer remove --dry-run anna@example.org\n\n\
     This can't be undone, and the links to the customer's mails stop working for their recipients too. Close the \
@@ -20,14 +21,15 @@ use crate::cli::{Configured, Exit, Owner, block_on};
 pub(in crate::cli) struct Remove {
     #[command(flatten)]
     config: Configured,
-    /// The customer, in any letter case; or a domain whose account is closed.
+    /// The customer or recipient, in any letter case; or a domain whose account is closed.
     address: String,
     #[command(flatten)]
     account: Owner,
     /// Only show what would be erased.
     #[arg(long)]
     dry_run: bool,
-    /// Erase mails that have no verdict yet, too. Their sender gets no certificate.
+    /// Do not wait for pending mails. Those from the address are erased without a certificate. Those to it state that
+    /// you disabled their links, and their senders are told.
     #[arg(long)]
     force: bool,
     #[command(flatten)]
@@ -98,6 +100,12 @@ impl Remove {
              withdraw them, or use --force",
             data.open_mails
         );
+        ensure!(
+            self.dry_run || self.force || data.open_received_mails == 0,
+            "cannot remove {address}: {} mails to it are still pending, and could no longer be answered. Wait for \
+             their deadline, or use --force, which states that on their certificates and tells their senders",
+            data.open_received_mails
+        );
         // An identity that no key opens must be erasable too.
         let identity = match active {
             Some(address) => gateway.customers.stored(address).await.ok().flatten(),
@@ -143,7 +151,10 @@ fn text(report: &Report) -> String {
             data.sent_mails,
             format!("sent mails, with proofs and certificates ({} without a verdict)", data.open_mails),
         ),
-        (data.received_mails, "links to received mails".to_owned()),
+        (
+            data.received_mails,
+            format!("links to received mails ({} without a verdict)", data.open_received_mails),
+        ),
         (report.orphaned_files as u64, "files of mails that are not in the database".to_owned()),
         (data.api_keys, "API keys".to_owned()),
         (data.webhooks, "webhooks".to_owned()),

@@ -386,6 +386,7 @@ async fn seal(
         posted: None,
         is_archived: false,
         undecidable: None,
+        is_link_disabled: false,
         options: MailOptions { attachments, opening, ..plan.options },
     };
     Ok((mail, header, own_identity))

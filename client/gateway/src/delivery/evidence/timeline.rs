@@ -32,6 +32,8 @@ pub(super) fn event(entry: &TimelineEntry) -> Option<Event> {
         TimelineEventKind::OutageCorrected => EventKind::OutageCorrected,
         TimelineEventKind::RecordsLost => EventKind::RecordsLost,
         TimelineEventKind::Undecidable => EventKind::Undecidable,
+        TimelineEventKind::LinkDisabled => EventKind::LinkDisabled,
+        TimelineEventKind::ProviderWithdrew => EventKind::ProviderWithdrew,
         TimelineEventKind::InvitationLate => EventKind::InvitationLate,
         TimelineEventKind::InvitationUnsent => EventKind::InvitationUnsent,
         TimelineEventKind::PageFailed => EventKind::PageFailed,

@@ -4,4 +4,4 @@ mod send;
 mod summary;
 
 pub(crate) use send::{send_row, submission};
-pub(crate) use summary::{defer_report, filing_end, summarize};
+pub(crate) use summary::{defer_obstacle, defer_report, filing_end, summarize};

@@ -12,7 +12,7 @@ use crate::common::idn::readable;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::message::{Message, TextBlock};
 use crate::model::mailing::{Mailing, Phase, RowProgress, RowState, count, counts};
-use crate::model::{DeliveryReport, Mail, Stage, TaskOutcome};
+use crate::model::{DeliveryReport, Mail, MailingPlace, Stage, TaskOutcome, TimelineEventKind};
 use crate::services::smtp::ReturnPath;
 use crate::storage::store::mailings::Watch;
 
@@ -29,18 +29,26 @@ pub(crate) async fn defer_report(
     mail: &Mail,
     report: &DeliveryReport,
 ) -> anyhow::Result<bool> {
-    let Some(place) =
-        mail.options.mailing.as_ref().filter(|place| place.is_summarized && mail.customer().is_some())
-    else {
-        return Ok(false);
-    };
     if matches!(report, DeliveryReport::AutoReply | DeliveryReport::Unknown) {
-        return Ok(gateway.config.setting(&mail.sender, |profile| profile.notify) != Some(false));
+        return Ok(summarized_place(mail).is_some()
+            && gateway.config.setting(&mail.sender, |profile| profile.notify) != Some(false));
     }
     if report.timeline_entry().0.is_problem() || report.is_about_outage() {
-        gateway.store.note_row_report(place, fairpost::now().plus(LONGEST_POLL)).await?;
+        defer_obstacle(gateway, mail).await?;
     }
     Ok(false)
+}
+
+/// Has the next summary name the mail's latest obstacle, if its notifications are summarized.
+pub(crate) async fn defer_obstacle(gateway: &Gateway, mail: &Mail) -> anyhow::Result<()> {
+    if let Some(place) = summarized_place(mail) {
+        gateway.store.note_row_report(place, fairpost::now().plus(LONGEST_POLL)).await?;
+    }
+    Ok(())
+}
+
+fn summarized_place(mail: &Mail) -> Option<&MailingPlace> {
+    mail.options.mailing.as_ref().filter(|place| place.is_summarized && mail.customer().is_some())
 }
 
 pub(crate) async fn summarize(
@@ -203,7 +211,11 @@ impl Summary<'_> {
             Some(mail) => store.timeline(&mail.exchange).await?,
             None => Vec::new(),
         };
-        let problem = timeline.iter().rfind(|entry| entry.step.is_problem());
+        // What the provider did matters more than an outage after it.
+        let is_act =
+            |step| matches!(step, TimelineEventKind::LinkDisabled | TimelineEventKind::ProviderWithdrew);
+        let problem =
+            timeline.iter().filter(|entry| entry.step.is_problem()).max_by_key(|entry| is_act(entry.step));
         Ok(texts.get(&problem.map_or_else(|| row.state.text_id().to_owned(), |entry| entry.step.text_id())))
     }
 }

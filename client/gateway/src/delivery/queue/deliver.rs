@@ -52,7 +52,10 @@ pub(super) async fn deliver(
     mut attempt: Attempt,
 ) -> anyhow::Result<TaskOutcome> {
     let (store, is_first, is_unsent) = (&gateway.store, attempt.number == 0, mail.stage == Stage::Sealed);
-    if mail.stage.is_end() || !is_unsent && (is_first || !mail.is_open() || !mail.detail.is_empty()) {
+    if mail.stage.is_end()
+        || mail.is_link_disabled
+        || !is_unsent && (is_first || !mail.is_open() || !mail.detail.is_empty())
+    {
         return Ok(TaskOutcome::Done);
     }
     let doubt = store.invitation_doubt(&mail).await?;
@@ -196,25 +199,27 @@ async fn remedy_refusal(
         is_final = due >= mail.expires;
     }
     next.is_link_only |= cause != Cause::Provider;
-    let (report, task) = match doubt {
+    match doubt {
         Some(doubt) => {
             store.state_doubt(mail, doubt).await?;
             store.hurry_exchange(&mail.exchange).await?;
-            (DeliveryReport::ReminderFailed(reason), Task::Reinvite { mail: mail.id.clone(), attempt: next })
         }
         None if is_final => return give_up(gateway, mail, cause, reason).await,
-        None => {
-            let report = match cause {
-                Cause::Provider => DeliveryReport::ProviderRefused(reason),
-                _ => DeliveryReport::Filtered(reason),
-            };
-            (report, Task::Retry { mail: mail.id.clone(), attempt: next })
-        }
+        None => {}
+    }
+    let report = match cause {
+        Cause::Provider if doubt.is_none() => DeliveryReport::ProviderRefused(reason),
+        Cause::Size | Cause::Filter if !is_final => DeliveryReport::Filtered(reason),
+        // It says nothing about an earlier invitation.
+        _ => DeliveryReport::ReminderFailed(reason),
+    };
+    let (id, occasion) = (mail.id.clone(), attempt.number.to_be_bytes());
+    let task = match doubt {
+        Some(_) => Task::Reinvite { mail: id, attempt: next },
+        None => Task::Retry { mail: id, attempt: next },
     };
     let remedy = (!is_final).then_some((task, due));
-    Ok(store
-        .file_report(&mail.id, NewReport { remedy, ..NewReport::new(report, &attempt.number.to_be_bytes()) })
-        .await?)
+    Ok(store.file_report(&mail.id, NewReport { remedy, ..NewReport::new(report, &occasion) }).await?)
 }
 
 async fn give_up(gateway: &Gateway, mail: &Mail, cause: Cause, reason: String) -> anyhow::Result<bool> {

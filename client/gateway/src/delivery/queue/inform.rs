@@ -74,7 +74,9 @@ pub(super) async fn withdrawal(gateway: &Gateway, mail: Mail) -> anyhow::Result<
     let may_know = timeline
         .iter()
         .any(|entry| matches!(entry.step, TimelineEventKind::Invited | TimelineEventKind::RecordsLost));
-    let Some(reason) = mail.options.withdrawal_notice.as_deref().filter(|_| may_know) else {
+    let Some(reason) =
+        mail.options.withdrawal_notice.as_deref().filter(|_| may_know && !mail.is_link_disabled)
+    else {
         return Ok(TaskOutcome::Done);
     };
     let (_, texts) = gateway.presentation(mail.customer(), &mail.language);

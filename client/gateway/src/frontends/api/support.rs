@@ -80,7 +80,7 @@ pub(super) async fn resend(
     };
     let code = match refusal {
         Refusal::Unknown => Code::NotFound,
-        Refusal::Ended => Code::AlreadyDecided,
+        Refusal::Ended | Refusal::LinkDisabled => Code::AlreadyDecided,
         Refusal::TooOften => Code::TooManyRequests,
         Refusal::Store(error) => return Err(error.into()),
     };

@@ -66,7 +66,9 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
                 (send_again::button(&user, &mail))
             }
             @if can_be_accepted && !is_withdrawing {
-                form method="post" action={ (path) "/remind" } { button.second { (user.say("portal-remind")) } }
+                @if !mail.is_link_disabled {
+                    form method="post" action={ (path) "/remind" } { button.second { (user.say("portal-remind")) } }
+                }
                 a.button.second href={ (path) "/withdraw" } { (user.say("portal-withdraw")) }
             }
         }
@@ -98,6 +100,9 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
 fn advice(user: &User, mail: &Mail) -> String {
     if mail.undecidable_since().is_some() {
         return user.say_with("report-undecidable", "recipient", &mail.recipient);
+    }
+    if mail.is_open() && mail.is_link_disabled {
+        return user.say_with("report-link-disabled", "recipient", &mail.recipient);
     }
     let has_failed = mail.stage.is_end() && mail.stage != Stage::Accepted;
     user.say(if has_failed { "portal-attention-ended" } else { "portal-attention-open" })

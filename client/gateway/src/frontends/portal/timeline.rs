@@ -5,20 +5,23 @@ use maud::{Markup, html};
 use super::layout;
 use super::visit::User;
 use crate::common::idn::readable;
-use crate::model::{Mail, Outage, Stage, TimelineEntry, reference};
+use crate::model::{Mail, Outage, Stage, TimelineEntry, TimelineEventKind, reference};
 use crate::storage::store::staff_actions::{SUPPORT, StaffAction, StaffEntry};
 
 pub(super) fn render(user: &User, mail: &Mail, entries: &[TimelineEntry], actions: &[StaffEntry]) -> Markup {
     // Archiving may have erased who it was.
     let author = sent_by(mail).or_else(|| (!mail.is_archived).then(|| readable(mail.sender.as_str())));
     let mut events = vec![(mail.created, None, user.say("portal-submitted"), author, false)];
-    events.extend(entries.iter().map(|entry| {
-        let (until, detail) = match Outage::of_entry(entry) {
-            Some(outage) => (Some(outage.ended), Some(outage.reason).filter(|reason| !reason.is_empty())),
-            None => (None, entry.public_detail().map(str::to_owned)),
-        };
-        (entry.at, until, user.say(&entry.step.text_id()), detail, entry.step.is_problem())
-    }));
+    // The actions name the provider already.
+    events.extend(entries.iter().filter(|entry| entry.step != TimelineEventKind::ProviderWithdrew).map(
+        |entry| {
+            let (until, detail) = match Outage::of_entry(entry) {
+                Some(outage) => (Some(outage.ended), Some(outage.reason).filter(|reason| !reason.is_empty())),
+                None => (None, entry.public_detail().map(str::to_owned)),
+            };
+            (entry.at, until, user.say(&entry.step.text_id()), detail, entry.step.is_problem())
+        },
+    ));
     events.extend(actions.iter().map(|entry| (entry.at, None, describe(user, entry), None, false)));
     events.sort_by_key(|(at, ..)| *at);
     if let Some(decided) = mail.decided {

@@ -15,8 +15,9 @@ macro_rules! columns {
     (mails) => {
         "mails.id, fingerprint, mails.sender, recipient, plain_subject, encrypted_subject, message_id, language, \
          cluster, exchange, protocol, mails.created, expires, stage, decided, detail, posted, archived, options, \
-         opening_days, opening_unmailed, opening_from_outcome, undecidable, (SELECT COUNT(*) FROM closed_accounts \
-         WHERE closed_domain = mails.domain AND closed >= mails.created) AS closings"
+         opening_days, opening_unmailed, opening_from_outcome, undecidable, link_disabled, \
+         (SELECT COUNT(*) FROM closed_accounts WHERE closed_domain = mails.domain AND closed >= mails.created) \
+         AS closings"
     };
     (pickup_codes) => { "code, made, counted_from, sent, wrong, closed_until, return_id, bounced" };
     (portal_drafts) => { "id, address, changed, lease, sent, fields, progress" };

@@ -4,9 +4,11 @@ use fairpost::{Span, Timestamp};
 use sqlx::Row as _;
 use sqlx::any::AnyRow;
 
-use super::{Error, Result, Store, millis, number, tasks, time};
+use super::database::Query;
+use super::{Result, Store, millis, number, tasks, time};
 use crate::model::{
-    DeliveryReport, Event, EventTopic, Mail, Obstacle, Task, TimelineEntry, display_line, without_secrets,
+    DeliveryReport, Event, EventTopic, Mail, Obstacle, Task, TimelineEntry, TimelineEventKind, display_line,
+    without_secrets,
 };
 
 /// An attempt to answer that began before the deadline has failed by this long after it.
@@ -34,6 +36,14 @@ pub(crate) struct NewReport<'r> {
     pub(crate) remedy: Option<(Task, Timestamp)>,
     /// Whether the sender is mailed no notification of its own.
     pub(crate) is_quiet: bool,
+}
+
+/// What is written together with a report, if that is new.
+#[derive(Default)]
+pub(super) struct Consequences {
+    /// What older gateways, which fail on an unknown kind, read in its place.
+    pub(super) stand_in: Option<DeliveryReport>,
+    pub(super) statements: Vec<Query<'static>>,
 }
 
 impl<'r> NewReport<'r> {
@@ -78,13 +88,22 @@ impl Store {
     /// Like `add_report`. One transaction adds the report to the timeline and the API's events, and queues the
     /// webhooks, the notification and the remedy.
     pub(crate) async fn file_report(&self, mail: &str, new: NewReport<'_>) -> Result<bool> {
+        self.file_report_with(mail, new, Consequences::default()).await
+    }
+
+    pub(super) async fn file_report_with(
+        &self,
+        mail: &str,
+        new: NewReport<'_>,
+        Consequences { stand_in, statements }: Consequences,
+    ) -> Result<bool> {
         let NewReport { report, occasion, original, at, remedy, is_quiet } = new;
         // The timeline has outages already, and no outsider can cause a flood of them.
         let is_outage = report.is_about_outage();
         let (mail, id, (step, detail)) =
             (mail.to_owned(), report.id(Some(occasion)), report.timeline_entry());
-        let content =
-            self.encrypt(&serde_json::to_vec(&report).map_err(|error| Error::Encode(error.into()))?)?;
+        let content = self.encrypt_json(stand_in.as_ref().unwrap_or(&report))?;
+        let entries = [(!is_outage).then_some((step, detail)), stand_in.map(|old| old.timeline_entry())];
         let original = original.map(|original| self.encrypt(original)).transpose()?;
         let change = self.database.change(move |connection| {
             Box::pin(async move {
@@ -99,7 +118,10 @@ impl Store {
                 {
                     return Ok(false);
                 }
-                if !is_outage {
+                for statement in statements {
+                    statement.execute(&mut *connection).await?;
+                }
+                for (step, detail) in entries.into_iter().flatten() {
                     query(INSERT_ENTRY)
                         .bind(step.name())
                         .bind(millis(at))
@@ -144,7 +166,7 @@ impl Store {
             EventTopic::Stage(stage) => return Ok(Some(Event::new(mail, *stage, noted))),
             EventTopic::Report(id) => id,
         };
-        let query = sqlx::query("SELECT content, happened FROM reports WHERE mail = $1 AND id = $2");
+        let query = sqlx::query("SELECT kind, content, happened FROM reports WHERE mail = $1 AND id = $2");
         let Some(row) = self.database.fetch_optional(query.bind(&mail.id).bind(id)).await? else {
             return Ok(None);
         };
@@ -162,7 +184,7 @@ impl Store {
         mail: &str,
         id: &str,
     ) -> Result<Option<(DeliveryReport, Option<Vec<u8>>)>> {
-        let query = sqlx::query("SELECT content, original FROM reports WHERE mail = $1 AND id = $2");
+        let query = sqlx::query("SELECT kind, content, original FROM reports WHERE mail = $1 AND id = $2");
         let Some(row) = self.database.fetch_optional(query.bind(mail).bind(id)).await? else {
             return Ok(None);
         };
@@ -172,12 +194,16 @@ impl Store {
 
     /// All reports about a mail.
     pub(crate) async fn reports(&self, mail: &str) -> Result<Vec<DeliveryReport>> {
-        let query = sqlx::query("SELECT content FROM reports WHERE mail = $1 ORDER BY kind, id").bind(mail);
+        let query =
+            sqlx::query("SELECT kind, content FROM reports WHERE mail = $1 ORDER BY kind, id").bind(mail);
         self.database.fetch_all(query).await?.iter().map(|row| self.read_report(row)).collect()
     }
 
     fn read_report(&self, row: &AnyRow) -> Result<DeliveryReport> {
-        let content = self.decrypt(&row.try_get::<Vec<u8>, _>("content")?)?;
-        serde_json::from_slice(&content).map_err(|error| Error::Decode(error.into()))
+        if row.try_get::<&str, _>("kind")? == TimelineEventKind::LinkDisabled.name() {
+            // Its content is a stand-in.
+            return Ok(DeliveryReport::Blocked(Obstacle::LinkDisabled, String::new()));
+        }
+        self.decrypt_json(&row.try_get::<Vec<u8>, _>("content")?)
     }
 }

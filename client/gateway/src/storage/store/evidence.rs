@@ -3,6 +3,7 @@
 use fairpost::Timestamp;
 use sqlx::{AnyConnection, Row as _};
 
+use super::staff_actions::{SUPPORT, StaffAction};
 use super::{Result, Store, millis, tasks, time};
 use crate::model::{Mail, TimelineEntry, TimelineEventKind};
 
@@ -95,14 +96,16 @@ impl Store {
         let query = sqlx::query(select!(timeline, "WHERE exchange = $1 ORDER BY happened")).bind(exchange);
         let mut entries = Vec::new();
         for row in self.database.fetch_all(query).await? {
-            let name: &str = row.try_get("step")?;
-            if let Some(step) = TimelineEventKind::ALL.into_iter().find(|step| step.name() == name) {
-                entries.push(TimelineEntry {
-                    at: time(row.try_get("happened")?),
-                    step,
-                    detail: row.try_get("detail")?,
-                });
-            }
+            let (name, detail): (&str, &str) = (row.try_get("step")?, row.try_get("detail")?);
+            let step = match TimelineEventKind::ALL.into_iter().find(|step| step.name() == name) {
+                // Only a stand-in for gateways of 0.5.0: see `disabled_links.rs`.
+                Some(TimelineEventKind::Outage) => None,
+                Some(step) => Some((step, detail)),
+                None => (name == StaffAction::Withdraw.step() && detail == SUPPORT)
+                    .then_some((TimelineEventKind::ProviderWithdrew, "")),
+            };
+            let at = time(row.try_get("happened")?);
+            entries.extend(step.map(|(step, detail)| TimelineEntry { at, step, detail: detail.to_owned() }));
         }
         Ok(entries)
     }

@@ -295,6 +295,7 @@ pub(super) fn without_subject(row: &AnyRow) -> sqlx::Result<Mail> {
         posted: added_later("posted")?.map(time),
         is_archived: added_later("archived")? == Some(1),
         undecidable: added_later("undecidable")?.map(time),
+        is_link_disabled: added_later("link_disabled")? == Some(1),
         options: MailOptions::default(),
     })
 }

@@ -49,6 +49,7 @@ pub mod customers;
 mod daily_counts;
 mod database;
 pub(crate) mod delivery_reports;
+mod disabled_links;
 pub(crate) mod doubts;
 mod encryption;
 mod event_feed;

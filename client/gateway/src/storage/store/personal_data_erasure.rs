@@ -2,9 +2,11 @@
 
 use fairpost::Address;
 use serde::Serialize;
+use sqlx::Row as _;
 
 use super::closed_accounts::{Tenure, in_domain};
 use super::columns::MAIL;
+use super::disabled_links::is_answerable;
 use super::retention::BATCH;
 use super::{Result, Store, number, usage};
 use crate::model::{AddressOrDomain, address_hash, domain};
@@ -20,6 +22,8 @@ pub struct PersonalData {
     pub open_mails: u64,
     /// Links to mails that the customer received.
     pub received_mails: u64,
+    /// Those of them that can still be answered.
+    pub open_received_mails: u64,
     /// API keys for this address alone.
     pub api_keys: u64,
     /// Webhooks for this address alone.
@@ -113,6 +117,8 @@ impl Store {
             sent_mails: count(&format!("mails WHERE {sent}"), key).await?,
             open_mails: count(&format!("mails WHERE {sent} AND stage IN ('sealed', 'sent')"), key).await?,
             received_mails: count(&format!("deliveries WHERE {received}"), key).await?,
+            open_received_mails: count(&format!("deliveries WHERE {received} AND {}", is_answerable()), key)
+                .await?,
             mails_of_others: count(&format!("mails WHERE {received} AND NOT ({sent})"), key).await?,
             ..PersonalData::default()
         };
@@ -139,8 +145,8 @@ impl Store {
         Box::pin(self.erase_in(&AddressOrDomain::Address(address.clone()), tenure)).await
     }
 
-    /// Erases all data about these users under one owner, except mails that other customers sent to them. It can be
-    /// repeated after a failure.
+    /// Erases all data about these users under one owner, except mails that other customers sent to them. Those that
+    /// are open state that their links were disabled. It can be repeated after a failure.
     ///
     /// # Errors
     ///
@@ -177,9 +183,19 @@ impl Store {
             }
         }
         // In one pass, since no index has a recipient's domain.
-        let received = format!("SELECT exchange FROM deliveries WHERE {}", scope.received());
+        let received = format!(
+            "SELECT exchange, CAST(CASE WHEN {} THEN 1 ELSE 0 END AS BIGINT) AS is_open FROM deliveries WHERE {}",
+            is_answerable(),
+            scope.received()
+        );
         for row in self.database.scan(sqlx::query(&received).bind(key)).await? {
-            self.remove_delivery_of(sqlx::Row::try_get(&row, "exchange")?).await?;
+            let exchange: &str = row.try_get("exchange")?;
+            if row.try_get::<i64, _>("is_open")? == 1
+                && let Some(mail) = self.mail_by_exchange(exchange).await?
+            {
+                self.disable_link(&mail).await?;
+            }
+            self.remove_delivery_of(exchange).await?;
         }
         self.execute_all(&usage::anonymize(&scope.names("sender"), tenure), key).await?;
         let (retired, hash) = scope.retired();

@@ -223,7 +223,7 @@ fn content_deletions(mail: &Mail) -> Vec<(&'static str, String)> {
     deletions
 }
 
-fn delivery_deletions(exchange: &str) -> Vec<(&'static str, String)> {
+pub(super) fn delivery_deletions(exchange: &str) -> Vec<(&'static str, String)> {
     let statements = [
         "DELETE FROM pickup_codes WHERE link IN (SELECT link FROM deliveries WHERE exchange = $1)",
         "DELETE FROM pickup_codes WHERE link IN (SELECT link || ':factor' FROM deliveries WHERE exchange = $1)",

@@ -1,7 +1,7 @@
 //! Who reminded, withdrew, or marked a mail as handled.
 //!
-//! These are rows of `timeline`, and so are kept as long as the evidence. [`Store::timeline`] skips them, which keeps
-//! them off certificates and from the recipient.
+//! These are rows of `timeline`, and so are kept as long as the evidence. [`Store::timeline`] skips all but the
+//! provider's withdrawals, which keeps the others off certificates and from the recipient.
 
 use fairpost::Timestamp;
 use sqlx::Row as _;
@@ -25,7 +25,7 @@ pub(crate) enum StaffAction {
 impl StaffAction {
     const ALL: [Self; 4] = [Self::Remind, Self::Resend, Self::Withdraw, Self::Dismiss];
 
-    const fn step(self) -> &'static str {
+    pub(super) const fn step(self) -> &'static str {
         match self {
             Self::Remind => "staff_remind",
             Self::Resend => "staff_resend",

@@ -124,6 +124,8 @@ certificate-event-outage = Ausfall des Dienstes
 certificate-event-outage-corrected = Widerrufene Angabe: Ausfall des Dienstes
 certificate-event-records-lost = Aufzeichnungen des Anbieters verloren
 certificate-event-undecidable = Annahme aus technischen Gründen nicht mehr möglich
+certificate-event-link-disabled = Link des Empfängers vom Anbieter gesperrt
+certificate-event-provider-withdrew = Rücknahme vom Anbieter veranlasst
 certificate-event-invitation-late = Einladung verspätet versandt, dadurch weniger Zeit für die Antwort
 certificate-event-invitation-unsent = Einladung nicht vor Ablauf der Frist versandt
 certificate-event-page-failed = Die Seite des Empfängers zeigte einen technischen Fehler
@@ -142,6 +144,9 @@ certificate-obstacle-outages = Es war nicht der einzige Ausfall.
 certificate-obstacle-outage-corrected = Der Anbieter hat eine frühere Angabe zu einem Ausfall berichtigt.
 certificate-obstacle-records-lost = Laut Anbieter sind seine Aufzeichnungen für einen Teil dieser Zeit verloren.
 certificate-obstacle-undecidable = Laut Anbieter nahm er aus technischen Gründen keine Antwort mehr entgegen.
+certificate-obstacle-link-disabled =
+    Laut Anbieter hat er den Link des Empfängers vor Ablauf der Frist gesperrt, was eine Antwort verhindert haben kann.
+certificate-obstacle-provider-withdrew = Laut Anbieter hat er die Rücknahme selbst veranlasst.
 certificate-obstacle-late =
     Laut Anbieter wurde die Einladung verspätet versandt, sodass weniger Zeit für die Antwort blieb.
 certificate-obstacle-unsent = Laut Anbieter konnte die Einladung nicht vor Ablauf der Frist versandt werden.

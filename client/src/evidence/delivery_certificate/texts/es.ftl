@@ -122,6 +122,8 @@ certificate-event-outage = Interrupción del servicio
 certificate-event-outage-corrected = Declaración retirada: interrupción del servicio
 certificate-event-records-lost = Registros del proveedor perdidos
 certificate-event-undecidable = Aceptación ya imposible por motivos técnicos
+certificate-event-link-disabled = Enlace del destinatario desactivado por el proveedor
+certificate-event-provider-withdrew = Retirada solicitada por el proveedor
 certificate-event-invitation-late = Invitación enviada con retraso, lo que redujo el plazo de respuesta
 certificate-event-invitation-unsent = Invitación no enviada dentro del plazo
 certificate-event-page-failed = La página del destinatario mostró un error técnico
@@ -141,6 +143,10 @@ certificate-obstacle-outages = No fue la única interrupción.
 certificate-obstacle-outage-corrected = El proveedor ha rectificado una declaración anterior sobre una interrupción.
 certificate-obstacle-records-lost = Según el proveedor, se han perdido sus registros de parte de este periodo.
 certificate-obstacle-undecidable = Según el proveedor, dejó de admitir respuestas por motivos técnicos.
+certificate-obstacle-link-disabled =
+    Según el proveedor, desactivó el enlace del destinatario antes de que venciera el plazo, lo que pudo impedir una
+    respuesta.
+certificate-obstacle-provider-withdrew = Según el proveedor, él mismo solicitó la retirada.
 certificate-obstacle-late = Según el proveedor, la invitación se envió con retraso, lo que redujo el plazo de respuesta.
 certificate-obstacle-unsent = Según el proveedor, la invitación no pudo enviarse dentro del plazo.
 certificate-obstacle-mail =

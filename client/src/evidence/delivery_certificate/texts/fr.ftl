@@ -121,6 +121,8 @@ certificate-event-outage = Interruption du service
 certificate-event-outage-corrected = Déclaration retirée : interruption du service
 certificate-event-records-lost = Données du prestataire perdues
 certificate-event-undecidable = Acceptation devenue impossible pour des raisons techniques
+certificate-event-link-disabled = Lien du destinataire désactivé par le prestataire
+certificate-event-provider-withdrew = Retrait demandé par le prestataire
 certificate-event-invitation-late = Invitation envoyée en retard, ce qui a réduit le délai de réponse
 certificate-event-invitation-unsent = Invitation non envoyée avant la fin du délai
 certificate-event-page-failed = La page du destinataire a affiché une erreur technique
@@ -140,6 +142,9 @@ certificate-obstacle-outage-corrected = Le prestataire a rectifié une déclarat
 certificate-obstacle-records-lost = Selon le prestataire, ses données sur une partie de cette période sont perdues.
 certificate-obstacle-undecidable =
     Selon le prestataire, il a cessé de recevoir les réponses pour des raisons techniques.
+certificate-obstacle-link-disabled =
+    Selon le prestataire, il a désactivé le lien du destinataire avant l'échéance, ce qui a pu empêcher une réponse.
+certificate-obstacle-provider-withdrew = Selon le prestataire, il a lui-même demandé le retrait.
 certificate-obstacle-late =
     Selon le prestataire, l'invitation a été envoyée en retard, ce qui a réduit le délai de réponse.
 certificate-obstacle-unsent = Selon le prestataire, l'invitation n'a pas pu être envoyée avant la fin du délai.

@@ -122,6 +122,8 @@ certificate-event-outage = Interruzione del servizio
 certificate-event-outage-corrected = Dichiarazione ritirata: interruzione del servizio
 certificate-event-records-lost = Registrazioni del fornitore perdute
 certificate-event-undecidable = Accettazione non più possibile per motivi tecnici
+certificate-event-link-disabled = Link del destinatario disattivato dal fornitore
+certificate-event-provider-withdrew = Ritiro richiesto dal fornitore
 certificate-event-invitation-late = Invito spedito in ritardo, con meno tempo per rispondere
 certificate-event-invitation-unsent = Invito non spedito entro la scadenza
 certificate-event-page-failed = La pagina del destinatario ha mostrato un errore tecnico
@@ -140,6 +142,10 @@ certificate-obstacle-outages = Non è stata l'unica interruzione.
 certificate-obstacle-outage-corrected = Il fornitore ha rettificato una precedente dichiarazione su un’interruzione.
 certificate-obstacle-records-lost = Secondo il fornitore, le sue registrazioni di parte di questo periodo sono perdute.
 certificate-obstacle-undecidable = Secondo il fornitore, per motivi tecnici non ha più accolto risposte.
+certificate-obstacle-link-disabled =
+    Secondo il fornitore, ha disattivato il link del destinatario prima della scadenza, il che può aver impedito una
+    risposta.
+certificate-obstacle-provider-withdrew = Secondo il fornitore, ha richiesto esso stesso il ritiro.
 certificate-obstacle-late =
     Secondo il fornitore, l'invito è stato spedito in ritardo, riducendo il tempo per rispondere.
 certificate-obstacle-unsent = Secondo il fornitore, non è stato possibile spedire l'invito entro la scadenza.

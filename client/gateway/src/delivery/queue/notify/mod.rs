@@ -15,8 +15,8 @@ mod reports;
 use fairpost::{Span, content_proof};
 
 use crate::config::{MAX_ATTACHED_BYTES, MAX_BYTES};
-use crate::delivery::evidence;
 use crate::delivery::gateway::Gateway;
+use crate::delivery::{evidence, mailing};
 use crate::model::{Mail, Stage, Task, TaskOutcome, TimelineEventKind};
 use crate::services::smtp;
 use crate::storage::files::SpooledBuffer;
@@ -30,16 +30,14 @@ const POSTING_POLL: Span = Span::from_seconds(600);
 
 /// Tells the sender that the mail has reached this stage.
 pub(super) async fn stage(gateway: &Gateway, mail: Mail, stage: Stage) -> anyhow::Result<TaskOutcome> {
-    // A mail that could never be sent has its end as its first notification.
-    let is_first = !stage.is_end()
-        || !gateway
-            .store
-            .steps(&mail.exchange)
-            .await?
-            .iter()
-            .any(|entry| entry.step == TimelineEventKind::Invited);
     if !stage.is_end() {
         return send(gateway, &mail, |is_small| sent(gateway, &mail, is_small)).await;
+    }
+    let steps = gateway.store.steps(&mail.exchange).await?;
+    // A mail that could never be sent has its end as its first notification.
+    let is_first = steps.iter().all(|entry| entry.step != TimelineEventKind::Invited);
+    if reports::is_withdrawn_by_provider(&mail, &steps) {
+        mailing::defer_obstacle(gateway, &mail).await?;
     }
     // Also for a sender who wants no mail, whose certificate is then only stored.
     let is_sealed = sealed_or_later(gateway, &mail, update_certificates(gateway, &mail)).await?;
@@ -132,7 +130,7 @@ fn is_about_content(reason: &str) -> bool {
 async fn sent<'n>(gateway: &'n Gateway, mail: &'n Mail, is_small: bool) -> anyhow::Result<Notification<'n>> {
     let mut notification = Notification::new(gateway, mail, Stage::Sent.name(), "outcome-sent");
     notification.say("notify-sent");
-    if mail.is_open() {
+    if mail.is_open() && !mail.is_link_disabled {
         notification.say("notify-sent-until");
     }
     notification.show_passphrase_and_warnings();

@@ -8,7 +8,8 @@ use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::deliver::NEVER_SENT;
 use crate::delivery::{evidence, mailing};
 use crate::model::{
-    DeliveryReport, Mail, Obstacle, Outage, OutageKind, Stage, Task, TaskOutcome, TimelineEventKind,
+    DeliveryReport, Mail, Obstacle, Outage, OutageKind, Stage, Task, TaskOutcome, TimelineEntry,
+    TimelineEventKind,
 };
 use crate::storage::store::delivery_reports::NewReport;
 
@@ -109,7 +110,7 @@ pub(in crate::delivery::queue) async fn report(
     if is_undecidable && gateway.store.files().exists(&mail.opening_file()).await? {
         notification.state_deletion_of_opening();
     }
-    if mail.is_open() && report != DeliveryReport::CertificateRejected {
+    if mail.is_open() && !mail.is_link_disabled && report != DeliveryReport::CertificateRejected {
         notification.say("report-still-open");
     }
     if is_reissued && let Some(pdf) = evidence::certificate_without_mail(gateway, &mail).await? {
@@ -156,6 +157,7 @@ fn describe(notification: &mut Notification<'_>, report: &DeliveryReport) {
                 Obstacle::OutageCorrected => "report-outage-corrected",
                 Obstacle::RecordsLost => "report-records-lost",
                 Obstacle::Undecidable => "report-undecidable",
+                Obstacle::LinkDisabled => "report-link-disabled",
             };
             if let Some(outage) = Outage::from_detail(reason).filter(|_| report.is_about_outage()) {
                 return notification.state_outage(text, &outage);
@@ -168,6 +170,11 @@ fn describe(notification: &mut Notification<'_>, report: &DeliveryReport) {
     notification.quote(reason);
 }
 
+pub(super) fn is_withdrawn_by_provider(mail: &Mail, timeline: &[TimelineEntry]) -> bool {
+    mail.stage == Stage::Withdrawn
+        && timeline.iter().any(|entry| entry.step == TimelineEventKind::ProviderWithdrew)
+}
+
 /// Says why a missing answer may not have been the recipient's choice.
 pub(super) async fn explain_silence(
     gateway: &Gateway,
@@ -175,6 +182,9 @@ pub(super) async fn explain_silence(
     notification: &mut Notification<'_>,
 ) -> anyhow::Result<()> {
     let timeline = gateway.store.timeline(&mail.exchange).await?;
+    if is_withdrawn_by_provider(mail, &timeline) {
+        notification.say("report-provider-withdrew");
+    }
     if let Some(choice) = timeline.iter().rfind(|entry| entry.step.is_choice()) {
         let accepts = choice.step == TimelineEventKind::ChoseToAccept;
         notification.say(if accepts { "report-chose-to-accept" } else { "report-chose-to-decline" });

@@ -87,6 +87,7 @@ impl Post {
             posted: None,
             is_archived: false,
             undecidable: None,
+            is_link_disabled: false,
             options: crate::model::MailOptions::default(),
         };
         let part = Spool::of(sealed.as_slice()).unwrap();

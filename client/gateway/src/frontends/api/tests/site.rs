@@ -135,6 +135,7 @@ impl Site {
             posted: None,
             is_archived: false,
             undecidable: None,
+            is_link_disabled: false,
             options: crate::model::MailOptions::default(),
             id,
         };

@@ -333,6 +333,7 @@ async fn the_sender_is_told_soon() {
         posted: None,
         is_archived: false,
         undecidable: None,
+        is_link_disabled: false,
         options: crate::model::MailOptions::default(),
     };
     world.gateway.store.add_mail(&mail, &[]).await.unwrap();

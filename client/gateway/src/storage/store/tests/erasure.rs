@@ -4,7 +4,7 @@ use fairpost::Address;
 
 use crate::delivery::gateway::Gateway;
 use crate::frontends::api::keys;
-use crate::model::DeliveryReport;
+use crate::model::{DeliveryReport, Mail};
 use crate::storage::store::personal_data_erasure::PersonalData;
 use crate::testing::{Provider, files_with, postgres, send, stored_file};
 
@@ -41,13 +41,23 @@ async fn other_customers_keep_their_evidence() {
         let to_anna = send(&gateway, "bea@example.org", ANNA, "To Anna").await;
         keys::add(gateway.store.database(), &gateway.config, "example.org", "for all").await.unwrap();
         let left = PersonalData { mails_of_others: 1, ..PersonalData::default() };
-        let before = PersonalData { identities: 2, sent_mails: 1, open_mails: 1, received_mails: 1, ..left };
+        let before = PersonalData {
+            identities: 2,
+            sent_mails: 1,
+            open_mails: 1,
+            received_mails: 1,
+            open_received_mails: 1,
+            ..left
+        };
         assert_eq!(gateway.store.personal_data(&anna).await.unwrap(), before);
 
         gateway.store.erase(&anna).await.unwrap();
         assert_eq!(gateway.store.personal_data(&anna).await.unwrap(), left);
         assert!(stored_file(&gateway, &to_anna.sealed_file()).await.is_some());
-        assert_eq!(gateway.store.mail(&to_anna.id).await.unwrap(), Some(to_anna));
+        assert_eq!(
+            gateway.store.mail(&to_anna.id).await.unwrap(),
+            Some(Mail { is_link_disabled: true, ..to_anna })
+        );
         assert_eq!(gateway.store.database().api_keys().await.unwrap().len(), 1);
     }
 }

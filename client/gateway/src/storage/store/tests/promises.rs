@@ -65,6 +65,7 @@ fn mail(id: &str) -> Mail {
         posted: None,
         is_archived: false,
         undecidable: None,
+        is_link_disabled: false,
         options: crate::model::MailOptions::default(),
     }
 }
