@@ -4,8 +4,9 @@ mod directory;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::time::Instant;
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use fairpost::ca::{self, Ca, Role};
 use fairpost::identification::{OperatorId, TrustedCa};
 use fairpost::{Address, Identity, Span, Timestamp, Trust};
@@ -14,7 +15,7 @@ use fairpost_proto::cluster_config::View;
 
 use crate::config::Config;
 pub use directory::{HsmToken, create, create_for, read_operator_id};
-pub(crate) use directory::{certificates, copy, hsm_key, issue};
+pub(crate) use directory::{certificates, copy, hsm_key, issue, probe};
 
 /// Longer than any certificate is valid. A request for this many days fails with the CA's own expiry date.
 const TOO_MANY_DAYS: u32 = 400 * 365;
@@ -63,7 +64,7 @@ pub fn operator_ids(config: &Config) -> BTreeSet<OperatorId> {
     folders.filter_map(|folder| describe_alone(folder).ok()?.operator().cloned()).collect()
 }
 
-/// When the CA's certificate expires.
+/// When the CA's certificate expires. It contacts no HSM.
 ///
 /// # Errors
 ///
@@ -75,6 +76,12 @@ pub fn end(config: &Config, folder: &Path, now: Timestamp) -> anyhow::Result<Tim
         Err(error) => Err(error.into()),
         Ok(_) => Ok(now.plus(Span::from_seconds(u64::from(TOO_MANY_DAYS) * 86_400))),
     }
+}
+
+/// Checks that the CA can issue certificates now. Returns when its key has shown that. This call blocks.
+pub(crate) fn expect_usable(folder: &Path) -> anyhow::Result<Instant> {
+    ensure!(fairpost::now() < Ca { folder, hsm: None }.anchor()?.not_after(), "it has expired");
+    probe(folder, Instant::now())
 }
 
 /// Checks, with a throwaway key, that the cluster trusts this CA's certificates for this domain.

@@ -59,8 +59,9 @@ async fn check_pair(config: &Config, clusters: &[Trust], confirmer: &Confirmer) 
 
 fn check_own_cas(config: &Config, clusters: &[Trust]) -> anyhow::Result<()> {
     for folder in user_certificate_ca::confirming(config) {
-        let (name, now) = (folder.display(), fairpost::now());
-        ensure!(user_certificate_ca::end(config, folder, now)? > now, "the CA in {name} has expired");
+        let name = folder.display();
+        user_certificate_ca::expect_usable(folder)
+            .with_context(|| format!("the CA in {name} can't be used"))?;
         let mut cas = Vec::new();
         for trust in clusters {
             cas.extend(user_certificate_ca::trust_anchor(folder, trust.view())?);

@@ -34,7 +34,9 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
 async fn hosted_relay(config: &Config, relay: &Relay, host: &str, patience: Duration) -> Vec<Finding> {
     let check = Check { name: "relay", subject: "relay.host" };
     let connected = match relay.check(patience).await {
-        Ok(()) => check.ok(format!("{host} accepts the connection, and the login if there is one")),
+        Ok(()) => {
+            check.ok(format!("{host} accepts the connection, the login if there is one, and the sender"))
+        }
         Err(error) => {
             check.fails(error, "compare host, tls, username and password with the mail service's settings")
         }

@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
 
 use fairpost::Timestamp;
 
@@ -22,6 +23,8 @@ pub(crate) struct Condition {
     pub(crate) yields_tasks: AtomicBool,
     /// Whether its files are not those of its database, so that a new mail would be lost.
     pub(crate) has_wrong_files: AtomicBool,
+    /// When the CA for recipients made the signature on which the last heartbeat rests.
+    pub(crate) reported_signature: Mutex<Option<Instant>>,
     failed_visits: Mutex<HashMap<Visit, Timestamp>>,
 }
 

@@ -6,14 +6,16 @@
 //!   another gateway would fare no better.
 //! - Nor does the CA for customers count, since recipients can answer without it.
 //! - A gateway that keeps crashing soon after its start hides no outage.
+//! - A probe makes the call that the work makes, as far as that sends nothing: a CA signs, and the relay is given a
+//!   sender.
 //! - A probe that hangs counts as failed, and no second one is started beside it.
 
 #[cfg(test)]
 mod tests;
 
 use std::convert::Infallible;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, PoisonError};
 use std::time::{Duration, Instant};
 
 use ::metrics::gauge;
@@ -125,14 +127,20 @@ async fn has_heartbeat(gateway: &Gateway, within: Span) -> anyhow::Result<bool> 
 async fn probe_signing(gateway: &Gateway, is_new: bool) -> anyhow::Result<()> {
     let config = &gateway.config;
     spawn_blocking(|| Spool::of(&[0_u8; 4096][..])).await?.context("TMPDIR can't be written")?;
-    probe_ca(gateway, CertifiedUserGroup::Recipients).await?;
+    let signed = probe_ca(gateway, CertifiedUserGroup::Recipients).await?;
     let shared = metrics::seconds(gateway.store.database().now().await?);
     gauge!("fairpost_gateway_clock_offset_seconds").set(metrics::seconds(fairpost::now()) - shared);
+    // An outage begins with the last heartbeat, so each needs a signature of its own from an HSM.
+    let reported = || gateway.condition.reported_signature.lock().unwrap_or_else(PoisonError::into_inner);
+    if signed.is_some() && *reported() == signed {
+        return Ok(());
+    }
     // A new process ends an outage at once, so that it stands on no later mail, but does not prevent one.
     if (config.pickup.is_some() || config.pickup_url().is_none())
         && !(is_new && has_heartbeat(gateway, RESTART).await?)
     {
         gateway.store.service_works(Service::Gateway, None).await?;
+        *reported() = signed;
     }
     Ok(())
 }
@@ -153,14 +161,13 @@ async fn probe_customer_ca(gateway: &Gateway) {
     }
 }
 
-async fn probe_ca(gateway: &Gateway, group: CertifiedUserGroup) -> anyhow::Result<()> {
-    let (config, now) = (gateway.config.clone(), fairpost::now());
+/// When the CA has last signed; `None` if this gateway needs none.
+async fn probe_ca(gateway: &Gateway, group: CertifiedUserGroup) -> anyhow::Result<Option<Instant>> {
+    let config = gateway.config.clone();
     let probe = move || {
         let found = user_certificate_ca::all(&config).find(|(other, _)| *other == group);
-        if let Some((_, directory)) = found.filter(|_| !config.customers.is_empty()) {
-            ensure!(now < user_certificate_ca::end(&config, directory, now)?, "it has expired");
-        }
-        anyhow::Ok(())
+        let found = found.filter(|_| !config.customers.is_empty());
+        found.map(|(_, directory)| user_certificate_ca::expect_usable(directory)).transpose()
     };
     spawn_blocking(probe).await?.with_context(|| format!("the CA in `{}` can't be used", group.key()))
 }

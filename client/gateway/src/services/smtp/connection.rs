@@ -121,8 +121,11 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Connection<S> {
         Ok(())
     }
 
-    pub(super) async fn noop(&mut self) -> io::Result<()> {
-        self.write(b"NOOP\r\n").await?;
+    /// Begins a mail and takes it back. A relay whose milter is dead or whose disk is full still answers NOOP.
+    pub(super) async fn rehearse(&mut self, from: &str) -> io::Result<()> {
+        self.write(format!("MAIL FROM:<{}>\r\n", path(from)).as_bytes()).await?;
+        self.require(250).await?;
+        self.write(b"RSET\r\n").await?;
         self.require(250).await
     }
 

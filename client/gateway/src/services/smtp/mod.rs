@@ -147,9 +147,9 @@ impl Relay {
         self.pace.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Connects and logs in, without sending a mail.
+    /// Connects, logs in and names a sender, without sending a mail.
     pub(crate) async fn check(&self, patience: Duration) -> Result<(), Error> {
-        let connection = self.server.connect(patience).await?;
+        let connection = self.rehearse(patience).await?;
         // Only to keep a lost connection out of the relay's log.
         drop(connection.quit().await);
         Ok(())

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use tokio::time::timeout;
 
-use super::{Error, Relay};
+use super::{Connection, Error, Relay};
 
 /// The pause between probes, and how long a spare connection is kept.
 const PAUSE: Duration = Duration::from_secs(30);
@@ -41,16 +41,28 @@ impl Relay {
         Some(result)
     }
 
-    async fn ask(&self, noop_timeout: Duration) -> Result<(), Error> {
+    async fn ask(&self, idle_timeout: Duration) -> Result<(), Error> {
         let _place = self.room.acquire().await;
         let connection = loop {
-            let Some(mut connection) = self.idle() else { break self.server.connect(self.timeout).await? };
-            if matches!(timeout(noop_timeout, connection.noop()).await, Ok(Ok(()))) {
+            let Some(mut connection) = self.idle() else { break self.rehearse(self.timeout).await? };
+            if matches!(timeout(idle_timeout, connection.rehearse(&self.own_sender())).await, Ok(Ok(()))) {
                 break connection;
             }
         };
         self.pool().push((connection, Instant::now()));
         Ok(())
+    }
+
+    /// A new connection, on which the relay has accepted the gateway as a sender.
+    pub(super) async fn rehearse(&self, patience: Duration) -> Result<Connection, Error> {
+        let mut connection = self.server.connect(patience).await?;
+        let refused = |error| Error::Temporary(format!("the relay takes no mail: {error}"));
+        connection.rehearse(&self.own_sender()).await.map_err(refused)?;
+        Ok(connection)
+    }
+
+    fn own_sender(&self) -> String {
+        self.server.greeting.as_ref().map(|domain| format!("bounce@{domain}")).unwrap_or_default()
     }
 
     /// Closes the connections that are no longer needed, except one for the probe.

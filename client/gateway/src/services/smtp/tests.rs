@@ -248,7 +248,7 @@ async fn probes_share_the_connection_of_the_mails() {
     let mut news = || std::iter::from_fn(|| heard.try_recv().ok()).collect::<Vec<_>>();
     relay.send(None, &ben(), mail("a")).await.unwrap();
     news();
-    for expected in [vec![], vec![Heard::Command("NOOP".to_owned())]] {
+    for expected in [vec![], ["MAIL FROM:<>", "RSET"].map(|line| Heard::Command(line.to_owned())).into()] {
         relay.probe(&mut Instant::now(), PATIENCE).await.unwrap().unwrap();
         assert_eq!(news(), expected);
     }
@@ -260,10 +260,29 @@ async fn probes_share_the_connection_of_the_mails() {
 
 #[tokio::test]
 async fn a_probe_replaces_a_dead_connection() {
-    let (relay, mut heard) = server(|command| willing(command).filter(|_| command != "NOOP")).await;
+    let senders = std::sync::atomic::AtomicU32::new(0);
+    let is_second = move || senders.fetch_add(1, Ordering::Relaxed) == 1;
+    let (relay, mut heard) =
+        server(move |command| willing(command).filter(|_| !command.starts_with("MAIL") || !is_second()))
+            .await;
     for _ in 0..2 {
         relay.probe(&mut Instant::now(), PATIENCE).await.unwrap().unwrap();
         assert!(std::iter::from_fn(|| heard.try_recv().ok()).any(|event| event == Heard::Connection));
+        while heard.try_recv().is_ok() {}
+    }
+}
+
+#[tokio::test]
+async fn a_relay_that_refuses_every_sender_is_down() {
+    static HAS_MILTER: AtomicBool = AtomicBool::new(true);
+    let (relay, _heard) = server(|command| match HAS_MILTER.load(Ordering::Relaxed) {
+        false if command.starts_with("MAIL") => Some("451 4.7.1 Service unavailable - try again later\r\n"),
+        _ => willing(command),
+    })
+    .await;
+    for has_milter in [true, false, true] {
+        HAS_MILTER.store(has_milter, Ordering::Relaxed);
+        assert_eq!(relay.probe(&mut Instant::now(), PATIENCE).await.unwrap().is_ok(), has_milter);
     }
 }
 

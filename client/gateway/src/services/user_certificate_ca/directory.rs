@@ -5,12 +5,13 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf, absolute};
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use fairpost::ca::{self, Ca, Pkcs11Key, Role};
 use fairpost::certificates::CertificateBundle;
 use fairpost::identification::{OperatorId, TrustedCa};
-use fairpost::{Identity, Timestamp, address, armor, secret_file};
+use fairpost::{Address, Identity, Timestamp, address, armor, secret_file};
 
 use crate::config::Pkcs11;
 use crate::model::{domain, random_id};
@@ -19,6 +20,10 @@ const HSM_SETTINGS: &str = "pkcs11.toml";
 
 /// By directory. A key keeps its session, and remembers a rejected PIN, until the process ends.
 static HSM_KEYS: Mutex<BTreeMap<PathBuf, Arc<Pkcs11Key>>> = Mutex::new(BTreeMap::new());
+/// By directory: when its HSM was last asked to sign, and the error if it failed.
+static HSM_USES: Mutex<BTreeMap<PathBuf, (Instant, Option<String>)>> = Mutex::new(BTreeMap::new());
+/// An HSM may charge for each signature.
+const HSM_PROBE_PAUSE: Duration = Duration::from_secs(30);
 
 /// The token on which new keys are generated.
 pub struct HsmToken {
@@ -126,7 +131,28 @@ pub(crate) fn issue(
         source: std::io::Error::other(format!("{error:#}")),
     };
     let hsm = hsm_key(folder).map_err(unusable)?;
-    Ca { folder, hsm: hsm.as_deref() }.issue(owner.address(), &owner.verifying_key(), role, days, now)
+    let issued =
+        Ca { folder, hsm: hsm.as_deref() }.issue(owner.address(), &owner.verifying_key(), role, days, now);
+    // Other errors are about the request, and come before the HSM is asked.
+    if hsm.is_some() && matches!(issued, Ok(_) | Err(ca::Error::Io { .. })) {
+        let used = (Instant::now(), issued.as_ref().err().map(ToString::to_string));
+        HSM_USES.lock().unwrap_or_else(PoisonError::into_inner).insert(folder.to_owned(), used);
+    }
+    issued
+}
+
+/// Has the CA's key sign, unless it is in an HSM that was used just now. Returns when it has signed. This call blocks.
+pub(crate) fn probe(folder: &Path, now: Instant) -> anyhow::Result<Instant> {
+    let last_use = || HSM_USES.lock().unwrap_or_else(PoisonError::into_inner).get(folder).cloned();
+    match last_use().filter(|(at, _)| now < *at + HSM_PROBE_PAUSE) {
+        Some((_, Some(error))) => bail!(error),
+        Some((at, None)) => return Ok(at),
+        None => {}
+    }
+    // Nobody can use this certificate: it expired in 1970, and its key is dropped.
+    let nobody = Identity::generate(Address::parse("nobody@probe.invalid")?);
+    issue(folder, &nobody, Role::User, 0, Timestamp::EPOCH)?;
+    Ok(last_use().map_or(now, |(at, _)| at))
 }
 
 /// `None` if the key is in a file. It does not contact the HSM.
