@@ -6,15 +6,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use fairpost::Timestamp;
 
 use super::{Config, default_keep_days};
-use crate::model::retention::{Configured, NOTICE, Setting, UNKNOWN, days};
+use crate::model::retention::{Configured, NOTICE, Record, Setting, UNKNOWN, days};
 use crate::model::{Mail, MailForPickup};
 
 /// The values that were last read from the database. Clones share them, so they outlast a reload.
 #[derive(Clone, Debug, Default)]
-pub struct RecordedRetention(Arc<Mutex<BTreeMap<Setting, u32>>>);
+pub struct RecordedRetention(Arc<Mutex<BTreeMap<Setting, Record>>>);
 
 impl RecordedRetention {
-    pub(crate) fn values(&self) -> MutexGuard<'_, BTreeMap<Setting, u32>> {
+    pub(crate) fn values(&self) -> MutexGuard<'_, BTreeMap<Setting, Record>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -30,7 +30,7 @@ impl Config {
     }
 
     pub(crate) fn in_force(&self, setting: Setting) -> u32 {
-        let recorded = self.recorded_retention.values().get(&setting).copied();
+        let recorded = self.recorded_retention.values().get(&setting).map(|record| record.in_force);
         recorded.unwrap_or(0).max(self.configured(setting).value)
     }
 
@@ -40,19 +40,39 @@ impl Config {
         (days != UNKNOWN).then_some(days)
     }
 
-    /// For how many days after its deadline a mail keeps its content.
-    pub(crate) fn content_days(&self, mail: &Mail) -> u32 {
-        mail.options.keep_days.unwrap_or(0).max(self.in_force(Setting::ContentDays))
+    /// The end of a period from this deadline on. A lower value that has been announced counts, since people are told
+    /// this date.
+    fn period_end(&self, setting: Setting, deadline: Timestamp) -> Timestamp {
+        let end = deadline.plus(days(self.in_force(setting)));
+        let lowered = self.recorded_retention.values().get(&setting).and_then(|record| record.lowered);
+        lowered.map_or(end, |(value, from)| end.min(from.max(deadline.plus(days(value)))))
+    }
+
+    /// For how many whole days after its deadline a mail keeps its content.
+    pub(crate) fn content_days(&self, mail: &Mail) -> u64 {
+        self.content_kept_until(mail).distance(mail.expires).millis() / days(1).millis()
     }
 
     pub(crate) fn content_kept_until(&self, mail: &Mail) -> Timestamp {
-        mail.expires.plus(days(self.content_days(mail)))
+        let own = mail.expires.plus(days(mail.options.keep_days.unwrap_or(0)));
+        own.max(self.period_end(Setting::ContentDays, mail.expires))
+    }
+
+    /// `None` until the provider sets a period.
+    pub(crate) fn evidence_kept_until(&self, mail: &Mail) -> Option<Timestamp> {
+        let end = self.evidence_days().map(|_| self.period_end(Setting::EvidenceDays, mail.expires));
+        end.map(|end| end.max(self.content_kept_until(mail)))
     }
 
     /// Until when a recipient's link works. `mail` is `None` if it came from another provider.
     pub(crate) fn readable_until(&self, delivery: &MailForPickup, mail: Option<&Mail>) -> Timestamp {
-        let general = delivery.expires.plus(days(self.in_force(Setting::ContentDays)));
+        let general = self.period_end(Setting::ContentDays, delivery.expires);
         mail.map_or(general, |mail| self.content_kept_until(mail))
+    }
+
+    /// Whether the domain's `keep_content` applies. A new owner's does not reach a closed account.
+    pub(crate) fn keeps_content_of(&self, mail: &Mail) -> bool {
+        mail.customer().is_some_and(|sender| self.keeps_content(sender))
     }
 
     /// Until when this mail's opening is kept at least; `None` if as long as the mail, or until after an outcome that
@@ -64,7 +84,7 @@ impl Config {
             return Some(if since < end { end } else { since.plus(NOTICE) });
         }
         let current = self.evidence.opening_days;
-        let period = opening.days.filter(|_| !self.keeps_content(&mail.sender))?.max(current);
+        let period = opening.days.filter(|_| !self.keeps_content_of(mail))?.max(current);
         let until = match opening.is_unmailed {
             true if period > 0 => mail.decided?.plus(days(period)),
             false if current > 0 && opening.counts_from_outcome => mail.decided?.plus(days(period)),

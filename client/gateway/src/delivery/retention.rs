@@ -53,9 +53,8 @@ impl fmt::Display for Difference {
 
 /// Makes the configuration's dates follow the database.
 pub(crate) async fn load(database: &Database, config: &Config) -> Result<()> {
-    let records = database.retention().await?.into_iter();
-    *config.recorded_retention.values() =
-        records.map(|(setting, record)| (setting, record.in_force)).collect();
+    let records = database.retention().await?;
+    *config.recorded_retention.values() = records;
     Ok(())
 }
 

@@ -105,7 +105,7 @@ pub(crate) async fn certificate(gateway: &Gateway, mail: &Mail) -> anyhow::Resul
 async fn write_full(gateway: &Gateway, mail: &Mail) -> anyhow::Result<Option<SpooledBuffer>> {
     let (files, name) = (gateway.store.files(), mail.certificate_file());
     let Some(mut parts) = proofs(gateway, mail).await? else { return Ok(None) };
-    if mail.stage != Stage::Accepted && gateway.config.keeps_content(&mail.sender) {
+    if mail.stage != Stage::Accepted && gateway.config.keeps_content_of(mail) {
         parts.opening = small_opening(gateway, mail).await?;
     }
     let mut sealed = files.read_intact(&mail.sealed_file()).await?;

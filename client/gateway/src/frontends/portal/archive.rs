@@ -174,7 +174,7 @@ impl Record<'_> {
         if !files.exists(&mail.opening_file()).await? {
             return Ok(false);
         }
-        if mail.stage.is_end() && user.gateway().config.keeps_content(&mail.sender) {
+        if mail.stage.is_end() && user.gateway().config.keeps_content_of(mail) {
             self.remark("portal-zip-content-inside");
         }
         // In this order: the task ends after it has stored the proof.

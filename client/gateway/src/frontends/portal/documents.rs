@@ -130,9 +130,7 @@ impl Documents {
     pub(super) fn retention(&self, user: &User, mail: &Mail) -> [(&'static str, String); 2] {
         let config = &user.gateway().config;
         let content = config.content_kept_until(mail);
-        let evidence = config
-            .evidence_days()
-            .map(|days| content.max(mail.expires.plus(Span::from_seconds(u64::from(days) * 86_400))));
+        let evidence = config.evidence_kept_until(mail);
         // Nothing but its opening reveals a mail that was not accepted.
         let letter = if mail.stage == Stage::Accepted {
             future_date(user, content)

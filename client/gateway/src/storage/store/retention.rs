@@ -81,7 +81,10 @@ impl Store {
         };
         let longer = update("opening_days = $1", "opening_days < $1");
         while self.database.execute(sqlx::query(&longer).bind(i64::from(days))).await? > 0 {}
-        let kept = update("opening_expires = 0, opening_days = NULL", "domain = $1");
+        let kept = update(
+            "opening_expires = 0, opening_days = NULL",
+            "domain = $1 AND created > (SELECT COALESCE(MAX(closed), 0) FROM closed_accounts WHERE closed_domain = $1)",
+        );
         for domain in domains {
             while self.database.execute(sqlx::query(&kept).bind(*domain)).await? > 0 {}
         }
