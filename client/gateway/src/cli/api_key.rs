@@ -5,7 +5,7 @@ use std::io::Write as _;
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use fairpost_gateway::api::keys;
-use fairpost_gateway::model::ApiKey;
+use fairpost_gateway::model::{AddressOrDomain, ApiKey};
 use fairpost_gateway::store::Database;
 use serde::Serialize;
 
@@ -33,7 +33,7 @@ impl Subcommands {
     }
 }
 
-/// Create an API key and print it. It is shown only once.
+/// Create an API key and print it. It is shown only once. Standard error names what the domain already has.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway api-key new --name billing anna@example.org")]
 pub(super) struct NewApiKeyArgs {
@@ -50,12 +50,39 @@ pub(super) struct NewApiKeyArgs {
 impl NewApiKeyArgs {
     fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read()?;
-        let (_, secret) = block_on(async {
-            keys::add(&Database::open(&config.database()).await?, &config, &self.owner, &self.name).await
-        })?;
+        let (secret, earlier) = block_on(Box::pin(async {
+            let database = Database::open(&config.database()).await?;
+            // First, so that no error loses the secret.
+            let earlier = describe_account(&database, keys::read_owner(&self.owner)?.domain()).await?;
+            Ok((keys::add(&database, &config, &self.owner, &self.name).await?.1, earlier))
+        }))?;
         print(&format!("{secret}\n"))?;
+        let _ = write!(std::io::stderr(), "{earlier}");
         Ok(Exit::Done)
     }
+}
+
+/// What a new key shares its domain with; empty if nothing. Only the provider knows whether that has the same owner.
+async fn describe_account(database: &Database, domain: &str) -> anyhow::Result<String> {
+    let mut keys = database.api_keys().await?;
+    keys.retain(|key| key.owner.domain() == domain);
+    let webhooks = webhook::list(database, Some(&AddressOrDomain::Domain(domain.to_owned()))).await?;
+    let first_mail = database.first_mail_of_owner(domain).await?;
+    if keys.is_empty() && webhooks.is_empty() && first_mail.is_none() {
+        return Ok(String::new());
+    }
+    let mut text = format!("{domain} already has:\n");
+    text.extend(
+        keys.iter()
+            .map(|key| format!("{}  {}  {:?}  created {}\n", key.id, key.owner, key.name, key.created)),
+    );
+    text += &webhook::text(&webhooks);
+    text.extend(first_mail.map(|time| format!("mails since {time}\n")));
+    Ok(text
+        + &format!(
+            "If these are a former owner's, each owner can read the other's mail until you run `fairpost-gateway \
+             customer close --at TIME {domain}`.\n"
+        ))
 }
 
 /// List the keys, without their secrets.

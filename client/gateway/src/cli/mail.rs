@@ -10,7 +10,7 @@ use fairpost_gateway::store::Store;
 use fairpost_gateway::support::{self, SupportEvent, SupportMail};
 
 use super::output::{OutputFormat, print};
-use super::{Configured, Exit, block_on};
+use super::{Configured, Exit, Owner, block_on};
 
 /// The version of the JSON form.
 const VERSION: u32 = 1;
@@ -49,7 +49,7 @@ pub(super) enum Subcommands {
         #[command(flatten)]
         config: Configured,
         /// The mail's id or exchange.
-        #[arg(required_unless_present = "sender", conflicts_with_all = ["sender", "since", "dry_run"])]
+        #[arg(required_unless_present = "sender", conflicts_with_all = ["sender", "since", "dry_run", "former"])]
         id: Option<String>,
         /// Withdraw the open mails of this address or domain, and stop its mailings.
         #[arg(long, value_name = "ADDRESS", requires = "since")]
@@ -57,6 +57,8 @@ pub(super) enum Subcommands {
         /// Only mails submitted from this day (UTC) or time on.
         #[arg(long, value_name = "DATE", value_parser = parse_time)]
         since: Option<Timestamp>,
+        #[command(flatten)]
+        account: Owner,
         /// Only count them.
         #[arg(long)]
         dry_run: bool,
@@ -92,9 +94,15 @@ impl Subcommands {
                     support::resend(&open(&config).await?, &id).await?;
                     print("The invitation is queued.\n")
                 }
-                Self::Withdraw { config, sender: Some(sender), since: Some(since), dry_run, .. } => {
+                Self::Withdraw {
+                    config, sender: Some(sender), since: Some(since), account, dry_run, ..
+                } => {
                     let senders = read_owner(&sender)?;
-                    let count = open(&config).await?.withdraw_all(&senders, since, dry_run).await?;
+                    let (store, domain) = (open_for(&config, dry_run).await?, senders.domain());
+                    // If a customer's file is wrong, the domain may have a new owner.
+                    let is_customer = config.read().map_or(true, |config| config.customers.has(domain));
+                    let tenure = Box::pin(store.choose_tenure(domain, is_customer, account.former)).await?;
+                    let count = store.withdraw_all_in(&senders, tenure, since, dry_run).await?;
                     let verb = if dry_run { "Would withdraw" } else { "Queued the withdrawal of" };
                     print(&format!("{verb} {count} open mails of {senders} since {since}.\n"))
                 }
@@ -111,9 +119,13 @@ impl Subcommands {
 }
 
 pub(super) async fn open(config: &Configured) -> anyhow::Result<Store> {
+    open_for(config, false).await
+}
+
+pub(super) async fn open_for(config: &Configured, is_dry_run: bool) -> anyhow::Result<Store> {
     let config = config.read_storage()?;
-    Store::open(&config.database(), &config.files(), StorageCipher::open(&config.keys, &config.recovery)?)
-        .await
+    let vault = StorageCipher::open(&config.keys, &config.recovery)?;
+    Box::pin(Store::open_for(&config.database(), &config.files(), vault, is_dry_run)).await
 }
 
 fn report(form: OutputFormat, mails: &[SupportMail]) -> anyhow::Result<()> {

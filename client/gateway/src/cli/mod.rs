@@ -14,6 +14,7 @@ mod init;
 mod key;
 mod log_targets;
 mod mail;
+mod migrate;
 mod outage;
 mod output;
 mod reload;
@@ -67,6 +68,7 @@ enum Command {
     Backup(backup::Backup),
     Restore(backup::Restore),
     AfterRestore(backup::AfterRestore),
+    Migrate(migrate::Migrate),
     Export(export::Export),
     Usage(export::BillingUsageCommand),
     Texts(translations::PrintTranslations),
@@ -161,6 +163,7 @@ pub(crate) fn main() -> ExitCode {
         Command::Backup(verb) => verb.run(),
         Command::Restore(verb) => verb.run(),
         Command::AfterRestore(verb) => verb.run(),
+        Command::Migrate(verb) => verb.run(),
         Command::Export(verb) => verb.run(),
         Command::Usage(verb) => verb.run(),
         Command::Texts(verb) => verb.run(),

@@ -5,7 +5,7 @@ use fairpost::Timestamp;
 use fairpost_gateway::model::{Outage, OutageKind, OutageRecord, parse_time};
 use serde_json::json;
 
-use super::mail::open;
+use super::mail::{open, open_for};
 use super::output::{OutputFormat, print};
 use super::{Configured, Exit, block_on};
 
@@ -77,7 +77,7 @@ impl Subcommands {
                 Self::List { config, form } => list(form, &open(&config).await?.outage_records().await?),
                 Self::Add { config, from, until, reason, dry_run } => {
                     let outage = Outage { began: from, ended: until, reason: reason.unwrap_or_default() };
-                    let store = open(&config).await?;
+                    let store = open_for(&config, dry_run).await?;
                     let mails = if dry_run {
                         store.preview_outage(&outage).await?
                     } else {
@@ -86,8 +86,10 @@ impl Subcommands {
                     report("outage", Some((from, until)), mails, dry_run)
                 }
                 Self::Correct { config, id, from, until, reason, dry_run } => {
-                    let mails =
-                        open(&config).await?.correct_outage(&id, from.zip(until), &reason, dry_run).await?;
+                    let mails = open_for(&config, dry_run)
+                        .await?
+                        .correct_outage(&id, from.zip(until), &reason, dry_run)
+                        .await?;
                     report("correction", from.zip(until), mails, dry_run)
                 }
             }

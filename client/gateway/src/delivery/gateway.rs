@@ -69,7 +69,16 @@ impl Gateway {
     /// # Errors
     ///
     /// When something can't be opened; the error names its configuration key.
-    pub async fn open(mut config: Config) -> anyhow::Result<Arc<Self>> {
+    pub async fn open(config: Config) -> anyhow::Result<Arc<Self>> {
+        Box::pin(Self::open_for(config, false)).await
+    }
+
+    /// Like `open`, with a store from [`Store::open_for`].
+    ///
+    /// # Errors
+    ///
+    /// Those of both.
+    pub async fn open_for(mut config: Config, is_dry_run: bool) -> anyhow::Result<Arc<Self>> {
         let vault = StorageCipher::open(&config.keys, &config.recovery).context("keys")?;
         let texts = Catalog::open(config.texts.as_deref(), &config.language).context("texts")?;
         let brands = Brands::open(&config)?;
@@ -83,7 +92,7 @@ impl Gateway {
             Ok((name.clone(), Confirmer::open(settings).with_context(|| format!("[confirmers.{name}]"))?))
         });
         let confirmers = confirmers.collect::<anyhow::Result<_>>()?;
-        let store = Store::open(&config.database(), &config.files(), vault.clone()).await?;
+        let store = Store::open_for(&config.database(), &config.files(), vault.clone(), is_dry_run).await?;
         config.recorded_retention = RecordedRetention::default();
         super::retention::load(store.database(), &config).await?;
         let clusters = Arc::new(ClusterPool::open(&config.clusters, &config.data).context("clusters")?);

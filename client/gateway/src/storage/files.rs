@@ -59,6 +59,14 @@ impl Files {
         Ok(Self(Arc::new(Place::Folder(folder))))
     }
 
+    /// Like `open`, but it writes nothing.
+    pub(crate) fn unprobed(place: &str) -> anyhow::Result<Self> {
+        if !place.starts_with("s3:") {
+            return Ok(Self::read_only(place.as_ref()));
+        }
+        Ok(Self(Arc::new(Place::Bucket(Box::new(Bucket::new(place, Keys::from_environment()?)?)))))
+    }
+
     /// A directory that is only read, and so need not be writable.
     pub(crate) fn read_only(directory: &std::path::Path) -> Self {
         Self(Arc::new(Place::Folder(LocalDirectory(directory.to_owned()))))

@@ -2,24 +2,30 @@
 
 use anyhow::{bail, ensure};
 use clap::Args;
+use fairpost::Timestamp;
 use fairpost_gateway::api::keys::read_owner;
-use fairpost_gateway::model::AddressOrDomain;
+use fairpost_gateway::encryption_at_rest::StorageCipher;
+use fairpost_gateway::model::{AddressOrDomain, parse_time};
 use fairpost_gateway::store::closed_accounts::Closing;
 use serde::Serialize;
 
-use super::VERSION;
+use super::{VERSION, certificates};
 use crate::cli::output::OutputFormat;
 use crate::cli::{Configured, Exit, block_on, mail};
 
 /// End a domain's access permanently, and hide its mails from any later owner. The evidence stays.
 #[derive(Debug, Args)]
 #[command(after_help = "Example:\n  fairpost-gateway customer close --dry-run law.example\n\n\
-    This can't be undone. First remove the domain from the configuration, and reload every gateway.")]
+    This can't be undone. First remove the domain from the configuration, and reload every gateway, unless it has a \
+    new owner already. The certificates that are printed are for `fairpostctl cert revoke`.")]
 pub(in crate::cli) struct Close {
     #[command(flatten)]
     config: Configured,
     /// The customer's domain.
     domain: String,
+    /// When the owner left, if a new one has used the domain since. What was created later stays with the new one.
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    at: Option<Timestamp>,
     /// Only show what would end.
     #[arg(long)]
     dry_run: bool,
@@ -34,6 +40,21 @@ struct Report {
     closed: bool,
     #[serde(flatten)]
     closing: Closing,
+    certificates: Vec<Certificate>,
+}
+
+/// That of a retired identity.
+#[derive(Serialize)]
+struct Certificate {
+    address: String,
+    pem: String,
+}
+
+impl Certificate {
+    fn of(vault: &StorageCipher, encrypted: &[u8]) -> anyhow::Result<Self> {
+        let identity = vault.decrypt_identity(encrypted)?;
+        Ok(Self { address: identity.address().to_string(), pem: certificates(&identity)? })
+    }
 }
 
 impl Close {
@@ -42,28 +63,38 @@ impl Close {
             bail!("give a domain. For one user, see `customer sign-out` and `customer remove`");
         };
         ensure!(
-            self.dry_run || !self.config.read()?.customers.has(&domain),
+            self.dry_run || self.at.is_some() || !self.config.read()?.customers.has(&domain),
             "{domain} is still a customer, so its users could sign in again: remove it from the configuration, and \
-             reload every gateway"
+             reload every gateway. If it has a new owner already, give the time of the change with --at"
         );
-        let closing = block_on(Box::pin(async {
-            let store = mail::open(&self.config).await?;
-            let closing = store.preview_closing(&domain).await?;
+        let config = self.config.read_storage()?;
+        let vault = StorageCipher::open(&config.keys, &config.recovery)?;
+        let (closing, identities) = block_on(Box::pin(async {
+            let store = mail::open_for(&self.config, self.dry_run).await?;
+            store.closing_time(&domain, self.at).await?;
+            let closing = store.preview_closing_at(&domain, self.at).await?;
             ensure!(
                 closing != Closing::default(),
                 "{domain} has no keys, sessions or mails to close: its account is closed already, or was never used"
             );
+            let identities = store.identities_to_retire(&domain, self.at).await?;
             if !self.dry_run {
-                store.close_account(&domain).await?;
+                store.close_account_at(&domain, self.at).await?;
             }
-            Ok(closing)
+            Ok((closing, identities))
         }))?;
-        self.form.print(&Report { version: VERSION, domain, closed: !self.dry_run, closing }, text)?;
+        // An identity that no key decrypts must not keep an account open.
+        let certificates =
+            identities.iter().filter_map(|identity| Certificate::of(&vault, identity).ok()).collect();
+        self.form.print(
+            &Report { version: VERSION, domain, closed: !self.dry_run, closing, certificates },
+            text,
+        )?;
         Ok(Exit::Done)
     }
 }
 
-fn text(Report { domain, closed, closing, .. }: &Report) -> String {
+fn text(Report { domain, closed, closing, certificates, .. }: &Report) -> String {
     let Closing {
         api_keys,
         webhooks,
@@ -75,7 +106,7 @@ fn text(Report { domain, closed, closing, .. }: &Report) -> String {
         mails,
         open_mails,
     } = closing;
-    format!(
+    let mut text = format!(
         "{} for {domain}:\n{api_keys:>8}  API keys\n{webhooks:>8}  webhooks\n{sessions:>8}  portal sessions\n\
          {linked_accounts:>8}  linked accounts\n{drafts:>8}  drafts\n\
          {mailings:>8}  mailings, except their sent letters\n\n\
@@ -83,5 +114,14 @@ fn text(Report { domain, closed, closing, .. }: &Report) -> String {
          {open_mails:>8}  of them open: they can still be answered, but their senders are not notified\n\n\
          `fairpost-gateway export` hands over the evidence, and `customer remove {domain}` erases it.\n",
         if *closed { "Removed" } else { "Would remove" }
-    )
+    );
+    if *identities > 0 {
+        text += &format!(
+            "\nAn exported key can still send in this domain's name. Revoke it with `fairpostctl cert revoke`, after \
+             the last deadline if you can. The certificates of {} of the {identities} identities:\n",
+            certificates.len()
+        );
+    }
+    text.extend(certificates.iter().map(|Certificate { address, pem }| format!("\n{address}\n{pem}")));
+    text
 }

@@ -71,7 +71,7 @@ impl Remove {
     }
 
     async fn erase(&self, config: Config, address: &AddressOrDomain) -> anyhow::Result<Report> {
-        let gateway = Gateway::open(config).await?;
+        let gateway = Box::pin(Gateway::open_for(config, self.dry_run)).await?;
         let store = &gateway.store;
         store.database().expect_known_schema().await?;
         let tenure = self.account.tenure(&gateway, address.domain()).await?;

@@ -58,7 +58,7 @@ pub(super) struct Bucket {
 
 impl Bucket {
     /// Sends no request.
-    fn new(place: &str, keys: Keys) -> anyhow::Result<Self> {
+    pub(super) fn new(place: &str, keys: Keys) -> anyhow::Result<Self> {
         let (bucket, prefix) =
             read(place).with_context(|| format!("files: {place} is not a valid S3 location"))?;
         // A redirect would be signed for another place.

@@ -7,7 +7,7 @@ use serde::Serialize;
 use sqlx::Row as _;
 
 use super::usage::SHARDS;
-use super::{Result, Store, millis, number, time};
+use super::{Database, Result, Store, millis, number, time};
 
 /// Closing waits for so long at most, until the time of the domain's newest mail has passed.
 const MAX_SKEW: Span = Span::from_seconds(60);
@@ -48,6 +48,11 @@ pub struct Closing {
 /// The SQL condition that a column has the domain `$1`, or an address in it.
 pub(super) fn in_domain(column: &str) -> String {
     format!("({column} = $1 OR substr({column}, length({column}) - length($1)) = '@' || $1)")
+}
+
+/// The SQL condition that a column's time is not after `at`, if there is one.
+fn until(column: &str, at: Option<Timestamp>) -> String {
+    format!("{column} <= {}", at.map_or(i64::MAX, millis))
 }
 
 impl Store {
@@ -100,23 +105,46 @@ impl Store {
     ///
     /// When the database can't be read.
     pub async fn preview_closing(&self, domain: &str) -> Result<Closing> {
+        self.preview_closing_at(domain, None).await
+    }
+
+    /// What [`Store::close_account_at`] would affect.
+    ///
+    /// # Errors
+    ///
+    /// The same.
+    pub async fn preview_closing_at(&self, domain: &str, at: Option<Timestamp>) -> Result<Closing> {
         let count = async |table: &str, condition: &str| {
             let query = format!("SELECT COUNT(*) AS number FROM {table} WHERE {condition}");
             number(&self.database.scan(sqlx::query(&query).bind(domain)).await?)
         };
-        let [owner, address] = ["owner", "address"].map(in_domain);
-        let sent = format!("domain = $1 AND {}", self.tenure(domain, 0).await?.contains("created"));
+        let ([owner, address], created) = (["owner", "address"].map(in_domain), until("created", at));
+        let (owner, tenure) = (format!("{owner} AND {created}"), self.tenure(domain, 0).await?);
+        let sent = format!("domain = $1 AND {}", Tenure { closed: at, ..tenure }.contains("created"));
         Ok(Closing {
             api_keys: count("api_keys", &owner).await?,
             webhooks: count("api_webhooks", &owner).await?,
             sessions: count("portal_sessions", &address).await?,
             linked_accounts: count("portal_accounts", &address).await?,
-            drafts: count("portal_drafts", &format!("{address} AND sent = 0")).await?,
-            mailings: count("mailings", "domain = $1").await?,
-            identities: count("customers", &address).await?,
+            drafts: count("portal_drafts", &format!("{address} AND sent = 0 AND {}", until("changed", at)))
+                .await?,
+            mailings: count("mailings", &format!("domain = $1 AND {created}")).await?,
+            identities: count("customers", &format!("{address} AND {created}")).await?,
             mails: count("mails", &sent).await?,
             open_mails: count("mails", &format!("{sent} AND stage IN ('sealed', 'sent')")).await?,
         })
+    }
+
+    /// The current identities that closing would retire, encrypted.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read.
+    pub async fn identities_to_retire(&self, domain: &str, at: Option<Timestamp>) -> Result<Vec<Vec<u8>>> {
+        let (address, created) = (in_domain("address"), until("created", at));
+        let query = format!("SELECT identity FROM customers WHERE {address} AND {created} ORDER BY address");
+        let rows = self.database.scan(sqlx::query(&query).bind(domain)).await?;
+        rows.iter().map(|row| row.try_get("identity")).collect()
     }
 
     /// Ends all access of a domain's owner, and hides his mails from later ones, in one transaction.
@@ -125,58 +153,105 @@ impl Store {
     ///
     /// When the database can't be written or has a newer schema, or a mail is dated in the future.
     pub async fn close_account(&self, domain: &str) -> anyhow::Result<()> {
-        self.database.expect_known_schema().await?;
+        self.close_account_at(domain, None).await
+    }
+
+    /// When the account counts as closed: at the time `at`, or else now.
+    ///
+    /// # Errors
+    ///
+    /// When that time is in the future or in a closed account, or a mail is dated in the future.
+    pub async fn closing_time(&self, domain: &str, at: Option<Timestamp>) -> anyhow::Result<Timestamp> {
+        let now = self.database.earliest_now().await?;
+        if let Some(at) = at {
+            ensure!(at <= now, "--at is in the future (it is {now})");
+            let from = self.tenure(domain, 0).await?.from;
+            ensure!(from <= at, "{domain} has an account that was closed at {from}: give a later time");
+            return Ok(at);
+        }
         // A gateway's clock may be ahead of this one.
         let newest = sqlx::query("SELECT COALESCE(MAX(created), 0) AS number FROM mails WHERE domain = $1");
         let newest = time(number(&self.database.fetch_all(newest.bind(domain)).await?)?.try_into()?);
-        let now = self.database.earliest_now().await?;
         ensure!(
             newest <= now.plus(MAX_SKEW),
             "{domain} has a mail dated {newest}, so closing would also hide a new owner's mails until then: correct \
              this machine's clock, wait, or export that mail and erase its sender with `customer remove`"
         );
-        let closed = newest.max(now).millis();
-        let [owner, address] = ["owner", "address"].map(in_domain);
-        let users = format!("FROM customers WHERE {address}");
+        Ok(newest.max(now))
+    }
+
+    /// Like [`Store::close_account`]. What was created after the time `at` stays with the next owner.
+    ///
+    /// # Errors
+    ///
+    /// Also those of [`Store::closing_time`].
+    pub async fn close_account_at(&self, domain: &str, at: Option<Timestamp>) -> anyhow::Result<()> {
+        self.database.expect_known_schema().await?;
+        let closed = self.closing_time(domain, at).await?;
+        let now = self.database.earliest_now().await?;
+        self.execute_all(&self.closing_statements(closed, at, now), domain).await?;
+        // A mail is dated in whole seconds, so a new owner's must not be of this one.
+        let pause = (closed.millis() / 1000 * 1000 + 1000).saturating_sub(now.millis());
+        tokio::time::sleep(std::time::Duration::from_millis(pause)).await;
+        // The cleanup removes them if the share is away now, or some are the next owner's.
+        if at.is_none() && self.expect_own_files().await.is_ok() {
+            self.remove_draft_files_by("domain", domain).await?;
+        }
+        Ok(())
+    }
+
+    /// Sessions and linked accounts all end, since the next owner's users only have to sign in again.
+    fn closing_statements(&self, closed: Timestamp, at: Option<Timestamp>, now: Timestamp) -> Vec<String> {
+        let ([owner, address], created) = (["owner", "address"].map(in_domain), until("created", at));
+        let owner = format!("{owner} AND {created}");
+        let users = format!("FROM customers WHERE {address} AND {created}");
+        let mailings = format!("FROM mailings WHERE domain = $1 AND {created}");
         let find = if self.database.is_sqlite() { "instr" } else { "strpos" };
-        let statements = [
+        let retire = |time| {
+            format!(
+                "INSERT INTO retired_identities (hash, retired, identity) SELECT hash, {time}, identity {users}"
+            )
+        };
+        let month: String = at.map_or("9999-99".to_owned(), |at| at.to_string().chars().take(7).collect());
+        let closed = closed.millis();
+        let mut statements = vec![
             format!("INSERT INTO closed_accounts (closed_domain, closed) VALUES ($1, {closed})"),
             format!("DELETE FROM api_keys WHERE {owner}"),
             format!("DELETE FROM api_calls WHERE webhook IN (SELECT id FROM api_webhooks WHERE {owner})"),
             format!("DELETE FROM api_webhooks WHERE {owner}"),
             format!(
-                "DELETE FROM api_requests WHERE {}",
+                "DELETE FROM api_requests WHERE {created} AND {}",
                 in_domain(&format!("rtrim(substr(name, 1, {find}(name, ' ')))"))
             ),
             format!("DELETE FROM portal_sessions WHERE {address}"),
             format!("DELETE FROM portal_accounts WHERE {address}"),
-            format!("DELETE FROM portal_drafts WHERE {address}"),
-            "DELETE FROM mailing_rows WHERE mailing IN (SELECT id FROM mailings WHERE domain = $1)"
-                .to_owned(),
-            "DELETE FROM mailings WHERE domain = $1".to_owned(),
-            format!("UPDATE mailings SET author = '', letter = NULL WHERE {}", in_domain("author")),
-            format!("DELETE FROM pickup_logins WHERE link IN (SELECT 'portal:' || hash {users})"),
+            format!("DELETE FROM portal_drafts WHERE {address} AND {}", until("changed", at)),
+            format!("DELETE FROM mailing_rows WHERE mailing IN (SELECT id {mailings})"),
+            format!("DELETE {mailings}"),
             format!(
-                "INSERT INTO retired_identities (hash, retired, identity) SELECT hash, {closed}, identity {users}"
+                "UPDATE mailings SET author = '', letter = NULL WHERE {} AND {created}",
+                in_domain("author")
             ),
-            format!("UPDATE retired_identities SET domain = $1 WHERE hash IN (SELECT hash {users})"),
+            format!("DELETE FROM pickup_logins WHERE link IN (SELECT 'portal:' || hash {users})"),
+            retire(closed),
+        ];
+        // The next owner may have sent with these keys, and his mails must outlive an erasure of the closed account.
+        statements.extend(at.map(|_| retire(now.millis().max(closed + 1))));
+        statements.extend([
+            format!("UPDATE retired_identities SET domain = $1 WHERE hash IN (SELECT hash FROM customers WHERE {address})"),
             format!("DELETE {users}"),
             format!(
-                "UPDATE usage_counts SET shard = shard + {SHARDS} * {closed} WHERE domain = $1 AND shard < {SHARDS}"
+                "UPDATE usage_counts SET shard = shard + {SHARDS} * {closed} WHERE domain = $1 AND shard < {SHARDS} \
+                 AND month <= '{month}'"
             ),
-            "DELETE FROM api_events WHERE domain = $1".to_owned(),
-            "DELETE FROM mail_sizes WHERE domain = $1".to_owned(),
+            format!(
+                "DELETE FROM api_events WHERE domain = $1 AND NOT EXISTS \
+                 (SELECT 1 FROM mails WHERE id = api_events.mail AND mails.created > {closed})"
+            ),
+            format!("DELETE FROM mail_sizes WHERE domain = $1 AND {created}"),
             "DELETE FROM daily_counts WHERE domain = $1".to_owned(),
-        ];
-        self.execute_all(&statements, domain).await?;
-        // A mail is dated in whole seconds, so a new owner's must not be of this one.
-        tokio::time::sleep(std::time::Duration::from_millis(closed / 1000 * 1000 + 1000 - now.millis()))
-            .await;
-        // The cleanup removes them if the share is away now.
-        if self.expect_own_files().await.is_ok() {
-            self.remove_draft_files_by("domain", domain).await?;
-        }
-        Ok(())
+        ]);
+        statements
     }
 
     /// Runs statements with this `$1` in one transaction, without a time limit.
@@ -186,5 +261,20 @@ impl Store {
             sqlx::query(statement).bind(key).execute(&mut *transaction).await?;
         }
         transaction.commit().await
+    }
+}
+
+impl Database {
+    /// When the oldest mail was submitted that the domain's current owner can see.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be read.
+    pub async fn first_mail_of_owner(&self, domain: &str) -> Result<Option<Timestamp>> {
+        let query = "SELECT created FROM mails WHERE domain = $1 AND created > \
+                     (SELECT COALESCE(MAX(closed), 0) FROM closed_accounts WHERE closed_domain = $1) \
+                     ORDER BY created LIMIT 1";
+        let row = self.fetch_optional(sqlx::query(query).bind(domain)).await?;
+        row.map(|row| row.try_get("created").map(time)).transpose()
     }
 }

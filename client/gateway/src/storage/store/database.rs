@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use fairpost::Timestamp;
 use futures::future::BoxFuture;
 use sqlx::any::{AnyArguments, AnyConnectOptions, AnyPoolOptions, AnyRow, install_default_drivers};
@@ -48,6 +48,22 @@ impl Database {
         schema::migrate(&migrating, schema::CURRENT).await?;
         // An SQLite connection caches the schema, and sqlx describes a row by the columns that a table had before.
         migrating.close().await;
+        Self::connect(address, true, TIMEOUT).await
+    }
+
+    /// Opens the database for a dry run, whose transactions are rolled back.
+    pub(super) async fn open_as_it_is(address: &str) -> anyhow::Result<Self> {
+        let advice = "a dry run changes nothing, so run `fairpost-gateway migrate` first";
+        let found =
+            Self::inspect(address).await?.with_context(|| format!("there is no database yet: {advice}"))?;
+        let version = found.schema_version().await?;
+        found.close().await;
+        ensure!(
+            version >= schema::CURRENT,
+            "the database has schema {version}, and this program uses {}: {advice}. That can't be undone: see \
+             docs/operating/upgrade.md",
+            schema::CURRENT
+        );
         Self::connect(address, true, TIMEOUT).await
     }
 

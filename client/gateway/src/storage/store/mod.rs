@@ -127,6 +127,23 @@ impl Store {
         Ok(Self::new(database, Files::open(files).await?, vault))
     }
 
+    /// Like `open`. For a dry run, nothing is created, migrated or probed.
+    ///
+    /// # Errors
+    ///
+    /// Also when a dry run finds no database, or an older schema.
+    pub async fn open_for(
+        database: &str,
+        files: &str,
+        vault: StorageCipher,
+        is_dry_run: bool,
+    ) -> anyhow::Result<Self> {
+        if !is_dry_run {
+            return Self::open(database, files, vault).await;
+        }
+        Ok(Self::new(Database::open_as_it_is(database).await?, Files::unprobed(files)?, vault))
+    }
+
     pub(crate) fn new(database: Database, files: Files, vault: StorageCipher) -> Self {
         let files = EncryptedFiles::new(files, vault.clone());
         Self { database, files, vault, task_added: watch::Sender::new(()), polls: Arc::default() }

@@ -2,6 +2,7 @@
 
 use fairpost::Timestamp;
 
+use super::closed_accounts::Tenure;
 use super::staff_actions::SUPPORT;
 use super::{Result, Store, millis, number, tasks};
 use crate::model::{AddressOrDomain, Mail};
@@ -17,20 +18,38 @@ impl Store {
         Ok(self.fetch_mails(sqlx::query(query).bind(exchange)).await?.pop())
     }
 
-    /// Has the support desk withdraw all open mails that these senders submitted at or after `since`, in one
-    /// transaction, and stops their mailings. Returns their number.
+    /// [`Store::withdraw_all_in`] for the domain's current owner.
     ///
     /// # Errors
     ///
-    /// When the database can't be written.
+    /// The same.
     pub async fn withdraw_all(
         &self,
         senders: &AddressOrDomain,
         since: Timestamp,
         is_dry_run: bool,
     ) -> Result<u64> {
-        let mails = "FROM mails WHERE domain = $1 AND $2 IN (domain, lower(sender)) AND stage IN ('sealed', 'sent') \
-                     AND undecidable IS NULL AND created >= $3 AND expires > $4";
+        self.withdraw_all_in(senders, self.tenure(senders.domain(), 0).await?, since, is_dry_run).await
+    }
+
+    /// Has the support desk withdraw all open mails that these senders submitted under one owner at or after `since`,
+    /// in one transaction, and stops their mailings. Returns their number.
+    ///
+    /// # Errors
+    ///
+    /// When the database can't be written.
+    pub async fn withdraw_all_in(
+        &self,
+        senders: &AddressOrDomain,
+        tenure: Tenure,
+        since: Timestamp,
+        is_dry_run: bool,
+    ) -> Result<u64> {
+        let mails = format!(
+            "FROM mails WHERE domain = $1 AND $2 IN (domain, lower(sender)) AND stage IN ('sealed', 'sent') \
+             AND undecidable IS NULL AND created >= $3 AND expires > $4 AND {}",
+            tenure.contains("created")
+        );
         let count = format!("SELECT COUNT(*) AS number {mails}");
         let queue = format!(
             "INSERT INTO tasks (name, due, tries, awaited) SELECT 'withdraw:' || id, $4, 0, 1 {mails} {}",
@@ -49,7 +68,9 @@ impl Store {
         if is_dry_run {
             return number(&self.database.scan(count).await?);
         }
-        self.stop_mailings(senders).await?;
+        if tenure.closed.is_none() {
+            self.stop_mailings(senders).await?;
+        }
         let mut transaction = self.database.begin().await?;
         record.execute(&mut *transaction).await?;
         let queued = queue.execute(&mut *transaction).await?.rows_affected();

@@ -1,0 +1,35 @@
+//! `fairpost-gateway migrate`.
+
+use clap::Args;
+use fairpost_gateway::store::Database;
+
+use super::output::print;
+use super::{Configured, Exit, block_on};
+
+/// Bring the database to this program's schema. This cannot be undone.
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  fairpost-gateway migrate\n\n\
+    Take a backup first. `run` and most other commands migrate too, but none does with --dry-run.")]
+pub(super) struct Migrate {
+    #[command(flatten)]
+    config: Configured,
+}
+
+impl Migrate {
+    pub(super) fn run(self) -> anyhow::Result<Exit> {
+        let config = self.config.read_storage()?;
+        let (old, new) = block_on(Box::pin(async {
+            let old = match Database::inspect(&config.database()).await? {
+                Some(database) => database.schema_version().await?,
+                None => 0,
+            };
+            Ok((old, Database::open(&config.database()).await?.schema_version().await?))
+        }))?;
+        print(&match old {
+            0 => format!("The database was created with schema {new}.\n"),
+            _ if old == new => format!("The database has schema {new}: there is nothing to migrate.\n"),
+            _ => format!("The database was migrated from schema {old} to {new}.\n"),
+        })?;
+        Ok(Exit::Done)
+    }
+}
