@@ -254,7 +254,8 @@ impl Database {
         self.change(|connection| Box::pin(async move { query.execute(connection).await.map(drop) })).await
     }
 
-    /// Runs `change` in a transaction, and returns once it is synced. Concurrent changes share one sync.
+    /// Runs `change` in a transaction, and returns once it is synced. Concurrent changes share one sync. It is made
+    /// even if the caller stops waiting.
     pub(super) async fn change<T: Send + 'static>(
         &self,
         change: impl for<'c> FnOnce(&'c mut AnyConnection) -> BoxFuture<'c, Result<T>> + Send + 'static,
@@ -262,14 +263,18 @@ impl Database {
         if let Some((_, commits)) = &self.0.sqlite {
             return commits.make(change).await;
         }
-        let pool = self.pool();
-        let work = async {
-            let mut transaction = pool.begin().await?;
-            let made = change(&mut transaction).await?;
-            transaction.commit().await?;
-            Ok(made)
-        };
-        self.bounded(&pool, self.0.timeout, Box::pin(work)).await
+        let (database, pool) = (self.clone(), self.pool());
+        // A task of its own: if it were dropped during BEGIN, sqlx would reuse the connection within the transaction.
+        let task = tokio::spawn(async move {
+            let work = async {
+                let mut transaction = pool.begin().await?;
+                let made = change(&mut transaction).await?;
+                transaction.commit().await?;
+                Ok(made)
+            };
+            database.bounded(&pool, database.0.timeout, Box::pin(work)).await
+        });
+        task.await.map_err(|_| Error::WorkerCrashed)?
     }
 
     /// Begins a transaction without a time limit, for migrations and restores.

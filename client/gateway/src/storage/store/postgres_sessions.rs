@@ -38,9 +38,10 @@ impl Sessions {
         let Self { owner, generation, timeout } = self;
         // A lost gateway's locks are released before their waiters give up, and those before their clients do.
         let [abandoned, idle, lock] = [5, 10, 14].map(|fifteenths| timeout.as_millis() * fifteenths / 15);
-        // Not as start-up parameters, which PgBouncer refuses.
+        // Not as start-up parameters, which PgBouncer refuses. At a stricter isolation level, concurrent changes fail.
         let setup = format!(
-            "SET idle_in_transaction_session_timeout = {idle}; SET lock_timeout = {lock}; \
+            "SET default_transaction_isolation = 'read committed'; \
+             SET idle_in_transaction_session_timeout = {idle}; SET lock_timeout = {lock}; \
              SET tcp_keepalives_idle = 30; SET tcp_keepalives_interval = 10; SET tcp_keepalives_count = 3; \
              SELECT pg_advisory_lock_shared({owner}, {generation})"
         );

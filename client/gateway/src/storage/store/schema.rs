@@ -93,8 +93,12 @@ async fn apply(database: &Database, migrations: &[&str], oldest: usize) -> anyho
     {
         tries += 1;
         match Box::pin(try_applying(database, migrations, oldest)).await {
-            Err(error) if tries < TRIES && is_locked(&error) => {
-                tracing::info!("the migration waits for another session, such as a backup");
+            Err(error) if is_locked(&error) => {
+                let waits = "the migration waits for another session, such as a backup or autovacuum";
+                if tries == TRIES {
+                    return Err(error.context(format!("{waits}: try again when that has ended")));
+                }
+                tracing::info!("{waits}");
                 tokio::time::sleep(std::time::Duration::from_millis(500)).await;
             }
             applied => return applied,

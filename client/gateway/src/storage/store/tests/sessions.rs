@@ -57,3 +57,29 @@ async fn a_missing_replica_multiplies_no_postgresql_sessions() {
     replica("").await;
     while write().await.is_err() {}
 }
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn sessions_choose_their_isolation_level() {
+    let server = postgres::Server::start();
+    let admin = Database::open(&server.address("postgres")).await.unwrap();
+    admin
+        .pool()
+        .execute("ALTER ROLE gateway SET default_transaction_isolation = serializable")
+        .await
+        .unwrap();
+    let gateway = Database::open(&server.address("postgres")).await.unwrap();
+    let level = gateway.pool().fetch_one("SHOW transaction_isolation").await.unwrap();
+    assert_eq!(level.get::<String, _>(0), "read committed");
+}
+
+#[tokio::test]
+#[ignore = "needs PostgreSQL"]
+async fn a_dropped_change_runs_to_its_end() {
+    let server = postgres::Server::start();
+    let database = Database::open(&server.address("postgres")).await.unwrap();
+    let (begun, has_begun) = tokio::sync::oneshot::channel();
+    let change = database.change(|_| Box::pin(async move { Ok(begun.send(())) }));
+    assert!(futures::FutureExt::now_or_never(change).is_none());
+    has_begun.await.expect("it was cancelled before BEGIN had its answer");
+}
