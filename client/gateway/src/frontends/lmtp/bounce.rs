@@ -38,6 +38,14 @@ pub(super) fn is_for_gateway(config: &Config, to: &str) -> bool {
     to.rsplit_once('@').is_some_and(|(_, domain)| domain.eq_ignore_ascii_case(&config.domain))
 }
 
+/// Whether this is one of the gateway's return paths under another domain, which it may have had before.
+pub(super) async fn is_former_path(gateway: &Gateway, to: &str) -> Result<bool, Reply> {
+    let Some(id) = ReturnPath::id_in(to).filter(|_| !is_for_gateway(&gateway.config, to)) else {
+        return Ok(false);
+    };
+    gateway.store.knows_return_path(&id).await.map_err(|error| deferral(&error.into()))
+}
+
 /// Checks whether a mail to the gateway's own domain is accepted.
 pub(super) fn check(config: &Config, from: &str, to: &str) -> Result<(), Reply> {
     // What nobody has sent must not come back: it is dropped.
@@ -50,20 +58,22 @@ pub(super) fn check(config: &Config, from: &str, to: &str) -> Result<(), Reply> 
     Err(Reply::new(550, "5.1.1", text))
 }
 
-/// Handles a mail to the gateway's own domain.
+/// Handles a mail to the gateway's own domain, or to a former return path.
 pub(super) async fn take(gateway: &Gateway, to: &str, report: SpooledBuffer) -> Reply {
-    let noted = match ReturnPath::parse(&gateway.config, to) {
-        Some(ReturnPath::Invitation(id) | ReturnPath::Code(id)) => note(gateway, &id, report).await,
-        Some(ReturnPath::Ignored) | None => Ok(false),
+    let noted = match ReturnPath::id_in(to) {
+        Some(id) => note(gateway, &id, report).await,
+        None => Ok(false),
     };
     match noted {
         Ok(true) => Reply::new(250, "2.0.0", "noted"),
         Ok(false) => Reply::new(250, "2.0.0", "accepted, no action needed"),
-        Err(error) => {
-            tracing::error!("cannot store a bounce or DSN now: {error:#}");
-            Reply::new(451, "4.3.0", "cannot store the delivery report now: try again later")
-        }
+        Err(error) => deferral(&error),
     }
+}
+
+fn deferral(error: &anyhow::Error) -> Reply {
+    tracing::error!("cannot store a bounce or DSN now: {error:#}");
+    Reply::new(451, "4.3.0", "cannot store the delivery report now: try again later")
 }
 
 /// Returns whether the report changed anything.

@@ -137,13 +137,13 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
             match Request::parse(&mut line.iter()) {
                 Ok(Request::Quit) => return Ok(()),
                 Ok(Request::Data) => self.data().await?,
-                Ok(request) => self.command(request)?,
+                Ok(request) => self.command(request).await?,
                 Err(Fault::UnknownCommand) if is_xforward(&line) => self.forwarded(&line),
                 Err(Fault::UnknownCommand) => self.fault(500, "5.5.1", "unknown command")?,
                 // A bounce would return the connector's secret.
                 Err(Fault::InvalidRecipientAddress) if self.door == ListenerKind::Connector => {
                     let line = String::from_utf8_lossy(&line);
-                    let added = self.add(line.split_once(':').unwrap_or_default().1.trim());
+                    let added = self.add(line.split_once(':').unwrap_or_default().1.trim()).await;
                     self.say(&added.err().unwrap_or_else(|| Reply::new(250, "2.1.5", "ok")));
                 }
                 Err(Fault::InvalidRecipientAddress) => {
@@ -156,7 +156,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         }
     }
 
-    fn command(&mut self, request: Request<Cow<'_, str>>) -> Result<(), End> {
+    async fn command(&mut self, request: Request<Cow<'_, str>>) -> Result<(), End> {
         match request {
             Request::Lhlo { .. } => {
                 self.envelope = None;
@@ -175,7 +175,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
             Request::Mail { from } => match self.begin(&from) {
                 Ok(answer) | Err(answer) => self.say(&answer),
             },
-            Request::Rcpt { to } => match self.add(&to.address) {
+            Request::Rcpt { to } => match self.add(&to.address).await {
                 Ok(()) => self.say(&Reply::new(250, "2.1.5", "ok")),
                 Err(answer) => self.conclude(&answer),
             },
@@ -219,7 +219,7 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
         }
     }
 
-    fn add(&mut self, to: &str) -> Result<(), Reply> {
+    async fn add(&mut self, to: &str) -> Result<(), Reply> {
         let Some(envelope) = &mut self.envelope else {
             return Err(Reply::new(503, "5.5.1", "send MAIL FROM first"));
         };
@@ -230,10 +230,12 @@ impl<S: AsyncRead + AsyncWrite + Send + Unpin> Session<S> {
             );
             return Err(Reply::new(452, "4.5.3", text));
         }
-        if self.door == ListenerKind::Submission && !bounce::is_for_gateway(&self.gateway.config, to) {
-            submission::check_envelope(&self.gateway.config, &envelope.from, to)?;
-        } else if self.door == ListenerKind::Submission {
-            bounce::check(&self.gateway.config, &envelope.from, to)?;
+        if self.door == ListenerKind::Submission {
+            if bounce::is_for_gateway(&self.gateway.config, to) {
+                bounce::check(&self.gateway.config, &envelope.from, to)?;
+            } else if !Box::pin(bounce::is_former_path(&self.gateway, to)).await? {
+                submission::check_envelope(&self.gateway.config, &envelope.from, to)?;
+            }
         }
         envelope.to.push(to.to_owned());
         Ok(())
@@ -386,10 +388,13 @@ async fn take(
     match door {
         ListenerKind::Connector => connector::take(gateway, &envelope.from, to, mail).await,
         ListenerKind::Inbound => inbound::take(gateway, envelope, to, mail).await,
-        ListenerKind::Submission if bounce::is_for_gateway(&gateway.config, to) => {
-            bounce::take(gateway, to, mail).await
-        }
-        ListenerKind::Submission => submission::take(gateway, &envelope.from, to, mail).await,
+        ListenerKind::Submission => match Box::pin(bounce::is_former_path(gateway, to)).await {
+            Ok(false) if !bounce::is_for_gateway(&gateway.config, to) => {
+                submission::take(gateway, &envelope.from, to, mail).await
+            }
+            Ok(_) => bounce::take(gateway, to, mail).await,
+            Err(deferral) => deferral,
+        },
     }
 }
 

@@ -27,6 +27,18 @@ impl ReturnPath {
     pub fn parse(config: &Config, address: &str) -> Option<Self> {
         let address = address.to_ascii_lowercase();
         let local = address.strip_suffix(&config.domain.to_ascii_lowercase())?.strip_suffix('@')?;
+        Self::from_local_part(local)
+    }
+
+    /// The id in an address of this form under any domain, such as one that the gateway had before.
+    pub(crate) fn id_in(address: &str) -> Option<String> {
+        match Self::from_local_part(&address.rsplit_once('@')?.0.to_ascii_lowercase())? {
+            Self::Invitation(id) | Self::Code(id) => Some(id),
+            Self::Ignored => None,
+        }
+    }
+
+    fn from_local_part(local: &str) -> Option<Self> {
         let is_id = |id: &str| id.len() == 32 && id.bytes().all(|byte| byte.is_ascii_hexdigit());
         match local.split_once('+') {
             Some(("bounce", id)) if is_id(id) => Some(Self::Invitation(id.to_owned())),

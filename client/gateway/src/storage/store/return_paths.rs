@@ -52,6 +52,13 @@ impl Store {
         self.database.change_with(update.bind(id.to_owned()).bind(millis(at))).await
     }
 
+    /// Whether the gateway has sent anything with this return path.
+    pub(crate) async fn knows_return_path(&self, id: &str) -> Result<bool> {
+        let query = "SELECT 1 FROM return_paths WHERE id = $1 UNION ALL SELECT 1 FROM mails WHERE id = $1 \
+                     UNION ALL SELECT 1 FROM pickup_codes WHERE return_id = $1";
+        Ok(self.database.fetch_optional(sqlx::query(query).bind(id)).await?.is_some())
+    }
+
     /// What was sent with this return path, unless its mail has been archived or removed.
     pub(crate) async fn sent_with(&self, id: &str) -> Result<Option<SentMail>> {
         let query = sqlx::query(select!(return_paths, "WHERE id = $1")).bind(id);

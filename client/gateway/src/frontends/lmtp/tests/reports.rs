@@ -175,3 +175,14 @@ async fn other_addresses_of_the_gateway_are_refused() {
         sent.postfix.send("ben@example.net", &[own], MAIL).await[0].starts_with("550 5.1.1 nobody reads")
     );
 }
+
+#[tokio::test]
+async fn a_former_domain_still_takes_its_bounces() {
+    let mut sent = Sent::new(false).await;
+    let reply =
+        "From: ben@example.net\r\nAuto-Submitted: auto-replied\r\nSubject: Away\r\n\r\nBack in May.\r\n";
+    for (id, answer) in [("0".repeat(32), "5"), (sent.mail.id.clone(), "250 2.0.0 noted")] {
+        let answers = sent.postfix.send("", &[&format!("bounce+{id}@former.example")], reply).await;
+        assert!(answers[0].starts_with(answer), "{answers:?}");
+    }
+}
