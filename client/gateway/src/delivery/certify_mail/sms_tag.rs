@@ -28,6 +28,8 @@ impl SmsTag {
     fn read(text: &str) -> Option<Self> {
         let lower = text.to_ascii_lowercase();
         let rest = lower.get(1..)?.trim_start_matches("certified").trim_start().strip_prefix("sms")?;
+        // Neither `[SMSF 1]` nor `[SMS] Invoice 1`.
+        let is_enclosed = !rest.starts_with(char::is_alphabetic) && !rest.trim_start().starts_with(']');
         let rest = rest.trim_start_matches([' ', ':', '=', ']']).trim_start_matches("tel:");
         let is_square = text.starts_with('[');
         // A number can have brackets of its own.
@@ -38,7 +40,7 @@ impl SmsTag {
         });
         let number = rest.get(..end.unwrap_or(rest.len()))?.trim_end_matches([' ', ')']);
         let text = text.get(..end.map_or(text.len(), |end| text.len() - rest.len() + end + 1))?;
-        resembles_number(number, is_square)
+        (resembles_number(number, is_square) || hides_number(number, is_square, is_enclosed && end.is_some()))
             .then(|| Self { text: display_line(text, MAX_CHARS), number: number.to_owned() })
     }
 
@@ -83,6 +85,54 @@ fn resembles_number(text: &str, is_square: bool) -> bool {
         && !words.iter().any(|word| word.contains(':'))
 }
 
+/// Whether enough digits for a phone number are left beside the dates and times. A wrong refusal costs a second try,
+/// whereas a number that is taken for text can disclose the mail.
+fn hides_number(text: &str, is_square: bool, is_enclosed: bool) -> bool {
+    let text = text.replace(['–', '—'], "-").replace(" - ", "-");
+    let words = text
+        .split_whitespace()
+        .map(|word| if is_calendar(word.trim_end_matches([',', ';', ':'])) { "#" } else { word });
+    let text = words.collect::<Vec<_>>().join(" ");
+    let runs = text.split(|char: char| !char.is_numeric() && !" +-./()".contains(char));
+    runs.take(if is_square && is_enclosed { usize::MAX } else { 1 }).enumerate().any(|(place, run)| {
+        let (run, digits) = (run.trim_start_matches([' ', '(']), run.matches(char::is_numeric).count());
+        match run.chars().next() {
+            Some('0' | '+') => digits >= if is_square { 8 } else { 9 },
+            // Without its plus sign, and unlike a file number such as 2026-004170.
+            Some('1'..='9') => place == 0 && digits >= 10 && !run.contains(['-', '/', '.']),
+            _ => false,
+        }
+    })
+}
+
+/// Whether a word is a date with its punctuation, a time of day, or a range of these or of months.
+fn is_calendar(word: &str) -> bool {
+    let fits = |text: &str, separator: char, patterns: &[&str]| {
+        let shape: String = text
+            .split(separator)
+            .map(|group| match (group.len(), group.parse::<u16>()) {
+                (0, _) => '_',
+                (1 | 2, Ok(0..=31)) => 'd',
+                (2, Ok(_)) => 'n',
+                (4, Ok(1900..=2099)) => 'Y',
+                _ => '?',
+            })
+            .collect();
+        patterns.contains(&shape.as_str())
+    };
+    let is_moment = |text: &str| {
+        ['.', '/', '-'].iter().any(|separator| fits(text, *separator, &["ddY", "ddd", "ddn", "Ydd"]))
+            || fits(text, ':', &["dd", "dn", "ddd", "ddn", "dnd", "dnn"])
+    };
+    let is_bound =
+        |text: &str| is_moment(text) || fits(text, '.', &["dd_", "d_", "dY"]) || fits(text, '/', &["dY"]);
+    is_moment(word)
+        || word
+            .match_indices('-')
+            .filter_map(|(at, _)| word.get(..at).zip(word.get(at + 1..)))
+            .any(|(from, until)| is_bound(from) && is_bound(until))
+}
+
 #[cfg(test)]
 mod tests {
     use super::SmsTag;
@@ -118,6 +168,42 @@ mod tests {
     }
 
     #[test]
+    fn a_doubtful_number_is_a_tag() {
+        for typed in [
+            "00 31 6 2012 3456",
+            "06 2012 3456",
+            "06-1923 4567",
+            "06/2012 3456",
+            "06.2012.3456",
+            "06 12 20 26 01 11",
+            "31 6 2012 3456",
+            "07700900123: Ben",
+            "Ben: 07700 900123",
+            "to +44 7700 900123",
+            "01.11.2026 07700900123",
+        ] {
+            assert!(SmsTag::find(&format!("Notice [SMS {typed}]")).is_some(), "{typed}");
+        }
+        assert!(SmsTag::find("Notice (SMS 06 2012 3456)").is_some());
+    }
+
+    #[test]
+    fn no_grouping_hides_a_number() {
+        use rand::Rng as _;
+        let mut random = crate::testing::seeded();
+        for _ in 0..10_000 {
+            // Many of these groups look like days and years.
+            let mut typed = format!("0{}", random.gen_range(0..10));
+            while typed.matches(char::is_numeric).count() < 8 {
+                let group = [random.gen_range(1..32), random.gen_range(1900..2100)][random.gen_range(0..2)];
+                typed += &format!("{}{group}", [" ", ""][random.gen_range(0..2)]);
+            }
+            let end = ["", ":", ": Ben", " Ben"][random.gen_range(0..4)];
+            assert!(SmsTag::find(&format!("Notice [SMS {typed}{end}]")).is_some(), "{typed}{end}");
+        }
+    }
+
+    #[test]
     fn ordinary_subjects_have_no_tag() {
         for text in [
             "-2026-00417",
@@ -136,13 +222,25 @@ mod tests {
             " +10% from 01.01.2027",
             " 2026-00417",
             " + 5G",
+            " 01/11/2026",
+            " 01-11-2026",
+            " 01.11.2026 08:00",
+            " 01-11-2026 - 30-11-2026",
+            " 06/2025-07/2026",
         ] {
             for subject in [format!("Objection (SMS{text}) to invoice 40418"), format!("[SMS{text}] 404180")]
             {
                 assert!(SmsTag::find(&subject).is_none(), "{subject}");
             }
         }
-        for subject in ["Your SMS +44 7700 900123", "(SMS +0.05)", "(SMS +10 EUR)", "(SMS 100000 pack)"] {
+        for subject in [
+            "Your SMS +44 7700 900123",
+            "(SMS +0.05)",
+            "(SMS +10 EUR)",
+            "(SMS 100000 pack)",
+            "[SMS] Invoice 00404180",
+            "[SMSF 00404180]",
+        ] {
             assert!(SmsTag::find(subject).is_none(), "{subject}");
         }
     }
