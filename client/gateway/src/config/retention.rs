@@ -44,7 +44,10 @@ impl Config {
     /// this date.
     fn period_end(&self, setting: Setting, deadline: Timestamp) -> Timestamp {
         let end = deadline.plus(days(self.in_force(setting)));
-        let lowered = self.recorded_retention.values().get(&setting).and_then(|record| record.lowered);
+        let record = self.recorded_retention.values().get(&setting).copied().unwrap_or_default();
+        // Right after a start, this gateway has not announced its own value yet.
+        let lowered =
+            record.lowered.or_else(|| record.next(self.configured(setting), fairpost::now()).lowered);
         lowered.map_or(end, |(value, from)| end.min(from.max(deadline.plus(days(value)))))
     }
 

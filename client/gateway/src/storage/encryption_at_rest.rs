@@ -109,7 +109,11 @@ impl StorageCipher {
     }
 
     /// Decrypts a customer's or a recipient's keys.
-    pub(crate) fn decrypt_identity(&self, encrypted: &[u8]) -> anyhow::Result<fairpost::Identity> {
+    ///
+    /// # Errors
+    ///
+    /// When no key decrypts it, or it is no identity.
+    pub fn decrypt_identity(&self, encrypted: &[u8]) -> anyhow::Result<fairpost::Identity> {
         Ok(fairpost::Identity::from_secret_text(std::str::from_utf8(&self.decrypt(encrypted)?)?)?)
     }
 }

@@ -2,7 +2,7 @@
 
 use axum::Extension;
 use axum::extract::Path;
-use fairpost::{Span, Timestamp};
+use fairpost::Timestamp;
 use maud::{Markup, html};
 
 use super::search;
