@@ -194,3 +194,30 @@ fn read_settings(folder: &Path) -> anyhow::Result<Option<Pkcs11>> {
 fn write_settings(folder: &Path, settings: &Pkcs11) -> anyhow::Result<()> {
     Ok(fs::write(folder.join(HSM_SETTINGS), toml::to_string(settings)?)?)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::testing::Provider;
+
+    #[test]
+    fn an_hsm_is_probed_only_when_unused() {
+        let provider = Provider::new();
+        let (config, folder) = (provider.config(""), provider.folder.path().join("ca"));
+        probe(&folder, Instant::now()).unwrap();
+        fs::rename(folder.join(ca::KEY), folder.join("pin")).unwrap();
+        let settings = "module = 'missing.so'\ntoken = 'post'\nkey = 'ca'\npin_file = 'pin'";
+        fs::write(folder.join(HSM_SETTINGS), settings).unwrap();
+        let last_use = || HSM_USES.lock().unwrap().get(&folder).map(|(at, _)| *at);
+        super::super::end(&config, &folder, fairpost::now()).unwrap();
+        assert_eq!(last_use(), None, "the expiry needs no HSM");
+
+        let somebody = Identity::generate(Address::parse("anna@example.org").unwrap());
+        issue(&folder, &somebody, Role::User, 1, fairpost::now()).unwrap_err();
+        let used = last_use().unwrap();
+        for (now, is_asked) in [(used, false), (used + HSM_PROBE_PAUSE, true)] {
+            assert!(probe(&folder, now).unwrap_err().to_string().contains("missing.so"));
+            assert_eq!(last_use() != Some(used), is_asked);
+        }
+    }
+}

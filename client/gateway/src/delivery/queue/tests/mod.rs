@@ -4,6 +4,8 @@ mod growth;
 mod lost_files;
 mod openings;
 mod outages;
+mod provider_acts;
+mod restored;
 mod retention;
 mod runner;
 mod undecidable;

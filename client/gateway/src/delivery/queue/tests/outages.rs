@@ -145,11 +145,13 @@ async fn a_correction_is_visible_and_removes_nothing() {
 
 #[tokio::test]
 async fn a_restore_invents_no_outage() {
+    use OutageKind::{Outage, RecordsLost};
     let provider = Provider::new();
     let gateway = provider.gateway().await;
-    let (saved, failed) = (minutes_ago(600), minutes_ago(30));
-    gateway.store.service_works(Service::Gateway, saved).await.unwrap();
-    gateway.store.service_fails(Service::Relay, saved).await.unwrap();
+    let (alive, failed) = (minutes_ago(600), minutes_ago(30));
+    let [stopped, taken] = [4, 60].map(|seconds| alive.plus(Span::from_seconds(seconds)));
+    gateway.store.service_works(Service::Gateway, alive).await.unwrap();
+    gateway.store.service_fails(Service::Relay, alive).await.unwrap();
     let directory = provider.folder.path().join("backup");
     Box::pin(backup::save(&gateway.config, &directory)).await.unwrap();
     let config = provider.config("data = 'restored'");
@@ -157,14 +159,19 @@ async fn a_restore_invents_no_outage() {
     for impossible in [minutes_ago(700), super::evidence::days_later(1)] {
         restore(Some(impossible)).await.unwrap_err();
     }
-    for (told, expected) in
-        [(None, (OutageKind::RecordsLost, saved)), (Some(failed), (OutageKind::Outage, failed))]
-    {
+    for (time, told, expected) in [
+        (taken.to_string(), None, vec![(RecordsLost, taken)]),
+        (taken.to_string(), Some(failed), vec![(RecordsLost, taken), (Outage, failed)]),
+        // A planned move loses nothing, but only the backup's time shows that.
+        (taken.to_string(), Some(stopped), vec![(Outage, stopped)]),
+        (String::new(), Some(stopped), vec![(RecordsLost, alive), (Outage, stopped)]),
+    ] {
+        std::fs::write(directory.join("taken"), time).unwrap();
         restore(told).await.unwrap();
         let records = Gateway::open(config.clone()).await.unwrap().store.outage_records().await.unwrap();
         assert_eq!(
             records.iter().map(|record| (record.kind, record.outage.began)).collect::<Vec<_>>(),
-            [expected]
+            expected
         );
     }
 }

@@ -70,12 +70,15 @@ async fn retention_is_remembered_alike_in_postgresql() {
 #[tokio::test]
 async fn a_default_counts_only_when_written_out() {
     let provider = Provider::new();
-    let mail = send(&*start(&provider, LONG, 0).await, "anna@example.org", "ben@example.net", "Lease").await;
+    send(&*start(&provider, LONG, 0).await, "anna@example.org", "ben@example.net", "Lease").await;
     let written = "keep_days = 90\nevidence.keep_references = false";
     for (keys, day, days, references) in [("", 0, 200, 1), (written, 8, 200, 1), (written, 15, 90, 0)] {
         start(&provider, keys, day).await;
         let config = &provider.gateway().await.config;
-        assert_eq!([config.content_days(&mail), config.in_force(Setting::References)], [days, references]);
+        assert_eq!(
+            [Setting::ContentDays, Setting::References].map(|setting| config.in_force(setting)),
+            [days, references]
+        );
     }
 }
 
@@ -131,5 +134,42 @@ async fn a_clock_ahead_of_postgresql_destroys_nothing() {
         }
         Box::pin(cleanup::remove_due(&gateway)).await.unwrap();
         assert_eq!(gateway.store.mail(&id).await.unwrap().is_some(), is_kept);
+    }
+}
+
+#[tokio::test]
+async fn an_announced_period_shortens_new_promises() {
+    let provider = Provider::new();
+    let mail =
+        send(&*start(&provider, "keep_days = 90", 0).await, "anna@example.org", "ben@example.net", "Lease")
+            .await;
+    let days = |gateway: Arc<Gateway>| gateway.config.content_days(&mail);
+    assert_eq!(days(provider.gateway().await), 90);
+    assert_eq!(
+        days(Gateway::open(provider.config("keep_days = 30")).await.unwrap()),
+        30,
+        "before it is announced"
+    );
+    assert_eq!(days(start(&provider, "keep_days = 30", 0).await), 30);
+    assert_eq!(days(provider.gateway().await), 30, "on another gateway");
+    let until = start(&provider, "keep_days = 1", 0).await.config.content_kept_until(&mail);
+    assert!((days_later(6)..=days_later(7)).contains(&until), "nothing is erased during the week of notice");
+    assert_eq!(days(start(&provider, "keep_days = 90", 0).await), 90);
+}
+
+#[tokio::test]
+async fn a_new_owner_prolongs_no_former_opening() {
+    let provider = Provider::new();
+    let gateway = provider.gateway().await;
+    let former = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await;
+    gateway.store.close_account("example.org").await.unwrap();
+    let own = send(&gateway, "anna@example.org", "ben@example.net", "Rent").await;
+    let gateway = start(&provider, "domains.'example.org'.keep_content = true", 0).await;
+    for (mail, is_kept) in [(former, false), (own, true)] {
+        let mail = gateway.store.mail(&mail.id).await.unwrap().unwrap();
+        assert_eq!(
+            [mail.options.opening.days.is_none(), gateway.config.keeps_content_of(&mail)],
+            [is_kept; 2]
+        );
     }
 }

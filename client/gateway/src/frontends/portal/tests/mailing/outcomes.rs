@@ -74,6 +74,20 @@ async fn obstacles_are_told_once_within_an_hour() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_summary_names_the_providers_withdrawal() {
+    let mut site = Site::new().await;
+    let path = start(&site.user(ANNA).await, &[BEN], &[]).await;
+    let mail = send(&site.gateway, &path, [1]).await.remove(0);
+    crate::delivery::support::withdraw(&site.gateway.store, &mail.id).await.unwrap();
+    site.start_queue();
+    while site.gateway.store.mailing_progress(super::id(&path)).await.unwrap()[0].obstacles() == 0 {
+        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+    }
+    watch(&site, &path, ANNA, 45).await;
+    site.mail_to(ANNA, "Withdrawal requested by the provider").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn without_kept_openings_each_mail_notifies() {
     let mut site = Site::with("evidence.opening_days = 0").await;
     let path = start(&site.user(ANNA).await, &[BEN], &[]).await;

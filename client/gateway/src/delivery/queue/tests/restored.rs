@@ -1,0 +1,180 @@
+//! Tests that an invitation without a record is not taken for one that never left.
+
+use std::sync::atomic::{AtomicU32, Ordering};
+
+use fairpost::{Span, Timestamp};
+use fairpost_fixtures::mock_cluster::Behaviour::Honest;
+use fairpost_mime::dsn::Cause;
+use fairpost_proto::request::Method;
+
+use super::answers::PICKUP;
+use super::evidence::days_later;
+use super::verdicts::Post;
+use crate::admin::backup;
+use crate::config::Config;
+use crate::delivery::gateway::Gateway;
+use crate::delivery::queue::{cleanup, deliver, perform, requests};
+use crate::model::{Attempt, Mail, Stage, Task};
+use crate::testing::smtp::{serve as serve_relay, willing};
+use crate::testing::{Provider, postgres, send};
+
+impl Post {
+    /// Takes a backup, runs `meanwhile`, and continues with the restored backup.
+    async fn lose(&mut self, meanwhile: impl AsyncFnOnce(&mut Self)) {
+        let mut config = Config::clone(&self.gateway.config);
+        let directory = config.data.with_file_name("backup");
+        Box::pin(backup::save(&config, &directory)).await.unwrap();
+        Box::pin(meanwhile(self)).await;
+        self.mails_for("");
+        config.data = config.data.with_file_name("restored");
+        Box::pin(backup::restore_after_failure(&config, &directory, Some(fairpost::now()))).await.unwrap();
+        self.gateway = Gateway::open(config).await.unwrap();
+    }
+
+    fn has_asked(&self, wanted: Method) -> bool {
+        self.world.asked().iter().any(|(_, method)| *method == wanted)
+    }
+}
+
+async fn unsent() -> (Post, Mail) {
+    let mut post = Post::new([Honest; 4], 86_400, usize::MAX).await;
+    let mail = post.submit(PICKUP, "").await;
+    (post, mail)
+}
+
+/// Runs the invitation's task as it would run so many hours after the submission of a mail with one day to answer.
+async fn invite_after(gateway: &Gateway, mail: &Mail, hours: u64) -> anyhow::Result<()> {
+    let created = Timestamp::from_seconds(fairpost::now().seconds() - hours * 3600).unwrap();
+    let old = Mail { created, expires: created.plus(Span::from_seconds(86_400)), ..mail.clone() };
+    Box::pin(perform(gateway, &Task::Deliver { mail: mail.id.clone() }, Some(old))).await.map(drop)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_mail_is_invited_unless_decided() {
+    for expected in [Stage::Sent, Stage::Withdrawn, Stage::Accepted] {
+        let (mut post, mail) = unsent().await;
+        post.lose(async |post| match expected {
+            Stage::Withdrawn => {
+                requests::withdraw(&post.gateway.store, &mail, None).await.unwrap();
+                post.run_due().await;
+            }
+            Stage::Accepted => {
+                post.run_due().await;
+                post.accept(&mail).await;
+            }
+            _ => {}
+        })
+        .await;
+        // Before the poll, which would end the mail first.
+        let task = Task::Reinvite { mail: mail.id.clone(), attempt: Attempt::default() };
+        assert!(post.gateway.store.has_task(&task).await.unwrap());
+        let outcome = Box::pin(perform(&post.gateway, &task, Some(mail.clone()))).await.unwrap();
+        post.gateway.store.complete(&task, &outcome).await.unwrap();
+        assert_eq!(post.mails_for("ben@").len(), usize::from(expected == Stage::Sent), "{expected:?}");
+        post.run_due().await;
+        assert_eq!(post.current(&mail).await.stage, expected);
+        assert_eq!(post.steps(&mail).await[0], "records_lost");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restored_invitation_is_neither_late_nor_unsent() {
+    for hours in [12, 25] {
+        let (mut post, mail) = unsent().await;
+        post.lose(async |post| post.run_due().await).await;
+        invite_after(&post.gateway, &mail, hours).await.unwrap();
+        assert_eq!(post.mails_for("ben@").len(), usize::from(hours < 24));
+        assert_eq!(post.steps(&mail).await, ["records_lost"]);
+        post.run_due().await;
+        assert!(!post.has_asked(Method::Withdraw));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeated_invitations_bounce_withdraws_nothing() {
+    for (cause, step, retries) in [(Cause::MailboxFull, "reminder_bounced", 0), (Cause::Size, "filtered", 1)]
+    {
+        let (mut post, mail) = unsent().await;
+        post.lose(async |post| post.run_due().await).await;
+        post.run_due().await;
+        post.mails_for("");
+        let sent = post.current(&mail).await;
+        deliver::refused(&post.gateway, &sent, Attempt::default(), cause, "552 no".to_owned()).await.unwrap();
+        post.run_due().await;
+        assert_eq!(post.mails_for("ben@").len(), retries);
+        assert!(post.steps(&mail).await.contains(&step) && !post.has_asked(Method::Withdraw));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn ordinary_sending_asks_for_no_verdict() {
+    let (mut post, mail) = unsent().await;
+    post.run_due().await;
+    assert_eq!(post.mails_for("ben@").len(), 1);
+    assert!(!post.has_asked(Method::Status));
+    // Its invitation is on record, so its bounce counts after a restore too.
+    post.lose(async |_| {}).await;
+    let sent = post.current(&mail).await;
+    deliver::refused(&post.gateway, &sent, Attempt::default(), Cause::Address, "550 no".to_owned())
+        .await
+        .unwrap();
+    post.run_due().await;
+    assert_eq!(post.current(&mail).await.stage, Stage::Undeliverable);
+}
+
+#[tokio::test]
+async fn only_an_unanswered_offer_casts_doubt() {
+    for (first_answer, hours, expected) in [
+        (Some("451 later\r\n"), 12, "invitation_late"),
+        (Some("451 later\r\n"), 25, "bounced"),
+        (None, 12, "records_lost"),
+        (None, 25, "records_lost"),
+    ] {
+        let offers = AtomicU32::new(0);
+        let script =
+            move |command: &str| match (command == ".").then(|| offers.fetch_add(1, Ordering::Relaxed)) {
+                Some(0) => first_answer,
+                // A clear answer to a later offer removes no doubt.
+                Some(1) => Some("451 later\r\n"),
+                _ => willing(command),
+            };
+        let (provider, (relay, _heard)) = (Provider::new(), serve_relay(script).await);
+        let gateway = Gateway::open(provider.config(&format!("relay.address = '{relay}'"))).await.unwrap();
+        let mail = send(&gateway, "anna@example.org", "ben@example.net", "Lease").await;
+        for _ in 0..2 {
+            invite_after(&gateway, &mail, 0).await.unwrap_err();
+        }
+        invite_after(&gateway, &mail, hours).await.unwrap();
+        let timeline = gateway.store.timeline(&mail.exchange).await.unwrap();
+        assert_eq!(timeline.iter().map(|entry| entry.step.name()).collect::<Vec<_>>(), [expected]);
+        let is_withdrawn = gateway.store.has_task(&Task::Withdraw { mail: mail.id }).await.unwrap();
+        assert_eq!(is_withdrawn, expected == "bounced");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_bounce_costs_no_opening() {
+    for is_restored in [false, true] {
+        let (mut post, mail) = Post::invited("", "").await;
+        if is_restored {
+            post.lose(async |_| {}).await;
+        }
+        post.run(Task::Withdraw { mail: mail.id.clone() }).await;
+        Box::pin(cleanup::remove_old(&post.gateway, days_later(8))).await.unwrap();
+        assert_eq!(post.gateway.store.files().exists(&mail.opening_file()).await.unwrap(), is_restored);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs PostgreSQL"]
+async fn other_tools_restores_cast_the_same_doubt() {
+    let server = postgres::Server::start();
+    let (mut post, mail) = Post::on(&server).await;
+    for _ in 0..2 {
+        assert!(Box::pin(backup::after_restore(&post.gateway.config, None)).await.unwrap().is_some());
+    }
+    invite_after(&post.gateway, &mail, 25).await.unwrap();
+    post.run_due().await;
+    assert_eq!(post.mails_for("ben@").len(), 1);
+    assert!(post.has_asked(Method::Status) && !post.has_asked(Method::Withdraw));
+}
