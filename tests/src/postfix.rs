@@ -266,6 +266,11 @@ impl MailServer {
         config_files::shipped(name, self.folder.path(), &self.ports)
     }
 
+    /// Kills OpenDKIM.
+    pub fn stop_signer(&mut self) {
+        self.signer.stop();
+    }
+
     /// Restarts OpenDKIM with this change to its configuration.
     pub async fn change_signer(&mut self, from: &str, to: &str) -> anyhow::Result<()> {
         self.signer.change(self.ports.dkim, from, to).await

@@ -52,12 +52,16 @@ impl Signer {
         Ok(signer)
     }
 
+    pub(super) fn stop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+
     /// Restarts it with this change to its configuration.
     pub(super) async fn change(&mut self, address: SocketAddr, from: &str, to: &str) -> anyhow::Result<()> {
         let file = self.folder.join("sign.conf");
         fs::write(&file, fs::read_to_string(&file)?.replace(from, to))?;
-        self.process.kill()?;
-        self.process.wait()?;
+        self.stop();
         self.process = Command::new("opendkim").args(["-f", "-x"]).arg(file).stdin(Stdio::null()).spawn()?;
         eventually("OpenDKIM", async || TcpStream::connect(address).await.ok().map(drop)).await
     }
@@ -79,8 +83,7 @@ impl Signer {
 
 impl Drop for Signer {
     fn drop(&mut self) {
-        let _ = self.process.kill();
-        let _ = self.process.wait();
+        self.stop();
     }
 }
 

@@ -18,13 +18,13 @@ async fn send(site: &Site, to: &str) -> SealedMail {
     SealedMail::read(site.mails.arrived(to, 1).await.unwrap()[0].as_bytes()).unwrap()
 }
 
-async fn json(site: &Site, arguments: &[&str]) -> Value {
+pub(crate) async fn json(site: &Site, arguments: &[&str]) -> Value {
     let ended = site.command(&[arguments, &["-o", "json"]].concat()).await;
     assert_eq!(ended.code, Some(0), "{ended:?}");
     serde_json::from_slice(&ended.out).unwrap()
 }
 
-async fn revoke(site: &Site, certificate: &[u8]) {
+pub(crate) async fn revoke(site: &Site, certificate: &[u8]) {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, certificate).unwrap();
     let (cluster, file) = (site.cluster.path().display().to_string(), file.path().display().to_string());
@@ -82,8 +82,15 @@ async fn a_customer_is_revoked_replaced_and_removed() {
     assert_ne!(send(&site, "d@example.net").await.terms().sender.key, second_key);
     revoke(&site, &replaced.out).await;
 
-    let refused = site.command(&["customer", "remove", ANNA]).await;
-    assert!(refused.code == Some(1) && refused.err.contains("--force"), "{refused:?}");
+    for pending in [ANNA, "d@example.net"] {
+        let refused = site.command(&["customer", "remove", pending]).await;
+        assert!(refused.code == Some(1) && refused.err.contains("--force"), "{refused:?}");
+    }
+    assert_eq!(
+        json(&site, &["mail", "find", "--all", "c@example.net"]).await["mails"][0]["stage"],
+        "accepted"
+    );
+    assert_eq!(json(&site, &["customer", "remove", "c@example.net"]).await["received_mails"], 1);
     let removed = json(&site, &["customer", "remove", "--force", ANNA]).await;
     assert_eq!((&removed["identities"], &removed["clusters"][0]["cluster"]), (&3.into(), &"one".into()));
     assert_eq!(json(&site, &["customer", "list"]).await["customers"], Value::Array(vec![]));

@@ -7,17 +7,22 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Mutex;
 
-use fairpost_tests::{binary, eventually};
+use fairpost_tests::release::Release;
+use fairpost_tests::{CommandOutput, eventually};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// So many lines of its log are shown when a test has failed.
 const SHOWN: usize = 80;
 
+/// A released commit whose gateway is tested in place of this one, to see that a test finds its faults.
+const RELEASE: &str = "FAIRPOST_GATEWAY_RELEASE";
+
 pub(crate) type Environment = Vec<(OsString, OsString)>;
 
 /// A gateway that can be started and killed at will.
 pub(crate) struct Gateway {
+    pub(crate) release: Release,
     config: PathBuf,
     log: PathBuf,
     metrics: SocketAddr,
@@ -30,13 +35,15 @@ impl Gateway {
     /// metrics.
     pub(crate) fn new(config: &Path, metrics: SocketAddr, environment: Environment) -> Self {
         let log = config.with_extension("log");
-        Self { config: config.to_owned(), log, metrics, environment, process: Mutex::default() }
+        let release =
+            std::env::var(RELEASE).map_or_else(|_| Release::today(), |commit| Release::of(&commit).unwrap());
+        Self { release, config: config.to_owned(), log, metrics, environment, process: Mutex::default() }
     }
 
     /// Starts the process without waiting until it is ready: Postfix queues mails until then.
     pub(crate) fn launch(&self) {
         let log = File::options().create(true).append(true).open(&self.log).unwrap();
-        let process = Command::new(binary("fairpost-gateway"))
+        let process = Command::new(self.release.program("fairpost-gateway"))
             .args(["run", "--config"])
             .arg(&self.config)
             .envs(self.environment.iter().map(|(name, value)| (name, value)))
@@ -44,6 +51,27 @@ impl Gateway {
             .stderr(log)
             .spawn();
         *self.process.lock().unwrap() = Some(process.unwrap());
+    }
+
+    /// Runs a subcommand with this gateway's program, configuration and environment.
+    pub(crate) async fn command(&self, arguments: &[&str]) -> CommandOutput {
+        let mut command = tokio::process::Command::new(self.release.program("fairpost-gateway"));
+        command
+            .args(arguments)
+            .arg("--config")
+            .arg(&self.config)
+            .envs(self.environment.clone())
+            .kill_on_drop(true);
+        let output = fairpost_tests::within(arguments[0], command.output()).await.unwrap().unwrap();
+        let err = String::from_utf8_lossy(&output.stderr).into_owned();
+        CommandOutput { code: output.status.code(), out: output.stdout, err }
+    }
+
+    /// Like `command`, for words that spaces separate. Returns the standard output.
+    pub(crate) async fn succeed(&self, line: &str) -> String {
+        let output = self.command(&line.split(' ').collect::<Vec<_>>()).await;
+        assert_eq!(output.code, Some(0), "{line}: {output:?}");
+        String::from_utf8(output.out).unwrap()
     }
 
     /// Kills it with SIGKILL.

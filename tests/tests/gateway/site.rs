@@ -38,6 +38,18 @@ impl Site {
         keys: &str,
         environment: Environment,
     ) -> Self {
+        let site = Self::stopped(cluster, mails, keys, environment).await;
+        site.gateway.launch();
+        site
+    }
+
+    /// Like [`Self::on`], before the gateway's first start.
+    pub(crate) async fn stopped(
+        cluster: Cluster,
+        mails: MailServer,
+        keys: &str,
+        environment: Environment,
+    ) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let key = folder.path().join("gateway.key");
         let made =
@@ -47,7 +59,6 @@ impl Site {
         let config = folder.path().join("gateway.toml");
         std::fs::write(&config, configuration(&cluster, &mails, keys, Ipv4Addr::LOCALHOST.into())).unwrap();
         let gateway = Gateway::new(&config, mails.ports.others[0], environment);
-        gateway.launch();
         Self { cluster, mails, gateway, folder, keys: keys.to_owned() }
     }
 
@@ -61,8 +72,7 @@ impl Site {
 
     /// Runs `fairpost-gateway` with this site's configuration.
     pub(crate) async fn command(&self, arguments: &[&str]) -> CommandOutput {
-        let config = self.folder.path().join("gateway.toml").display().to_string();
-        run("fairpost-gateway", [arguments, &["--config", &config]].concat(), b"").await.unwrap()
+        self.gateway.command(arguments).await
     }
 
     /// Starts a second gateway with the same keys, CA and configuration, as if on another machine. It listens on the

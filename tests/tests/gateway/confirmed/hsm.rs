@@ -9,7 +9,7 @@ use super::migration::sealed;
 use super::obstacles::restart;
 use super::providers::{CONTENT, Providers, TOKEN};
 
-pub(super) const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
+pub(crate) const SOFTHSM: &str = "/usr/lib/softhsm/libsofthsm2.so";
 
 pub(super) async fn keys_stay_in_the_token(providers: &Providers) {
     let path = |name| providers.path(name);

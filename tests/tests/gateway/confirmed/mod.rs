@@ -1,7 +1,7 @@
 //! Two providers on one cluster: the first sends, and the second confirms what recipients answer.
 
 mod forgery;
-mod hsm;
+pub(crate) mod hsm;
 mod migration;
 mod obstacles;
 mod providers;

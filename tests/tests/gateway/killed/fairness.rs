@@ -1,12 +1,16 @@
 //! Tests that the evidence is fair to recipients who try once in a browser, while the provider fails at random,
 //! and fair to senders while it does not.
 
+mod bad_days;
+mod judge;
+mod mailing;
+mod record;
+
 use std::fs;
 use std::time::{Duration, Instant};
 
 use fairpost::Timestamp;
 use fairpost_tests::eventually;
-use fairpost_tests::fault_injection::command;
 use futures::future::join_all;
 use rand::seq::SliceRandom as _;
 use rand::{Rng as _, SeedableRng as _};
@@ -16,6 +20,7 @@ use tokio::time::{sleep, timeout};
 
 use super::faults::{Fault, Harmless, Provider, curl};
 use super::{SEED, SENDER};
+use crate::letters::words_of;
 
 /// For how long further seeds are started, each with every kind of fault.
 const SECONDS: &str = "FAIRPOST_FAIRNESS_SECONDS";
@@ -37,14 +42,10 @@ enum Round {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn failures_are_charged_to_neither_party() {
-    let number = |name| std::env::var(name).ok().and_then(|value| value.parse::<u64>().ok());
-    let (began, duration) = (Instant::now(), number(SECONDS).map(Duration::from_secs));
-    let first = number(SEED).unwrap_or_else(|| rand::random::<u32>().into());
-    for seed in (first..).step_by(number(STEP).unwrap_or(1) as usize) {
-        println!("{SEED}={seed}, on {}", if seed % 2 == 1 { "PostgreSQL" } else { "SQLite" });
-        let mut run = Box::pin(Run::start(seed)).await;
+    for seed in seeds() {
+        let mut run = Box::pin(Run::start(seed, false)).await;
         let all = Fault::ALL.map(Round::Fault).into_iter().chain(Harmless::ALL.map(Round::Harmless));
-        let mut rounds = if duration.is_some() { all.collect() } else { QUICK.to_vec() };
+        let mut rounds = if number(SECONDS).is_some() { all.collect() } else { QUICK.to_vec() };
         rounds.shuffle(&mut run.random);
         for round in rounds {
             match round {
@@ -54,10 +55,21 @@ async fn failures_are_charged_to_neither_party() {
             assert!(run.provider.has_archive(), "the archive was erased");
         }
         Box::pin(run.judge()).await;
-        if duration.is_none_or(|duration| began.elapsed() >= duration) {
-            return;
-        }
     }
+}
+
+fn number(variable: &str) -> Option<u64> {
+    std::env::var(variable).ok()?.parse().ok()
+}
+
+/// One seed, and further ones for as long as the environment says.
+fn seeds() -> impl Iterator<Item = u64> {
+    let (began, duration) = (Instant::now(), Duration::from_secs(number(SECONDS).unwrap_or(0)));
+    let first = number(SEED).unwrap_or_else(|| rand::random::<u32>().into());
+    (first..)
+        .step_by(number(STEP).unwrap_or(1) as usize)
+        .take_while(move |seed| *seed == first || began.elapsed() < duration)
+        .inspect(|seed| println!("{SEED}={seed}, on {}", if seed % 2 == 1 { "PostgreSQL" } else { "SQLite" }))
 }
 
 struct Run {
@@ -74,15 +86,10 @@ struct Run {
 }
 
 impl Run {
-    async fn start(seed: u64) -> Self {
-        let provider = Provider::start(seed % 2 == 1).await;
-        let key = String::from_utf8(
-            provider.site.command(&["api-key", "new", "--name", "test", "example.org"]).await.out,
-        )
-        .unwrap();
-        let key = key.split_whitespace().find(|word| word.starts_with("fp_")).unwrap();
+    async fn start(seed: u64, has_hsm: bool) -> Self {
+        let provider = Provider::start(seed % 2 == 1, has_hsm).await;
         let (random, authorization) =
-            (ChaCha8Rng::seed_from_u64(seed), format!("Authorization: Bearer {key}"));
+            (ChaCha8Rng::seed_from_u64(seed), authorize(&provider, "example.org").await);
         Self {
             provider,
             random,
@@ -284,8 +291,7 @@ impl Run {
         let (file, mut words) = (tempfile::NamedTempFile::new().unwrap(), String::new());
         let says = async || {
             fs::write(&file, self.get(&format!("/{}/certificate", text(&mail["id"]))).await).unwrap();
-            let raw = command("pdftotext", ["-raw", file.path().to_str()?, "-"]).unwrap();
-            words = raw.split_whitespace().collect::<Vec<_>>().join(" ");
+            words = words_of(file.path());
             parts.iter().all(|part| words.contains(part)).then_some(())
         };
         assert!(eventually("the certificate", says).await.is_ok(), "{parts:?} of {mail}: {words}");
@@ -351,13 +357,16 @@ impl Run {
     }
 
     async fn get(&self, path: &str) -> Vec<u8> {
+        self.call(&["-H", &self.authorization], path).await
+    }
+
+    async fn call(&self, options: &[&str], path: &str) -> Vec<u8> {
         let url = format!("http://{}/v1/mails{path}", self.provider.site.mails.ports.others[3]);
         // The API limits the rate of requests.
-        let served = async || {
-            Some(curl(&["-H", &self.authorization, &url]).await).filter(|(status, _)| *status != 429)
-        };
+        let served =
+            async || Some(curl(&[options, &[&url]].concat()).await).filter(|(status, _)| *status != 429);
         let (status, body) = eventually(&url, served).await.unwrap();
-        assert_eq!(status, 200, "{url}: {}", String::from_utf8_lossy(&body));
+        assert_eq!(status / 100, 2, "{url}: {}", String::from_utf8_lossy(&body));
         body
     }
 
@@ -375,6 +384,12 @@ impl Run {
     async fn timeline(&self, mail: &Value) -> Vec<Value> {
         self.list(&format!("/{}", text(&mail["id"])), "timeline").await
     }
+}
+
+/// The header field with a new API key.
+async fn authorize(provider: &Provider, domain: &str) -> String {
+    let key = provider.site.gateway.succeed(&format!("api-key new --name test {domain}")).await;
+    format!("Authorization: Bearer {}", key.trim())
 }
 
 fn text(value: &Value) -> &str {

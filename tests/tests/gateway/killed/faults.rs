@@ -1,26 +1,27 @@
 //! A provider whose database, files, disk, relay and cluster can fail, and whose time can be advanced.
 
 mod harmless;
+mod hsm;
+pub(super) mod relay;
+mod restore;
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _};
-use std::net::SocketAddr;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::sync::Arc;
 
 use fairpost::{Span, Timestamp};
 use fairpost_fixtures::postgres;
 use fairpost_tests::fault_injection::{Clock, command};
+use fairpost_tests::postfix::MailServer;
 use fairpost_tests::{Cluster, Settings, eventually};
 use tempfile::TempDir;
-use tokio::net::{TcpListener, TcpStream};
-use tokio::sync::watch;
 
 use crate::mount::Mount;
 use crate::site::Site;
 pub(super) use harmless::Harmless;
+use relay::Relay;
 
 const RELAY_CONNECTIONS: usize = 2;
 const SLOW_MILLIS: i64 = 180_000;
@@ -57,8 +58,7 @@ pub(super) type Cause = (Option<Mount>, Option<Child>);
 pub(super) struct Provider {
     pub(super) site: Site,
     postgres: Option<postgres::Server>,
-    /// How many connections the relay allows.
-    relay_limit: watch::Sender<usize>,
+    pub(super) relay: Relay,
     clock: Clock,
     slow_clock: Clock,
     ahead: Span,
@@ -67,7 +67,8 @@ pub(super) struct Provider {
 }
 
 impl Provider {
-    pub(super) async fn start(has_postgres: bool) -> Self {
+    /// With an HSM, it has the key of both CAs, and heartbeats are rare.
+    pub(super) async fn start(has_postgres: bool, has_hsm: bool) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let (clock, disk) =
             (Clock::make(&folder.path().join("clock")).unwrap(), Mount::new(folder.path().join("data")));
@@ -100,14 +101,10 @@ impl Provider {
         }
         let database = postgres.iter().map(|server| format!("database = '{}'", server.address("postgres")));
         let keys = format!("data = '{}'\n{}", disk.0, database.collect::<String>());
-        let site = Site::with(cluster, &keys, environment).await;
-        let (listener, relay_limit) =
-            (TcpListener::bind("127.0.0.1:0").await.unwrap(), watch::Sender::new(usize::MAX));
-        site.gateway.kill();
-        site.edit(
-            &format!("'{}'", site.mails.ports.sealed),
-            &format!("'{}'", listener.local_addr().unwrap()),
-        );
+        environment.push(("SOFTHSM2_CONF".into(), folder.path().join(hsm::SETTINGS).into()));
+        let site = Site::stopped(cluster, MailServer::start().await.unwrap(), &keys, environment).await;
+        let relay = Relay::start(site.mails.ports.sealed).await;
+        site.edit(&format!("'{}'", site.mails.ports.sealed), &format!("'{}'", relay.address));
         site.edit(
             "[relay]",
             &format!("[evidence]\nkeep_days = 3653\n[relay]\nconnections = {RELAY_CONNECTIONS}"),
@@ -116,12 +113,15 @@ impl Provider {
             [site.cluster.ca(), folder.path().join("ca")].map(|path| path.display().to_string());
         command("cp", ["-a", &shared, &own]).unwrap();
         site.edit(&format!("'{shared}'\nmetrics_listen"), &format!("'{own}'\nmetrics_listen"));
-        tokio::spawn(forward(listener, site.mails.ports.sealed, relay_limit.subscribe()));
+        if has_hsm {
+            hsm::import(folder.path());
+            site.edit(&format!("'{shared}'"), &format!("'{own}'"));
+        }
         site.gateway.launch();
         let provider = Self {
             site,
             postgres,
-            relay_limit,
+            relay,
             clock,
             slow_clock,
             ahead: Span::from_seconds(0),
@@ -145,6 +145,7 @@ impl Provider {
     pub(super) async fn advance(&mut self, seconds: u64) {
         self.ahead = Span::from_millis(self.ahead.millis() + seconds * 1000);
         let ahead = i64::try_from(self.ahead.millis()).unwrap();
+        self.relay.state().ahead = self.ahead;
         self.clock.set(ahead).unwrap();
         self.slow_clock.set(ahead - SLOW_MILLIS).unwrap();
         // Until every process's cached offset has expired.
@@ -170,7 +171,7 @@ impl Provider {
             }
             Fault::Unmounted => return (Some(Mount::new(self.data("files"))), None),
             Fault::DiskFull => self.fill_disk(),
-            Fault::Relay => _ = self.relay_limit.send_replace(0),
+            Fault::Relay => self.relay.limit_connections(0),
             Fault::Cluster | Fault::ClusterAndKilled => self.signal_two_servers("-STOP"),
         }
         (None, None)
@@ -199,7 +200,7 @@ impl Provider {
         match fault {
             Fault::Database if self.postgres.is_some() => self.set_read_only("off"),
             Fault::DiskFull => fs::remove_file(self.data("ballast")).unwrap(),
-            Fault::Relay => _ = self.relay_limit.send_replace(usize::MAX),
+            Fault::Relay => self.relay.limit_connections(usize::MAX),
             Fault::Cluster | Fault::ClusterAndKilled => self.signal_two_servers("-CONT"),
             _ => {}
         }
@@ -209,14 +210,14 @@ impl Provider {
         self.recovered().await;
     }
 
-    async fn recovered(&self) {
+    pub(super) async fn recovered(&self) {
         self.has_health(200).await;
         for service in ["relay", "cluster one"] {
             self.site.gateway.says(&format!("fairpost_gateway_service_up{{service=\"{service}\"}} 1")).await;
         }
     }
 
-    async fn has_health(&self, status: u16) {
+    pub(super) async fn has_health(&self, status: u16) {
         let url = format!("http://{}/healthz", self.site.mails.ports.others[0]);
         eventually(&format!("/healthz {status}"), async || (curl(&[&url]).await.0 == status).then_some(()))
             .await
@@ -237,27 +238,6 @@ impl Provider {
     fn signal_two_servers(&self, signal: &str) {
         let ids = [1, 2].map(|node| self.site.cluster.process_id(node).unwrap().to_string());
         assert!(fairpost_tests::kill().arg(signal).args(ids).status().unwrap().success());
-    }
-}
-
-async fn forward(listener: TcpListener, to: SocketAddr, limit: watch::Receiver<usize>) {
-    let open = Arc::new(());
-    while let Ok((mut client, _)) = listener.accept().await {
-        if Arc::strong_count(&open) > *limit.borrow() {
-            continue;
-        }
-        let (mut limit, counted) = (limit.clone(), Arc::clone(&open));
-        tokio::spawn(async move {
-            let _counted = counted;
-            let copy = async {
-                tokio::io::copy_bidirectional(&mut client, &mut TcpStream::connect(to).await?).await
-            };
-            tokio::select! {
-                biased;
-                _ = limit.wait_for(|limit| *limit == 0) => {}
-                _ = copy => {}
-            }
-        });
     }
 }
 

@@ -62,7 +62,7 @@ impl Provider {
 
     pub(crate) async fn begin_harmless(&self, condition: Harmless) -> Option<Gateway> {
         match condition {
-            Harmless::RelayAtLimit => _ = self.relay_limit.send_replace(RELAY_CONNECTIONS),
+            Harmless::RelayAtLimit => self.relay.limit_connections(RELAY_CONNECTIONS),
             Harmless::SecondGone | Harmless::SecondSlow => return Some(self.second(condition).await),
             Harmless::Reload => self.reload("[evidence]", "[evidense]", 1).await,
             Harmless::Backup => {
@@ -94,7 +94,7 @@ impl Provider {
 
     pub(crate) async fn end_harmless(&self, condition: Harmless) {
         match condition {
-            Harmless::RelayAtLimit => _ = self.relay_limit.send_replace(usize::MAX),
+            Harmless::RelayAtLimit => self.relay.limit_connections(usize::MAX),
             Harmless::Reload => self.reload("[evidense]", "[evidence]", 0).await,
             Harmless::CustomerCaLost => self.move_ca_key("ca.key", "ca/ca.key", 0).await,
             Harmless::SecondGone | Harmless::SecondSlow | Harmless::Backup => {}
@@ -130,7 +130,7 @@ impl Provider {
         second
     }
 
-    async fn reload(&self, from: &str, to: &str, code: i32) {
+    pub(crate) async fn reload(&self, from: &str, to: &str, code: i32) {
         self.site.edit(from, to);
         let pid = self.site.gateway.pid().to_string();
         assert_eq!(run("fairpost-gateway", ["reload", &pid], b"").await.unwrap().code, Some(code));

@@ -1,0 +1,417 @@
+//! Draws several things that befall a provider while invitations wait for its relay, and keeps a [`Record`] of them.
+
+use std::time::Duration;
+
+use fairpost::{Span, Timestamp};
+use fairpost_tests::eventually;
+use fairpost_tests::postfix::free_ports;
+use rand::seq::{IteratorRandom as _, SliceRandom as _};
+use rand::{Rng as _, SeedableRng as _};
+use rand_chacha::ChaCha8Rng;
+use serde_json::json;
+
+use super::record::{Letter, Party, Record};
+use super::{CONTENT, Run, SECONDS, SENDER, authorize, number, seeds};
+
+/// The actions' names, separated by commas, in place of the draw.
+const CHOSEN: &str = "FAIRPOST_FAIRNESS_ACTIONS";
+const PER_SEED: usize = 5;
+/// The sender whose account is closed.
+pub(super) const LEAVER: &str = "carl@example.com";
+pub(super) const LOWER_DAYS: u64 = 5;
+/// Longer than some letters' deadlines, and shorter than others'.
+const OVERNIGHT: u64 = 25 * 3600;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Action {
+    Restore,
+    RestoreWithOtherTools,
+    EraseRecipient,
+    ProviderWithdraws,
+    CloseCustomer,
+    LowerRetention,
+    SlowRelay,
+    ThrottlingRelay,
+    LostHsm,
+    Killed,
+    Mailing,
+}
+
+const ACTIONS: &[Action] = &[
+    Action::Restore,
+    Action::RestoreWithOtherTools,
+    Action::EraseRecipient,
+    Action::ProviderWithdraws,
+    Action::CloseCustomer,
+    Action::LowerRetention,
+    Action::SlowRelay,
+    Action::ThrottlingRelay,
+    Action::LostHsm,
+    Action::Killed,
+    Action::Mailing,
+];
+/// Without a duration, the seed only orders these.
+const QUICK: &[Action] =
+    &[Action::Restore, Action::EraseRecipient, Action::ProviderWithdraws, Action::LostHsm, Action::Mailing];
+
+#[tokio::test(flavor = "multi_thread")]
+async fn statements_agree_with_what_happened() {
+    for seed in seeds() {
+        let actions = draw(seed);
+        println!("{actions:?}");
+        let mut day = Box::pin(Day::begin(seed, actions.contains(&Action::LostHsm))).await;
+        for (place, action) in actions.iter().enumerate() {
+            // The next restore undoes some of the actions before it.
+            let next = actions[place..].iter().position(|later| later.is_restore());
+            if let Some(distance) = next.filter(|_| day.backup.is_none())
+                && day.run.random.gen_range(0..=distance) == 0
+            {
+                Box::pin(day.back_up(actions[place + distance] == Action::Restore)).await;
+            }
+            println!("{} {action:?}", day.now());
+            Box::pin(day.act(*action)).await;
+            Box::pin(day.go_on()).await;
+        }
+        Box::pin(day.end()).await;
+        let findings = Box::pin(super::judge::findings(&day.run.provider, &day.record)).await;
+        assert!(findings.is_empty(), "seed {seed}, {actions:?}:\n{}", findings.join("\n"));
+    }
+}
+
+fn draw(seed: u64) -> Vec<Action> {
+    if let Ok(names) = std::env::var(CHOSEN) {
+        let find = |name| *ACTIONS.iter().find(|action| format!("{action:?}") == name).expect(name);
+        return names.split(',').map(find).collect();
+    }
+    let mut actions = if number(SECONDS).is_some() { ACTIONS } else { QUICK }.to_vec();
+    actions.shuffle(&mut ChaCha8Rng::seed_from_u64(!seed));
+    actions.truncate(PER_SEED);
+    actions
+}
+
+impl Action {
+    const fn is_restore(self) -> bool {
+        matches!(self, Self::Restore | Self::RestoreWithOtherTools)
+    }
+}
+
+struct Day {
+    run: Run,
+    record: Record,
+    portal: String,
+    leavers_authorization: String,
+    /// When the next restore's backup was taken, and how many letters it has.
+    backup: Option<(Timestamp, usize)>,
+    _port: std::net::TcpListener,
+}
+
+impl Day {
+    async fn begin(seed: u64, has_hsm: bool) -> Self {
+        let run = Box::pin(Run::start(seed, has_hsm)).await;
+        let (base, reserved) = free_ports(1).unwrap();
+        let (portal, site) = (format!("127.0.0.1:{}", base + 1), &run.provider.site);
+        let table = format!(
+            "[portal]\nlisten = '{portal}'\nurl = 'http://{portal}'\ndomains.'example.org'.code = true"
+        );
+        site.edit("[api]", &format!("{table}\n[api]"));
+        let leavers_authorization = authorize(&run.provider, "example.com").await;
+        let portal = format!("http://{portal}");
+        let mut day = Self {
+            run,
+            record: Record::default(),
+            portal,
+            leavers_authorization,
+            backup: None,
+            _port: reserved,
+        };
+        day.restart(0).await;
+        for (from, days, is_waiting) in
+            [(SENDER, 1, false), (SENDER, 1, true), (SENDER, 3, true), (LEAVER, 3, false), (LEAVER, 1, true)]
+        {
+            day.submit(from, days, is_waiting).await;
+        }
+        day
+    }
+
+    async fn act(&mut self, action: Action) {
+        match action {
+            Action::Restore => Box::pin(self.restore(true)).await,
+            Action::RestoreWithOtherTools => Box::pin(self.restore(false)).await,
+            Action::EraseRecipient => {
+                for is_waiting in [false, true] {
+                    let letter = self.choose(is_waiting, None).await;
+                    self.erase(letter).await;
+                    self.record.letters[letter].erased = Some(self.now());
+                }
+            }
+            Action::ProviderWithdraws => self.withdraw(Party::Provider).await,
+            Action::CloseCustomer => {
+                self.run.provider.reload("['example.org', 'example.com']", "['example.org']", 0).await;
+                self.command("customer close example.com").await;
+                self.record.closed = Some(self.now());
+            }
+            Action::LowerRetention => {
+                self.run.provider.site.edit("\ndomain =", &format!("\nkeep_days = {LOWER_DAYS}\ndomain ="));
+                self.restart(0).await;
+                self.record.lowered = Some(self.now());
+                self.accept().await;
+            }
+            Action::SlowRelay => self.run.provider.relay.state().delay = Duration::from_millis(700),
+            Action::ThrottlingRelay => self.run.provider.relay.state().throttled = 3,
+            Action::LostHsm => Box::pin(self.lose_hsm()).await,
+            Action::Killed => {
+                // At the worst moment: the relay has an invitation, and has not said so.
+                let letter = self.choose(true, None).await;
+                self.run.provider.relay.state().unconfirmed = Some(self.record.letters[letter].to.clone());
+                self.release(letter).await;
+                let seconds = self.draw_downtime();
+                self.restart(seconds).await;
+            }
+            Action::Mailing => {
+                let rows = [false, true, false].map(|is_waiting| self.new_recipient(is_waiting));
+                self.run.send_mailing(&self.portal, &rows).await;
+                for address in rows {
+                    let sent = async || self.run.mails(&format!("&to={address}")).await.pop();
+                    let mail = eventually("a row's mail", sent).await.unwrap();
+                    self.record.letters.push(Letter::new(&mail, true));
+                }
+            }
+        }
+    }
+
+    /// One thing that happens on any day.
+    async fn go_on(&mut self) {
+        match self.run.random.gen_range(0..4) {
+            0 => self.accept().await,
+            1 => self.withdraw(Party::Sender).await,
+            _ => {
+                let letter = self.choose(true, None).await;
+                self.release(letter).await;
+            }
+        }
+    }
+
+    /// The relay takes the waiting invitations, except the first, and all deadlines pass.
+    async fn end(&mut self) {
+        for letter in self.candidates(true, None).into_iter().skip(1) {
+            self.release(letter).await;
+        }
+        self.skip(4 * 86_400).await;
+        self.run.provider.relay.state().greylisted.clear();
+        self.run.provider.next_heartbeat().await;
+        // Only standing still counts as a failure, however slow the machine is.
+        let count =
+            "SELECT (SELECT COUNT(*) FROM tasks) + 10 * (SELECT COUNT(*) FROM mails WHERE decided IS NULL)";
+        let mut left = usize::MAX;
+        while left > 0 {
+            let fewer = async || self.run.provider.sql(count).parse().ok().filter(|now| *now < left);
+            let fewer = eventually("the end of every mail and task", fewer).await;
+            left =
+                fewer.unwrap_or_else(|_| panic!("{} stays", self.run.provider.sql("SELECT name FROM tasks")));
+        }
+    }
+
+    async fn back_up(&mut self, is_own: bool) {
+        // One that outlasts the night, and one that does not.
+        for days in [1, 3] {
+            self.submit(SENDER, days, true).await;
+        }
+        println!("{} backup", self.now());
+        self.backup = Some((self.now(), self.record.letters.len()));
+        self.run.provider.back_up(is_own).await;
+    }
+
+    async fn restore(&mut self, is_own: bool) {
+        let (taken, kept) = self.backup.take().unwrap();
+        let waiting = self.candidates(true, None);
+        for letter in [kept - 2, kept - 1].into_iter().filter(|letter| waiting.contains(letter)) {
+            self.release(letter).await;
+        }
+        // The service works for longer than a restart may take.
+        self.skip(110).await;
+        self.withdraw(Party::Sender).await;
+        self.accept().await;
+        let failed = self.kill();
+        let seconds = self.draw_downtime();
+        self.skip(seconds).await;
+        self.run.provider.restore(is_own, self.run.random.gen_bool(0.5).then_some(failed)).await;
+        self.record.lost.push(taken..failed);
+        self.record.letters[kept..].iter_mut().for_each(|letter| letter.is_lost = true);
+        // As the manual says.
+        for letter in 0..kept {
+            if self.record.letters[letter].erased.is_some_and(|at| taken <= at)
+                && !self.record.letters[letter].is_lost
+            {
+                self.erase(letter).await;
+            }
+        }
+        if self.record.closed.is_some_and(|at| taken <= at) {
+            self.command("customer close example.com").await;
+        }
+        self.launch(failed).await;
+    }
+
+    async fn lose_hsm(&mut self) {
+        let letter = self.choose(false, None).await;
+        self.run.provider.connect_hsm(false);
+        let began = self.now();
+        assert!(!self.try_to_accept(letter).await);
+        self.run.provider.knows_of_hsm(false).await;
+        for _ in 0..3 {
+            self.run.provider.advance(70).await;
+            // Part of the fault: a gateway that wrongly went on renewing its heartbeat would do so now.
+            tokio::time::sleep(Duration::from_secs(3)).await;
+        }
+        self.run.provider.connect_hsm(true);
+        self.record.down.push(began..self.now());
+        self.run.provider.knows_of_hsm(true).await;
+    }
+
+    fn now(&self) -> Timestamp {
+        self.run.provider.now()
+    }
+
+    fn draw_downtime(&mut self) -> u64 {
+        *[OVERNIGHT, OVERNIGHT, 300].choose(&mut self.run.random).unwrap()
+    }
+
+    async fn command(&self, line: &str) {
+        self.run.provider.site.gateway.succeed(line).await;
+    }
+
+    async fn skip(&mut self, seconds: u64) {
+        let began = self.now();
+        self.run.provider.advance(seconds).await;
+        self.record.down.push(began..began.plus(Span::from_seconds(seconds)));
+        // The servers notice a jump at different moments, which can cost them their leader.
+        for node in 0..4 {
+            self.run.provider.site.cluster.ready(node).await.unwrap();
+        }
+    }
+
+    fn kill(&mut self) -> Timestamp {
+        self.run.provider.site.gateway.kill();
+        self.record.kills.push(self.now());
+        self.now()
+    }
+
+    async fn launch(&mut self, killed: Timestamp) {
+        self.run.provider.site.gateway.launch();
+        self.run.provider.recovered().await;
+        self.record.down.push(killed..self.now());
+    }
+
+    async fn restart(&mut self, seconds: u64) {
+        let killed = self.kill();
+        if seconds > 0 {
+            self.skip(seconds).await;
+        }
+        self.launch(killed).await;
+    }
+
+    fn new_recipient(&mut self, is_waiting: bool) -> String {
+        self.run.submitted += 1;
+        let address = format!("r{:02}@example.net", self.run.submitted);
+        self.run.provider.relay.state().greylisted.extend(is_waiting.then(|| address.clone()));
+        address
+    }
+
+    async fn submit(&mut self, from: &str, days: u32, is_waiting: bool) -> usize {
+        let to = self.new_recipient(is_waiting);
+        let mail = json!({
+            "from": from, "to": to, "subject": "Lease", "text": CONTENT, "days": days, "reminders": ["20h"],
+        });
+        let authorization =
+            if from == SENDER { &self.run.authorization } else { &self.leavers_authorization };
+        let options =
+            ["-H", authorization, "-H", "Content-Type: application/json", "--data", &mail.to_string()];
+        self.record
+            .letters
+            .push(Letter::new(&serde_json::from_slice(&self.run.call(&options, "").await).unwrap(), false));
+        self.record.letters.len() - 1
+    }
+
+    /// The open letters that nobody has acted on, and whose invitations the relay defers or does not.
+    fn candidates(&self, is_waiting: bool, from: Option<&str>) -> Vec<usize> {
+        let (soon, state) = (self.now().plus(Span::from_seconds(3600)), self.run.provider.relay.state());
+        let fits = |letter: &Letter| {
+            let is_touched = letter.withdrawn.is_some() || letter.erased.is_some() || letter.tried.is_some();
+            !letter.is_lost
+                && !is_touched
+                && soon < letter.life.end
+                && state.greylisted.contains(&letter.to) == is_waiting
+                && from.is_none_or(|from| letter.from == from)
+        };
+        (0..self.record.letters.len()).filter(|letter| fits(&self.record.letters[*letter])).collect()
+    }
+
+    /// One of those, or else a new one.
+    async fn choose(&mut self, is_waiting: bool, from: Option<&str>) -> usize {
+        let letter = match self.candidates(is_waiting, from).into_iter().choose(&mut self.run.random) {
+            Some(letter) => letter,
+            None => {
+                let days = *[1, 3].choose(&mut self.run.random).unwrap();
+                self.submit(SENDER, days, is_waiting).await
+            }
+        };
+        if !is_waiting {
+            self.run.link(&self.record.letters[letter].to).await;
+        }
+        letter
+    }
+
+    /// An open letter must get its invitation once the relay takes it, whatever has happened.
+    async fn release(&self, letter: usize) {
+        let Letter { id, to, .. } = &self.record.letters[letter];
+        self.run.provider.relay.state().greylisted.remove(to);
+        // It skips a backoff, but no lease.
+        let later = self.now().plus(Span::from_seconds(32)).millis();
+        self.run.provider.sql(&format!(
+            "UPDATE tasks SET due = 0 WHERE name LIKE '%:{id}%' AND failing_since IS NOT NULL AND due > {later}"
+        ));
+        self.run.link(to).await;
+    }
+
+    async fn accept(&mut self) {
+        let letter = self.choose(false, None).await;
+        assert!(self.try_to_accept(letter).await, "{:?}", self.record.letters[letter]);
+    }
+
+    async fn try_to_accept(&mut self, letter: usize) -> bool {
+        let to = self.record.letters[letter].to.clone();
+        let (status, page) = self.run.answer(&to, &self.run.link(&to).await, None, "accept").await;
+        println!("{} {to} accepts: {status}", self.now());
+        let has_read = String::from_utf8_lossy(&page).contains(CONTENT);
+        self.record.letters[letter].tried = Some((self.now(), has_read));
+        has_read
+    }
+
+    async fn withdraw(&mut self, party: Party) {
+        let is_waiting = self.run.random.gen_bool(0.7);
+        let letter = self.choose(is_waiting, (party == Party::Sender).then_some(SENDER)).await;
+        let Letter { id, to, .. } = self.record.letters[letter].clone();
+        println!("{} {party:?} withdraws for {to}", self.now());
+        match party {
+            Party::Sender => {
+                _ = self
+                    .run
+                    .call(&["-H", &self.run.authorization, "--data", ""], &format!("/{id}/withdraw"))
+                    .await
+            }
+            Party::Provider => self.command(&format!("mail withdraw {id}")).await,
+        }
+        let stage = format!("SELECT stage FROM mails WHERE id = '{id}'");
+        eventually("a withdrawal", async || (self.run.provider.sql(&stage) == "withdrawn").then_some(()))
+            .await
+            .unwrap();
+        self.record.letters[letter].withdrawn = Some((self.now(), party));
+        self.run.provider.relay.state().greylisted.remove(&to);
+    }
+
+    async fn erase(&self, letter: usize) {
+        let to = &self.record.letters[letter].to;
+        println!("{} {to} is erased", self.now());
+        self.command(&format!("customer remove --force {to}")).await;
+        self.run.provider.relay.state().greylisted.remove(to);
+    }
+}

@@ -1,0 +1,96 @@
+//! What really happened on a bad day, as the test and its relay saw it. Nothing here comes from the gateway's records.
+
+use std::ops::Range;
+
+use fairpost::Timestamp;
+use serde_json::Value;
+
+use super::text;
+use crate::killed::faults::relay::Taken;
+
+pub(super) type Period = Range<Timestamp>;
+
+#[derive(Default)]
+pub(super) struct Record {
+    pub(super) letters: Vec<Letter>,
+    /// When nobody could answer. The time that a clock skips counts too.
+    pub(super) down: Vec<Period>,
+    /// From each backup that was restored until its gateway was stopped.
+    pub(super) lost: Vec<Period>,
+    pub(super) kills: Vec<Timestamp>,
+    /// When example.com's account was closed.
+    pub(super) closed: Option<Timestamp>,
+    /// When a gateway first started with the lower `keep_days`.
+    pub(super) lowered: Option<Timestamp>,
+}
+
+/// A certified mail. Each has a recipient of its own.
+#[derive(Clone, Debug)]
+pub(super) struct Letter {
+    pub(super) id: String,
+    pub(super) from: String,
+    pub(super) to: String,
+    /// From its submission to its deadline.
+    pub(super) life: Period,
+    pub(super) is_row: bool,
+    /// Whether it was submitted after a backup that was restored.
+    pub(super) is_lost: bool,
+    /// When its withdrawal was confirmed, and who had asked for it.
+    pub(super) withdrawn: Option<(Timestamp, Party)>,
+    pub(super) erased: Option<Timestamp>,
+    /// When its recipient tried to accept it, and whether he could read it then.
+    pub(super) tried: Option<(Timestamp, bool)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Party {
+    Sender,
+    Provider,
+}
+
+impl Letter {
+    /// From the API's answer to a submission.
+    pub(super) fn new(mail: &Value, is_row: bool) -> Self {
+        let [id, from, to] = ["id", "from", "to"].map(|key| text(&mail[key]).to_owned());
+        let life = time(text(&mail["created"]))..time(text(&mail["expires"]));
+        Self { id, from, to, life, is_row, is_lost: false, withdrawn: None, erased: None, tried: None }
+    }
+
+    pub(super) fn accepted(&self) -> Option<Timestamp> {
+        self.tried.filter(|(_, has_read)| *has_read).map(|(at, _)| at)
+    }
+
+    /// While nobody had ended it.
+    pub(super) fn open(&self) -> Period {
+        self.life.start..self.withdrawn.map(|(at, _)| at).or(self.accepted()).unwrap_or(self.life.end)
+    }
+
+    /// When the relay took mails for its recipient that have these words.
+    pub(super) fn got(&self, taken: &[Taken], words: &str) -> Vec<Timestamp> {
+        taken
+            .iter()
+            .filter(|mail| mail.to == self.to && mail.text.contains(words))
+            .map(|mail| mail.at)
+            .collect()
+    }
+
+    pub(super) fn invitations(&self, taken: &[Taken]) -> Vec<Timestamp> {
+        self.got(taken, "Subject: Certified mail from")
+    }
+}
+
+/// Reads an RFC 3339 time in UTC, to the second.
+pub(super) fn time(text: &str) -> Timestamp {
+    let fields: Vec<u64> =
+        text.split(|char: char| !char.is_ascii_digit()).take(6).map(|field| field.parse().unwrap()).collect();
+    let seconds = fields[3] * 3600 + fields[4] * 60 + fields[5];
+    Timestamp::from_seconds(midnight(fields[0], fields[1], fields[2]).seconds() + seconds).unwrap()
+}
+
+/// The start of a day in UTC.
+pub(super) fn midnight(year: u64, month: u64, day: u64) -> Timestamp {
+    // In years that begin with March, the leap day comes last.
+    let (year, month) = if month < 3 { (year - 1, month + 9) } else { (year, month - 3) };
+    let days = year * 365 + year / 4 - year / 100 + year / 400 + (153 * month + 2) / 5 + day - 719_469;
+    Timestamp::from_seconds(days * 86_400).unwrap()
+}

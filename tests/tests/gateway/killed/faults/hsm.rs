@@ -1,0 +1,47 @@
+//! The provider's CA in SoftHSM, whose token can be taken away.
+
+use std::fs;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+
+use fairpost_tests::fault_injection::command;
+
+use super::Provider;
+use crate::confirmed::hsm::SOFTHSM;
+
+pub(super) const SETTINGS: &str = "softhsm2.conf";
+
+/// Moves the key of the CA in `ca` to a new token.
+pub(super) fn import(directory: &Path) {
+    let path = |name| directory.join(name).display().to_string();
+    fs::create_dir(path("tokens")).unwrap();
+    fs::write(path(SETTINGS), format!("directories.tokendir = {}\n", path("tokens"))).unwrap();
+    for arguments in [
+        "--init-token --free --label post --pin 1234 --so-pin 5678".to_owned(),
+        format!("--import {} --token post --label ca --id 01 --pin 1234", path("ca/ca.key")),
+    ] {
+        command("env", format!("SOFTHSM2_CONF={} softhsm2-util {arguments}", path(SETTINGS)).split(' '))
+            .unwrap();
+    }
+    fs::remove_file(path("ca/ca.key")).unwrap();
+    fs::write(path("ca/pin"), "1234").unwrap();
+    fs::set_permissions(path("ca/pin"), fs::Permissions::from_mode(0o600)).unwrap();
+    let settings = format!("module = '{SOFTHSM}'\ntoken = 'post'\nkey = 'ca'\npin_file = 'pin'\n");
+    fs::write(path("ca/pkcs11.toml"), settings).unwrap();
+}
+
+impl Provider {
+    pub(crate) fn connect_hsm(&self, is_connected: bool) {
+        let [tokens, away] = ["tokens", "away"].map(|name| self.folder.path().join(name));
+        if is_connected { fs::rename(away, tokens) } else { fs::rename(tokens, away) }.unwrap();
+    }
+
+    /// Waits until the probes of both CAs say so.
+    pub(crate) async fn knows_of_hsm(&self, is_connected: bool) {
+        self.has_health(if is_connected { 200 } else { 503 }).await;
+        self.site
+            .gateway
+            .says(&format!("fairpost_gateway_customer_ca_failing {}", u8::from(!is_connected)))
+            .await;
+    }
+}

@@ -1,0 +1,157 @@
+//! An SMTP proxy in front of Postfix. It records what Postfix takes, and misbehaves as relays do.
+
+use std::collections::HashSet;
+use std::io;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use fairpost::{Span, Timestamp};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+
+/// A mail that Postfix has queued.
+#[derive(Clone)]
+pub(crate) struct Taken {
+    pub(crate) at: Timestamp,
+    pub(crate) to: String,
+    /// Without its line breaks.
+    pub(crate) text: String,
+}
+
+pub(crate) struct State {
+    pub(crate) taken: Vec<Taken>,
+    /// The recipients that are deferred.
+    pub(crate) greylisted: HashSet<String>,
+    /// The recipient whose next mail is taken, but not confirmed.
+    pub(crate) unconfirmed: Option<String>,
+    /// How long each confirmation takes.
+    pub(crate) delay: Duration,
+    /// How many of the next senders are deferred.
+    pub(crate) throttled: u32,
+    pub(super) ahead: Span,
+}
+
+pub(crate) struct Relay {
+    pub(super) address: SocketAddr,
+    state: Arc<Mutex<State>>,
+    connections: watch::Sender<usize>,
+}
+
+impl Relay {
+    pub(super) async fn start(postfix: SocketAddr) -> Self {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let state = Arc::new(Mutex::new(State {
+            taken: Vec::new(),
+            greylisted: HashSet::new(),
+            unconfirmed: None,
+            delay: Duration::ZERO,
+            throttled: 0,
+            ahead: Span::from_seconds(0),
+        }));
+        let (address, (connections, limit)) = (listener.local_addr().unwrap(), watch::channel(usize::MAX));
+        tokio::spawn(serve(listener, postfix, Arc::clone(&state), limit));
+        Self { address, state, connections }
+    }
+
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap()
+    }
+
+    /// With 0, the open connections are cut too.
+    pub(super) fn limit_connections(&self, limit: usize) {
+        self.connections.send_replace(limit);
+    }
+}
+
+async fn serve(
+    listener: TcpListener,
+    postfix: SocketAddr,
+    state: Arc<Mutex<State>>,
+    limit: watch::Receiver<usize>,
+) {
+    let open = Arc::new(());
+    while let Ok((client, _)) = listener.accept().await {
+        if Arc::strong_count(&open) > *limit.borrow() {
+            continue;
+        }
+        let (mut limit, counted, state) = (limit.clone(), Arc::clone(&open), Arc::clone(&state));
+        tokio::spawn(async move {
+            let _counted = counted;
+            tokio::select! {
+                biased;
+                _ = limit.wait_for(|limit| *limit == 0) => {}
+                _ = forward(client, postfix, &state) => {}
+            }
+        });
+    }
+}
+
+async fn forward(client: TcpStream, postfix: SocketAddr, state: &Mutex<State>) -> io::Result<()> {
+    let postfix = TcpStream::connect(postfix).await?;
+    client.set_nodelay(true).and(postfix.set_nodelay(true))?;
+    let (mut client, mut postfix) = (BufReader::new(client), BufReader::new(postfix));
+    let (mut reply, mut to) = (ask(&mut postfix, b"").await?, String::new());
+    loop {
+        client.write_all(reply.as_bytes()).await?;
+        let is_content = reply.starts_with("354");
+        let request = read_until(&mut client, if is_content { b"\r\n.\r\n" } else { b"\r\n" }).await?;
+        let text = String::from_utf8_lossy(&request).into_owned();
+        if let Some(path) = text.strip_prefix("RCPT TO:<") {
+            to = path.split('>').next().unwrap().to_owned();
+        }
+        let deferral = state.lock().unwrap().deferral(&text, &to);
+        reply = match deferral {
+            Some(deferral) => deferral.to_owned(),
+            None => ask(&mut postfix, &request).await?,
+        };
+        if is_content && reply.starts_with("250") {
+            let delay = state.lock().unwrap().take(&to, &text);
+            match delay {
+                Some(delay) => tokio::time::sleep(delay).await,
+                None => return read_until(&mut client, b"never").await.map(drop),
+            }
+        }
+    }
+}
+
+impl State {
+    fn deferral(&mut self, command: &str, to: &str) -> Option<&'static str> {
+        if command.starts_with("MAIL FROM") && self.throttled > 0 {
+            self.throttled -= 1;
+            return Some("450 4.7.1 Error: too much mail\r\n");
+        }
+        (command.starts_with("RCPT TO") && self.greylisted.contains(to))
+            .then_some("450 4.2.0 Recipient address rejected: Greylisted\r\n")
+    }
+
+    /// Returns when the mail is confirmed, if ever.
+    fn take(&mut self, to: &str, mail: &str) -> Option<Duration> {
+        let text = mail.replace("=\r\n", "").split_whitespace().collect::<Vec<_>>().join(" ");
+        self.taken.push(Taken { at: fairpost::now().plus(self.ahead), to: to.to_owned(), text });
+        self.unconfirmed.take_if(|address| address == to).is_none().then_some(self.delay)
+    }
+}
+
+async fn ask(postfix: &mut BufReader<TcpStream>, request: &[u8]) -> io::Result<String> {
+    postfix.write_all(request).await?;
+    let mut reply = String::new();
+    loop {
+        let line = read_until(postfix, b"\r\n").await?;
+        reply += &String::from_utf8_lossy(&line);
+        if line.get(3) != Some(&b'-') {
+            return Ok(reply);
+        }
+    }
+}
+
+async fn read_until(stream: &mut BufReader<TcpStream>, end: &[u8]) -> io::Result<Vec<u8>> {
+    let mut bytes = Vec::new();
+    while !bytes.ends_with(end) {
+        if stream.read_until(b'\n', &mut bytes).await? == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+    }
+    Ok(bytes)
+}

@@ -1,0 +1,53 @@
+//! The manual's two ways to back up and restore.
+
+use std::fs;
+
+use fairpost::Timestamp;
+use fairpost_tests::fault_injection::command;
+
+use super::Provider;
+
+impl Provider {
+    fn backup_path(&self, is_own: bool) -> String {
+        self.folder.path().join(if is_own { "backup" } else { "dump" }).display().to_string()
+    }
+
+    /// With the gateway's own command, or else with the database's tools.
+    pub(crate) async fn back_up(&self, is_own: bool) {
+        let path = self.backup_path(is_own);
+        match &self.postgres {
+            _ if is_own => _ = self.site.gateway.succeed(&format!("backup --out {path}")).await,
+            Some(server) => {
+                _ = command("pg_dump", ["--clean", "-f", &path, &server.address("postgres")]).unwrap()
+            }
+            None => _ = self.sql(&format!("VACUUM INTO '{path}'")),
+        }
+    }
+
+    /// The gateway must be stopped. After the database's tools, the files are those of a later time.
+    pub(crate) async fn restore(&self, is_own: bool, failed: Option<Timestamp>) {
+        let path = self.backup_path(is_own);
+        let option = failed.map(|time| format!(" --failed-at {time}")).unwrap_or_default();
+        if self.postgres.is_some() {
+            self.sql(&self.sql(
+                "SELECT 'DROP TABLE ' || string_agg(tablename, ', ') FROM pg_tables WHERE schemaname = 'public'",
+            ));
+        }
+        for name in ["gateway.db", "gateway.db-wal", "gateway.db-shm"] {
+            drop(fs::remove_file(self.data(name)));
+        }
+        if is_own {
+            fs::remove_dir_all(self.data("files")).unwrap();
+            self.site.gateway.succeed(&format!("restore {path}{option}")).await;
+            return;
+        }
+        match &self.postgres {
+            Some(server) => _ = command("psql", [server.address("postgres").as_str(), "-qf", &path]).unwrap(),
+            None => _ = fs::copy(&path, self.data("gateway.db")).unwrap(),
+        }
+        // Releases before 0.6.0 have no such command.
+        if self.site.gateway.release == fairpost_tests::release::Release::today() {
+            self.site.gateway.succeed(&format!("after-restore{option}")).await;
+        }
+    }
+}

@@ -1,0 +1,77 @@
+//! Tests that a gateway of the last release keeps working while a new one migrates their database and runs beside it.
+
+use std::net::Ipv4Addr;
+
+use fairpost_fixtures::postgres;
+use fairpost_tests::fault_injection::command;
+use fairpost_tests::postfix::MailServer;
+use fairpost_tests::release::{LATEST, Release};
+use fairpost_tests::{Cluster, Settings, eventually};
+
+use crate::browser::Browser;
+use crate::letters::words_of;
+use crate::site::Site;
+
+const ANNA: &str = "anna@example.org";
+
+async fn send(site: &Site, to: &str) {
+    site.mails
+        .submit(ANNA, &[to], &format!("From: {ANNA}\r\nSubject: Lease\r\n\r\nIt ends.\r\n"))
+        .await
+        .unwrap();
+    site.mails.arrived(to, 1).await.unwrap();
+}
+
+async fn told(site: &Site, to: &str, words: &str) {
+    let unfolded = |mail: &String| {
+        mail.replace("=\r\n", "").replace("=\n", "").split_whitespace().collect::<Vec<_>>().join(" ")
+    };
+    let found = async || {
+        site.mails.mailbox(ANNA).iter().map(unfolded).find(|mail| mail.contains(to) && mail.contains(words))
+    };
+    eventually(words, found).await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_last_release_works_beside_this_one() {
+    let database = postgres::Server::start();
+    let keys = format!("database = '{}'", database.address("postgres"));
+    let cluster = Cluster::start(Settings::default()).await.unwrap();
+    let mut site = Site::stopped(cluster, MailServer::start().await.unwrap(), &keys, vec![]).await;
+    site.gateway.release = Release::of(LATEST).unwrap();
+    site.gateway.launch();
+    for to in ["early@example.net", "erased@example.net"] {
+        send(&site, to).await;
+    }
+
+    // Postfix and the recipients reach only the old gateway, and both work on the queue.
+    let new = site.second_gateway(Ipv4Addr::new(127, 0, 0, 2).into());
+    tokio::join!(new.ready(), send(&site, "during@example.net"));
+    assert!(new.succeed("migrate").await.contains("nothing to migrate"));
+    send(&site, "beside@example.net").await;
+    for to in ["early@example.net", "during@example.net"] {
+        assert!(Browser::visit(&site, to).await.accept(&site, to).await.contains("It ends."));
+    }
+    new.at_stage("accepted", 2).await;
+
+    // Alone, the old one has to state what the new program does.
+    new.kill();
+    new.succeed("customer remove --force erased@example.net").await;
+    told(&site, "erased@example.net", "disabled the recipient").await;
+    send(&site, "alone@example.net").await;
+    site.gateway.succeed("mail withdraw --sender example.org --since 2020-01-01").await;
+    site.gateway.at_stage("withdrawn", 3).await;
+    site.gateway.done().await;
+    let directory = tempfile::tempdir().unwrap();
+    site.gateway.succeed(&format!("export example.org --out {}", directory.path().display())).await;
+    let files =
+        std::fs::read_dir(&directory).unwrap().map(|entry| entry.unwrap().path().join("certificate.pdf"));
+    for words in files.filter(|file| file.exists()).map(|file| words_of(&file)) {
+        let has_obstacle = words.contains("The provider states that its service had an outage");
+        assert_eq!(has_obstacle, words.contains("erased@example.net"), "{words}");
+    }
+    let history = new.succeed("mail find erased@example.net").await;
+    assert!(history.contains("link_disabled") && !history.contains("outage"), "{history}");
+    let count = "SELECT COUNT(*) FROM mails WHERE decided IS NULL";
+    assert_eq!(command("psql", [database.address("postgres").as_str(), "-Atc", count]).unwrap().trim(), "0");
+}
