@@ -88,20 +88,32 @@ fn resembles_number(text: &str, is_square: bool) -> bool {
 /// Whether enough digits for a phone number are left beside the dates and times. A wrong refusal costs a second try,
 /// whereas a number that is taken for text can disclose the mail.
 fn hides_number(text: &str, is_square: bool, is_enclosed: bool) -> bool {
-    let text = text.replace(['–', '—'], "-").replace(" - ", "-");
+    let text =
+        text.replace(|char| matches!(char, '\u{2010}'..='\u{2015}' | '\u{2212}'), "-").replace(" - ", "-");
     let words = text
         .split_whitespace()
-        .map(|word| if is_calendar(word.trim_end_matches([',', ';', ':'])) { "#" } else { word });
+        .map(|word| if is_calendar(word.trim_end_matches([',', ';', ':'])) { "x" } else { word });
     let text = words.collect::<Vec<_>>().join(" ");
-    let runs = text.split(|char: char| !char.is_numeric() && !" +-./()".contains(char));
-    runs.take(if is_square && is_enclosed { usize::MAX } else { 1 }).enumerate().any(|(place, run)| {
-        let (run, digits) = (run.trim_start_matches([' ', '(']), run.matches(char::is_numeric).count());
-        match run.chars().next() {
-            Some('0' | '+') => digits >= if is_square { 8 } else { 9 },
-            // Without its plus sign, and unlike a file number such as 2026-004170.
-            Some('1'..='9') => place == 0 && digits >= 10 && !run.contains(['-', '/', '.']),
-            _ => false,
-        }
+    let digits = |run: &str| run.matches(char::is_numeric).count();
+    if is_square && is_enclosed {
+        return text.split(char::is_alphabetic).any(|run| {
+            let run = run.trim_start_matches(|char: char| char != '+' && !char.is_numeric());
+            digits(run) >= if run.starts_with(['0', '+']) { 8 } else { 9 } && !is_file_number(run.trim_end())
+        });
+    }
+    let mut runs = text.split(|char: char| !char.is_numeric() && !" +-./()".contains(char));
+    let run = runs.next().unwrap_or_default().trim_start_matches([' ', '(']);
+    match run.chars().next() {
+        Some('0' | '+') => digits(run) >= if is_square { 8 } else { 9 },
+        Some('1'..='9') => digits(run) >= 10 && !run.contains(['-', '/', '.']),
+        _ => false,
+    }
+}
+
+/// Such as 2026-004170.
+fn is_file_number(text: &str) -> bool {
+    text.split_once(['-', '/']).is_some_and(|(year, number)| {
+        matches!(year.parse(), Ok(1900..=2099_u16)) && number.chars().all(char::is_numeric)
     })
 }
 
@@ -181,6 +193,12 @@ mod tests {
             "Ben: 07700 900123",
             "to +44 7700 900123",
             "01.11.2026 07700900123",
+            "06\u{2011}2012\u{2011}3456",
+            "06_2012_3456",
+            "202-555-0123: Ben",
+            "Ben: 612 345 678",
+            "to 447700900123",
+            "31-6-2012-3456",
         ] {
             assert!(SmsTag::find(&format!("Notice [SMS {typed}]")).is_some(), "{typed}");
         }
@@ -196,7 +214,7 @@ mod tests {
             let mut typed = format!("0{}", random.gen_range(0..10));
             while typed.matches(char::is_numeric).count() < 8 {
                 let group = [random.gen_range(1..32), random.gen_range(1900..2100)][random.gen_range(0..2)];
-                typed += &format!("{}{group}", [" ", ""][random.gen_range(0..2)]);
+                typed += &format!("{}{group}", [" ", "", "_", ", "][random.gen_range(0..4)]);
             }
             let end = ["", ":", ": Ben", " Ben"][random.gen_range(0..4)];
             assert!(SmsTag::find(&format!("Notice [SMS {typed}{end}]")).is_some(), "{typed}{end}");
@@ -227,6 +245,7 @@ mod tests {
             " 01.11.2026 08:00",
             " 01-11-2026 - 30-11-2026",
             " 06/2025-07/2026",
+            " 01 March 2026 - 30 April 2026",
         ] {
             for subject in [format!("Objection (SMS{text}) to invoice 40418"), format!("[SMS{text}] 404180")]
             {
