@@ -38,6 +38,8 @@ async fn an_account_is_closed_afterwards() {
     let refused = site.command(&["customer", "close", "example.org"]).await;
     assert!(refused.code == Some(1) && refused.err.contains("--at"), "{refused:?}");
     assert_eq!(site.command(&["customer", "close", "--at", "2999-01-01", "example.org"]).await.code, Some(1));
+    let preview = site.gateway.succeed(&format!("customer close --dry-run --at {change} example.org")).await;
+    assert_eq!(preview.matches("--former 1").count(), 2, "{preview}");
     let closed = json(&site, &["customer", "close", "--at", &change.to_string(), "example.org"]).await;
     assert_eq!([&closed["api_keys"], &closed["mails"], &closed["identities"]], [&Value::from(1); 3]);
     let keys = site.gateway.succeed("api-key list").await;

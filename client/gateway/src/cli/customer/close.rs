@@ -88,13 +88,14 @@ impl Close {
             identities.iter().filter_map(|identity| Certificate::of(&vault, identity).ok()).collect();
         self.form.print(
             &Report { version: VERSION, domain, closed: !self.dry_run, closing, certificates },
-            text,
+            |report| text(report, self.at.is_some()),
         )?;
         Ok(Exit::Done)
     }
 }
 
-fn text(Report { domain, closed, closing, certificates, .. }: &Report) -> String {
+fn text(Report { domain, closed, closing, certificates, .. }: &Report, has_new_owner: bool) -> String {
+    let former = if has_new_owner { " --former 1" } else { "" };
     let Closing {
         api_keys,
         webhooks,
@@ -112,7 +113,7 @@ fn text(Report { domain, closed, closing, certificates, .. }: &Report) -> String
          {mailings:>8}  mailings, except their sent letters\n\n\
          Kept, and hidden from a later owner:\n{identities:>8}  identities\n{mails:>8}  mails\n\
          {open_mails:>8}  of them open: they can still be answered, but their senders are not notified\n\n\
-         `fairpost-gateway export` hands over the evidence, and `customer remove {domain}` erases it.\n",
+         `fairpost-gateway export{former}` hands over the evidence, and `customer remove{former} {domain}` erases it.\n",
         if *closed { "Removed" } else { "Would remove" }
     );
     if *identities > 0 {

@@ -102,7 +102,7 @@ impl Remove {
         );
         ensure!(
             self.dry_run || self.force || data.open_received_mails == 0,
-            "cannot remove {address}: {} mails to it are still pending, and could no longer be answered. Wait for \
+            "cannot remove {address}: mails to it are still pending ({}), and could no longer be answered. Wait for \
              their deadline, or use --force, which states that on their certificates and tells their senders",
             data.open_received_mails
         );
