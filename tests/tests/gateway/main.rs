@@ -9,6 +9,7 @@
     reason = "a test that fails panics; clippy excuses only the functions marked as tests themselves"
 )]
 
+mod after_restore;
 mod answered;
 mod browser;
 mod checked;

@@ -16,6 +16,7 @@ use std::fs::{self, DirBuilder, File};
 use std::io::Write as _;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
+use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -29,6 +30,8 @@ use crate::storage::store::snapshot::FileReference;
 
 const DATABASE: &str = "gateway.db";
 const TAKEN: &str = "taken";
+/// A gateway renews its heartbeat within this time, even with an HSM.
+const RENEWAL: fairpost::Span = fairpost::Span::from_seconds(45);
 /// How many files are copied concurrently.
 const CONCURRENCY: usize = 16;
 
@@ -145,6 +148,29 @@ pub async fn after_restore(
     let database = Database::open(&config.database()).await?;
     database.expect_known_schema().await?;
     database.bridge_restore(None, failed, database.now().await?).await
+}
+
+/// Watches a recent heartbeat for as long as its renewal can take.
+///
+/// # Errors
+///
+/// When a gateway renews it, or the database can't be read.
+pub async fn expect_stopped(config: &Config) -> anyhow::Result<()> {
+    if Database::inspect(&config.database()).await?.is_none() {
+        return Ok(());
+    }
+    let database = Database::open(&config.database()).await?;
+    let Some(last) = database.last_heartbeat().await? else { return Ok(()) };
+    let end = last.min(database.now().await?).plus(RENEWAL);
+    while database.now().await? < end {
+        tokio::time::sleep(Duration::from_millis(250)).await;
+        ensure!(
+            database.last_heartbeat().await? == Some(last),
+            "a gateway is running with this database. Stop all gateways, restore the database again, and run this \
+             command before any of them starts"
+        );
+    }
+    Ok(())
 }
 
 /// Copies the files that `snapshot` names. Those of mails that have left the `live` database since are not missed.

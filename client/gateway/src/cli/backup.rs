@@ -82,6 +82,7 @@ pub(super) struct AfterRestore {
 impl AfterRestore {
     pub(super) fn run(self) -> anyhow::Result<Exit> {
         let config = self.config.read_storage()?;
+        block_on(Box::pin(backup::expect_stopped(&config)))?;
         print(&match block_on(Box::pin(backup::after_restore(&config, self.failure.failed_at)))? {
             Some(lost) => format!("The records from {} until {} are lost.\n", lost.began, lost.ended),
             None => "No gateway has run with this database.\n".to_owned(),

@@ -39,8 +39,8 @@ async fn a_backup_under_load_is_consistent() {
         assert_eq!(restored.store.mail(&first.id).await.unwrap().as_ref(), Some(&first));
         let key = async |gateway: &Gateway| gateway.customers.identity(&first.sender).await.unwrap().key_id();
         assert_eq!(key(&restored).await, key(&gateway).await);
-        // A mail, its link, its files and its two tasks were written together.
-        assert_eq!(restored.store.database().backlog(fairpost::now()).await.unwrap().all, 2 * saved.mails);
+        // A mail, its link, its files and its two tasks were written together. The restore has added a poll.
+        assert_eq!(restored.store.database().backlog(fairpost::now()).await.unwrap().all, 3 * saved.mails);
         for mail in restored.store.database().newest_mails(None, 10_000).await.unwrap() {
             assert!(restored.store.delivery_by_exchange(&mail.exchange).await.unwrap().is_some());
             let file = stored_file(&restored, &mail.sealed_file()).await;

@@ -71,7 +71,7 @@ impl Store {
 }
 
 impl Database {
-    pub(super) async fn last_heartbeat(&self) -> Result<Option<Timestamp>> {
+    pub(crate) async fn last_heartbeat(&self) -> Result<Option<Timestamp>> {
         let query = sqlx::query("SELECT began FROM heartbeats WHERE cluster = '' AND reason = ''");
         self.fetch_optional(query).await?.map(|row| row.try_get("began").map(time)).transpose()
     }

@@ -1,0 +1,12 @@
+//! Tests the guard of `after-restore`. `killed::fairness::bad_days` runs the command as the manual says.
+
+use crate::site::Site;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_restore_is_recorded_beside_a_running_gateway() {
+    let site = Site::start().await;
+    site.gateway.ready().await;
+    let refused = site.command(&["after-restore"]).await;
+    assert!(refused.code == Some(1) && refused.err.contains("Stop all gateways"), "{refused:?}");
+    assert!(!site.gateway.succeed("outage list").await.contains("lost"));
+}
