@@ -199,12 +199,19 @@ impl Day {
         self.skip(4 * 86_400).await;
         self.run.provider.relay.state().greylisted.clear();
         self.run.provider.next_heartbeat().await;
-        // Only standing still counts as a failure, however slow the machine is.
-        let count =
-            "SELECT (SELECT COUNT(*) FROM tasks) + 10 * (SELECT COUNT(*) FROM mails WHERE decided IS NULL)";
+        self.drain("name NOT LIKE 'summary:%'").await;
+        // A mailing's summary waits for further outcomes.
+        self.skip(3600).await;
+        self.drain("1 = 1").await;
+    }
+
+    /// Waits for the end of every mail, and of these tasks. Only standing still fails, however slow the machine is.
+    async fn drain(&self, tasks: &str) {
+        let open = "SELECT COUNT(*) FROM mails WHERE decided IS NULL";
+        let count = format!("SELECT (SELECT COUNT(*) FROM tasks WHERE {tasks}) + 10 * ({open})");
         let mut left = usize::MAX;
         while left > 0 {
-            let fewer = async || self.run.provider.sql(count).parse().ok().filter(|now| *now < left);
+            let fewer = async || self.run.provider.sql(&count).parse().ok().filter(|now| *now < left);
             let fewer = eventually("the end of every mail and task", fewer).await;
             left =
                 fewer.unwrap_or_else(|_| panic!("{} stays", self.run.provider.sql("SELECT name FROM tasks")));
