@@ -146,8 +146,7 @@ end-undecidable =
     lesen können, muss { $sender } sie erneut senden.
 end-withdrawn-title = Diese E‑Mail wurde zurückgezogen
 end-withdrawn =
-    { $sender } hat sie zurückgezogen, bevor sie angenommen wurde. Sie lässt sich nicht mehr öffnen, und Sie müssen
-    nichts tun.
+    Sie wurde zurückgezogen, bevor sie angenommen wurde, und lässt sich nicht mehr öffnen. Sie müssen nichts tun.
 end-undeliverable-title = Dieses Einschreiben konnte nicht zugestellt werden
 end-undeliverable =
     Ein Mailserver hat gemeldet, dass die Einladung Sie nicht erreicht hat. Deshalb wurde das Einschreiben automatisch
@@ -516,7 +515,7 @@ report-filtered =
 report-provider-refused =
     Die Einladung an { $recipient } ist nicht angekommen, weil ein Mailserver E-Mails unseres Dienstes abweist. Wir
     versuchen es weiter. In dringenden Fällen erreichen Sie den Empfänger bitte auf anderem Weg.
-report-reminder-failed = Eine Erinnerung an { $recipient } konnte nicht zugestellt werden.
+report-reminder-failed = Eine Erinnerung oder spätere Einladung an { $recipient } konnte nicht zugestellt werden.
 report-notification-failed =
     Eine frühere Mitteilung konnte Ihnen nicht zugestellt werden. Bitte laden Sie deren Anhänge herunter oder fordern
     Sie sie unter Angabe von { $exchange } bei uns an.
@@ -584,7 +583,7 @@ timeline-forwarding-failed = An einer Weiterleitungsadresse unzustellbar
 timeline-replied = Automatische Antwort erhalten
 timeline-unknown-report = Unklare Zustellmeldung erhalten
 timeline-reminded = Erinnerung versendet
-timeline-reminder-bounced = Erinnerung unzustellbar
+timeline-reminder-bounced = Erinnerung oder spätere Einladung unzustellbar
 timeline-notification-bounced = Mitteilung an den Absender unzustellbar
 timeline-code-sent = Code per E-Mail versendet
 timeline-code-failed = Code konnte nicht zugestellt werden

@@ -136,7 +136,7 @@ end-undecidable =
     The servers that certify deliveries can no longer process it. This is not your doing. For you to read it,
     { $sender } has to send it again.
 end-withdrawn-title = This mail was withdrawn
-end-withdrawn = { $sender } withdrew it before it was accepted. It can no longer be opened. No action is required.
+end-withdrawn = It was withdrawn before it was accepted, and can no longer be opened. No action is required.
 end-undeliverable-title = This mail could not be delivered
 end-undeliverable =
     A mail server reported that the invitation did not reach you, so the mail was withdrawn automatically. It can no
@@ -468,7 +468,7 @@ report-filtered =
 report-provider-refused =
     The invitation to { $recipient } has not arrived, because a mail server refuses mail from our service. We will keep
     trying. If it is urgent, please contact the recipient in another way.
-report-reminder-failed = A reminder to { $recipient } could not be delivered.
+report-reminder-failed = A reminder or later invitation to { $recipient } could not be delivered.
 report-notification-failed =
     An earlier notification could not be delivered to you. Please download its attachments or request them from us,
     quoting { $exchange }.
@@ -523,7 +523,7 @@ timeline-forwarding-failed = Undeliverable at a forwarding address
 timeline-replied = Automatic reply received
 timeline-unknown-report = Unclear delivery report received
 timeline-reminded = Reminder sent
-timeline-reminder-bounced = Reminder undeliverable
+timeline-reminder-bounced = Reminder or later invitation undeliverable
 timeline-notification-bounced = Notification to the sender undeliverable
 timeline-code-sent = Code sent by email
 timeline-code-failed = Code could not be delivered

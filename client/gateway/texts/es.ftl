@@ -135,8 +135,7 @@ end-undecidable =
     Los servidores que certifican las entregas ya no pueden tramitarlo. No se debe a usted. Para que pueda leerlo,
     { $sender } tiene que enviarlo de nuevo.
 end-withdrawn-title = Este correo fue retirado
-end-withdrawn =
-    { $sender } lo retiró antes de que fuera aceptado. Ya no se puede abrir y usted no tiene que hacer nada.
+end-withdrawn = Fue retirado antes de ser aceptado. Ya no se puede abrir y usted no tiene que hacer nada.
 end-undeliverable-title = Este correo no se pudo entregar
 end-undeliverable =
     Un servidor de correo informó de que la invitación no le llegó, por lo que el correo se retiró automáticamente. Ya
@@ -470,7 +469,7 @@ report-filtered =
 report-provider-refused =
     La invitación a { $recipient } no ha llegado porque un servidor rechaza los mensajes de nuestro servicio. Seguiremos
     intentándolo. Si es urgente, contacte con el destinatario por otra vía.
-report-reminder-failed = No se ha podido entregar un recordatorio a { $recipient }.
+report-reminder-failed = No se ha podido entregar un recordatorio o una invitación posterior a { $recipient }.
 report-notification-failed =
     No se le ha podido entregar una notificación anterior. Descargue sus adjuntos o solicítenoslos indicando
     { $exchange }.
@@ -533,7 +532,7 @@ timeline-forwarding-failed = No entregada en una dirección de reenvío
 timeline-replied = Respuesta automática recibida
 timeline-unknown-report = Informe de entrega no interpretable
 timeline-reminded = Recordatorio enviado
-timeline-reminder-bounced = Recordatorio no entregado
+timeline-reminder-bounced = Recordatorio o invitación posterior no entregados
 timeline-notification-bounced = Notificación al remitente no entregada
 timeline-code-sent = Código enviado por correo electrónico
 timeline-code-failed = No se pudo entregar el código

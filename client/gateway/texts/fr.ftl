@@ -142,8 +142,7 @@ end-undecidable =
     Les serveurs qui certifient les distributions ne peuvent plus le traiter. Vous n’y êtes pour rien. Pour que vous
     puissiez le lire, { $sender } doit le renvoyer.
 end-withdrawn-title = Ce courrier a été retiré
-end-withdrawn =
-    { $sender } l'a retiré avant qu'il soit accepté. Il ne peut plus être ouvert, et vous n'avez rien à faire.
+end-withdrawn = Il a été retiré avant d’être accepté. Il ne peut plus être ouvert, et vous n’avez rien à faire.
 end-undeliverable-title = Ce courrier n'a pas pu être distribué
 end-undeliverable =
     Un serveur de messagerie a signalé que l'invitation ne vous est pas parvenue. Le courrier a donc été retiré
@@ -492,7 +491,7 @@ report-filtered =
 report-provider-refused =
     L’invitation à { $recipient } n’est pas arrivée, car un serveur refuse les messages de notre service. Nous
     poursuivons les tentatives. En cas d’urgence, veuillez contacter le destinataire autrement.
-report-reminder-failed = Un rappel à { $recipient } n’a pas pu être remis.
+report-reminder-failed = Un rappel ou une invitation ultérieure à { $recipient } n’a pas pu être remis.
 report-notification-failed =
     Une notification précédente n’a pas pu vous être remise. Veuillez télécharger ses pièces jointes ou nous les
     demander en indiquant { $exchange }.
@@ -559,7 +558,7 @@ timeline-forwarding-failed = Non distribuable à une adresse de transfert
 timeline-replied = Réponse automatique reçue
 timeline-unknown-report = Rapport de remise non interprétable reçu
 timeline-reminded = Rappel envoyé
-timeline-reminder-bounced = Rappel non distribuable
+timeline-reminder-bounced = Rappel ou invitation ultérieure non distribuable
 timeline-notification-bounced = Notification à l’expéditeur non distribuable
 timeline-code-sent = Code envoyé par e-mail
 timeline-code-failed = Le code n’a pas pu être remis

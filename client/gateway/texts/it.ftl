@@ -140,8 +140,7 @@ end-undecidable =
     I server che certificano le consegne non possono più elaborarlo. Ciò non dipende da Lei. Perché possa leggerlo,
     { $sender } deve inviarlo di nuovo.
 end-withdrawn-title = Questo messaggio è stato annullato
-end-withdrawn =
-    { $sender } lo ha annullato prima che fosse accettato. Non si può più aprire, e Lei non deve fare nulla.
+end-withdrawn = È stato annullato prima di essere accettato. Non si può più aprire, e Lei non deve fare nulla.
 end-undeliverable-title = Non è stato possibile consegnare questa raccomandata
 end-undeliverable =
     Un server di posta ha segnalato che l'invito non Le è arrivato, perciò la raccomandata è stata ritirata
@@ -475,7 +474,7 @@ report-filtered =
 report-provider-refused =
     L’invito a { $recipient } non è arrivato perché un server respinge i messaggi del nostro servizio. Continueremo a
     provare. In caso di urgenza, contatti il destinatario in altro modo.
-report-reminder-failed = Non è stato possibile recapitare un promemoria a { $recipient }.
+report-reminder-failed = Non è stato possibile recapitare un promemoria o un invito successivo a { $recipient }.
 report-notification-failed =
     Non è stato possibile recapitarle una notifica precedente. Ne scarichi gli allegati o ce li richieda indicando
     { $exchange }.
@@ -538,7 +537,7 @@ timeline-forwarding-failed = Non recapitabile a un indirizzo di inoltro
 timeline-replied = Risposta automatica ricevuta
 timeline-unknown-report = Rapporto di consegna non interpretabile
 timeline-reminded = Promemoria inviato
-timeline-reminder-bounced = Promemoria non recapitabile
+timeline-reminder-bounced = Promemoria o invito successivo non recapitabile
 timeline-notification-bounced = Notifica al mittente non recapitabile
 timeline-code-sent = Codice inviato via e-mail
 timeline-code-failed = Codice non recapitato

@@ -50,6 +50,7 @@ pub(super) struct CertifiedMailDetails<'c> {
     /// The customer and the time of submission; `None` for a mail from another provider.
     submission: Option<(Option<&'c Address>, Timestamp)>,
     is_undeliverable: bool,
+    is_withdrawn: bool,
     decided: Option<Timestamp>,
 }
 
@@ -71,13 +72,21 @@ impl<'c> CertifiedMailDetails<'c> {
             language: &mail.language,
             submission: Some((mail.customer(), mail.created)),
             is_undeliverable: mail.stage == Stage::Undeliverable,
+            is_withdrawn: mail.stage == Stage::Withdrawn,
             decided: mail.decided,
         }
     }
 
     pub(super) fn of_inbound(delivery: &'c MailForPickup) -> Self {
         let MailForPickup { exchange, language, .. } = delivery;
-        Self { exchange, language, submission: None, is_undeliverable: false, decided: None }
+        Self {
+            exchange,
+            language,
+            submission: None,
+            is_undeliverable: false,
+            is_withdrawn: false,
+            decided: None,
+        }
     }
 }
 
@@ -112,8 +121,10 @@ pub(super) async fn write(
     let reserved = reserve(3 * (size(&sealed)? + size(&opening)?)).await?;
     let mut timeline = gateway.store.timeline(case.exchange).await?;
     // The first certificate is written before the database has the verdict's time.
-    timeline.retain(|entry| {
-        entry.step != TimelineEventKind::Outage || case.decided.is_none_or(|end| entry.at < end)
+    timeline.retain(|entry| match entry.step {
+        TimelineEventKind::Outage => case.decided.is_none_or(|end| entry.at < end),
+        TimelineEventKind::ProviderWithdrew => case.is_withdrawn || case.is_undeliverable,
+        _ => true,
     });
     let submitted = case.submission.map(|(_, created)| Event::new(created, EventKind::Submitted));
     let events: Vec<Event> =

@@ -92,6 +92,7 @@ impl MailOutcomeQuery<'_> {
     pub(super) async fn settle(&self, gateway: &Gateway, mail: &Mail) -> anyhow::Result<TaskOutcome> {
         let Self { cluster, identity, header } = self;
         let (proof, report) = self.prove().await?;
+        gateway.store.void_acts_after(mail, report.time).await?;
         let files = gateway.store.files();
         files.put(&mail.proof_file(), proof.to_bytes()).await?;
         // It may have bounced, or got its proof of posting, since this began.

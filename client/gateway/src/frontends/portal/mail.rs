@@ -43,7 +43,9 @@ pub(super) async fn show(Extension(user): Extension<User>, Path(id): Path<String
     facts.extend(option_facts(&user, mail.created, mail.expires, &mail.options).map(|fact| match fact {
         ("label-until", time) if !can_be_accepted => ("portal-deadline", time),
         // The timeline has those that were sent.
-        (label @ "portal-reminders", _) if !can_be_accepted => (label, String::new()),
+        (label @ "portal-reminders", _) if !can_be_accepted || mail.is_link_disabled => {
+            (label, String::new())
+        }
         fact => fact,
     }));
     let files: Vec<_> =

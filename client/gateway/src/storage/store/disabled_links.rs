@@ -1,10 +1,13 @@
 //! Links that the provider takes from a recipient who could still answer. The mail says so, but not why
 //! (`queue::tests::provider_acts`).
 
+use fairpost::Timestamp;
+
 use super::delivery_reports::{Consequences, NewReport};
 use super::retention::delivery_deletions;
+use super::staff_actions::{SUPPORT, StaffAction};
 use super::{Result, Store, millis};
-use crate::model::{DeliveryReport, MAX_REMINDERS, Mail, Obstacle, Outage, Task};
+use crate::model::{DeliveryReport, MAX_REMINDERS, Mail, Obstacle, Outage, OutageKind, RESTART, Task};
 
 /// The SQL condition for the rows of `deliveries` whose mails can still be answered.
 pub(super) fn is_answerable() -> String {
@@ -24,6 +27,8 @@ impl Store {
         let mut statements = delivery_deletions(&mail.exchange);
         statements.push(("UPDATE mails SET link_disabled = 1 WHERE id = $1", id()));
         statements.extend(moot.iter().map(|task| ("DELETE FROM tasks WHERE name = $1", task.name())));
+        // A gateway of 0.5.0 would perform these.
+        statements.push(("DELETE FROM tasks WHERE name LIKE $1", format!("retry:{}:%", mail.id)));
         // Of all that 0.5.0 can state, only this is true of a recipient who has not tried to answer.
         let reason = "the provider disabled the recipient's link".to_owned();
         let outage = Outage { began: now, ended: mail.expires, reason };
@@ -35,5 +40,30 @@ impl Store {
         // A mail whose invitation has not left has no poll yet.
         let report = NewReport { at: now, remedy: Some((Task::Follow { mail: id() }, now)), ..report };
         self.file_report_with(&mail.id, report, consequences).await.map(drop)
+    }
+
+    /// Takes back the provider's acts on a mail that had its verdict already, since they hindered nobody. That happens
+    /// when he repeats them after a restore.
+    pub(crate) async fn void_acts_after(&self, mail: &Mail, verdict: Timestamp) -> Result<()> {
+        let steps = "step IN ('link_disabled', 'outage') OR step = $3 AND detail = $4";
+        let query = |start: &str| {
+            format!("{start} FROM timeline WHERE exchange = $1 AND happened >= $2 AND ({steps})")
+        };
+        let (select, delete) = (query("SELECT 1 AS number"), query("DELETE"));
+        let acts = |text, since| {
+            let query = sqlx::query(text).bind(&mail.exchange).bind(millis(since));
+            query.bind(StaffAction::Withdraw.step()).bind(SUPPORT)
+        };
+        if self.database.fetch_optional(acts(&select, verdict)).await?.is_none() {
+            return Ok(());
+        }
+        // The cluster's clock may be behind this one, but not by as much as a restore takes.
+        let outages = self.outages_of(&mail.exchange).await?;
+        let restores = outages.iter().filter(|(kind, _)| *kind == OutageKind::RecordsLost);
+        let ends = restores.map(|(_, lost)| lost.ended).filter(|ended| verdict < *ended);
+        let since = ends.fold(verdict.plus(RESTART), Timestamp::min);
+        let report = "DELETE FROM reports WHERE mail = $1 AND kind = 'link_disabled' AND happened >= $2";
+        self.database.execute(sqlx::query(report).bind(&mail.id).bind(millis(since))).await?;
+        self.database.execute(acts(&delete, since)).await.map(drop)
     }
 }

@@ -174,8 +174,11 @@ impl<'n> Notification<'n> {
         }
         if let Some(url) = gateway.config.portal_mail_url(mail) {
             let label = texts.get("notify-portal-button");
-            let introduction =
-                texts.get(if mail.is_open() { "notify-portal" } else { "notify-portal-ended" });
+            let introduction = texts.get(if mail.is_open() && !mail.is_link_disabled {
+                "notify-portal"
+            } else {
+                "notify-portal-ended"
+            });
             message.blocks.push(TextBlock::Link { label, introduction, url });
         }
         let from = if is_tracked {

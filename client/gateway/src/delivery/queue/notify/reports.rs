@@ -6,6 +6,7 @@ use fairpost_mime::dsn::Cause;
 use super::notification::Notification;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::deliver::NEVER_SENT;
+use crate::delivery::queue::poll_mail_outcome::is_settled;
 use crate::delivery::{evidence, mailing};
 use crate::model::{
     DeliveryReport, Mail, Obstacle, Outage, OutageKind, Stage, Task, TaskOutcome, TimelineEntry,
@@ -74,6 +75,13 @@ pub(in crate::delivery::queue) async fn report(
     let is_undecidable = matches!(report, DeliveryReport::Blocked(Obstacle::Undecidable, _));
     if is_undecidable && mail.stage.is_end() {
         return Ok(TaskOutcome::Done);
+    }
+    // The verdict may be older than the act, which then is void.
+    if matches!(report, DeliveryReport::Blocked(Obstacle::LinkDisabled, _))
+        && mail.is_open()
+        && Box::pin(is_settled(gateway, &mail)).await?
+    {
+        return Ok(TaskOutcome::Again(fairpost::now().plus(SETTLING)));
     }
     let is_lost_notification = matches!(report, DeliveryReport::NotificationFailed(_));
     let is_after_acceptance =

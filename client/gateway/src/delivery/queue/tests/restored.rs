@@ -14,7 +14,8 @@ use crate::admin::backup;
 use crate::config::Config;
 use crate::delivery::gateway::Gateway;
 use crate::delivery::queue::{cleanup, deliver, perform, requests};
-use crate::model::{Attempt, Mail, Stage, Task};
+use crate::delivery::support;
+use crate::model::{Attempt, DeliveryReport, Mail, Obstacle, Stage, Task};
 use crate::testing::smtp::{serve as serve_relay, willing};
 use crate::testing::{Provider, postgres, send};
 
@@ -74,6 +75,36 @@ async fn a_restored_mail_is_invited_unless_decided() {
         post.run_due().await;
         assert_eq!(post.current(&mail).await.stage, expected);
         assert_eq!(post.steps(&mail).await[0], "records_lost");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_act_after_a_lost_verdict_is_not_stated() {
+    for verdict in [None, Some(Stage::Withdrawn), Some(Stage::Accepted)] {
+        let (mut post, mail) = Post::invited("", "").await;
+        post.lose(async |post| match verdict {
+            Some(Stage::Accepted) => _ = post.accept(&mail).await,
+            Some(_) => post.run(Task::Withdraw { mail: mail.id.clone() }).await,
+            None => {}
+        })
+        .await;
+        post.gateway.store.erase(&mail.recipient).await.unwrap();
+        // Before the poll, which would end the mail first.
+        let disabled = DeliveryReport::Blocked(Obstacle::LinkDisabled, String::new());
+        let task = Task::Report { mail: mail.id.clone(), report: disabled.id(Some(&[])) };
+        Box::pin(perform(&post.gateway, &task, Some(post.current(&mail).await))).await.unwrap();
+        support::withdraw(&post.gateway.store, &mail.id).await.unwrap();
+        post.run_due().await;
+        let (told, steps) = (post.mails_for("anna@"), post.steps(&mail).await);
+        let is_told = |words| told.iter().any(|told| told.text.contains(words));
+        let stated = [
+            steps.contains(&"link_disabled"),
+            steps.contains(&"provider_withdrew"),
+            is_told("We have disabled the link"),
+            is_told("We, as your provider"),
+        ];
+        assert_eq!(stated, [verdict.is_none(); 4], "{verdict:?}");
+        assert_eq!(post.current(&mail).await.stage, verdict.unwrap_or(Stage::Withdrawn));
     }
 }
 

@@ -128,7 +128,11 @@ async fn the_timeline_words_an_outages_period() {
     let site = Site::new().await;
     let mail = crate::testing::send(&site.gateway, ANNA, BEN, "Notice").await;
     let outage = Outage { began: mail.created, ended: mail.expires, reason: "Power cut".to_owned() };
-    site.gateway.store.record(&mail.exchange, TimelineEventKind::Outage, &outage.detail()).await.unwrap();
+    site.gateway
+        .store
+        .record(&mail.exchange, TimelineEventKind::OutageCorrected, &outage.detail())
+        .await
+        .unwrap();
     let page = site.user(ANNA).await.get(&format!("/mails/{}", mail.exchange)).await;
     page.expect(200, &format!(" – {} · <bdi>Power cut", site.gateway.texts.get("en").date(outage.ended)));
 }
