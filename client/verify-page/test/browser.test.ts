@@ -162,6 +162,7 @@ describe("in Chromium", () => {
       assert.equal(await row(page, "Subject"), "Kündigung <script>alert(1)</script> { $to }");
       assert.match(await page.innerText("#result ul"), /^that the mail was sent.*that the sealed mail would have/s);
       assert.match(await page.innerText(".banner + .note"), /sealed in the name of: \S.*not verified/s);
+      assert.match(await page.innerText(".banner + .note"), /Not checked here: whether the seal has expired/);
       const [download] = await Promise.all([page.waitForEvent("download"), page.click("a[download]")]);
       assert.match(readFileSync(await download.path(), "latin1"), /^From: .*Your lease ends/s);
       await picture(page, "unanswered");
@@ -177,6 +178,7 @@ describe("in Chromium", () => {
     await withPage({ viewport: { width: 800, height: 700 } }, async (page) => {
       await give(page, { trust: given.input("seals/cluster.trust"), evidence });
       assert.match(await page.innerText(".caution + .caution"), /version is intact.*does not cover later additions/is);
+      assert.match(await page.innerText(".caution + .caution"), /Not checked here: .* any renewals/);
       const [download] = await Promise.all([page.waitForEvent("download"), page.click(".banner a[download]")]);
       assert.ok(readFileSync(await download.path()).equals(evidence.subarray(0, 104_811)));
       await picture(page, "countersigned");

@@ -174,6 +174,9 @@ export const ENGLISH: Texts = {
     unverified:
       "This name is not verified: anybody can make a seal in any name. Check the seal in a PDF reader. If the " +
       "pages differ from what is shown here, rely on this result.",
+    age:
+      "Not checked here: whether the seal has expired or was revoked, its time stamp, and any renewals. The command " +
+      "“fairpost verify” shows until when the seal can be validated. The proof does not expire with the seal.",
   },
   reliance: {
     heading: "The certificate authorities (CAs) that this proof relies on",

@@ -185,6 +185,10 @@ export const GERMAN: Texts = {
     unverified:
       "Dieser Name ist nicht geprüft: Jeder kann unter jedem Namen siegeln. Prüfen Sie das Siegel in einem " +
       "PDF-Programm. Weichen die Seiten von den Angaben hier ab, gilt dieses Ergebnis.",
+    age:
+      "Hier nicht geprüft: ob das Siegel abgelaufen ist oder widerrufen wurde, sein Zeitstempel und etwaige " +
+      "Erneuerungen. Der Befehl „fairpost verify“ zeigt, bis wann sich das Siegel validieren lässt. Der Beweis läuft " +
+      "nicht mit dem Siegel ab.",
   },
   reliance: {
     heading: "Die Zertifizierungsstellen (CAs), auf denen dieser Beweis beruht",

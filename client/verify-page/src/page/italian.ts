@@ -182,6 +182,10 @@ export const ITALIAN: Texts = {
     unverified:
       "Questo nome non è verificato: chiunque può creare un sigillo con qualsiasi nome. Verifichi il sigillo in" +
       " un lettore PDF. Se le pagine dicono altro, si affidi a questo risultato.",
+    age:
+      "Qui non si verifica se il sigillo è scaduto o è stato revocato, né la sua marca temporale o eventuali " +
+      "rinnovi. Il comando «fairpost verify» indica fino a quando il sigillo può essere convalidato. La prova non " +
+      "scade con il sigillo.",
   },
   reliance: {
     heading: "Le autorità di certificazione (CA) su cui si basa questa prova",

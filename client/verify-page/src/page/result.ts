@@ -60,6 +60,7 @@ function pages(seal: Seal, { seal: words }: Texts): HTMLElement {
       {},
       element("p", {}, element("strong", {}, foreign(seal.signer))),
       element("p", {}, words.unverified),
+      element("p", {}, words.age),
       element("p", {}, code(`SHA-256 ${seal.fingerprint}`)),
       download(seal.revision, "certificate-as-sealed.pdf", words.save),
     );
@@ -72,6 +73,7 @@ function pages(seal: Seal, { seal: words }: Texts): HTMLElement {
     { className: "note" },
     signer,
     element("p", {}, words.unverified),
+    element("p", {}, words.age),
     code(`SHA-256 ${seal.fingerprint}`),
   );
 }

@@ -72,7 +72,7 @@ export interface Texts {
   noSubject: string;
   attachments: Record<"label" | "none" | "unnamed" | "unlisted", string>;
   seal: Record<
-    Seal["status"] | "unauthenticated" | "advice" | "unverified" | "revisionIntact" | "additions" | "save",
+    Seal["status"] | "unauthenticated" | "advice" | "unverified" | "age" | "revisionIntact" | "additions" | "save",
     string
   >;
   reliance: Record<
