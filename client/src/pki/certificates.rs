@@ -8,6 +8,7 @@ pub(crate) mod asn1;
 pub(crate) mod fields;
 mod file_type_detection;
 pub(crate) mod path;
+pub(crate) mod summary;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -16,6 +17,7 @@ use fairpost_proto::armor;
 pub(crate) use asn1::{addresses, is_signed_with_rsa};
 use file_type_detection::FileContents;
 pub use file_type_detection::UnexpectedContent;
+pub use summary::CertificateSummary;
 
 use crate::files::pem;
 use crate::messages::file_import;

@@ -20,8 +20,8 @@ use fairpost_proto::ids::Digest;
 
 use crate::files::escape_control_characters::printable;
 use crate::files::proof_head::ProofHead;
-use crate::pki::certificates::fields;
-use crate::pki::confirmation::{self, Confirmed};
+use crate::pki::certificates::{CertificateSummary, fields};
+use crate::pki::confirmation::{self, Confirmation, Confirmed};
 use crate::pki::trust::Trust;
 use crate::{Address, PostingProof, Proof, Timestamp, Verdict};
 
@@ -161,6 +161,12 @@ pub struct Parties {
     pub recipient: Option<Identification>,
     /// A second provider's [confirmation], or why it does not count; `None` if the proof has none.
     pub confirmation: Option<Result<Confirmed, confirmation::Error>>,
+    /// The certificate with which the sender signed.
+    pub sender_certificate: Option<CertificateSummary>,
+    /// The certificate with which the recipient answered.
+    pub recipient_certificate: Option<CertificateSummary>,
+    /// The confirming provider's certificate, if its confirmation counts.
+    pub confirmer_certificate: Option<CertificateSummary>,
 }
 
 impl Parties {
@@ -184,7 +190,11 @@ impl Parties {
                 Err(confirmation::Error::OtherChoice)
             }
         });
+        let counted = confirmation::embedded_in(&chain).filter(|_| matches!(confirmation, Some(Ok(_))));
         Some(Self {
+            recipient_certificate: leaf_of(&chain),
+            confirmer_certificate: counted
+                .and_then(|bytes| leaf_of(Signed::<Confirmation>::parse(bytes).ok()?.signer())),
             recipient: Some(Identification::new(address, ca, view.anchors())),
             confirmation,
             ..parties
@@ -202,7 +212,14 @@ impl Parties {
     pub(crate) fn of_nro(nro: &Signed<Nro>, view: &View) -> Option<Self> {
         let ca = TrustedCa::of_sender(nro, view.anchors())?;
         let sender = Identification::new(&nro.payload().terms.sender.address, ca, view.anchors());
-        Some(Self { sender, recipient: None, confirmation: None })
+        Some(Self {
+            sender,
+            recipient: None,
+            confirmation: None,
+            sender_certificate: leaf_of(nro.signer()),
+            recipient_certificate: None,
+            confirmer_certificate: None,
+        })
     }
 
     /// Whether one CA identified both parties, so that its operator could have made the proof without either.
@@ -214,6 +231,10 @@ impl Parties {
     pub fn confirmed(&self) -> Option<&Confirmed> {
         self.confirmation.as_ref()?.as_ref().ok()
     }
+}
+
+fn leaf_of(chain: &Chain) -> Option<CertificateSummary> {
+    CertificateSummary::of(chain.certificates().first()?)
 }
 
 /// `None` if the anchor does not restrict mail addresses. An empty name matches them all.

@@ -134,6 +134,9 @@ impl PdfArgs {
         let Some(sealer) = sealer else { return Ok(pdf) };
         let sealed = sealer.seal_with_report(pdf).await?;
         say!("The PDF is sealed at level PAdES {}.", sealed.level);
+        if let Some(lifetime) = sealed.lifetime() {
+            say!("Unless it is renewed, the seal can be validated until {}.", lifetime.until());
+        }
         for gap in &sealed.gaps {
             say!("fairpost: warning: {gap}");
         }

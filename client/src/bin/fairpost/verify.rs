@@ -1,5 +1,6 @@
 //! `fairpost verify`: verifies a proof offline.
 
+mod lifetime;
 mod mail_listing;
 pub(crate) mod proof_bundle;
 mod reliance;
@@ -44,7 +45,10 @@ use supporting_evidence::SupportingEvidenceReport;
                   mail.eml\n  fairpost verify --cluster cluster.trust certificate.pdf posting.pdf\n\n\
                   Of a delivery certificate, only the embedded proof and mail are verified, not the printed page. \
                   Its seal is reported separately: it shows who issued the page. Anything but document \
-                  time stamps and validation data that was added after the seal makes it exit with 4.\n\n\
+                  time stamps and validation data that was added after the seal makes it exit with 4. The output \
+                  names the day until which the seal can be validated, which later time stamps from a CA in \
+                  --seal-ca can extend. After that day it adds a caution, and the exit code stays the same. \
+                  Revocation is not checked.\n\n\
                   A proof relies on the CAs that identified the parties, which the output names.\n\n\
                   A proof of posting shows by when the signed mail existed, not that it was sent.\n\n\
                   A proof of misconduct shows which server signed two contradictory statements.\n\n\
@@ -65,7 +69,7 @@ pub(crate) struct VerifyArgs {
     /// accepted. May be a certificate or a saved mail that contains it.
     #[arg(long, value_name = "FILE", value_parser = named())]
     opening: Option<PathBuf>,
-    /// Require a PDF with a seal from a CA in this PEM file. Include the CA of the time-stamp service.
+    /// Require a PDF with a seal from a CA in this PEM file. Include the CAs of all time-stamp services.
     #[arg(long, value_name = "FILE", value_parser = named())]
     seal_ca: Option<PathBuf>,
     /// Write the PDF as it was sealed to this file, without what was added later. Nothing is written unless that

@@ -29,7 +29,7 @@ const UNREFERENCED: &[&str] = &["XRef", "DSS", "VRI", "Metadata", "DeveloperExte
 pub enum Addition {
     /// Certificates, OCSP responses or CRLs.
     ValidationData,
-    /// An invisible document time stamp that matches the file. Who issued it is not checked.
+    /// An invisible document time stamp that matches the file. [`Lifetime`](super::Lifetime) tells whether it counts.
     Timestamp,
     /// A further signature, which is not verified.
     Signature,

@@ -5,6 +5,7 @@ use std::io::BufRead as _;
 use fairpost_proto::ids::Timestamp;
 use lopdf::{Dictionary, Document, Object};
 
+use super::additions::{array, child};
 use super::{cms, der};
 
 /// The longest signature that is read, in hexadecimal digits.
@@ -62,7 +63,23 @@ impl Field {
         let values = dictionaries.map(|field| field.get(b"V").and_then(Object::as_dict).unwrap_or(field));
         let signatures = values.filter(|value| value.has(b"ByteRange") && !value.has_type(b"DocTimeStamp"));
         let fields = signatures.map(Self::read);
-        fields.min_by_key(|field| field.range.map(|[_, _, start, length]| start.saturating_add(length)))
+        fields.min_by_key(Self::end)
+    }
+
+    /// The document time stamps in the form of `document` that claim to cover more than `length` bytes.
+    pub(super) fn timestamps_after(document: &Document, length: usize) -> Vec<Self> {
+        let form = document.catalog().ok().and_then(|catalog| child(document, catalog, "AcroForm"));
+        let fields = form.into_iter().flat_map(|form| array(document, form, "Fields"));
+        let values = fields
+            .filter_map(|field| child(document, document.dereference(field).ok()?.1.as_dict().ok()?, "V"));
+        let is_stamp = |value: &&Dictionary| {
+            value.get(b"SubFilter").and_then(Object::as_name).is_ok_and(|name| name == b"ETSI.RFC3161")
+        };
+        values.filter(is_stamp).map(Self::read).filter(|stamp| stamp.end() > Some(length)).collect()
+    }
+
+    fn end(&self) -> Option<usize> {
+        self.range.map(|[_, _, start, length]| start.saturating_add(length))
     }
 
     pub(super) fn read(signature: &Dictionary) -> Self {

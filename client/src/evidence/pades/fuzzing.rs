@@ -8,6 +8,7 @@ use lopdf::{Document, Object, Stream, dictionary};
 
 use super::algorithm::Algorithm;
 use super::cms::{self, SignedContent, SignedDataBuilder};
+use super::lifetime::tests::{Holder, year};
 use super::{PdfSigningKey, Status, TrustedCas, generate, revocation, timestamp, x509};
 use crate::evidence::delivery_certificate::{self, pdf_loader};
 
@@ -118,4 +119,28 @@ fn later_revisions() {
         report.problem.map_or(Ok(()), Err)
     });
     run(vec![target.seed(added).memory(128, 16 << 20).slow()]);
+}
+
+/// Each byte is a document time stamp: by one of four services or a stranger, in some year, and complete or not.
+#[test]
+fn renewals() {
+    let root = Holder::root("Root");
+    let services = [6, 12, 18, 24].map(|end| (root.service(year(end)), end));
+    let stranger = (Holder::root("Stranger").service(year(24)), 24);
+    let target = Target::lenient("pdf-renewals", move |bytes| {
+        let (mut stamps, mut until, mut has_gap) = (Vec::new(), 6, false);
+        for (place, byte) in bytes.iter().take(4).enumerate() {
+            let known = services.get(usize::from(byte % 5));
+            let (service, end) = known.unwrap_or(&stranger);
+            let (time, is_complete) = (u64::from(byte / 10).min(*end), byte % 7 != 0);
+            stamps.push(service.matching(year(time), is_complete.then_some(place..place + 1)));
+            if known.is_some() && is_complete {
+                has_gap |= time > until;
+                until = if has_gap { until } else { until.max(*end) };
+            }
+        }
+        let found = services[0].0.lifetime().renewed(&stamps, 0, &[], &root.trusted());
+        assert_eq!((found.until(), found.gap().is_some()), (year(until), has_gap));
+    });
+    run(vec![target.seed([51, 117, 173]).seed([54, 71, 52]).longest(64)]);
 }

@@ -12,8 +12,8 @@
 //! | B-LT | also, each certificate has its issuer and a usable OCSP response or CRL | these, in the security store |
 //!
 //! [`PdfSigner::seal_with_report`] tells the level that was reached. The store is part of the signed revision, so a
-//! seal covers the whole file. [`verify_sealed_revision`] tells what others have added since. The seal is only the
-//! provider's statement. The proof inside does not depend on it.
+//! seal covers the whole file. [`verify_sealed_revision`] tells what others have added since, and the seal's
+//! [`Lifetime`]. The seal is only the provider's statement. The proof inside does not depend on it.
 
 mod additions;
 mod algorithm;
@@ -25,6 +25,7 @@ mod field;
 mod fuzzing;
 mod generate;
 mod http;
+mod lifetime;
 mod path;
 mod pdf;
 mod revocation;
@@ -38,6 +39,7 @@ mod x509;
 pub use additions::Addition;
 pub(crate) use field::earlier_sealed_revision;
 pub use generate::{TestCertificate, generate};
+pub use lifetime::{Lifetime, Renewal, RenewalStatus};
 pub use signer::{PdfSigner, SealedPdf};
 pub use signing_key::PdfSigningKey;
 pub use verify::{Report, Status, TrustedCas, verify, verify_sealed_revision};

@@ -52,6 +52,9 @@ pub(super) fn validate(
     if anchors.iter().any(|anchor| anchor == leaf) {
         return if is_current(leaf) { Ok(vec![leaf.to_vec()]) } else { Err(expired(leaf)) };
     }
+    if anchors.is_empty() {
+        return Err(PathError::UnknownIssuer);
+    }
     let mut others = others.to_vec();
     others.sort_by_cached_key(|der| !is_current(der));
     let path = match build(leaf, &others, anchors).map_err(|_| invalid(leaf, "is malformed"))? {
@@ -69,6 +72,13 @@ pub(super) fn validate(
         }
     }
     Ok(path)
+}
+
+/// The path that a file itself offers for `leaf`: to a self-issued certificate among `others`, or else only `leaf`.
+pub(super) fn as_stated(leaf: &[u8], others: &[&[u8]], time: Timestamp) -> Vec<Vec<u8>> {
+    let is_self_issued = |der: &[u8]| x509::parse(der).is_some_and(|one| one.subject() == one.issuer());
+    let roots: Vec<_> = others.iter().filter(|der| is_self_issued(der)).map(|der| der.to_vec()).collect();
+    validate(leaf, others, &roots, time).unwrap_or_else(|_| vec![leaf.to_vec()])
 }
 
 fn build(

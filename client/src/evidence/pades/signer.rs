@@ -17,7 +17,7 @@ use super::collector::{Collected, Collector};
 use super::http::{self, HttpClient};
 use super::pdf::{self, UnsignedPdf};
 use super::timestamp::{self, TimestampToken};
-use super::{Error, Level, PdfSigningKey, Status, TrustedCas, cms, der, x509};
+use super::{Error, Level, Lifetime, PdfSigningKey, Status, TrustedCas, cms, der, x509};
 use crate::pki::certificates::CertificateBundle;
 
 /// Room for a time stamp with its certificates, in bytes.
@@ -67,6 +67,13 @@ pub struct SealedPdf {
     pub gaps: Vec<String>,
     /// Where the certification paths end.
     anchors: Vec<Vec<u8>>,
+}
+
+impl SealedPdf {
+    /// Until when the seal can be validated without a renewal; `None` if the file no longer verifies.
+    pub fn lifetime(&self) -> Option<Lifetime> {
+        super::verify(&self.pdf, &TrustedCas(self.anchors.clone())).lifetime
+    }
 }
 
 impl std::fmt::Debug for SealedPdf {

@@ -121,17 +121,28 @@ impl State {
         let time = Timestamp::from_seconds(
             crate::now().seconds().checked_add_signed(self.clock_offset.load(Ordering::SeqCst))?,
         )?;
-        let info = sequence(&[
-            &der::integer(&[1]),
-            oid::ANY_POLICY,
-            imprint,
-            &der::integer(&rand::random::<[u8; 16]>()),
-            &der::value(0x18, &[der::digits(time).as_bytes(), b"Z"]),
-            nonce.unwrap_or_default(),
-        ]);
-        let unsigned = SignedDataBuilder::new(&self.chain, Algorithm::P256, SignedContent::Timestamp(&info));
-        let signature =
-            self.key.sign(Algorithm::P256, self.chain.first()?, unsigned.attributes()).await.ok()?;
-        Some(sequence(&[&sequence(&[&der::integer(&[0])]), &unsigned.finish(&signature, None)]))
+        let token = token(&self.key, &self.chain, imprint, nonce.unwrap_or_default(), time).await?;
+        Some(sequence(&[&sequence(&[&der::integer(&[0])]), &token]))
     }
+}
+
+/// A time-stamp token, signed with a P-256 key. `imprint` and `nonce` are encoded.
+pub(super) async fn token(
+    key: &PdfSigningKey,
+    chain: &[Vec<u8>],
+    imprint: &[u8],
+    nonce: &[u8],
+    time: Timestamp,
+) -> Option<Vec<u8>> {
+    let info = sequence(&[
+        &der::integer(&[1]),
+        oid::ANY_POLICY,
+        imprint,
+        &der::integer(&rand::random::<[u8; 16]>()),
+        &der::value(0x18, &[der::digits(time).as_bytes(), b"Z"]),
+        nonce,
+    ]);
+    let unsigned = SignedDataBuilder::new(chain, Algorithm::P256, SignedContent::Timestamp(&info));
+    let signature = key.sign(Algorithm::P256, chain.first()?, unsigned.attributes()).await.ok()?;
+    Some(unsigned.finish(&signature, None))
 }

@@ -1,5 +1,6 @@
 //! Verifies the seal on a PDF, offline. Revocation is not checked.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use fairpost_proto::ids::Timestamp;
@@ -8,12 +9,14 @@ use lopdf::Document;
 use super::additions::{Addition, Changes, array, child, has_sound_table};
 use super::cms::{self, VerifiedSignature, VerifyError};
 use super::field::{self, Field};
+use super::lifetime::{DocumentTimestamp, Lifetime, summaries};
 use super::path::{self, PathError};
 use super::revocation::ValidationData;
 use super::timestamp::{self, TokenError, VerifiedTimestamp};
 use super::{Error, Level, x509};
 use crate::evidence::delivery_certificate::ReadError;
 use crate::evidence::delivery_certificate::pdf_loader::{CpuTimeBudget, PdfLoader};
+use crate::pki::certificates::CertificateSummary;
 
 /// How far a time stamp may be from the signing time that the seal states, in seconds.
 const MAX_DELAY: u64 = 3600;
@@ -22,6 +25,8 @@ const MAX_TIMESTAMPS: usize = 64;
 /// The most entries of each kind that are read from a security store, and their total size.
 const MAX_ENTRIES: usize = 128;
 const MAX_STORE_BYTES: usize = 32 << 20;
+/// The largest certificate that is tried as an issuer for each document time stamp.
+const MAX_ISSUER_BYTES: usize = 16 << 10;
 
 /// The CAs that a verifier trusts for seals and time stamps. By default none: the signer is then not checked.
 #[derive(Clone, Debug, Default)]
@@ -82,6 +87,12 @@ pub struct Report {
     pub sealed_revision: Option<Range<usize>>,
     /// The kinds of what follows the sealed revision.
     pub additions: Vec<Addition>,
+    /// The seal certificate, followed by those of its CAs as far as they are known.
+    pub signer_certificates: Vec<CertificateSummary>,
+    /// The same for the time-stamp service.
+    pub timestamp_certificates: Vec<CertificateSummary>,
+    /// Until when the seal can be validated, with its renewals. It has no effect on [`Report::status`].
+    pub lifetime: Option<Lifetime>,
 }
 
 /// Verifies the first signature of a PDF. Only [archival additions](Addition::is_archival) may follow it.
@@ -115,6 +126,9 @@ pub fn verify_sealed_revision(file: &[u8], trusted: &TrustedCas) -> Report {
         level: None,
         sealed_revision: None,
         additions: Vec::new(),
+        signer_certificates: Vec::new(),
+        timestamp_certificates: Vec::new(),
+        lifetime: None,
     };
     // Mail programs and editors add line ends around a file.
     let copy = file.trim_ascii_start().to_vec();
@@ -169,6 +183,10 @@ impl Seal {
         let (store, later_store) = (read_store(&sealed), read_store(&whole));
         changes.add(&sealed, &whole);
         let is_sound = has_table && field::is_complete(pdf) && has_sound_table(&sealed, &whole, pdf);
+        // The comparison ends at the first other change, but a time stamp after that still protects the seal.
+        if changes.kinds.contains(&Addition::Other) {
+            changes.timestamps.extend(Field::timestamps_after(&whole, revision.len()));
+        }
         drop((sealed, whole));
         // A viewer that repairs the file also finds objects that no cross-reference table lists.
         match (loader.load(revision, true), loader.load(pdf, true)) {
@@ -189,9 +207,12 @@ impl Seal {
         } else {
             Err(VerifyError::Unsupported)
         };
+        let mut later_stamps = Vec::new();
         // Anybody can replace a signature by one of an unknown kind.
         if matches!(verified, Ok(_) | Err(VerifyError::Unsupported)) {
-            report.additions = self.additions(pdf);
+            let fields = self.changes.timestamps.iter().take(MAX_TIMESTAMPS);
+            later_stamps.extend(fields.filter_map(|field| DocumentTimestamp::check(field, pdf)));
+            report.additions = self.additions(&later_stamps);
         }
         let signed = verified.map_err(|invalid| match invalid {
             VerifyError::Unsupported => (Status::Unsupported, invalid.to_string()),
@@ -200,6 +221,7 @@ impl Seal {
         })?;
         let own = x509::parse(signed.signer).ok_or_else(|| broken(VerifyError::Malformed))?;
         (report.signer, report.issuer) = (Some(x509::name(own.subject())), Some(x509::name(own.issuer())));
+        report.signer_certificates.extend(CertificateSummary::of(signed.signer));
         if report.additions.is_empty() && !rest.trim_ascii().is_empty() {
             return Err(broken("the signature covers no complete revision of the file"));
         }
@@ -212,6 +234,7 @@ impl Seal {
         others.extend(stamp.iter().flat_map(|stamp| &stamp.signed.certificates));
         others
             .extend(self.store.certificates.iter().chain(&self.later_store.certificates).map(Vec::as_slice));
+        let issuers = issuers_among(&others);
         let mut stamp_path = None;
         if let Some(VerifiedTimestamp { time, signed, .. }) = &stamp {
             stamp_path = path::validate(signed.signer, &others, &trusted.0, *time).ok();
@@ -219,19 +242,35 @@ impl Seal {
             report.timestamp_authority =
                 x509::parse(signed.signer).map(|service| x509::name(service.subject()));
             report.is_timestamp_trusted = stamp_path.is_some();
+            report.timestamp_certificates = summaries(
+                &stamp_path.clone().unwrap_or_else(|| path::as_stated(signed.signer, &issuers, *time)),
+            );
         }
-        if let Some(time) =
-            report.timestamp.or(self.field.stated_time).filter(|time| !x509::is_valid_at(&own, *time))
-        {
+        let signing_time = report.timestamp.or(self.field.stated_time);
+        if let Some(time) = signing_time.filter(|time| !x509::is_valid_at(&own, *time)) {
             return Err(broken(format!(
                 "the PDF signer's certificate was expired or not yet valid at {time}"
             )));
         }
+        let time = report.timestamp.filter(|_| report.is_timestamp_trusted).unwrap_or_else(crate::now);
+        let own_path = path::validate(signed.signer, &others, &trusted.0, time);
+        report.signer_certificates = match &own_path {
+            Ok(path) => summaries(path),
+            Err(_) => summaries(&path::as_stated(signed.signer, &issuers, signing_time.unwrap_or(time))),
+        };
+        let needed: &[&[_]] = match stamp {
+            // Without CAs nothing is trusted, and the day is what the file's certificates say.
+            Some(_) if report.is_timestamp_trusted || trusted.0.is_empty() => {
+                &[&report.timestamp_certificates]
+            }
+            _ => &[&report.signer_certificates, &report.timestamp_certificates],
+        };
+        report.lifetime = Lifetime::of(needed)
+            .map(|first| first.renewed(&later_stamps, pdf.len() - rest.len(), &issuers, trusted));
         if trusted.0.is_empty() {
             return Ok(Status::Intact);
         }
-        let time = report.timestamp.filter(|_| report.is_timestamp_trusted).unwrap_or_else(crate::now);
-        let problem = match path::validate(signed.signer, &others, &trusted.0, time) {
+        let problem = match own_path {
             Ok(path) if x509::may_sign(&own) => {
                 report.level = match stamp_path {
                     None => stamp.is_none().then_some(Level::Basic),
@@ -276,17 +315,21 @@ impl Seal {
         }
     }
 
-    fn additions(&self, pdf: &[u8]) -> Vec<Addition> {
-        let (mut kinds, stamps) = (self.changes.kinds.clone(), &self.changes.timestamps);
-        let is_valid = |stamp: &Field| {
-            stamp.split(pdf).is_some_and(|(parts, token, _)| timestamp::check(&token, &parts).is_ok())
-        };
-        if stamps.len() > MAX_TIMESTAMPS || !stamps.iter().all(is_valid) {
+    fn additions(&self, verified: &[DocumentTimestamp]) -> Vec<Addition> {
+        let mut kinds = self.changes.kinds.clone();
+        if verified.len() < self.changes.timestamps.len() {
             kinds.remove(&Addition::Timestamp);
             kinds.insert(Addition::Other);
         }
         kinds.into_iter().collect()
     }
+}
+
+/// Each renewal adds certificates to the store, and would take longer if all of them were tried for it.
+fn issuers_among<'c>(certificates: &[&'c [u8]]) -> Vec<&'c [u8]> {
+    let is_issuer =
+        |der: &&[u8]| der.len() <= MAX_ISSUER_BYTES && x509::parse(der).is_some_and(|one| one.is_ca());
+    certificates.iter().copied().filter(is_issuer).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 fn read_store(document: &Document) -> ValidationData {

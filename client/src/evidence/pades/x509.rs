@@ -7,11 +7,12 @@ use openssl::pkey::{PKey, Public};
 use reqwest::Url;
 use x509_parser::extensions::{DistributionPointName, GeneralName, ParsedExtension};
 use x509_parser::oid_registry::{OID_PKIX_ACCESS_DESCRIPTOR_CA_ISSUERS, OID_PKIX_ACCESS_DESCRIPTOR_OCSP};
-use x509_parser::prelude::{ASN1Time, FromDer as _, X509Certificate, X509Name};
+use x509_parser::prelude::{FromDer as _, X509Certificate, X509Name};
 
 use super::{algorithm, der, http};
 use crate::evidence::memo::Memo;
 use crate::files::pem;
+pub(super) use crate::pki::certificates::summary::{name, timestamp};
 
 pub(super) const OCSP_NO_CHECK: &str = "1.3.6.1.5.5.7.48.1.5";
 /// The most URLs that are tried for one service of one certificate.
@@ -35,15 +36,6 @@ pub(super) fn read_pem(text: &str) -> Result<Vec<Vec<u8>>, String> {
         return Err("a certificate is malformed".to_owned());
     }
     Ok(certificates)
-}
-
-/// A name that is safe to print.
-pub(super) fn name(name: &X509Name<'_>) -> String {
-    crate::files::escape_control_characters::printable(&name.to_string()).chars().take(300).collect()
-}
-
-pub(super) fn timestamp(time: ASN1Time) -> Timestamp {
-    u64::try_from(time.timestamp()).ok().and_then(Timestamp::from_seconds).unwrap_or(Timestamp::EPOCH)
 }
 
 /// The start and end of its validity period.

@@ -74,7 +74,13 @@ fn bad_confirmations_neither_count_nor_spoil_proofs() {
         let (code, table) = scene.verify(&proof, "");
         assert!(matches!(code, 0 | 5), "{name}: {table}");
         assert_eq!(table.contains("Confirmed by"), expected.is_none(), "{name}: {table}");
-        assert_eq!(scene.verify(&proof, &required).0, if expected.is_none() { code } else { 4 }, "{name}");
+        let (required_code, json) = scene.verify(&proof, &format!("-o json {required}"));
+        assert_eq!(required_code, if expected.is_none() { code } else { 4 }, "{name}");
+        let cited = &serde_json::from_str::<serde_json::Value>(&json).unwrap()["certificates"];
+        let is_from =
+            |party: &str, ca: &str| cited[party]["issuer"].as_str().is_some_and(|name| name.contains(ca));
+        assert_eq!(cited["confirmer"].is_null(), expected.is_some(), "{name}: {cited}");
+        assert!(expected.is_some() || is_from("confirmer", SECOND), "{name}: {cited}");
     }
     assert_eq!(scene.verify(&scene.unconfirmed(ANNA, BEN), &required).0, 4);
     let another = format!("--require-confirmer {}", scene.fingerprint(FIRST));

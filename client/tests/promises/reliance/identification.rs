@@ -23,6 +23,14 @@ fn verify_names_the_anchor_of_each_party() {
         assert_eq!(found["recipient"], json!({"ca": ca, "bypasses_domain_ca": !is_own}));
         assert_eq!(found["sender"]["ca"]["name"], sender);
         assert_eq!(found["same_ca"], sender == PICKUP);
+        for (party, chain) in [
+            ("sender", Signed::<Nro>::parse(&proof.nro).unwrap().signer()),
+            ("recipient", Signed::<Nrr>::parse(proof.evidence.as_ref().unwrap()).unwrap().signer()),
+        ] {
+            let cited = &json["certificates"][party];
+            assert_eq!(cited["fingerprint"], Digest::of(&chain.certificates()[0]).to_string());
+            assert_eq!(cited["not_after"], chain.not_after().to_string());
+        }
 
         let (code, table) = scene.verify(&proof, "");
         assert!(code == 5 && table.contains("could have signed as ben@example.net"), "{table}");

@@ -1,9 +1,10 @@
 //! What `fairpost verify` reports about the CAs that a proof relies on, and about a second provider's confirmation.
 
+use fairpost::certificates::CertificateSummary;
 use fairpost::identification::{Identification, Parties, TrustedCa};
 use serde_json::{Value, json};
 
-type Rows = Vec<(&'static str, String)>;
+pub(super) type Rows = Vec<(&'static str, String)>;
 
 /// The JSON key `identification`.
 pub(super) fn identification(parties: &Parties) -> Value {
@@ -25,6 +26,26 @@ pub(super) fn confirmation(parties: &Parties) -> Option<Value> {
         "time": confirmed.map(|confirmed| confirmed.time.to_string()),
         "problem": found.as_ref().err().map(ToString::to_string),
     }))
+}
+
+/// The JSON key `certificates`.
+pub(super) fn certificates(parties: &Parties) -> Value {
+    json!({
+        "sender": parties.sender_certificate.as_ref().map(certificate),
+        "recipient": parties.recipient_certificate.as_ref().map(certificate),
+        "confirmer": parties.confirmer_certificate.as_ref().map(certificate),
+    })
+}
+
+pub(super) fn certificate(certificate: &CertificateSummary) -> Value {
+    json!({
+        "subject": certificate.subject,
+        "issuer": certificate.issuer,
+        "serial": certificate.serial,
+        "not_before": certificate.not_before.to_string(),
+        "not_after": certificate.not_after.to_string(),
+        "fingerprint": certificate.fingerprint.to_string(),
+    })
 }
 
 fn ca(ca: &TrustedCa) -> Value {

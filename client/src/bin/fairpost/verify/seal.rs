@@ -4,6 +4,10 @@ use std::ops::Range;
 
 use fairpost::pades::{self, Status, TrustedCas};
 use serde::Serialize;
+use serde_json::Value;
+
+use super::lifetime;
+use super::reliance::Rows;
 
 /// The status of a file with more than archival additions. Scripts take "intact" and "trusted" to cover the pages.
 const AMENDED: &str = "amended";
@@ -23,6 +27,12 @@ pub(super) struct Seal {
     /// The status of the sealed revision alone.
     revision_status: &'static str,
     additions: Vec<&'static str>,
+    #[serde(flatten)]
+    lifetime: Value,
+    #[serde(skip)]
+    lifetime_rows: Rows,
+    #[serde(skip)]
+    is_expired: bool,
     /// Where that revision is in the file, if it is intact.
     #[serde(skip)]
     pub(super) revision: Option<Range<usize>>,
@@ -46,6 +56,9 @@ impl Seal {
         let is_amended = !is_broken && !report.additions.iter().all(|addition| addition.is_archival());
         let amended = "the seal does not cover what was added to the PDF after it was sealed";
         Self {
+            lifetime: lifetime::keys(&report),
+            lifetime_rows: lifetime::rows(&report),
+            is_expired: lifetime::is_expired(&report),
             status: if is_amended { AMENDED } else { revision_status },
             problem: report.problem.or_else(|| is_amended.then(|| amended.to_owned())),
             signer: report.signer,
@@ -63,8 +76,9 @@ impl Seal {
     }
 
     /// Higher is worse.
-    pub(super) fn weakness(&self) -> (bool, bool) {
-        (self.is_rejected, !matches!(self.revision_status, "trusted" | "intact"))
+    pub(super) fn weakness(&self) -> (bool, bool, bool) {
+        let is_doubtful = !matches!(self.revision_status, "trusted" | "intact");
+        (self.is_rejected, is_doubtful, self.is_expired && !self.is_rejected)
     }
 
     pub(super) fn rejection(&self) -> Option<String> {
@@ -78,9 +92,12 @@ impl Seal {
     /// Whether the pages can be believed.
     pub(super) fn pages(&self) -> String {
         let signer = self.signer.as_deref().unwrap_or_default();
+        let caution = if self.is_expired { "; see the caution about the seal's age below" } else { "" };
         match self.status {
-            "trusted" => format!("sealed by {signer:?}"),
-            "intact" => format!("sealed in the name of {signer:?}, which is NOT VERIFIED without --seal-ca"),
+            "trusted" => format!("sealed by {signer:?}{caution}"),
+            "intact" => {
+                format!("sealed in the name of {signer:?}, which is NOT VERIFIED without --seal-ca{caution}")
+            }
             "none" => "NOT AUTHENTICATED: the PDF has no seal. Rely only on this output".to_owned(),
             AMENDED => "NOT AUTHENTICATED: the PDF was amended after it was sealed. Rely only on this output"
                 .to_owned(),
@@ -88,7 +105,7 @@ impl Seal {
         }
     }
 
-    pub(super) fn rows(&self) -> Vec<(&'static str, String)> {
+    pub(super) fn rows(&self) -> Rows {
         let unchanged = match self.additions.as_slice() {
             [] => "unchanged since it was sealed",
             _ => "the sealed revision is intact",
@@ -117,6 +134,7 @@ impl Seal {
                 "the evidence is from the sealed revision: save that with --save-sealed FILE".to_owned(),
             ));
         }
+        rows.extend_from_slice(&self.lifetime_rows);
         rows
     }
 }

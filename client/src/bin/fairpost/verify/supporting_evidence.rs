@@ -24,6 +24,7 @@ pub(super) struct SupportingEvidenceReport {
     authentication: Option<Authenticated>,
     identification: Option<Value>,
     confirmation: Option<Value>,
+    certificates: Option<Value>,
     mail: Option<MailListing>,
     other_seals: Vec<Seal>,
     /// The worst one, if there are several PDFs.
@@ -68,6 +69,7 @@ impl SupportingEvidenceReport {
     pub(super) fn add_parties(&mut self, parties: Option<Parties>) {
         self.identification = parties.as_ref().map(reliance::identification);
         self.confirmation = parties.as_ref().and_then(reliance::confirmation);
+        self.certificates = parties.as_ref().map(reliance::certificates);
         self.parties = parties;
     }
 

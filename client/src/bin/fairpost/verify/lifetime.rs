@@ -1,0 +1,93 @@
+//! What `fairpost verify` reports about the day until which a seal can be validated, and about its renewals.
+
+use fairpost::pades::{Lifetime, Renewal, RenewalStatus, Report, Status};
+use serde_json::{Value, json};
+
+use super::reliance::{Rows, certificate};
+
+const MANUAL: &str = "docs/evidence/archive.md";
+
+fn expired(report: &Report) -> Option<bool> {
+    report.lifetime.as_ref().map(|lifetime| fairpost::now() > lifetime.until())
+}
+
+pub(super) fn is_expired(report: &Report) -> bool {
+    expired(report) == Some(true)
+}
+
+/// Further keys of the JSON object `seal`.
+pub(super) fn keys(report: &Report) -> Value {
+    let chain = |chain: &[_]| chain.iter().map(certificate).collect::<Value>();
+    let renewal = |renewal: &Renewal| {
+        json!({
+            "time": renewal.time.to_string(),
+            "status": renewal.status.name(),
+            "problem": renewal.problem,
+            "certificates": chain(&renewal.certificates),
+        })
+    };
+    let lifetime = report.lifetime.as_ref();
+    let gap = lifetime.and_then(Lifetime::gap);
+    json!({
+        "valid_until": lifetime.map(|lifetime| lifetime.until().to_string()),
+        "expired": expired(report),
+        "limited_by": lifetime.map(|lifetime| certificate(&lifetime.limited_by)),
+        "renewals": lifetime.iter().flat_map(|lifetime| &lifetime.renewals).map(renewal).collect::<Value>(),
+        "gap": gap.map(|gap| json!({"from": gap.start.to_string(), "until": gap.end.to_string()})),
+        "signer_certificates": chain(&report.signer_certificates),
+        "timestamp_certificates": chain(&report.timestamp_certificates),
+    })
+}
+
+pub(super) fn rows(report: &Report) -> Rows {
+    let Some(lifetime) = &report.lifetime else { return Rows::new() };
+    let has = |status| lifetime.renewals.iter().any(|renewal| renewal.status == status);
+    let mut rows: Rows = lifetime.renewals.iter().map(|one| ("Renewal", described(one))).collect();
+    rows.extend(lifetime.gap().map(|gap| {
+        ("Gap", format!("no trusted time stamp protected the seal from {} to {}", gap.start, gap.end))
+    }));
+    let (until, holder) = (lifetime.until(), &lifetime.limited_by.subject);
+    let may_count = |one: &Renewal| one.status == RenewalStatus::Untrusted && one.time <= until;
+    let may_last = lifetime.renewals.iter().any(may_count);
+    let unless = if may_last { "without the untrusted renewals, it " } else { "" };
+    let can = if is_expired(report) { "could" } else { "can" };
+    rows.push((
+        "Validity",
+        format!("{unless}{can} be validated until {until}, the end of the certificate of {holder:?}"),
+    ));
+    if report.status != Status::Trusted {
+        rows.push(("", "this day is not verified, since the seal is not trusted".to_owned()));
+    }
+    if !report.is_timestamp_trusted && has(RenewalStatus::Counted) {
+        let limit =
+            "the seal has no trusted time stamp of its own, so its status ends with the signer's certificate";
+        rows.push(("", limit.to_owned()));
+    }
+    if is_expired(report) {
+        let later = if may_last {
+            "a later time stamp is not trusted, and may extend the seal if you add its CA to --seal-ca"
+        } else if has(RenewalStatus::Late) {
+            "the time stamps after the gap show only that the file existed at their own times"
+        } else {
+            "no later time stamp extends the seal"
+        };
+        rows.extend([
+            ("Caution", "that certificate has EXPIRED, so other validators may reject the seal".to_owned()),
+            ("", later.to_owned()),
+            ("", format!("the proof inside the PDF is not affected: see {MANUAL}")),
+        ]);
+    } else {
+        rows.push(("", format!("to keep it longer, add a time stamp before then: see {MANUAL}")));
+    }
+    rows.push((
+        "Unchecked",
+        "whether a certificate was revoked, or an algorithm has since been broken".to_owned(),
+    ));
+    rows
+}
+
+fn described(renewal: &Renewal) -> String {
+    let service = renewal.certificates.first().map(|one| one.subject.as_str()).unwrap_or_default();
+    let problem = renewal.problem.as_ref().map(|problem| format!(": {problem}")).unwrap_or_default();
+    format!("{} by {service:?} ({}{problem})", renewal.time, renewal.status.name())
+}

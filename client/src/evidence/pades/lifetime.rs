@@ -1,0 +1,164 @@
+//! Until when a seal can be validated, and which later document time stamps extend that.
+//!
+//! A seal lasts as long as the certificate chain of its time stamp, or without one as long as its own. A trusted
+//! document time stamp that was made before that day proves that everything before it existed in time, so the seal then
+//! lasts as long as that stamp's chain (ETSI EN 319 102-1 §5.6). Revocation and the ageing of algorithms are not
+//! checked. Tests: `lifetime/tests.rs`, and `thirty_years` in the manual's tests.
+
+#[cfg(test)]
+pub(super) mod tests;
+
+use std::ops::Range;
+
+use fairpost_proto::ids::Timestamp;
+
+use super::field::{self, Field};
+use super::path::{self, PathError};
+use super::{TrustedCas, timestamp};
+use crate::pki::certificates::CertificateSummary;
+
+/// Until when a seal can be validated. Unless the seal is trusted, this relies on certificates that nobody vouches for.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Lifetime {
+    /// The certificate whose expiry ends it.
+    pub limited_by: CertificateSummary,
+    /// The later document time stamps that match the file, in the file's order.
+    pub renewals: Vec<Renewal>,
+}
+
+/// A document time stamp after the seal.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Renewal {
+    /// The time that it states.
+    pub time: Timestamp,
+    /// The service's certificate, followed by those of its CAs if it is trusted.
+    pub certificates: Vec<CertificateSummary>,
+    /// Whether it counts.
+    pub status: RenewalStatus,
+    /// Why it does not.
+    pub problem: Option<String>,
+}
+
+/// Whether a document time stamp renews a seal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum RenewalStatus {
+    /// The seal lasts at least as long as this stamp's chain.
+    Counted,
+    /// It is trusted, but follows a [gap](Lifetime::gap).
+    Late,
+    /// No chain to a trusted CA was valid at its time.
+    Untrusted,
+    /// It does not cover a whole revision with the seal and the renewals before it.
+    Incomplete,
+}
+
+impl RenewalStatus {
+    /// Its name in reports.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Counted => "counted",
+            Self::Late => "late",
+            Self::Untrusted => "untrusted",
+            Self::Incomplete => "incomplete",
+        }
+    }
+}
+
+/// A document time stamp that matches the file. Its issuer is not checked yet.
+pub(super) struct DocumentTimestamp {
+    time: Timestamp,
+    signer: Vec<u8>,
+    certificates: Vec<Vec<u8>>,
+    /// From its token to the end of its revision; `None` if the bytes that it covers are no complete revision.
+    place: Option<Range<usize>>,
+}
+
+impl DocumentTimestamp {
+    pub(super) fn check(field: &Field, pdf: &[u8]) -> Option<Self> {
+        let (parts @ [before, _], token, rest) = field.split(pdf)?;
+        let (stamp, end) = (timestamp::check(&token, &parts).ok()?, pdf.len() - rest.len());
+        Some(Self {
+            time: stamp.time,
+            signer: stamp.signed.signer.to_vec(),
+            certificates: stamp.signed.certificates.iter().map(|der| der.to_vec()).collect(),
+            place: field::is_complete(pdf.get(..end)?).then_some(before.len()..end),
+        })
+    }
+}
+
+impl Lifetime {
+    /// The last moment at which the seal can be validated.
+    pub const fn until(&self) -> Timestamp {
+        self.limited_by.not_after
+    }
+
+    /// The time between the seal's expiry and the first trusted renewal after it.
+    pub fn gap(&self) -> Option<Range<Timestamp>> {
+        let late = self.renewals.iter().find(|renewal| renewal.status == RenewalStatus::Late)?;
+        Some(self.until()..late.time)
+    }
+
+    /// The lifetime of a seal that needs all of these chains, each with its anchor last.
+    pub(super) fn of(chains: &[&[CertificateSummary]]) -> Option<Self> {
+        let limits = chains.iter().filter_map(|chain| first_to_expire(chain));
+        Some(Self { limited_by: limits.min_by_key(|limit| limit.not_after)?.clone(), renewals: Vec::new() })
+    }
+
+    /// Applies `stamps` in turn. The sealed revision ends at `covered`, and `issuers` may complete their chains.
+    pub(super) fn renewed(
+        mut self,
+        stamps: &[DocumentTimestamp],
+        mut covered: usize,
+        issuers: &[&[u8]],
+        trusted: &TrustedCas,
+    ) -> Self {
+        for stamp in stamps {
+            let others: Vec<_> =
+                stamp.certificates.iter().map(Vec::as_slice).chain(issuers.iter().copied()).collect();
+            let path = path::validate(&stamp.signer, &others, &trusted.0, stamp.time);
+            let certificates = summaries(path.as_deref().unwrap_or(std::slice::from_ref(&stamp.signer)));
+            let fails = |status, problem: &str| (status, Some(problem.to_owned()));
+            let (status, problem) = match (stamp.place.as_ref().filter(|place| place.start >= covered), path)
+            {
+                (None, _) => fails(
+                    RenewalStatus::Incomplete,
+                    "it does not cover a whole revision with the seal and the earlier renewals",
+                ),
+                _ if trusted.0.is_empty() => fails(RenewalStatus::Untrusted, "no CA was given"),
+                (_, Err(PathError::UnknownIssuer)) => {
+                    fails(RenewalStatus::Untrusted, "none of the given CAs issued its certificate")
+                }
+                (_, Err(error)) => {
+                    fails(RenewalStatus::Untrusted, &format!("its certificate chain is not valid: {error}"))
+                }
+                // A stamp that follows a late one is late too, whatever time it states.
+                _ if stamp.time > self.until() || self.gap().is_some() => {
+                    fails(RenewalStatus::Late, &format!("the seal had expired at {}", self.until()))
+                }
+                (Some(place), Ok(_)) => {
+                    covered = place.end;
+                    if let Some(limit) =
+                        first_to_expire(&certificates).filter(|one| one.not_after > self.until())
+                    {
+                        self.limited_by = limit.clone();
+                    }
+                    (RenewalStatus::Counted, None)
+                }
+            };
+            self.renewals.push(Renewal { time: stamp.time, certificates, status, problem });
+        }
+        self
+    }
+}
+
+pub(super) fn summaries(path: &[Vec<u8>]) -> Vec<CertificateSummary> {
+    path.iter().filter_map(|der| CertificateSummary::of(der)).collect()
+}
+
+/// The anchor's expiry does not count, as in [`path::validate`], unless it is the signer's own certificate.
+fn first_to_expire(chain: &[CertificateSummary]) -> Option<&CertificateSummary> {
+    chain.iter().take(chain.len().saturating_sub(1).max(1)).min_by_key(|one| one.not_after)
+}
