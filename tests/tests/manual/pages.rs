@@ -105,6 +105,7 @@ pages! {
     grpc_guide: ["docs/developing/grpc.md"],
     http_guide: ["docs/developing/http-api.md"],
     evidence: ["docs/evidence/certificates.md"],
+    archive: ["docs/evidence/archive.md"],
     gateway: ["docs/gateway/setup.md", "docs/gateway/customers.md"],
     gateway_operation: ["docs/gateway/operation.md", "docs/gateway/support.md", "docs/gateway/outages.md"],
 }
