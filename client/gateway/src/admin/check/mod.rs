@@ -13,6 +13,7 @@
 //! | `bucket` | who can read the S3 credentials, and whether they have the permissions to read |
 //! | `clusters` | whether they are reachable, and whether this machine's clock agrees |
 //! | `services` | texts and logos; whether a seal can be made; whether OpenID providers answer |
+//! | `seal_lifetime` | whether today's seals last as long as the evidence is kept |
 //! | `ports` | whether the gateway is listening, or could; whether Postfix accepts what it sends |
 //! | `public_urls` | the host names in links, and the reverse proxy's certificates |
 //! | `postfix` | whether its configuration routes mail through the gateway, without a loop |
@@ -30,6 +31,7 @@ mod operator_id;
 mod ports;
 mod postfix;
 mod public_urls;
+mod seal_lifetime;
 mod services;
 
 use std::path::{Path, PathBuf};

@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use fairpost::pades::Level;
+use fairpost::pades::{Level, SealedPdf};
 use tokio::time::timeout;
 
-use super::{Check, Finding, Severity};
+use super::{Check, Finding, Severity, seal_lifetime};
 use crate::common::i18n::Catalog;
-use crate::config::Config;
+use crate::config::{Config, PdfSigningConfig};
 use crate::delivery::brand::Brands;
 use crate::delivery::gateway::check_days;
 use crate::services::clusters::ClusterPool;
@@ -24,7 +24,7 @@ pub(super) async fn look(config: &Config, patience: Duration) -> Vec<Finding> {
     let mut checks = vec![profiles(config)];
     checks.extend(texts(config));
     if let Some(settings) = &config.seal {
-        checks.push(seal(settings, patience).await);
+        checks.extend(seal(config, settings, patience).await);
     }
     if let Some(settings) = &config.sms {
         let check = Check { name: "sms", subject: "" };
@@ -98,27 +98,36 @@ fn texts(config: &Config) -> Vec<Finding> {
     catalog.iter().filter_map(finding).collect()
 }
 
-async fn seal(settings: &crate::config::PdfSigningConfig, patience: Duration) -> Finding {
+async fn seal(config: &Config, settings: &PdfSigningConfig, patience: Duration) -> Vec<Finding> {
     let check = Check { name: "seal", subject: "" };
     let seal = match PdfSealer::open(settings) {
         Ok(seal) => seal,
         Err(error) => {
-            return check.fails(
-                format!("{error:#}"),
-                "fix the table [seal]: the gateway does not start with these settings",
-            );
+            let advice = "fix the table [seal]: the gateway does not start with these settings";
+            return vec![check.fails(format!("{error:#}"), advice)];
         }
     };
     // It calls several services in turn.
-    let trial = match timeout(4 * patience, seal.trial()).await {
-        Ok(Ok(trial)) => trial,
-        Ok(Err(error)) if !error.is_temporary() => {
-            return check
-                .fails(error, "this fault is permanent: no delivery certificate is issued until you fix it");
+    match timeout(4 * patience, seal.trial()).await {
+        Ok(Ok(trial)) => {
+            let lasts =
+                trial.lifetime().map(|lasts| seal_lifetime::look(config, lasts.until(), fairpost::now()));
+            [seal_level(check, &seal, &trial)].into_iter().chain(lasts).collect()
         }
-        Ok(Err(error)) => return check.fails(error, SEAL_DELAYED),
-        Err(_) => return check.fails("signing a test PDF timed out", SEAL_DELAYED),
-    };
+        Ok(Err(error)) if !error.is_temporary() => {
+            vec![
+                check.fails(
+                    error,
+                    "this fault is permanent: no delivery certificate is issued until you fix it",
+                ),
+            ]
+        }
+        Ok(Err(error)) => vec![check.fails(error, SEAL_DELAYED)],
+        Err(_) => vec![check.fails("signing a test PDF timed out", SEAL_DELAYED)],
+    }
+}
+
+fn seal_level(check: Check<'_>, seal: &PdfSealer, trial: &SealedPdf) -> Finding {
     let days = seal.expires().seconds().saturating_sub(fairpost::now().seconds()) / 86_400;
     let found = format!(
         "a test PDF signature (seal) by {:?} is valid at level {}; its certificate has {days} days left",
@@ -152,16 +161,21 @@ mod tests {
     use fairpost::pades::testing::TimestampServer;
 
     use super::*;
-    use crate::testing::write_seal;
+    use crate::testing::{Provider, write_seal};
 
     #[tokio::test]
     async fn trial_seal_reports_its_level() {
         let (folder, tsa) = (tempfile::tempdir().unwrap(), TimestampServer::start().await);
         let table = write_seal(folder.path(), tsa.url()).replace("[seal]", "");
         let table = table.replace("'seal.", &format!("'{}/seal.", folder.path().display()));
+        let config = Provider::new().config("[evidence]\nkeep_days = 3653");
         let expect = async |more: &str, severity, words: &str| {
-            let finding =
-                seal(&toml::from_str(&format!("{table}{more}")).unwrap(), Duration::from_secs(60)).await;
+            let settings = toml::from_str(&format!("{table}{more}")).unwrap();
+            let findings = seal(&config, &settings, Duration::from_secs(60)).await;
+            let finding = &findings[0];
+            // The service's certificate lasts 3650 days.
+            let is_noted = findings.get(1).is_some_and(|lifetime| lifetime.level == Severity::Note);
+            assert_eq!(is_noted, severity != Severity::Failure, "{findings:?}");
             assert!(finding.level == severity && format!("{finding:?}").contains(words), "{finding:?}");
         };
         expect("", Severity::Warning, "names no OCSP responder").await;
