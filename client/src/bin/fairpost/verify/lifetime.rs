@@ -56,7 +56,7 @@ pub(super) fn rows(report: &Report) -> Rows {
         format!("{unless}{can} be validated until {until}, the end of the certificate of {holder:?}"),
     ));
     if report.status != Status::Trusted {
-        rows.push(("", "this day is not verified, since the seal is not trusted".to_owned()));
+        rows.push(("", "this day is not verified: it relies on certificates in the PDF".to_owned()));
     }
     if !report.is_timestamp_trusted && has(RenewalStatus::Counted) {
         let limit =
@@ -81,7 +81,7 @@ pub(super) fn rows(report: &Report) -> Rows {
     }
     rows.push((
         "Unchecked",
-        "whether a certificate was revoked, or an algorithm has since been broken".to_owned(),
+        "whether a certificate was revoked, and whether the algorithms are still sound".to_owned(),
     ));
     rows
 }
