@@ -8,14 +8,18 @@
 #[cfg(test)]
 pub(super) mod tests;
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 
 use fairpost_proto::ids::Timestamp;
 
 use super::field::{self, Field};
 use super::path::{self, PathError};
-use super::{TrustedCas, timestamp};
+use super::{TrustedCas, timestamp, x509};
 use crate::pki::certificates::CertificateSummary;
+
+/// Enough for about fifty CAs.
+const MAX_ISSUER_BYTES: usize = 96 << 10;
 
 /// Until when a seal can be validated. Unless the seal is trusted, this relies on certificates that nobody vouches for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -116,8 +120,8 @@ impl Lifetime {
         trusted: &TrustedCas,
     ) -> Self {
         for stamp in stamps {
-            let others: Vec<_> =
-                stamp.certificates.iter().map(Vec::as_slice).chain(issuers.iter().copied()).collect();
+            let own: Vec<_> = stamp.certificates.iter().map(Vec::as_slice).collect();
+            let others = [issuers_among(&own).as_slice(), issuers].concat();
             let path = path::validate(&stamp.signer, &others, &trusted.0, stamp.time);
             let certificates = summaries(path.as_deref().unwrap_or(std::slice::from_ref(&stamp.signer)));
             let fails = |status, problem: &str| (status, Some(problem.to_owned()));
@@ -152,6 +156,18 @@ impl Lifetime {
         }
         self
     }
+}
+
+/// The first CAs among these, up to a total size: each renewal parses all of them again.
+pub(super) fn issuers_among<'c>(certificates: &[&'c [u8]]) -> Vec<&'c [u8]> {
+    let (mut seen, mut room, mut issuers) = (BTreeSet::new(), MAX_ISSUER_BYTES, Vec::new());
+    for &der in certificates {
+        if der.len() <= room && seen.insert(der) && x509::parse(der).is_some_and(|one| one.is_ca()) {
+            room -= der.len();
+            issuers.push(der);
+        }
+    }
+    issuers
 }
 
 pub(super) fn summaries(path: &[Vec<u8>]) -> Vec<CertificateSummary> {

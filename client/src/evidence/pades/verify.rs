@@ -1,6 +1,5 @@
 //! Verifies the seal on a PDF, offline. Revocation is not checked.
 
-use std::collections::BTreeSet;
 use std::ops::Range;
 
 use fairpost_proto::ids::Timestamp;
@@ -9,7 +8,7 @@ use lopdf::Document;
 use super::additions::{Addition, Changes, array, child, has_sound_table};
 use super::cms::{self, VerifiedSignature, VerifyError};
 use super::field::{self, Field};
-use super::lifetime::{DocumentTimestamp, Lifetime, summaries};
+use super::lifetime::{DocumentTimestamp, Lifetime, issuers_among, summaries};
 use super::path::{self, PathError};
 use super::revocation::ValidationData;
 use super::timestamp::{self, TokenError, VerifiedTimestamp};
@@ -25,8 +24,6 @@ const MAX_TIMESTAMPS: usize = 64;
 /// The most entries of each kind that are read from a security store, and their total size.
 const MAX_ENTRIES: usize = 128;
 const MAX_STORE_BYTES: usize = 32 << 20;
-/// The largest certificate that is tried as an issuer for each document time stamp.
-const MAX_ISSUER_BYTES: usize = 16 << 10;
 
 /// The CAs that a verifier trusts for seals and time stamps. By default none: the signer is then not checked.
 #[derive(Clone, Debug, Default)]
@@ -265,8 +262,12 @@ impl Seal {
             }
             _ => &[&report.signer_certificates, &report.timestamp_certificates],
         };
-        report.lifetime = Lifetime::of(needed)
-            .map(|first| first.renewed(&later_stamps, pdf.len() - rest.len(), &issuers, trusted));
+        report.lifetime = Lifetime::of(needed).map(|first| {
+            let own_limit = first.limited_by.clone();
+            let renewed = first.renewed(&later_stamps, pdf.len() - rest.len(), &issuers, trusted);
+            // Without a trusted time stamp of its own, the seal's status ends with the signer's certificate.
+            if report.is_timestamp_trusted { renewed } else { Lifetime { limited_by: own_limit, ..renewed } }
+        });
         if trusted.0.is_empty() {
             return Ok(Status::Intact);
         }
@@ -323,13 +324,6 @@ impl Seal {
         }
         kinds.into_iter().collect()
     }
-}
-
-/// Each renewal adds certificates to the store, and would take longer if all of them were tried for it.
-fn issuers_among<'c>(certificates: &[&'c [u8]]) -> Vec<&'c [u8]> {
-    let is_issuer =
-        |der: &&[u8]| der.len() <= MAX_ISSUER_BYTES && x509::parse(der).is_some_and(|one| one.is_ca());
-    certificates.iter().copied().filter(is_issuer).collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 fn read_store(document: &Document) -> ValidationData {

@@ -250,8 +250,19 @@ async fn a_seal_without_a_trusted_time_stamp_ends_with_its_certificate() {
         archive.pdf = signer.seal(pdf::empty().unwrap()).await.unwrap();
         let report = archive.expect(&archive.pdf, end, &[]);
         assert_eq!(report.signer_certificates, summaries(&own.chain));
-        archive.expect(&archive.root.service(year(6)).stamp(&archive.pdf, end).await, year(6), &[Counted]);
+        archive.expect(&archive.root.service(year(6)).stamp(&archive.pdf, end).await, end, &[Counted]);
     }
     archive.trusted.0.extend(x509::read_pem(tsa.ca_pem()).unwrap());
     assert!(verify_sealed_revision(&archive.pdf, &archive.trusted).lifetime.unwrap().until() > end);
+}
+
+#[test]
+fn a_file_cannot_make_each_renewal_parse_any_number_of_issuers() {
+    let large: Vec<_> =
+        (0..40).map(|number| Holder::root(&format!("{number:04000}")).chain.remove(0)).collect();
+    let service = Holder::root("Root").service(year(1));
+    let all: Vec<_> = service.chain.iter().chain(&service.chain).chain(&large).map(Vec::as_slice).collect();
+    let issuers = issuers_among(&all);
+    assert_eq!(issuers[..2], [&service.chain[1], &large[0]]);
+    assert!(issuers.concat().len() <= MAX_ISSUER_BYTES && MAX_ISSUER_BYTES < large.concat().len());
 }
