@@ -22,7 +22,8 @@ pub fn instructions(config: &Config, name: &str, with_connector: bool) -> anyhow
         "For the administrator of {domain}\n\n\
          Add this DNS record, unless the name exists already, so that invitations in your name pass DMARC:\n\n    \
          fairpost._domainkey.{domain}. CNAME fairpost._domainkey.{own}.\n\n\
-         The domain also needs a DMARC record at _dmarc.{domain}: Gmail and Outlook require one from 5,000 mails a day.\n"
+         The domain also needs a DMARC record at _dmarc.{domain}: Gmail and Outlook require one from 5,000 mails \
+         a day.\n"
     );
     if with_connector {
         let connector = config.connector.as_ref().context("the configuration has no table [connector]")?;

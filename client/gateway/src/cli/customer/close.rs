@@ -113,7 +113,8 @@ fn text(Report { domain, closed, closing, certificates, .. }: &Report, has_new_o
          {mailings:>8}  mailings, except their sent letters\n\n\
          Kept, and hidden from a later owner:\n{identities:>8}  identities\n{mails:>8}  mails\n\
          {open_mails:>8}  of them open: they can still be answered, but their senders are not notified\n\n\
-         `fairpost-gateway export{former}` hands over the evidence, and `customer remove{former} {domain}` erases it.\n",
+         `fairpost-gateway export{former}` hands over the evidence, and `customer remove{former} {domain}` \
+         erases it.\n",
         if *closed { "Removed" } else { "Would remove" }
     );
     if *identities > 0 {

@@ -238,7 +238,8 @@ impl Store {
         // The next owner may have sent with these keys, and his mails must outlive an erasure of the closed account.
         statements.extend(at.map(|_| retire(now.millis().max(closed + 1))));
         statements.extend([
-            format!("UPDATE retired_identities SET domain = $1 WHERE hash IN (SELECT hash FROM customers WHERE {address})"),
+            format!("UPDATE retired_identities SET domain = $1 \
+                     WHERE hash IN (SELECT hash FROM customers WHERE {address})"),
             format!("DELETE {users}"),
             format!(
                 "UPDATE usage_counts SET shard = shard + {SHARDS} * {closed} WHERE domain = $1 AND shard < {SHARDS} \

@@ -140,7 +140,7 @@ impl Case<'_> {
                     let accepted = record.letters.iter().filter_map(Letter::accepted);
                     record.down.iter().any(|down| overlap(down, stated).is_some())
                         && accepted
-                            .into_iter()
+                            .filter(|at| !record.was_up_briefly(*at, PROBING))
                             .all(|at| at < stated.start.plus(PROBING) || stated.end < at.plus(PROBING))
                 };
                 self.periods(kind).iter().all(is_real) && !record.down.is_empty()

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use fairpost::Timestamp;
+use fairpost::{Span, Timestamp};
 use serde_json::Value;
 
 use super::text;
@@ -22,6 +22,14 @@ pub(super) struct Record {
     pub(super) closed: Option<Timestamp>,
     /// When a gateway first started with the lower `keep_days`.
     pub(super) lowered: Option<Timestamp>,
+}
+
+impl Record {
+    /// Whether this time lies between two interruptions that are too close for a probe to tell them apart.
+    pub(super) fn was_up_briefly(&self, at: Timestamp, probing: Span) -> bool {
+        let up = self.down.iter().map(|down| down.end).filter(|end| *end <= at).max();
+        up.is_some_and(|up| self.down.iter().any(|next| at <= next.start && next.start < up.plus(probing)))
+    }
 }
 
 /// A certified mail. Each has a recipient of its own.
