@@ -88,6 +88,12 @@ pub enum Error {
         /// Which members and steps it is waiting for.
         waiting: String,
     },
+    /// The cluster has been reconfigured since its ceremony.
+    #[error(
+        "the cluster has its key already, and is in epoch {epoch}. Get its trust file from an operator or a server. A \
+         member that waits for a key ceremony has lost its data: see docs/operating/reconfiguration.md#replace-a-node"
+    )]
+    Over { epoch: u32 },
     /// A transcript is invalid.
     #[error("the key ceremony transcript from {node} is invalid: {source}")]
     Transcript {
@@ -238,6 +244,12 @@ pub async fn run(
                 Err(fault) => faults.push(fault),
             }
         }
+        if found.is_none()
+            && unread.len() >= enough
+            && let Some(epoch) = later_epoch(proposal, &answers)
+        {
+            return Err(Error::Over { epoch });
+        }
         let agreed = agreed(proposal, &answers);
         let problems = faults.iter().map(Error::to_string).chain(unread.values().cloned()).collect();
         let line = describe(proposal, &nodes, &answers, agreed.as_ref(), problems);
@@ -335,6 +347,14 @@ fn has_finished(answer: &Answer, trust: &Trust) -> bool {
     let said =
         answer.as_ref().ok().and_then(|progress| Trust::parse_for(&progress.trust, trust.cluster()).ok());
     said.is_some_and(|said| said.cluster() == trust.cluster())
+}
+
+/// An epoch after the first that more than `f` nodes have reached. They no longer serve the transcript.
+fn later_epoch(proposal: &Proposal, answers: &[Answer]) -> Option<u32> {
+    let trusts = answers.iter().flatten().filter_map(|progress| Trust::parse(&progress.trust).ok());
+    let mut epochs = Vec::from_iter(trusts.map(|trust| trust.view().epoch()));
+    epochs.sort_unstable();
+    epochs.into_iter().nth_back(proposal.quorum().f()).filter(|epoch| *epoch > 0)
 }
 
 /// Whether a node speaks of this proposal.

@@ -8,6 +8,8 @@ use fairpost_api::v1::consensus_server::ConsensusServer;
 use fairpost_proto::ids::ClusterId;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
+use tonic::Status;
+use tonic::body::Body;
 use tracing::{info, warn};
 
 use super::identity_files::load_identity;
@@ -31,6 +33,11 @@ use crate::keys;
 use crate::keys::load_credentials;
 use crate::members::grpc_clients::{connect, consensus_client};
 use crate::store::{self, DataDir, DatabaseKind, MemoryBudget, Writer};
+
+const WAITING: &str = "waiting for the key ceremony: start it with `fairpostctl key ceremony`. If the cluster has its \
+                       key already, this server has lost its data, and must be replaced";
+const NO_DATA: &str = "it has no data, and waits for a first key ceremony. If the cluster has its key already, replace \
+                       this member: see docs/operating/reconfiguration.md#replace-a-node";
 
 /// Takes part in the ceremony until it is finished. Returns `false` if `stop` completed first.
 pub(super) async fn run(
@@ -103,8 +110,11 @@ pub(super) async fn run(
     let incoming = incoming(futures::stream::iter([listener]), &credentials, config, &gate)?;
     let arrivals = InFlightRequestLimiter::new(Admission::new(&config.limits), gate.clone(), &config.limits);
     let (_, health) = crate::telemetry::health::reporter().await;
+    // By default the other services would answer as those of an older version do.
+    let lacks_data = || std::future::ready(Status::unavailable(NO_DATA).into_http::<Body>());
     let router = server(&config.limits)
         .layer(arrivals)
+        .add_routes(axum::Router::new().fallback(lacks_data).into())
         .add_service(health)
         .add_service(
             ConsensusServer::new(RaftService::new(gate.clone(), group, raft.clone(), halted))
@@ -120,10 +130,10 @@ pub(super) async fn run(
         name = config.name,
         address = %config.listen,
         proposal = %proposal.digest(),
-        "waiting for the key ceremony: start it with `fairpostctl key ceremony`"
+        "{WAITING}"
     );
     manager.ready();
-    manager.status("waiting for the key ceremony: start it with `fairpostctl key ceremony`");
+    manager.status(WAITING);
 
     let (stopping, stopped) = tokio::sync::oneshot::channel();
     let mut serving = tokio::spawn(router.serve_with_incoming_shutdown(incoming, async {

@@ -39,7 +39,7 @@ impl Lifecycle {
             Self::Starting => "the server is opening its databases",
             Self::Ceremony => {
                 "it is waiting for the key ceremony, which generates the cluster's key: start it with `fairpostctl \
-                 key ceremony`"
+                 key ceremony`. If the cluster has its key already, this server has lost its data, and must be replaced"
             }
             Self::Running(running) => return running.own.health.not_ready(),
             Self::Stopping => "the server is stopping",

@@ -69,8 +69,14 @@ fn share(config: &Config) -> Finding {
     let ceremony = CeremonyFilePaths::new(config);
     if ceremony.is_due(config) {
         let advice = "start the servers, and run `fairpostctl key ceremony`. If this server was ever part of the \
-            cluster, do not start it: treat it as lost";
-        return Finding::new(Severity::Note, what, name, "the key ceremony has not been run yet", advice);
+            cluster, it has lost its data: replace the member";
+        return Finding::new(
+            Severity::Note,
+            what,
+            name,
+            "this server has no data, and waits for a first key ceremony",
+            advice,
+        );
     }
     if joining::due(config).is_ok_and(|due| !due.is_nothing()) {
         let advice = "start the server, and apply the reconfiguration: `fairpostctl change apply`";

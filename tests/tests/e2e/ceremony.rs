@@ -341,3 +341,42 @@ async fn a_proposal_that_is_not_approved_starts_nothing() {
         ended.err
     );
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_without_its_data_is_named_so() {
+    let mut cluster =
+        Cluster::start(Settings { nodes: 2, skew_millis: 1000, ..Settings::default() }).await.unwrap();
+    let card = cluster.recruit("n3").await.unwrap().display().to_string();
+    cluster.change(&["member", "add", &card]).await.unwrap();
+    for node in [1, 2] {
+        cluster.ready(node).await.unwrap();
+    }
+    let lose_data = |cluster: &mut Cluster, node: usize| {
+        cluster.kill(node).unwrap();
+        let config = Config::load(&cluster.nodes[node].config).unwrap();
+        std::fs::remove_dir_all(&config.data).unwrap();
+        let _ = std::fs::remove_file(&config.share);
+        // The first members share the operator's trust file.
+        if config.joins.is_some() {
+            std::fs::remove_file(&config.trust).unwrap();
+        }
+        cluster.launch(node).unwrap();
+    };
+    let says = async |cluster: &Cluster, command: &str, words: &str| {
+        let says_so = async || {
+            let ended = cluster.ctl(command).await.ok()?;
+            let said = String::from_utf8_lossy(&ended.out).into_owned() + &ended.err;
+            assert!(!said.contains("its version"), "{said}");
+            said.contains(words).then_some(())
+        };
+        eventually(command, says_so).await.unwrap();
+    };
+    lose_data(&mut cluster, 1);
+    for command in ["status", "health", "storage status"] {
+        says(&cluster, command, "it has no data, and waits for a first key ceremony").await;
+    }
+    let refused = ceremony(&cluster, &[]).await;
+    assert!(refused.code == Some(1) && refused.err.contains("has its key already"), "{refused:?}");
+    lose_data(&mut cluster, 2);
+    says(&cluster, "status", "n3 does not answer: it has no data, and waits for a reconfiguration").await;
+}

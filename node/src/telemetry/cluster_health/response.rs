@@ -105,7 +105,8 @@ pub fn explain(status: &tonic::Status) -> String {
     let problem = match connect_error(status) {
         Some(error) => error.to_string(),
         None if status.code() == tonic::Code::Unimplemented => {
-            "the server does not support this call: its version differs from this program's".to_owned()
+            "the server does not support this call: its version differs from this program's, or it has no data yet"
+                .to_owned()
         }
         None => match (status.message(), status.source()) {
             ("", None) => status.code().description().to_owned(),
