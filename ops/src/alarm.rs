@@ -91,7 +91,7 @@ impl AlarmList {
             _ => table::text(std::iter::once(head).chain(rows)),
         };
         for known in &self.acknowledged {
-            let Acknowledgement { alarm, member, until, by, comment } = known;
+            let Acknowledgement { alarm, member, until, by, comment, .. } = known;
             let is_now = self.alarms.iter().any(|now| now.alarm == Some(*alarm) && now.member == *member);
             let over = if is_now { "" } else { ", no longer active" };
             let whose = member.as_deref().map(|member| format!(" of {member}")).unwrap_or_default();

@@ -48,6 +48,7 @@ pub enum Reason {
     EvidenceDropped,
     /// A reason without a variant of its own, as the cluster sent it; empty if it sent none. `EPOCH_OVER` is an
     /// example: the servers that were to decide the exchange are gone, so the sender must seal the mail again.
+    /// `RECORDS_LOST` calls for the same, but the mail may have had a verdict, which the cluster has lost.
     Other(String),
 }
 
@@ -145,6 +146,10 @@ impl Reason {
                 "EPOCH_OVER" => "the cluster has no verdict on this mail and can't reach one any more: the \
                                  servers that were to decide it are gone. The sender must seal the mail again. If \
                                  the mail had a verdict, ask the cluster's operators to restore it from a backup"
+                    .to_owned(),
+                "RECORDS_LOST" => "the cluster has lost records for good, and can neither decide nor prove this mail. \
+                                   It may have had a verdict, and a proof that was fetched earlier stays valid. \
+                                   Without one, the sender must seal the mail again"
                     .to_owned(),
                 "DISK_FULL" => "the server's disk is full, so it accepts no new mails. Try again later".to_owned(),
                 _ => format!("the cluster gave the reason {name:?}, which this version does not know. Update this \

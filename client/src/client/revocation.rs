@@ -82,7 +82,7 @@ impl Client {
             }
             (_, Ok(Some(revoked))) => format!(
                 "the certificate of the sender, {}, {revoked}, so this mail can only expire. The sender \
-                 must seal it again with a new certificate",
+                 must create new keys, have them certified, and seal it again",
                 mail.terms().sender.address
             ),
             _ => return rejection,

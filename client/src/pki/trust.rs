@@ -73,11 +73,13 @@ pub fn kept(folder: &Path, trust: &Trust) -> PathBuf {
     folder.join(format!("{}.trust", trust.cluster()))
 }
 
-/// Returns `trust`, or the same cluster's trust file that [`keep`] has cached in the directory, if that has later
-/// views.
+/// Returns `trust`, or the same cluster's trust file that [`keep`] has cached in the directory, if that continues it
+/// with later views. One that has other views is from epochs that a disaster recovery has abandoned.
 pub fn newest(folder: &Path, trust: Trust) -> Trust {
-    let newer =
-        |kept: &Trust| kept.cluster() == trust.cluster() && kept.view().epoch() > trust.view().epoch();
+    let (epoch, view) = (trust.view().epoch(), trust.view().digest());
+    let newer = |kept: &Trust| {
+        kept.view().epoch() > epoch && kept.view_of(epoch).is_some_and(|it| it.digest() == view)
+    };
     load(&kept(folder, &trust)).ok().filter(newer).unwrap_or(trust)
 }
 

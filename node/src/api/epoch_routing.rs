@@ -32,7 +32,7 @@ use super::{audit, error};
 use crate::coordinator::RequestCoordinator;
 use crate::reconfiguration::driver::ReconfigurationDriver;
 use crate::reconfiguration::joining::JoiningServer;
-use crate::telemetry::Gauges;
+use crate::telemetry::{Acknowledgements, Gauges};
 
 /// The services of a running epoch's engine.
 pub struct GrpcServicesOfEpoch {
@@ -45,6 +45,7 @@ pub struct GrpcServicesOfEpoch {
     /// The services that exist once for each epoch.
     pub routes: Routes,
     pub gauges: Gauges,
+    pub acknowledgements: Acknowledgements,
 }
 
 impl GrpcServicesOfEpoch {
@@ -140,6 +141,11 @@ impl EpochRoutingTable {
         }
         let port = extensions.get::<ConnectInfo>().map(|info| info.connection.port());
         let all = self.0.read();
+        if all.serving.is_empty() && all.pending.as_ref().is_some_and(|pending| pending.joining.is_none()) {
+            return Err(error::unavailable(
+                "it has no data, and waits for a reconfiguration that adds it. If it is a member already, replace it",
+            ));
+        }
         let is_pending = all.pending.as_ref().is_some_and(|pending| Some(pending.port) == port);
         let at_port = all.serving.values().rfind(|serving| Some(serving.port) == port);
         at_port.or(all.serving.values().next_back().filter(|_| !is_pending)).cloned().ok_or_else(not_begun)

@@ -14,7 +14,7 @@ use crate::host::ticker;
 const SAMPLE: Duration = Duration::from_secs(1);
 
 /// The values of the label `reason` of rejections.
-const REASONS: [&str; 32] = [
+const REASONS: [&str; 33] = [
     "certificate",
     "clock",
     "created_later",
@@ -41,6 +41,7 @@ const REASONS: [&str; 32] = [
     "overloaded",
     "presence",
     "raft",
+    "records_lost",
     "stranger",
     "too_early",
     "too_late",

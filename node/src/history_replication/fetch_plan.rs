@@ -18,6 +18,13 @@ pub fn holders(holdings: &[&Holding], faults: usize) -> impl Iterator<Item = boo
     })
 }
 
+/// How many of these members have an accepted part of an epoch. None do while one has all of it.
+pub(super) fn holders_of_rest(holdings: &[Holding], is_accepted: &impl Fn(&Holding) -> bool) -> usize {
+    let lacks = |it: &&Holding| matches!(it.state(), HoldingState::Missing | HoldingState::Partial);
+    let is_lost = holdings.iter().all(|it| lacks(&it) || it.state() == HoldingState::Fetching);
+    holdings.iter().filter(lacks).filter(|it| is_lost && is_accepted(it)).count()
+}
+
 /// Whether an honest member has more verdicts of the epoch than this one's `verdicts`, or has not archived it yet. The
 /// first member to offer an epoch may lag, so its copy does not settle that. A member may be listed at several
 /// addresses.
@@ -181,6 +188,19 @@ mod tests {
             sources(&World::new().trust(), &own, &[&offer, &offer])[0].completeness
         });
         assert_eq!(found, [EpochImportStatus::Partial, EpochImportStatus::Complete]);
+    }
+
+    #[test]
+    fn the_rest_of_a_lost_epoch_has_holders() {
+        let count = |last| {
+            let holdings =
+                [offer(HoldingState::Partial, 1, 5), offer(HoldingState::Partial, 1, 4), offer(last, 1, 5)];
+            holders_of_rest(&holdings, &|copy| copy.verdicts >= 5)
+        };
+        assert_eq!(
+            [HoldingState::Partial, HoldingState::Fetching, HoldingState::Archived].map(count),
+            [2, 1, 0]
+        );
     }
 
     #[test]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
+use fairpost_proto::ids::Timestamp;
 use tokio::time::timeout;
 
 use super::{Error, HistoryReplicator};
@@ -49,6 +50,13 @@ impl HistoryReplicator {
     pub fn lost_proofs(&self) -> ProofLoss {
         let running = self.current_engine().map(|engine| engine.copies.missing().lost);
         running.unwrap_or_default().plus(self.lost_in_history())
+    }
+
+    /// Whether the missing proof of a verdict from this epoch and time is among those that the operators have accepted
+    /// as lost.
+    pub(crate) fn is_proof_given_up(&self, epoch: u32, time: Timestamp, accepted: ProofLoss) -> bool {
+        let lost = self.lost_in_history();
+        self.is_final(epoch) && lost.covers(ProofLoss::one(time)) && accepted.covers(lost)
     }
 
     pub(super) fn lost_in_history(&self) -> ProofLoss {

@@ -1,9 +1,9 @@
 //! Metrics of the history. They have no label for the epoch, so their number does not grow with the years.
 
-use fairpost_api::v1::HoldingState;
+use fairpost_api::v1::{Holding, HoldingState};
 use metrics::{describe_gauge, gauge};
 
-use super::{HistoryReplicator, holders};
+use super::{HistoryReplicator, fetch_plan, holders};
 use crate::signing::signature_replication;
 
 const MISSING: &str = "fairpost_history_epochs_missing";
@@ -15,7 +15,7 @@ pub fn describe() {
     describe_gauge!(
         HOLDERS,
         "Number of current members with a copy of the least replicated past epoch; all members if there is no past \
-         epoch."
+         epoch. After an acknowledged loss, a copy of what is left counts."
     );
     describe_gauge!(BACKLOG, "Verdicts left to fetch in the past epoch that this member is replicating.");
 }
@@ -23,6 +23,11 @@ pub fn describe() {
 impl HistoryReplicator {
     /// Sets the gauges.
     pub fn sample(&self) {
+        self.sample_with(&|_| false);
+    }
+
+    /// Like `sample`. `is_accepted` tells whether a copy has what an acknowledged loss has left of its epoch.
+    pub(crate) fn sample_with(&self, is_accepted: &impl Fn(&Holding) -> bool) {
         let (own, quorum) = (self.holdings().epochs, self.trust().view().quorum());
         let running = self.engines().last().map_or(0, |engine| engine.copies.missing().all);
         gauge!(signature_replication::metrics::MISSING).set((running + self.lost_in_history().count) as f64);
@@ -32,7 +37,8 @@ impl HistoryReplicator {
         gauge!(BACKLOG).set(backlog.sum::<u64>() as f64);
         let counts = own.iter().map(|holding| {
             let all = self.current_holdings(holding.epoch);
-            holders(&all.iter().collect::<Vec<_>>(), quorum.f()).filter(|holds| *holds).count()
+            let whole = holders(&all.iter().collect::<Vec<_>>(), quorum.f()).filter(|holds| *holds).count();
+            whole.max(fetch_plan::holders_of_rest(&all, is_accepted))
         });
         gauge!(HOLDERS).set(counts.min().unwrap_or(quorum.n()) as f64);
     }

@@ -51,6 +51,7 @@ use std::time::Instant;
 use fairpost_api::tls::Credentials;
 use fairpost_api::v1::{Holding, HoldingState, Holdings};
 use fairpost_proto::cluster_config::View;
+use fairpost_proto::config_change::Change;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{KeyId, Timestamp};
 use fairpost_proto::trust::Trust;
@@ -121,6 +122,7 @@ struct Inner {
     /// What that scan has covered.
     scanned: Mutex<lost_proofs::Uncertified>,
     retention_time: Mutex<Timestamp>,
+    recovery: OnceLock<Change>,
 }
 
 /// A fetch that is under way.
@@ -158,6 +160,7 @@ impl HistoryReplicator {
             lost: Mutex::default(),
             scanned: Mutex::default(),
             retention_time: Mutex::new(Timestamp::EPOCH),
+            recovery: OnceLock::new(),
         })))
     }
 
@@ -329,6 +332,13 @@ impl HistoryReplicator {
             own.state() != HoldingState::Archived || self.lags(&own)
         };
         (0..before).filter(is_missing).collect()
+    }
+
+    /// Whether the epoch is lost, and this member and a quorum have the part of it that the operators have accepted.
+    pub(crate) fn is_given_up(&self, epoch: u32, is_accepted: &impl Fn(&Holding) -> bool) -> bool {
+        is_accepted(&self.holding(epoch))
+            && fetch_plan::holders_of_rest(&self.current_holdings(epoch), is_accepted)
+                >= self.trust().view().quorum().q()
     }
 
     /// The other members, and former ones that may still have data, with their latest answers.

@@ -9,6 +9,7 @@ use fairpost_api::v1::cluster_client::ClusterClient;
 use fairpost_api::v1::history_client::HistoryClient;
 use fairpost_api::v1::{GetHoldingsRequest, GetTrustRequest, Holding, Holdings};
 use fairpost_proto::cluster_config::{Member, View};
+use fairpost_proto::config_change::Change;
 use fairpost_proto::trust::{self, Trust};
 use futures::future::join_all;
 use tonic::transport::Channel;
@@ -76,9 +77,18 @@ impl HistoryReplicator {
         let (known, peers) = (self.trust(), self.peers());
         let asked: Vec<_> =
             peers.iter().filter(|peer| peer.is_current).map(|peer| peer.ask_trust(&known)).collect();
-        for trust in join_all(asked).await.into_iter().flatten() {
+        let recovery = self.0.recovery.get().filter(|change| change.epoch() > known.view().epoch());
+        let is_abandoned = |trust: &Trust| {
+            recovery.is_some_and(|change| trust.at(change.epoch()).is_some_and(|it| !change.leads_to(&it)))
+        };
+        for trust in join_all(asked).await.into_iter().flatten().filter(|trust| !is_abandoned(trust)) {
             self.learn(&trust);
         }
+    }
+
+    /// Notes that this server waits for a disaster recovery. Old servers may run other epochs after the same view.
+    pub(crate) fn await_recovery(&self, change: Change) {
+        let _ = self.0.recovery.set(change);
     }
 
     /// Updates the list of members to poll, reusing existing connections.

@@ -41,7 +41,8 @@ pub enum Error {
     Cluster { expected: ClusterId, found: ClusterId },
     #[error(
         "the key share backup is from epoch {found}, but the cluster is in epoch {expected}, whose reconfiguration \
-         replaced all key shares"
+         replaced all key shares. If no newer backups are left, see \
+         docs/operating/recovery.md#only-stale-share-backups-are-left"
     )]
     Epoch { expected: u32, found: u32 },
     #[error(

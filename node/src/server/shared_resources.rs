@@ -93,9 +93,11 @@ impl SharedServerResources {
         shown: telemetry::TelemetryHandle,
         started: Instant,
     ) -> Result<Self, Error> {
+        let mut recovery = None;
         let (trust, identity) = match joining::due(&config)? {
             JoinStage::Change(trust) => (trust, Arc::new(read_identity(&config.identity)?)),
             JoinStage::Epoch(trust, change) => {
+                recovery = change.change().loss().map(|_| change.change().clone());
                 (trust, load_identity(&config, change.change().next().members(), &config.proposal)?.1)
             }
             JoinStage::Nothing => {
@@ -118,6 +120,7 @@ impl SharedServerResources {
             credentials: credentials.clone(),
             newest: learns,
         })?;
+        recovery.into_iter().for_each(|change| history.await_recovery(change));
         let scrubber = Scrubber::new(scrub::Options {
             name: config.name.clone(),
             data: config.data.clone(),

@@ -14,8 +14,9 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use tracing::{info, warn};
 
-use super::cluster_health::{AlarmKind, MOST_ACKNOWLEDGED};
+use super::cluster_health::{AlarmKind, HistoryLoss, MOST_ACKNOWLEDGED};
 use crate::host::excerpt::parse_json;
+use crate::host::proof_loss::ProofLoss;
 use crate::keys::atomic_file;
 
 const FILE: &str = "acknowledged.json";
@@ -106,6 +107,24 @@ impl Acknowledgements {
             info!(member, alarm, until, by, "an operator withdrew the acknowledgement of an alarm");
         }
         Ok(())
+    }
+
+    fn comment(&self, kind: AlarmKind, now: Timestamp) -> Option<String> {
+        self.all(now).into_iter().find(|known| known.alarm == kind.word()).map(|known| known.comment)
+    }
+
+    /// The loss of proofs that the operators have accepted.
+    pub(crate) fn lost_proofs(&self, now: Timestamp) -> ProofLoss {
+        ProofLoss::parse(&self.comment(AlarmKind::ProofsLost, now).unwrap_or_default())
+    }
+
+    /// Tells whether the operators have accepted that no more than this copy is left of an epoch.
+    pub(crate) fn lost_history(&self, now: Timestamp) -> impl Fn(&v1::Holding) -> bool + use<> {
+        let known = self.comment(AlarmKind::HistoryLost, now).map(|comment| HistoryLoss::parse(&comment));
+        move |copy| {
+            let covers = |loss: &HistoryLoss| loss.covers_copy(copy.epoch, copy.verdicts);
+            known.as_ref().is_some_and(|loss| loss.as_ref().is_none_or(covers))
+        }
     }
 
     /// The acknowledgements that have not expired.

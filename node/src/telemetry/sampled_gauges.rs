@@ -15,7 +15,6 @@ use tokio::time::sleep_until;
 use tracing::{info, warn};
 
 use super::LocalStatus;
-use super::cluster_health::AlarmKind;
 use crate::coordinator::RequestCoordinator;
 use crate::host::conditions::ConditionKind;
 use crate::host::proof_loss::ProofLoss;
@@ -115,9 +114,7 @@ impl GaugeSamplingTask {
 
     fn sample_conditions(&self) {
         let (view, mut reported) = (&self.own.contact.view, self.own.node_conditions());
-        let mut known = self.own.acknowledgements.all(clock::now()).into_iter();
-        let known = known.find(|it| it.alarm == AlarmKind::ProofsLost.word());
-        let known = known.map(|it| ProofLoss::parse(&it.comment)).unwrap_or_default();
+        let known = self.own.acknowledgements.lost_proofs(clock::now());
         let proofs = ConditionKind::Proofs.word();
         reported.conditions.retain(|set| set.kind != proofs || !known.covers(ProofLoss::parse(&set.text)));
         let count =
@@ -142,8 +139,12 @@ impl GaugeSamplingTask {
         contact.witness.sample(names(&contact.view));
         ledger::metrics::sample(&contact.ledger.state());
         gauge!("fairpost_compaction_backlog_bytes").set(contact.ledger.compaction_backlog() as f64);
-        self.own.history.sample();
-        let until = self.own.epoch_before_until().map_or(0, |until| until.seconds());
+        let (history, is_accepted) =
+            (&self.own.history, self.own.acknowledgements.lost_history(clock::now()));
+        history.sample_with(&is_accepted);
+        let is_awaited =
+            |_: &Timestamp| !history.is_given_up(contact.view.epoch().saturating_sub(1), &is_accepted);
+        let until = self.own.epoch_before_until().filter(is_awaited).map_or(0, |until| until.seconds());
         gauge!("fairpost_epoch_before_until_timestamp_seconds").set(until as f64);
         // Another one may take its place while the node runs.
         ends("tls", tls.not_after());

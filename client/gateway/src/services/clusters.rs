@@ -69,7 +69,8 @@ impl Cluster {
                 let trust = Box::pin(self.client.latest_trust()).await;
                 mail.check(&trust, mail.terms().created).is_err()
             }
-            reason => reason.as_str() == "EPOCH_OVER",
+            // The second does not rule out a verdict, and neither does the gateway's mark: polling goes on.
+            reason => matches!(reason.as_str(), "EPOCH_OVER" | "RECORDS_LOST"),
         }
     }
 

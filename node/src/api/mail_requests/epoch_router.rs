@@ -13,7 +13,9 @@
 //! # Guarantees
 //!
 //! Only a member with a copy of every past epoch reports that an exchange has no verdict and will never get one (e2e
-//! test `lost_history_is_reported_and_restored`), because no signature can prove that there is none.
+//! test `lost_history_is_reported_and_restored`), because no signature can prove that there is none. Once the operators
+//! have acknowledged that records are lost, it says so instead, which is as final but denies nothing
+//! (`a_damaged_file_costs_only_its_proofs`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,7 +26,7 @@ use fairpost_proto::cose::Signed;
 use fairpost_proto::evidence::Nro;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::feature_level::FeatureLevel;
-use fairpost_proto::ids::{ExchangeId, Timestamp, Verdict};
+use fairpost_proto::ids::{Timestamp, Verdict};
 use fairpost_proto::request::Method;
 use fairpost_witness::denial::{PastEpochs, UnprovenAnswer as _};
 use fairpost_witness::records::may_answer;
@@ -103,11 +105,12 @@ impl RequestRouter {
             (owner != EpochResponsibleForMail::This).then(|| Signed::<Nro>::parse(nro).ok()).flatten();
         let Some(parsed) = parsed else { return Ok(Route::Engine(newest)) };
         let (exchange, created) = (parsed.payload().terms.exchange(), parsed.payload().terms.created);
-        let (mut oldest, mut is_decided, mut is_consulted) = (newest, false, false);
+        let known = newest.acknowledgements.clone();
+        let (mut oldest, mut decided, mut is_consulted) = (newest, None, false);
         loop {
             // Another member may be able to read what this one can't.
             let stored = look_up(|| self.history.find_best(&exchange)).await.ok().flatten();
-            is_decided |= stored.is_some();
+            decided = stored.as_ref().map(|record| (record.epoch, record.leaf.time)).or(decided);
             let is_enough =
                 |it: &VerdictRecord| may_answer(it, method, &self.history.trust(), created, clock::now());
             if let Some(record) = stored.filter(is_enough) {
@@ -146,11 +149,26 @@ impl RequestRouter {
             (oldest, is_consulted) = (before, false);
         }
         let forwarding = RequestForwarder::new(&self.history, request, &oldest, TargetEpoch::Earlier)?;
-        if is_decided && method == Method::Proof {
-            return Ok(Route::Forward(forwarding.or_else(super::elsewhere())));
+        if let Some((epoch, time)) = decided.filter(|_| method == Method::Proof) {
+            let is_final = self.history.is_proof_given_up(epoch, time, known.lost_proofs(clock::now()));
+            return Ok(Route::Forward(forwarding.or_else(if is_final {
+                records_lost()
+            } else {
+                super::elsewhere()
+            })));
         }
-        let is_over = self.past_epochs(&oldest, &exchange, created).rule_out_verdict(is_decided);
-        Ok(Route::Forward(forwarding.or_else(if is_over { over() } else { self.not_here(oldest.epoch()) })))
+        let missing = self.history.missing_epochs(oldest.epoch());
+        let is_accepted = known.lost_history(clock::now());
+        let past = PastEpochs {
+            may_hand_over: !oldest.member.hand_over.can_never_take_over(&exchange, created),
+            is_any_missing: !missing.iter().all(|epoch| self.history.is_given_up(*epoch, &is_accepted)),
+            may_grow: (0..oldest.epoch()).any(|epoch| self.history.expects_more(epoch)),
+        };
+        Ok(Route::Forward(forwarding.or_else(match past.rule_out_verdict(decided.is_some()) {
+            true if missing.is_empty() => over(),
+            true => records_lost(),
+            false => not_here(&missing),
+        })))
     }
 
     /// Has this engine ask the epoch before about the exchange, if it has to. Returns whether it did.
@@ -182,32 +200,6 @@ impl RequestRouter {
         }
         let _ = timeout(request_timeout(request, self.limit) / 2, tenure.consult(admitted.nro.bytes())).await;
         true
-    }
-
-    fn past_epochs(
-        &self,
-        oldest: &GrpcServicesOfEpoch,
-        exchange: &ExchangeId,
-        created: Timestamp,
-    ) -> PastEpochs {
-        PastEpochs {
-            may_hand_over: !oldest.member.hand_over.can_never_take_over(exchange, created),
-            is_any_missing: !self.history.missing_epochs(oldest.epoch()).is_empty(),
-            may_grow: (0..oldest.epoch()).any(|epoch| self.history.expects_more(epoch)),
-        }
-    }
-
-    fn not_here(&self, before: u32) -> Status {
-        let missing: Vec<String> = self.history.missing_epochs(before).iter().map(u32::to_string).collect();
-        error::unavailable(if missing.is_empty() {
-            "no reachable server can decide the mail's outcome or return its proof yet; retry later"
-                .to_owned()
-        } else {
-            let missing = missing.join(", ");
-            format!(
-                "this server lacks the history of epoch {missing}, and no reachable member has this exchange"
-            )
-        })
     }
 
     /// Checks that whoever asks may know of this verdict.
@@ -309,6 +301,21 @@ fn over() -> Status {
     let message = "no verdict on this exchange is on record, and the epoch that could have decided it is gone: seal the \
                    mail again";
     error::precondition("epoch_over", message.into(), &[])
+}
+
+fn records_lost() -> Status {
+    let message = "the cluster has lost records, which may have had this exchange's verdict or proof, and it will \
+                   not decide the exchange any more";
+    error::precondition("records_lost", message.into(), &[])
+}
+
+fn not_here(missing: &[u32]) -> Status {
+    error::unavailable(if missing.is_empty() {
+        "no reachable server can decide the mail's outcome or return its proof yet; retry later".to_owned()
+    } else {
+        let missing = Vec::from_iter(missing.iter().map(u32::to_string)).join(", ");
+        format!("this server lacks the history of epoch {missing}, and no reachable member has this exchange")
+    })
 }
 
 fn outcome(record: VerdictRecord) -> Outcome {

@@ -104,7 +104,19 @@ pub(super) fn start(
     };
     let routes = routes(setting, core, &gate, own.clone(), &tasks.halted());
     let (port, gauges) = (config.listen.port(), tasks.gauges.clone());
-    Ok((GrpcServicesOfEpoch { port, gate, contact, member, exchange, audit, routes, gauges }, own, verdicts))
+    let acknowledgements = own.acknowledgements.clone();
+    let services = GrpcServicesOfEpoch {
+        port,
+        gate,
+        contact,
+        member,
+        exchange,
+        audit,
+        routes,
+        gauges,
+        acknowledgements,
+    };
+    Ok((services, own, verdicts))
 }
 
 /// Starts this epoch's part in the changes before and after it.

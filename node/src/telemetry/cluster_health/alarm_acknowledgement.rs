@@ -43,6 +43,8 @@ pub struct Acknowledgement {
     pub alarm: &'static str,
     pub member: Option<String>,
     pub until: String,
+    #[serde(skip)]
+    pub end: Timestamp,
     /// The key ID of the operator who acknowledged it, in hexadecimal.
     pub by: String,
     pub comment: String,
@@ -76,7 +78,14 @@ pub(super) fn standing(
             let member = (!known.member.is_empty()).then(|| known.member.clone());
             let is_somebody = member.as_ref().is_none_or(|name| view.member_by_name(name).is_some());
             let (by, comment) = (hex::encode(&known.by), known.comment.clone());
-            let known = Acknowledgement { alarm: kind.word(), member, until: until.to_string(), by, comment };
+            let known = Acknowledgement {
+                alarm: kind.word(),
+                member,
+                until: until.to_string(),
+                end: until,
+                by,
+                comment,
+            };
             (until > now && is_somebody).then_some((until.millis(), known))
         });
         for known in known.collect::<BTreeSet<_>>() {
@@ -206,7 +215,7 @@ mod tests {
     fn a_further_loss_of_proofs_alarms_again() {
         let (member, until, by) = Default::default();
         let comment = format!("{}: gone", ProofLoss { count: 2, until: 50 });
-        let known = [Acknowledgement { alarm: "proofs-lost", member, until, by, comment }];
+        let known = [Acknowledgement { alarm: "proofs-lost", member, until, end: NOW, by, comment }];
         for (count, until, is_covered) in [(2, 50, true), (3, 50, false), (1, 51, false)] {
             let found = vec![(AlarmKind::ProofsLost, None, ProofLoss { count, until }.to_string())];
             assert_eq!(alarms(found, &known)[0].acknowledged_until.is_some(), is_covered);

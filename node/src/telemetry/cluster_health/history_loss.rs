@@ -34,7 +34,12 @@ impl HistoryLoss {
     }
 
     pub fn covers(&self, past: &ReplicationStatus) -> bool {
-        self.0.iter().any(|(epochs, left)| epochs.contains(&past.epoch) && past.verdicts >= *left)
+        self.covers_copy(past.epoch, past.verdicts)
+    }
+
+    /// Whether a copy with so many verdicts has all that was left of a lost epoch.
+    pub(crate) fn covers_copy(&self, epoch: u32, verdicts: u64) -> bool {
+        self.0.iter().any(|(epochs, left)| epochs.contains(&epoch) && verdicts >= *left)
     }
 }
 
