@@ -10,6 +10,7 @@ use std::time::Duration;
 use anyhow::anyhow;
 use clap::{Args, Parser};
 use fairpost_node::keys::atomic_file;
+use fairpost_ops::cluster::Cluster;
 use fairpost_ops::operator::{self, OperatorCredentials};
 use fairpost_ops::reconfiguration::{
     self, ApplyError, ApplyOptions, ConfigEdit, FaultAndApprovalThresholds, Options, ReconfigurationResult,
@@ -116,14 +117,15 @@ pub(crate) enum ReconfigurationCommand {
         /// Remove members even if too few others store the past epochs. Data that only they have may be lost.
         #[arg(long)]
         force: bool,
-        /// Recover although a quorum of the old servers still runs. A mail can then get two verdicts.
+        /// Recover although a quorum of the old servers still runs, or one of a later epoch. A mail can then get two
+        /// verdicts.
         #[arg(long)]
         ignore_old_servers: bool,
         /// How long to wait for servers, in seconds.
         #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..=86_400))]
         timeout: u64,
-        /// Afterwards, wait up to this many seconds until the cluster is healthy, so that departed members can be shut
-        /// down.
+        /// Afterwards, wait up to this many seconds until the cluster is healthy but for acknowledged losses, so that
+        /// departed members can be shut down.
         #[arg(long, value_name = "SECONDS", conflicts_with = "dry_run")]
         #[arg(value_parser = clap::value_parser!(u64).range(1..=86_400))]
         wait: Option<u64>,
@@ -347,8 +349,11 @@ fn read_copies(copies: &[PathBuf]) -> anyhow::Result<(ApprovedChange, PathBuf)> 
 /// Says who is there for a change.
 fn look(files: &ClusterFileArgs, flags: ApplyFlags, copies: &[PathBuf]) -> anyhow::Result<ExitCode> {
     let files = files.or_exported();
-    let (trust, operator) = (files.newest_trust()?, OperatorCredentials::open(&files.operator()?)?);
     let (change, log) = read_copies(copies)?;
+    // Old servers may know a later epoch than the one that a recovery continues.
+    let trust =
+        if change.change().loss().is_some() { trust_for(&files, &change)? } else { files.newest_trust()? };
+    let operator = OperatorCredentials::open(&files.operator()?)?;
     let plan = flags.plan(&trust, &change, &log);
     let (lines, is_ready) = block_on(Box::pin(reconfiguration::check(&plan, &operator)))??;
     print(
@@ -378,6 +383,7 @@ fn apply(
     }
     let plan = flags.plan(&trust, &change, &log);
     let tell = |line: &str| drop(writeln!(io::stderr(), "{line}"));
+    let acknowledged = block_on(Box::pin(reconfiguration::acknowledged_losses(&plan, &operator)))?;
     let applied = block_on(Box::pin(reconfiguration::apply(&plan, &operator, &key, tell)))?;
     let applied = applied.map_err(|error| match error {
         ApplyError::Waiting(_) => ExitError::new(TEMPORARY_FAILURE, error).into(),
@@ -385,6 +391,9 @@ fn apply(
     })?;
     write_trust(&out, &applied.trust)?;
     print(&next_steps(&change, &applied, &out))?;
+    let cluster =
+        Cluster { trust: applied.trust.clone(), operator: operator.clone(), patience: DEFAULT_TIMEOUT };
+    block_on(Box::pin(reconfiguration::follow_up(&cluster, &acknowledged)))?.into_iter().for_each(warn);
     let Some(seconds) = wait else { return Ok(ExitCode::SUCCESS) };
     let (line, code) = health::wait_after_change(applied.trust, operator, seconds)?;
     print(&line)?;

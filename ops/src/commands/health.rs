@@ -6,17 +6,17 @@ use std::time::Duration;
 use clap::Parser;
 use fairpost_ops::cluster::{Cluster, newest_trust};
 use fairpost_ops::operator::OperatorCredentials;
-use fairpost_ops::status;
+use fairpost_ops::status::{self, Report};
 use fairpost_proto::trust::Trust;
 use tokio::time::{Instant, sleep};
 
-use crate::cli::{ClusterArgs, DEFAULT_TIMEOUT, DEGRADED, block_on, print, tell};
+use crate::cli::{ClusterArgs, DEFAULT_TIMEOUT, DEGRADED, block_on, print, tell, warn};
 use crate::{HEALTH_EXIT_CODES, RunCommand};
 
 /// How often it is looked while it is waited for.
 const EVERY: Duration = Duration::from_secs(1);
 
-/// Print the cluster's health in one line, for scripts and probes.
+/// Print the cluster's health in one line, for scripts and probes. Warn if too few key shares have a backup.
 #[derive(Debug, Parser)]
 #[command(
     after_help = format!("Examples:\n  fairpostctl health --dir demo && echo all is well\n  \
@@ -35,21 +35,27 @@ pub(crate) struct Health {
 
 impl RunCommand for Health {
     fn run(self) -> anyhow::Result<ExitCode> {
-        let (line, code) = check(self.cluster.glance()?, self.acknowledged, self.wait.unwrap_or_default())?;
-        print(&line)?;
+        let is_good_enough = |report: &Report| self.acknowledged && report.is_acknowledged();
+        let (report, code) = check(self.cluster.glance()?, is_good_enough, self.wait.unwrap_or_default())?;
+        print(&format!("{}\n", status::line(&report)))?;
+        status::unrecoverable(&report).into_iter().for_each(warn);
         Ok(code.into())
     }
 }
 
-/// Polls for up to `seconds` until the exit code is 0. Returns the last line, and its code.
-fn check(mut cluster: Cluster, acknowledged: bool, seconds: u64) -> anyhow::Result<(String, u8)> {
+/// Polls for up to `seconds` until the exit code is 0. Returns the last report, and its code.
+fn check(
+    mut cluster: Cluster,
+    is_good_enough: impl Fn(&Report) -> bool,
+    seconds: u64,
+) -> anyhow::Result<(Report, u8)> {
     block_on(async {
         let until = Instant::now() + Duration::from_secs(seconds);
         loop {
             let report = status::survey(&cluster).await?;
-            let code = if acknowledged && report.is_acknowledged() { 0 } else { report.state.exit_code() };
+            let code = if is_good_enough(&report) { 0 } else { report.state.exit_code() };
             if code == 0 || Instant::now() >= until {
-                return Ok((format!("{}\n", status::line(&report)), code));
+                return Ok((report, code));
             }
             sleep(EVERY).await;
             cluster.trust = newest_trust(cluster.trust.clone(), cluster.patience).await;
@@ -64,7 +70,9 @@ pub(crate) fn wait_after_change(
     seconds: u64,
 ) -> anyhow::Result<(String, ExitCode)> {
     tell("waiting until the cluster is healthy; `fairpostctl status` shows the progress");
-    let (line, code) = check(Cluster { trust, operator, patience: DEFAULT_TIMEOUT }, false, seconds)?;
+    let cluster = Cluster { trust, operator, patience: DEFAULT_TIMEOUT };
+    let (report, code) = check(cluster, status::has_only_acknowledged_losses, seconds)?;
+    let line = format!("{}\n", status::line(&report));
     if code == 0 {
         return Ok((line, ExitCode::SUCCESS));
     }

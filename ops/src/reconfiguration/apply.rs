@@ -236,7 +236,14 @@ async fn applied_before(
     let mut trust = cluster::newest_trust(plan.trust.clone(), CONNECT_TIMEOUT).await;
     // After a loss, the new servers may have other addresses.
     if change.loss().is_some() {
-        trust = cluster::newest_trust_from(Some(change.next().members()), trust, CONNECT_TIMEOUT).await;
+        let is_other = |trust: &Trust| trust.at(change.epoch()).is_some_and(|it| !change.leads_to(&it));
+        let have_gone_on = is_other(&trust);
+        let known = if have_gone_on { plan.trust.clone() } else { trust };
+        trust = cluster::newest_trust_from(Some(change.next().members()), known, CONNECT_TIMEOUT).await;
+        // Old servers that run a later epoch are a matter for the recovery's checks.
+        if have_gone_on && is_other(&trust) {
+            return Ok(None);
+        }
     }
     if trust.view().epoch() < change.epoch() {
         return Ok(None);

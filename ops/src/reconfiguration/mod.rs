@@ -6,6 +6,7 @@ mod clock_check;
 mod cost_estimate;
 mod dry_run;
 mod edit;
+mod follow_up;
 mod forecast;
 mod key_resharing;
 mod next_config_signing;
@@ -31,8 +32,10 @@ pub use self::apply::{ApplyOptions, Error as ApplyError, ReconfigurationResult, 
 pub use self::cancellation::{cancel, reinstate, sign_reinstatement};
 pub use self::dry_run::check;
 pub use self::edit::{ConfigEdit, FaultAndApprovalThresholds, edit};
+pub use self::follow_up::{acknowledged_losses, follow_up};
 pub use self::signing_request::{adopt, end_request};
 pub use self::summary::ReconfigurationSummary;
+pub(crate) use self::summary::changes_between;
 use crate::bootstrap_proposal::{self, read_anchors, read_public_key};
 use crate::node::read_card;
 

@@ -1,11 +1,13 @@
 //! Checks what a disaster recovery assumes, before any new share is made: that the old servers have stopped, and that
 //! the new ones' clocks are right. Otherwise a mail can get two verdicts, or new mails none.
 //!
-//! A quorum of old servers, or more than `f` new ones, stop the recovery. Fewer are only named, because they may lie.
+//! A quorum of old servers, or more than `f` new ones, stop the recovery. Fewer are only named, because they may lie. A
+//! later epoch is signed by the cluster, so one server that runs it is enough.
 
 use std::time::{Duration, Instant};
 
 use fairpost_api::v1::GetNodeRequest;
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::ids::Timestamp;
 use fairpost_proto::quorum::Quorum;
 use futures::future::join_all;
@@ -13,8 +15,11 @@ use tonic::Code;
 
 use super::apply::{ApplyOptions, Error};
 use super::clock_check::{self, TOLERANCE};
-use super::server_connections::{RETRY_INTERVAL, ServerConnection, connect, statuses, timed};
+use super::server_connections::{
+    CONNECT_TIMEOUT, RETRY_INTERVAL, ServerConnection, connect, statuses, timed,
+};
 use super::signers::CLOCKS_WERE_AHEAD;
+use crate::cluster::newest_trust;
 use crate::operator::{self, OperatorCredentials};
 
 /// How long the owners get to correct up to `f` clocks, before the recovery goes on with them.
@@ -75,13 +80,7 @@ pub(super) async fn old_servers(
 ) -> Result<Findings, Error> {
     let view = plan.trust.view();
     let epoch = view.epoch();
-    let servers = connect(view.members(), epoch, operator)?;
-    let (mut running, mut silent) = (Vec::new(), Vec::new());
-    for (server, said) in servers.iter().zip(statuses(&servers).await) {
-        // Only a running engine checks the caller's key.
-        let runs = said.map_or_else(|status| status.code() == Code::PermissionDenied, |it| it.epoch == epoch);
-        if runs { &mut running } else { &mut silent }.push(server.name.as_str());
-    }
+    let (running, silent) = Box::pin(ask(view, operator)).await?;
     let mut findings = Findings::default();
     if !silent.is_empty() {
         findings
@@ -99,6 +98,17 @@ pub(super) async fn old_servers(
             .notes
             .push(format!("warning: {alive}. Stop them: a quorum of them can contradict the new servers"));
     }
+    if let Some(alive) = Box::pin(later_epochs(plan, operator)).await? {
+        if plan.ignores_old_servers {
+            findings.notes.push(format!("warning: {alive}. Stop them: they can contradict the new servers"));
+        } else {
+            findings.objection = Some(format!(
+                "{alive}. This recovery would abandon that epoch, and a mail could get two verdicts. Recover with \
+                 their trust file instead, or save their records and stop them, or pass --ignore-old-servers if they \
+                 are out of your control"
+            ));
+        }
+    }
     if let Some(loss) = plan.change.change().loss().filter(|loss| *loss > operator::now().plus(TOLERANCE)) {
         findings.objection.get_or_insert(format!(
             "the approved time of loss, {loss}, is ahead of this machine's clock: correct the clock, or propose the \
@@ -106,6 +116,37 @@ pub(super) async fn old_servers(
         ));
     }
     Ok(findings)
+}
+
+/// The members that run this view's epoch, and the others.
+async fn ask(view: &View, operator: &OperatorCredentials) -> Result<(Vec<String>, Vec<String>), Error> {
+    let epoch = view.epoch();
+    let servers = connect(view.members(), epoch, operator)?;
+    let (mut running, mut silent) = (Vec::new(), Vec::new());
+    for (server, said) in servers.iter().zip(statuses(&servers).await) {
+        // Only a running engine checks the caller's key.
+        let runs = said.map_or_else(|status| status.code() == Code::PermissionDenied, |it| it.epoch == epoch);
+        if runs { &mut running } else { &mut silent }.push(server.name.clone());
+    }
+    Ok((running, silent))
+}
+
+/// Names the servers that run an epoch after the one that this recovery continues.
+async fn later_epochs(
+    plan: &ApplyOptions<'_>,
+    operator: &OperatorCredentials,
+) -> Result<Option<String>, Error> {
+    let (change, newest) = (plan.change.change(), newest_trust(plan.trust.clone(), CONNECT_TIMEOUT).await);
+    if newest.at(change.epoch()).is_some_and(|trust| change.leads_to(&trust)) {
+        return Ok(None);
+    }
+    for view in (change.epoch()..=newest.view().epoch()).rev().filter_map(|epoch| newest.view_of(epoch)) {
+        let (running, _) = Box::pin(ask(view, operator)).await?;
+        if !running.is_empty() {
+            return Ok(Some(format!("old servers still run epoch {}: {}", view.epoch(), running.join(", "))));
+        }
+    }
+    Ok(None)
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -5,6 +5,7 @@
 //! for a server's own status page; this module only queries and formats.
 
 mod probe;
+mod recoverability;
 mod render;
 
 pub use fairpost_node::telemetry::cluster_health::{
@@ -13,4 +14,6 @@ pub use fairpost_node::telemetry::cluster_health::{
 };
 pub(crate) use fairpost_node::telemetry::cluster_health::{authority, explain, node_problem};
 pub use probe::{probe, report, survey};
+pub(crate) use recoverability::is_loss;
+pub use recoverability::{has_only_acknowledged_losses, unrecoverable};
 pub use render::{line, table};

@@ -36,8 +36,24 @@ impl ConfigDifference {
 
 /// The differences between `view` and the configuration that `change` proposes.
 pub(super) fn differences(view: &View, change: &Change) -> Vec<ConfigDifference> {
+    let mut differences = compare(view, change.next().draft(), change.next().quorum());
+    let loss = change.loss().map(|time| ConfigDifference {
+        what: "loss",
+        before: None,
+        after: Some(time.to_string()),
+    });
+    differences.extend(loss);
+    differences
+}
+
+/// A line for each difference between two views.
+pub(crate) fn changes_between(view: &View, later: &View) -> Vec<String> {
+    compare(view, &later.constitution().draft(), later.quorum()).iter().map(ConfigDifference::line).collect()
+}
+
+fn compare(view: &View, next: &ProposedClusterConfig, quorum: Quorum) -> Vec<ConfigDifference> {
     let before = values(&view.constitution().draft(), view.quorum());
-    let after = values(change.next().draft(), change.next().quorum());
+    let after = values(next, quorum);
     let mut differences = Vec::new();
     for ((what, before), (_, mut after)) in before.into_iter().zip(after) {
         for (key, before) in before {
@@ -50,12 +66,6 @@ pub(super) fn differences(view: &View, change: &Change) -> Vec<ConfigDifference>
         }));
     }
     differences.retain(|difference| difference.before != difference.after);
-    let loss = change.loss().map(|time| ConfigDifference {
-        what: "loss",
-        before: None,
-        after: Some(time.to_string()),
-    });
-    differences.extend(loss);
     differences
 }
 

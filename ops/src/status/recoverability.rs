@@ -1,0 +1,88 @@
+//! What a report says about disasters: whether the next one could be recovered from, and whether past ones are settled.
+
+use fairpost_node::telemetry::cluster_health::{AlarmKind, MemberStatus, Report, ShareBackup};
+
+/// A warning, if fewer than a quorum of the current key shares have a backup on record.
+pub fn unrecoverable(report: &Report) -> Option<String> {
+    // A member that is still in the epoch before reports on its old share.
+    let state = |node: &MemberStatus| node.share_backup.filter(|_| node.epoch == Some(report.epoch));
+    let names = |is_wanted: fn(Option<ShareBackup>) -> bool| {
+        Vec::from_iter(
+            report.nodes.iter().filter(|node| is_wanted(state(node))).map(|node| node.name.as_str()),
+        )
+    };
+    let current = names(|state| state == Some(ShareBackup::Current)).len();
+    let lacking = names(|state| matches!(state, Some(ShareBackup::Stale | ShareBackup::Missing)));
+    let (unknown, needed) = (names(|state| state.is_none()), report.quorum.quorum);
+    if current >= needed || lacking.is_empty() {
+        return None;
+    }
+    let unless = if current + unknown.len() >= needed {
+        format!(", unless there is one for {}, which could not be asked", unknown.join(", "))
+    } else {
+        String::new()
+    };
+    Some(format!(
+        "the loss of all servers could not be recovered from: {current} current key shares have a backup on record, \
+         but {needed} must{unless}. The owners of {} must make one: see \
+         docs/operating/backup.md#back-up-the-key-shares",
+        lacking.join(", ")
+    ))
+}
+
+/// Whether this kind of alarm is about lost records, and so may last for good.
+pub(crate) fn is_loss(alarm: &str) -> bool {
+    [AlarmKind::HistoryLost, AlarmKind::ProofsLost].map(AlarmKind::word).contains(&alarm)
+}
+
+/// Whether nothing is wrong but losses that the operators have acknowledged.
+pub fn has_only_acknowledged_losses(report: &Report) -> bool {
+    report.is_acknowledged()
+        && report.nodes.iter().all(|node| node.ready)
+        && report.alarm_details.iter().all(|alarm| alarm.alarm.is_some_and(is_loss))
+}
+
+#[cfg(test)]
+mod tests {
+    use fairpost_fixtures::cluster::trust;
+    use fairpost_node::telemetry::cluster_health::{Alarm, ClusterHealth};
+    use fairpost_proto::ids::Timestamp;
+
+    use super::ShareBackup::{Current, Missing, Stale};
+    use super::*;
+
+    fn report(backups: [Option<ShareBackup>; 4]) -> Report {
+        let node = |(number, share_backup)| MemberStatus {
+            name: format!("n{number}"),
+            ready: true,
+            epoch: Some(0),
+            share_backup,
+            ..MemberStatus::default()
+        };
+        let nodes = (1..).zip(backups).map(node).collect();
+        Report { nodes, ..Report::new(trust("demo").view(), &[], Timestamp::EPOCH) }
+    }
+
+    #[test]
+    fn too_few_share_backups_name_the_owners() {
+        let mut enough = report([Current, Current, Current, Stale].map(Some));
+        assert_eq!((unrecoverable(&enough), unrecoverable(&report([None; 4]))), (None, None));
+        enough.nodes[0].epoch = Some(7);
+        assert!(unrecoverable(&enough).unwrap().contains("unless there is one for n1"));
+        let said = unrecoverable(&report([Current, Stale, Current, Missing].map(Some))).unwrap();
+        assert!(said.contains("but 3 must. The owners of n2, n4 must"), "{said}");
+    }
+
+    #[test]
+    fn only_acknowledged_losses_end_a_wait() {
+        let ends = |alarm, until: Option<&str>| {
+            let acknowledged_until = until.map(str::to_owned);
+            let alarm =
+                Alarm { alarm: Some(alarm), member: None, text: String::new(), page: "", acknowledged_until };
+            let state = ClusterHealth::Degraded;
+            has_only_acknowledged_losses(&Report { alarm_details: vec![alarm], state, ..report([None; 4]) })
+        };
+        assert!(ends("history-lost", Some("2036")) && ends("proofs-lost", Some("2036")));
+        assert!(!ends("history-lost", None) && !ends("history", Some("2036")));
+    }
+}
