@@ -42,3 +42,22 @@ tests:
         alertname: FairpostBackupOverdue
         exp_alerts:
           - *overdue
+  # The second of several nightly jobs repairs a file.
+  - interval: 1m
+    input_series:
+      - {series: 'evidence_backup_repaired_files', values: '0x1440 1x1440 0x2880'}
+    alert_rule_test:
+      - eval_time: 20h
+        alertname: FairpostBackupRepaired
+        exp_alerts: []
+      - eval_time: 30h
+        alertname: FairpostBackupRepaired
+        exp_alerts:
+          - exp_labels: {severity: warning}
+            exp_annotations:
+              description: "The nightly job has fetched their records again. Its output names the cause, which may be a failing disk."
+              runbook_url: "file:///usr/share/doc/fairpost/incidents.md#fairpostbackuprepaired"
+              summary: "Files of Fairpost's evidence backup were damaged or missing"
+      - eval_time: 80h
+        alertname: FairpostBackupRepaired
+        exp_alerts: []

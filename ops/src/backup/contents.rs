@@ -12,6 +12,7 @@ use super::inventory::Inventory;
 use super::mail_outcomes_file::{self, FileHeader};
 use super::manifest::{ListedFile, Manifest};
 use super::segments::{LogSegment, evidence_files, file_name, numbers_in};
+use super::subdirectories::set_aside;
 use super::summary::CachedEpochSummary;
 use crate::evidence::{self, Progress};
 
@@ -103,8 +104,19 @@ impl<'t> Contents<'t> {
         let mut files = Vec::from_iter(paths.iter().map(|path| (LogSegment::read(path).ok(), path)));
         files.sort_by_key(|(part, _)| part.as_ref().map(LogSegment::order));
         let mut awaited = files.iter().filter_map(|(part, _)| Some(part.as_ref()?.start())).collect();
-        for (part, path) in files {
-            let problem = match contents.take(path, Some(signatures), &mut awaited, progress) {
+        let sizes = Vec::from_iter(files.iter().map(|(part, path)| match part {
+            Some(part) => part.leaves(),
+            None => {
+                contents.manifest.files.get(&file_name(path)).and_then(|it| it.records).unwrap_or_default()
+            }
+        }));
+        let (mut before, all) = (0, sizes.iter().copied().fold(0, u64::saturating_add));
+        let label = if signatures == Signatures::All { "verifying the backup" } else { "reading the backup" };
+        for ((part, path), size) in files.into_iter().zip(sizes) {
+            let start = before;
+            before = size.saturating_add(before);
+            let advance = |done: u64| progress(label, done.min(size).saturating_add(start), all);
+            let problem = match contents.take(path, Some(signatures), &mut awaited, &advance) {
                 Ok(()) => continue,
                 Err(Error::Part { source, .. }) => source.to_string(),
                 Err(Error::Records { problem, .. }) => problem,
@@ -125,7 +137,7 @@ impl<'t> Contents<'t> {
     /// Adds a download, which must have been verified.
     pub(super) fn add(&mut self, path: &Path, progress: Progress<'_>) -> Result<(), Error> {
         self.parts.retain(|part| part.path != path);
-        self.take(path, None, &mut HashSet::new(), progress)?;
+        self.take(path, None, &mut HashSet::new(), &|done| progress("reading the download", done, 0))?;
         self.parts.sort_by_key(LogSegment::order);
         self.inventory.settle()
     }
@@ -159,12 +171,13 @@ impl<'t> Contents<'t> {
     }
 
     /// Fails unless the file is intact. `awaited` has the beginnings of the parts that no earlier part has reached.
+    /// `advance` gets the number of records that are done.
     fn take(
         &mut self,
         path: &Path,
         signatures: Option<Signatures>,
         awaited: &mut HashSet<(u32, Digest)>,
-        progress: Progress<'_>,
+        advance: &dyn Fn(u64),
     ) -> Result<(), Error> {
         let name = file_name(path);
         let part = (!mail_outcomes_file::is_named_so(path)).then(|| LogSegment::read(path)).transpose()?;
@@ -175,15 +188,15 @@ impl<'t> Contents<'t> {
             None => mail_outcomes_file::Reader::open(path)?.header,
         };
         let leaves = part.as_ref().map(|part| part.from()..part.header.size);
-        let all = leaves.as_ref().map_or(0, |leaves| leaves.end.saturating_sub(leaves.start));
-        let label = format!("reading {name}");
+        // The file is read twice, and only the slower pass moves the bar.
+        let verifies_all = signatures == Some(Signatures::All);
         let mut file = RecordFile { path: path.to_owned(), header, records: 0, proofs: 0 };
         let mut reached = Vec::new();
         let scan = self.inventory.scan(path, |found| {
             file.records += 1;
             file.proofs += u64::from(found.has_certificate);
             reached.extend(found.root.map(|it| (found.epoch, it.root)).filter(|it| awaited.contains(it)));
-            progress(&label, file.records, all);
+            advance(if verifies_all { 0 } else { file.records });
         })?;
 
         let is_unknown = self.note_origin(&name, header, part.as_ref());
@@ -192,7 +205,7 @@ impl<'t> Contents<'t> {
         // To a save, a configuration that the servers don't know shows their rollback, and is no damage.
         let is_new = !is_unknown && listed.verified != verified || header.cluster != self.trust.cluster();
         if signatures.is_some_and(|signatures| signatures == Signatures::All || is_new) {
-            self.verify(path, part.is_some(), progress)?;
+            self.verify(path, part.is_some(), &|done| advance(if verifies_all { done } else { u64::MAX }))?;
         }
         let records = part.is_none().then_some(file.records);
         if listed.leaves.map(|it| it.end) > leaves.as_ref().map(|it| it.end) || listed.records > records {
@@ -228,10 +241,9 @@ impl<'t> Contents<'t> {
         is_unknown
     }
 
-    fn verify(&mut self, path: &Path, is_log: bool, progress: Progress<'_>) -> Result<(), Error> {
-        let label = format!("verifying {}", file_name(path));
+    fn verify(&mut self, path: &Path, is_log: bool, advance: &dyn Fn(u64)) -> Result<(), Error> {
         let problem = if is_log {
-            let progress = |done, all| progress(&label, done, all);
+            let progress = |done, _| advance(done);
             let report =
                 evidence::open(path).and_then(|input| evidence::verify(input, self.trust, &progress));
             // The file has just been read whole, so this is no damage.
@@ -243,7 +255,7 @@ impl<'t> Contents<'t> {
             let mut done = 0;
             let verified = mail_outcomes_file::verify(path, self.trust, |_| {
                 done += 1;
-                progress(&label, done, 0);
+                advance(done);
             });
             verified?.problem
         };
@@ -260,6 +272,17 @@ impl<'t> Contents<'t> {
 
     pub(super) fn lost_of(&self, epoch: u32) -> impl Iterator<Item = &LostFile> {
         self.lost.iter().filter(move |lost| lost.had.epoch == epoch)
+    }
+
+    /// The files that are not intact, but may have readable records.
+    pub(super) fn damaged_files(&self) -> Result<Vec<PathBuf>, Error> {
+        let damaged = self.lost.iter().filter(|lost| lost.damage.is_some());
+        Ok(damaged.map(|lost| self.folder.join(&lost.name)).chain(set_aside(&self.folder)?).collect())
+    }
+
+    /// How many leaves and records the intact files have.
+    pub(super) fn volume(&self) -> u64 {
+        self.parts.iter().map(LogSegment::leaves).chain(self.records.iter().map(|file| file.records)).sum()
     }
 
     /// The epochs that have an intact or a lost file.

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::contents::{Contents, LostFile};
-use super::manifest::LostEpoch;
+use super::manifest::{LostEpoch, MANIFEST};
 use super::summary::CachedEpochSummary;
 use crate::evidence::StoredEpochSize;
 
@@ -83,6 +83,18 @@ impl Contents<'_> {
         let is_whole =
             final_size.is_some_and(|size| Some(size) <= self.size(epoch)) && self.holes(epoch).is_empty();
         (lost.gap.is_some() && self.leaves(epoch) <= lost.leaves && !is_whole).then_some(lost)
+    }
+
+    /// A gap that the lost manifest may have listed: the servers had archived the epoch, and no save has seen all of it
+    /// there. `size` is that of the log at hand.
+    pub(super) fn unlisted_gap(&self, epoch: u32, size: u64) -> Option<String> {
+        let summary = CachedEpochSummary::read(&self.folder, epoch);
+        let was_past = !summary.fetched.is_empty()
+            || self.manifest_damage.is_some() && self.epochs().last().is_some_and(|last| *last > epoch);
+        let is_whole =
+            summary.final_size.is_some_and(|all| size >= all) || self.extent(epoch, None).replaces_log;
+        (!self.manifest.exists() && was_past && !is_whole && size <= self.unbroken_size(epoch))
+            .then(|| format!("without {MANIFEST}, the backup does not show that the servers had all of it"))
     }
 
     /// Whether the operators have acknowledged the epoch's gap, and it has not grown.

@@ -85,7 +85,7 @@ impl fmt::Display for LostProofs {
             count if self.is_alarming() => writeln!(
                 f,
                 "{count} verdicts have NO PROOF: their votes are gone. Keep all backups, leave old data directories \
-                 where they are, and see docs/operating/runbooks-storage.md#proofs-are-lost"
+                 where they are, and see docs/operating/runbooks-lost-records.md"
             ),
             count => writeln!(f, "{count} verdicts have no proof; the operators have acknowledged that loss"),
         }

@@ -24,11 +24,14 @@
 //!   `a_backup_grows_by_what_is_new`).
 //! - A new backup has all epochs, or reports the missing ones (`a_new_backup_has_all_epochs`, `lost_epochs_are_named`).
 //! - No member decides what a backup has (`a_backup_asks_every_member`).
-//! - A lost file costs at most its own proofs, and none that a server has (`a_damaged_file_costs_only_its_proofs`,
+//! - Damage costs at most the proofs that it hits, and none that a server has (`a_damaged_file_costs_only_its_proofs`,
 //!   `a_save_refills_any_lost_file`).
+//! - A restore leaves out no readable record of an epoch that will not run again, unless it is told to
+//!   (`stale_share_copies_lose_no_epoch_silently`).
 //! - A save checks every digest, but verifies each file's signatures once (`only_a_save_trusts_an_earlier_check`).
 //! - Saving deletes no file. An interrupted save resumes on the next run ([`BackupWriter`]).
 
+mod abandoned;
 mod checked_json;
 mod contents;
 mod download;
@@ -40,11 +43,13 @@ mod lost_proofs;
 pub(crate) mod mail_outcomes_file;
 mod manifest;
 mod old_data;
+mod proof;
 mod render;
 mod repair;
 mod restore;
 mod revocations;
 mod rollback;
+mod salvage;
 mod save;
 mod segments;
 mod spool;
@@ -58,27 +63,31 @@ use std::path::PathBuf;
 
 use fairpost_node::store;
 use fairpost_proto::evidence_log;
-use fairpost_proto::ids::ClusterId;
+use fairpost_proto::ids::{ClusterId, ExchangeId};
 
 use crate::{evidence, settings};
 
+pub use abandoned::AbandonedEpochs;
 pub use download::DownloadedFile;
 pub use lost_proofs::LostProofs;
 pub use old_data::OldData;
+pub use proof::proof;
 pub use render::{listed, saved_lines, table};
 pub(crate) use restore::take_folder;
-pub use restore::{RestoreSummary, Restored, Tolerance, restore, restore_intact, restore_with};
+pub use restore::{
+    RestoreOptions, RestoreSummary, Restored, Tolerance, restore, restore_as, restore_intact, restore_with,
+};
 pub use revocations::{VerifiedRevocations, save_revocations};
 pub use save::{BackupWriter, SavedEpoch};
 pub use segments::{LogSegment, parts};
 pub use subdirectories::{unmerged, unmerged_lines};
-pub use verify::{EpochBackupReport, Report, VerifiedFile, verify, verify_with};
+pub use verify::{EpochBackupReport, Report, VerifiedFile, verify, verify_replacement, verify_with};
 
 /// The directory in a backup for what a cluster has after a rollback. It is a backup of its own.
 pub const APART: &str = "diverged";
 /// The directory in which version 0.4.0 continued a damaged backup.
 pub const CONTINUED: &str = "continued";
-/// The directory in a backup for damaged files that it no longer needs.
+/// The directory in a backup for damaged files that were replaced, or whose loss is acknowledged.
 pub const DAMAGED: &str = "damaged";
 /// Ends a report of missing records.
 pub const ADVICE: &str = "see docs/operating/backup.md#the-job-fails";
@@ -180,4 +189,14 @@ pub enum Error {
          contains it, and add the later proofs from a server's old data directory with --data"
     )]
     Diverged { path: PathBuf },
+    /// The server follows an earlier epoch than the backup's last.
+    #[error(
+        "nothing was restored, because this server was set up with an older or another trust file than the backup's.\n\
+         {0}Set the server up again with the backup's cluster.trust. If only older key shares are left, read \
+         docs/operating/recovery.md#only-stale-share-backups-are-left, and add --abandon-later-epochs"
+    )]
+    LaterEpochs(Box<AbandonedEpochs>),
+    /// The backup does not prove a mail's verdict.
+    #[error("the backup has no proof of mail {exchange}: {reason}")]
+    NoProof { exchange: ExchangeId, reason: String },
 }

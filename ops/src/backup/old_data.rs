@@ -1,10 +1,12 @@
-//! The proofs in a data directory that a server no longer uses: whether a backup has them all, and their rescue.
+//! The proofs in a data directory that a server no longer uses, or in an old backup: whether a backup has them all, and
+//! their rescue.
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 use std::fmt;
 use std::path::{Path, PathBuf};
 
 use fairpost_node::store::{NO_TOKEN, PastEpochStore, read_stored_proofs};
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::evidence_log::VerdictRecord;
 use fairpost_proto::ids::{ExchangeId, Verdict};
 use fairpost_proto::threshold_signing::Token;
@@ -12,10 +14,20 @@ use fairpost_proto::trust::Trust;
 use serde::Serialize;
 
 use super::inventory::Inventory;
-use super::{Error, mail_outcomes_file};
+use super::salvage::{Selection, salvage};
+use super::segments::{TRUST, evidence_files, file_name, numbers_in};
+use super::{APART, CONTINUED, DAMAGED, Error, mail_outcomes_file};
+use crate::settings::read_trust;
 
 /// How many read errors are listed.
 const LISTED: usize = 10;
+
+/// A directory that is about to be deleted.
+#[derive(Clone, Copy)]
+pub(super) enum Source<'a> {
+    Databases(&'a Path),
+    Backup(&'a Path),
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct OldData {
@@ -30,13 +42,14 @@ pub struct OldData {
 
 impl OldData {
     fn read(
-        path: &Path,
+        source: Source<'_>,
         trust: &Trust,
         mut is_missing: impl FnMut(VerdictRecord) -> Result<bool, Error>,
     ) -> Result<Self, Error> {
         let (mut proofs, mut missing, mut unreadable) = (HashSet::new(), HashSet::new(), BTreeSet::new());
+        let (Source::Databases(path) | Source::Backup(path)) = source;
         let mut failure = None;
-        let databases = read_stored_proofs(path, trust, &mut |found| match found {
+        let mut take = |found: Result<VerdictRecord, String>| match found {
             Ok(record) if record.dropped.is_none() && failure.is_none() => {
                 let exchange = record.leaf.exchange;
                 proofs.insert(exchange);
@@ -45,11 +58,20 @@ impl OldData {
                     Err(error) => failure = Some(error),
                 }
             }
-            Err(error) if unreadable.len() < LISTED => drop(unreadable.insert(error.to_string())),
+            Err(error) if unreadable.len() < LISTED => drop(unreadable.insert(error)),
             _ => {}
-        });
-        if databases == 0 {
-            return Err(Error::Server(format!("found no server's databases in {}", path.display())));
+        };
+        match source {
+            Source::Backup(_) if evidence_files(path)?.is_empty() => {
+                return Err(Error::Empty { path: path.to_owned() });
+            }
+            Source::Backup(_) => read_backup(path, trust, &mut take)?,
+            Source::Databases(_) => {
+                if read_stored_proofs(path, trust, &mut |found| take(found.map_err(|it| it.to_string()))) == 0
+                {
+                    return Err(Error::Server(format!("found no server's databases in {}", path.display())));
+                }
+            }
         }
         failure.map_or(
             Ok(Self { path: path.to_owned(), proofs: proofs.len(), missing: missing.len(), unreadable }),
@@ -57,9 +79,9 @@ impl OldData {
         )
     }
 
-    pub(super) fn compare(path: &Path, trust: &Trust, backup: &Inventory<'_>) -> Result<Self, Error> {
+    pub(super) fn compare(source: Source<'_>, trust: &Trust, backup: &Inventory<'_>) -> Result<Self, Error> {
         let misses = backup.misses()?;
-        Self::read(path, trust, |VerdictRecord { epoch, leaf, token, certificate, .. }| {
+        Self::read(source, trust, |VerdictRecord { epoch, leaf, token, certificate, .. }| {
             Ok(misses(epoch, &leaf, token != NO_TOKEN, certificate.is_some()))
         })
     }
@@ -89,7 +111,7 @@ impl OldData {
         history: &PastEpochStore,
         tokens: &mut HashMap<(ExchangeId, Verdict), [u8; Token::SIZE]>,
     ) -> Result<Self, Error> {
-        Self::read(path, trust, |mut record| {
+        Self::read(Source::Databases(path), trust, |mut record| {
             let key = (record.leaf.exchange, record.leaf.verdict);
             let is_decided = record.token != NO_TOKEN;
             match history.find(trust, &record.leaf.exchange)? {
@@ -127,6 +149,31 @@ impl OldData {
     pub fn is_needed(&self) -> bool {
         self.missing > 0 || !self.unreadable.is_empty()
     }
+}
+
+/// Passes on each readable verdict of a backup and its subdirectories, and each failure to read.
+fn read_backup(
+    folder: &Path,
+    trust: &Trust,
+    take: &mut dyn FnMut(Result<VerdictRecord, String>),
+) -> Result<(), Error> {
+    // It may have abandoned epochs, or be another cluster's. Those proofs must not go unseen.
+    let is_unknown =
+        |own: &Trust| trust.view_of(own.view().epoch()).map(View::digest) != Some(own.view().digest());
+    let own = read_trust(&folder.join(TRUST)).ok().filter(is_unknown);
+    let trust = own.as_ref().unwrap_or(trust);
+    for path in evidence_files(folder)? {
+        if numbers_in(&file_name(&path)).0 > Some(trust.view().epoch()) {
+            take(Err(format!("{}: no trust file has its epoch", path.display())));
+        }
+        let failure = salvage(&path, trust, Selection::default(), |records| {
+            records.into_iter().for_each(|record| take(Ok(record)));
+            Ok(())
+        })?;
+        failure.into_iter().for_each(|error| take(Err(error.to_string())));
+    }
+    let inner = [DAMAGED, CONTINUED, APART].map(|name| folder.join(name));
+    inner.iter().filter(|inner| inner.is_dir()).try_for_each(|inner| read_backup(inner, trust, take))
 }
 
 impl fmt::Display for OldData {

@@ -2,7 +2,8 @@
 //!
 //! No file is deleted. A damaged one is moved to [`DAMAGED`].
 
-use std::fs::{self, DirBuilder};
+use std::fs::{self, DirBuilder, File};
+use std::io::ErrorKind;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::Path;
 
@@ -16,9 +17,18 @@ use crate::evidence::AcknowledgedEpoch;
 pub(super) fn move_aside(folder: &Path, name: &str) -> Result<String, Error> {
     let (from, directory) = (folder.join(name), folder.join(DAMAGED));
     let to = unused(&directory, name, |_| false);
+    let is_denied = File::open(&from).is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
     let moved = DirBuilder::new().recursive(true).mode(0o700).create(directory);
     moved.and_then(|()| fs::rename(&from, &to)).map_err(|source| Error::Io { path: from, source })?;
-    Ok(format!("{name} was damaged, and is now {}: check the backup's disk", to.display()))
+    let to = to.display();
+    Ok(if is_denied {
+        format!(
+            "{name} could not be read (Permission denied), and is now {to}: give all files to the job's user, and run \
+             the job only as that user"
+        )
+    } else {
+        format!("{name} was damaged, and is now {to}: check the backup's disk")
+    })
 }
 
 impl Contents<'_> {

@@ -3,7 +3,7 @@
 //! An epoch from which a verdict may be missing stays partial. The server then never rules out a verdict on an unknown
 //! mail, and raises `history-lost` (e2e test `a_damaged_file_costs_only_its_proofs`).
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -12,15 +12,30 @@ use fairpost_node::config::Config;
 use fairpost_node::history_replication::completeness;
 use fairpost_node::reconfiguration::joining::{self, JoinStage};
 use fairpost_node::store::{DataDir, EpochImportStatus, MemberAndClusterId, MemoryBudget, PastEpochStore};
+use fairpost_proto::cluster_config::View;
 use fairpost_proto::trust::Trust;
 
 use super::contents::{Contents, Signatures};
 use super::import::Import;
-use super::segments::TRUST;
-use super::subdirectories::{is_diverged, with_continued};
-use super::{Error, OldData, revocations, verify};
+use super::revocations::REVOCATIONS;
+use super::segments::{TRUST, numbers_in};
+use super::subdirectories::{is_diverged, unmerged_backups, with_continued};
+use super::{AbandonedEpochs, DAMAGED, Error, OldData, revocations, verify};
 use crate::evidence::{IncompleteEpoch, Progress};
 use crate::{local_servers, settings};
+
+/// Stands for the size of the last log before abandoned epochs. No copy reaches it, so that epoch stays partial, and
+/// the server rules out no verdict that they may have.
+const ABANDONED: u64 = u64::MAX;
+
+#[derive(Clone, Copy, Debug)]
+pub struct RestoreOptions<'a> {
+    /// An old data directory, from which further proofs are taken.
+    pub data: Option<&'a Path>,
+    pub tolerance: Tolerance,
+    /// Whether to go on without the records of epochs that will not run again.
+    pub abandons_later_epochs: bool,
+}
 
 /// Which damage to the backup a restore accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,6 +56,7 @@ pub struct Restored {
     pub gaps: Vec<IncompleteEpoch>,
     /// The subdirectories that were not restored, and may have more.
     pub unmerged: Vec<PathBuf>,
+    pub abandoned: Option<AbandonedEpochs>,
 }
 
 /// What was restored.
@@ -48,8 +64,10 @@ pub struct Restored {
 pub struct RestoreSummary {
     /// How many exchanges of the restored epochs the member now has a verdict for.
     pub exchanges: u64,
-    /// How many leaves had no token when they were saved.
+    /// How many mails are in the log, but have no token in any file.
     pub open: u64,
+    /// How many records came from damaged files.
+    pub salvaged: u64,
     /// For how many mails a forged record of erasure was skipped.
     pub forged: u64,
     /// How many bytes were read.
@@ -83,7 +101,7 @@ pub fn restore_with(
     Ok((restored.summary, restored.old_data))
 }
 
-/// Like [`restore_with`], but may take the intact files of a damaged backup. It changes nothing in the backup.
+/// Like [`restore_with`], but may take what is readable in a damaged backup. It changes nothing in the backup.
 ///
 /// # Errors
 ///
@@ -95,66 +113,109 @@ pub fn restore_intact(
     tolerance: Tolerance,
     progress: Progress<'_>,
 ) -> Result<Restored, Error> {
+    restore_as(folder, config, RestoreOptions { data, tolerance, abandons_later_epochs: false }, progress)
+}
+
+/// Like [`restore_intact`], with all options.
+///
+/// # Errors
+///
+/// As [`restore_intact`].
+pub fn restore_as(
+    folder: &Path,
+    config: &Path,
+    RestoreOptions { data, tolerance, abandons_later_epochs }: RestoreOptions<'_>,
+    progress: Progress<'_>,
+) -> Result<Restored, Error> {
     if is_diverged(folder) {
         return Err(Error::Diverged { path: folder.to_owned() });
     }
     let load = |path: &Path| Config::load_from_outside(path).map_err(settings::Error::from);
     let (first, newest) = (load(config)?, load(&local_servers::newest(config)?)?);
-    let (mut trust, epoch) = own_epoch(&newest)?;
     let folders = with_continued(folder);
-    // They may have epochs that this member has not heard of.
-    for saved in folders.iter().filter_map(|folder| settings::read_trust(&folder.join(TRUST)).ok()) {
-        if saved.cluster() == trust.cluster() && saved.view().epoch() > trust.view().epoch() {
-            trust = saved;
-        }
-    }
-    let backups = folders.iter().map(|folder| Contents::read(folder, &trust, Signatures::All, progress));
+    let Branch { own, saved, epoch, leaves_at } = Branch::of(&newest, &folders)?;
+    // Verifying fills the first half of the bar.
+    let verifying = |_: &str, done: u64, all: u64| progress("restoring the backup", done / 2, all);
+    let backups = folders.iter().map(|folder| Contents::read(folder, &saved, Signatures::All, &verifying));
     let backups = backups.collect::<Result<Vec<_>, _>>()?;
-    let epochs: BTreeSet<u32> = backups.iter().flat_map(Contents::epochs).collect();
-    let oldest = *epochs.first().ok_or_else(|| Error::Empty { path: folder.to_owned() })?;
+    let mut epochs: BTreeSet<u32> = backups.iter().flat_map(Contents::epochs).collect();
+    // A backup that has lost all its evidence files and their list may still have revocations, or files set aside.
+    let is_bare = epochs.is_empty();
+    let has_remains = [REVOCATIONS, DAMAGED].iter().any(|name| folder.join(name).exists());
+    if is_bare && (!has_remains || tolerance == Tolerance::Nothing) {
+        return Err(Error::Empty { path: folder.to_owned() });
+    }
+    if let Some(found) = backups.iter().find_map(Contents::other_cluster) {
+        return Err(Error::Invalid(format!("it is a backup of cluster {found}")));
+    }
+    let abandoned = leaves_at.map(|at| AbandonedEpochs::find(&own, at, &backups)).transpose()?.flatten();
+    if let Some(later) = abandoned.as_ref().filter(|later| later.has_records() && !abandons_later_epochs) {
+        return Err(Error::LaterEpochs(Box::new(later.clone())));
+    }
+    let abandoned_from = abandoned.as_ref().map(|later| *later.epochs.start());
     let mut restored = Restored::default();
     for backup in &backups {
-        restored.problems.extend(check(backup, tolerance)?);
+        restored.problems.extend(check(backup, tolerance, abandoned_from)?);
     }
-    if oldest >= epoch {
+    restored
+        .problems
+        .extend(is_bare.then(|| format!("the evidence files of {} are missing", folder.display())));
+    if epochs.first().is_some_and(|oldest| *oldest >= epoch) && abandoned.is_none() {
         return Err(Error::Nothing { epoch });
     }
 
-    let _stopped = take_folder(&newest, &trust)?;
-    let history = PastEpochStore::open_scrubbed(&first.data, &MemoryBudget::default(), &first.name, &trust)?;
-    let mut import =
-        Import { history: &history, trust: &trust, progress, is_wary: false, contradicted: HashSet::new() };
+    let (trust, epoch) = abandoned_from.map_or((&saved, epoch), |from| (&own, from.min(epoch)));
+    let _stopped = take_folder(&newest, trust)?;
+    let history = PastEpochStore::open_scrubbed(&first.data, &MemoryBudget::default(), &first.name, trust)?;
+    // First, so that an interrupted restore leaves no epoch that passes for complete.
+    if abandoned.as_ref().is_some_and(|later| later.has_records() || later.has_lost_files) {
+        history.expect_log_size(epoch.saturating_sub(1), ABANDONED)?;
+        epochs.insert(epoch.saturating_sub(1));
+    }
+    let all: u64 = backups.iter().map(Contents::volume).sum();
+    let advance = |done: u64| progress("restoring the backup", (all + done.min(all)) / 2, all);
+    let mut import = Import::new(&history, trust, &advance);
     let summary = &mut restored.summary;
     for backup in &backups {
         import.is_wary = backup.folder != folder || !backup.detached.is_empty();
-        summary.revocations = summary.revocations.max(revocations::restore(backup, &newest.data)?);
+        summary.revocations = summary.revocations.max(revocations::restore(backup, trust, &newest.data)?);
         import.put_backup(backup, epoch, summary)?;
+        epochs.extend(backup.manifest.lost_epochs.keys());
     }
     let contradicted = import.contradicted.len();
+    restored.problems.extend(import.unreadable.iter().map(ToString::to_string));
     restored.problems.extend(
         (contradicted > 0).then(|| format!("skipped {contradicted} verdicts that contradict the backup")),
     );
-    restored.old_data = data.map(|data| OldData::restore(data, &trust, epoch, &history)).transpose()?;
+    restored.old_data = data.map(|data| OldData::restore(data, trust, epoch, &history)).transpose()?;
+    summary.open = import.count_open()?;
+    epochs.extend(&import.salvaged_epochs);
     for &past in epochs.range(..epoch) {
-        restored.gaps.extend(finish(&history, &trust, &backups, past, contradicted > 0)?);
+        let mut gap = finish(&history, &saved, &backups, past, contradicted > 0)?;
+        if let Some(gap) = gap.as_mut().filter(|_| import.salvaged_epochs.contains(&past)) {
+            gap.reason.push_str(", except for what still verifies in the damaged files");
+        }
+        restored.gaps.extend(gap);
         summary.exchanges += history.state(past).verdicts;
     }
     history.database().flush_logs()?;
-    restored.unmerged = super::unmerged(folder).into_iter().filter(|it| !folders.contains(it)).collect();
-    Ok(restored)
+    restored.unmerged = unmerged_backups(folder).into_iter().filter(|it| !folders.contains(it)).collect();
+    Ok(Restored { abandoned, ..restored })
 }
 
 /// Returns a line for each problem that is tolerated.
-fn check(backup: &Contents<'_>, tolerance: Tolerance) -> Result<Vec<String>, Error> {
+fn check(
+    backup: &Contents<'_>,
+    tolerance: Tolerance,
+    abandoned_from: Option<u32>,
+) -> Result<Vec<String>, Error> {
     let (path, trust) = (backup.folder.clone(), backup.trust);
-    if let Some(found) = backup.other_cluster() {
-        return Err(Error::Invalid(format!("it is a backup of cluster {found}")));
-    }
-    // Going on would recover the cluster from an outdated configuration.
-    if backup.manifest.epoch > trust.view().epoch() {
+    if backup.manifest.epoch > trust.view().epoch() && abandoned_from.is_none() {
         return Err(Error::OldTrust { path: path.join(TRUST), epoch: backup.manifest.epoch });
     }
-    if let Some(lost) = backup.lost.iter().find(|lost| Some(&lost.name) == backup.unknown_view.as_ref()) {
+    let is_wanted = |name: &&String| abandoned_from.is_none_or(|from| numbers_in(name).0 < Some(from));
+    let unknown = backup.unknown_view.as_ref().filter(is_wanted);
+    if let Some(lost) = backup.lost.iter().find(|lost| Some(&lost.name) == unknown) {
         return Err(Error::Invalid(format!("{}: {}", lost.name, lost.damage.as_deref().unwrap_or_default())));
     }
     let report = verify::report_files(backup)?;
@@ -196,27 +257,41 @@ fn finish(
         backup
             .missing_leaves(epoch, size)
             .or_else(|| Some(format!("{} may have had more verdicts", lost()?.name)))
-            .or_else(|| backup.gap_on_servers(epoch).filter(|it| size <= it.leaves)?.gap.clone())
     });
+    let on_servers = backups
+        .iter()
+        .find_map(|backup| backup.gap_on_servers(epoch).filter(|it| size <= it.leaves)?.gap.clone());
+    // The servers lacked the end of the log, or later epochs were abandoned.
+    let is_short = lack.is_none() && history.state(epoch).completeness != EpochImportStatus::Complete;
+    let beyond = (is_short && on_servers.is_some()).then_some(size + 1);
+    let lack =
+        lack.or(on_servers).or_else(|| backups.iter().find_map(|backup| backup.unlisted_gap(epoch, size)));
     if lack.is_some() {
         // After a disaster no configuration records the size, and any older backup would pass for the whole epoch.
         if completeness(trust, epoch, 0) == EpochImportStatus::Complete {
-            history.expect_log_size(
-                epoch,
-                backups.iter().map(|it| least_size(it, epoch)).max().unwrap_or_default(),
-            )?;
+            let sizes = backups.iter().map(|it| least_size(it, epoch)).chain(beyond);
+            history.expect_log_size(epoch, sizes.max().unwrap_or_default())?;
         }
         history.finish(epoch, EpochImportStatus::Partial)?;
     } else if backups.iter().any(|backup| backup.extent(epoch, None).replaces_log) {
-        history.finish(epoch, EpochImportStatus::Complete)?;
+        let is_abandoned = history.state(epoch).known_size == ABANDONED;
+        history.finish(
+            epoch,
+            if is_abandoned { EpochImportStatus::Partial } else { EpochImportStatus::Complete },
+        )?;
     } else if backups.iter().any(|backup| backup.size(epoch).is_some()) {
         let status = history.state(epoch).status_of_log(size).min(completeness(trust, epoch, size));
         history.finish(epoch, status)?;
+    } else if history.state(epoch).verdicts > 0 {
+        // Other members fetch only what a finished import has brought.
+        history.finish(epoch, EpochImportStatus::Partial)?;
     }
     let state = history.state(epoch);
-    let earlier = || {
-        (state.known_size > size)
-            .then(|| format!("another backup has shown {} log records", state.known_size))
+    let earlier = || match state.known_size {
+        ABANDONED => {
+            Some("it stands for the abandoned epochs after it, whose verdicts are missing".to_owned())
+        }
+        known => (known > size).then(|| format!("another backup has shown {known} log records")),
     };
     let lack = lack.or_else(earlier).filter(|_| state.completeness != EpochImportStatus::Complete);
     Ok(lack.map(|reason| IncompleteEpoch { epoch, reason }))
@@ -243,18 +318,42 @@ pub(crate) fn take_folder(config: &Config, trust: &Trust) -> Result<DataDir, Err
     )?)
 }
 
-/// The server's epoch, also if that has not begun yet, and the newest trust that it has.
-fn own_epoch(config: &Config) -> Result<(Trust, u32), Error> {
-    match joining::due(config).map_err(|error| Error::Server(error.to_string()))? {
-        JoinStage::Epoch(trust, change) => Ok((trust, change.change().epoch())),
-        JoinStage::Change(trust) => {
-            let epoch = trust.view().epoch().saturating_add(1);
-            Ok((trust, epoch))
-        }
-        JoinStage::Nothing => {
-            let trust = settings::own_trust(config)?;
-            let epoch = trust.view().epoch();
-            Ok((trust, epoch))
-        }
+/// Where a server stands among the epochs of a backup.
+struct Branch {
+    /// The newest trust file that the server has.
+    own: Trust,
+    /// The trust file for the backup's files. It may have epochs that the server has not heard of.
+    saved: Trust,
+    /// The server's epoch, also if that has not begun yet.
+    epoch: u32,
+    /// From this epoch on, the server's cluster runs other epochs than any in the backup.
+    leaves_at: Option<u32>,
+}
+
+impl Branch {
+    fn of(config: &Config, folders: &[PathBuf]) -> Result<Self, Error> {
+        let stage = joining::due(config).map_err(|error| Error::Server(error.to_string()))?;
+        let (own, epoch) = match &stage {
+            JoinStage::Epoch(trust, change) => (trust.clone(), change.change().epoch()),
+            JoinStage::Change(trust) => (trust.clone(), trust.view().epoch().saturating_add(1)),
+            JoinStage::Nothing => settings::own_trust(config).map(|it| (it.clone(), it.view().epoch()))?,
+        };
+        let differs = |other: &Trust| {
+            let digest = |trust: &Trust, epoch| trust.view_of(epoch).map(View::digest);
+            (0..=own.view().epoch().min(other.view().epoch()))
+                .find(|it| digest(&own, *it) != digest(other, *it))
+        };
+        let found = folders.iter().filter_map(|folder| settings::read_trust(&folder.join(TRUST)).ok());
+        let found = found.filter(|it| it.cluster() == own.cluster());
+        let saved = found.filter(|it| it.view().epoch() > own.view().epoch() || differs(it).is_some());
+        let saved = saved.max_by_key(|it| it.view().epoch()).unwrap_or_else(|| own.clone());
+        // A member that lags, or joins late, gets the later epochs from its peers.
+        let follows_backup = match &stage {
+            JoinStage::Nothing => true,
+            JoinStage::Change(_) => false,
+            JoinStage::Epoch(_, change) => saved.at(epoch).is_some_and(|it| change.change().leads_to(&it)),
+        };
+        let leaves_at = differs(&saved).or((!follows_backup).then_some(epoch));
+        Ok(Self { own, saved, epoch, leaves_at })
     }
 }

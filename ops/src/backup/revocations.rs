@@ -98,6 +98,11 @@ pub(super) const fn are_expected(backup: &Contents<'_>) -> bool {
     backup.manifest.revocations.is_some() || backup.manifest_damage.is_some()
 }
 
+/// Whether the file is damaged, or missing although it is expected.
+pub(super) fn are_lost(backup: &Contents<'_>) -> bool {
+    list_file::read(&backup.folder).map_or(true, |list| list.is_none() && are_expected(backup))
+}
+
 fn verify_file(folder: &Path, trust: &Trust) -> Result<Option<VerifiedRevocations>, Error> {
     let list = match list_file::read(folder) {
         Err(error) if error.kind() == ErrorKind::InvalidData => {
@@ -114,11 +119,21 @@ fn verify_file(folder: &Path, trust: &Trust) -> Result<Option<VerifiedRevocation
     }))
 }
 
-/// Adds the backup's valid revocations to those that the epoch with the directory `data` inherits. Returns how many
-/// the backup has.
-pub(super) fn restore(backup: &Contents<'_>, data: &Path) -> Result<Option<usize>, Error> {
+/// How many of the backup's valid revocations no view in `trust` authorizes.
+pub(super) fn count_unknown_to(backup: &Contents<'_>, trust: &Trust) -> Result<usize, Error> {
+    let mut list = read_to_extend(&backup.folder)?.unwrap_or_default();
+    list.retain(|certificate, it| {
+        let is_valid = |trust| authorized_in(trust, certificate, &it.approved).is_some();
+        !is_valid(trust) && is_valid(backup.trust)
+    });
+    Ok(list.len())
+}
+
+/// Adds the backup's revocations to those that the epoch with the directory `data` inherits, and returns how many. They
+/// must be valid by the server's `trust`, or other members would reject its whole list.
+pub(super) fn restore(backup: &Contents<'_>, trust: &Trust, data: &Path) -> Result<Option<usize>, Error> {
     let Some(mut list) = read_to_extend(&backup.folder)? else { return Ok(None) };
-    list.retain(|certificate, it| authorized_in(backup.trust, certificate, &it.approved).is_some());
+    list.retain(|certificate, it| authorized_in(trust, certificate, &it.approved).is_some());
     let count = list.len();
     list.extend(read_to_extend(data)?.unwrap_or_default());
     list_file::write(data, &list).map_err(failed(data))?;

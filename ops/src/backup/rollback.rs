@@ -23,7 +23,11 @@ pub(super) async fn check(cluster: &Cluster, backup: &Contents<'_>) -> Result<()
     let rolled_back = |finding| Err(Error::RolledBack { path: backup.folder.clone(), finding });
     for header in backup.parts.iter().map(|part| &part.header) {
         if cluster.trust.view_of(header.epoch).is_some_and(|view| view.digest() != header.view) {
-            return rolled_back(format!("it has another configuration for epoch {}", header.epoch));
+            return rolled_back(format!(
+                "it has another configuration for epoch {} (if a recovery has abandoned that epoch, this is no \
+                 rollback: just keep the backup, and give the job a new directory)",
+                header.epoch
+            ));
         }
     }
     let (Some(newest), began) = (backup.epochs().pop_last(), Instant::now()) else { return Ok(()) };

@@ -58,6 +58,8 @@ pub struct BackupWriter<'a> {
     /// A line for each file that was replaced on opening.
     repaired: Vec<String>,
     is_apart: bool,
+    is_new: bool,
+    lost_files: usize,
     _lock: File,
 }
 
@@ -119,6 +121,10 @@ impl<'a> BackupWriter<'a> {
         if !is_apart {
             Box::pin(rollback::check(cluster, &contents)).await?;
         }
+        let is_new = contents.epochs().is_empty() && !contents.manifest.exists();
+        let lacks_trust = contents.manifest.exists() && settings::read_trust(&folder.join(TRUST)).is_err();
+        let others = [lacks_trust, contents.manifest_damage.is_some(), revocations::are_lost(&contents)];
+        let lost_files = contents.lost.len() + others.into_iter().filter(|is_lost| *is_lost).count();
         let repaired = Vec::from_iter(save_trust(&mut contents)?);
         Ok(Self {
             cluster,
@@ -128,8 +134,20 @@ impl<'a> BackupWriter<'a> {
             contents: Mutex::new(contents),
             repaired,
             is_apart,
+            is_new,
+            lost_files,
             _lock: lock,
         })
+    }
+
+    /// Whether the directory had no backup before this run.
+    pub const fn is_new(&self) -> bool {
+        self.is_new
+    }
+
+    /// How many files were damaged, unreadable or missing before this run.
+    pub const fn lost_files(&self) -> usize {
+        self.lost_files
     }
 
     /// Adds the cluster's revocations. Returns lines for the operator, and whether no saved one is lost.
@@ -259,6 +277,13 @@ impl<'a> BackupWriter<'a> {
         let gap = (may_have_more && skipped.len() > view.quorum().f()).then(|| IncompleteEpoch {
             epoch: view.epoch(),
             reason: "a member that was skipped has a longer log, or may have missing proofs".into(),
+        });
+        let answered = view.quorum().n() - self.holders.silent().count();
+        let gap = gap.or_else(|| {
+            (self.node.is_none() && answered <= view.quorum().f()).then(|| IncompleteEpoch {
+                epoch: view.epoch(),
+                reason: format!("only {answered} of the members answered, and the others may have more"),
+            })
         });
         let repaired = files.contents.retire_replaced(files.epoch, skipped.is_empty() && self.asks_all())?;
         let saved =

@@ -40,6 +40,10 @@ impl LogSegment {
         self.header.log.size()
     }
 
+    pub(super) const fn leaves(&self) -> u64 {
+        self.header.size.saturating_sub(self.from())
+    }
+
     /// The epoch, and the root of the log that the part continues.
     pub(super) fn start(&self) -> (u32, Digest) {
         (self.header.epoch, self.header.log.root())

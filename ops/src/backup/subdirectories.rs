@@ -1,14 +1,23 @@
 //! Finds what `backup save` has put into a subdirectory, and the backup itself still lacks.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use super::inventory::Inventory;
+use super::salvage::{Selection, salvage};
 use super::segments::{TRUST, evidence_files};
-use super::{APART, CONTINUED, Error, revocations};
+use super::{APART, CONTINUED, DAMAGED, Error, revocations};
 use crate::settings::read_trust;
 
 /// The subdirectories that have further proofs, revocations or epochs, or can't be read.
 pub fn unmerged(folder: &Path) -> Vec<PathBuf> {
+    let mut damaged = with_continued(folder);
+    damaged.retain(|outer| has_more_in_damaged(folder, outer).unwrap_or(true));
+    damaged.into_iter().map(|outer| outer.join(DAMAGED)).chain(unmerged_backups(folder)).collect()
+}
+
+/// Those of them that are backups of their own.
+pub(super) fn unmerged_backups(folder: &Path) -> Vec<PathBuf> {
     let (mut found, mut open) = (Vec::new(), vec![(folder.to_owned(), false)]);
     while let Some((outer, is_apart)) = open.pop() {
         for (inner, is_apart) in [(outer.join(CONTINUED), is_apart), (outer.join(APART), true)] {
@@ -28,6 +37,33 @@ fn has_more(folder: &Path, inner: &Path, is_apart: bool) -> Result<bool, Error> 
         || other.view().epoch() > own.view().epoch()
         || revocations::has_more(inner, folder)?
         || inventory.exceeds(&Inventory::of(&own, evidence_files(folder)?)?.0, is_apart)?)
+}
+
+fn has_more_in_damaged(folder: &Path, outer: &Path) -> Result<bool, Error> {
+    let files = set_aside(outer)?;
+    if files.is_empty() {
+        return Ok(false);
+    }
+    let trust = read_trust(&folder.join(TRUST))?;
+    let (inventory, _) = Inventory::of(&trust, evidence_files(folder)?)?;
+    let (misses, mut has_more) = (inventory.misses()?, false);
+    for path in files {
+        let failure = salvage(&path, &trust, Selection::default(), |records| {
+            let mut kept = records.iter().filter(|record| record.dropped.is_none());
+            has_more |= kept.any(|it| misses(it.epoch, &it.leaf, true, it.certificate.is_some()));
+            Ok(())
+        })?;
+        has_more |= failure.is_some();
+    }
+    Ok(has_more)
+}
+
+/// The parts and the files of records that saves have moved to [`DAMAGED`].
+pub(super) fn set_aside(folder: &Path) -> Result<Vec<PathBuf>, Error> {
+    match evidence_files(&folder.join(DAMAGED)) {
+        Err(Error::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+        files => files,
+    }
 }
 
 /// The backup, and those that version 0.4.0 has made inside it while a file was damaged.

@@ -9,6 +9,7 @@ use serde::Serialize;
 use super::contents::{Contents, Signatures};
 use super::false_erasures::FalseErasures;
 use super::manifest::MANIFEST;
+use super::old_data::Source;
 use super::revocations::{self, REVOCATIONS, VerifiedRevocations};
 use super::segments::{TRUST, file_name};
 use super::summary::CachedEpochSummary;
@@ -43,7 +44,7 @@ pub struct Report {
     /// Null for a backup from before version 0.3.0.
     pub revocations: Option<VerifiedRevocations>,
     pub lost_proofs: LostProofs,
-    /// Null without `--data`.
+    /// Null without `--data` or `--replaces`.
     pub old_data: Option<OldData>,
     /// The subdirectories that may have what the backup lacks.
     pub unmerged: Vec<PathBuf>,
@@ -100,6 +101,29 @@ pub fn verify(folder: &Path, trust: &Trust, progress: Progress<'_>) -> Result<Re
 pub fn verify_with(
     folder: &Path,
     data: Option<&Path>,
+    trust: &Trust,
+    progress: Progress<'_>,
+) -> Result<Report, Error> {
+    verify_against(folder, data.map(Source::Databases), trust, progress)
+}
+
+/// Like [`verify`], but also looks for proofs that only the `old` backup has, in any of its files.
+///
+/// # Errors
+///
+/// As [`verify`], also for `old`.
+pub fn verify_replacement(
+    folder: &Path,
+    old: &Path,
+    trust: &Trust,
+    progress: Progress<'_>,
+) -> Result<Report, Error> {
+    verify_against(folder, Some(Source::Backup(old)), trust, progress)
+}
+
+fn verify_against(
+    folder: &Path,
+    data: Option<Source<'_>>,
     trust: &Trust,
     progress: Progress<'_>,
 ) -> Result<Report, Error> {

@@ -6,6 +6,7 @@ use std::io::{self, ErrorKind, IsTerminal as _, Write as _};
 use std::time::{Duration, Instant};
 
 use clap::{Args, ValueEnum};
+use rustix::termios::tcgetwinsize;
 use serde::Serialize;
 
 /// How often a progress bar is drawn at most.
@@ -82,19 +83,40 @@ impl ProgressBar {
             return;
         }
         self.drawn.set(Some(Instant::now()));
-        let _ = match done.saturating_mul(100).checked_div(all) {
-            Some(percent) => {
-                let percent = percent.min(100);
-                let filled = "#".repeat((percent / 5) as usize);
-                write!(io::stderr(), "\r\x1b[K{what} [{filled:<20}] {percent} %  {done} of {all} leaves")
-            }
-            None => write!(io::stderr(), "\r\x1b[K{what}: {done} leaves"),
-        };
+        // A line that wraps can't be redrawn. Some terminals do not know their width.
+        let columns = tcgetwinsize(io::stderr()).map_or(0, |size| size.ws_col);
+        let columns = if columns == 0 { 80 } else { usize::from(columns) };
+        let _ = write!(io::stderr(), "\r\x1b[K{}", progress_line(what, done, all, columns));
     }
 
     pub(crate) fn clear(&self) {
         if self.drawn.take().is_some() {
             let _ = write!(io::stderr(), "\r\x1b[K");
         }
+    }
+}
+
+/// Leaves the last column free, where some terminals wrap.
+fn progress_line(what: &str, done: u64, all: u64, columns: usize) -> String {
+    let line = match done.saturating_mul(100).checked_div(all) {
+        Some(percent) => {
+            let percent = percent.min(100);
+            let filled = "#".repeat((percent / 5) as usize);
+            format!("{what} [{filled:<20}] {percent} %  {done} of {all} leaves")
+        }
+        None => format!("{what}: {done} leaves"),
+    };
+    line.chars().take(columns.saturating_sub(1)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_progress_line_fits_the_terminal() {
+        let line = |columns| progress_line("verifying the backup", 1_000_000, 2_000_000, columns);
+        assert_eq!(line(80), "verifying the backup [##########          ] 50 %  1000000 of 2000000 leaves");
+        assert_eq!(line(40).len(), 39);
     }
 }

@@ -1,19 +1,26 @@
 //! `fairpostctl backup`: save, verify and restore the evidence.
 
+use std::fs::File;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+use anyhow::anyhow;
 use clap::Parser;
+use fairpost_node::keys::atomic_file;
 use fairpost_ops::backup::Error::RolledBack;
-use fairpost_ops::backup::{self, BackupWriter, RestoreSummary, Restored, Tolerance};
+use fairpost_ops::backup::{self, BackupWriter, RestoreOptions, RestoreSummary, Restored, Tolerance};
 use fairpost_ops::cluster::Cluster;
-use fairpost_ops::{member, settings};
+use fairpost_ops::{evidence, member, operator, settings};
+use fairpost_proto::ids::ExchangeId;
 
 use crate::RunCommand;
 use crate::cli::{
     ClusterArgs, DEGRADED, ERROR, ExitError, INVALID, OutputArgs, ProgressBar, block_on, print, tell,
 };
 use crate::commands::audit::exit_when_interrupted;
+use crate::commands::exchange::parse_exchange;
 
 /// Save, verify and restore backups of the evidence. Backups contain no keys, shares or other secrets.
 #[derive(Debug, Parser)]
@@ -26,8 +33,8 @@ pub(crate) enum Backup {
             a damaged or missing file again, and then moves the damaged file to the subdirectory `damaged`. After a \
             rollback it fails, and saves into `diverged`.\n\n\
             Exit codes: 0 saved, or nothing is new, 1 error, or the cluster was rolled back, 2 an epoch is \
-            incomplete, a lost file was not replaced or verdicts have no proof, and all the rest was saved, 64 wrong \
-            usage, 75 interrupted, or no server answers: run it again."
+            incomplete, too few members answered, a lost file was not replaced or verdicts have no proof, and all the \
+            rest was saved, 64 wrong usage, 75 interrupted, or no server answers: run it again."
     )]
     Save {
         #[command(flatten)]
@@ -38,6 +45,9 @@ pub(crate) enum Backup {
         /// Save only this epoch [default: all].
         #[arg(long, value_name = "NUMBER")]
         epoch: Option<u32>,
+        /// After a success, write its time and the number of repaired files to this file, for node_exporter.
+        #[arg(long, value_name = "FILE")]
+        metrics: Option<PathBuf>,
         /// The backup directory.
         folder: PathBuf,
     },
@@ -59,6 +69,9 @@ pub(crate) enum Backup {
         /// Also check that the backup has every proof in this old data directory of a server.
         #[arg(long, value_name = "DIR")]
         data: Option<PathBuf>,
+        /// Also check that it has every readable proof in this older backup, which may then be deleted.
+        #[arg(long, value_name = "DIR", conflicts_with = "data")]
+        replaces: Option<PathBuf>,
         #[command(flatten)]
         output: OutputArgs,
         /// The backup directory.
@@ -69,9 +82,9 @@ pub(crate) enum Backup {
         after_help = "Example:\n  fairpostctl backup restore --config /etc/fairpost/n1/fairpostd.toml /backup/post\n\n\
             Run it on the server's machine, as the owner of its data directory, while the server is stopped. The \
             backup is verified first, and replaces the damaged parts of the server's history. Of a damaged backup, \
-            all intact files are restored.\n\n\
-            Exit codes: 0 restored, 1 error, 2 restored except for the files, subdirectories or parts of --data that \
-            it names, 64 wrong usage."
+            every record that still verifies is restored.\n\n\
+            Exit codes: 0 restored, 1 error or refusal, 2 restored except for the records, epochs, subdirectories or \
+            parts of --data that it names, 64 wrong usage."
     )]
     Restore {
         /// The server's configuration.
@@ -83,8 +96,32 @@ pub(crate) enum Backup {
         /// Go on if the backup's revocations are damaged or missing. Revoked keys may then work again.
         #[arg(long)]
         accept_lost_revocations: bool,
+        /// Go on although the backup has later epochs than the server's trust file, as with stale backups of the key
+        /// shares. The cluster never serves their proofs, and their changes are undone: removed operators and CAs are
+        /// trusted again. Run without this option first, to see which.
+        #[arg(long)]
+        abandon_later_epochs: bool,
         /// The backup directory.
         folder: PathBuf,
+    },
+    /// Write one mail's proof from a backup, offline. It contains statements signed by users.
+    #[command(
+        after_help = "Example:\n  fairpostctl backup proof --out notice.proof /backup/post 3b0c…e1\n\n\
+        It also searches damaged files. Check the proof with `fairpost verify`, and the backup's cluster.trust.\n\n\
+        Exit codes: 0 written, 1 error, or the backup has no readable proof of this mail, 64 wrong usage."
+    )]
+    Proof {
+        /// A trust file to use if the backup's is lost or older [default: cluster.trust in the backup].
+        #[arg(long, value_name = "FILE")]
+        cluster: Option<PathBuf>,
+        /// The new file to write.
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+        /// The backup directory.
+        folder: PathBuf,
+        /// The exchange's id: 64 hexadecimal digits.
+        #[arg(value_parser = parse_exchange)]
+        exchange: ExchangeId,
     },
 }
 
@@ -93,11 +130,20 @@ impl RunCommand for Backup {
         let bar = ProgressBar::default();
         let draw = |what: &str, done: u64, all: u64| bar.draw(what, done, all);
         match self {
-            Self::Save { cluster, node, epoch, folder } => {
+            Self::Save { cluster, node, epoch, metrics, folder } => {
                 let cluster = cluster.open()?;
                 exit_when_interrupted(None)?;
                 let save = |folder: &Path, is_apart: bool| {
-                    block_on(Box::pin(save(&cluster, folder, is_apart, node.as_deref(), epoch, &bar)))?
+                    let metrics = metrics.as_deref().filter(|_| !is_apart);
+                    block_on(Box::pin(save(
+                        &cluster,
+                        folder,
+                        is_apart,
+                        node.as_deref(),
+                        epoch,
+                        metrics,
+                        &bar,
+                    )))?
                 };
                 return save(&folder, false).inspect_err(|error| {
                     if matches!(error.downcast_ref(), Some(RolledBack { .. }))
@@ -108,9 +154,12 @@ impl RunCommand for Backup {
                 });
             }
             Self::Inspect { folder } => print(&backup::listed(&folder)?)?,
-            Self::Verify { cluster, data, output, folder } => {
-                let report =
-                    backup::verify_with(&folder, data.as_deref(), &settings::read_trust(&cluster)?, &draw);
+            Self::Verify { cluster, data, replaces, output, folder } => {
+                let trust = settings::read_trust(&cluster)?;
+                let report = match replaces {
+                    Some(old) => backup::verify_replacement(&folder, &old, &trust, &draw),
+                    None => backup::verify_with(&folder, data.as_deref(), &trust, &draw),
+                };
                 bar.clear();
                 let report = report?;
                 output.show(&report, backup::table)?;
@@ -121,15 +170,29 @@ impl RunCommand for Backup {
                     return Ok(DEGRADED.into());
                 }
             }
-            Self::Restore { config, data, accept_lost_revocations, folder } => {
+            Self::Restore { config, data, accept_lost_revocations, abandon_later_epochs, folder } => {
                 let tolerance = if accept_lost_revocations {
                     Tolerance::LostEvidenceAndRevocations
                 } else {
                     Tolerance::LostEvidence
                 };
-                let restored = backup::restore_intact(&folder, data.as_deref(), &config, tolerance, &draw);
+                let options = RestoreOptions {
+                    data: data.as_deref(),
+                    tolerance,
+                    abandons_later_epochs: abandon_later_epochs,
+                };
+                let restored = backup::restore_as(&folder, &config, options, &draw);
                 bar.clear();
                 return show_restored(&restored?);
+            }
+            Self::Proof { cluster, out, folder, exchange } => {
+                let trust = settings::read_trust(&cluster.unwrap_or_else(|| folder.join("cluster.trust")))?;
+                let (proof, report) =
+                    backup::proof(&folder, &evidence::newer_trust(&trust, &folder), exchange)?;
+                let file = File::options().write(true).create_new(true).mode(0o600).open(&out);
+                file.and_then(|mut file| file.write_all(&proof.to_bytes()))
+                    .map_err(|error| anyhow!("{}: {error}", out.display()))?;
+                print(&format!("{}: {}, recorded at {}\n", out.display(), report.verdict, report.time))?;
             }
         }
         Ok(ExitCode::SUCCESS)
@@ -137,13 +200,22 @@ impl RunCommand for Backup {
 }
 
 fn show_restored(
-    Restored { summary, old_data, problems, gaps, unmerged }: &Restored,
+    Restored { summary, old_data, problems, gaps, unmerged, abandoned }: &Restored,
 ) -> anyhow::Result<ExitCode> {
     problems.iter().try_for_each(|problem| print(&format!("{problem}\n")))?;
+    if summary.salvaged > 0 {
+        print(&format!("{} records of the damaged files still verify\n", summary.salvaged))?;
+    }
+    if let Some(later) = abandoned {
+        print(&format!(
+            "{later}KEEP the backup as it is, and give the nightly job a new directory: see \
+             docs/operating/recovery.md#only-stale-share-backups-are-left\n"
+        ))?;
+    }
     gaps.iter().try_for_each(|gap| print(&gap.line(false)))?;
     if !gaps.is_empty() {
         print(
-            "all intact files were restored: KEEP the backup, and see docs/operating/backup.md#records-are-missing\n",
+            "all the rest was restored: KEEP the backup, and see docs/operating/runbooks-lost-records.md\n",
         )?;
     }
     old_data.iter().try_for_each(|old| print(&old.to_string()))?;
@@ -154,7 +226,7 @@ fn show_restored(
         None => tell("this backup has no list of revocations: after a disaster recovery, repeat them all"),
     }
     print(&backup::unmerged_lines(unmerged))?;
-    let is_whole = problems.is_empty() && gaps.is_empty() && unmerged.is_empty();
+    let is_whole = problems.is_empty() && gaps.is_empty() && unmerged.is_empty() && abandoned.is_none();
     Ok(if is_whole && !old_data.as_ref().is_some_and(|old| old.is_needed()) { 0 } else { DEGRADED }.into())
 }
 
@@ -165,6 +237,7 @@ async fn save(
     is_apart: bool,
     node: Option<&str>,
     only: Option<u32>,
+    metrics: Option<&Path>,
     bar: &ProgressBar,
 ) -> anyhow::Result<ExitCode> {
     let code = |error: &backup::Error| {
@@ -185,7 +258,10 @@ async fn save(
         Err(error @ RolledBack { .. }) => return Err(error.into()),
         opened => opened.map_err(|error| ExitError::new(code(&error), error))?,
     };
-    let (mut failed, mut is_complete) = (None, true);
+    if saver.is_new() {
+        print(&format!("{} had no backup: this is a NEW one\n", folder.display()))?;
+    }
+    let (mut failed, mut is_complete, repaired) = (None, true, saver.lost_files());
     for epoch in (only.unwrap_or(0)..=last).rev() {
         let saved = Box::pin(saver.save(epoch, &draw)).await;
         bar.clear();
@@ -219,7 +295,15 @@ async fn save(
     if !is_complete {
         print(&format!("the backup is incomplete: {}\n", backup::ADVICE))?;
     }
-    Ok(failed.unwrap_or(if is_complete && !lost.is_alarming() { 0 } else { DEGRADED }).into())
+    let code = failed.unwrap_or(if is_complete && !lost.is_alarming() { 0 } else { DEGRADED });
+    if let Some(path) = metrics.filter(|_| code == 0) {
+        let text = format!(
+            "evidence_backup_success_timestamp_seconds {}\nevidence_backup_repaired_files {repaired}\n",
+            operator::now().seconds()
+        );
+        atomic_file::write(path, text.as_bytes()).map_err(|error| anyhow!("{}: {error}", path.display()))?;
+    }
+    Ok(code.into())
 }
 
 /// Describes which exchanges the server will serve after a restore.

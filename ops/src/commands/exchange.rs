@@ -139,7 +139,7 @@ fn parse_cursor(text: &str) -> Result<PageCursor, String> {
     bytes.map(PageCursor).ok_or_else(|| "expected a cursor printed by an earlier `exchange list`".into())
 }
 
-fn parse_exchange(text: &str) -> Result<ExchangeId, String> {
+pub(super) fn parse_exchange(text: &str) -> Result<ExchangeId, String> {
     let bytes = hex::decode(text).ok();
     let id = bytes.and_then(|bytes| ExchangeId::from_slice(&bytes));
     id.ok_or_else(|| {
