@@ -1,5 +1,6 @@
 //! Creates and controls a test cluster of real `fairpostd` processes.
 
+mod disaster;
 mod epoch_change;
 
 use std::ffi::OsString;

@@ -1,15 +1,17 @@
-//! Damages a server's databases, and forges records.
+//! Damages a server's databases, forges records, and tells which proofs a damaged backup still has.
 
+use std::collections::BTreeSet;
 use std::fs::{self, File};
+use std::ops::Range;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use fairpost_api::v1::ProofParts;
 use fairpost_proto::cbor::Writer;
-use fairpost_proto::evidence_log::{VerdictRecord, frame};
+use fairpost_proto::evidence_log::{Record, VerdictRecord, frame, split};
 use fairpost_proto::evidence_log_leaf::Leaf;
-use fairpost_proto::ids::{ClusterId, Digest, Timestamp};
+use fairpost_proto::ids::{ClusterId, Digest, ExchangeId, Timestamp};
 use fairpost_proto::vote::QuorumCertificate;
 
 /// The largest table file of a database. A database has tables once its server has been restarted.
@@ -68,4 +70,37 @@ pub fn verdict_file(cluster: ClusterId, replaces_log: bool, records: &[VerdictRe
     file.extend(records.iter().flat_map(|record| frame(&record.to_bytes())));
     let end = Writer::new().array(2).uint(records.len() as u64).bytes(Digest::of(&file).as_bytes()).finish();
     [file, frame(&end)].concat()
+}
+
+/// The mails with a proof in a backup's `intact` log or file of records, all of whose bytes are also in `harmed`.
+pub fn surviving_proofs(intact: &[u8], harmed: &[u8], quorum: usize) -> anyhow::Result<BTreeSet<ExchangeId>> {
+    let is_unharmed = |range: Range<usize>| intact.get(range.clone()) == harmed.get(range);
+    let (mut mails, mut rest, mut certified) = (BTreeSet::new(), intact, Vec::new().into_iter());
+    while !rest.is_empty() {
+        let (body, after) = split(rest)?;
+        let (start, end) = (intact.len() - rest.len(), intact.len() - after.len());
+        let survives = |piece: Vec<u8>| {
+            let place = rest.windows(piece.len()).position(|bytes| bytes == piece);
+            place.is_some_and(|place| is_unharmed(start + place..start + place + piece.len()))
+        };
+        let proved = match Record::parse_encoded(body) {
+            Ok(Record::Entry(mut entry)) => {
+                let has_leaves = entry.leaves.iter().all(|leaf| survives(frame(&leaf.to_bytes())));
+                entry.votes.retain(|it| {
+                    has_leaves && survives([frame(it.vote.bytes()), frame(&it.leaves)].concat())
+                });
+                let mail = |place| Some(entry.certificate(place, quorum)?.leaf().exchange);
+                certified = Vec::from_iter((0..entry.leaves.len()).map(mail)).into_iter();
+                None
+            }
+            Ok(Record::Kept(kept)) => certified.next().flatten().filter(|_| kept.token.is_some()),
+            _ => VerdictRecord::parse(body)
+                .ok()
+                .filter(|it| it.certificate.is_some())
+                .map(|it| it.leaf.exchange),
+        };
+        mails.extend(proved.filter(|_| is_unharmed(start..end)));
+        rest = after;
+    }
+    Ok(mails)
 }

@@ -13,7 +13,7 @@ use super::{Cluster, Node, binary, free_ports};
 use crate::{CommandOutput, eventually, run};
 
 /// Runs `fairpostctl`, which must do it; gives what it says.
-async fn ctl(arguments: &[&str]) -> anyhow::Result<Vec<u8>> {
+pub(super) async fn ctl(arguments: &[&str]) -> anyhow::Result<Vec<u8>> {
     let ended = run("fairpostctl", arguments, b"").await?;
     ensure!(ended.code == Some(0), "fairpostctl {}: {ended:?}", arguments.join(" "));
     Ok(ended.out)

@@ -2,6 +2,7 @@
 
 mod damage;
 mod epochs;
+mod stale;
 
 use std::fs;
 use std::path::{Path, PathBuf};

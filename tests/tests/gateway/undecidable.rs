@@ -41,6 +41,15 @@ async fn a_removed_ca_is_reported() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_recovery_with_an_acknowledged_gap_is_reported() {
+    let mut site = with_open_mails().await;
+    let _recovered = Box::pin(site.cluster.recover_with_acknowledged_gap()).await.unwrap();
+    site.gateway.kill();
+    site.gateway.launch();
+    expect_reports(&site).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_disaster_recovery_is_reported() {
     let mut site = with_open_mails().await;
     let directory = tempfile::tempdir().unwrap();

@@ -4,17 +4,18 @@ use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use fairpost::client::{Client, Options};
+use fairpost::client::{Client, Error, Options};
 use fairpost::sealed_mail::SealedMail;
 use fairpost_proto::evidence_log::{Reader, Record, Writer};
+use fairpost_proto::ids::Protocol;
 use fairpost_tests::{Cluster, Parties, Settings, begun, eventually, has_proofs, prove};
 use serde_json::{Value, json};
 
-use super::parts;
+use super::{HOUR, parts};
 use crate::helpers::{Desk, copy, opened, text};
 
-const VERIFY: &str = "backup verify --cluster %cluster.trust";
-const SAVE: &str = "backup save --dir %";
+pub(super) const VERIFY: &str = "backup verify --cluster %cluster.trust";
+pub(super) const SAVE: &str = "backup save --dir %";
 const SECOND: &str = "0000-000000000002.evidence";
 const LAST: &str = "0000-000000000004.evidence";
 
@@ -29,7 +30,9 @@ async fn three_nights() -> (Cluster, Parties, Desk, Vec<SealedMail>) {
             mails.push(opened(&cluster, &people, 0).await);
         }
         has_proofs(&cluster, 0, mails.len()).await.unwrap();
-        desk.expect(0, &format!("{SAVE} @whole")).await;
+        let said = desk.expect(0, &format!("{SAVE} --metrics @metrics @whole")).await;
+        assert_eq!(said.contains("this is a NEW one"), night == 0, "{said}");
+        says(&fs::read_to_string(desk.path("metrics")).unwrap(), "evidence_backup_repaired_files 0\n");
         if night == 0 {
             copy(&desk.path("whole"), &desk.path("early"));
         }
@@ -44,10 +47,11 @@ fn fresh_copy(desk: &Desk) -> PathBuf {
     desk.path("copy")
 }
 
+/// In a log, this hits the first mail's evidence.
 fn flip(path: &Path) {
     let mut bytes = fs::read(path).unwrap();
-    let middle = bytes.len() / 2;
-    bytes[middle] ^= 1;
+    let place = bytes.len() / 3;
+    bytes[place] ^= 1;
     fs::write(path, bytes).unwrap();
 }
 
@@ -60,7 +64,7 @@ fn delete(path: &Path) {
 }
 
 #[track_caller]
-fn says(said: &str, words: &str) {
+pub(super) fn says(said: &str, words: &str) {
     assert!(said.contains(words), "no {words:?} in: {said}");
 }
 
@@ -99,7 +103,8 @@ async fn a_save_refills_any_lost_file() {
             harm(&folder.join(name));
             let left = fs::read(folder.join(name)).ok();
             says(&desk.expect(code, &verify).await, name);
-            desk.expect(0, &save).await;
+            desk.expect(0, &format!("{save} --metrics @metrics")).await;
+            says(&fs::read_to_string(desk.path("metrics")).unwrap(), "evidence_backup_repaired_files 1\n");
             assert_eq!(fs::read(folder.join("damaged").join(name)).ok(), left, "{name}");
             let sizes = super::epochs::each(&desk.json(0, &verify).await["epochs"][0]["parts"], "size");
             assert_eq!(sizes, json!([2, 4, 6]), "{name}");
@@ -119,7 +124,8 @@ async fn a_save_refills_any_lost_file() {
     let folder = fresh_copy(&desk);
     flip(&folder.join(SECOND));
     delete(&folder.join(LAST));
-    says(&desk.expect(75, &save).await, "NOT replaced");
+    says(&desk.expect(75, &format!("{save} --metrics @failed")).await, "NOT replaced");
+    assert!(!desk.path("failed").exists());
     assert_eq!(desk.json(4, &verify).await["missing_files"], json!([LAST]));
     assert!(folder.join(SECOND).exists());
     empty(&folder.join("cluster.trust"));
@@ -152,7 +158,7 @@ async fn only_a_save_trusts_an_earlier_check() {
     fs::write(path, manifest.to_string()).unwrap();
     says(&desk.expect(0, &format!("{SAVE} @whole")).await, "nothing is new");
     says(&desk.expect(4, &format!("{VERIFY} @whole")).await, "does not verify");
-    says(&restore(&desk, 2, "@whole").await, "serves 4 exchanges");
+    says(&restore(&desk, 2, "@whole").await, "serves 5 exchanges");
 }
 
 async fn restores_decide_by_themselves(desk: &Desk) {
@@ -174,6 +180,27 @@ async fn restores_decide_by_themselves(desk: &Desk) {
     let said = restore(desk, 2, "@copy").await;
     assert!(said.contains("serves 6 exchanges") && !said.contains("INCOMPLETE"), "{said}");
     let folder = fresh_copy(desk);
+    parts(&folder).iter().chain([&folder.join("manifest.json")]).for_each(|file| delete(file));
+    says(&restore(desk, 2, "@copy").await, "the evidence files of");
+    delete(&folder.join("revocations"));
+    says(&restore(desk, 1, "@copy").await, "contains no backup");
+
+    // A second part has the first night's mails, as they were saved before their tokens.
+    let folder = fresh_copy(desk);
+    let first = fs::read(&parts(&folder)[0]).unwrap();
+    let (mut reader, mut writer) = (Reader::new(first.as_slice()), Writer::new(Vec::new()));
+    while let Some(mut record) = reader.next().unwrap().filter(|it| !matches!(it, Record::End(_))) {
+        if let Record::Kept(kept) = &mut record {
+            kept.token = None;
+        }
+        writer.put(&record.to_bytes()).unwrap();
+    }
+    fs::write(folder.join("0000-000000000000-2.evidence"), writer.finish().unwrap()).unwrap();
+    assert!(!restore(desk, 0, "@copy").await.contains("undecided"));
+    delete(&folder.join("0000-000000000000.evidence"));
+    says(&restore(desk, 2, "@copy").await, "2 mails had no signed outcome");
+
+    let folder = fresh_copy(desk);
     delete(&folder.join("manifest.json"));
     empty(&folder.join(LAST));
     says(&restore(desk, 2, "@copy").await, "may have had more verdicts");
@@ -189,28 +216,62 @@ async fn is_loss_acknowledged(cluster: &Cluster) -> bool {
     eventually("the alarm", alarm).await.unwrap()
 }
 
+/// The mails have no record, one because it is in the gap.
+async fn the_loss_rests(cluster: &Cluster, people: &Parties, mails: [&SealedMail; 2]) {
+    for mail in mails {
+        let refused = cluster.client(0).unwrap().status(&people.sender, mail).await.unwrap_err();
+        assert!(matches!(&refused, Error::Rejected(it) if it.reason.as_str() == "RECORDS_LOST"), "{refused}");
+    }
+    has_holders(cluster, 1).await;
+}
+
+async fn has_holders(cluster: &Cluster, count: usize) {
+    let line = format!("\nfairpost_history_fewest_holders {count}\n");
+    eventually(&line, async || cluster.metrics(0).await.ok()?.contains(&line).then_some(())).await.unwrap();
+}
+
+/// `new` and `copy` have what the servers have. Only `whole` has the mail in the gap.
+async fn no_last_copy_is_deleted(desk: &Desk) {
+    desk.expect(0, &format!("{VERIFY} --replaces @copy @new")).await;
+    says(
+        &desk.expect(2, &format!("{VERIFY} --replaces @whole @new")).await,
+        "1 of them exist only there: KEEP",
+    );
+    // As version 0.5.0 has left it, after a recovery without that file.
+    copy(&desk.path("new"), &desk.path("released"));
+    fs::create_dir(desk.path("released/damaged")).unwrap();
+    let bytes = fs::read(desk.path("whole").join(SECOND)).unwrap();
+    fs::write(desk.path("released/damaged").join(SECOND), &bytes[..bytes.len() - 1]).unwrap();
+    says(&desk.expect(2, &format!("{VERIFY} @released")).await, "damaged may have what this backup lacks");
+    says(&desk.expect(2, &format!("{VERIFY} --replaces @released @new")).await, "1 of them exist only there");
+    says(&restore(desk, 2, "@released").await, "serves 7 exchanges");
+    delete(&desk.path("released/manifest.json"));
+    says(&restore(desk, 2, "@released").await, "does not show that the servers had all of it");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_file_costs_only_its_proofs() {
     let (mut lost, people, mut desk, mut mails) = three_nights().await;
+    let pending = people.seal(&lost, Protocol::Cmp2, HOUR).unwrap();
     lost.stop(0).await.unwrap();
     Box::pin(restores_decide_by_themselves(&desk)).await;
     flip(&fresh_copy(&desk).join(SECOND));
     let mut cluster = Box::pin(lost.recovered(&["n1"])).await.unwrap();
     let into_n1 = format!("backup restore --config {}", text(&cluster.nodes[0].config));
-    desk.expect(2, &format!("{into_n1} @copy")).await;
+    says(&desk.expect(2, &format!("{into_n1} @copy")).await, "1 records of the damaged files still verify");
     says(&desk.expect(2, &format!("{into_n1} @early")).await, "another backup has shown 6");
     cluster.launch(0).unwrap();
     begun(&lost.apply(&mut cluster).await.unwrap()).await;
     cluster.ready(0).await.unwrap();
     desk.cluster = cluster.path();
-    for kept in [0, 1, 4, 5] {
+    for kept in [0, 1, 3, 4, 5] {
         prove(&cluster.client(0).unwrap(), &people, &mut mails[kept]).await.unwrap();
     }
     let options = Options { deadline: Duration::from_secs(3), ..Options::default() };
     let hasty = Client::new(cluster.trust.clone(), options).unwrap();
     let is_told = async || {
         let refused = prove(&hasty, &people, &mut mails[2]).await.unwrap_err();
-        assert!(!matches!(refused.downcast_ref(), Some(fairpost::client::Error::Rejected(_))), "{refused}");
+        assert!(!matches!(refused.downcast_ref(), Some(Error::Rejected(_))), "{refused}");
         refused.to_string().contains("records from that time are missing").then_some(())
     };
     eventually("an answer in time", is_told).await.unwrap();
@@ -230,6 +291,8 @@ async fn a_damaged_file_costs_only_its_proofs() {
     job_ends_with(0, "epoch 0 has a gap").await;
     desk.expect(0, &format!("{VERIFY} @copy")).await;
     says(&restore(&desk, 2, "@new").await, "epoch 0 is INCOMPLETE");
+    Box::pin(the_loss_rests(&cluster, &people, [&mails[2], &pending])).await;
+    Box::pin(no_last_copy_is_deleted(&desk)).await;
 
     // It covers no gap of the backup alone, no loss of what only a backup had, and no further loss of the servers.
     delete(&desk.path("new/0000.verdicts"));
@@ -243,6 +306,9 @@ async fn a_damaged_file_costs_only_its_proofs() {
     fs::remove_dir_all(cluster.data(0).join("history")).unwrap();
     cluster.launch(0).unwrap();
     assert!(!is_loss_acknowledged(&cluster).await);
+    has_holders(&cluster, 0).await;
+    let refused = hasty.status(&people.sender, &pending).await.unwrap_err();
+    assert!(refused.is_retryable(), "{refused}");
     job_ends_with(2, "epoch 0 is INCOMPLETE").await;
 
     cluster.stop(0).await.unwrap();

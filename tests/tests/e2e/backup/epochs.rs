@@ -214,6 +214,15 @@ async fn lost_epochs_are_named() {
     }
     for (undo, code) in [("", 0), ("--undo", 2)] {
         desk.expect(0, &format!("alarm acknowledge {OPERATOR} --alarm history-lost {undo}")).await;
+        let alerts_follow = async || {
+            let metrics = cluster.metrics(0).await.ok()?;
+            let quiet = ["history_fewest_holders 4", "epoch_before_until_timestamp_seconds 0"];
+            quiet
+                .iter()
+                .all(|line| metrics.contains(&format!("\nfairpost_{line}\n")) == (code == 0))
+                .then_some(())
+        };
+        eventually("the alerts' metrics", alerts_follow).await.unwrap();
         desk.expect(code, &format!("backup save {OPERATOR} @after")).await;
         desk.expect(code, &format!("backup verify {FIRST} @after")).await;
         desk.expect(code, &format!("audit {OPERATOR}")).await;

@@ -205,7 +205,13 @@ async fn a_backup_asks_every_member() {
     site.stop(0..1).await;
     site.deliver(site.seal()).await;
     (1..4).for_each(|node| site.cluster.kill(node).unwrap());
-    site.start(0..2).await;
+    // One member may be the one that lags.
+    site.start(0..1).await;
+    assert!(
+        site.expect(2, &format!("backup save {backup}")).await.contains("only 1 of the members answered")
+    );
+    site.expect(0, &format!("backup save --node n1 {backup}")).await;
+    site.start(1..2).await;
     let said = site.expect(3, "status").await;
     assert!(said.contains("key share is intact") && !said.contains("unavailable, so"), "{said}");
 
@@ -301,6 +307,8 @@ async fn verdicts_without_proofs_are_never_fine() {
     }
     site.expect(0, "alarm acknowledge --alarm proofs-lost").await;
     site.has_metrics(&["fairpost_conditions{kind=\"proofs\"} 0"]).await;
+    let refused = Box::pin(prove(&site.cluster.client(0).unwrap(), &site.people, &mut site.mails[0])).await;
+    assert!(refused.unwrap_err().to_string().contains("has lost records"));
     site.expect(0, &save).await;
     site.expect(0, "audit").await;
     site.verify(0, &[&fresh]).await;
