@@ -86,6 +86,7 @@ pages! {
         "docs/operating/runbooks-availability.md",
         "docs/operating/runbooks-security.md",
         "docs/operating/runbooks-storage.md",
+        "docs/operating/runbooks-lost-records.md",
         "docs/operating/runbooks-keys.md",
     ],
     runbooks_after_a_reconfiguration: [
@@ -96,6 +97,7 @@ pages! {
         "test: rebuild_history",
         "docs/operating/runbooks-availability.md",
         "docs/operating/runbooks-storage.md",
+        "docs/operating/runbooks-lost-records.md",
         "docs/operating/runbooks-security.md",
         "docs/operating/backup.md",
         "test: auditors_run_their_commands",

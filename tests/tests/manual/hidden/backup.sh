@@ -13,14 +13,33 @@ end_first_epoch() {
 }
 
 damage_backup() {
+    fairpostctl backup save --timeout 20 post.backup
     truncate -s -1 post.backup/0000-000000000000.evidence
     expect 4 'NOT valid' fairpostctl backup verify post.backup
 }
 
-undo_acknowledgement() {
-    fairpostctl alarm acknowledge --timeout 20 --alarm "$1" --undo
+undo_acknowledgements() {
+    fairpostctl alarm acknowledge --timeout 20 --alarm history-lost --alarm proofs-lost --undo
     test ! -e /var/lib/fairpost/n1/proofs
+}
+
+name_a_saved_mail() {
     test ! -e next.backup
+    # A mail still goes to the epoch before for some seconds after a change.
+    until fairpostctl exchange list -o json | grep -m 1 -oP '"exchange": "\K[0-9a-f]+' > notice.id; do
+        deliver_mail
+    done
+    fairpostctl backup save --timeout 20 post.backup
+
+    # A run as root has left a file that the job's user can't read.
+    local copy
+    copy=$(mktemp -d -p /var/lib)
+    cp -r post.backup cluster.trust backup.key "$copy"
+    chown -R fairpost "$copy"
+    chown root "$copy"/post.backup/0000-000000000000.evidence
+    expect 0 'could not be read \(Permission denied\)' runuser -u fairpost -- fairpostctl backup save --timeout 20 \
+        --cluster "$copy/cluster.trust" --operator "$copy/backup.key" "$copy/post.backup"
+    rm -r "$copy"
 }
 
 deliver_mail_after_backup() {
