@@ -26,9 +26,11 @@ fn is_of_database(path: &Path) -> bool {
     let name = |path: &Path| path.file_name().unwrap_or_default().to_string_lossy().into_owned();
     let (file, directory) = (name(path), path.parent().map(name).unwrap_or_default());
     let pattern = file.replace(|char: char| char.is_ascii_digit(), "");
-    DATABASES.iter().any(|kind| directory.starts_with(kind))
-        && (FILES.contains(&&*file)
-            || [".sst", ".log", ".blob", "MANIFEST-", "OPTIONS-"].contains(&&*pattern))
+    // The history can't open a past epoch's ledger without it.
+    directory.starts_with("epoch-") && file == "node.json"
+        || DATABASES.iter().any(|kind| directory.starts_with(kind))
+            && (FILES.contains(&&*file)
+                || [".sst", ".log", ".blob", "MANIFEST-", "OPTIONS-"].contains(&&*pattern))
 }
 
 fn failed(path: &Path) -> impl Fn(io::Error) -> Error {
@@ -97,8 +99,12 @@ mod tests {
     fn a_copy_has_databases_and_no_secrets() {
         let root = tempfile::tempdir().unwrap();
         let [data, out] = ["data", "out"].map(|name| root.path().join(name));
-        let wanted =
-            ["history/000004.log", "epochs/1/data/witness.damaged/000012.sst", "ledger-2/MANIFEST-000005"];
+        let wanted = [
+            "history/000004.log",
+            "epochs/1/data/witness.damaged/000012.sst",
+            "ledger-2/MANIFEST-000005",
+            "history/epoch-2/node.json",
+        ];
         let others =
             ["lock", "epochs/1/share.toml", "ceremony/state", "archive-server/share.toml", "log/CURRENT"];
         for name in wanted.iter().chain(&others) {
@@ -110,7 +116,7 @@ mod tests {
         server.lock().unwrap();
         assert!(refusal().contains("stop it first") && !out.exists());
         server.unlock().unwrap();
-        assert_eq!(copy_databases(&data, &out).unwrap().bytes, 3);
+        assert_eq!(copy_databases(&data, &out).unwrap().bytes, 4);
         assert!(wanted.iter().all(|name| out.join(name).exists()));
         assert!(refusal().contains("already exists"));
     }
