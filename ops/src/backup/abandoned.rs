@@ -91,8 +91,12 @@ impl fmt::Display for AbandonedEpochs {
             (first, last) if first == last => write!(f, "epoch {first} of the backup will not run again")?,
             (first, last) => write!(f, "epochs {first} to {last} of the backup will not run again")?,
         }
-        let least = if self.is_unverified { "at least " } else { "" };
-        writeln!(f, ": that leaves out the verdicts of {least}{} mails", self.verdicts)?;
+        let mails = match (self.is_unverified, self.verdicts) {
+            (true, 0) => "an unknown number of".to_owned(),
+            (true, verdicts) => format!("at least {verdicts}"),
+            (false, verdicts) => verdicts.to_string(),
+        };
+        writeln!(f, ": that leaves out the verdicts of {mails} mails")?;
         if self.revocations > 0 {
             writeln!(
                 f,
@@ -100,7 +104,7 @@ impl fmt::Display for AbandonedEpochs {
                 self.revocations
             )?;
         }
-        writeln!(f, "these changes are undone, so whoever has left is trusted again:")?;
+        writeln!(f, "these changes are undone, and anybody whom they removed is trusted again:")?;
         self.changes.iter().try_for_each(|change| writeln!(f, "  {change}"))?;
         if self.is_unverified {
             writeln!(

@@ -192,7 +192,8 @@ pub enum Error {
     /// The server follows an earlier epoch than the backup's last.
     #[error(
         "nothing was restored, because this server was set up with an older or another trust file than the backup's.\n\
-         {0}Set the server up again with the backup's cluster.trust. If only older key shares are left, read \
+         {0}In a recovery, set the server up again with the newest cluster.trust. If only older key shares are left, \
+         or the cluster has already been recovered without these epochs, read \
          docs/operating/recovery.md#only-stale-share-backups-are-left, and add --abandon-later-epochs"
     )]
     LaterEpochs(Box<AbandonedEpochs>),

@@ -11,8 +11,10 @@ use tokio::time::{sleep, timeout};
 use super::Error;
 use super::contents::Contents;
 use super::inventory::Inventory;
+use super::segments::TRUST;
 use crate::cluster::{Cluster, in_epoch};
 use crate::evidence::is_archived;
+use crate::settings::read_trust;
 
 /// How long servers that have just started may take to apply their own logs.
 const CATCH_UP: Duration = Duration::from_secs(10);
@@ -21,12 +23,18 @@ const CATCH_UP: Duration = Duration::from_secs(10);
 pub(super) async fn check(cluster: &Cluster, backup: &Contents<'_>) -> Result<(), Error> {
     let saved = &backup.inventory;
     let rolled_back = |finding| Err(Error::RolledBack { path: backup.folder.clone(), finding });
-    for header in backup.parts.iter().map(|part| &part.header) {
-        if cluster.trust.view_of(header.epoch).is_some_and(|view| view.digest() != header.view) {
+    let mut views = Vec::from_iter(backup.parts.iter().map(|part| (part.header.epoch, part.header.view)));
+    // The trust file tells of an epoch whose files are damaged, and a save would overwrite it.
+    if let Ok(trust) = read_trust(&backup.folder.join(TRUST)) {
+        views.extend(
+            (0..=trust.view().epoch()).filter_map(|epoch| Some((epoch, trust.view_of(epoch)?.digest()))),
+        );
+    }
+    for (epoch, digest) in views {
+        if cluster.trust.view_of(epoch).is_some_and(|view| view.digest() != digest) {
             return rolled_back(format!(
-                "it has another configuration for epoch {} (if a recovery has abandoned that epoch, this is no \
-                 rollback: just keep the backup, and give the job a new directory)",
-                header.epoch
+                "it has another configuration for epoch {epoch} (if a recovery has abandoned that epoch, ignore the \
+                 rest of this message: keep the backup, and give the job a new directory)"
             ));
         }
     }

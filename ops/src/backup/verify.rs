@@ -118,6 +118,11 @@ pub fn verify_replacement(
     trust: &Trust,
     progress: Progress<'_>,
 ) -> Result<Report, Error> {
+    if folder.canonicalize().is_ok_and(|new| old.canonicalize().is_ok_and(|old| old == new)) {
+        return Err(Error::Server(
+            "a backup can't replace itself: give --replaces the older directory".to_owned(),
+        ));
+    }
     verify_against(folder, Some(Source::Backup(old)), trust, progress)
 }
 

@@ -69,7 +69,7 @@ pub(crate) enum Backup {
         /// Also check that the backup has every proof in this old data directory of a server.
         #[arg(long, value_name = "DIR")]
         data: Option<PathBuf>,
-        /// Also check that it has every readable proof in this older backup, which may then be deleted.
+        /// Also check that it has every readable proof in this older backup. Revocations are not compared.
         #[arg(long, value_name = "DIR", conflicts_with = "data")]
         replaces: Option<PathBuf>,
         #[command(flatten)]
@@ -122,6 +122,18 @@ pub(crate) enum Backup {
         /// The exchange's id: 64 hexadecimal digits.
         #[arg(value_parser = parse_exchange)]
         exchange: ExchangeId,
+    },
+    /// Write the trust file of an earlier epoch from a backup, for a recovery with stale backups of the key shares.
+    #[command(after_help = "Example:\n  fairpostctl backup trust --epoch 2 --out epoch-2.trust /backup/post")]
+    Trust {
+        /// The epoch of the key shares, as `share check` prints it.
+        #[arg(long, value_name = "NUMBER")]
+        epoch: u32,
+        /// The new file to write.
+        #[arg(long, value_name = "FILE")]
+        out: PathBuf,
+        /// The backup directory, or any other with a later cluster.trust.
+        folder: PathBuf,
     },
 }
 
@@ -189,14 +201,24 @@ impl RunCommand for Backup {
                 let trust = settings::read_trust(&cluster.unwrap_or_else(|| folder.join("cluster.trust")))?;
                 let (proof, report) =
                     backup::proof(&folder, &evidence::newer_trust(&trust, &folder), exchange)?;
-                let file = File::options().write(true).create_new(true).mode(0o600).open(&out);
-                file.and_then(|mut file| file.write_all(&proof.to_bytes()))
-                    .map_err(|error| anyhow!("{}: {error}", out.display()))?;
+                write_new(&out, 0o600, &proof.to_bytes())?;
                 print(&format!("{}: {}, recorded at {}\n", out.display(), report.verdict, report.time))?;
+            }
+            Self::Trust { epoch, out, folder } => {
+                let newest = settings::read_trust(&folder.join("cluster.trust"))?;
+                let trust = newest
+                    .at(epoch)
+                    .ok_or_else(|| anyhow!("its cluster.trust ends with epoch {}", newest.view().epoch()))?;
+                write_new(&out, 0o644, fairpost::trust::to_text(&trust).as_bytes())?;
             }
         }
         Ok(ExitCode::SUCCESS)
     }
+}
+
+fn write_new(path: &Path, mode: u32, content: &[u8]) -> anyhow::Result<()> {
+    let file = File::options().write(true).create_new(true).mode(mode).open(path);
+    file.and_then(|mut file| file.write_all(content)).map_err(|error| anyhow!("{}: {error}", path.display()))
 }
 
 fn show_restored(

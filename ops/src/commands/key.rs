@@ -32,7 +32,8 @@ pub(crate) enum ClusterKeyCommand {
         after_help = "Example:\n  fairpostctl key ceremony --dir demo\n  \
             fairpostctl key ceremony --proposal cluster.proposal --operator ada.key --out cluster.trust\n\n\
             All servers must be running. If interrupted, rerun the command to resume. Exit codes: 0 the key is \
-            generated, 1 the attempt failed or the cluster has been reconfigured, 2 not healthy within --wait, 64 wrong usage, 75 waiting for a server.",
+            generated, 1 the attempt failed or the cluster has been reconfigured, 2 not healthy within --wait, \
+            64 wrong usage, 75 waiting for a server.",
         mut_arg("format", |format| format.help("Output format. The JSON format is stable and versioned"))
     )]
     Ceremony {

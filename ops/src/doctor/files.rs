@@ -79,7 +79,8 @@ fn share(config: &Config) -> Finding {
         );
     }
     if joining::due(config).is_ok_and(|due| !due.is_nothing()) {
-        let advice = "start the server, and apply the reconfiguration: `fairpostctl change apply`";
+        let advice = "start the server, and apply the reconfiguration: `fairpostctl change apply`. If this server \
+            has already taken part in the cluster, it has lost its data: replace the member";
         return Finding::new(
             Severity::Note,
             what,

@@ -28,6 +28,10 @@ async fn stale_share_copies_lose_no_epoch_silently() {
     desk.expect(0, &format!("{SAVE} @backup")).await;
     lost.stop(0).await.unwrap();
 
+    // Every change has overwritten the trust file that fits the copies.
+    fs::remove_file(desk.path("copies/cluster.trust")).unwrap();
+    says(&desk.fails(1, "backup trust --epoch 2 --out @none @backup").await, "ends with epoch 1");
+    desk.expect(0, "backup trust --epoch 0 --out @copies/cluster.trust @backup").await;
     let mut cluster = Box::pin(lost.after_loss_with_copies(&desk.path("copies"))).await.unwrap();
     let restore = format!("backup restore --config {}", text(&cluster.nodes[0].config));
     let refused = desk.fails(1, &format!("{restore} @backup")).await;
@@ -93,7 +97,12 @@ async fn stale_share_copies_lose_no_epoch_silently() {
     // Without the sealed mail, the content is not shown.
     assert_eq!(verified.code, Some(5), "{verified:?}");
     says(&desk.fails(1, &format!("{SAVE} @backup")).await, "if a recovery has abandoned that epoch");
+    // Also if only its trust file tells of that epoch.
+    fs::create_dir(desk.path("emptied")).unwrap();
+    fs::copy(desk.path("backup/cluster.trust"), desk.path("emptied/cluster.trust")).unwrap();
+    says(&desk.fails(1, &format!("{SAVE} @emptied")).await, "if a recovery has abandoned that epoch");
     desk.expect(0, &format!("{SAVE} @new")).await;
+    says(&desk.fails(1, &format!("{VERIFY} --replaces @new @new")).await, "can't replace itself");
     says(
         &desk.expect(2, &format!("{VERIFY} --replaces @backup @new")).await,
         "1 of them exist only there: KEEP",
